@@ -1,4 +1,4 @@
-"""Each kind of file that we write and read back, when damaged, gives the right result or one line that names it."""
+"""When a file that we wrote is damaged, reading it gives either the right result or a one-line error that names it."""
 
 import json
 import os
@@ -29,10 +29,10 @@ from allocenv.utils.pool import local_pool
 from allocenv.utils.task_cache import ResultCache, run_resumable
 from tests.support.paths import DATA
 
-Written = tuple[list[Path], Callable[[], object]]  # the files, and a function that returns what they lead to
+Written = tuple[list[Path], Callable[[], object]]  # the files, and a function that reads them
 
-PLACES = 40  # at which a file is damaged in each way
-SLOW_PLACES = 2  # where reading it means training
+N_POSITIONS = 40  # each kind of damage is tried at so many positions in a file
+N_POSITIONS_IF_SLOW = 2  # for files that are read by resuming training
 RUN = {
     "problem": "vm",
     "agent": "ppo",
@@ -46,28 +46,28 @@ def flipped(content: bytes, index: int) -> bytes:
     return content[:index] + bytes([content[index] ^ 1]) + content[index + 1 :]
 
 
-def damaged_versions(content: bytes, places: int) -> Iterator[bytes]:
+def damaged_versions(content: bytes, n_positions: int) -> Iterator[bytes]:
     """Yield the content emptied, truncated and corrupted, also in ways that leave it parseable."""
     rng = np.random.default_rng(0)
     yield b""
     yield bytes(len(content))  # as after a power cut
     yield flipped(content, len(content) - 1)  # in the last tensor
-    for index in rng.integers(len(content), size=places):
+    for index in rng.integers(len(content), size=n_positions):
         yield content[:index]
         yield content[: content.rfind(b"\n", 0, index) + 1]
         yield flipped(content, index)
 
     digits = [match.start() for match in re.finditer(rb"\d", content)]
-    for index in rng.permutation(digits)[:places]:
+    for index in rng.permutation(digits)[:n_positions]:
         yield flipped(content, index)  # to another digit
 
 
-def command(*arguments: object) -> None:
+def run_command(*arguments: object) -> None:
     app([str(argument) for argument in arguments], standalone_mode=False)
 
 
 def agent_in(path: Path) -> object:
-    """Return all that decides how a saved agent acts."""
+    """Return everything that determines how a saved agent acts."""
     agent = load(path)
     weights = {name: weight.tolist() for name, weight in agent.weights.items()}
     return weights, agent.config.params, agent.config.agent_params
@@ -86,7 +86,7 @@ def best_checkpoint(folder: Path) -> Written:
 
 def exported_weights(folder: Path) -> Written:
     train_until_worse(folder / "run")
-    command("export", "weights", folder / "run", "--name", "agent", "--out", folder)
+    run_command("export", "weights", folder / "run", "--name", "agent", "--out", folder)
     return list(folder.glob("agent.*")), lambda: agent_in(folder / "agent.safetensors")
 
 
@@ -102,12 +102,8 @@ def run_state(folder: Path) -> Written:
         train(longer, copy, progress=False, evaluate_fn=lambda _: {"objective": 3.0})
         return agent_in(find_checkpoint(copy, "last")), read_verified(copy / "results.json")
 
-    return [
-        *find_checkpoint(run, "last").iterdir(),
-        run / "config.toml",
-        run / "run.json",
-        run / "results.json",
-    ], resume
+    files = [*find_checkpoint(run, "last").iterdir(), run / "config.toml", run / "run.json", run / "results.json"]
+    return files, resume
 
 
 def shards(folder: Path) -> Written:
@@ -123,7 +119,7 @@ def shards(folder: Path) -> Written:
 
 def results(folder: Path) -> Written:
     row = Row("greedy", "first", 0.5, 0.25, 0.125, 3, True, 1.0, 1.0)
-    files = write_results(Results("vm", "default", "cost", [row], {"greedy": "rule"}), folder)
+    files = write_results(Results("vm", "test", "cost", [row], {"greedy": "rule"}), folder)
     return files[:1], lambda: repr(read_results(folder))
 
 
@@ -132,9 +128,9 @@ def vm_plan(folder: Path) -> Written:
     return [folder / "plan.json"], lambda: read_plan(folder)
 
 
-def task_plan(folder: Path) -> Written:
-    command("data", "generate", "task", "--out", folder / "mission.json")
-    command("plan", "task", "--input", folder / "mission.json", "--time", "100ms", "--out", folder)
+def mission_plan(folder: Path) -> Written:
+    run_command("data", "generate", "missions", "--out", folder / "mission.json")
+    run_command("plan", "missions", "--input", folder / "mission.json", "--seconds", "100ms", "--out", folder)
     return [folder / "plan.json"], lambda: read_current_plan(folder / "plan.json")
 
 
@@ -146,20 +142,20 @@ def allocator_state(name: str, folder: Path) -> Written:
 
 
 @pytest.mark.parametrize(
-    ("write", "places"),
+    ("write", "n_positions"),
     [
-        (best_checkpoint, PLACES),
-        (exported_weights, PLACES),
-        (run_state, SLOW_PLACES),
-        (shards, PLACES),
-        (results, PLACES),
-        (vm_plan, PLACES),
-        (task_plan, PLACES),
-        pytest.param(partial(allocator_state, "state.npz"), PLACES, id="allocator_npz"),
-        pytest.param(partial(allocator_state, "state.json"), PLACES, id="allocator_json"),
+        (best_checkpoint, N_POSITIONS),
+        (exported_weights, N_POSITIONS),
+        (run_state, N_POSITIONS_IF_SLOW),
+        (shards, N_POSITIONS),
+        (results, N_POSITIONS),
+        (vm_plan, N_POSITIONS),
+        (mission_plan, N_POSITIONS),
+        pytest.param(partial(allocator_state, "state.npz"), N_POSITIONS, id="allocator_npz"),
+        pytest.param(partial(allocator_state, "state.json"), N_POSITIONS, id="allocator_json"),
     ],
 )
-def test_a_damaged_file_gives_the_right_result_or_one_line(write, places, tmp_path):
+def test_a_damaged_file_gives_the_right_result_or_a_one_line_error(write, n_positions, tmp_path):
     files, read = write(tmp_path)
     expected = read()
     assert files
@@ -167,7 +163,7 @@ def test_a_damaged_file_gives_the_right_result_or_one_line(write, places, tmp_pa
     messages = []
     for file in files:
         original = file.read_bytes()
-        for content in damaged_versions(original, places):
+        for content in damaged_versions(original, n_positions):
             file.write_bytes(content)
             try:
                 assert read() == expected, file
@@ -219,11 +215,12 @@ def test_damaged_kernels_are_compiled_again(plain, tmp_path):
     assert run() == "0x1234567 loaded\n" * 3
 
 
-def test_a_damaged_best_checkpoint_is_not_forgotten_when_training_goes_on(tmp_path):
+def test_a_damaged_best_checkpoint_is_still_reported_after_later_checkpoints(tmp_path):
     train_until_worse(tmp_path)
     best = find_checkpoint(tmp_path, "best")
     header = read_header(best)
     (best / "state.json").write_text('{"format": 2}')
+
     with pytest.raises(CheckpointError, match="damaged"):
         read_checkpoint(best)
 
@@ -232,8 +229,9 @@ def test_a_damaged_best_checkpoint_is_not_forgotten_when_training_goes_on(tmp_pa
         find_checkpoint(tmp_path, "best")
 
 
-def test_a_document_may_be_reformatted_and_edited_where_that_is_meant(tmp_path):
+def test_a_checksum_allows_reformatting_and_changes_to_editable_fields(tmp_path):
     document = with_checksum({"value": 1.0, "absent": ["Ana"], "name": "Zoë"}, editable=["absent"])
     file = tmp_path / "plan.json"
     file.write_text(json.dumps({**document, "value": 1, "absent": []}, sort_keys=True, indent=4))
+
     assert read_verified(file, editable=["absent"]) == {"value": 1, "absent": [], "name": "Zoë"}

@@ -1,27 +1,36 @@
-"""Greedy moves, slowly: the best single legal move, until none gains or `n` are made."""
+"""Greedy search that tries every legal move at every step."""
 
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.objective import Rules
 from allocenv.problems.vm.placement import Placement
+from tests.reference.vm_reference import all_moves
+
+MIN_GAIN = 1e-12
 
 
-def greedy_moves(cluster: Cluster, rules: Rules, n: int) -> list[tuple[int, int, int]]:
-    """Up to `n` moves (vm, pm, variant), each the one that lowers the objective most."""
+def greedy_moves(cluster: Cluster, rules: Rules, max_moves: int) -> list[tuple[int, int, int]]:
+    """Return up to `max_moves` moves (VM, machine, variant), each the one that lowers the objective most."""
+    placement = Placement(cluster, rules)
     moves: list[tuple[int, int, int]] = []
-    replay = Placement(cluster, rules)
-    while len(moves) < n:
-        best, chosen = replay.objective() - 1e-12, None
-        for vm in range(cluster.n_vms):
-            home = int(replay.bin_of[vm]), int(replay.variant_of[vm])
-            for pm in range(cluster.n_pms):
-                for variant in range(int(cluster.n_variants[cluster.shape_of[vm]])):
-                    if replay.obstacle(vm, pm, variant) is None:
-                        replay.move(vm, pm, variant)
-                        if replay.objective() < best:
-                            best, chosen = replay.objective(), (vm, pm, variant)
-                        replay.move(vm, *home)
-        if chosen is None:
+    while len(moves) < max_moves:
+        objectives = {
+            move: _objective_after(placement, *move) for move in all_moves(cluster) if placement.obstacle(*move) is None
+        }
+        best_move = min(objectives, key=objectives.__getitem__, default=None)
+        if best_move is None or objectives[best_move] >= placement.objective() - MIN_GAIN:
             break
-        replay.move(*chosen)
-        moves.append(chosen)
+
+        placement.move(*best_move)
+        moves.append(best_move)
     return moves
+
+
+def _objective_after(placement: Placement, vm: int, pm: int, variant: int) -> float:
+    """Try a move, undo it, and return the objective that it led to."""
+    source_pm = int(placement.bin_of[vm])
+    source_variant = int(placement.variant_of[vm])
+
+    placement.move(vm, pm, variant)
+    objective = placement.objective()
+    placement.move(vm, source_pm, source_variant)
+    return objective

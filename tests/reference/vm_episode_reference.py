@@ -1,169 +1,214 @@
 """VM rescheduling in plain Python: the model of VMR2L (EuroSys 2025, section 3) and its extensions.
 
-Written from the definitions, on the records of a snapshot: nothing is kept but where each VM is, everything
-else is counted anew when it is asked for.
+It is written from the definitions and works on the records of a snapshot. It stores only where each VM is, and
+recomputes everything else on demand.
 """
 
-from collections import Counter
 from itertools import combinations
 
-TYPICAL_MOVE = 0.05  # of a machine's squared use
+TYPICAL_MOVE = 0.05  # the typical change of a machine's squared use in one move
+SQUARE_SCALE = 1024  # the model rounds each squared load down to a multiple of 1 / SQUARE_SCALE
 UNITS = {"cpu": 1000, "memory": 1024, "gpu": 1000}
+ILLEGAL_REWARD = -1.0
+WHOLE_MACHINE = None  # in place of a cell, for resources that belong to no cell
 
 
-class Twin:
-    """One episode. VMs and machines are named by their ids, cells of a machine by their index."""
+class ReferenceEpisode:
+    """One episode. VMs and machines are named by their ids, and the cells of a machine by their index."""
 
     def __init__(self, pms, vms, groups, objective, max_moves, goal=None, move_price=0.0):
         self.pms = {pm.id: pm for pm in pms}
         self.vms = {vm.id: vm for vm in vms}
-        self.groups, self.objective, self.goal, self.move_price = groups, objective, goal, move_price
-        # who takes nothing of any cell is on none
-        cells = {vm.id: tuple(sorted(vm.cells)) if any(vm.per_cell.values()) else () for vm in vms}
-        self.at = {vm.id: (vm.pm, cells[vm.id]) for vm in vms}
-        self.n_cells = max(len(pm.cells) for pm in pms)
-        self.cell_resources = {name for pm in pms for cell in pm.cells for name in cell}
-        self.ways = [list(combinations(range(self.n_cells), n)) for n in range(self.n_cells + 1)]
-        self.n_variants = max((len(self.ways[len(taken)]) for taken in cells.values()), default=1)
+        self.groups = groups
+        self.objective = objective
+        self.goal = goal
+        self.move_price = move_price
         self.steps_left = max_moves
 
-    def capacity(self, pm, cell, name):
-        """What the machine offers on the cell (None: as a whole)."""
-        if cell is None:
-            return self.pms[pm].per_host.get(name, 0)
-        cells = self.pms[pm].cells
-        return cells[cell].get(name, 0) if cell < len(cells) else 0
+        # A VM that needs no resource of a cell occupies no cell.
+        self.places = {vm.id: (vm.pm, tuple(sorted(vm.cells)) if any(vm.per_cell.values()) else ()) for vm in vms}
 
-    def taken(self, pm, cell, name, without=None):
+        self.active_pms = [pm.id for pm in pms if pm.active]
+        self.n_cells = max(len(pm.cells) for pm in pms)
+        self.cell_resources = {resource for pm in pms for cell in pm.cells for resource in cell}
+        self.host_resources = {resource for pm in pms for resource in pm.per_host}
+        self.n_variants = max((len(self.variants(vm)) for vm in self.vms), default=1)
+
+    # Resources
+
+    def capacity(self, pm, cell, resource):
+        if cell is WHOLE_MACHINE:
+            return self.pms[pm].per_host.get(resource, 0)
+
+        cells = self.pms[pm].cells
+        return cells[cell].get(resource, 0) if cell < len(cells) else 0
+
+    def used(self, pm, cell, resource, without_vm=None):
         total = 0
-        for vm, (host, cells) in self.at.items():
-            if host == pm and vm != without:
-                if cell is None:
-                    total += self.vms[vm].per_host.get(name, 0)
-                elif cell in cells:
-                    total += self.vms[vm].per_cell.get(name, 0)
+        for vm, (host, cells) in self.places.items():
+            if host != pm or vm == without_vm:
+                continue
+            if cell is WHOLE_MACHINE:
+                total += self.vms[vm].per_host.get(resource, 0)
+            elif cell in cells:
+                total += self.vms[vm].per_cell.get(resource, 0)
         return total
 
-    def free(self, pm, cell, name):
-        return self.capacity(pm, cell, name) - self.taken(pm, cell, name)
+    def free(self, pm, cell, resource):
+        return self.capacity(pm, cell, resource) - self.used(pm, cell, resource)
 
-    def active(self):
-        return [pm.id for pm in self.pms.values() if pm.active]
+    # The objective
 
     def cells_of(self, term):
-        """Where the term's resource is: on cells, or on the machine as a whole."""
-        return range(self.n_cells) if term.resource in self.cell_resources else [None]
+        """Return the cells that hold the term's resource."""
+        return range(self.n_cells) if term.resource in self.cell_resources else [WHOLE_MACHINE]
 
-    def parts(self, term):
-        """A chunk takes so many equal parts, each so large."""
-        nodes = term.nodes if term.resource in self.cell_resources else 1
-        return nodes, round(term.chunk * UNITS.get(term.resource, 1) / nodes)
+    def parts_of(self, term):
+        """Return the number and the size of the equal parts of a chunk, which must lie on different cells."""
+        n_parts = term.nodes if term.resource in self.cell_resources else 1
+        return n_parts, round(term.chunk * UNITS.get(term.resource, 1) / n_parts)
 
-    def chunks(self, term):
-        """How many more chunks of the term the active machines could take, by trying."""
-        nodes, part = self.parts(term)
-        total = 0
-        for pm in self.active():
-            room = [max(self.free(pm, cell, term.resource), 0) // part for cell in self.cells_of(term)]
-            while sum(fit > 0 for fit in room) >= nodes:
-                for k in sorted(range(len(room)), key=lambda k: -room[k])[:nodes]:
-                    room[k] -= 1
-                total += 1
-        return total
+    def count_chunks(self, term):
+        """Count the chunks that fit on the active machines, by placing them one at a time."""
+        n_parts, part_size = self.parts_of(term)
 
-    def free_in_all(self, term):
-        return sum(self.free(pm, cell, term.resource) for pm in self.active() for cell in self.cells_of(term))
+        n_chunks = 0
+        for pm in self.active_pms:
+            room = [max(self.free(pm, cell, term.resource), 0) // part_size for cell in self.cells_of(term)]
+            while sum(count > 0 for count in room) >= n_parts:
+                room.sort(reverse=True)
+                for cell in range(n_parts):
+                    room[cell] -= 1
+                n_chunks += 1
+        return n_chunks
 
-    def worth_of_a_chunk(self, term):
-        free = self.free_in_all(term)
-        nodes, part = self.parts(term)
-        return term.weight * nodes * part / free if free else 0.0
+    def total_free(self, term):
+        return sum(self.free(pm, cell, term.resource) for pm in self.active_pms for cell in self.cells_of(term))
 
-    def value(self):
-        """The objective: weighted shares of what no chunk can use, less the share of emptied machines."""
-        total = 0.0
-        for term in self.objective.terms:
-            if self.free_in_all(term):
-                total += term.weight - self.worth_of_a_chunk(term) * self.chunks(term)
-        total += self.objective.balance * self.imbalance()
-        hosts = {pm for pm, _ in self.at.values()}
-        emptied = sum(pm not in hosts for pm in self.active())
-        return total - self.objective.empty * emptied / max(len(self.active()), 1)
+    def chunk_value(self, term):
+        """Return by how much one more chunk lowers the objective."""
+        total_free = self.total_free(term)
+        n_parts, part_size = self.parts_of(term)
+        return term.weight * n_parts * part_size / total_free if total_free else 0.0
 
     def imbalance(self):
-        """The variance of the machines' use, weighted by capacity: the mean over cores and memory."""
-        found = []
-        for name in ("cpu", "memory"):
-            everywhere = [*range(self.n_cells), None]
-            offered = [sum(self.capacity(pm, cell, name) for cell in everywhere) for pm in self.active()]
-            used = [sum(self.taken(pm, cell, name) for cell in everywhere) for pm in self.active()]
-            if any(name in pm.per_host or any(name in cell for cell in pm.cells) for pm in self.pms.values()):
-                squares = sum(1024 * y * y // x for x, y in zip(offered, used, strict=True) if x) / 1024
-                found.append(squares / max(sum(offered), 1) - (sum(used) / max(sum(offered), 1)) ** 2)
-        return sum(found) / len(found)
+        """Return the variance of the machines' use, weighted by capacity and averaged over cores and memory."""
+        all_cells = [*range(self.n_cells), WHOLE_MACHINE]
 
-    def unit(self):
-        """What a reward of 1 means: the objective of the most valuable chunk, or of an emptied machine."""
-        values = [self.worth_of_a_chunk(term) for term in self.objective.terms]
-        machines = max(len(self.active()), 1)
-        return max([*values, self.objective.empty / machines, TYPICAL_MOVE * self.objective.balance / machines]) or 1.0
+        variances = []
+        for resource in ("cpu", "memory"):
+            if resource not in self.cell_resources | self.host_resources:
+                continue
 
-    def movable(self, vm):
-        return self.vms[vm].movable and self.pms[self.at[vm][0]].active
+            capacity = {pm: sum(self.capacity(pm, cell, resource) for cell in all_cells) for pm in self.active_pms}
+            used = {pm: sum(self.used(pm, cell, resource) for cell in all_cells) for pm in self.active_pms}
+            total_capacity = max(sum(capacity.values()), 1)
+
+            squares = sum(SQUARE_SCALE * used[pm] ** 2 // capacity[pm] for pm in used if capacity[pm]) / SQUARE_SCALE
+            variances.append(squares / total_capacity - (sum(used.values()) / total_capacity) ** 2)
+        return sum(variances) / len(variances)
+
+    def value(self):
+        """Return the objective: the weighted fragment rates plus the imbalance, minus the share of empty machines."""
+        total = 0.0
+        for term in self.objective.terms:
+            if self.total_free(term):
+                total += term.weight - self.chunk_value(term) * self.count_chunks(term)
+
+        total += self.objective.balance * self.imbalance()
+
+        occupied_pms = {pm for pm, _ in self.places.values()}
+        n_empty = sum(pm not in occupied_pms for pm in self.active_pms)
+        return total - self.objective.empty * n_empty / max(len(self.active_pms), 1)
+
+    def reward_unit(self):
+        """Return the drop in the objective that earns a reward of 1."""
+        n_active = max(len(self.active_pms), 1)
+        gains = [self.chunk_value(term) for term in self.objective.terms]
+        gains += [self.objective.empty / n_active, TYPICAL_MOVE * self.objective.balance / n_active]
+        return max(gains) or 1.0
+
+    # Legal moves
+
+    def is_legal(self, vm, pm, cells):
+        """Return whether the VM may migrate to these cells of the machine now."""
+        record = self.vms[vm]
+        source, _ = self.places[vm]
+
+        if (pm, cells) == self.places[vm]:
+            return False
+        if not (record.movable and self.pms[source].active and self.pms[pm].active):
+            return False
+        if record.may_run_on is not None and pm not in record.may_run_on:
+            return False
+        return self.has_room(vm, pm, cells) and self.satisfies_anti_affinity(vm, pm)
+
+    def has_room(self, vm, pm, cells):
+        record = self.vms[vm]
+        demands = dict.fromkeys(cells, record.per_cell) | {WHOLE_MACHINE: record.per_host}
+        return all(
+            self.used(pm, cell, resource, without_vm=vm) + amount <= self.capacity(pm, cell, resource)
+            for cell, demand in demands.items()
+            for resource, amount in demand.items()
+            if amount > 0
+        )
+
+    def satisfies_anti_affinity(self, vm, pm):
+        for group in self.groups:
+            if vm in group.members:
+                domains = [self.domain(self.places[other][0], group) for other in set(group.members) - {vm}]
+                if domains.count(self.domain(pm, group)) >= group.limit:
+                    return False
+        return True
 
     def domain(self, pm, group):
         return pm if group.scope == "host" else self.pms[pm].rack
 
-    def legal(self, vm, pm, cells):
-        """Whether the VM may migrate to these cells of the machine now."""
-        record = self.vms[vm]
-        if not self.movable(vm) or (pm, cells) == self.at[vm] or not self.pms[pm].active:
-            return False
-        if record.may_run_on is not None and pm not in record.may_run_on:
-            return False
-        for cell, needs in [*((cell, record.per_cell) for cell in cells), (None, record.per_host)]:
-            for name, need in needs.items():
-                if need > 0 and self.taken(pm, cell, name, without=vm) + need > self.capacity(pm, cell, name):
-                    return False
-        for group in self.groups:
-            if vm in group.members:
-                others = [self.domain(self.at[other][0], group) for other in set(group.members) - {vm}]
-                if Counter(others)[self.domain(pm, group)] >= group.limit:
-                    return False
-        return True
+    # Actions. Each VM has a slot, and the last slot stops the episode.
+
+    def variants(self, vm):
+        """Return every choice of as many cells as the VM occupies."""
+        _, cells = self.places[vm]
+        return list(combinations(range(self.n_cells), len(cells)))
 
     def placements(self, vm):
-        """Every machine and choice of cells, at its index among the placements."""
-        ways = self.ways[len(self.at[vm][1])]
-        for i, pm in enumerate(self.pms):
-            for v, cells in enumerate(ways):
-                yield i * self.n_variants + v, pm, cells
+        """Return the (machine, cells) of each placement of the VM, by its index."""
+        return {
+            pm_index * self.n_variants + variant: (pm, cells)
+            for pm_index, pm in enumerate(self.pms)
+            for variant, cells in enumerate(self.variants(vm))
+        }
 
     def placement_mask(self, slot):
         mask = [False] * (len(self.pms) * self.n_variants)
         if slot == len(self.vms):
             mask[0] = True
-        else:
-            vm = list(self.vms)[slot]
-            for index, pm, cells in self.placements(vm):
-                mask[index] = self.legal(vm, pm, cells)
+            return mask
+
+        vm = list(self.vms)[slot]
+        for index, (pm, cells) in self.placements(vm).items():
+            mask[index] = self.is_legal(vm, pm, cells)
         return mask
 
     def slot_mask(self):
         return [any(self.placement_mask(slot)) for slot in range(len(self.vms) + 1)]
 
     def step(self, slot, placement):
-        """Carry out one action: (reward, terminated, illegal)."""
+        """Carry out one action, and return (reward, terminated, illegal)."""
         self.steps_left -= 1
-        over = self.steps_left <= 0
-        exists = 0 <= slot <= len(self.vms) and 0 <= placement < len(self.pms) * self.n_variants
-        if not exists or not self.placement_mask(slot)[placement]:
-            return -1.0, over, True
+        is_last_step = self.steps_left <= 0
+
+        is_in_range = 0 <= slot <= len(self.vms) and 0 <= placement < len(self.pms) * self.n_variants
+        if not is_in_range or not self.placement_mask(slot)[placement]:
+            return ILLEGAL_REWARD, is_last_step, True
         if slot == len(self.vms):
             return 0.0, True, False
-        before, unit = self.value(), self.unit()
+
+        value_before = self.value()
+        reward_unit = self.reward_unit()
         vm = list(self.vms)[slot]
-        self.at[vm] = next((pm, cells) for i, pm, cells in self.placements(vm) if i == placement)
-        reward = (before - self.value()) / unit - self.move_price * self.vms[vm].cost
-        reached = self.goal is not None and self.value() <= self.goal + 1e-12
-        return reward, over or reached, False
+        self.places[vm] = self.placements(vm)[placement]
+
+        reward = (value_before - self.value()) / reward_unit - self.move_price * self.vms[vm].cost
+        has_reached_goal = self.goal is not None and self.value() <= self.goal + 1e-12
+        return reward, is_last_step or has_reached_goal, False

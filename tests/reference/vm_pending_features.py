@@ -1,163 +1,194 @@
-"""The features of `observation_pending.py` by their descriptions, slow and obvious: every pair of VMs is tried."""
+"""The features of `observation_pending.py`, computed from their descriptions by trying every pair of VMs."""
 
 import numpy as np
 
 from allocenv.problems.vm.pending import placeholder_mask
-from tests.reference.vm_reference import destinations, free, groups, is_legal, may_move, others
+from tests.reference.vm_reference import destinations, free_resources, is_legal, may_move, may_run_on
+
+CPU_ROW = 0
+MEMORY_ROW = 1
+
+# The scales of the counts.
+MAX_TARGETS = 8
+VMS_PER_MACHINE = 16
+MAX_WAITING = 16
+MAX_STEPS_PER_VM = 8
 
 
-class Features:
-    """A cluster with its VMs at `places` (machine, variant), after an episode that began at `start`."""
+class ReferenceFeatures:
+    """The features of a cluster whose VMs are at `places`, in an episode that began at `start_places`.
 
-    def __init__(self, cluster, rules, places, start):
-        self.cluster, self.places, self.start = cluster, places, start
-        self.counts_who_waits = set(rules.term_resource.tolist())
-        self.place = placeholder_mask(cluster)
-        self.real = [pm for pm in range(cluster.n_pms) if cluster.active[pm] and not self.place[pm]]
-        self.average = cluster.capacity[:, self.real].mean(1)
-        self.rows = [r for r in range(len(self.average)) if r not in self.counts_who_waits and self.average[r]]
-        weight = {}
-        for vm, (pm, _) in enumerate(places):
-            if self.place[pm]:
-                takes = cluster.demand[cluster.shape_of[vm], 0][rules.term_resource] > 0
-                weight[vm] = float(rules.term_weight[takes].sum())
-        self.waiting = {vm: np.mean([other <= own for other in weight.values()]) for vm, own in weight.items()}
-        first = sorted(weight, key=lambda vm: (-weight[vm], min(self.largest(vm), 1), vm))
-        self.first = first[0] if first else None
-        self.able = {vm for vm in range(cluster.n_vms) if self.ways(vm)}
-        self.blockers = {}
-        for vm, (pm, _) in enumerate(places):
-            value = self.best(self.waiting, pm, [vm]) if pm in self.real else 0
-            if may_move(cluster, vm) and vm not in self.able and value:
-                self.blockers[vm] = value
+    In the methods, `leaving` lists the VMs that leave a machine, and `arriving` the (VM, variant) that enter it.
+    """
 
-    def share(self, r, amount):
-        """An amount as a share of an average machine; nothing for what only counts who waits."""
-        return amount / self.average[r] if r in self.rows else 0.0
+    def __init__(self, cluster, rules, places, start_places):
+        self.cluster = cluster
+        self.places = places
+        self.start_places = start_places
 
-    def need(self, vm, variant=0):
-        return self.cluster.demand[self.cluster.shape_of[vm], variant]
+        self.is_placeholder = placeholder_mask(cluster)
+        self.real_pms = [pm for pm in range(cluster.n_pms) if cluster.active[pm] and not self.is_placeholder[pm]]
+        self.mean_capacity = cluster.capacity[:, self.real_pms].mean(axis=1)
 
-    def largest(self, vm):
-        return max(self.share(r, amount) for r, amount in enumerate(self.need(vm)))
+        # The objective's rows are no real resources: they only count the waiting VMs of each priority.
+        self.real_rows = [row for row in np.flatnonzero(self.mean_capacity) if row not in rules.term_resource]
 
-    def ways(self, vm):
-        return [to for to in destinations(self.cluster, vm) if is_legal(self.cluster, self.places, vm, *to)]
+        weights = {
+            vm: float(rules.term_weight[self.demand(vm)[rules.term_resource] > 0].sum())
+            for vm, (pm, _) in enumerate(places)
+            if self.is_placeholder[pm]
+        }
+        self.waiting = {vm: np.mean([other <= weight for other in weights.values()]) for vm, weight in weights.items()}
+        self.next_vm = min(weights, key=lambda vm: (-weights[vm], min(self.size(vm), 1), vm), default=None)
+        self.movable_vms = {vm for vm in range(cluster.n_vms) if self.legal_targets(vm)}
 
-    def spare(self, vm, pm, variant):
-        """The mean free amount of a resource if the VM came to the machine, too."""
-        left = np.maximum(self.room(pm, come=[(vm, variant)]), 0)
-        return min(np.mean([self.share(r, left[r]) for r in self.rows]), 1)
-
-    def room(self, pm, gone=(), come=()):
-        """What the machine has free once VMs have left and others (VM, variant) have come."""
-        left = np.array(free(self.cluster, self.places, pm))
-        return left + sum(self.need(vm, self.places[vm][1]) for vm in gone) - sum(self.need(*one) for one in come)
-
-    def may_run(self, vm, pm):
-        """Whether the rules let the VM run on the machine, with all others where they are."""
-        cluster = self.cluster
-        return (
-            cluster.allowed[cluster.class_of[vm], pm]
-            and cluster.active[pm]
-            and all(
-                others(cluster, self.places, vm, group, pm) < cluster.group_limit[group]
-                for group in groups(cluster, vm)
-            )
-        )
-
-    def best(self, values, pm, gone=(), come=()):
-        """The highest value of a VM from elsewhere that fits on the machine after the change."""
-        room = self.room(pm, gone, come)
-        return max(
-            (
-                value
-                for vm, value in values.items()
-                if self.places[vm][0] != pm
-                and self.may_run(vm, pm)
-                and any(
-                    all(need == 0 or need <= left for need, left in zip(self.need(vm, variant), room, strict=True))
-                    for variant in range(self.cluster.n_variants[self.cluster.shape_of[vm]])
-                )
-            ),
-            default=0.0,
-        )
-
-    def lack(self, pm, gone=(), come=()):
-        if self.first is None:
-            return 0.0
-        need, room = self.need(self.first), self.room(pm, gone, come)
-        return min(max([-1.0, *((need[r] - room[r]) / need[r] for r in self.rows if need[r] > 0)]), 1.0)
-
-    def on(self, pm):
-        return [vm for vm, (at, _) in enumerate(self.places) if at == pm]
+        # A blocker has nowhere to go, but a waiting VM would fit in its place.
+        self.blockers = {
+            vm: rank
+            for vm in range(cluster.n_vms)
+            if may_move(cluster, vm) and vm not in self.movable_vms and (rank := self.rank_if_gone(vm))
+        }
 
     def of_vm(self, vm):
         pm, _ = self.places[vm]
-        need, real = self.need(vm), pm in self.real
-        two = 0.0
-        if vm in self.able and real:
-            others = [other for other in self.on(pm) if other != vm and other in self.able]
-            two = max(self.best(self.waiting, pm, [vm]), *(self.best(self.waiting, pm, [vm, one]) for one in others), 0)
+        demand = self.demand(vm)
+        targets = self.legal_targets(vm)[:MAX_TARGETS]
         return [
-            self.place[pm],
+            self.is_placeholder[pm],
             self.waiting.get(vm, 0.0),
-            self.share(0, need[0]),
-            self.share(1, need[1]),
-            self.largest(vm),
-            self.best(self.waiting, pm, [vm]) if real else 0.0,
-            two,
-            0.0 if self.place[pm] else self.best(self.blockers, pm, [vm]),
-            self.lack(pm, [vm]) if real else 0.0,
-            min(len(self.ways(vm)), 8) / 8,
-            min((self.spare(vm, *to) for to in self.ways(vm)[:8]), default=1.0),
-            self.places[vm] != self.start[vm],
-            False,
+            self.share(CPU_ROW, demand),
+            self.share(MEMORY_ROW, demand),
+            self.size(vm),
+            self.rank_if_gone(vm),
+            self.rank_if_two_gone(vm),
+            0.0 if self.is_placeholder[pm] else self.best_rank(self.blockers, pm, [vm]),
+            self.shortfall(pm, [vm]) if pm in self.real_pms else 0.0,
+            len(targets) / MAX_TARGETS,
+            min((self.mean_free_after(vm, *target) for target in targets), default=1.0),
+            self.places[vm] != self.start_places[vm],
+            False,  # only the stop slot has this flag
         ]
 
     def of_machine(self, pm):
-        held, active = self.on(pm), self.cluster.active[pm]
-        if pm not in self.real:
-            return [self.place[pm], 0, 0, 0, 0, 0, 0, min(len(held) / 16, 2), active]
-        room, vms = self.room(pm), [vm for vm in held if vm in self.able]
+        vms = self.vms_on(pm)
+        occupancy = min(len(vms) / VMS_PER_MACHINE, 2)
+        if pm not in self.real_pms:
+            return [self.is_placeholder[pm], 0, 0, 0, 0, 0, 0, occupancy, self.cluster.active[pm]]
+
+        free = self.free(pm)
+        movable_vms = self.movable_vms.intersection(vms)
         return [
             False,
-            self.share(0, room[0]),
-            self.share(1, room[1]),
-            self.best(self.waiting, pm),
-            max((self.of_vm(vm)[5] for vm in vms), default=0),
-            max((self.of_vm(vm)[6] for vm in vms), default=0),
-            self.lack(pm),
-            min(len(held) / 16, 2),
-            active,
+            self.share(CPU_ROW, free),
+            self.share(MEMORY_ROW, free),
+            self.best_rank(self.waiting, pm),
+            max(map(self.rank_if_gone, movable_vms), default=0),
+            max(map(self.rank_if_two_gone, movable_vms), default=0),
+            self.shortfall(pm),
+            occupancy,
+            self.cluster.active[pm],
         ]
 
     def of_cluster(self, steps_left):
-        machines = np.array([self.of_machine(pm) for pm in self.real], float)
+        machines = np.array([self.of_machine(pm) for pm in self.real_pms], float)
+        free_shares = machines[:, 1:3]
+        best_ranks = machines[:, 3:6]
+        n_waiting = len(self.waiting)
         return [
-            min(steps_left / max(len(self.waiting), 1) / 8, 1),
-            min(len(self.waiting) / 16, 1),
-            min(len(self.waiting) / len(self.real), 1),
-            *machines[:, 1:3].mean(0),
-            *machines[:, 3:6].max(0),
+            min(steps_left / max(n_waiting, 1) / MAX_STEPS_PER_VM, 1),
+            min(n_waiting / MAX_WAITING, 1),
+            min(n_waiting / len(self.real_pms), 1),
+            *free_shares.mean(axis=0),
+            *best_ranks.max(axis=0),
             max(self.blockers.values(), default=0),
-            np.log2(len(self.real)) / 10,
+            np.log2(len(self.real_pms)) / 10,
         ]
 
     def of_placement(self, vm, pm, variant):
-        gone = [vm] if self.places[vm][0] == pm else []
-        come = [(vm, variant)]
-        room, after = self.room(pm, gone, come), self.best(self.waiting, pm, gone, come)
-        others = [other for other in self.on(pm) if other != vm and may_move(self.cluster, other)]
-        return [
-            self.share(0, room[0]),
-            self.share(1, room[1]),
-            min([1.0, *(self.share(r, room[r]) for r in self.rows)]),
-            self.best(self.waiting, pm),
-            after,
-            max([after, *(self.best(self.waiting, pm, [*gone, other], come) for other in others)]),
-            self.best(self.blockers, pm, gone, come),
-            self.lack(pm, gone, come),
-            bool(gone),
-            not self.on(pm),
+        stays_on_machine = self.places[vm][0] == pm
+        leaving = [vm] if stays_on_machine else []
+        arriving = [(vm, variant)]
+        free = self.free(pm, leaving, arriving)
+
+        rank_after = self.best_rank(self.waiting, pm, leaving, arriving)
+        ranks_if_another_leaves = [
+            self.best_rank(self.waiting, pm, [*leaving, other], arriving)
+            for other in self.vms_on(pm)
+            if other != vm and may_move(self.cluster, other)
         ]
+        return [
+            self.share(CPU_ROW, free),
+            self.share(MEMORY_ROW, free),
+            min([1.0, *(self.share(row, free) for row in self.real_rows)]),
+            self.best_rank(self.waiting, pm),
+            rank_after,
+            max([rank_after, *ranks_if_another_leaves]),
+            self.best_rank(self.blockers, pm, leaving, arriving),
+            self.shortfall(pm, leaving, arriving),
+            stays_on_machine,
+            not self.vms_on(pm),
+        ]
+
+    def vms_on(self, pm):
+        return [vm for vm, (host, _) in enumerate(self.places) if host == pm]
+
+    def legal_targets(self, vm):
+        return [place for place in destinations(self.cluster, vm) if is_legal(self.cluster, self.places, vm, *place)]
+
+    def demand(self, vm, variant=0):
+        return self.cluster.demand[self.cluster.shape_of[vm], variant]
+
+    def share(self, row, amounts):
+        """Return the amount in a row as a share of an average machine, or 0 if the row is no real resource."""
+        return amounts[row] / self.mean_capacity[row] if row in self.real_rows else 0.0
+
+    def size(self, vm):
+        """Return the VM's largest share of any resource."""
+        demand = self.demand(vm)
+        return max(self.share(row, demand) for row in range(len(demand)))
+
+    def free(self, pm, leaving=(), arriving=()):
+        released = sum(self.demand(vm, self.places[vm][1]) for vm in leaving)
+        taken = sum(self.demand(vm, variant) for vm, variant in arriving)
+        return np.array(free_resources(self.cluster, self.places, pm)) + released - taken
+
+    def mean_free_after(self, vm, pm, variant):
+        """Return the mean free share of the machine's resources once the VM has arrived."""
+        free = np.maximum(self.free(pm, arriving=[(vm, variant)]), 0)
+        return min(np.mean([self.share(row, free) for row in self.real_rows]), 1)
+
+    def shortfall(self, pm, leaving=(), arriving=()):
+        """Return the largest fraction of the next waiting VM's demand that the machine lacks, from -1 to 1."""
+        if self.next_vm is None:
+            return 0.0
+
+        demand = self.demand(self.next_vm)
+        free = self.free(pm, leaving, arriving)
+        fractions = [(demand[row] - free[row]) / demand[row] for row in self.real_rows if demand[row] > 0]
+        return min(max([-1.0, *fractions]), 1.0)
+
+    def best_rank(self, ranks, pm, leaving=(), arriving=()):
+        """Return the highest of the ranks among the VMs from elsewhere that would fit on the machine."""
+        free = self.free(pm, leaving, arriving)
+
+        def fits(vm):
+            n_variants = self.cluster.n_variants[self.cluster.shape_of[vm]]
+            demands = [self.demand(vm, variant) for variant in range(n_variants)]
+            has_room = any(((demand == 0) | (demand <= free)).all() for demand in demands)
+            return has_room and self.places[vm][0] != pm and may_run_on(self.cluster, self.places, vm, pm)
+
+        return max((rank for vm, rank in ranks.items() if fits(vm)), default=0.0)
+
+    def rank_if_gone(self, vm):
+        """Return the rank of the best waiting VM that fits once this VM has left its machine."""
+        pm, _ = self.places[vm]
+        return self.best_rank(self.waiting, pm, [vm]) if pm in self.real_pms else 0.0
+
+    def rank_if_two_gone(self, vm):
+        """Return the rank of the best waiting VM that fits once this VM and at most one neighbour have left."""
+        pm, _ = self.places[vm]
+        if vm not in self.movable_vms or pm not in self.real_pms:
+            return 0.0
+
+        neighbours = self.movable_vms.intersection(self.vms_on(pm)) - {vm}
+        return max([self.rank_if_gone(vm), *(self.best_rank(self.waiting, pm, [vm, other]) for other in neighbours)])

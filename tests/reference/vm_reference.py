@@ -1,11 +1,13 @@
-"""VM rescheduling by definition, slow and obvious: what assignments are worth, what is legal, and all there is to try.
+"""VM rescheduling by its definitions, slow and obvious: the objective, the legal moves, and brute-force search.
 
-Two readings of "best": over all sequences of at most `max_moves` legal moves, and over all assignments that
-displace at most as many VMs and are legal once reached. The second can only be lower; the two agree where an
-order of legal moves exists without helpers.
+There are two searches. `after_sequences` tries all sequences of at most `max_moves` legal moves. `after_displacing`
+tries all assignments that displace at most as many VMs and are legal once reached. The second can find a lower
+objective, because VMs that block each other may need an extra move to trade places.
 """
 
+from collections.abc import Iterator
 from itertools import combinations, product
+from typing import NamedTuple
 
 import numpy as np
 
@@ -14,210 +16,272 @@ from allocenv.problems.vm.objective import TYPICAL_MOVE, Rules
 
 Places = tuple[tuple[int, int], ...]  # (machine, variant) of each VM
 
-
-def home(cluster: Cluster) -> Places:
-    return tuple(zip(cluster.bin_of.tolist(), cluster.variant_of.tolist(), strict=True))
+SQUARE_SCALE = 1024  # the model rounds each squared load down to a multiple of 1 / SQUARE_SCALE
 
 
-def free(cluster: Cluster, places: Places, pm: int, without: int = -1) -> list[int]:
-    left = [int(x) for x in cluster.capacity[:, pm]]
-    for vm, (at, variant) in enumerate(places):
-        if at == pm and vm != without:
-            need = cluster.demand[cluster.shape_of[vm], variant]
-            left = [x - int(d) for x, d in zip(left, need, strict=True)]
-    return left
+class Effort(NamedTuple):
+    """The number of moves and their total cost, to reach an assignment."""
+
+    n_moves: int
+    cost: float
 
 
-def objective(cluster: Cluster, rules: Rules, places: Places) -> float:
-    active = [n for n in range(cluster.n_pms) if cluster.active[n]]
-    left = {n: free(cluster, places, n) for n in active}
-    total = 0.0
-    for r, size, nodes, weight in zip(
-        rules.term_resource, rules.term_chunk, rules.term_nodes, rules.term_weight, strict=True
-    ):
-        rows = [r] if nodes == 0 else [r + k * rules.n_cell_resources for k in range(rules.n_cells)]
-        amount = sum(left[n][row] for n in active for row in rows)
-        chunks = 0
-        for n in active:
-            fit = [left[n][row] // int(size) for row in rows]
-            if nodes == 2:
-                while sum(x > 0 for x in fit) >= 2:  # a pair at a time, from the two fullest cells
-                    a, b = sorted(range(len(fit)), key=lambda i: -fit[i])[:2]
-                    fit[a] -= 1
-                    fit[b] -= 1
-                    chunks += 1
-            else:
-                chunks += sum(fit)
-        if amount > 0:
-            total += weight * (1 - int(size) * max(int(nodes), 1) * chunks / amount)
-    total += rules.load_weight * sum(imbalance(cluster, rows, left) for rows in rules.load_rows)
-    empty = sum(all(at != n for at, _ in places) for n in active)
-    return total - rules.empty_weight * empty / max(len(active), 1)
+class Term(NamedTuple):
+    """One fragment rate in the objective."""
+
+    rows: list[int]  # the rows of the resource in `cluster.capacity`: one per cell, or one for the whole machine
+    part_size: int
+    n_parts: int  # a chunk takes one part from each of so many different rows
+    weight: float
 
 
-def imbalance(cluster: Cluster, rows: list[int], left: dict[int, list[int]]) -> float:
-    """Variance of the machines' use of a resource, weighted by capacity. Squares are rounded down."""
-    rows = [r for r in rows if r >= 0]
-    offered = {n: sum(int(cluster.capacity[r, n]) for r in rows) for n in left}
-    used = {n: offered[n] - sum(left[n][r] for r in rows) for n in left}
-    if not sum(offered.values()):
-        return 0.0
-    mean = sum(used.values()) / sum(offered.values())
-    squares = sum(1024 * used[n] ** 2 // offered[n] for n in left if offered[n]) / 1024
-    return squares / sum(offered.values()) - mean**2
-
-
-def unit(cluster: Cluster, rules: Rules) -> float:
-    """Objective of the most valuable chunk or emptied machine."""
-    active = [n for n in range(cluster.n_pms) if cluster.active[n]]
-    values = [rules.empty_weight / max(len(active), 1)]
-    values.append(TYPICAL_MOVE * rules.load_weight * len(rules.load_rows) / max(len(active), 1))
-    for r, size, nodes, weight in zip(
-        rules.term_resource, rules.term_chunk, rules.term_nodes, rules.term_weight, strict=True
-    ):
-        rows = [r] if nodes == 0 else [r + k * rules.n_cell_resources for k in range(rules.n_cells)]
-        amount = sum(free(cluster, home(cluster), n)[row] for n in active for row in rows)
-        values.append(weight * int(size) * max(int(nodes), 1) / amount if amount else 0.0)
-    return max(values) or 1.0
-
-
-def domain(cluster: Cluster, group: int, pm: int) -> int:
-    return int(cluster.rack_of[pm]) if cluster.group_scope[group] else pm
-
-
-def groups(cluster: Cluster, vm: int) -> list[int]:
-    return [int(g) for g in cluster.group_of[vm] if g >= 0]
-
-
-def others(cluster: Cluster, places: Places, vm: int, group: int, pm: int) -> int:
-    """Other members of the group in the machine's domain."""
-    where = domain(cluster, group, pm)
-    return sum(
-        m != vm and group in groups(cluster, m) and domain(cluster, group, at) == where
-        for m, (at, _) in enumerate(places)
-    )
-
-
-def may_move(cluster: Cluster, vm: int) -> bool:
-    return bool(cluster.movable[vm] and cluster.active[cluster.bin_of[vm]])
-
-
-def may_be(cluster: Cluster, places: Places, vm: int, pm: int, variant: int) -> bool:
-    """Whether the VM, wherever it is, may have come to the place last of all."""
-    if not (cluster.active[pm] and cluster.allowed[cluster.class_of[vm], pm]):
-        return False
-    need = cluster.demand[cluster.shape_of[vm], variant]
-    left = free(cluster, places, pm, without=vm)
-    return all(d <= x for d, x in zip(need, left, strict=True) if d > 0) and all(
-        others(cluster, places, vm, g, pm) < cluster.group_limit[g] for g in groups(cluster, vm)
-    )
-
-
-def destinations(cluster: Cluster, vm: int) -> list[tuple[int, int]]:
-    variants = range(int(cluster.n_variants[cluster.shape_of[vm]]))
-    return [(pm, v) for pm in range(cluster.n_pms) for v in variants]
-
-
-def after_sequences(cluster: Cluster, max_moves: int) -> dict[Places, tuple[int, float]]:
-    """Every state that at most `max_moves` legal moves lead to: fewest moves, and least cost."""
-    known = {home(cluster): (0, 0.0)}
-    edge = dict(known)
-    for step in range(1, max_moves + 1):
-        reached: dict[Places, tuple[int, float]] = {}
-        for places, (_, cost) in edge.items():
-            for vm in range(cluster.n_vms):
-                if not may_move(cluster, vm):
-                    continue
-                for pm, variant in destinations(cluster, vm):
-                    if (pm, variant) == places[vm] or not may_be(cluster, places, vm, pm, variant):
-                        continue
-                    new = (*places[:vm], (pm, variant), *places[vm + 1 :])
-                    paid = cost + float(cluster.cost[vm])
-                    if new not in reached or paid < reached[new][1]:
-                        reached[new] = (step, paid)
-        edge = {}
-        for places, (moves, cost) in reached.items():
-            if places not in known or cost < known[places][1]:
-                fewest = min(moves, known[places][0]) if places in known else moves
-                known[places] = (fewest, cost)
-                edge[places] = known[places]
-    return known
-
-
-def after_displacing(cluster: Cluster, max_moves: int) -> dict[Places, tuple[int, float]]:
-    """Every assignment that displaces at most `max_moves` VMs and is legal once reached: moves and cost."""
-    start = home(cluster)
-    able = [vm for vm in range(cluster.n_vms) if may_move(cluster, vm)]
-    found = {}
-    for n in range(max_moves + 1):
-        for vms in combinations(able, n):
-            for goals in product(*(destinations(cluster, vm) for vm in vms)):
-                if any(goal == start[vm] for vm, goal in zip(vms, goals, strict=True)):
-                    continue
-                places = list(start)
-                for vm, goal in zip(vms, goals, strict=True):
-                    places[vm] = goal
-                now = tuple(places)
-                if all(may_be(cluster, now, vm, *now[vm]) for vm in vms):
-                    found[now] = (n, sum(float(cluster.cost[vm]) for vm in vms))
-    return found
-
-
-def lowest(cluster: Cluster, rules: Rules, states: dict[Places, tuple[int, float]]) -> float:
-    """The lowest objective plus price of moves among the states."""
-    price = rules.move_price * unit(cluster, rules)
-    return min(objective(cluster, rules, places) + price * cost for places, (_, cost) in states.items())
-
-
-def fewest(cluster: Cluster, rules: Rules, states: dict[Places, tuple[int, float]]) -> int | None:
-    """The fewest moves to a state with an objective at the goal, if there is one."""
-    counts = [n for places, (n, _) in states.items() if objective(cluster, rules, places) <= rules.goal]
-    return min(counts, default=None)
-
-
-# The same for a cluster as it is, or for VMs given as arrays.
+# Assignments
 
 
 def as_places(bin_of: object, variant_of: object) -> Places:
     return tuple(zip(np.asarray(bin_of).tolist(), np.asarray(variant_of).tolist(), strict=True))
 
 
-def value(cluster: Cluster, rules: Rules) -> float:
-    """The objective of the cluster as it is."""
-    return objective(cluster, rules, home(cluster))
+def home(cluster: Cluster) -> Places:
+    """Return the places of the VMs before any move."""
+    return as_places(cluster.bin_of, cluster.variant_of)
 
 
-def price(cluster: Cluster, rules: Rules, places: Places) -> float:
-    """What the displaced VMs cost, in the objective's unit."""
-    displaced = [vm for vm, (now, then) in enumerate(zip(places, home(cluster), strict=True)) if now != then]
-    return unit(cluster, rules) * rules.move_price * sum(float(cluster.cost[vm]) for vm in displaced)
-
-
-def is_legal(cluster: Cluster, places: Places, vm: int, pm: int, variant: int) -> bool:
-    """Whether the VM may move there now."""
-    return (pm, variant) != places[vm] and may_move(cluster, vm) and may_be(cluster, places, vm, pm, variant)
-
-
-def legal_moves(cluster: Cluster, places: Places) -> list[tuple[int, int, int]]:
-    return [
-        (vm, pm, variant)
-        for vm in range(cluster.n_vms)
-        for pm, variant in destinations(cluster, vm)
-        if is_legal(cluster, places, vm, pm, variant)
-    ]
+def with_move(places: Places, vm: int, pm: int, variant: int) -> Places:
+    return (*places[:vm], (pm, variant), *places[vm + 1 :])
 
 
 def moved(cluster: Cluster, vm: int, pm: int, variant: int) -> Cluster:
-    """The cluster after the move."""
-    bin_of, variant_of = cluster.bin_of.copy(), cluster.variant_of.copy()
-    bin_of[vm], variant_of[vm] = pm, variant
+    """Return the cluster after the move."""
+    bin_of = cluster.bin_of.copy()
+    variant_of = cluster.variant_of.copy()
+    bin_of[vm] = pm
+    variant_of[vm] = variant
     return cluster.with_placement(bin_of, variant_of)
 
 
+def free_resources(cluster: Cluster, places: Places, pm: int, without_vm: int = -1) -> list[int]:
+    """Return the free amount in each row of a machine."""
+    free = cluster.capacity[:, pm].tolist()
+    for vm, (host, variant) in enumerate(places):
+        if host == pm and vm != without_vm:
+            demand = cluster.demand[cluster.shape_of[vm], variant].tolist()
+            free = [amount - needed for amount, needed in zip(free, demand, strict=True)]
+    return free
+
+
+# The objective
+
+
+def objective(cluster: Cluster, rules: Rules, places: Places) -> float:
+    """Return the weighted fragment rates plus the imbalance, minus the share of empty machines."""
+    free = _free_on_active_machines(cluster, places)
+
+    total = 0.0
+    for term in _terms(rules):
+        if total_free := _total_free(term, free):
+            n_chunks = sum(_count_chunks(term, amounts) for amounts in free.values())
+            total += term.weight * (1 - term.part_size * term.n_parts * n_chunks / total_free)
+
+    total += rules.load_weight * sum(_imbalance(cluster, rows, free) for rows in rules.load_rows)
+
+    n_empty = len(free.keys() - {host for host, _ in places})
+    return total - rules.empty_weight * n_empty / max(len(free), 1)
+
+
+def value(cluster: Cluster, rules: Rules) -> float:
+    """Return the objective of the cluster as it is."""
+    return objective(cluster, rules, home(cluster))
+
+
+def reward_unit(cluster: Cluster, rules: Rules) -> float:
+    """Return by how much the most valuable chunk, emptied machine or balancing move lowers the objective."""
+    free = _free_on_active_machines(cluster, home(cluster))
+    n_active = max(len(free), 1)
+
+    gains = [rules.empty_weight / n_active, TYPICAL_MOVE * rules.load_weight * len(rules.load_rows) / n_active]
+    for term in _terms(rules):
+        if total_free := _total_free(term, free):
+            gains.append(term.weight * term.part_size * term.n_parts / total_free)
+    return max(gains) or 1.0
+
+
+def price(cluster: Cluster, rules: Rules, places: Places) -> float:
+    """Return the cost of the displaced VMs, in the objective's unit."""
+    start = home(cluster)
+    cost = sum(float(cluster.cost[vm]) for vm, place in enumerate(places) if place != start[vm])
+    return reward_unit(cluster, rules) * rules.move_price * cost
+
+
+def _terms(rules: Rules) -> Iterator[Term]:
+    columns = zip(rules.term_resource, rules.term_chunk, rules.term_nodes, rules.term_weight, strict=True)
+    for resource, part_size, n_nodes, weight in columns:
+        cell_rows = [resource + cell * rules.n_cell_resources for cell in range(rules.n_cells)]
+        yield Term(cell_rows if n_nodes else [resource], int(part_size), max(int(n_nodes), 1), weight)
+
+
+def _free_on_active_machines(cluster: Cluster, places: Places) -> dict[int, list[int]]:
+    return {pm: free_resources(cluster, places, pm) for pm in range(cluster.n_pms) if cluster.active[pm]}
+
+
+def _total_free(term: Term, free: dict[int, list[int]]) -> int:
+    return sum(amounts[row] for amounts in free.values() for row in term.rows)
+
+
+def _count_chunks(term: Term, free: list[int]) -> int:
+    """Count the chunks that fit on one machine."""
+    parts = [free[row] // term.part_size for row in term.rows]
+    if term.n_parts == 1:
+        return sum(parts)
+
+    # Take one pair at a time from the two cells with the most room.
+    n_chunks = 0
+    while sum(count > 0 for count in parts) >= 2:
+        parts.sort(reverse=True)
+        parts[0] -= 1
+        parts[1] -= 1
+        n_chunks += 1
+    return n_chunks
+
+
+def _imbalance(cluster: Cluster, rows: list[int], free: dict[int, list[int]]) -> float:
+    """Return the variance of the machines' use of a resource, weighted by their capacity."""
+    rows = [row for row in rows if row >= 0]
+    capacity = {pm: sum(int(cluster.capacity[row, pm]) for row in rows) for pm in free}
+    used = {pm: capacity[pm] - sum(free[pm][row] for row in rows) for pm in free}
+
+    total_capacity = sum(capacity.values())
+    if not total_capacity:
+        return 0.0
+
+    mean = sum(used.values()) / total_capacity
+    squares = sum(SQUARE_SCALE * used[pm] ** 2 // capacity[pm] for pm in free if capacity[pm]) / SQUARE_SCALE
+    return squares / total_capacity - mean**2
+
+
+# Legal moves
+
+
+def may_move(cluster: Cluster, vm: int) -> bool:
+    return bool(cluster.movable[vm] and cluster.active[cluster.bin_of[vm]])
+
+
+def may_run_on(cluster: Cluster, places: Places, vm: int, pm: int) -> bool:
+    """Return whether the placement rules, apart from capacity, allow the VM on the machine."""
+    if not (cluster.active[pm] and cluster.allowed[cluster.class_of[vm], pm]):
+        return False
+
+    return all(
+        _count_other_members(cluster, places, vm, group, pm) < cluster.group_limit[group]
+        for group in _groups_of(cluster, vm)
+    )
+
+
+def fits(cluster: Cluster, places: Places, vm: int, pm: int, variant: int) -> bool:
+    """Return whether the VM may enter a place while all other VMs stay where they are."""
+    if not may_run_on(cluster, places, vm, pm):
+        return False
+
+    demand = cluster.demand[cluster.shape_of[vm], variant]
+    free = free_resources(cluster, places, pm, without_vm=vm)
+    return all(needed <= amount for needed, amount in zip(demand, free, strict=True) if needed > 0)
+
+
+def is_legal(cluster: Cluster, places: Places, vm: int, pm: int, variant: int) -> bool:
+    """Return whether the VM may move there now."""
+    return (pm, variant) != places[vm] and may_move(cluster, vm) and fits(cluster, places, vm, pm, variant)
+
+
+def destinations(cluster: Cluster, vm: int) -> list[tuple[int, int]]:
+    """Return every (machine, variant) of the VM, legal or not."""
+    n_variants = int(cluster.n_variants[cluster.shape_of[vm]])
+    return list(product(range(cluster.n_pms), range(n_variants)))
+
+
+def all_moves(cluster: Cluster) -> list[tuple[int, int, int]]:
+    """Return every move (VM, machine, variant), legal or not."""
+    return [(vm, pm, variant) for vm in range(cluster.n_vms) for pm, variant in destinations(cluster, vm)]
+
+
+def legal_moves(cluster: Cluster, places: Places) -> list[tuple[int, int, int]]:
+    return [move for move in all_moves(cluster) if is_legal(cluster, places, *move)]
+
+
 def replay(cluster: Cluster, moves: object) -> Places:
-    """Where the VMs are after the moves, each of which has to be legal at its turn."""
+    """Return the places of the VMs after the moves, and assert that each move is legal at its turn."""
     places = home(cluster)
-    for step, (vm, pm, variant) in enumerate(np.asarray(moves).tolist()):
-        assert is_legal(cluster, places, vm, pm, variant), f"move {step}: {vm, pm, variant}"
-        places = (*places[:vm], (pm, variant), *places[vm + 1 :])
+    for step, move in enumerate(np.asarray(moves).tolist()):
+        assert is_legal(cluster, places, *move), f"move {step}: {move}"
+        places = with_move(places, *move)
     return places
+
+
+def _groups_of(cluster: Cluster, vm: int) -> list[int]:
+    return [int(group) for group in cluster.group_of[vm] if group >= 0]
+
+
+def _count_other_members(cluster: Cluster, places: Places, vm: int, group: int, pm: int) -> int:
+    """Count the group's other members on the machine, or in its rack if that is the group's scope."""
+
+    def domain(machine: int) -> int:
+        return int(cluster.rack_of[machine]) if cluster.group_scope[group] else machine
+
+    return sum(
+        other != vm and group in _groups_of(cluster, other) and domain(host) == domain(pm)
+        for other, (host, _) in enumerate(places)
+    )
+
+
+# Brute-force search
+
+
+def after_sequences(cluster: Cluster, max_moves: int) -> dict[Places, Effort]:
+    """Return every assignment that at most `max_moves` legal moves lead to, with its fewest moves and lowest cost."""
+    efforts = {home(cluster): Effort(0, 0.0)}
+    frontier = {home(cluster): 0.0}  # the assignments that the last step reached first or more cheaply, and their cost
+
+    for n_moves in range(1, max_moves + 1):
+        costs: dict[Places, float] = {}
+        for places, cost in frontier.items():
+            for vm, pm, variant in legal_moves(cluster, places):
+                successor = with_move(places, vm, pm, variant)
+                costs[successor] = min(costs.get(successor, np.inf), cost + float(cluster.cost[vm]))
+
+        frontier = {}
+        for places, cost in costs.items():
+            known = efforts.get(places, Effort(n_moves, np.inf))
+            if cost < known.cost:
+                efforts[places] = Effort(known.n_moves, cost)
+                frontier[places] = cost
+    return efforts
+
+
+def after_displacing(cluster: Cluster, max_moves: int) -> dict[Places, Effort]:
+    """Return every assignment that displaces at most `max_moves` VMs and is legal once reached."""
+    start = home(cluster)
+    movable_vms = [vm for vm in range(cluster.n_vms) if may_move(cluster, vm)]
+    targets_of = {vm: [place for place in destinations(cluster, vm) if place != start[vm]] for vm in movable_vms}
+
+    efforts = {}
+    for n_moves in range(max_moves + 1):
+        for vms in combinations(movable_vms, n_moves):
+            for targets in product(*(targets_of[vm] for vm in vms)):
+                places = start
+                for vm, target in zip(vms, targets, strict=True):
+                    places = with_move(places, vm, *target)
+
+                if all(fits(cluster, places, vm, *places[vm]) for vm in vms):
+                    efforts[places] = Effort(n_moves, sum(float(cluster.cost[vm]) for vm in vms))
+    return efforts
+
+
+def lowest_value(cluster: Cluster, rules: Rules, efforts: dict[Places, Effort]) -> float:
+    """Return the lowest sum of objective and move price among the assignments."""
+    price_per_cost = rules.move_price * reward_unit(cluster, rules)
+    return min(objective(cluster, rules, places) + price_per_cost * effort.cost for places, effort in efforts.items())
+
+
+def fewest_moves(cluster: Cluster, rules: Rules, efforts: dict[Places, Effort]) -> int | None:
+    """Return the fewest moves to an assignment that reaches the goal, or None if none does."""
+    counts = [effort.n_moves for places, effort in efforts.items() if objective(cluster, rules, places) <= rules.goal]
+    return min(counts, default=None)

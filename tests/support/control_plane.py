@@ -26,37 +26,39 @@ INSTALLED = all(map(shutil.which, PROGRAMS))
 CONTROLLERS = (
     "deployment,replicaset,statefulset,daemonset,job,resourcequota,disruption,serviceaccount,persistentvolume-binder"
 )
-ENDING = 1.0  # seconds that a deleted pod keeps its room
+TERMINATION_SECONDS = 1.0  # for this long, a deleted pod still occupies its node
 
 
 class ControlPlane:
     """Client of the cluster, with the rights of an administrator."""
 
     def __init__(self, folder: Path, port: int) -> None:
-        self.folder, self.address, self.token = folder, f"https://127.0.0.1:{port}", secrets.token_hex()
+        self.folder = folder
+        self.address = f"https://127.0.0.1:{port}"
+        self.token = secrets.token_hex()
         self.env = {**os.environ, "KUBECONFIG": str(folder / "config"), "HOME": str(folder), "CONTEXT": "test"}
         trusted = ssl.create_default_context(cafile=folder / "cert.pem")
         self._opener = build_opener(ProxyHandler({}), HTTPSHandler(context=trusted))
 
     def kubectl(self, *arguments: str, text: str = "") -> str:
-        done = subprocess.run(["kubectl", *arguments], env=self.env, input=text, capture_output=True, text=True)
-        assert done.returncode == 0, done.stderr
-        return done.stdout
+        process = subprocess.run(["kubectl", *arguments], env=self.env, input=text, capture_output=True, text=True)
+        assert process.returncode == 0, process.stderr
+        return process.stdout
 
     def request(self, method: str, path: str, body: Json | None = None) -> Json:
-        kind = "application/strategic-merge-patch+json" if method == "PATCH" else "application/json"
-        headers = {"Authorization": f"Bearer {self.token}", "Content-Type": kind}
+        content_type = "application/strategic-merge-patch+json" if method == "PATCH" else "application/json"
+        headers = {"Authorization": f"Bearer {self.token}", "Content-Type": content_type}
         data = None if body is None else json.dumps(body).encode()
-        with self._opener.open(Request(self.address + path, data, headers, method=method), timeout=60) as answer:
-            return json.load(answer)
+        with self._opener.open(Request(self.address + path, data, headers, method=method), timeout=60) as response:
+            return json.load(response)
 
     def pods(self) -> list[Json]:
         return self.request("GET", "/api/v1/pods")["items"]
 
     def create(self, *items: Json) -> None:
-        """Create the objects, and wait for what follows from them."""
-        listed = {"apiVersion": "v1", "kind": "List", "items": [{"apiVersion": "v1", **item} for item in items]}
-        self.kubectl("create", "--validate=false", "-f", "-", text=json.dumps(listed))
+        """Create the objects, and wait until the cluster has settled."""
+        document = {"apiVersion": "v1", "kind": "List", "items": [{"apiVersion": "v1", **item} for item in items]}
+        self.kubectl("create", "--validate=false", "-f", "-", text=json.dumps(document))
         self.settle()
 
     def settle(self) -> None:
@@ -66,8 +68,8 @@ class ControlPlane:
             pods = self.pods()
             owners = self.request("GET", "/apis/apps/v1/deployments")["items"]
             time.sleep(0.7)
-            made = all(one["status"].get("replicas", 0) == one["spec"]["replicas"] for one in owners)
-            return made and pods == self.pods() and all(map(_is_settled, pods))
+            has_all_pods = all(owner["status"].get("replicas", 0) == owner["spec"]["replicas"] for owner in owners)
+            return has_all_pods and pods == self.pods() and all(map(_is_settled, pods))
 
         wait_for(is_quiet)
 
@@ -90,14 +92,15 @@ class ControlPlane:
 
     def play_kubelets(self, stop: threading.Event) -> None:
         """Report pods that have a node as ready, and remove those that were deleted."""
-        deleted: dict[str, float] = {}
+        deletion_times: dict[str, float] = {}
         while not stop.wait(0.3):
             with suppress(OSError):  # a pod may be gone by now
                 for pod in self.pods():
-                    about = pod["metadata"]
-                    path = f"/api/v1/namespaces/{about['namespace']}/pods/{about['name']}"
-                    if "deletionTimestamp" in about:
-                        if time.monotonic() > deleted.setdefault(about["uid"], time.monotonic()) + ENDING:
+                    metadata = pod["metadata"]
+                    path = f"/api/v1/namespaces/{metadata['namespace']}/pods/{metadata['name']}"
+                    if "deletionTimestamp" in metadata:
+                        deleted_at = deletion_times.setdefault(metadata["uid"], time.monotonic())
+                        if time.monotonic() > deleted_at + TERMINATION_SECONDS:
                             self.request("DELETE", path, {"gracePeriodSeconds": 0})
                     elif "nodeName" in pod["spec"] and pod["status"]["phase"] == "Pending":
                         status = {"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]}
@@ -110,14 +113,14 @@ def _is_settled(pod: Json) -> bool:
     return "deletionTimestamp" not in pod["metadata"] and (status["phase"] == "Running" or refused)
 
 
-def wait_for(holds: Callable[[], object], seconds: float = 180.0) -> None:
-    until = time.monotonic() + seconds
-    while time.monotonic() < until:
+def wait_for(condition: Callable[[], object], seconds: float = 180.0) -> None:
+    deadline = time.monotonic() + seconds
+    while time.monotonic() < deadline:
         with suppress(OSError):
-            if holds():
+            if condition():
                 return
         time.sleep(0.2)
-    raise TimeoutError(f"Waited {seconds} s for {holds.__qualname__}.")
+    raise TimeoutError(f"Waited {seconds} s for {condition.__qualname__}.")
 
 
 def _free_ports(n: int) -> list[int]:
@@ -128,11 +131,12 @@ def _free_ports(n: int) -> list[int]:
 @contextmanager
 def control_plane(folder: Path) -> Iterator[ControlPlane]:
     """Start a cluster without nodes; its files and logs are in the folder."""
-    port, clients, peers = _free_ports(3)
-    keys = "req -x509 -newkey rsa:2048 -nodes -keyout key.pem -out cert.pem -subj /CN=test"
-    keys += " -addext subjectAltName=IP:127.0.0.1"
-    subprocess.run(["openssl", *keys.split()], cwd=folder, check=True, capture_output=True)
-    plane, etcd, stop = ControlPlane(folder, port), f"http://127.0.0.1:{clients}", threading.Event()
+    port, client_port, peer_port = _free_ports(3)
+    openssl_options = "req -x509 -newkey rsa:2048 -nodes -keyout key.pem -out cert.pem -subj /CN=test"
+    openssl_options += " -addext subjectAltName=IP:127.0.0.1"
+    subprocess.run(["openssl", *openssl_options.split()], cwd=folder, check=True, capture_output=True)
+
+    plane = ControlPlane(folder, port)
     (folder / "tokens.csv").write_text(f"{plane.token},admin,admin,system:masters\n")
     config = {
         "apiVersion": "v1",
@@ -143,6 +147,9 @@ def control_plane(folder: Path) -> Iterator[ControlPlane]:
         "users": [{"name": "admin", "user": {"token": plane.token}}],
     }
     (folder / "config").write_text(json.dumps(config))
+
+    etcd = f"http://127.0.0.1:{client_port}"
+    peer = f"http://127.0.0.1:{peer_port}"
     with ExitStack() as stack:
 
         def start(command: str) -> None:
@@ -152,8 +159,8 @@ def control_plane(folder: Path) -> Iterator[ControlPlane]:
 
         start(
             f"etcd --unsafe-no-fsync --listen-client-urls {etcd} --advertise-client-urls {etcd} "
-            f"--listen-peer-urls http://127.0.0.1:{peers} --initial-advertise-peer-urls http://127.0.0.1:{peers} "
-            f"--initial-cluster default=http://127.0.0.1:{peers}"
+            f"--listen-peer-urls {peer} --initial-advertise-peer-urls {peer} "
+            f"--initial-cluster default={peer}"
         )
         start(
             f"kube-apiserver --etcd-servers {etcd} --secure-port {port} --bind-address 127.0.0.1 "
@@ -164,10 +171,13 @@ def control_plane(folder: Path) -> Iterator[ControlPlane]:
             "--disable-admission-plugins TaintNodesByCondition,StorageObjectInUseProtection"
         )
         wait_for(lambda: plane.request("GET", "/api/v1/namespaces/default"))
-        common = "--kubeconfig config --leader-elect=false --secure-port 0 --kube-api-qps 200"
-        start(f"kube-controller-manager {common} --controllers {CONTROLLERS} --pvclaimbinder-sync-period 1s")
-        start(f"kube-scheduler {common}")
+
+        common_options = "--kubeconfig config --leader-elect=false --secure-port 0 --kube-api-qps 200"
+        start(f"kube-controller-manager {common_options} --controllers {CONTROLLERS} --pvclaimbinder-sync-period 1s")
+        start(f"kube-scheduler {common_options}")
         wait_for(lambda: plane.request("GET", "/api/v1/namespaces/default/serviceaccounts/default"))
+
+        stop = threading.Event()
         kubelets = threading.Thread(target=plane.play_kubelets, args=(stop,))
         kubelets.start()
         stack.callback(kubelets.join)
@@ -177,11 +187,11 @@ def control_plane(folder: Path) -> Iterator[ControlPlane]:
 
 def workload(name: str, replicas: int, cpu: str, kind: str = "Deployment", memory: str = "64Mi", **spec: Any) -> Json:
     """Return a Deployment, StatefulSet or DaemonSet with the label app=name; `spec` holds fields of its pods."""
-    asks = {"requests": {"cpu": cpu, "memory": memory}}
-    container = {"name": "main", "image": "none", "resources": asks, "ports": spec.pop("ports", [])}
+    resources = {"requests": {"cpu": cpu, "memory": memory}}
+    container = {"name": "main", "image": "none", "resources": resources, "ports": spec.pop("ports", [])}
     template = {"metadata": {"labels": {"app": name}}, "spec": {"containers": [container], **spec}}
-    own = {"replicas": replicas, "selector": {"matchLabels": {"app": name}}, "template": template}
-    return {"apiVersion": "apps/v1", "kind": kind, "metadata": {"name": name}, "spec": own}
+    workload_spec = {"replicas": replicas, "selector": {"matchLabels": {"app": name}}, "template": template}
+    return {"apiVersion": "apps/v1", "kind": kind, "metadata": {"name": name}, "spec": workload_spec}
 
 
 def disruption_budget(app: str, unavailable: int) -> Json:

@@ -27,92 +27,117 @@ from tests.reference.kubernetes_scheduler import ReferenceScheduler
 from tests.support.fuzz_documents import mutated_json
 from tests.support.kubernetes_clusters import random_cluster
 
-ALLOW = ((), ("jobs",), ("memory-volumes",), ("local-volumes", "jobs"))
-STEPS = 30
+ALLOW_OPTIONS = ((), ("jobs",), ("memory-volumes",), ("local-volumes", "jobs"))
+MAX_MOVES = 20
+N_RANDOM_STEPS = 30
+REPORT_EVERY = 1000
 
 
-def refused_steps(seed: int, count: Counter[str], mutated: bool = False) -> list[str]:
-    """Return what the reference refuses of a plan and of a random walk; `count` says how much it saw."""
+def refused_steps(seed: int, counts: Counter[str], mutated: bool = False) -> list[str]:
+    """Return the reference's objections to a plan and to a random walk, and count what was checked in `counts`."""
     document = random_cluster(seed, waiting=0.15 * (seed % 2), cordoned=0.15 * (seed % 5 == 0))
-    allow = ALLOW[seed // 2 % len(ALLOW)]
+    allow = ALLOW_OPTIONS[seed // 2 % len(ALLOW_OPTIONS)]
     content = json.dumps(document).encode()
     if mutated:
         content = mutated_json(content, random.Random(seed))
-    count["clusters"] += 1
+
+    counts["clusters"] += 1
     try:
         snapshot = read_kubernetes(Path("x"), content, allow)
     except ValueError as error:
-        count["errors"] += 1
-        return [] if mutated and str(error).startswith("x: ") and "\n" not in str(error) else [repr(error)]
-    objective = "empty" if snapshot.with_placeholders is None else "pending"
-    cluster = searched = prepare_for_objective(snapshot, objective)
+        counts["errors"] += 1
+        is_one_clear_line = str(error).startswith("x: ") and "\n" not in str(error)
+        return [] if mutated and is_one_clear_line else [repr(error)]
+
     drained = snapshot.pm_ids[:1] if seed % 3 == 0 else ()
     if drained:
-        objective, cluster = "empty", close_machines(snapshot, drained)
-        searched = evacuate(cluster, drained)
-    if not searched.movable.any():
+        objective = "empty"
+        cluster = close_machines(snapshot, drained)
+        search_cluster = evacuate(cluster, drained)
+    else:
+        objective = "empty" if snapshot.with_placeholders is None else "pending"
+        cluster = prepare_for_objective(snapshot, objective)
+        search_cluster = cluster
+    if not search_cluster.movable.any():
         return []
-    problem = planning_problem(cluster, objective, 20)
-    target = problem if searched is cluster else planning_problem(searched, "pending", 20)
-    found = anneal(searched, target.rules, 20, 60.0, seed, max_trials=2000)
-    moves = place_waiting_last(searched, [tuple(map(int, m)) for m in found.moves])
-    plan = make_plan(cluster, problem.rules, objective, moves)
-    count["pods driven out"] += sum(move.from_pm in drained for move in plan.moves)
+
+    rules = planning_problem(cluster, objective, MAX_MOVES).rules
+    search_rules = rules if search_cluster is cluster else planning_problem(search_cluster, "pending", MAX_MOVES).rules
+    result = anneal(search_cluster, search_rules, MAX_MOVES, 60.0, seed, max_trials=2000)
+    moves = place_waiting_last(search_cluster, [tuple(move) for move in result.moves.tolist()])
+    plan = make_plan(cluster, rules, objective, moves)
+    counts["pods drained"] += sum(move.from_pm in drained for move in plan.moves)
+
     try:
-        document = json.loads(content, object_hook=lambda some: {k: v for k, v in some.items() if v is not None})
-        walked = _walk(cluster, Placement(cluster, problem.rules), ReferenceScheduler(document, allow), seed, count)
-        return [wrong for wrong in (*_judged(plan, document, allow, drained, count), *walked) if wrong]
-    except Exception as error:  # the reference expects valid objects, also where no plan depends on them
+        document = json.loads(content, object_hook=_without_nulls)
+        refusals = _check_plan(plan, ReferenceScheduler(document, allow), drained, counts)
+        refusals += _check_walk(cluster, Placement(cluster, rules), ReferenceScheduler(document, allow), seed, counts)
+    except Exception as error:  # the reference expects valid objects, even those that no plan depends on
         if not mutated or "/allocenv/problems/" in traceback.extract_tb(error.__traceback__)[-1].filename:
             raise
-        count["not readable for the reference"] += 1
+        counts["not readable for the reference"] += 1
         return []
+    return [refusal for refusal in refusals if refusal]
 
 
-def _judged(plan: Plan, document: dict, allow: tuple, drained: tuple, count: Counter[str]) -> list[str | None]:
-    reference, waves = ReferenceScheduler(document, allow), ReferenceScheduler(document, allow)
-    refused = [reference.move(move.vm, move.from_pm, move.to_pm) for move in plan.moves]
-    refused += [reference.place(one.vm, one.pm) for one in plan.pending if one.pm is not None]
-    refused += [f"{name} holds {held}" for name in plan.emptied if (held := reference.holds(name))]
-    refused += [f"{move.vm} enters {move.to_pm}" for move in plan.moves if move.to_pm in drained]
-    for wave in {move.wave for move in plan.moves}:
-        refused.append(waves.wave([move.vm for move in plan.moves if move.wave == wave]))
-    count["moves of plans"] += len(plan.moves)
-    count["pods placed"] += len(plan.pending)
-    count["nodes emptied"] += len(plan.emptied)
-    return refused
+def _without_nulls(fields: dict) -> dict:
+    return {name: value for name, value in fields.items() if value is not None}
 
 
-def _walk(
-    cluster: Cluster, replay: Placement, reference: ReferenceScheduler, seed: int, count: Counter[str]
+def _check_plan(plan: Plan, reference: ReferenceScheduler, drained: tuple, counts: Counter[str]) -> list[str | None]:
+    waves = {move.wave for move in plan.moves}
+    refusals = [reference.wave([move.vm for move in plan.moves if move.wave == wave]) for wave in waves]
+    refusals += [reference.move(move.vm, move.from_pm, move.to_pm) for move in plan.moves]
+    refusals += [reference.place(entry.vm, entry.pm) for entry in plan.pending if entry.pm is not None]
+    refusals += [f"{node} holds {pods}" for node in plan.emptied if (pods := reference.holds(node))]
+    refusals += [f"{move.vm} enters {move.to_pm}" for move in plan.moves if move.to_pm in drained]
+
+    counts["moves of plans"] += len(plan.moves)
+    counts["pods placed"] += len(plan.pending)
+    counts["nodes emptied"] += len(plan.emptied)
+    return refusals
+
+
+def _check_walk(
+    cluster: Cluster, placement: Placement, reference: ReferenceScheduler, seed: int, counts: Counter[str]
 ) -> list[str | None]:
-    """Random steps that the library's rules permit."""
+    """Take random steps that the library permits, and return the reference's verdict on each."""
     rng = np.random.default_rng(seed)
-    movers = np.flatnonzero(cluster.movable)
-    refused = []
-    for vm, pm in zip(rng.choice(movers, STEPS), rng.integers(cluster.n_pms, size=STEPS), strict=True):
-        source = int(replay.bin_of[vm])
-        placed = is_placeholder(cluster, int(cluster.bin_of[vm])) and not is_placeholder(cluster, source)
-        if placed or source == pm or replay.obstacle(int(vm), int(pm), 0) is not None:
+    vms = rng.choice(np.flatnonzero(cluster.movable), N_RANDOM_STEPS).tolist()
+    targets = rng.integers(cluster.n_pms, size=N_RANDOM_STEPS).tolist()
+
+    refusals = []
+    for vm, target in zip(vms, targets, strict=True):
+        source = int(placement.bin_of[vm])
+        is_pending = is_placeholder(cluster, source)
+        was_placed = is_placeholder(cluster, int(cluster.bin_of[vm])) and not is_pending
+        if was_placed or source == target or placement.obstacle(vm, target, 0) is not None:
             continue
-        replay.move(int(vm), int(pm), 0)
-        name, target = cluster.vm_ids[vm], cluster.pm_ids[pm]
-        waits = is_placeholder(cluster, source)
-        refused.append(reference.place(name, target) if waits else reference.move(name, cluster.pm_ids[source], target))
-        count["random steps"] += 1
-    return refused
+
+        placement.move(vm, target, 0)
+        if is_pending:
+            refusals.append(reference.place(cluster.vm_ids[vm], cluster.pm_ids[target]))
+        else:
+            refusals.append(reference.move(cluster.vm_ids[vm], cluster.pm_ids[source], cluster.pm_ids[target]))
+        counts["random steps"] += 1
+    return refusals
+
+
+def main(seeds: range, mutated: bool) -> None:
+    counts: Counter[str] = Counter()
+    for seed in seeds:
+        try:
+            refusals = refused_steps(seed, counts, mutated)
+        except Exception:
+            refusals = [traceback.format_exc()]
+
+        for refusal in refusals:
+            print(seed, refusal, flush=True)
+            counts["refused"] += 1
+        if (seed + 1) % REPORT_EVERY == 0:
+            print(dict(counts), flush=True)
+    print(dict(counts))
 
 
 if __name__ == "__main__":
-    seen: Counter[str] = Counter()
-    for number in range(int(sys.argv[1]), int(sys.argv[2])):
-        try:
-            lines = refused_steps(number, seen, "mutated" in sys.argv)
-        except Exception:
-            lines = [traceback.format_exc()]
-        for line in lines:
-            print(number, line, flush=True)
-            seen["refused"] += 1
-        if number % 1000 == 999:
-            print(dict(seen), flush=True)
-    print(dict(seen))
+    main(range(int(sys.argv[1]), int(sys.argv[2])), mutated="mutated" in sys.argv)

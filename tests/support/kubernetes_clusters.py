@@ -7,21 +7,31 @@ from tests.reference.kubernetes_scheduler import GANG_LABELS, ReferenceScheduler
 
 Json = dict[str, Any]
 
-ZONE, HOST = "topology.kubernetes.io/zone", "kubernetes.io/hostname"
+ZONE = "topology.kubernetes.io/zone"
+HOST = "kubernetes.io/hostname"
+REQUIRED = "requiredDuringSchedulingIgnoredDuringExecution"
 APPS = ("web", "shop", "mail", "db")
 DRIVER = "ebs.csi.aws.com"
+EVICTION_ANNOTATIONS = (
+    ("cluster-autoscaler.kubernetes.io/safe-to-evict", "false"),
+    ("cluster-autoscaler.kubernetes.io/safe-to-evict", "true"),
+    ("karpenter.sh/do-not-disrupt", "true"),
+    ("karpenter.sh/do-not-disrupt", "30m"),
+    ("scheduling.k8s.io/group-name", "crew"),
+    ("kubernetes.io/config.mirror", "abc"),
+)
 
 
-def node(name: str, cpu: str = "4", memory: str = "16Gi", pods: int = 110, **more: Any) -> Json:
-    """Return a node; `labels`, `annotations`, `taints`, `unschedulable` and further resources by name in `extra`."""
-    amounts = {"cpu": cpu, "memory": memory, "pods": str(pods), **more.get("extra", {})}
-    spec = {key: more[key] for key in ("taints", "unschedulable") if more.get(key)}
+def node(name: str, cpu: str = "4", memory: str = "16Gi", pods: int = 110, **options: Any) -> Json:
+    """Return a node. The options are `labels`, `annotations`, `taints`, `unschedulable` and `extra` resources."""
+    amounts = {"cpu": cpu, "memory": memory, "pods": str(pods), **options.get("extra", {})}
+    spec = {key: options[key] for key in ("taints", "unschedulable") if options.get(key)}
     return {
         "kind": "Node",
         "metadata": {
             "name": name,
-            "labels": {HOST: name, **more.get("labels", {})},
-            "annotations": more.get("annotations", {}),
+            "labels": {HOST: name, **options.get("labels", {})},
+            "annotations": options.get("annotations", {}),
         },
         "spec": spec,
         "status": {"allocatable": amounts, "capacity": amounts, "conditions": [{"type": "Ready", "status": "True"}]},
@@ -29,26 +39,30 @@ def node(name: str, cpu: str = "4", memory: str = "16Gi", pods: int = 110, **mor
 
 
 def pod(
-    name: str, on: str | None, cpu: str = "1", memory: str = "1Gi", owner: str | None = "ReplicaSet", **more: Any
+    name: str, on: str | None, cpu: str = "1", memory: str = "1Gi", owner: str | None = "ReplicaSet", **options: Any
 ) -> Json:
-    """Return a pod on a node, or waiting where `on` is None; `spec`, `labels`, `annotations`, `extra` requests."""
+    """Return a pod that runs on a node, or is pending if `on` is None.
+
+    The options are `namespace`, `labels`, `annotations`, `ports`, further fields of the `spec` and `extra` requests.
+    """
     metadata: Json = {
         "name": name,
-        "namespace": more.get("namespace", "default"),
+        "namespace": options.get("namespace", "default"),
         "uid": f"uid-{name}",
-        "labels": more.get("labels", {}),
-        "annotations": more.get("annotations", {}),
+        "labels": options.get("labels", {}),
+        "annotations": options.get("annotations", {}),
     }
     if owner:
         app = name.rsplit("-", 1)[0]
         workload = {"kind": owner, "name": app, "uid": f"uid-{owner}-{app}", "controller": True}
         metadata["ownerReferences"] = [workload]
+
     container: Json = {
         "name": "main",
-        "resources": {"requests": {"cpu": cpu, "memory": memory, **more.get("extra", {})}},
-        "ports": more.get("ports", []),
+        "resources": {"requests": {"cpu": cpu, "memory": memory, **options.get("extra", {})}},
+        "ports": options.get("ports", []),
     }
-    spec: Json = {"containers": [container], **more.get("spec", {})}
+    spec: Json = {"containers": [container], **options.get("spec", {})}
     if on is not None:
         spec["nodeName"] = on
     return {"kind": "Pod", "metadata": metadata, "spec": spec, "status": {"phase": "Running" if on else "Pending"}}
@@ -105,45 +119,76 @@ def _pod_terms(rng: random.Random) -> list[Json]:
     return [term]
 
 
-def _random_pod(rng: random.Random, index: int, strange: float) -> tuple[Json, list[Json]]:
-    """Return a pod that is on no node yet, with the claim and volume that it brings."""
-
-    def sometimes(share: float = 1.0) -> bool:
-        return rng.random() < strange * share
-
-    app, space = rng.choice(APPS), rng.choice(("default", "default", "prod"))
-    name = f"{app}-{index}"
+def _random_scheduling_rules(rng: random.Random, app: str, feature_rate: float) -> Json:
+    """Return the fields of a pod's spec that restrict its nodes."""
     spec: Json = {}
-    more: Json = {"labels": {"app": app, "tier": rng.choice("ab")}, "namespace": space, "annotations": {}, "spec": spec}
-    brought: list[Json] = []
-    volumes: list[Json] = []
-    if sometimes():
-        port = {"containerPort": 80, "hostPort": rng.choice((80, 443))}
-        more["ports"] = [port | rng.choice(({}, {}, {"protocol": "UDP"}, {"hostIP": "10.0.0.1"}))]
-    if sometimes():
+    if rng.random() < feature_rate:
         spec["nodeSelector"] = {"disk": rng.choice(("ssd", "hdd"))}
-    if sometimes():
+
+    if rng.random() < feature_rate:
         key, operator, values = rng.choice(
             (("disk", "NotIn", ["hdd"]), ("size", "Gt", ["4"]), ("size", "Lt", ["8"]), ("disk", "Exists", None))
         )
         expression = {"key": key, "operator": operator} | ({"values": values} if values else {})
-        required = {"nodeSelectorTerms": [{"matchExpressions": [expression]}]}
-        spec.setdefault("affinity", {})["nodeAffinity"] = {"requiredDuringSchedulingIgnoredDuringExecution": required}
-    for kind in ("podAntiAffinity", "podAffinity"):
-        if sometimes(1.0 if kind == "podAntiAffinity" else 0.5):
-            spec.setdefault("affinity", {})[kind] = {"requiredDuringSchedulingIgnoredDuringExecution": _pod_terms(rng)}
-    if sometimes():
-        spec["topologySpreadConstraints"] = [
-            {
-                "maxSkew": rng.choice((1, 1, 2)),
-                "topologyKey": rng.choice((HOST, ZONE)),
-                "whenUnsatisfiable": "DoNotSchedule",
-            }
-            | {"labelSelector": {"matchLabels": {"app": app}}}
-            | rng.choice(({}, {}, {"minDomains": 3}, {"nodeTaintsPolicy": "Honor"}, {"matchLabelKeys": ["tier"]}))
-        ]
-    if sometimes():
+        spec["affinity"] = {"nodeAffinity": {REQUIRED: {"nodeSelectorTerms": [{"matchExpressions": [expression]}]}}}
+
+    for kind, rate in (("podAntiAffinity", feature_rate), ("podAffinity", 0.5 * feature_rate)):
+        if rng.random() < rate:
+            spec.setdefault("affinity", {})[kind] = {REQUIRED: _pod_terms(rng)}
+
+    if rng.random() < feature_rate:
+        constraint = {
+            "maxSkew": rng.choice((1, 1, 2)),
+            "topologyKey": rng.choice((HOST, ZONE)),
+            "whenUnsatisfiable": "DoNotSchedule",
+            "labelSelector": {"matchLabels": {"app": app}},
+        }
+        option = rng.choice(({}, {}, {"minDomains": 3}, {"nodeTaintsPolicy": "Honor"}, {"matchLabelKeys": ["tier"]}))
+        spec["topologySpreadConstraints"] = [constraint | option]
+
+    if rng.random() < feature_rate:
         spec["tolerations"] = [rng.choice(({"operator": "Exists"}, {"key": "gpu", "operator": "Exists"}))]
+    return spec
+
+
+def _random_storage(rng: random.Random, pod_name: str, namespace: str) -> list[Json]:
+    """Return a pod's claim and volume. Sometimes the claim is unbound, or the snapshot lacks one or both."""
+    is_bound = rng.random() < 0.9
+    storage = [claim(f"data-{pod_name}", f"pv-{pod_name}" if is_bound else None, namespace)]
+    if rng.random() < 0.8:
+        storage.append(volume(f"pv-{pod_name}", rng.choice(("a", "b", None)), by_label=rng.random() < 0.3))
+    return [] if rng.random() < 0.1 else storage
+
+
+def _random_resize_status(rng: random.Random) -> Json:
+    """Return the status of a pod that was granted other resources than its spec requests."""
+    granted = {"cpu": rng.choice(("100m", "1", "2")), "memory": "1Gi"}
+    container = {"name": "main", "resources": {"requests": granted}, "allocatedResources": granted}
+
+    status = {"containerStatuses": [container]}
+    if rng.random() < 0.3:
+        status["conditions"] = [{"type": "PodResizePending", "status": "True", "reason": "Infeasible"}]
+    return status
+
+
+def _random_pod(rng: random.Random, index: int, feature_rate: float) -> tuple[Json, list[Json]]:
+    """Return a pending pod, and its claim and volume. `feature_rate` scales the chance of each special feature."""
+
+    def sometimes(factor: float = 1.0) -> bool:
+        return rng.random() < feature_rate * factor
+
+    app = rng.choice(APPS)
+    name = f"{app}-{index}"
+    namespace = rng.choice(("default", "default", "prod"))
+    options: Json = {"labels": {"app": app, "tier": rng.choice("ab")}, "namespace": namespace}
+
+    # Where it may run.
+    if sometimes():
+        port = {"containerPort": 80, "hostPort": rng.choice((80, 443))}
+        options["ports"] = [port | rng.choice(({}, {}, {"protocol": "UDP"}, {"hostIP": "10.0.0.1"}))]
+    spec = _random_scheduling_rules(rng, app, feature_rate)
+
+    # Requests beyond those of its container.
     if sometimes():
         spec["initContainers"] = [
             {"name": "side", "restartPolicy": "Always", "resources": {"requests": {"cpu": "250m"}}},
@@ -151,144 +196,143 @@ def _random_pod(rng: random.Random, index: int, strange: float) -> tuple[Json, l
         ]
     if sometimes(0.5):
         spec["overhead"] = {"cpu": "250m", "memory": "100Mi"}
+
+    # Volumes.
+    storage: list[Json] = []
     if sometimes():
-        bound = rng.random() < 0.9
-        brought.append(claim(f"data-{name}", f"pv-{name}" if bound else None, space))
-        if rng.random() < 0.8:
-            brought.append(volume(f"pv-{name}", rng.choice(("a", "b", None)), by_label=rng.random() < 0.3))
-        if rng.random() < 0.1:
-            brought = []
-        volumes.append(disk(f"data-{name}"))
+        storage = _random_storage(rng, name, namespace)
+        spec["volumes"] = [disk(f"data-{name}")]
     if sometimes():
-        volumes.append(
-            {
-                "name": "tmp",
-                **rng.choice(({"emptyDir": {}}, {"emptyDir": {"medium": "Memory"}}, {"hostPath": {"path": "/x"}})),
-            }
-        )
-    if volumes:
-        spec["volumes"] = volumes
+        source = rng.choice(({"emptyDir": {}}, {"emptyDir": {"medium": "Memory"}}, {"hostPath": {"path": "/x"}}))
+        spec.setdefault("volumes", []).append({"name": "tmp", **source})
+
+    # Reasons not to evict it.
     if sometimes():
-        mark, value = rng.choice(
-            (
-                ("cluster-autoscaler.kubernetes.io/safe-to-evict", "false"),
-                ("cluster-autoscaler.kubernetes.io/safe-to-evict", "true"),
-                ("karpenter.sh/do-not-disrupt", "true"),
-                ("karpenter.sh/do-not-disrupt", "30m"),
-                ("scheduling.k8s.io/group-name", "crew"),
-                ("kubernetes.io/config.mirror", "abc"),
-            )
-        )
-        more["annotations"][mark] = value
+        options["annotations"] = dict([rng.choice(EVICTION_ANNOTATIONS)])
     if sometimes(0.3):
-        more["labels"][rng.choice(GANG_LABELS)] = "crew"
+        options["labels"][rng.choice(GANG_LABELS)] = "crew"
     if sometimes(0.3):
         spec["schedulerName"] = "volcano"
     if sometimes(0.3):
         spec["resourceClaims"] = [{"name": "gpu", "resourceClaimName": "gpu-claim"}]
+
     if sometimes(0.5):
-        more["extra"] = {"nvidia.com/gpu": rng.choice(("0", "1", "2"))}
+        options["extra"] = {"nvidia.com/gpu": rng.choice(("0", "1", "2"))}
     owner = rng.choice(("DaemonSet", "Job", "StatefulSet", None)) if sometimes(2.0) else "ReplicaSet"
     cpu = rng.choice(("0", "100m", "500m", "1", "1500m", "2"))
-    made = pod(name, None, cpu, rng.choice(("64Mi", "1Gi", "2G", "4Gi")), owner, **more)
+    memory = rng.choice(("64Mi", "1Gi", "2G", "4Gi"))
+    new_pod = pod(name, None, cpu, memory, owner, spec=spec, **options)
+
     if sometimes(0.3):
-        made["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z"
+        new_pod["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z"
     if sometimes(0.5):
-        given = {"cpu": rng.choice(("100m", "1", "2")), "memory": "1Gi"}
-        made["status"]["containerStatuses"] = [
-            {"name": "main", "resources": {"requests": given}, "allocatedResources": given}
-        ]
-        if rng.random() < 0.3:
-            made["status"]["conditions"] = [{"type": "PodResizePending", "status": "True", "reason": "Infeasible"}]
-    return made, brought
+        new_pod["status"] |= _random_resize_status(rng)
+    return new_pod, storage
+
+
+def _random_node(rng: random.Random, index: int) -> Json:
+    labels = {}
+    if rng.random() < 0.9:
+        labels[ZONE] = rng.choice("ab")
+    if rng.random() < 0.8:
+        labels["disk"] = rng.choice(("ssd", "ssd", "hdd"))
+    if rng.random() < 0.7:
+        labels["size"] = rng.choice(("4", "8", "large"))
+
+    cpu = rng.choice(("2", "4", "4", "3920m", "8"))
+    taint = {"key": "gpu", "effect": rng.choice(("NoSchedule", "NoExecute", "PreferNoSchedule"))}
+    return node(
+        f"node-{index}",
+        cpu,
+        memory=rng.choice(("8Gi", "16Gi")),
+        pods=rng.choice((110, 110, 5)),
+        labels=labels,
+        taints=[taint] if rng.random() < 0.1 else None,
+        unschedulable=rng.random() < 0.05,
+        extra={"nvidia.com/gpu": "2"} if rng.random() < 0.3 else {},
+    )
+
+
+def _random_policies(rng: random.Random, node_names: list[str]) -> list[Json]:
+    """Return namespaces, volume limits, a storage class and disruption budgets, any of which may be missing."""
+    items: list[Json] = []
+    for namespace, team in (("default", "a"), ("prod", "b")):
+        if rng.random() < 0.7:
+            items.append({"kind": "Namespace", "metadata": {"name": namespace, "labels": {"team": team}}})
+
+    if rng.random() < 0.5:
+        driver = {"name": DRIVER, "allocatable": rng.choice(({"count": 1}, {"count": 2}, {}))}
+        items += [{"kind": "CSINode", "metadata": {"name": name}, "spec": {"drivers": [driver]}} for name in node_names]
+    if rng.random() < 0.5:
+        storage_class = {"kind": "StorageClass", "metadata": {"name": "disk"}, "provisioner": DRIVER}
+        items.append(storage_class | {"volumeBindingMode": "WaitForFirstConsumer"})
+
+    for app in APPS:
+        if rng.random() < 0.25:
+            n_allowed = rng.choice((0, 1, 1, 2))
+            namespace = rng.choice(("default", "prod"))
+            items.append(budget(f"{app}-budget", app, n_allowed, namespace))
+            if rng.random() < 0.1:
+                items[-1]["metadata"]["generation"] = 2  # its status is out of date
+            if rng.random() < 0.1:
+                items.append(budget(f"{app}-second", app, 1, namespace))
+    return items
+
+
+def _schedule(rng: random.Random, scheduler: ReferenceScheduler, new_pod: Json) -> bool:
+    """Start a pod on a random node, or remove it and return False if it fits nowhere.
+
+    A few pods land on a node that the scheduler would refuse, as happens when rules change after pods have started.
+    """
+    name = name_of(new_pod)
+    candidates = [
+        node_name
+        for node_name, candidate in scheduler.nodes.items()
+        if not scheduler.refusal(new_pod, candidate) or rng.random() >= 0.97
+    ]
+    if not candidates:
+        del scheduler.pods[name], scheduler.node_of[name]
+        return False
+
+    scheduler.node_of[name] = rng.choice(candidates)
+    new_pod["spec"]["nodeName"] = scheduler.node_of[name]
+    new_pod["status"]["phase"] = "Succeeded" if rng.random() < 0.03 else "Running"
+    return True
 
 
 def random_cluster(seed: int, waiting: float = 0.0, cordoned: float = 0.0) -> Json:
     """Return a cluster of 2 to 6 nodes and up to 24 pods.
 
-    `waiting`: share of the pods that are on no node; `cordoned`: share of the nodes closed after their pods had come.
+    Args:
+        seed: the seed of all choices.
+        waiting: the share of pods that are pending.
+        cordoned: the share of nodes that are cordoned after their pods have started.
     """
     rng = random.Random(seed)
-    strange = rng.choice((0.03, 0.08, 0.2))
-    nodes = []
-    for index in range(rng.randint(2, 6)):
-        labels = {}
-        if rng.random() < 0.9:
-            labels[ZONE] = rng.choice("ab")
-        if rng.random() < 0.8:
-            labels["disk"] = rng.choice(("ssd", "ssd", "hdd"))
-        if rng.random() < 0.7:
-            labels["size"] = rng.choice(("4", "8", "large"))
-        size = rng.choice(("2", "4", "4", "3920m", "8"))
-        taints = [{"key": "gpu", "effect": rng.choice(("NoSchedule", "NoExecute", "PreferNoSchedule"))}]
-        nodes.append(
-            node(
-                f"node-{index}",
-                size,
-                rng.choice(("8Gi", "16Gi")),
-                rng.choice((110, 110, 5)),
-                labels=labels,
-                taints=taints if rng.random() < 0.1 else None,
-                unschedulable=rng.random() < 0.05,
-                extra={"nvidia.com/gpu": "2"} if rng.random() < 0.3 else {},
-            )
-        )
-    others: list[Json] = []
-    if rng.random() < 0.7:
-        others += [{"kind": "Namespace", "metadata": {"name": "default", "labels": {"team": "a"}}}]
-    if rng.random() < 0.7:
-        others += [{"kind": "Namespace", "metadata": {"name": "prod", "labels": {"team": "b"}}}]
-    if rng.random() < 0.5:
-        allocatable = rng.choice(({"count": 1}, {"count": 2}, {}))
-        others += [
-            {"kind": "CSINode", "metadata": {"name": one["metadata"]["name"]}}
-            | {"spec": {"drivers": [{"name": DRIVER, "allocatable": allocatable}]}}
-            for one in nodes
-        ]
-    if rng.random() < 0.5:
-        storage = {"kind": "StorageClass", "metadata": {"name": "disk"}, "provisioner": DRIVER}
-        others.append(storage | {"volumeBindingMode": "WaitForFirstConsumer"})
-    for app in APPS:
-        if rng.random() < 0.25:
-            others.append(budget(f"{app}-budget", app, rng.choice((0, 1, 1, 2)), rng.choice(("default", "prod"))))
-            if rng.random() < 0.1:
-                others[-1]["metadata"]["generation"] = 2
-            if rng.random() < 0.1:
-                others.append(budget(f"{app}-second", app, 1, others[-1]["metadata"]["namespace"]))
+    feature_rate = rng.choice((0.03, 0.08, 0.2))
+    nodes = [_random_node(rng, index) for index in range(rng.randint(2, 6))]
+    node_names = [item["metadata"]["name"] for item in nodes]
+    other_items = _random_policies(rng, node_names)
 
-    pods: list[Json] = []
-    reference = ReferenceScheduler(cluster(*nodes, *others))
+    scheduler = ReferenceScheduler(cluster(*nodes, *other_items))
+    pods = []
     for index in range(rng.randint(2, 24)):
-        made, brought = _random_pod(rng, index, strange)
+        new_pod, storage = _random_pod(rng, index, feature_rate)
+        scheduler.add(*storage, new_pod)
         if rng.random() < waiting:
-            made["spec"]["priority"] = rng.choice((0, 0, 100))
+            new_pod["spec"]["priority"] = rng.choice((0, 0, 100))
             if rng.random() < 0.1:
-                made["status"]["nominatedNodeName"] = rng.choice(nodes)["metadata"]["name"]
-            pods.append(made)
-            others += brought
-            reference.joined(*brought, made)
+                new_pod["status"]["nominatedNodeName"] = rng.choice(node_names)
+        elif not _schedule(rng, scheduler, new_pod):
             continue
-        reference = reference.joined(*brought, made)
-        names = [
-            one
-            for one in reference.nodes
-            if not (reference.refusal(made, reference.nodes[one]) and rng.random() < 0.97)
-        ]
-        if not names:
-            del reference.pods[name_of(made)], reference.at[name_of(made)]
-            continue
-        reference.at[name_of(made)] = made["spec"]["nodeName"] = rng.choice(names)
-        made["status"]["phase"] = "Running"
-        if rng.random() < 0.03:
-            made["status"]["phase"] = "Succeeded"
-        pods.append(made)
-        others += brought
-    for one in nodes if cordoned else ():
-        if rng.random() < cordoned:
-            one["spec"]["unschedulable"] = True
-    items = nodes + others + pods
+
+        pods.append(new_pod)
+        other_items += storage
+
+    for item in nodes:
+        if cordoned and rng.random() < cordoned:
+            item["spec"]["unschedulable"] = True
+
+    items = nodes + other_items + pods
     rng.shuffle(items)
     return cluster(*items)
-
-
-__all__ = ["budget", "claim", "cluster", "disk", "name_of", "node", "pod", "random_cluster", "volume"]

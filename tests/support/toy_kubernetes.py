@@ -1,7 +1,7 @@
-"""A toy API server, just enough for the real `kubectl` to taint nodes and evict pods; it starts replacements itself.
+"""A toy API server that lets the real `kubectl` taint nodes and evict pods. It starts the replacement pods itself.
 
-The scheduler is as simple as the real one is obstinate: the pod that has waited longest goes to the emptiest node that
-has room for it and whose taints it tolerates.
+Its scheduler knows nothing of any plan. It gives the pod that has waited longest the emptiest node that has room and
+whose taints the pod tolerates.
 """
 
 import json
@@ -13,13 +13,22 @@ from urllib.parse import parse_qs, urlparse
 
 Json = dict[str, Any]
 
+CORES_PER_NODE = 4
+
 
 class ToyKubernetes:
     """Nodes and pods behind a local address.
 
-    `budgets`: evictions that each owner still allows. `broken`: pattern of requests, such as "GET /api/v1/nodes", that
-    fail. `surprises`: evictions that a budget still refuses after it allowed their trial. `cores`: requests of the pods
-    of each owner, if not 1, on nodes of 4. A pod on node "" waits.
+    Args:
+        nodes: the names of the nodes.
+        pods: the node of each pod, or "" if it is pending. A pod called `web-1` belongs to the owner `web`.
+        budgets: the number of evictions that each owner allows; by default one.
+        cores: the cores that the pods of each owner request; by default one.
+
+    Attributes:
+        broken: a regular expression for the requests that fail, such as "GET /api/v1/nodes".
+        surprises: the number of evictions that a budget refuses although it allowed their dry run.
+        lost: whether evictions take effect but are answered with a timeout.
     """
 
     def __init__(
@@ -35,19 +44,20 @@ class ToyKubernetes:
             for name, node in pods.items()
         }
         self.cores = cores or {}
-        self.lost = False  # whether answers to evictions get lost
+        self.lost = False
         self.budgets = budgets or {}
         self.broken = "-"
         self.surprises = 0
         self.evicted: list[str] = []
-        self.made = 0
+        self.n_replacements = 0
+
         server = self
 
         class Handler(BaseHTTPRequestHandler):
             def do_GET(self) -> None:
                 url = urlparse(self.path)
-                on = re.findall(r"spec\.nodeName=([^,]*)", parse_qs(url.query).get("fieldSelector", [""])[0])
-                self.answer(*server.get(url.path, *on))
+                node_filter = re.findall(r"spec\.nodeName=([^,]*)", parse_qs(url.query).get("fieldSelector", [""])[0])
+                self.answer(*server.get(url.path, *node_filter))
 
             def do_PATCH(self) -> None:
                 body = self.body()
@@ -59,13 +69,14 @@ class ToyKubernetes:
 
             def do_POST(self) -> None:
                 body = self.body()
-                dry = "dryRun" in parse_qs(urlparse(self.path).query)
+                is_dry_run = "dryRun" in parse_qs(urlparse(self.path).query)
                 exists = failure(409, "AlreadyExists", "the pod already exists")
-                self.answer(*(exists if body["kind"] == "Pod" else server.evict(body, dry)))
+                self.answer(*(exists if body["kind"] == "Pod" else server.evict(body, is_dry_run)))
 
             def body(self) -> Json:
                 if "Content-Length" in self.headers:
                     return json.loads(self.rfile.read(int(self.headers["Content-Length"])))
+
                 text = b""
                 while size := int(self.rfile.readline(), 16):  # in chunks
                     text += self.rfile.read(size)
@@ -76,6 +87,7 @@ class ToyKubernetes:
             def answer(self, status: int, body: Json) -> None:
                 if re.fullmatch(server.broken, f"{self.command} {urlparse(self.path).path}"):
                     status, body = failure(500, "InternalError", "etcdserver: request timed out")
+
                 text = json.dumps(body).encode()
                 self.send_response(status)
                 self.send_header("Content-Type", "application/json")
@@ -94,29 +106,29 @@ class ToyKubernetes:
         return f"http://127.0.0.1:{self.http.server_port}"
 
     def node(self, name: str) -> Json:
-        status = {"allocatable": {"cpu": "4", "memory": "8Gi", "pods": "110"}}
+        status = {"allocatable": {"cpu": str(CORES_PER_NODE), "memory": "8Gi", "pods": "110"}}
         spec = {"taints": self.taints[name]}
         return {"kind": "Node", "apiVersion": "v1", "metadata": {"name": name}, "spec": spec, "status": status}
 
     def pod(self, name: str) -> Json:
-        found = self.pods[name]
-        owner = {"kind": "ReplicaSet", "apiVersion": "apps/v1", "name": found["owner"], "uid": f"o-{found['owner']}"}
-        metadata = {"name": name, "namespace": "default", "uid": found["uid"], "ownerReferences": [owner]}
+        record = self.pods[name]
+        owner = {"kind": "ReplicaSet", "apiVersion": "apps/v1", "name": record["owner"], "uid": f"o-{record['owner']}"}
+        metadata = {"name": name, "namespace": "default", "uid": record["uid"], "ownerReferences": [owner]}
         ready = {"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]}
-        asks = {"requests": {"cpu": f"{1000 * self.cores.get(found['owner'], 1)}m", "memory": "64Mi"}}
+        resources = {"requests": {"cpu": f"{1000 * self.cores.get(record['owner'], 1)}m", "memory": "64Mi"}}
         return {
             "kind": "Pod",
             "apiVersion": "v1",
             "metadata": metadata,
             "spec": {
-                "nodeName": found["node"],
-                "containers": [{"name": "main", "resources": asks}],
-                "tolerations": found["tolerations"],
+                "nodeName": record["node"],
+                "containers": [{"name": "main", "resources": resources}],
+                "tolerations": record["tolerations"],
             },
-            "status": ready if found["node"] else {"phase": "Pending"},
+            "status": ready if record["node"] else {"phase": "Pending"},
         }
 
-    def get(self, path: str, on: str | None = None) -> tuple[int, Json]:
+    def get(self, path: str, node_name: str | None = None) -> tuple[int, Json]:
         parts = path.strip("/").split("/")
         if path == "/version":
             return 200, {"major": "1", "minor": "32", "gitVersion": "v1.32.0"}
@@ -127,13 +139,18 @@ class ToyKubernetes:
         if path == "/api/v1":
             verbs = ["get", "list", "patch", "create"]
             kinds = [("nodes", "Node", False), ("pods", "Pod", True), ("pods/eviction", "Eviction", True)]
-            listed = [{"name": n, "singularName": "", "kind": k, "namespaced": s, "verbs": verbs} for n, k, s in kinds]
-            return 200, {"kind": "APIResourceList", "groupVersion": "v1", "resources": listed}
+            resources = [
+                {"name": name, "singularName": "", "kind": kind, "namespaced": is_namespaced, "verbs": verbs}
+                for name, kind, is_namespaced in kinds
+            ]
+            return 200, {"kind": "APIResourceList", "groupVersion": "v1", "resources": resources}
+
         if parts[-1] == "nodes":
             return 200, {"kind": "NodeList", "apiVersion": "v1", "items": [self.node(name) for name in self.taints]}
         if parts[-1] == "pods":
-            names = [name for name, pod in self.pods.items() if on in (None, pod["node"])]
+            names = [name for name, pod in self.pods.items() if node_name in (None, pod["node"])]
             return 200, {"kind": "PodList", "apiVersion": "v1", "items": [self.pod(name) for name in names]}
+
         if len(parts) < 2:
             return failure(404, "NotFound", "no such path")
         if parts[-2] == "nodes" and parts[-1] in self.taints:
@@ -144,7 +161,9 @@ class ToyKubernetes:
 
     def patch(self, name: str, body: Any) -> None:
         if isinstance(body, list):  # a JSON patch; the API lets tolerations be added to pods, and little else
-            ((path, toleration),) = [(one["path"], one["value"]) for one in body if one["op"] == "add"]
+            ((path, toleration),) = [
+                (operation["path"], operation["value"]) for operation in body if operation["op"] == "add"
+            ]
             assert path == "/spec/tolerations/-"
             self.pods[name]["tolerations"].append(toleration)
         elif "taints" in body.get("spec", {}):  # the whole list, or null
@@ -153,34 +172,38 @@ class ToyKubernetes:
 
     def schedule(self) -> None:
         for pod in self.pods.values():
-            size = self.cores.get(pod["owner"], 1)
-            let_in = {(one["key"], one["value"]) for one in pod["tolerations"]}
-            free = {
-                node: self.free(node)
+            tolerated = {(toleration["key"], toleration["value"]) for toleration in pod["tolerations"]}
+            candidates = [
+                node
                 for node, taints in self.taints.items()
-                if let_in.issuperset((one["key"], one.get("value", "")) for one in taints) and self.free(node) >= size
-            }
-            if not pod["node"] and free:
-                pod["node"] = max(free, key=lambda node: free[node])
+                if tolerated.issuperset((taint["key"], taint.get("value", "")) for taint in taints)
+                and self.free_cores(node) >= self.cores.get(pod["owner"], 1)
+            ]
+            if not pod["node"] and candidates:
+                pod["node"] = max(candidates, key=self.free_cores)
 
-    def free(self, node: str) -> int:
-        return 4 - sum(self.cores.get(pod["owner"], 1) for pod in self.pods.values() if pod["node"] == node)
+    def free_cores(self, node: str) -> int:
+        return CORES_PER_NODE - sum(
+            self.cores.get(pod["owner"], 1) for pod in self.pods.values() if pod["node"] == node
+        )
 
-    def evict(self, body: Json, dry: bool) -> tuple[int, Json]:
+    def evict(self, body: Json, is_dry_run: bool) -> tuple[int, Json]:
         name = body["metadata"]["name"]
         if name not in self.pods or self.pods[name]["uid"] != body["deleteOptions"]["preconditions"]["uid"]:
             return failure(409, "Conflict", "the UID in the precondition does not match")
+
         owner = self.pods[name]["owner"]
-        late = not dry and self.surprises > 0
-        self.surprises -= late
-        if late or self.budgets.get(owner, 1) < 1:
+        is_surprise = not is_dry_run and self.surprises > 0
+        self.surprises -= is_surprise
+        if is_surprise or self.budgets.get(owner, 1) < 1:
             return failure(429, "TooManyRequests", "Cannot evict pod as it would violate the pod's disruption budget.")
-        if not dry:
+
+        if not is_dry_run:
             self.evicted.append(name)
             del self.pods[name]
-            self.made += 1
-            new = {"node": "", "owner": owner, "uid": f"u-new{self.made}", "tolerations": []}
-            self.pods[f"{owner}-new{self.made}"] = new
+            self.n_replacements += 1
+            replacement = {"node": "", "owner": owner, "uid": f"u-new{self.n_replacements}", "tolerations": []}
+            self.pods[f"{owner}-new{self.n_replacements}"] = replacement
             self.schedule()
             if self.lost:
                 return failure(504, "Timeout", "request did not complete within the allotted timeout")

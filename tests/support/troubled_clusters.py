@@ -1,6 +1,6 @@
-"""Random small clusters, often overloaded or against their own rules, written in the formats that `plan vm` reads.
+"""Random small clusters, which are often overloaded or break their own rules, in the formats that `plan vm` reads.
 
-Tests judge plans by these records, never by what a reader makes of the files.
+Tests check plans against these records, so that a mistake in a reader cannot hide itself.
 """
 
 import csv
@@ -39,14 +39,16 @@ class Guest:
 
 
 def draw(rng: random.Random) -> tuple[list[Machine], list[Guest]]:
+    """Return random machines and guests. The first machine is twice as likely as another to get a guest."""
     machines = [Machine(f"h{i}", rng.choice((8, 8, 16)), 32, rng.choice("abc")) for i in range(rng.randint(3, 5))]
-    idle = {machine.name: float(machine.cores) for machine in machines}
+    idle_cores = {machine.name: float(machine.cores) for machine in machines}
+
     guests = []
     for i in range(rng.randint(4, 12)):
         host = rng.choice([machines[0], *machines]).name
         cores = rng.choice((1, 2, 4))
-        load = min(cores * rng.choice((0.25, 1.0, 1.0)), idle[host])
-        idle[host] -= load
+        load = min(cores * rng.choice((0.25, 1.0, 1.0)), idle_cores[host])
+        idle_cores[host] -= load
         app = rng.choice(("web", "api", "apart", "spread"))
         guests.append(Guest(f"{app}-{100 + i}", host, cores, rng.choice((2, 4, 14)), load, app))
     return machines, guests
@@ -75,33 +77,57 @@ def kubernetes(folder: Path, machines: list[Machine], guests: list[Guest]) -> Pa
     specs = defaultdict(dict)
     specs["apart"] = {"affinity": {"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [apart]}}}
     specs["spread"] = {"topologySpreadConstraints": [spread]}
-    nodes = [node(m.name, str(m.cores), f"{m.gib}Gi", labels={ZONE: m.zone}) for m in machines]
-    pods = [pod(g.name, g.host, str(g.cores), f"{g.gib}Gi", labels={"app": g.app}, spec=specs[g.app]) for g in guests]
+
+    nodes = [
+        node(machine.name, str(machine.cores), f"{machine.gib}Gi", labels={ZONE: machine.zone}) for machine in machines
+    ]
+    pods = [
+        pod(
+            guest.name, guest.host, str(guest.cores), f"{guest.gib}Gi", labels={"app": guest.app}, spec=specs[guest.app]
+        )
+        for guest in guests
+    ]
     return write_json(folder / "cluster.json", cluster(*nodes, *pods))
 
 
 def proxmox(folder: Path, machines: list[Machine], guests: list[Guest]) -> Path:
     rows = []
-    for m in machines:
-        size = {"maxcpu": m.cores, "maxmem": m.gib * GIB, "cpu": total(guests, m, "load") / m.cores}
-        rows.append({"id": f"node/{m.name}", "type": "node", "node": m.name, "status": "online", **size})
-    for i, g in enumerate(guests):
-        size = {"maxcpu": g.cores, "maxmem": g.gib * GIB, "cpu": g.load / g.cores}
-        names = {"id": f"qemu/{i}", "vmid": i, "name": g.name, "tags": "plb_anti_affinity_x" * (g.app == "apart")}
-        rows.append({"type": "qemu", "node": g.host, "status": "running", **names, **size})
+    for machine in machines:
+        size = {
+            "maxcpu": machine.cores,
+            "maxmem": machine.gib * GIB,
+            "cpu": total(guests, machine, "load") / machine.cores,
+        }
+        rows.append({"id": f"node/{machine.name}", "type": "node", "node": machine.name, "status": "online", **size})
+
+    for i, guest in enumerate(guests):
+        size = {"maxcpu": guest.cores, "maxmem": guest.gib * GIB, "cpu": guest.load / guest.cores}
+        names = {
+            "id": f"qemu/{i}",
+            "vmid": i,
+            "name": guest.name,
+            "tags": "plb_anti_affinity_x" * (guest.app == "apart"),
+        }
+        rows.append({"type": "qemu", "node": guest.host, "status": "running", **names, **size})
     return write_json(folder / "cluster.json", rows)
 
 
 def rvtools_sheets(machines: list[Machine], guests: list[Guest]) -> dict[str, list[dict]]:
     sheets = defaultdict(list)
-    for m in machines:
-        size = {"# Cores": m.cores, "# Memory": 1024 * m.gib, "CPU usage %": 100 * total(guests, m, "load") / m.cores}
-        sheets["vHost"].append({"Host": m.name, "Cluster": "c", "Speed": MHZ, "in Maintenance Mode": False, **size})
-    for g in guests:
-        rule = dict.fromkeys(("Cluster rule(s)", "Cluster rule name(s)"), "Anti Affinity" if g.app == "apart" else None)
-        size = {"CPUs": g.cores, "Memory": 1024 * g.gib}
-        sheets["vInfo"].append({"VM": g.name, "Powerstate": "poweredOn", "Host": g.host, **size, **rule})
-        sheets["vCPU"].append({"VM": g.name, "Overall": round(g.load * MHZ)})
+    for machine in machines:
+        cpu_usage = 100 * total(guests, machine, "load") / machine.cores
+        size = {"# Cores": machine.cores, "# Memory": 1024 * machine.gib, "CPU usage %": cpu_usage}
+        sheets["vHost"].append(
+            {"Host": machine.name, "Cluster": "c", "Speed": MHZ, "in Maintenance Mode": False, **size}
+        )
+
+    for guest in guests:
+        rule = dict.fromkeys(
+            ("Cluster rule(s)", "Cluster rule name(s)"), "Anti Affinity" if guest.app == "apart" else None
+        )
+        size = {"CPUs": guest.cores, "Memory": 1024 * guest.gib}
+        sheets["vInfo"].append({"VM": guest.name, "Powerstate": "poweredOn", "Host": guest.host, **size, **rule})
+        sheets["vCPU"].append({"VM": guest.name, "Overall": round(guest.load * MHZ)})
     return sheets
 
 
@@ -118,31 +144,47 @@ def rvtools(folder: Path, machines: list[Machine], guests: list[Guest]) -> Path:
         sheet.append(list(rows[0]))
         for row in rows:
             sheet.append(list(row.values()))
+
     workbook.save(folder / "export.xlsx")
     return folder / "export.xlsx"
 
 
 def openstack(folder: Path, machines: list[Machine], guests: list[Guest]) -> Path:
     lists = defaultdict(list)
-    for m in machines:
-        size = {"vCPUs": m.cores, "Memory MB": 1024 * m.gib}
-        used = {"vCPUs Used": total(guests, m, "cores"), "Memory MB Used": 1024 * total(guests, m, "gib")}
-        lists["hypervisors"].append({"Hypervisor Hostname": m.name, "State": "up", **size, **used})
-        lists["services"].append({"Host": m.name, "Zone": "nova", "Status": "enabled"})
-    for g in guests:
-        lists["flavors"].append({"ID": g.name, "Name": g.name, "VCPUs": g.cores, "RAM": 1024 * g.gib})
-        lists["servers"].append({"ID": g.name, "Name": g.name, "Status": "ACTIVE", "Flavor": g.name, "Host": g.host})
-    lists["groups"] = [{"ID": "x", "Policy": "anti-affinity", "Members": [g.name for g in guests if g.app == "apart"]}]
+    for machine in machines:
+        size = {"vCPUs": machine.cores, "Memory MB": 1024 * machine.gib}
+        used = {"vCPUs Used": total(guests, machine, "cores"), "Memory MB Used": 1024 * total(guests, machine, "gib")}
+        lists["hypervisors"].append({"Hypervisor Hostname": machine.name, "State": "up", **size, **used})
+        lists["services"].append({"Host": machine.name, "Zone": "nova", "Status": "enabled"})
+
+    for guest in guests:
+        lists["flavors"].append({"ID": guest.name, "Name": guest.name, "VCPUs": guest.cores, "RAM": 1024 * guest.gib})
+        lists["servers"].append(
+            {"ID": guest.name, "Name": guest.name, "Status": "ACTIVE", "Flavor": guest.name, "Host": guest.host}
+        )
+
+    lists["groups"] = [
+        {"ID": "x", "Policy": "anti-affinity", "Members": [guest.name for guest in guests if guest.app == "apart"]}
+    ]
     for name, rows in lists.items():
         write_json(folder / f"{name}.json", rows)
     return folder
 
 
 def table(folder: Path, machines: list[Machine], guests: list[Guest]) -> Path:
-    write_csv(folder / "pms.csv", [{"id": m.name, "cpu": m.cores, "memory_gib": m.gib} for m in machines])
+    write_csv(
+        folder / "pms.csv",
+        [{"id": machine.name, "cpu": machine.cores, "memory_gib": machine.gib} for machine in machines],
+    )
     vms = [
-        {"id": g.name, "pm": g.host, "cpu": g.cores, "memory_gib": g.gib, "group": "x" * (g.app == "apart")}
-        for g in guests
+        {
+            "id": guest.name,
+            "pm": guest.host,
+            "cpu": guest.cores,
+            "memory_gib": guest.gib,
+            "group": "x" * (guest.app == "apart"),
+        }
+        for guest in guests
     ]
     write_csv(folder / "vms.csv", vms)
     return folder

@@ -1,65 +1,93 @@
-"""Small clusters for tests: one by one, or at random with every kind of rule."""
+"""Small clusters for tests, either specified VM by VM or drawn at random with every kind of rule."""
+
+import numpy as np
 
 from allocenv.problems.vm.builder import build_cluster
-from allocenv.problems.vm.cluster import PM, VM, Group
+from allocenv.problems.vm.cluster import PM, VM, Cluster, Group
+from allocenv.problems.vm.objective import Objective, Rules, compile_rules
+
+CORE = 1000  # in millicores
+GIB = 1024  # in MiB
+
+MEMORY_PER_CELL = 64 * GIB
+DISKS_PER_MACHINE = 12
+ATTEMPTS_PER_VM = 40
 
 
-def two_node_cluster(n_pms, vms, cores=44, **options):
-    """`n_pms` machines of two nodes of `cores` cores; `vms` are (machine, cells, cores a cell)."""
-    pms = [PM(f"pm{i}", ({"cpu": cores * 1000},) * 2, rack=f"r{i % 2}") for i in range(n_pms)]
-    records = [VM(f"vm{i}", f"pm{pm}", cells, {"cpu": size * 1000}) for i, (pm, cells, size) in enumerate(vms)]
-    return build_cluster("test", pms, records, options.get("groups", ()))
+def rules_of(cluster: Cluster, objective: str = "cpu:16", goal: float | None = None, move_price: float = 0.0) -> Rules:
+    """Compile an objective for the cluster."""
+    return compile_rules(
+        Objective.parse(objective), cluster.n_cells, cluster.cell_resources, cluster.host_resources, goal, move_price
+    )
 
 
-def random_cluster(rng, n_pms=3, n_vms=6, n_cells=2, rules=True):
-    """A few machines and VMs with memory, a resource of the machine, pins, classes, groups and costs."""
+def assert_same_cluster(actual: Cluster, expected: Cluster) -> None:
+    """Assert that two clusters are equal, apart from the file and the format that they were read from."""
+    for field in set(actual.__dataclass_fields__) - {"source", "format"}:
+        left = getattr(actual, field)
+        right = getattr(expected, field)
+        assert np.array_equal(left, right) if isinstance(left, np.ndarray) else left == right, field
+
+
+def two_node_cluster(n_pms, vms, cores=44):
+    """Return machines with two NUMA nodes of `cores` cores. Each VM is (machine, cells, cores per cell)."""
+    pms = [PM(f"pm{i}", ({"cpu": cores * CORE},) * 2, rack=f"r{i % 2}") for i in range(n_pms)]
+    records = [VM(f"vm{i}", f"pm{pm}", cells, {"cpu": size * CORE}) for i, (pm, cells, size) in enumerate(vms)]
+    return build_cluster("test", pms, records)
+
+
+def random_cluster(rng, n_pms=3, n_vms=6, n_cells=2):
+    """Return a cluster with memory, a host-level resource, pinned VMs, anti-affinity groups and migration costs."""
     pms = [
         PM(
             f"pm{i}",
-            tuple({"cpu": 1000 * int(rng.choice([24, 32])), "memory": 65536} for _ in range(n_cells)),
-            {"disk": 12},
-            active=not (rules and i == 0 and rng.random() < 0.2),
+            tuple({"cpu": CORE * int(rng.choice([24, 32])), "memory": MEMORY_PER_CELL} for _ in range(n_cells)),
+            {"disk": DISKS_PER_MACHINE},
+            active=not (i == 0 and rng.random() < 0.2),
             rack=f"r{i % 2}",
         )
         for i in range(n_pms)
     ]
-    free = {(i, k): [pms[i].cells[k]["cpu"], 65536] for i in range(n_pms) for k in range(n_cells)}
-    disk = [12] * n_pms
-    vms = []
-    for _ in range(40 * n_vms):
-        if len(vms) == n_vms:
-            break
-        pm, nodes = int(rng.integers(n_pms)), int(rng.integers(0 if rules else 1, min(n_cells, 2) + 1))
-        cells = tuple(sorted(rng.permutation(n_cells)[:nodes].tolist()))
-        cpu, memory, own = (
-            1000 * int(rng.choice([2, 4, 6, 8, 12])),
-            4096 * int(rng.integers(1, 6)),
-            int(rng.integers(3)),
-        )
-        if disk[pm] < own or any(free[pm, k][0] < cpu or free[pm, k][1] < memory for k in cells):
-            continue
-        for k in cells:
-            free[pm, k][0] -= cpu
-            free[pm, k][1] -= memory
-        disk[pm] -= own
-        allowed = None
-        if rules and rng.random() < 0.2:
-            allowed = frozenset({f"pm{pm}", f"pm{int(rng.integers(n_pms))}"})
-        vms.append(
-            VM(
-                f"vm{len(vms)}",
-                f"pm{pm}",
-                cells,
-                {"cpu": cpu, "memory": memory} if nodes else {},
-                {"disk": own},
-                movable=not (rules and rng.random() < 0.1),
-                cost=float(rng.choice([0.5, 1.0, 2.0])) if rules else 1.0,
-                may_run_on=allowed,
-            )
-        )
+    vms = _random_vms(rng, pms, n_vms, n_cells)
+
     groups = []
-    if rules and len(vms) > 2:
+    if len(vms) > 2:
         for scope in ("host", "rack"):
             members = rng.permutation(len(vms))[: int(rng.integers(2, 4))]
-            groups.append(Group(tuple(f"vm{i}" for i in members), scope, int(rng.integers(1, 3))))
+            groups.append(Group(tuple(f"vm{i}" for i in members), scope, limit=int(rng.integers(1, 3))))
     return build_cluster("random", pms, vms, groups)
+
+
+def _random_vms(rng, pms, n_vms, n_cells):
+    free = np.array([[(cell["cpu"], cell["memory"]) for cell in pm.cells] for pm in pms])
+    free_disks = [DISKS_PER_MACHINE] * len(pms)
+
+    vms = []
+    for _ in range(ATTEMPTS_PER_VM * n_vms):
+        if len(vms) == n_vms:
+            break
+
+        pm = int(rng.integers(len(pms)))
+        n_nodes = int(rng.integers(min(n_cells, 2) + 1))
+        cells = sorted(rng.permutation(n_cells)[:n_nodes].tolist())
+        cpu = CORE * int(rng.choice([2, 4, 6, 8, 12]))
+        memory = 4 * GIB * int(rng.integers(1, 6))
+        disks = int(rng.integers(3))
+        if free_disks[pm] < disks or (free[pm, cells] < [cpu, memory]).any():
+            continue
+
+        free[pm, cells] -= [cpu, memory]
+        free_disks[pm] -= disks
+        may_run_on = frozenset({f"pm{pm}", f"pm{int(rng.integers(len(pms)))}"}) if rng.random() < 0.2 else None
+        vm = VM(
+            f"vm{len(vms)}",
+            f"pm{pm}",
+            tuple(cells),
+            per_cell={"cpu": cpu, "memory": memory} if cells else {},
+            per_host={"disk": disks},
+            movable=rng.random() >= 0.1,
+            cost=float(rng.choice([0.5, 1.0, 2.0])),
+            may_run_on=may_run_on,
+        )
+        vms.append(vm)
+    return vms

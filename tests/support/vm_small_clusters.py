@@ -4,7 +4,9 @@ from hypothesis import strategies as st
 
 from allocenv.problems.vm.cluster import PM, VM, Group
 
-HALF_CORE, GIB, HALF_GPU = 500, 1024, 500
+HALF_CORE = 500
+GIB = 1024
+HALF_GPU = 500
 
 OBJECTIVES = (
     "cpu:4",
@@ -21,16 +23,15 @@ OBJECTIVES = (
 
 @st.composite
 def snapshots(draw, max_pms=4, max_vms=8):
-    """(machines, VMs, groups): 1 to 4 cells a machine, cpu and memory on cells, gpu on the machine."""
+    """Draw (machines, VMs, groups). A machine has GPUs, and 1 to 4 cells with cores and memory."""
     random = draw(st.randoms(use_true_random=False))
     n_cells = random.randint(1, 4)
-    pms = [_pm(random, i, n_cells) for i in range(random.randint(1, max_pms))]
-    vms = []
-    room = {pm.id: ([dict(cell) for cell in pm.cells], dict(pm.per_host)) for pm in pms}
-    for i in range(random.randint(0, max_vms)):
-        vm = _vm(random, i, pms, room)
-        if vm is not None:
-            vms.append(vm)
+    pms = [_random_pm(random, index, n_cells) for index in range(random.randint(1, max_pms))]
+
+    free = {pm.id: ([dict(cell) for cell in pm.cells], dict(pm.per_host)) for pm in pms}
+    attempts = [_random_vm(random, index, pms, free) for index in range(random.randint(0, max_vms))]
+    vms = [vm for vm in attempts if vm is not None]
+
     ids = [vm.id for vm in vms]
     groups = [
         Group(
@@ -43,40 +44,38 @@ def snapshots(draw, max_pms=4, max_vms=8):
     return pms, vms, groups
 
 
-def _pm(random, i, n_cells):
+def _random_pm(random, index, n_cells):
     cell = {"cpu": HALF_CORE * random.randint(2, 24), "memory": GIB * random.randint(4, 24)}
     gpus = HALF_GPU * random.randint(0, 4)
     return PM(
-        id=f"p{i}",
-        cells=(cell,) * (n_cells if i == 0 else random.randint(1, n_cells)),
+        id=f"p{index}",
+        cells=(cell,) * (n_cells if index == 0 else random.randint(1, n_cells)),
         per_host={"gpu": gpus},
         active=random.random() < 0.85,
         rack=random.choice("ab"),
     )
 
 
-def _vm(random, i, pms, room):
-    """A VM somewhere with room for it, or None where the machine that was tried has none."""
+def _random_vm(random, index, pms, free):
+    """Return a VM on a random machine and subtract it from `free`, or return None if it does not fit there."""
     pm = random.choice(pms)
-    cells, own = room[pm.id]
-    taken = tuple(random.sample(range(len(cells)), random.choice((1, 1, 1, min(2, len(cells)), 0))))
-    per_cell = {"cpu": HALF_CORE * random.randint(0, 9), "memory": GIB * random.randint(0, 5)} if taken else {}
-    needs = {"gpu": HALF_GPU * random.choice((0, 0, 1, 2))}
-    if any(cells[k][name] < need for k in taken for name, need in per_cell.items()) or own["gpu"] < needs["gpu"]:
+    free_cells, free_host = free[pm.id]
+
+    n_nodes = random.choice((1, 1, 1, min(2, len(free_cells)), 0))
+    cells = tuple(random.sample(range(len(free_cells)), n_nodes))
+    per_cell = {"cpu": HALF_CORE * random.randint(0, 9), "memory": GIB * random.randint(0, 5)} if cells else {}
+    gpus = HALF_GPU * random.choice((0, 0, 1, 2))
+
+    demands = [(free_cells[cell], resource, amount) for cell in cells for resource, amount in per_cell.items()]
+    demands.append((free_host, "gpu", gpus))
+    if any(available[resource] < amount for available, resource, amount in demands):
         return None
-    for k in taken:
-        for name, need in per_cell.items():
-            cells[k][name] -= need
-    own["gpu"] -= needs["gpu"]
-    return VM(
-        id=f"v{i}",
-        pm=pm.id,
-        cells=taken,
-        per_cell=per_cell,
-        per_host=needs,
-        movable=random.random() < 0.9,
-        cost=random.choice((0.5, 1.0, 2.0)),
-        may_run_on=frozenset(random.sample([p.id for p in pms], random.randint(1, len(pms))))
-        if random.random() < 0.2
-        else None,
-    )
+    for available, resource, amount in demands:
+        available[resource] -= amount
+
+    movable = random.random() < 0.9
+    cost = random.choice((0.5, 1.0, 2.0))
+    may_run_on = None
+    if random.random() < 0.2:
+        may_run_on = frozenset(random.sample([other.id for other in pms], random.randint(1, len(pms))))
+    return VM(f"v{index}", pm.id, cells, per_cell, {"gpu": gpus}, movable=movable, cost=cost, may_run_on=may_run_on)

@@ -1,4 +1,7 @@
-"""The VM model against its plain-Python twin, and by hand; each slip of the peers' code has a test here."""
+"""The dynamics of VM rescheduling, checked against a plain-Python reference and on examples worked out by hand."""
+
+from operator import attrgetter
+from typing import NamedTuple
 
 import numpy as np
 import pytest
@@ -17,34 +20,68 @@ from allocenv.problems.vm.observation import (
     VM_HAS_MIGRATED,
     VM_REMAINDER,
 )
-from allocenv.problems.vm.problem import VM as Problem
-from tests.reference.vm_episode_reference import Twin
+from allocenv.problems.vm.problem import VM as VMProblem
+from tests.reference.vm_episode_reference import ReferenceEpisode
+from tests.support.vm_examples import CORE
 from tests.support.vm_small_clusters import OBJECTIVES, snapshots
 
-CPU = 1000  # millicores a core
+MAX_MOVES = 12
 
 
-def machine(name, *cores, memory=100_000, **rest):
-    """A machine with so many cores on each of its NUMA nodes."""
-    return PM(name, tuple({"cpu": c * CPU, "memory": memory} for c in cores), **rest)
+class StepResult(NamedTuple):
+    reward: float
+    terminated: bool = False
+    illegal: bool = False
 
 
-def small(name, pm, node, cores, memory=0, **rest):
-    """A VM on one NUMA node."""
-    return VM(name, pm, (node,), {"cpu": cores * CPU, "memory": memory}, **rest)
+def machine(name, *cores_per_node, memory=100_000, **options):
+    return PM(name, tuple({"cpu": cores * CORE, "memory": memory} for cores in cores_per_node), **options)
 
 
-def batch_of(pms, vms, groups=(), n=1, **params):
-    batch = Batch(Problem.on(build_cluster("test", pms, vms, groups), **params), n)
+def vm(name, pm, cores, node=0, memory=0, **options):
+    """Return a VM on one NUMA node."""
+    return VM(name, pm, (node,), {"cpu": cores * CORE, "memory": memory}, **options)
+
+
+def batch_of(pms, vms, groups=(), **params):
+    batch = Batch(VMProblem.on(build_cluster("test", pms, vms, groups), **params), 1)
     batch.reset(seed=0)
     return batch
 
 
-def act(batch, slot, pm, variant=0):
-    """Carry one migration out: (reward, terminated, illegal)."""
-    variants = batch.problem.sizes.variants
-    done = batch.step(np.array([[slot, pm * variants + variant]] * batch.n, np.int32))
-    return float(done.rewards[0]), bool(done.terminated[0]), bool(done.illegal[0])
+def pair_batch(**params):
+    """Return two machines with two nodes of 8 cores each, and a VM of 4 cores on the first node of each machine.
+
+    Of the 24 free cores, 16 lie in whole chunks of 8, so the fragment rate is 1/3.
+    """
+    pms = [machine("p", 8, 8), machine("q", 8, 8)]
+    vms = [vm("a", "p", cores=4), vm("b", "q", cores=4)]
+    return batch_of(pms, vms, objective="cpu:8", **params)
+
+
+def step(batch, slot, placement):
+    outcome = batch.step(np.array([[slot, placement]], np.int32))
+    return StepResult(float(outcome.rewards[0]), bool(outcome.terminated[0]), bool(outcome.illegal[0]))
+
+
+def migrate(batch, slot, pm, variant=0):
+    return step(batch, slot, pm * batch.problem.sizes.variants + variant)
+
+
+def placement_mask(batch, slot):
+    return batch.placement_mask(np.array([slot]))[0].tolist()
+
+
+def mostly_legal_slot(rng, mask):
+    if rng.random() < 0.3:
+        return int(rng.integers(len(mask)))
+    return int(rng.choice(np.flatnonzero(mask)))
+
+
+def mostly_legal_placement(rng, mask):
+    if rng.random() < 0.2 or not any(mask):
+        return int(rng.integers(-1, len(mask) + 2))  # may be out of range
+    return int(rng.choice(np.flatnonzero(mask)))
 
 
 @settings(max_examples=200, suppress_health_check=list(HealthCheck))
@@ -55,246 +92,271 @@ def act(batch, slot, pm, variant=0):
     move_price=st.sampled_from((0.0, 0.3)),
     seed=st.integers(0, 2**16),
 )
-def test_a_random_episode_goes_as_in_the_plain_python_twin(snapshot, objective, goal, move_price, seed):
+def test_a_random_episode_matches_the_reference(snapshot, objective, goal, move_price, seed):
     pms, vms, groups = snapshot
-    params = {"objective": objective, "max_moves": 12, "goal": goal, "move_price": move_price}
-    batch = batch_of(pms, vms, groups, **params)
-    twin = Twin(pms, vms, groups, Objective.parse(objective), 12, goal, move_price)
+    batch = batch_of(pms, vms, groups, objective=objective, max_moves=MAX_MOVES, goal=goal, move_price=move_price)
+    reference = ReferenceEpisode(pms, vms, groups, Objective.parse(objective), MAX_MOVES, goal, move_price)
     rng = np.random.default_rng(seed)
-    for _ in range(12):
-        assert batch.costs()[0] == pytest.approx(twin.value(), abs=1e-9)
-        slot_mask = batch.observe().slot_mask[0]
-        assert slot_mask.tolist() == twin.slot_mask()
-        slot = int(rng.integers(len(vms) + 1)) if rng.random() < 0.3 else int(rng.choice(np.flatnonzero(slot_mask)))
-        mask = batch.placement_mask(np.array([slot]))[0]
-        assert mask.tolist() == twin.placement_mask(slot)
-        wild = rng.random() < 0.2 or not mask.any()
-        placement = int(rng.integers(-1, len(mask) + 2) if wild else rng.choice(np.flatnonzero(mask)))
-        if slot == len(vms) and rng.random() < 0.7:
-            slot = -1  # stopping so often would end most episodes at once
-        done = batch.step(np.array([[slot, placement]], np.int32))
-        reward, terminated, illegal = twin.step(slot, placement)
-        assert done.rewards[0] == pytest.approx(reward, abs=1e-5)
-        assert (bool(done.terminated[0]), bool(done.illegal[0])) == (terminated, illegal)
-        if terminated:
+    stop_slot = len(vms)
+
+    for _ in range(MAX_MOVES):
+        assert batch.costs()[0] == pytest.approx(reference.value(), abs=1e-9)
+
+        slot_mask = batch.observe().slot_mask[0].tolist()
+        assert slot_mask == reference.slot_mask()
+        slot = mostly_legal_slot(rng, slot_mask)
+
+        mask = placement_mask(batch, slot)
+        assert mask == reference.placement_mask(slot)
+        placement = mostly_legal_placement(rng, mask)
+
+        # Replace most stops by an illegal action, or most episodes would end at once.
+        if slot == stop_slot and rng.random() < 0.7:
+            slot = -1
+
+        actual = step(batch, slot, placement)
+        expected = StepResult(*reference.step(slot, placement))
+        assert actual.reward == pytest.approx(expected.reward, abs=1e-5)
+        assert actual.terminated == expected.terminated
+        assert actual.illegal == expected.illegal
+        if expected.terminated:
             break
+
     batch.problem.check(batch.state, 0)
-    assert batch.observe().slot_bin[0, : len(vms)].tolist() == [list(twin.pms).index(pm) for pm, _ in twin.at.values()]
+    hosts = [pms[index].id for index in batch.observe().slot_bin[0, :stop_slot]]
+    assert hosts == [pm for pm, _ in reference.places.values()]
 
 
-# Two machines of two nodes of 8 cores; a 4-core VM on node 0 of each. Free cores 4 + 8 + 4 + 8 = 24, whole
-# 8-core chunks 2, so the fragment rate is 1 - 16 / 24 = 1/3.
-PAIR = ([machine("p", 8, 8), machine("q", 8, 8)], [small("a", "p", 0, 4), small("b", "q", 0, 4)])
+# Rewards and the end of an episode
 
 
 def test_a_move_that_completes_a_chunk_earns_one():
-    batch = batch_of(*PAIR, objective="cpu:8")
+    batch = pair_batch()
     assert batch.costs()[0] == pytest.approx(1 / 3)
-    assert act(batch, slot=0, pm=1, variant=0) == (1.0, False, False)
-    assert batch.costs()[0] == pytest.approx(0)  # 3 chunks of 8 in 24 free cores
+
+    assert migrate(batch, slot=0, pm=1) == StepResult(reward=1.0)
+    assert batch.costs()[0] == pytest.approx(0)  # the 24 free cores are 3 chunks of 8
 
 
-def test_a_move_back_loses_what_it_won():
-    batch = batch_of(*PAIR, objective="cpu:8")
-    act(batch, slot=0, pm=1, variant=0)
-    assert act(batch, slot=0, pm=0, variant=0)[0] == pytest.approx(-1.0)
+def test_undoing_a_move_loses_its_reward():
+    batch = pair_batch()
+    migrate(batch, slot=0, pm=1)
+
+    assert migrate(batch, slot=0, pm=0).reward == pytest.approx(-1.0)
 
 
-def test_changing_the_node_of_its_own_machine_is_a_move():
-    batch = batch_of(*PAIR, objective="cpu:8")
-    assert act(batch, slot=0, pm=0, variant=1) == (0.0, False, False)  # 4 + 8 free become 8 + 4
+def test_changing_nodes_within_a_machine_counts_as_a_move():
+    batch = pair_batch()
+
+    assert migrate(batch, slot=0, pm=0, variant=1) == StepResult(reward=0.0)  # 4 + 8 free cores become 8 + 4
     assert batch.state.model.n_moves[0] == 1
 
 
-def test_staying_where_it_is_is_illegal_and_changes_nothing():
-    batch = batch_of(*PAIR, objective="cpu:8")
-    before = batch.costs()[0]
-    assert act(batch, slot=0, pm=0, variant=0) == (-1.0, False, True)
-    assert batch.costs()[0] == before
+def test_a_move_to_the_current_place_is_illegal_and_changes_nothing():
+    batch = pair_batch()
+    cost_before = batch.costs()[0]
+
+    assert migrate(batch, slot=0, pm=0) == StepResult(reward=-1.0, illegal=True)
+    assert batch.costs()[0] == cost_before
     assert batch.state.model.n_moves[0] == 0
 
 
-@pytest.mark.parametrize("action", [(-1, 0), (0, -1), (3, 0), (0, 4), (99, 99), (2, 1)])
-def test_an_action_out_of_range_is_illegal_and_never_raises(action):
-    batch = batch_of(*PAIR)
-    done = batch.step(np.array([action], np.int32))
-    assert (done.illegal[0], done.rewards[0]) == (True, -1.0)
+@pytest.mark.parametrize(("slot", "placement"), [(-1, 0), (0, -1), (3, 0), (0, 4), (99, 99), (2, 1)])
+def test_an_action_out_of_range_is_illegal_and_does_not_raise(slot, placement):
+    assert step(pair_batch(), slot, placement) == StepResult(reward=-1.0, illegal=True)
 
 
 def test_stopping_ends_the_episode_without_a_reward():
-    batch = batch_of(*PAIR)
-    done = batch.step(np.array([batch.problem.noop_action], np.int32))
-    assert (done.rewards[0], done.terminated[0], done.illegal[0]) == (0.0, True, False)
+    batch = pair_batch()
+    assert step(batch, *batch.problem.noop_action) == StepResult(reward=0.0, terminated=True)
 
 
 def test_the_episode_ends_after_max_moves_steps():
-    batch = batch_of(*PAIR, max_moves=2)
-    assert act(batch, slot=0, pm=1)[1] is False
-    assert act(batch, slot=0, pm=1)[1] is True  # an illegal one counts as well
+    batch = pair_batch(max_moves=2)
+
+    assert not migrate(batch, slot=0, pm=1).terminated
+    assert migrate(batch, slot=0, pm=1).terminated  # an illegal step counts too
 
 
 def test_reaching_the_goal_ends_the_episode():
-    batch = batch_of(*PAIR, objective="cpu:8", goal=0.1)
-    assert act(batch, slot=0, pm=1, variant=0) == (1.0, True, False)
+    assert migrate(pair_batch(goal=0.1), slot=0, pm=1) == StepResult(reward=1.0, terminated=True)
 
 
-def test_a_move_price_takes_its_cost_from_the_reward():
-    pms, _ = PAIR
-    vms = [small("a", "p", 0, 4, cost=2.0), small("b", "q", 0, 4)]
+def test_the_price_of_a_move_is_subtracted_from_the_reward():
+    pms = [machine("p", 8, 8), machine("q", 8, 8)]
+    vms = [vm("a", "p", cores=4, cost=2.0), vm("b", "q", cores=4)]
     batch = batch_of(pms, vms, objective="cpu:8", move_price=0.25)
-    assert act(batch, slot=0, pm=1, variant=0)[0] == pytest.approx(1.0 - 0.25 * 2.0)
+
+    assert migrate(batch, slot=0, pm=1).reward == pytest.approx(1.0 - 0.25 * 2.0)
 
 
-def test_memory_binds_as_cores_do():
-    pms = [machine("p", 8, memory=10), machine("q", 8, memory=10)]
-    vms = [small("a", "p", 0, 1, memory=6), small("b", "q", 0, 1, memory=5)]
-    batch = batch_of(pms, vms)
-    assert act(batch, slot=0, pm=1)[2] is True  # 6 + 5 > 10
-
-
-def test_the_gpus_of_a_machine_bind():
-    cell = ({"cpu": 8 * CPU, "memory": 100},)
-    pms = [PM("p", cell, {"gpu": 2000}), PM("q", cell, {"gpu": 1000})]
-    vms = [VM("a", "p", (0,), {"cpu": CPU}, {"gpu": 2000}), VM("b", "p", (), {}, {"gpu": 0})]
-    batch = batch_of(pms, vms)
-    assert act(batch, slot=0, pm=1)[2] is True  # 2 GPUs do not fit on 1
-    assert act(batch, slot=1, pm=1)[2] is False
-
-
-def test_a_double_numa_vm_may_move_onto_one_of_its_own_nodes():
-    """On three nodes of 8 cores, 6 on each of nodes 0 and 1 can become 6 on each of nodes 1 and 2."""
-    batch = batch_of([machine("p", 8, 8, 8)], [VM("a", "p", (0, 1), {"cpu": 6 * CPU})], objective="cpu:2x2")
-    assert batch.placement_mask(np.array([0]))[0].tolist() == [False, True, True]  # (0,1) is where it is
-    assert act(batch, slot=0, pm=0, variant=2)[2] is False
-    assert batch.state.model.alloc.used[0, ::2, 0].tolist() == [0, 6000, 6000]
-
-
-def test_a_double_numa_chunk_takes_two_nodes_of_one_machine():
-    # p: nodes with 8 and 4 free: one pair of 4s. q: 12 free on one node and 0 on the other: none.
-    pms = [machine("p", 8, 8), machine("q", 12, 4)]
-    vms = [small("a", "p", 1, 4), small("b", "q", 1, 4)]
-    batch = batch_of(pms, vms, objective="cpu:8x2")
-    assert batch.costs()[0] == pytest.approx(1 - 8 / 24)
-
-
-@pytest.mark.parametrize(("scope", "limit", "illegal"), [("host", 1, True), ("host", 2, False), ("rack", 1, True)])
-def test_anti_affinity_holds_by_host_and_by_rack(scope, limit, illegal):
-    pms = [machine("p", 8, rack="r"), machine("q", 8, rack="s"), machine("o", 8, rack="s")]
-    vms = [small("a", "p", 0, 1), small("b", "q", 0, 1)]
-    batch = batch_of(pms, vms, [Group(("a", "b"), scope, limit)])
-    to_host, to_rack = 1, 2  # b runs on machine 1; machine 2 is in the same rack
-    assert act(batch, slot=0, pm=to_rack if scope == "rack" else to_host)[2] is illegal
-
-
-def test_a_vm_that_has_left_no_longer_keeps_its_group_out():
-    pms = [machine("p", 8), machine("q", 8), machine("o", 8)]
-    vms = [small("a", "p", 0, 1), small("b", "q", 0, 1)]
-    batch = batch_of(pms, vms, [Group(("a", "b"))])
-    assert act(batch, slot=1, pm=2)[2] is False
-    assert act(batch, slot=0, pm=1)[2] is False
-
-
-def test_pins_hold():
-    pms = [machine("p", 8), machine("q", 8), machine("o", 8)]
-    vms = [
-        small("a", "p", 0, 1, may_run_on=frozenset({"p", "o"})),
-        small("b", "p", 0, 1, movable=False),
-    ]
-    batch = batch_of(pms, vms)
-    assert batch.placement_mask(np.array([0]))[0].tolist() == [False, False, True]
-    assert not batch.placement_mask(np.array([1])).any()
-    assert batch.observe().slot_mask[0].tolist() == [True, False, True]
-
-
-def test_an_inactive_machine_takes_no_vm_keeps_its_own_and_counts_in_no_fragment_rate():
-    pms = [machine("p", 8), machine("q", 8), machine("off", 8, active=False)]
-    vms = [small("a", "p", 0, 2), small("b", "off", 0, 2)]
-    batch = batch_of(pms, vms, objective="cpu:8")
-    assert batch.costs()[0] == pytest.approx(1 - 8 / 14)  # free 6 + 8; the 6 of the inactive machine do not count
-    assert act(batch, slot=0, pm=2)[2] is True
-    assert act(batch, slot=1, pm=1)[2] is True
-
-
-def test_emptying_a_machine_is_worth_one_where_that_is_the_objective():
-    batch = batch_of(*PAIR, objective="empty")
+def test_emptying_a_machine_earns_one_under_the_objective_empty():
+    pms = [machine("p", 8, 8), machine("q", 8, 8)]
+    batch = batch_of(pms, [vm("a", "p", cores=4), vm("b", "q", cores=4)], objective="empty")
     assert batch.costs()[0] == 0
-    assert act(batch, slot=0, pm=1, variant=1)[0] == pytest.approx(1.0)
+
+    assert migrate(batch, slot=0, pm=1, variant=1).reward == pytest.approx(1.0)
     assert batch.costs()[0] == pytest.approx(-1 / 2)  # one of two machines is empty
 
 
-# What the peers' public code gets wrong (VMR2L's environments); each stays right here.
+def test_a_double_numa_chunk_needs_two_nodes_of_one_machine():
+    pms = [machine("p", 8, 8), machine("q", 12, 4)]
+    vms = [vm("a", "p", cores=4, node=1), vm("b", "q", cores=4, node=1)]
+
+    batch = batch_of(pms, vms, objective="cpu:8x2")
+
+    # p has 8 + 4 free cores, enough for one chunk of 4 + 4. q has 12 + 0, enough for none.
+    assert batch.costs()[0] == pytest.approx(1 - 8 / 24)
 
 
-def feature(batch, array, index, column):
-    return float(getattr(batch.observe(), array)[0, index, column])
+# Constraints
 
 
-def test_slip_fragment_features_are_right_after_a_move_to_the_second_node():
-    pms = [machine("p", 8, 8), machine("q", 16, 16)]
-    batch = batch_of(pms, [small("a", "p", 1, 2)], objective="cpu:8")
-    assert feature(batch, "bins", 0, PM_MAX_REMAINDER) == 6 / 8
-    act(batch, slot=0, pm=1, variant=1)
-    assert feature(batch, "bins", 0, PM_MAX_REMAINDER) == 0
-    assert feature(batch, "bins", 1, PM_MAX_REMAINDER) == 6 / 8  # 14 free on node 1: one chunk and 6
-    assert feature(batch, "bins", 1, PM_MEAN_REMAINDER) == 3 / 8
+def test_a_move_needs_enough_memory():
+    pms = [machine("p", 8, memory=10), machine("q", 8, memory=10)]
+    vms = [vm("a", "p", cores=1, memory=6), vm("b", "q", cores=1, memory=5)]
+
+    assert migrate(batch_of(pms, vms), slot=0, pm=1).illegal
+
+
+def test_a_move_needs_enough_gpus():
+    cells = ({"cpu": 8 * CORE, "memory": 100},)
+    pms = [PM("p", cells, {"gpu": 2000}), PM("q", cells, {"gpu": 1000})]
+    vms = [VM("two GPUs", "p", (0,), {"cpu": CORE}, {"gpu": 2000}), VM("no GPU", "p", (), {}, {"gpu": 0})]
+    batch = batch_of(pms, vms)
+
+    assert migrate(batch, slot=0, pm=1).illegal
+    assert not migrate(batch, slot=1, pm=1).illegal
+
+
+def test_a_double_numa_vm_may_move_onto_one_of_its_own_nodes():
+    batch = batch_of([machine("p", 8, 8, 8)], [VM("a", "p", (0, 1), {"cpu": 6 * CORE})], objective="cpu:2x2")
+
+    # The variants are the nodes (0, 1), where the VM is now, (0, 2) and (1, 2).
+    assert placement_mask(batch, slot=0) == [False, True, True]
+    assert not migrate(batch, slot=0, pm=0, variant=2).illegal
+
+    used_cores = batch.state.model.alloc.used[0, ::2, 0] / CORE
+    assert used_cores.tolist() == [0, 6, 6]
+
+
+@pytest.mark.parametrize(
+    ("scope", "limit", "target", "is_illegal"), [("host", 1, 1, True), ("host", 2, 1, False), ("rack", 1, 2, True)]
+)
+def test_anti_affinity_applies_per_host_or_per_rack(scope, limit, target, is_illegal):
+    """The other member of the group runs on machine 1, which shares its rack with machine 2."""
+    pms = [machine("p", 8, rack="r"), machine("q", 8, rack="s"), machine("o", 8, rack="s")]
+    vms = [vm("a", "p", cores=1), vm("b", "q", cores=1)]
+    batch = batch_of(pms, vms, [Group(("a", "b"), scope, limit)])
+
+    assert migrate(batch, slot=0, pm=target).illegal is is_illegal
+
+
+def test_a_vm_may_enter_a_machine_that_a_member_of_its_group_has_left():
+    pms = [machine("p", 8), machine("q", 8), machine("o", 8)]
+    vms = [vm("a", "p", cores=1), vm("b", "q", cores=1)]
+    batch = batch_of(pms, vms, [Group(("a", "b"))])
+
+    assert not migrate(batch, slot=1, pm=2).illegal
+    assert not migrate(batch, slot=0, pm=1).illegal
+
+
+def test_the_masks_respect_pinned_vms():
+    pms = [machine("p", 8), machine("q", 8), machine("o", 8)]
+    vms = [vm("a", "p", cores=1, may_run_on=frozenset({"p", "o"})), vm("b", "p", cores=1, movable=False)]
+    batch = batch_of(pms, vms)
+
+    assert placement_mask(batch, slot=0) == [False, False, True]
+    assert not any(placement_mask(batch, slot=1))
+    assert batch.observe().slot_mask[0].tolist() == [True, False, True]  # the last slot stops
+
+
+@pytest.fixture
+def batch_with_inactive_machine():
+    pms = [machine("p", 8), machine("q", 8), machine("off", 8, active=False)]
+    return batch_of(pms, [vm("a", "p", cores=2), vm("b", "off", cores=2)], objective="cpu:8")
+
+
+def test_an_inactive_machine_does_not_count_in_the_fragment_rate(batch_with_inactive_machine):
+    assert batch_with_inactive_machine.costs()[0] == pytest.approx(1 - 8 / (6 + 8))
+
+
+def test_no_vm_enters_or_leaves_an_inactive_machine(batch_with_inactive_machine):
+    assert migrate(batch_with_inactive_machine, slot=0, pm=2).illegal
+    assert migrate(batch_with_inactive_machine, slot=1, pm=1).illegal
+
+
+# Mistakes in VMR2L's published environments, which this one must not repeat
+
+
+def test_machine_features_are_updated_after_a_move_to_the_second_node():
+    batch = batch_of([machine("p", 8, 8), machine("q", 16, 16)], [vm("a", "p", cores=2, node=1)], objective="cpu:8")
+    assert batch.observe().bins[0, 0, PM_MAX_REMAINDER] == 6 / 8
+
+    migrate(batch, slot=0, pm=1, variant=1)
+
+    source, target = batch.observe().bins[0]
+    assert source[PM_MAX_REMAINDER] == 0
+    assert target[PM_MAX_REMAINDER] == 6 / 8  # the 14 free cores of node 1 are one chunk and 6 cores
+    assert target[PM_MEAN_REMAINDER] == 3 / 8
     batch.problem.check(batch.state, 0)
 
 
-def test_slip_a_vms_own_features_follow_it():
-    pms = [machine("p", 8, 8), machine("q", 16, 16)]
-    batch = batch_of(pms, [small("a", "p", 1, 2)], objective="cpu:8")
-    assert feature(batch, "slots", 0, VM_CELL_FREE) == 6 / 8
-    act(batch, slot=0, pm=1, variant=0)
-    assert feature(batch, "slots", 0, VM_CELL_FREE) == 14 / 16
-    assert feature(batch, "slots", 0, VM_REMAINDER) == 6 / 8
-    assert feature(batch, "slots", 0, VM_HAS_MIGRATED) == 1
-    assert batch.observe().slot_bin[0, 0] == 1
+def test_vm_features_are_updated_after_a_move():
+    batch = batch_of([machine("p", 8, 8), machine("q", 16, 16)], [vm("a", "p", cores=2, node=1)], objective="cpu:8")
+    assert batch.observe().slots[0, 0, VM_CELL_FREE] == 6 / 8
+
+    migrate(batch, slot=0, pm=1)
+
+    obs = batch.observe()
+    assert obs.slots[0, 0, VM_CELL_FREE] == 14 / 16
+    assert obs.slots[0, 0, VM_REMAINDER] == 6 / 8
+    assert obs.slots[0, 0, VM_HAS_MIGRATED] == 1
+    assert obs.slot_bin[0, 0] == 1
 
 
-def test_slip_machines_of_any_size_are_scaled_by_their_own_capacity():
-    """Nothing assumes 88 cores and 368,776 MB."""
+def test_features_are_scaled_by_the_capacity_of_each_machine():
+    """VMR2L assumes that every machine has 88 cores and 368,776 MB."""
     pms = [machine("p", 3, memory=7), machine("q", 500, memory=11)]
-    batch = batch_of(pms, [small("a", "p", 0, 3, memory=7), small("b", "q", 0, 125)], objective="cpu:2")
-    assert feature(batch, "bins", 0, PM_FREE) == 0
-    assert feature(batch, "bins", 1, PM_FREE) == 0.75
-    assert act(batch, slot=0, pm=1)[2] is False
+    batch = batch_of(pms, [vm("a", "p", cores=3, memory=7), vm("b", "q", cores=125)], objective="cpu:2")
+
+    assert batch.observe().bins[0, :, PM_FREE].tolist() == [0, 0.75]
+    assert not migrate(batch, slot=0, pm=1).illegal
 
 
-def test_slip_amounts_are_whole_numbers_so_that_no_rounding_can_disagree():
-    """A thousand moves there and back leave not the least difference."""
-    batch = batch_of(*PAIR, objective="cpu:8", max_moves=2000)
-    start = batch.costs()[0]
+def test_a_thousand_moves_accumulate_no_rounding_error():
+    batch = pair_batch(max_moves=2000)
+    start_cost = batch.costs()[0]
+
     for _ in range(500):
-        act(batch, slot=0, pm=1, variant=0)
-        act(batch, slot=0, pm=0, variant=0)
-    assert batch.costs()[0] == start
+        migrate(batch, slot=0, pm=1)
+        migrate(batch, slot=0, pm=0)
+
+    assert batch.costs()[0] == start_cost
     batch.problem.check(batch.state, 0)
 
 
-def test_slip_a_seed_decides_everything_and_the_global_generator_nothing():
-    problem = Problem(n_pms=4)
-    starts = []
-    for noise in (1, 2):
-        np.random.seed(noise)  # noqa: NPY002
+def test_the_global_random_state_does_not_affect_a_reset():
+    problem = VMProblem(n_pms=4)
+
+    observations = []
+    for global_seed in (1, 2):
+        np.random.seed(global_seed)  # noqa: NPY002
         batch = Batch(problem, 2)
         batch.reset(seed=7)
-        starts.append(batch.observe())
-    for one, other in zip(*starts, strict=True):
-        np.testing.assert_array_equal(one, other)
+        observations.append(batch.observe())
+
+    for first, second in zip(*observations, strict=True):
+        np.testing.assert_array_equal(first, second)
 
 
-def test_the_checks_notice_a_state_that_is_not_kept():
-    batch = batch_of(*PAIR)
-    batch.observe()  # features are kept from the first look on
-    for array in (
-        batch.state.model.alloc.used,
-        batch.state.model.n_chunks,
-        batch.state.obs_cache.bins,
-        batch.state.obs_cache.slots,
-    ):
-        kept = array.copy()
-        array[0].flat[0] += 1
-        with pytest.raises(ValueError, match="Row 0"):
-            batch.problem.check(batch.state, 0)
-        array[:] = kept
+@pytest.mark.parametrize("array", ["model.alloc.used", "model.n_chunks", "obs_cache.bins", "obs_cache.slots"])
+def test_the_consistency_check_notices_a_corrupted_array(array):
+    batch = pair_batch()
+    batch.observe()  # the first observation fills the feature cache
     batch.problem.check(batch.state, 0)
+
+    attrgetter(array)(batch.state)[0].flat[0] += 1
+
+    with pytest.raises(ValueError, match="Row 0"):
+        batch.problem.check(batch.state, 0)

@@ -6,6 +6,7 @@ import pytest
 import allocenv
 from allocenv.core.batch import Batch
 from allocenv.heuristics import random_legal
+from allocenv.problems.registry import spec_of
 from allocenv.problems.vm.cluster import broken_groups
 from allocenv.problems.vm.instances.families import ODD, PODS, Family, VariedSource, family_cluster, random_family
 from allocenv.problems.vm.observation import VM_FILLS_REMAINDER, VM_FITS_REMAINDER, scale_of
@@ -13,8 +14,8 @@ from allocenv.problems.vm.problem import VM
 from allocenv.utils.hashing import fingerprint
 
 
-def varied_clusters(n_pms, n):
-    return [VariedSource(n_pms).sample_instance(np.random.default_rng(seed)) for seed in range(n)]
+def varied_clusters(n_pms, n_clusters):
+    return [VariedSource(n_pms).sample_instance(np.random.default_rng(seed)) for seed in range(n_clusters)]
 
 
 def fits_and_fills(cluster, vm, chunk=16_000):
@@ -63,7 +64,7 @@ def test_the_fit_features_match_a_count_over_all_other_cells():
         batch.step(policy(batch))
 
 
-def test_random_families_vary_in_everything():
+def test_random_families_vary_in_every_field_and_differ_from_the_test_families():
     families = [random_family(np.random.default_rng(seed)) for seed in range(100)]
     for field in Family._fields:
         assert len({getattr(family, field) for family in families}) > 1, field
@@ -90,10 +91,12 @@ def test_a_machine_takes_every_offered_vm_that_fits():
 
 @pytest.mark.parametrize(
     ("name", "expected"),
-    [("odd", "a11f133f839d"), ("pods", "4c055d39d8c7"), ("pods_large", "36a089309fcd"), ("default", "74990cdbf83b")],
+    [("odd", "a11f133f839d"), ("pods", "4c055d39d8c7"), ("pods_large", "36a089309fcd"), ("test", "74990cdbf83b")],
 )
 def test_a_set_changes_only_with_its_version(name, expected):
-    _, cluster = next(VM().instance_set(f"{name}-v1"))
+    _, cluster = next(VM(n_pms=100).instance_set(name))
+
+    assert spec_of(VM).instance_set_version == 1
     assert fingerprint(cluster).startswith(expected)
 
 
@@ -121,7 +124,7 @@ def test_openb_samples_are_gpu_machines_with_fragments():
 
 
 @pytest.mark.data
-def test_the_second_resource_of_a_host_level_chunk_is_another_one():
+def test_memory_is_the_second_resource_when_cores_belong_to_the_whole_machine():
     _, cluster = next(VM().instance_set("openb"))
     problem = VM.on(cluster, objective="cpu:16")
     assert scale_of(problem.rules, problem.dims.resources).second_resource == cluster.row_of("memory")

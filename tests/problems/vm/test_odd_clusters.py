@@ -1,4 +1,6 @@
-"""Clusters out of the ordinary: refused with a reason, or planned for like any other."""
+"""Unusual clusters and parameters are either refused with a reason or handled like any others."""
+
+from dataclasses import replace
 
 import numpy as np
 import pytest
@@ -8,12 +10,14 @@ from allocenv.core.solver import SolverOptions
 from allocenv.problems.vm.builder import ClusterError, build_cluster
 from allocenv.problems.vm.cluster import INT_MAX, PM, VM, Group
 from allocenv.problems.vm.objective import Objective, compile_rules
-from allocenv.problems.vm.problem import VM as Rescheduling
+from allocenv.problems.vm.problem import VM as VMProblem
 from allocenv.problems.vm.solvers.layout import build_layout
 from allocenv.problems.vm.solvers.places import N_BUCKETS, build_place_index
 from allocenv.problems.vm.solvers.registry import SOLVERS
+from tests.support.vm_examples import rules_of
 
 CORES = {"cpu": 16_000}
+HALF_CORE = {"cpu": 500}
 
 
 @pytest.mark.parametrize(
@@ -26,69 +30,65 @@ CORES = {"cpu": 16_000}
         ([PM("a", (CORES,))], [VM("v", "a", (0,), CORES)], [Group(("v",), limit=INT_MAX + 1)], r"limit: found 21"),
     ],
 )
-def test_what_no_array_could_hold_is_refused(pms, vms, groups, message):
+def test_a_cluster_that_the_arrays_cannot_represent_is_refused(pms, vms, groups, message):
     with pytest.raises(ClusterError, match=message):
         build_cluster("odd", pms, vms, groups)
 
 
-def test_who_takes_nothing_of_its_cells_takes_no_cell():
-    # Else it would fit on the second cell of b, which has one.
+def test_a_vm_that_needs_no_cell_resource_occupies_no_cell():
+    """Otherwise it would seem to fit on the second cell of b, which does not exist."""
     pms = [PM("a", (CORES, CORES), {"gpu": 1}), PM("b", (CORES,), {"gpu": 1})]
+
     cluster = build_cluster("odd", pms, [VM("v", "a", (1,), {"cpu": 0}, {"gpu": 1})])
+
     assert cluster.cells_of(0, int(cluster.variant_of[0])) == ()
     assert cluster.n_variants.tolist() == [1]
 
 
-def test_places_are_sorted_by_the_largest_cell_where_cells_are_unequal():
-    # A VM of 99 cores on the second cell; the first has 1 and would need no more than two buckets.
-    pms = [PM("a", ({"cpu": 1}, {"cpu": 100})), PM("b", ({"cpu": 1}, {"cpu": 100}))]
-    cluster = build_cluster("odd", pms, [VM("v", "a", (1,), {"cpu": 99})])
-    rules = compile_rules(Objective.parse("cpu:0.001"), 2, ("cpu",), ())
-    places = build_place_index(cluster, build_layout(cluster, rules))
+def test_the_buckets_of_the_place_index_cover_the_largest_cell():
+    """Buckets sized for the first cell would be too small for a VM on the second."""
+    cells = ({"cpu": 1}, {"cpu": 100})
+    cluster = build_cluster("odd", [PM("a", cells), PM("b", cells)], [VM("v", "a", (1,), {"cpu": 99})])
+
+    places = build_place_index(cluster, build_layout(cluster, rules_of(cluster, "cpu:0.001")))
+
     assert (places.min_bucket < N_BUCKETS).all()
     assert (places.bucket < N_BUCKETS).all()
 
 
-ODD = {
-    "no VM": build_cluster("odd", [PM("a", (CORES,)), PM("b", (CORES,))], []),
-    "one machine": build_cluster("odd", [PM("a", (CORES,))], [VM("v", "a", (0,), {"cpu": 500})]),
-    "nobody may move": build_cluster(
-        "odd", [PM("a", (CORES,)), PM("b", (CORES,))], [VM("v", "a", (0,), {"cpu": 500}, movable=False)]
-    ),
-    "no machine is active": build_cluster("odd", [PM("a", (CORES,), active=False)], [VM("v", "a", (0,), CORES)]),
-    "no cells": build_cluster("odd", [PM("a", (), CORES), PM("b", (), CORES)], [VM("v", "a", (), {}, {"cpu": 500})]),
-    "a machine without cells": build_cluster(
-        "odd", [PM("a", (CORES,)), PM("b", ())], [VM("v", "a", (0,), {"cpu": 500})]
-    ),
-    "twelve cells": build_cluster(
-        "odd", [PM("a", (CORES,) * 12), PM("b", (CORES,) * 12)], [VM("v", "a", tuple(range(3)), {"cpu": 500})]
-    ),
-    "as much as there can be": build_cluster(
-        "odd",
-        [PM(n, ({"cpu": 2**31 - 2**27},) * 2) for n in "ab"],
+TWO_PMS = [PM("a", (CORES,)), PM("b", (CORES,))]
+SMALL_VM = VM("v", "a", (0,), HALF_CORE)
+
+# The machines, the VMs and any groups of each cluster.
+ODD_CLUSTERS = {
+    "no VM": (TWO_PMS, []),
+    "one machine": (TWO_PMS[:1], [SMALL_VM]),
+    "no movable VM": (TWO_PMS, [replace(SMALL_VM, movable=False)]),
+    "no active machine": ([PM("a", (CORES,), active=False)], [VM("v", "a", (0,), CORES)]),
+    "no cells": ([PM("a", (), CORES), PM("b", (), CORES)], [VM("v", "a", (), {}, HALF_CORE)]),
+    "a machine without cells": ([PM("a", (CORES,)), PM("b", ())], [SMALL_VM]),
+    "twelve cells": ([PM("a", (CORES,) * 12), PM("b", (CORES,) * 12)], [VM("v", "a", (0, 1, 2), HALF_CORE)]),
+    "huge amounts": (
+        [PM(name, ({"cpu": 2**31 - 2**27},) * 2) for name in "ab"],
         [VM("v", "a", (0, 1), {"cpu": 2**30}), VM("w", "b", (0,), {"cpu": 2**29})],
     ),
-    "alone in a group": build_cluster(
-        "odd", [PM("a", (CORES,)), PM("b", (CORES,))], [VM("v", "a", (0,), {"cpu": 500})], [Group(("v",))]
-    ),
-    "nowhere allowed": build_cluster(
-        "odd",
-        [PM("a", (CORES,)), PM("b", (CORES,))],
-        [VM("v", "a", (0,), {"cpu": 500}, may_run_on=frozenset())],
-    ),
+    "a group of one": (TWO_PMS, [SMALL_VM], [Group(("v",))]),
+    "no permitted machine": (TWO_PMS, [replace(SMALL_VM, may_run_on=frozenset())]),
 }
 
 
-@pytest.mark.parametrize("name", SOLVERS)
-@pytest.mark.parametrize("odd", ODD)
-def test_every_solver_comes_to_an_end_on_odd_clusters(odd, name):
-    cluster = ODD[odd]
-    chunk = "cpu:131072" if odd == "as much as there can be" else "cpu:16"
-    problem = Rescheduling.on(cluster, objective=f"{chunk} + 0.1*empty", max_moves=3)
-    solution = SOLVERS[name].solver(problem, cluster, SolverOptions(0.1, np.random.default_rng(0)))
-    checked = replay(problem, cluster, solution.actions)
-    assert not checked.illegal.any()
-    assert checked.costs[-1] <= checked.costs[0] + 1e-12
+@pytest.mark.parametrize("solver_name", SOLVERS)
+@pytest.mark.parametrize("cluster_name", ODD_CLUSTERS)
+def test_every_solver_returns_a_legal_plan_for_an_odd_cluster(cluster_name, solver_name):
+    cluster = build_cluster("odd", *ODD_CLUSTERS[cluster_name])
+    chunk = "cpu:131072" if cluster_name == "huge amounts" else "cpu:16"
+    problem = VMProblem.on(cluster, objective=f"{chunk} + 0.1*empty", max_moves=3)
+
+    solution = SOLVERS[solver_name].solver(problem, cluster, SolverOptions(0.1, np.random.default_rng(0)))
+
+    episode = replay(problem, cluster, solution.actions)
+    assert not episode.illegal.any()
+    assert episode.costs[-1] <= episode.costs[0] + 1e-12
 
 
 @pytest.mark.parametrize(
@@ -101,7 +101,7 @@ def test_every_solver_comes_to_an_end_on_odd_clusters(odd, name):
         ("x" * 9000, r"got 'xxx.*\.\.\..*xxx'"),
     ],
 )
-def test_an_objective_out_of_bounds_is_one_line(objective, message):
+def test_an_invalid_objective_is_refused_with_a_short_message(objective, message):
     with pytest.raises(ValueError, match=message) as caught:
         Objective.parse(objective)
     assert len(str(caught.value)) < 1000
@@ -124,4 +124,4 @@ def test_a_chunk_larger_than_any_amount_is_refused():
 )
 def test_parameters_out_of_bounds_are_refused(params):
     with pytest.raises(ValueError, match="Expected"):
-        Rescheduling(**params)
+        VMProblem(**params)

@@ -39,17 +39,25 @@ def test_a_workbook_and_its_sheets_as_csv_are_the_same_cluster(tmp_path, memory)
     sheets = rvtools_sheets(MACHINES, GUESTS)
     sheets["vInfo"][0] |= {"Memory": memory, "Powerstate": "PoweredOn"}
     sheets["vInfo"].append({**sheets["vInfo"][0], "VM": "lost", "Host": "unlisted"})
-    (write_sheets(tmp_path, sheets) / "RVTools_tabvInfo.csv").rename(tmp_path / "vinfo.csv")
-    cluster = read_cluster(tmp_path / "vinfo.csv")
+    write_sheets(tmp_path, sheets)
+    renamed_sheet = (tmp_path / "RVTools_tabvInfo.csv").rename(tmp_path / "vinfo.csv")
+
+    cluster = read_cluster(renamed_sheet)
+
     assert essentials(cluster) == essentials(read_cluster(rvtools(tmp_path, MACHINES, GUESTS)))
     assert "not in vHost are left out: lost" in " ".join(cluster.notes)
 
 
-def test_a_workbook_that_lacks_a_sheet_or_is_damaged_is_refused(tmp_path):
-    file = rvtools(tmp_path, MACHINES, [])
+def test_a_workbook_that_lacks_a_sheet_is_refused(tmp_path):
+    file = rvtools(tmp_path, MACHINES, guests=[])
     with pytest.raises(InputError, match=r"sheet vInfo .* RVTools_tabvInfo\.csv"):
         read_cluster(file)
+
+
+def test_a_truncated_workbook_is_refused(tmp_path):
+    file = rvtools(tmp_path, MACHINES, guests=[])
     file.write_bytes(file.read_bytes()[:500])
+
     with pytest.raises(InputError, match=r"an RVTools \.xlsx workbook"):
         read_cluster(file)
 
@@ -89,14 +97,17 @@ def test_fields_of_rvtools_keep_a_vm_off_the_other_host(tmp_path, sheet, cells):
 def test_a_value_that_is_not_understood_is_refused(tmp_path, sheet, column):
     sheets = rvtools_sheets(MACHINES, GUESTS)
     sheets[sheet][0][column] = "perhaps"
+
     with pytest.raises(InputError, match=f"line 2, column {column}: found 'perhaps'"):
         read_cluster(write_sheets(tmp_path, sheets))
 
 
-def test_memory_that_a_host_uses_itself_is_not_sold(tmp_path):
+def test_memory_that_a_host_uses_itself_is_not_free_for_vms(tmp_path):
     sheets = rvtools_sheets(MACHINES, GUESTS)
     sheets["vHost"][0]["Memory usage %"] = 50
+
     cluster = read_cluster(write_sheets(tmp_path, sheets))
+
     assert (cluster.capacity - cluster.used)[cluster.row_of("memory"), 0] == 32 * 1024
 
 
@@ -105,9 +116,12 @@ def test_memory_that_a_host_uses_itself_is_not_sold(tmp_path):
 def test_json_is_recognised_in_any_layout_and_encoding(tmp_path, writer, encoding):
     file = writer(tmp_path, MACHINES, GUESTS)
     expected = essentials(read_cluster(file))
+
     document = json.loads(file.read_text())
-    document = {"success": 1, "data": document} if writer is proxmox else document
+    if writer is proxmox:
+        document = {"success": 1, "data": document}  # as its web API answers
     file.write_text(json.dumps(document, indent=2).replace("/", "\\/"), encoding)
+
     assert essentials(read_cluster(file)) == expected
 
 
@@ -125,9 +139,10 @@ def test_json_is_recognised_in_any_layout_and_encoding(tmp_path, writer, encodin
 def test_dumps_and_support_bundles_are_read_as_folders(tmp_path, files):
     objects = node("a"), pod("web-1", "a", labels={"app": "web"}), budget("web", "web", 0)
     for name, item in zip(files, objects, strict=True):
-        listed = {"kind": f"{item.pop('kind')}List", "items": [item]}
-        write_json(tmp_path / f"{name}.json", [item] if name.startswith("cluster-resources") else listed)
+        typed_list = {"kind": f"{item.pop('kind')}List", "items": [item]}
+        write_json(tmp_path / f"{name}.json", [item] if name.startswith("cluster-resources") else typed_list)
     write_json(tmp_path / "empty" / "pods.json", {"kind": "PodList", "items": None})
+
     assert "protected by budget web" in read_cluster(tmp_path).pin_reasons["default/web-1"]
 
 
@@ -136,7 +151,9 @@ def test_limits_in_the_lists_of_openstack_are_used_and_unlisted_hosts_are_noted(
     group = {"ID": "g", "Policy": "anti-affinity", "Members": [*"xyz"], "Rules": {"max_server_per_host": 2}}
     write_json(tmp_path / "groups.json", [group])
     write_json(tmp_path / "aggregates.json", [{"Hosts": ["b"], "Properties": {"cpu_allocation_ratio": "2.0"}}])
+
     cluster = read_cluster(tmp_path / "servers.json", overcommit=4)
+
     assert cluster.group_limit.tolist() == [2]
     assert cluster.capacity[0].tolist() == [64_000, 32_000]
     assert "(unlisted) are left out" in cluster.notes[0]

@@ -1,4 +1,4 @@
-"""Whatever is broken, the answer is a cluster or one clear line."""
+"""Malformed input gives either a cluster or a one-line error, never a traceback."""
 
 import json
 from pathlib import Path
@@ -15,18 +15,22 @@ from tests.support.fuzz import read_document, run
 from tests.support.paths import DATA
 
 SAMPLES = DATA / "vm"
+N_MUTATIONS = 1500
 
 
-def test_each_sample_is_told_by_its_content(tmp_path: Path) -> None:
-    samples = {
-        "bytedance.json": "bytedance",
-        "kubernetes.json": "kubernetes",
-        "openb": "openb",
-        "table": "table",
-    }
-    assert {name: detect_format(SAMPLES / name)[0] for name in samples} == samples
-    (tmp_path / "oddly named.txt").write_bytes((SAMPLES / "bytedance.json").read_bytes())
-    assert detect_format(tmp_path / "oddly named.txt")[0] == "bytedance"
+@pytest.mark.parametrize(
+    ("sample", "expected"),
+    [("bytedance.json", "bytedance"), ("kubernetes.json", "kubernetes"), ("openb", "openb"), ("table", "table")],
+)
+def test_the_format_of_each_sample_is_detected(sample: str, expected: str) -> None:
+    assert detect_format(SAMPLES / sample)[0] == expected
+
+
+def test_the_format_is_detected_from_the_content_and_not_from_the_name(tmp_path: Path) -> None:
+    file = tmp_path / "oddly named.txt"
+    file.write_bytes((SAMPLES / "bytedance.json").read_bytes())
+
+    assert detect_format(file)[0] == "bytedance"
 
 
 @pytest.mark.parametrize(
@@ -41,10 +45,16 @@ def test_each_sample_is_told_by_its_content(tmp_path: Path) -> None:
 )
 def test_unknown_content_lists_the_formats(tmp_path: Path, content: bytes, message: str) -> None:
     (tmp_path / "x").write_bytes(content)
+
     with pytest.raises(InputError) as caught:
         read_cluster(tmp_path / "x")
+
     assert message in str(caught.value)
     assert "kubectl get nodes,pods" in str(caught.value)
+
+
+def test_a_folder_without_known_files_is_refused(tmp_path: Path) -> None:
+    (tmp_path / "x").write_text("hello,world\n")
     with pytest.raises(InputError, match="a folder without such files"):
         read_cluster(tmp_path)
 
@@ -58,7 +68,7 @@ def test_an_unknown_format_name_lists_the_formats() -> None:
 
 @pytest.mark.parametrize("name", FORMATS)
 @pytest.mark.parametrize("path", ["missing", "missing/file.json", "nul\x00byte", "x" * 5000, "."])
-def test_a_path_that_holds_nothing_is_refused(name: str, path: str, tmp_path: Path) -> None:
+def test_a_missing_invalid_or_empty_path_is_refused(name: str, path: str, tmp_path: Path) -> None:
     with pytest.raises(InputError):
         read_cluster(tmp_path / path, name)
     with pytest.raises(InputError):
@@ -66,14 +76,17 @@ def test_a_path_that_holds_nothing_is_refused(name: str, path: str, tmp_path: Pa
 
 
 def test_mutated_documents_give_a_legal_plan_or_one_clear_line() -> None:
-    tally = run(1500, 0)
+    tally = run(N_MUTATIONS, 0)
+
     assert tally.failures == []
+
+    # The mutations must be mild enough to reach both outcomes for every kind of file.
     for name in (*FORMATS, "plan", "config"):
         assert min(tally.counts[f"{name}: read"], tally.counts[f"{name}: refused"]) > 0, name
     assert tally.counts["plan: with moves"] > 0
 
 
-_JSON = st.recursive(
+JSON_VALUES = st.recursive(
     st.none() | st.booleans() | st.integers() | st.floats() | st.text(max_size=5),
     lambda inner: st.lists(inner, max_size=3) | st.dictionaries(st.text(max_size=5), inner, max_size=3),
     max_leaves=8,
@@ -88,16 +101,17 @@ def test_random_bytes_are_refused(tmp_path_factory: pytest.TempPathFactory, name
 
 
 @settings(max_examples=150)
-@given(host=_JSON, vm=_JSON, other=_JSON)
+@given(host=JSON_VALUES, vm=JSON_VALUES, other=JSON_VALUES)
 def test_random_json_in_place_of_records_is_refused_or_read(
     tmp_path_factory: pytest.TempPathFactory, host: object, vm: object, other: object
 ) -> None:
     cluster = {"host_info": [host], "vm_instance": [vm], "other_requirement": other}
     items = [{"kind": "Node", "metadata": host, "status": vm}, {"kind": "Pod", "metadata": vm, "spec": other}]
+
     for name, document in (("bytedance", {"cluster_list": [cluster]}), ("kubernetes", {"items": items})):
         data = json.dumps(document).encode("utf-8", "surrogatepass")
         try:
-            found = read_document(tmp_path_factory.mktemp("x"), name, {"document": data})
+            result = read_document(tmp_path_factory.mktemp("x"), name, {"document": data})
         except InputError:
             continue
-        assert isinstance(found, Cluster)
+        assert isinstance(result, Cluster)

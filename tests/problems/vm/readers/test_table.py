@@ -1,36 +1,46 @@
-"""The plain tables: defaults, fractions, groups, and errors that name the line."""
+"""Clusters given as the two tables `pms.csv` and `vms.csv`."""
 
 from pathlib import Path
 
-import numpy as np
 import pytest
 
+from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.readers.registry import read_cluster
 from allocenv.tools.vm.planner import plan_snapshot
 from allocenv.tools.vm.scenarios import close_machines
 from allocenv.utils.errors import InputError
 from tests.support.paths import DATA
+from tests.support.vm_examples import assert_same_cluster
 
 SAMPLE = DATA / "vm" / "table"
 
 
-def same(left, right) -> None:
-    for name in set(left.__dataclass_fields__) - {"source", "format"}:
-        a, b = getattr(left, name), getattr(right, name)
-        assert np.array_equal(a, b) if isinstance(a, np.ndarray) else a == b, name
+def read_tables(folder: Path, pms: str, vms: str) -> Cluster:
+    (folder / "pms.csv").write_text(pms)
+    (folder / "vms.csv").write_text(vms)
+    return read_cluster(folder)
 
 
-def test_the_sample_means_what_it_says() -> None:
+def numa_nodes(cluster: Cluster) -> list[tuple[int, ...]]:
+    return [cluster.cells_of(vm, int(cluster.variant_of[vm])) for vm in range(cluster.n_vms)]
+
+
+def test_the_machines_of_the_sample_are_read() -> None:
     cluster = read_cluster(SAMPLE)
+
     assert cluster.capacity.T.tolist() == [
         [16000, 65536, 16000, 65536, 2000],  # 32 cores and 128 GiB on two nodes, 2 GPUs
         [16000, 65536, 16000, 65536, 500],
         [8000, 16896, 0, 0, 0],  # one node of 8 cores and 16.5 GiB
     ]
     assert cluster.active.tolist() == [True, True, False]
-    cells = [cluster.cells_of(m, int(cluster.variant_of[m])) for m in range(cluster.n_vms)]
-    # d (20 cores) before c (4 cores): no node has 20, so both; then c the first of two equal ones.
-    assert cells == [(1,), (0, 1), (0,), (0, 1), (0,)]
+
+
+def test_the_vms_of_the_sample_are_read() -> None:
+    cluster = read_cluster(SAMPLE)
+
+    # d has 20 cores, more than any node, so it takes both. Then c takes the first of two equally full nodes.
+    assert numa_nodes(cluster) == [(1,), (0, 1), (0,), (0, 1), (0,)]
     assert cluster.shape_demand[cluster.shape_of].tolist() == [
         [4000, 8192, 1000],
         [4000, 8192, 0],
@@ -38,26 +48,32 @@ def test_the_sample_means_what_it_says() -> None:
         [10000, 20480, 0],
         [500, 256, 0],
     ]
-    assert cluster.movable.tolist() == [True, True, False, True, True]
     assert cluster.cost.tolist() == [1, 2.5, 1, 1, 1]
+
+
+def test_the_placement_rules_of_the_sample_are_read() -> None:
+    cluster = read_cluster(SAMPLE)
+
+    assert cluster.movable.tolist() == [True, True, False, True, True]
     assert cluster.allowed[cluster.class_of[1]].tolist() == [True, True, False]
-    assert cluster.group_scope.tolist() == [0, 1, 1]  # db; x, y
+    assert cluster.group_scope.tolist() == [0, 1, 1]  # db applies per host, x and y per rack
     assert cluster.group_of.tolist() == [[0, -1], [-1, -1], [0, 1], [1, 2], [2, -1]]
 
 
-def test_either_file_will_do() -> None:
-    expected = read_cluster(SAMPLE)
-    same(read_cluster(SAMPLE / "pms.csv"), expected)
-    same(read_cluster(SAMPLE / "vms.csv"), expected)
+@pytest.mark.parametrize("file", ["pms.csv", "vms.csv"])
+def test_either_file_may_be_given_instead_of_the_folder(file: str) -> None:
+    assert_same_cluster(read_cluster(SAMPLE / file), read_cluster(SAMPLE))
 
 
-def test_vms_without_nodes_take_the_fullest_that_has_room(tmp_path: Path) -> None:
-    (tmp_path / "pms.csv").write_text("id,cpu,memory_gib,numa\na,16,16,2\n")
-    (tmp_path / "vms.csv").write_text("id,pm,cpu,memory_gib,numa_nodes\nv,a,3,1,1\nw,a,5,1,\nx,a,3,1,\n")
-    cluster = read_cluster(tmp_path)
-    cells = [cluster.cells_of(m, int(cluster.variant_of[m])) for m in range(3)]
-    # Free 8 and 5: w (5) is placed before x and goes to node 1, x then has only node 0.
-    assert cells == [(1,), (1,), (0,)]
+def test_a_vm_without_numa_nodes_takes_the_fullest_node_that_has_room(tmp_path: Path) -> None:
+    cluster = read_tables(
+        tmp_path,
+        pms="id,cpu,memory_gib,numa\na,16,16,2\n",
+        vms="id,pm,cpu,memory_gib,numa_nodes\nv,a,3,1,1\nw,a,5,1,\nx,a,3,1,\n",
+    )
+
+    # Beside v, the nodes have 8 and 5 free cores. The larger VM w fills node 1, which leaves node 0 for x.
+    assert numa_nodes(cluster) == [(1,), (1,), (0,)]
 
 
 @pytest.mark.parametrize(
@@ -86,47 +102,66 @@ def test_vms_without_nodes_take_the_fullest_that_has_room(tmp_path: Path) -> Non
         ("vms.csv", "y,,\n", "y,,\nf,h1\n", "line 6: found '2 cells', expected 11, as in the header"),
     ],
 )
-def test_a_broken_cell_is_named(tmp_path: Path, file: str, old: str, new: str, message: str) -> None:
+def test_the_error_names_the_invalid_cell(tmp_path: Path, file: str, old: str, new: str, message: str) -> None:
     for name in ("pms.csv", "vms.csv"):
         text = (SAMPLE / name).read_text()
         (tmp_path / name).write_text(text.replace(old, new) if name == file else text)
+
     with pytest.raises(InputError) as caught:
         read_cluster(tmp_path)
+
     assert message in str(caught.value)
 
 
-def test_tables_of_a_german_spreadsheet_are_read(tmp_path: Path) -> None:
-    (tmp_path / "pms.csv").write_text("id;cpu;memory_gib\na;32;64,5\n")
-    (tmp_path / "vms.csv").write_text("id;pm;cpu;memory_gib;group\nv;a;4;1,5;'x;y'\nw;a;4;1;'x;y'\n".replace("'", '"'))
-    cluster = read_cluster(tmp_path)
+def test_tables_with_semicolons_and_decimal_commas_are_read(tmp_path: Path) -> None:
+    cluster = read_tables(
+        tmp_path,
+        pms="id;cpu;memory_gib\na;32;64,5\n",
+        vms='id;pm;cpu;memory_gib;group\nv;a;4;1,5;"x;y"\nw;a;4;1;"x;y"\n',
+    )
+
     assert cluster.capacity[:, 0].tolist() == [32_000, 66_048]
     assert cluster.group_names == ("x", "y")
 
 
-def test_vms_without_a_machine_wait_for_one(tmp_path: Path) -> None:
-    """x needs both NUMA nodes of a machine, and v is in its way on `a`, w on `b`. No machine has 64 cores for y."""
-    (tmp_path / "pms.csv").write_text("id,cpu,memory_gib,numa,overcommit\na,32,64,2,\nb,32,64,2,4\n")
-    (tmp_path / "vms.csv").write_text("id,pm,cpu,memory_gib\nv,a,8,8\nw,b,8,40\nx,,32,40\ny,,64,1\n")
-    plan = plan_snapshot(read_cluster(tmp_path), seconds=0.5).document
+def test_vms_without_a_machine_are_pending(tmp_path: Path) -> None:
+    """x needs both NUMA nodes of a machine, where v or w is in its way. No machine has 64 cores for y."""
+    cluster = read_tables(
+        tmp_path,
+        pms="id,cpu,memory_gib,numa,overcommit\na,32,64,2,\nb,32,64,2,4\n",
+        vms="id,pm,cpu,memory_gib\nv,a,8,8\nw,b,8,40\nx,,32,40\ny,,64,1\n",
+    )
+
+    plan = plan_snapshot(cluster, seconds=0.5).document
+
     assert [(move.vm, move.to_pm) for move in plan.moves] == [("v", "b")]
-    assert [(one.vm, one.pm) for one in plan.pending] == [("x", "a"), ("y", None)]
+    assert [(entry.vm, entry.pm) for entry in plan.pending] == [("x", "a"), ("y", None)]
 
 
-def test_a_host_that_sells_more_than_it_has_takes_no_more_unless_its_ratio_is_named(tmp_path: Path) -> None:
-    (tmp_path / "vms.csv").write_text("id,pm,cpu,memory_gib\nv,a,20,1\nw,a,20,1\nx,b,1,1\n")
-    (tmp_path / "pms.csv").write_text("id,cpu,memory_gib\na,32,64\nb,32,64\n")
-    cluster = read_cluster(tmp_path)
+# Host a has 32 cores, but its VMs have 40.
+TWO_HOSTS = "id,cpu,memory_gib\na,32,64\nb,32,64\n"
+OVERCOMMITTED_VMS = "id,pm,cpu,memory_gib\nv,a,20,1\nw,a,20,1\nx,b,1,1\n"
+
+
+def test_an_overcommitted_host_counts_as_full_and_is_reported(tmp_path: Path) -> None:
+    cluster = read_tables(tmp_path, TWO_HOSTS, OVERCOMMITTED_VMS)
+
     assert cluster.can_move.all()
     assert cluster.capacity[0, 0] == cluster.used[0, 0]
-    (overload,) = cluster.overloads
-    assert (
-        overload.description
-        == "a allocates 40 cores but has 32 cores (if that is intended, give the ratio with --overcommit)"
-    )
-    leaving = close_machines(cluster, ["a"])
-    assert leaving.can_move.all()
-    assert leaving.allowed[leaving.class_of].tolist() == [[False, True]] * 3  # nobody enters
-    (tmp_path / "pms.csv").write_text("id,cpu,memory_gib,overcommit\na,32,64,1.5\nb,32,64,\n")
-    cluster = read_cluster(tmp_path)
+    assert [overload.description for overload in cluster.overloads] == [
+        "a allocates 40 cores but has 32 cores (if that is intended, give the ratio with --overcommit)"
+    ]
+
+
+def test_vms_may_leave_an_overcommitted_host_that_is_closed(tmp_path: Path) -> None:
+    cluster = close_machines(read_tables(tmp_path, TWO_HOSTS, OVERCOMMITTED_VMS), ["a"])
+
+    assert cluster.can_move.all()
+    assert cluster.allowed[cluster.class_of].tolist() == [[False, True]] * 3
+
+
+def test_the_column_overcommit_multiplies_the_cores_of_a_host(tmp_path: Path) -> None:
+    cluster = read_tables(tmp_path, "id,cpu,memory_gib,overcommit\na,32,64,1.5\nb,32,64,\n", OVERCOMMITTED_VMS)
+
     assert cluster.active.all()
     assert cluster.capacity[0].tolist() == [48000, 32000]

@@ -1,42 +1,48 @@
-"""No plan, however good, goes below the bound by counting, and where moves are easy the bound is reached."""
+"""The lower bound on the objective: no plan goes below it, and easy clusters reach it."""
 
 import numpy as np
 import pytest
 
-from allocenv.problems.vm.builder import build_cluster
-from allocenv.problems.vm.cluster import PM, VM
 from allocenv.problems.vm.instances.calibrated import calibrated_cluster
 from allocenv.problems.vm.objective import objective_of
 from allocenv.problems.vm.solvers.bounds import lower_bound
 from allocenv.problems.vm.solvers.exact import solve_exact
 from allocenv.problems.vm.solvers.greedy import greedy
-from tests.support.vm_crowded_clusters import crowded_cluster, rules_of
+from tests.support.vm_crowded_clusters import crowded_cluster
+from tests.support.vm_examples import rules_of, two_node_cluster
 
 
 @pytest.mark.parametrize(
     "objective", ["cpu:2", "cpu:4x2", "memory:3", "empty", "0.5*cpu:3 + 0.5*memory:2", "cpu:3 + empty"]
 )
 def test_the_optimum_is_never_below_the_bound(objective):
-    reached = 0
+    n_tight = 0
     for seed in range(12):
-        cluster, moves = crowded_cluster(seed, cells=1 if seed % 4 == 0 and "x2" not in objective else 2), 1 + seed % 4
+        cluster = crowded_cluster(seed, cells=1 if seed % 4 == 0 and "x2" not in objective else 2)
         rules = rules_of(cluster, objective)
-        best, bound = solve_exact(cluster, rules, moves, 60.0, workers=1), lower_bound(cluster, rules, moves)
-        assert best.proven
-        assert bound <= best.objective + 1e-9
+        max_moves = 1 + seed % 4
+
+        optimum = solve_exact(cluster, rules, max_moves, seconds=60.0, workers=1)
+        bound = lower_bound(cluster, rules, max_moves)
+
+        assert optimum.proven
+        assert bound <= optimum.objective + 1e-9
         assert bound <= objective_of(cluster, rules)
-        reached += best.objective <= bound + 1e-9
-    assert reached >= 1
+        n_tight += optimum.objective <= bound + 1e-9
+
+    assert n_tight >= 1
 
 
-def test_greedy_is_proven_optimal_where_there_is_choice():
+def test_greedy_reaches_the_bound_with_few_moves_in_a_large_cluster():
     cluster = calibrated_cluster(300, np.random.default_rng(0))
-    rules = rules_of(cluster, "cpu:16")
-    assert greedy(cluster, rules, 10).objective == pytest.approx(lower_bound(cluster, rules, 10), abs=1e-9)
+    rules = rules_of(cluster)
+
+    plan = greedy(cluster, rules, max_moves=10)
+
+    assert plan.objective == pytest.approx(lower_bound(cluster, rules, max_moves=10), abs=1e-9)
 
 
-def test_vms_may_change_the_node_when_machines_are_emptied():
-    # both machines hold 8 cores on node 0; one can take them all, since node 1 of each is free
-    pms = [PM(f"pm{n}", ({"cpu": 10_000},) * 2) for n in range(2)]
-    cluster = build_cluster("x", pms, [VM(f"vm{n}", f"pm{n}", (0,), {"cpu": 8_000}) for n in range(2)])
-    assert lower_bound(cluster, rules_of(cluster, "empty"), 5) == pytest.approx(-0.5)
+def test_the_bound_for_emptying_machines_lets_vms_change_nodes():
+    """Both VMs are on the first node, which holds only one of them. They fit on one machine if one changes nodes."""
+    cluster = two_node_cluster(2, [(0, (0,), 8), (1, (0,), 8)], cores=10)
+    assert lower_bound(cluster, rules_of(cluster, "empty"), max_moves=5) == pytest.approx(-0.5)

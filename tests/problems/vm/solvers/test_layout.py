@@ -1,9 +1,8 @@
-"""The layout of the searches against the definitions."""
+"""The arrays on which the searches work, checked against the reference."""
 
 import numpy as np
 import pytest
 
-from allocenv.problems.vm.objective import Objective, compile_rules
 from allocenv.problems.vm.solvers.layout import (
     ACTIVE,
     BIN,
@@ -14,7 +13,7 @@ from allocenv.problems.vm.solvers.layout import (
 )
 from allocenv.problems.vm.solvers.moves import apply_move, is_legal, leave_gain, move_gain, objective_at
 from tests.reference import vm_reference as reference
-from tests.support.vm_examples import random_cluster, two_node_cluster
+from tests.support.vm_examples import random_cluster, rules_of, two_node_cluster
 
 OBJECTIVES = (
     "cpu:16",
@@ -28,66 +27,66 @@ OBJECTIVES = (
 )
 
 
-def rules_for(cluster, objective, **options):
-    return compile_rules(
-        Objective.parse(objective), cluster.n_cells, cluster.cell_resources, cluster.host_resources, **options
-    )
-
-
 @pytest.mark.parametrize("objective", OBJECTIVES)
 @pytest.mark.parametrize("n_cells", [1, 2, 3])
-def test_objective_and_legality_follow_the_definitions_through_random_moves(objective, n_cells):
+def test_legal_moves_gains_and_the_objective_match_the_reference(objective, n_cells):
     rng = np.random.default_rng(n_cells)
     for _ in range(3):
         cluster = random_cluster(rng, n_pms=3, n_vms=7, n_cells=n_cells)
-        rules = rules_for(cluster, objective, move_price=0.25)
+        rules = rules_of(cluster, objective, move_price=0.25)
         layout = build_layout(cluster, rules)
-        bin_of, variant_of = cluster.bin_of.copy(), cluster.variant_of.copy()
+        places = reference.home(cluster)
+
         for _ in range(4):
-            moves = reference.legal_moves(cluster, reference.as_places(bin_of, variant_of))
-            everything = [(vm, *place) for vm in range(cluster.n_vms) for place in reference.destinations(cluster, vm)]
-            assert [move for move in everything if is_legal(layout, *move)] == moves
+            moves = reference.legal_moves(cluster, places)
+            assert [move for move in reference.all_moves(cluster) if is_legal(layout, *move)] == moves
             if not moves:
                 break
+
             move = moves[rng.integers(len(moves))]
-            before = objective_at(layout)[0]
+            objective_before, _ = objective_at(layout)
             gain = move_gain(layout, *move)
             apply_move(layout, *move)
-            bin_of[move[0]], variant_of[move[0]] = move[1:]
-            places = reference.as_places(bin_of, variant_of)
+            places = reference.with_move(places, *move)
+
             expected = reference.objective(cluster, rules, places)
             assert objective_at(layout) == pytest.approx((expected, reference.price(cluster, rules, places)), abs=1e-12)
-            assert before - layout.unit * gain == pytest.approx(expected, abs=1e-12)
-            assert layout.vms[:, BIN].tolist() == bin_of.tolist()
-            assert layout.vms[:, VARIANT].tolist() == variant_of.tolist()
+            assert objective_before - layout.unit * gain == pytest.approx(expected, abs=1e-12)
+            assert reference.as_places(layout.vms[:, BIN], layout.vms[:, VARIANT]) == places
 
 
-def test_the_list_of_a_machine_names_its_movable_vms():
+def linked_vms(layout, pm):
+    vms = []
+    vm = layout.pms[pm, FIRST]
+    while vm >= 0:
+        vms.append(vm)
+        vm = layout.vms[vm, NEXT]
+    return vms
+
+
+def test_the_linked_list_of_a_machine_holds_its_movable_vms():
     rng = np.random.default_rng(5)
     cluster = random_cluster(rng, n_pms=3, n_vms=8)
-    layout = build_layout(cluster, rules_for(cluster, "cpu:16"))
+    layout = build_layout(cluster, rules_of(cluster))
+
     for _ in range(20):
-        moves = [
-            (vm, pm, variant)
-            for vm in range(cluster.n_vms)
-            for pm, variant in reference.destinations(cluster, vm)
-            if is_legal(layout, vm, pm, variant)
-        ]
+        moves = [move for move in reference.all_moves(cluster) if is_legal(layout, *move)]
         apply_move(layout, *moves[rng.integers(len(moves))])
+
     for pm in range(cluster.n_pms):
-        listed, vm = [], layout.pms[pm, FIRST]
-        while vm >= 0:
-            listed.append(vm)
-            vm = layout.vms[vm, NEXT]
-        assert sorted(listed) == np.flatnonzero((layout.vms[:, BIN] == pm) & layout.movable).tolist()
+        expected = np.flatnonzero((layout.vms[:, BIN] == pm) & layout.movable)
+        assert sorted(linked_vms(layout, pm)) == expected.tolist()
 
 
-def test_value_is_counted_in_chunks_of_the_most_valuable_term():
-    # Free: 44 - 28 = 16, 44, 44, 44 cores: 148 in all. One chunk of 16 is worth 16 / 148 of the objective.
+def test_gains_are_counted_in_chunks_of_the_most_valuable_term():
     cluster = two_node_cluster(2, [(0, (0,), 28)])
-    layout = build_layout(cluster, rules_for(cluster, "cpu:16"))
-    assert layout.unit == pytest.approx(16 / 148)
-    assert objective_at(layout)[0] == pytest.approx(1 - 16 * (1 + 2 + 2 + 2) / 148)
+    free_cores = 16 + 44 + 44 + 44
+    n_chunks = 1 + 2 + 2 + 2
+
+    layout = build_layout(cluster, rules_of(cluster, "cpu:16"))
+
+    assert layout.unit == pytest.approx(16 / free_cores)
+    assert objective_at(layout)[0] == pytest.approx(1 - 16 * n_chunks / free_cores)
     assert leave_gain(layout, 0) == 1  # 44 cores hold one chunk more than 16
     assert layout.pms[:, ACTIVE].tolist() == [1, 1]
 
@@ -95,4 +94,4 @@ def test_value_is_counted_in_chunks_of_the_most_valuable_term():
 def test_an_objective_in_too_fine_a_unit_is_refused():
     cluster = two_node_cluster(1, [(0, (0,), 1)], cores=40_000)
     with pytest.raises(ValueError, match="coarser unit"):
-        build_layout(cluster, rules_for(cluster, "cpu:0.001"))
+        build_layout(cluster, rules_of(cluster, "cpu:0.001"))

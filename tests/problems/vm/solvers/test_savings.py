@@ -7,6 +7,8 @@ from pathlib import Path
 import numpy as np
 import pytest
 
+from allocenv.problems.vm.builder import build_cluster
+from allocenv.problems.vm.cluster import PM
 from allocenv.problems.vm.placement import Placement
 from allocenv.problems.vm.problem import planning_problem
 from allocenv.problems.vm.readers.kubernetes.prices import read_prices
@@ -16,72 +18,104 @@ from allocenv.problems.vm.solvers.savings import disruption_of, maximise_savings
 from allocenv.tools.vm.planner import plan_snapshot
 from allocenv.utils.errors import InputError
 from tests.support.karpenter import balanced, priced_cluster
-from tests.support.kubernetes_clusters import cluster, node, pod
+from tests.support.kubernetes_clusters import cluster as kubernetes_list
+from tests.support.kubernetes_clusters import node, pod
 from tests.support.vm_examples import random_cluster
 
-TYPE = "node.kubernetes.io/instance-type"
+INSTANCE_TYPE = "node.kubernetes.io/instance-type"
+
+
+def assert_legal_and_empties_its_machines(plan, cluster, rules) -> None:
+    placement = Placement(cluster, rules)
+    for move in plan.moves.tolist():
+        assert placement.obstacle(*move) is None
+        placement.move(*move)
+
+    assert not placement.n_held[plan.emptied].any()
 
 
 @pytest.mark.parametrize("seed", range(3))
-def test_more_is_saved_than_by_balanced_consolidation_at_no_more_disruption(seed: int) -> None:
-    found = priced_cluster(seed)
-    theirs = balanced(found)
-    rules = planning_problem(found, "empty", 1000).rules
-    ours = maximise_savings(found, rules, 1000, 1.0, min_ratio=0.0, budget=theirs.disruption)
-    now = Placement(found, rules)
-    for vm, pm, variant in ours.moves.tolist():
-        assert now.obstacle(vm, pm, variant) is None
-        now.move(vm, pm, variant)
-    assert not now.n_held[ours.emptied].any()
-    assert found.cost[ours.moves[:, 0]].sum() == pytest.approx(ours.disruption)
-    assert ours.disruption <= theirs.disruption
-    assert ours.price >= theirs.saved
+def test_a_plan_saves_at_least_as_much_as_karpenter_with_no_more_disruption(seed: int) -> None:
+    cluster = priced_cluster(seed)
+    karpenter = balanced(cluster)
+    max_moves = 1000
+    rules = planning_problem(cluster, "empty", max_moves).rules
+
+    plan = maximise_savings(cluster, rules, max_moves, seconds=1.0, min_ratio=0.0, budget=karpenter.disruption)
+
+    assert_legal_and_empties_its_machines(plan, cluster, rules)
+    assert cluster.cost[plan.moves[:, 0]].sum() == pytest.approx(plan.disruption)
+    assert plan.disruption <= karpenter.disruption
+    assert plan.price >= karpenter.saved
 
 
 @pytest.mark.parametrize("seed", range(8))
-def test_moves_are_legal_and_bounds_hold_on_machines_of_any_kind(seed: int) -> None:
-    """NUMA nodes, racks, groups, pins. What the search alone finds never exceeds the bound of the complete model."""
+def test_the_full_model_gives_a_legal_plan_and_a_bound_on_what_the_search_finds(seed: int) -> None:
+    """The clusters have NUMA nodes, racks, anti-affinity groups and pinned VMs."""
     rng = np.random.default_rng(seed)
-    found = replace(random_cluster(rng, 5, 12, 1 + seed % 2), price=rng.uniform(0.1, 1.0, 5))
-    rules = planning_problem(found, "empty", 20).rules
-    ours, quick = (
-        maximise_savings(found, rules, 20, 1.0, min_ratio=0.1, use_full_model=exact) for exact in (True, False)
-    )
-    now = Placement(found, rules)
-    for vm, pm, variant in ours.moves.tolist():
-        assert now.obstacle(vm, pm, variant) is None
-        now.move(vm, pm, variant)
-    assert not now.n_held[ours.emptied].any()
-    total, disruption = found.price[found.active].sum(), disruption_of(found)
-    value, other = (one.price / total - 0.1 * one.disruption / disruption for one in (ours, quick))
-    assert other <= value + ours.gap + 1e-6
+    cluster = random_cluster(rng, n_pms=5, n_vms=12, n_cells=1 + seed % 2)
+    cluster = replace(cluster, price=rng.uniform(0.1, 1.0, cluster.n_pms))
+    max_moves = 20
+    min_ratio = 0.1
+    rules = planning_problem(cluster, "empty", max_moves).rules
+
+    def net_savings(plan) -> float:
+        return plan.price / cluster.price[cluster.active].sum() - min_ratio * plan.disruption / disruption_of(cluster)
+
+    model_plan = maximise_savings(cluster, rules, max_moves, seconds=1.0, min_ratio=min_ratio, use_full_model=True)
+    search_plan = maximise_savings(cluster, rules, max_moves, seconds=1.0, min_ratio=min_ratio, use_full_model=False)
+
+    assert_legal_and_empties_its_machines(model_plan, cluster, rules)
+    assert net_savings(search_plan) <= net_savings(model_plan) + model_plan.gap + 1e-6
 
 
 def test_a_machine_is_only_emptied_if_its_price_is_worth_the_disruption() -> None:
-    nodes = [node(name, labels={TYPE: kind}) for name, kind in (("a", "dear"), ("b", "cheap"), ("c", "dear"))]
-    pods = [pod("x-1", "a"), *(pod(f"y-{i}", "b", "250m") for i in range(6)), pod("z-1", "c", "1", owner=None)]
-    prices = {("dear", ""): 1.0, ("cheap", ""): 0.1}
-    snapshot = read_kubernetes(Path("x"), json.dumps(cluster(*nodes, *pods)), prices=prices)
-    plan = plan_snapshot(snapshot, "empty", seconds=0.5).document
+    instance_types = {"a": "expensive", "b": "cheap", "c": "expensive"}
+    nodes = [node(name, labels={INSTANCE_TYPE: instance_type}) for name, instance_type in instance_types.items()]
+    pods = [pod("x-1", "a"), *(pod(f"y-{i}", "b", cpu="250m") for i in range(6)), pod("z-1", "c", owner=None)]
+    prices = {("expensive", ""): 1.0, ("cheap", ""): 0.1}
+    cluster = read_kubernetes(Path("x"), json.dumps(kubernetes_list(*nodes, *pods)), prices=prices)
+
+    plan = plan_snapshot(cluster, "empty", seconds=0.5).document
+    plan_at_any_disruption = plan_snapshot(cluster, "empty", seconds=0.5, min_savings_ratio=0.0).document
+
     assert plan.emptied == ("a",)
-    assert plan.price == pytest.approx((2.1, 1.1))
-    assert set(plan_snapshot(snapshot, "empty", seconds=0.5, min_savings_ratio=0.0).document.emptied) == {"a", "b"}
+    assert plan.price == pytest.approx((2.1, 1.1))  # before and after
+    assert set(plan_at_any_disruption.emptied) == {"a", "b"}
 
 
-def test_prices_of_spot_instances_come_before_those_of_the_type(tmp_path: Path) -> None:
+def test_a_cluster_without_an_active_machine_saves_nothing() -> None:
+    cluster = build_cluster("x", [PM("a", ({"cpu": 1000},), active=False, price=2.0)], [])
+    rules = planning_problem(cluster, "empty", 5).rules
+
+    assert maximise_savings(cluster, rules, max_moves=5, seconds=0.1).moves.shape == (0, 3)
+
+
+def test_a_spot_price_overrides_the_price_of_the_instance_type(tmp_path: Path) -> None:
     file = tmp_path / "prices.csv"
     file.write_text("instance_type,capacity_type,price\nm5.large,,0.096\nm5.large,spot,0.035\n")
-    spot = {TYPE: "m5.large", "karpenter.sh/capacity-type": "spot"}
-    nodes = [node("a", labels={TYPE: "m5.large"}), node("b", labels=spot)]
-    found = read_kubernetes(Path("x"), json.dumps(cluster(*nodes, node("c"))), prices=read_prices(file))
-    assert found.price.tolist() == [0.096, 0.035, 0.0]
-    assert "1 of 3 nodes are of no type in the price list" in found.notes[-1]
+    nodes = [
+        node("on-demand", labels={INSTANCE_TYPE: "m5.large"}),
+        node("spot", labels={INSTANCE_TYPE: "m5.large", "karpenter.sh/capacity-type": "spot"}),
+        node("unknown"),
+    ]
+
+    cluster = read_kubernetes(Path("x"), json.dumps(kubernetes_list(*nodes)), prices=read_prices(file))
+
+    assert cluster.price.tolist() == [0.096, 0.035, 0.0]
+    assert "1 of 3 nodes are of no type in the price list" in cluster.notes[-1]
+
+
+def test_a_price_list_without_instance_types_is_refused(tmp_path: Path) -> None:
+    file = tmp_path / "prices.csv"
     file.write_text("type,price\nm5.large,1\n")
+
     with pytest.raises(InputError, match="a column instance_type"):
         read_prices(file)
 
 
-def test_tables_have_a_column_for_prices(tmp_path: Path) -> None:
+def test_prices_are_read_from_the_table_of_machines(tmp_path: Path) -> None:
     (tmp_path / "pms.csv").write_text("id,cpu,memory_gib,price\na,4,16,0.2\nb,4,16,\n")
     (tmp_path / "vms.csv").write_text("id,pm,cpu,memory_gib\nx,a,1,1\n")
+
     np.testing.assert_array_equal(read_table(tmp_path).price, [0.2, 0.0])
