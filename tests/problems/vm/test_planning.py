@@ -196,7 +196,7 @@ def test_planning_continues_only_while_cheaper_moves_could_empty_as_many_machine
     first, second = map(solver_that_moves, order)
     solvers = {"first": SolverSpec(first, "quick"), "second": SolverSpec(second, "anytime")}
 
-    plan = plan_snapshot(cluster, "empty", max_moves=1, seconds=1.0, solvers_for=lambda _: solvers).document
+    plan = plan_snapshot(cluster, "empty", max_moves=1, seconds=1.0, solvers=solvers).document
 
     assert [move.vm for move in plan.moves] == ["cheap"]
     assert calls == expected_calls

@@ -26,11 +26,11 @@ from allocenv.tools.vm.check import check_plan
 from allocenv.tools.vm.export import export_commands
 from allocenv.tools.vm.planner import plan_snapshot
 from allocenv.tools.vm.scenarios import request_room
+from benchmarks.kubernetes_objects import cluster as kubernetes_list
+from benchmarks.kubernetes_objects import node, pod
+from benchmarks.priority_matters import Cell, Scheduled, drawn, scheduled, snapshot
 from tests.reference.vm_reference import all_moves
-from tests.support.kubernetes_clusters import cluster as kubernetes_list
-from tests.support.kubernetes_clusters import node, pod
 from tests.support.kubernetes_clusters import random_cluster as random_kubernetes_cluster
-from tests.support.priority_matters import Cell, Scheduled, drawn, scheduled, snapshot
 from tests.support.small_clusters import random_cluster as random_vm_cluster
 
 MAX_MOVES = 50  # of running pods

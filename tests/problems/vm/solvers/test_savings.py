@@ -17,9 +17,9 @@ from allocenv.problems.vm.readers.table import read_table
 from allocenv.problems.vm.solvers.savings import disruption_of, maximise_savings
 from allocenv.tools.vm.planner import plan_snapshot
 from allocenv.utils.errors import InputError
-from tests.support.karpenter import balanced, priced_cluster
-from tests.support.kubernetes_clusters import cluster as kubernetes_list
-from tests.support.kubernetes_clusters import node, pod
+from benchmarks.karpenter import balanced, priced_cluster
+from benchmarks.kubernetes_objects import cluster as kubernetes_list
+from benchmarks.kubernetes_objects import node, pod
 from tests.support.vm_examples import random_cluster
 
 INSTANCE_TYPE = "node.kubernetes.io/instance-type"
