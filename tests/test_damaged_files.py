@@ -130,7 +130,7 @@ def vm_plan(folder: Path) -> Written:
 
 def mission_plan(folder: Path) -> Written:
     run_command("data", "generate", "missions", "--out", folder / "mission.json")
-    run_command("plan", "missions", "--input", folder / "mission.json", "--seconds", "100ms", "--out", folder)
+    run_command("plan", "missions", "--input", folder / "mission.json", "--seconds", "0.1", "--out", folder)
     return [folder / "plan.json"], lambda: read_current_plan(folder / "plan.json")
 
 
