@@ -1,7 +1,7 @@
-"""A tiny problem, to test code that works on any problem.
+"""A tiny problem in plain Python, for tests of the code that works on any problem.
 
-Three items wait to be placed into two bins, each with room for one or two. Placing item i earns i + 1. An episode ends
-when all items are placed or the bins are full, or after `steps`. With `single`, the items take turns in the only slot.
+Three items are placed into two bins, each with room for one or two. A placement earns its item's index plus one. An
+episode ends when no item can be placed, or after `steps`. With `single`, the items take turns in the only slot.
 """
 
 from dataclasses import dataclass
@@ -17,8 +17,8 @@ ROOM = 2  # the largest capacity of a bin
 
 
 class State(NamedTuple):
-    bin_of: np.ndarray  # [B, ITEMS]  -1 while the item waits
-    room: np.ndarray  # [B, BINS]
+    bin_of: np.ndarray  # [B, M]  or -1
+    room: np.ndarray  # [B, N]
     steps_left: np.ndarray  # [B]
 
 
@@ -33,8 +33,9 @@ class Toy(Problem):
 
     @property
     def sizes(self):
-        n_slots = 1 if self.single else ITEMS
-        return Sizes(n_slots, BINS, variants=1, slot_features=1, bin_features=1, context=1, placement_features=1)
+        return Sizes(
+            slots=1 if self.single else ITEMS, bins=BINS, variants=1, slot_features=1, bin_features=1, context=1
+        )
 
     @property
     def max_steps(self):
@@ -46,7 +47,7 @@ class Toy(Problem):
         )
 
     def sample_instance(self, rng):
-        """Return the capacities of the bins."""
+        """Return the room of the two bins."""
         return rng.integers(1, ROOM + 1, BINS)
 
     def reset_row(self, state, row, instance):
@@ -55,7 +56,7 @@ class Toy(Problem):
         state.steps_left[row] = self.steps
 
     def item(self, state, row, slot):
-        """Return the item in a slot, or -1."""
+        """Return the item in the slot, or -1."""
         if not self.single:
             return slot if 0 <= slot < ITEMS else -1
 
@@ -72,9 +73,9 @@ class Toy(Problem):
         for row in range(lo, hi):
             slot, placement = actions[row].tolist()
             state.steps_left[row] -= 1
+
             out.illegal[row] = not self.legal(state, row, slot, placement)
             out.rewards[row] = -1
-
             if not out.illegal[row]:
                 item = self.item(state, row, slot)
                 state.bin_of[row, item] = placement
