@@ -37,6 +37,7 @@ def evaluate_episodes(
     instances.
     """
     from allocenv.agents.config import parse_assignments
+    from allocenv.evaluation.kinds import YOURS
     from allocenv.evaluation.tables import print_table
     from allocenv.heuristics import HEURISTICS
 
@@ -65,7 +66,8 @@ def evaluate_episodes(
         typer.echo(f"Written: {out}. For a page with charts: allocenv compare {out}")
 
     # The general heuristics may be unable to finish an episode of a user's problem, which is not the user's fault.
-    has_illegal_plan = any(not row.legal and row.method not in HEURISTICS for row in results.rows)
+    excused = {name for name in HEURISTICS if results.kinds.get(name) != YOURS}
+    has_illegal_plan = any(not row.legal and row.method not in excused for row in results.rows)
     if results.warnings or has_illegal_plan:
         raise typer.Exit(1)
 
