@@ -24,12 +24,11 @@ from allocenv.problems.vm.problem import VM
 SETS = ("t1", "test", "medium", "large", "odd", "pods", "pods_large", "openb")
 SOLVERS = ("greedy", "nearest_chunk", "annealing", "exact")
 SECONDS = 1.0
-N_PMS = 100  # in each cluster of the set `test`; the other sets have fixed sizes
 
 
 def evaluate_set(name: str, agents: list[allocenv.Agent], with_solvers: bool) -> list[Row]:
     """Return one row for each method, training run and cluster of the set."""
-    instances = list(VM(n_pms=N_PMS).instance_set(name))
+    instances = list(VM().instance_set(name))
     problem = VM(**spec_of(VM).params_for(name)).for_instances([cluster for _, cluster in instances])
 
     methods = {"agent": Method([episode_solver(agent) for agent in agents])}
@@ -80,8 +79,7 @@ def main() -> None:
         if position == 0:
             print(f"| set | {' | '.join(cells)} |\n| --- |{' ---: |' * len(cells)}")
 
-        label = f"`{name}`, `n_pms={N_PMS}`" if name == "test" else f"`{name}`"
-        print(f"| {label} | {' | '.join(cells.values())} |", flush=True)
+        print(f"| `{name}` | {' | '.join(cells.values())} |", flush=True)
 
 
 if __name__ == "__main__":

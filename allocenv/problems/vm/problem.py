@@ -90,7 +90,7 @@ class VM(Problem[Episode, Cluster]):
     sampling_params = ("source", "n_pms")
 
     source: str | Source = "calibrated"
-    n_pms: int = 40
+    n_pms: int = 100
     objective: str = "cpu:16"
     max_moves: int = 50
     goal: float | None = None

@@ -94,7 +94,7 @@ def test_a_machine_takes_every_offered_vm_that_fits():
     [("odd", "a11f133f839d"), ("pods", "4c055d39d8c7"), ("pods_large", "36a089309fcd"), ("test", "74990cdbf83b")],
 )
 def test_a_set_changes_only_with_its_version(name, expected):
-    _, cluster = next(VM(n_pms=100).instance_set(name))
+    _, cluster = next(VM().instance_set(name))
 
     assert spec_of(VM).instance_set_version == 1
     assert fingerprint(cluster).startswith(expected)
