@@ -9,16 +9,16 @@ HOST = "kubernetes.io/hostname"
 DRIVER = "ebs.csi.aws.com"
 
 
-def node(name: str, cpu: str = "4", memory: str = "16Gi", pods: int = 110, **more: Any) -> Json:
-    """Return a node; `labels`, `annotations`, `taints`, `unschedulable` and further resources by name in `extra`."""
-    amounts = {"cpu": cpu, "memory": memory, "pods": str(pods), **more.get("extra", {})}
-    spec = {key: more[key] for key in ("taints", "unschedulable") if more.get(key)}
+def node(name: str, cpu: str = "4", memory: str = "16Gi", pods: int = 110, **options: Any) -> Json:
+    """Return a node. The options are `labels`, `annotations`, `taints`, `unschedulable` and `extra` resources."""
+    amounts = {"cpu": cpu, "memory": memory, "pods": str(pods), **options.get("extra", {})}
+    spec = {key: options[key] for key in ("taints", "unschedulable") if options.get(key)}
     return {
         "kind": "Node",
         "metadata": {
             "name": name,
-            "labels": {HOST: name, **more.get("labels", {})},
-            "annotations": more.get("annotations", {}),
+            "labels": {HOST: name, **options.get("labels", {})},
+            "annotations": options.get("annotations", {}),
         },
         "spec": spec,
         "status": {"allocatable": amounts, "capacity": amounts, "conditions": [{"type": "Ready", "status": "True"}]},
@@ -26,26 +26,30 @@ def node(name: str, cpu: str = "4", memory: str = "16Gi", pods: int = 110, **mor
 
 
 def pod(
-    name: str, on: str | None, cpu: str = "1", memory: str = "1Gi", owner: str | None = "ReplicaSet", **more: Any
+    name: str, on: str | None, cpu: str = "1", memory: str = "1Gi", owner: str | None = "ReplicaSet", **options: Any
 ) -> Json:
-    """Return a pod on a node, or waiting where `on` is None; `spec`, `labels`, `annotations`, `extra` requests."""
+    """Return a pod that runs on a node, or is pending if `on` is None.
+
+    The options are `namespace`, `labels`, `annotations`, `ports`, further fields of the `spec` and `extra` requests.
+    """
     metadata: Json = {
         "name": name,
-        "namespace": more.get("namespace", "default"),
+        "namespace": options.get("namespace", "default"),
         "uid": f"uid-{name}",
-        "labels": more.get("labels", {}),
-        "annotations": more.get("annotations", {}),
+        "labels": options.get("labels", {}),
+        "annotations": options.get("annotations", {}),
     }
     if owner:
         app = name.rsplit("-", 1)[0]
         workload = {"kind": owner, "name": app, "uid": f"uid-{owner}-{app}", "controller": True}
         metadata["ownerReferences"] = [workload]
+
     container: Json = {
         "name": "main",
-        "resources": {"requests": {"cpu": cpu, "memory": memory, **more.get("extra", {})}},
-        "ports": more.get("ports", []),
+        "resources": {"requests": {"cpu": cpu, "memory": memory, **options.get("extra", {})}},
+        "ports": options.get("ports", []),
     }
-    spec: Json = {"containers": [container], **more.get("spec", {})}
+    spec: Json = {"containers": [container], **options.get("spec", {})}
     if on is not None:
         spec["nodeName"] = on
     return {"kind": "Pod", "metadata": metadata, "spec": spec, "status": {"phase": "Running" if on else "Pending"}}

@@ -21,7 +21,7 @@ from allocenv.planner import as_solver
 from allocenv.problems.registry import spec_of
 from allocenv.problems.vm.problem import VM
 
-SETS = ("t1", "medium", "large", "odd", "pods", "pods_large", "openb")
+SETS = ("t1", "test", "medium", "large", "odd", "pods", "pods_large", "openb")
 SOLVERS = ("greedy", "nearest_chunk", "annealing", "exact")
 SECONDS = 1.0
 
@@ -78,6 +78,7 @@ def main() -> None:
         cells = format_cells(evaluate_set(name, agents, with_solvers=not arguments.agent_only))
         if position == 0:
             print(f"| set | {' | '.join(cells)} |\n| --- |{' ---: |' * len(cells)}")
+
         print(f"| `{name}` | {' | '.join(cells.values())} |", flush=True)
 
 

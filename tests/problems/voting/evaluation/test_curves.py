@@ -3,6 +3,7 @@
 import numpy as np
 import pytest
 
+import allocenv
 from allocenv.evaluation.comparisons import compare
 from allocenv.evaluation.result_files import read_results
 from allocenv.problems.voting.evaluation.comparison import compare_methods
@@ -14,6 +15,7 @@ from tests.support.voting import make_instance
 
 def test_tokens_are_interpolated_where_the_accuracy_is_first_reached():
     curve = Curve(accuracy=np.array([0.5, 0.7, 0.6, 0.8]), tokens=np.array([1.0, 4.0, 8.0, 16.0]))
+
     assert [curve.tokens_for(accuracy) for accuracy in (0.4, 0.6, 0.8, 0.9)] == pytest.approx([1, 2, 16, np.inf])
 
 
@@ -33,22 +35,29 @@ def test_a_rule_without_a_budget_meets_it_by_a_mix_of_two_settings():
     assert accuracy[BUDGETS.index(2.5), 0] == pytest.approx(0.5)  # wrong with two samples, and correct with three
 
 
-def test_the_command_on_a_file_without_scores(cli, fails, tmp_path, monkeypatch):
+@pytest.fixture
+def command_without_scores(tmp_path, monkeypatch):
+    """The command for a small file of samples that have neither labels nor scores."""
     monkeypatch.setattr("allocenv.problems.voting.evaluation.curves.QUESTIONS_PER_RECORDING", 20)
     lines = [f"{question},{answer},10" for question in range(4) for answer in "aaabbc"]
     (tmp_path / "samples.csv").write_text("\n".join(["question,answer,tokens", *lines]))
-    command = ("evaluate", "voting-curves", "--instances", "samples.csv")
+    return ("evaluate", "voting-curves", "--instances", "samples.csv")
 
-    assert "best_of_majority needs a `score`" in fails(*command, "--against", "best_of_majority")
 
-    status, out, _ = cli(*command, "--agent", "voting_evolution", "--out", "out")
-    assert status == 0
+def test_the_command_refuses_a_method_that_needs_missing_scores(command_without_scores, fails):
+    assert "best_of_majority needs a `score`" in fails(*command_without_scores, "--against", "best_of_majority")
+
+
+def test_the_command_compares_an_agent_with_all_methods_that_need_no_scores(command_without_scores, cli, tmp_path):
+    overrides = {"name": "mine", "train.total_steps": 32, "train.n_eval_episodes": 2, "train.figures": False}
+    allocenv.train("voting/evolution", overrides=overrides | {"agent_params.fitness.n_instances": 2}, progress=False)
+
+    status, out, err = cli(*command_without_scores, "--agent", "runs/voting/evolution/mine", "--out", "out")
+
+    expected_methods = {*METHODS, "mine"} - {"best_of_n", "best_of_majority"}
+    assert status == 0, err
     assert "agreement with the majority" in out
-    assert {*METHODS} ^ {*read_results(tmp_path / "out").methods} == {
-        "best_of_n",
-        "best_of_majority",
-        "voting_evolution",
-    }
+    assert set(read_results(tmp_path / "out").methods) == expected_methods
     assert (tmp_path / "out" / "accuracy_against_tokens.png").exists()
 
 
