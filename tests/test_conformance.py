@@ -3,7 +3,7 @@
 import json
 import subprocess
 import sys
-from itertools import islice
+from itertools import islice, permutations
 
 import gymnasium
 import numpy as np
@@ -14,11 +14,16 @@ import allocenv
 from allocenv.agents.config import RunConfig
 from allocenv.cli.app import app
 from allocenv.core.batch import Batch
+from allocenv.core.replay import replay
 from allocenv.core.resource_state import ResourceState
+from allocenv.core.rollout import PolicySolver
+from allocenv.core.solver import SolverOptions
 from allocenv.evaluation import kinds
 from allocenv.evaluation.result_files import read_results
-from allocenv.problems.registry import REGISTRY, spec_of
+from allocenv.heuristics import first_fit, random_legal
+from allocenv.problems.registry import REGISTRY, solvers_of, spec_of
 from allocenv.utils.hashing import fingerprint
+from allocenv.wrappers.two_step import is_two_step
 
 every_problem = pytest.mark.parametrize("name", REGISTRY)
 
@@ -35,6 +40,11 @@ SHORT_TRAINING = {
     "agent_params.n_steps": 16,
     "agent_params.batch_size": 32,
 }
+
+DISCOUNT = 0.99  # Stable-Baselines3's default
+LONGEST_EPISODE = 500  # actions; by then a reward is discounted to less than a hundredth
+N_COMPARED_INSTANCES = 8
+CLEAR_DIFFERENCE = 3.0  # in standard errors
 
 
 def first_legal(obs):
@@ -128,6 +138,61 @@ print(json.dumps([*sys.modules, *opened]))
 
     forbidden = (f"allocenv.problems.{name}.solvers", "allocenv.agents", "agents/pretrained")
     assert [item for item in json.loads(output) if any(part in item for part in forbidden)] == []
+
+
+# The reward
+
+
+def solvers_to_compare(problem):
+    """Return the naive method, the best rule, and policies that an agent could fall into, by name."""
+    solvers = {
+        "random": PolicySolver(lambda problem, rng: random_legal(rng)),
+        "first_fit": PolicySolver(lambda problem, rng: first_fit),
+    }
+    if problem.may_stop:
+        solvers["do_nothing"] = PolicySolver(lambda problem, rng: lambda batch: [problem.noop_action])
+
+    baselines = spec_of(problem).report.baselines(problem)
+    return solvers | {name: solvers_of(problem)[name].solver for name in (baselines.naive, baselines.rule)}
+
+
+def discounted_return(problem, rewards):
+    """Return the discounted sum of the rewards in `allocenv.make`, where an action may take two steps.
+
+    A longer episode counts as several, since its start says little about the rest.
+    """
+    steps_per_action = 2 if is_two_step(problem) else 1
+    steps = steps_per_action * (np.arange(len(rewards)) % LONGEST_EPISODE)
+    return rewards @ DISCOUNT**steps
+
+
+@every_problem
+def test_discounted_rewards_order_policies_as_the_objective_does(name):
+    params = {"max_requests": 2_000} if name == "storage" else {}
+    problem = allocenv.make_problem(name, **params)
+    instances = problem.validation_instances(N_COMPARED_INSTANCES)
+    problem = problem.for_instances(instances)
+    options = SolverOptions(1.0, np.random.default_rng(0))
+
+    objectives = {}
+    returns = {}
+    for method, solver in solvers_to_compare(problem).items():
+        plans = [solver(problem, instance, options) for instance in instances]
+        if any(plan.measurement is not None for plan in plans):  # it runs inside the simulator, without rewards
+            continue
+
+        episodes = [replay(problem, instance, plan.actions) for instance, plan in zip(instances, plans, strict=True)]
+        objectives[method] = np.array([episode.costs[-1] for episode in episodes])
+        returns[method] = np.mean([discounted_return(problem, episode.rewards) for episode in episodes])
+
+    clear_wins = []
+    for winner, loser in permutations(objectives, 2):
+        gains = objectives[loser] - objectives[winner]
+        if gains.mean() > CLEAR_DIFFERENCE * gains.std(ddof=1) / np.sqrt(len(gains)):
+            clear_wins.append((winner, loser))
+
+    assert clear_wins
+    assert [(winner, loser) for winner, loser in clear_wins if returns[winner] <= returns[loser]] == [], returns
 
 
 # Training

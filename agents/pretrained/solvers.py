@@ -1,5 +1,6 @@
 """The pretrained agents that fit a problem, as solvers. Torch takes seconds to import, so it is loaded on first use."""
 
+from dataclasses import replace
 from functools import cached_property
 from typing import Any
 
@@ -14,6 +15,8 @@ from allocenv.core.rollout import PolicySolver
 from allocenv.core.solver import Solution, Solver, SolverOptions, SolverSpec
 from allocenv.problems.registry import built_in, solvers_of
 from allocenv.utils.errors import UserError
+
+PREASSIGN_TRIES = 16  # attempts per round in the row `preassign_sampled`
 
 
 def pretrained_solvers(problem: Problem) -> dict[str, SolverSpec]:
@@ -31,6 +34,8 @@ def pretrained_solvers(problem: Problem) -> dict[str, SolverSpec]:
             interface = _interface(problem, requirements)
             spec = SolverSpec(_LazySolver(name), role="none", learned=True, interface=interface)
             specs = {_solver_name(name, card): spec}
+            if card["agent"] == "preassign":  # its attempts are at one round, so they need no hindsight
+                specs["preassign_sampled"] = spec._replace(solver=_LazySolver(name, tries=PREASSIGN_TRIES))
 
         trained_for = requirements.get("minimises", "")
         solvers |= {solver_name: spec._replace(trained_for=trained_for) for solver_name, spec in specs.items()}
@@ -134,10 +139,11 @@ def _two_stage_solvers(name: str, card: ModelCard, problem: Problem) -> dict[str
 
 
 class _LazySolver:
-    """A solver that loads its pretrained agent on first use."""
+    """A solver that loads its pretrained agent on first use. Keyword arguments override its `agent_params`."""
 
-    def __init__(self, name: str) -> None:
+    def __init__(self, name: str, **agent_params: Any) -> None:
         self.name = name
+        self.agent_params = agent_params
 
     @cached_property
     def solver(self) -> Solver:
@@ -145,7 +151,9 @@ class _LazySolver:
         from allocenv.agents.solvers import episode_solver
         from allocenv.agents.trained import TrainedAgent
 
-        return episode_solver(TrainedAgent.from_weights(weights_file(self.name)))
+        agent = TrainedAgent.from_weights(weights_file(self.name))
+        config = replace(agent.config, agent_params=replace(agent.config.agent_params, **self.agent_params))
+        return episode_solver(TrainedAgent(config, agent.weights, agent.name, agent.card))
 
     def __call__(self, problem: Problem, instance: Instance, options: SolverOptions) -> Solution:
         return self.solver(problem, instance, options)

@@ -310,6 +310,16 @@ def test_it_goes_on_after_actions_that_it_did_not_choose(pretrained, keeps_state
     assert net_value > 0
 
 
+def test_the_best_of_many_attempts_has_a_row_of_its_own(pretrained):
+    rows = "preassign,preassign_sampled"
+    results = allocenv.evaluate("task", {"loaded": pretrained}, against=rows, limit=2, **SMALL_MISSION)
+    objectives = results.to_pandas().objective
+
+    assert pretrained.config.agent_params.tries == 1
+    assert objectives["preassign"] == objectives["loaded"]
+    assert objectives["preassign_sampled"] != objectives["preassign"]
+
+
 def test_sampled_episodes_differ(pretrained):
     torch.manual_seed(0)
     first, _ = play(pretrained, deterministic=False)

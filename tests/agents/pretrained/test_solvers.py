@@ -48,8 +48,8 @@ def test_a_pretrained_agent_acts_legally_and_beats_random_play(name):
 
 
 def test_weights_for_another_preset_are_not_available():
-    assert pretrained_solvers(Task("rbf")).keys() == {"two_stage", "generalist", "maskable_ppo", "preassign"}
-    assert pretrained_solvers(Task("material")).keys().isdisjoint({"preassign", "maskable_ppo"})
+    assert pretrained_solvers(Task("rbf")).keys() == {"two_stage", "generalist", "preassign", "preassign_sampled"}
+    assert pretrained_solvers(Task("material")).keys().isdisjoint({"preassign", "preassign_sampled"})
 
 
 def test_weights_for_other_features_are_not_available():
@@ -59,15 +59,14 @@ def test_weights_for_other_features_are_not_available():
 
 def test_a_pretrained_agent_brings_its_own_actions_and_observations():
     assert pretrained_solvers(Task("rbf"))["preassign"].interface == {"action": "entity", "observation": "raw"}
-    assert pretrained_solvers(Task("rbf", observation="raw")).keys() == {"preassign"}
-    assert pretrained_solvers(Task("rbf", teacher_score=True))["two_stage"].interface["teacher_score"] is False
+    assert pretrained_solvers(Task("rbf", observation="raw")).keys() == {"preassign", "preassign_sampled"}
 
 
 def test_a_subclass_of_a_problem_inherits_its_pretrained_agents():
     class ExtendedTask(Task):
         pass
 
-    assert "maskable_ppo" in pretrained_solvers(ExtendedTask("rbf"))
+    assert "two_stage" in pretrained_solvers(ExtendedTask("rbf"))
 
 
 @pytest.mark.parametrize("name", model_cards())
