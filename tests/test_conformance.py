@@ -170,7 +170,7 @@ def discounted_return(problem, rewards):
 def test_discounted_rewards_order_policies_as_the_objective_does(name):
     params = {"max_requests": 2_000} if name == "storage" else {}
     problem = allocenv.make_problem(name, **params)
-    instances = problem.validation_instances(N_COMPARED_INSTANCES)
+    instances = [problem.sample_instance(np.random.default_rng(seed)) for seed in range(N_COMPARED_INSTANCES)]
     problem = problem.for_instances(instances)
     options = SolverOptions(1.0, np.random.default_rng(0))
 

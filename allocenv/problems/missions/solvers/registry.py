@@ -1,4 +1,4 @@
-"""The solvers of `missions` by name, and the expert that the two-stage agent imitates."""
+"""The solvers of `missions` by name, and the expert that the two-stage agent can imitate."""
 
 from collections.abc import Sequence
 
