@@ -32,7 +32,7 @@ TINY_RUN = {
     "agent": "preassign",
     "params": TINY_MISSION,
     "train": {"total_steps": 8, "n_envs": 4, "figures": False, "checkpoint_every": 4, "learning_rate": 3e-3},
-    "agent_params": {"width": 16, "learning_starts": 8},
+    "agent_params": {"width": 16, "learning_starts": 8, "updates_per_round": 0.5},
 }
 
 
@@ -177,7 +177,7 @@ def test_a_short_training_improves(tmp_path):
 
 @pytest.mark.slow
 def test_the_last_checkpoint_reaches_the_optimum_of_almighty_in_one_attempt(tmp_path):
-    config = RunConfig.load("task/preassign", {"params.preset": "almighty"})
+    config = RunConfig.load("task/preassign_almighty")
     train(config, tmp_path, progress=False)
     problem = config.make_problem()
 
