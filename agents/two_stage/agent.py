@@ -43,6 +43,8 @@ class TwoStageParams(PPOParams):
         network: a subclass of `allocenv.BaseTwoStageNetwork` as `module:Class`, in place of the built-in one. It is
             built with `network_kwargs`, and with `width` and `n_queries` if it has such arguments.
         ortho_init: whether the linear layers start with orthogonal weights, in place of the network's own.
+        output_gain: with `ortho_init`, the initial norm of the output layers. A large one lets the logits move fast
+            at a low learning rate, where a high rate would saturate the hidden units and leave a linear policy.
         group_size: how many of the `train.n_envs` environments play the same instance, as each other's baseline; see
             `episode_groups.py`. With groups, a rollout ends early once all its episodes have ended.
         critic: whether to learn a value function. Without one, `group_size` must be above 1 and `n_steps` should cover
@@ -66,6 +68,7 @@ class TwoStageParams(PPOParams):
     network: str | None = None
     network_kwargs: dict[str, Any] = field(default_factory=dict)
     ortho_init: bool = False
+    output_gain: Coefficient = 0.01  # as in SB3
     group_size: Size = 1
     critic: bool = True
     macro_credit: bool = True
@@ -144,7 +147,7 @@ class TwoStageAgent(OnPolicyAgent):
             raise ConfigError(self.config.name, "agent_params.network", network_class.__name__, expected) from error
 
         if params.ortho_init:
-            initialise_orthogonally(network)
+            initialise_orthogonally(network, params.output_gain)
         return network
 
     @cached_property

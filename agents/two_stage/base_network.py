@@ -13,8 +13,6 @@ from allocenv.agents.two_stage.kernels import FORBIDDEN
 from allocenv.core import BoolArray, FloatArray, IntArray, Observation, Sizes
 from allocenv.utils.errors import UserError
 
-OUTPUT_GAIN = 0.01  # as in Stable-Baselines3, so that the first policy is almost uniform
-
 
 class Widths(NamedTuple):
     """A problem's feature counts, which determine the shapes of the weights."""
@@ -81,8 +79,8 @@ class BaseTwoStageNetwork(nn.Module, ABC):
         return _TorchNetwork(self)
 
 
-def initialise_orthogonally(network: nn.Module) -> None:
-    """Give all linear layers orthogonal weights and no bias. Layers with a single output start near zero.
+def initialise_orthogonally(network: nn.Module, output_gain: float) -> None:
+    """Give all linear layers orthogonal weights and no bias. Those with a single output are scaled by the gain.
 
     Torch's default weights shrink a signal in every layer, so that a deep network is slow to begin learning.
 
@@ -90,7 +88,7 @@ def initialise_orthogonally(network: nn.Module) -> None:
     """
     for layer in network.modules():
         if isinstance(layer, nn.Linear):
-            nn.init.orthogonal_(layer.weight, gain=OUTPUT_GAIN if layer.out_features == 1 else 1.0)
+            nn.init.orthogonal_(layer.weight, gain=output_gain if layer.out_features == 1 else 1.0)
             if layer.bias is not None:
                 nn.init.zeros_(layer.bias)
 
