@@ -28,6 +28,8 @@ SAMPLE_OPTIONS = {
     "storage-instances": "--limit 1 --against slow_only,lru,frequency",
     "task-instances": "--limit 1 --against linear_cma,tuned_patience,greedy",
     "task-instances-teams": "--limit 1 --against linear_cma,tuned_patience,greedy",
+    "task-preassign": "--limit 1 --against preassign,greedy",
+    "task-preassign-sizes": "--limit 1 --against preassign,greedy",
     "missions-dcmrta": "--limit 1 --against two_stage,linear,earliest_start,published_rl_lf",
     "missions-heteromrta": "--limit 1 --against two_stage,linear,earliest_start,published_ctas_d",
     "missions-technicians": "--limit 1 --against two_stage,linear,hardest_first",

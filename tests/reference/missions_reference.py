@@ -146,7 +146,7 @@ class Twin:
             self.routes[entity].append(task)
         self._remember_sizes()
 
-        return (forecast_before - self.forecast()) / (2 * self.day if self.has_deadlines else self.task_time)
+        return (forecast_before - self.forecast()) / (4 * self.day if self.has_deadlines else self.task_time)
 
     def _remember_sizes(self):
         self.last_sizes |= {task: len(team.members) for task, team in self.ready_teams().items()}

@@ -52,7 +52,7 @@ class Missions(Problem[State, MissionInstance]):
 
     Rewards: the decrease in a forecast of the objective, which grows when a team waits, travels far or is
         paid, and when a task can no longer be served. The return is a constant minus the objective, in units of the
-        mean time per task or, if the mission has deadlines, of two days. The objective is that of `plan missions` (for
+        mean time per task or, if the mission has deadlines, of four days. The objective is that of `plan missions` (for
         the benchmarks, the makespan), plus the length of a day for each task of mean value that is left out.
 
     Start: no task is scheduled, and each entity is at its depot.

@@ -18,7 +18,7 @@ from allocenv.problems.missions.routing.model import NO_TASK, Routing, Schedule
 from allocenv.utils.errors import UserError
 
 MAX_TRAVEL_BYTES = 4e9  # every row has its own travel matrix, which dominates the memory of a batch
-LOST_TASK_REWARD = 0.5  # what losing a task of mean value costs in a mission with deadlines; see `_reward_unit`
+LOST_TASK_REWARD = 0.25  # what losing a task of mean value costs in a mission with deadlines; see `_reward_unit`
 
 
 class MissionArrays(NamedTuple):
