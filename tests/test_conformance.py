@@ -166,7 +166,11 @@ def discounted_return(problem, rewards):
     return rewards @ DISCOUNT**steps
 
 
-@every_problem
+# `budget` pays once per update, so a rule that takes more actions per update is discounted more.
+BREAKS_THE_ORDER = {"budget": pytest.mark.xfail(reason="discounting favours rules with few actions", strict=True)}
+
+
+@pytest.mark.parametrize("name", [pytest.param(name, marks=BREAKS_THE_ORDER.get(name, ())) for name in REGISTRY])
 def test_discounted_rewards_order_policies_as_the_objective_does(name):
     params = {"max_requests": 2_000} if name == "storage" else {}
     problem = allocenv.make_problem(name, **params)
