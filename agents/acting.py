@@ -9,6 +9,7 @@ from typing import Any, TypeAlias
 
 import numpy as np
 
+from allocenv.agents.shapes import INDEX_KEYS, validate_indices
 from allocenv.core import Array, Instance, IntArray, Problem
 from allocenv.core.batch import Batch
 from allocenv.core.rollout import Policy
@@ -68,6 +69,7 @@ class Agent(ABC):
                 f"{self.name}: expected an observation with `action_mask`, got one for actions that are pairs. "
                 "Create the environment without two_step=False."
             )
+        validate_indices(self.name, {key: np.asarray(obs[key]) for key in INDEX_KEYS if key in obs})
 
         is_batched = np.ndim(obs["context"]) == 2
         if is_batched:

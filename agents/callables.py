@@ -1,7 +1,6 @@
 """Agent wrappers for user-defined functions, torch modules and predictors, called on one observation at a time."""
 
 import operator
-import traceback
 from collections.abc import Callable, Mapping
 from typing import Any, Protocol
 
@@ -135,18 +134,12 @@ def _unbatch(obs: Observations) -> list[dict[str, Array]]:
 
 
 def _call_user_code(name: str, function: Callable[..., Any], obs: Mapping[str, HasShape], **kwargs: object) -> Any:
-    """Call a user-defined function. Errors are re-raised as ValueError with the location and observation shapes."""
+    """Call a user-defined function. The traceback of its errors is followed by the observation's shapes."""
     try:
         return function(obs, **kwargs)
     except Exception as error:
-        frames = traceback.extract_tb(error.__traceback__)
-        user_frames = [frame for frame in frames if "site-packages" not in frame.filename]
-        frame = user_frames[-1] if user_frames else frames[-1]
-
-        raise UserError(
-            f"{name} failed on an observation with {describe_shapes(obs)}: "
-            f"{type(error).__name__}: {error} ({frame.filename}, line {frame.lineno})."
-        ) from error
+        shapes = describe_shapes(obs)
+        raise RuntimeError(f"{name} failed on an observation with {shapes}: {type(error).__name__}: {error}") from error
 
 
 def _as_action(name: str, output: Any) -> int:

@@ -3,6 +3,7 @@
 import json
 from collections.abc import Sequence
 from pathlib import Path
+from typing import Any
 
 import torch
 from safetensors.torch import save
@@ -12,7 +13,8 @@ from allocenv.agents.config import RunConfig, configs_for_problem
 from allocenv.agents.model_cards import ModelCard, Requirements
 from allocenv.agents.runs import MANIFEST_FILE
 from allocenv.agents.trained import TrainedAgent
-from allocenv.agents.training.run_dir import read_evaluations
+from allocenv.agents.training.checkpoint import read_header, step_of
+from allocenv.agents.training.run_dir import find_checkpoint, read_evaluations
 from allocenv.agents.training.validation import OBJECTIVE, Validation
 from allocenv.agents.weights import canonical_names
 from allocenv.core import Problem
@@ -20,7 +22,7 @@ from allocenv.core.rollout import rollout
 from allocenv.utils.checksums import read_verified, with_checksum
 from allocenv.utils.errors import UserError
 from allocenv.utils.hashing import checksum
-from allocenv.utils.io import write_atomically
+from allocenv.utils.io import write_together
 
 N_REFERENCE_INSTANCES = 3  # a card records the objectives on these, so that a test can verify the weights
 
@@ -46,23 +48,22 @@ def export_run(run: Path, which: str, name: str, folder: Path, only: Sequence[st
     trainable = agent.build()
     config = agent.config
 
-    sessions = read_verified(run / MANIFEST_FILE)["sessions"]
-    evaluations = read_evaluations(run)
+    step = read_header(find_checkpoint(run, which)).step
+    evaluation_by_step = {evaluation["step"]: evaluation for evaluation in read_evaluations(run)}
 
     card: ModelCard = {
         "problem": config.problem,
         "agent": config.agent,
         "covers": covers,
         "checkpoint": which,
+        "step": step,
         "seed": config.seed,
         "command": f"allocenv train {_built_in_name(config)}",
         "config": config.to_dict(),
-        "trained_with": sessions[-1],
-        "validation": min(evaluations, key=lambda metrics: metrics[OBJECTIVE], default={}),
+        "trained_with": _session_of(run, step),
+        "validation": evaluation_by_step.get(step, {}),
         "reproduce": _reference_objectives(trainable, config.make_problem()),
     }
-    if trainable.latest_is_best or (which == "last" and evaluations):
-        card["validation"] = evaluations[-1]
 
     if config.agent == "generalist":
         card["adapters"] = _adapter_requirements(config, only)
@@ -70,6 +71,13 @@ def export_run(run: Path, which: str, name: str, folder: Path, only: Sequence[st
         card["offer"] = _requirements(config, only)
 
     return _write_files(trainable.weights(), card, folder / f"{name}.safetensors")
+
+
+def _session_of(run: Path, step: int) -> dict[str, Any]:
+    """Return the training session that has written the checkpoint of this step: the last one to start before it."""
+    first, *resumed = read_verified(run / MANIFEST_FILE)["sessions"]
+    candidates = [first, *(session for session in resumed if step_of(Path(session["resumed_from"])) < step)]
+    return dict(candidates[-1])
 
 
 def _built_in_name(config: RunConfig) -> str:
@@ -121,9 +129,10 @@ def _write_files(weights: Weights, card: ModelCard, weights_file: Path) -> Path:
     for name, canonical_name in canonical_names(weights).items():
         if name == canonical_name:
             tensors[name] = weights[name].detach().to(torch.float32).contiguous()
-    write_atomically(weights_file, save(tensors))
+    content = save(tensors)
 
     n_parameters = sum(tensor.numel() for tensor in tensors.values())
-    complete_card = with_checksum({**card, "parameters": n_parameters, "weights_checksum": checksum(weights_file)})
-    write_atomically(weights_file.with_suffix(".json"), json.dumps(complete_card, indent=1) + "\n")
+    complete_card = with_checksum({**card, "parameters": n_parameters, "weights_checksum": checksum(content)})
+    card_text = json.dumps(complete_card, indent=1) + "\n"
+    write_together({weights_file: content, weights_file.with_suffix(".json"): card_text})
     return weights_file

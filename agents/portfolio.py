@@ -8,6 +8,7 @@ from allocenv.agents.pretrained.solvers import pretrained_solvers
 from allocenv.core import Problem
 from allocenv.core.solver import SolverSpec
 from allocenv.problems.registry import solvers_of
+from allocenv.utils.errors import UserError
 
 _log = logging.getLogger(__name__)
 
@@ -26,7 +27,7 @@ def portfolio_with(agent: Agent, problem: Problem) -> Mapping[str, SolverSpec]:
 
     try:
         solver = planning_solver(agent, problem)
-    except ValueError as error:
+    except UserError as error:
         _log.warning("Planning without the agent. %s", error)
         return default_portfolio(problem)
     return {agent.name: SolverSpec(solver, "quick", learned=True), **default_portfolio(problem)}

@@ -1,13 +1,16 @@
 """Observation shape helpers, for checking that an agent fits an environment and reporting mismatches."""
 
 from collections.abc import Mapping
-from typing import Protocol
+from typing import Any, Protocol
 
 from allocenv.core import Problem
+from allocenv.utils.errors import UserError
 from allocenv.wrappers.spaces import two_step_space
 
 #: The parts of an observation that hold features, as opposed to masks and indices.
 FEATURE_KEYS = ("slots", "bins", "context", "placements")
+#: The parts that hold indices. They are `Box` spaces too, so wrappers that normalise observations do not spare them.
+INDEX_KEYS = ("slot_bin", "chosen")
 
 
 class HasShape(Protocol):
@@ -42,9 +45,19 @@ def describe_problem_shapes(problem: Problem) -> str:
 
 def shape_mismatch(
     name: str, expected: str, actual: str, advice: str = "Use the parameters it was trained with."
-) -> ValueError:
+) -> UserError:
     """Return the error for an agent whose expected observation shapes differ from the environment's."""
-    return ValueError(f"{name}: the agent expects {expected}, but the environment has {actual}. {advice}")
+    return UserError(f"{name}: the agent expects {expected}, but the environment has {actual}. {advice}")
+
+
+def validate_indices(name: str, obs: Mapping[str, Any]) -> None:
+    """Raise UserError if the indices of an observation, of arrays or tensors, are no longer whole numbers."""
+    for key in INDEX_KEYS:
+        if key in obs and (obs[key] % 1 != 0).any():
+            raise UserError(
+                f"{name}: expected indices in `{key}`, got fractions. Normalise only the features, as with "
+                f"VecNormalize(envs, norm_obs_keys={list(FEATURE_KEYS)}), or nothing: they are already scaled."
+            )
 
 
 def _shape_of(part: HasShape) -> tuple[int, ...]:

@@ -182,7 +182,7 @@ class TrainedAgent(Agent):
         trainable = _build_untrained(config, problem)
         try:
             trainable.load_weights(match_weights(self.weights, trainable.weights()))
-        except ValueError:
+        except UserError:
             self._validate_weights(config)
             raise self._shape_mismatch([config], describe_problem_shapes(problem)) from None
         return trainable
@@ -192,7 +192,7 @@ class TrainedAgent(Agent):
         trainable = _build_untrained(config, config.make_problem())
         try:
             trainable.load_weights(match_weights(self.weights, trainable.weights()))
-        except ValueError as error:
+        except UserError as error:
             message = f"{self.name}: the network or the features have changed since training: {error}."
             raise UserError(message) from None
 
@@ -205,7 +205,7 @@ class TrainedAgent(Agent):
 
         raise self._shape_mismatch(self.configs, describe_shapes(obs, batched=True))
 
-    def _shape_mismatch(self, configs: Sequence[RunConfig], actual_shapes: str) -> ValueError:
+    def _shape_mismatch(self, configs: Sequence[RunConfig], actual_shapes: str) -> UserError:
         expected_shapes = []
         training_setups = []
         for config in configs:

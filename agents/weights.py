@@ -3,13 +3,14 @@
 from pathlib import Path
 
 from safetensors import SafetensorError
-from safetensors.torch import load_file
+from safetensors.torch import load
 
 from allocenv.agents.base import Weights
 from allocenv.agents.model_cards import ModelCard
 from allocenv.utils.checksums import read_verified
 from allocenv.utils.errors import InputError, UserError
 from allocenv.utils.hashing import checksum
+from allocenv.utils.io import read_content
 
 
 def read_exported(file: Path) -> tuple[Weights, ModelCard]:
@@ -21,8 +22,9 @@ def read_exported(file: Path) -> tuple[Weights, ModelCard]:
     card_file = file.with_suffix(".json")
     card = read_verified(card_file)
 
+    content = read_content(file)
     try:
-        weights = load_file(file)
+        weights = load(content)
     except SafetensorError as error:
         raise InputError(str(file), "content", str(error), "a complete safetensors file") from None
 

@@ -24,6 +24,7 @@ if TYPE_CHECKING:
     from allocenv.problems.budget.allocator.allocator import Allocator
     from allocenv.tools.voting.sampling import Question, Sample
     from allocenv.tools.voting.vote import VoteResult, vote
+    from allocenv.utils.errors import UserError
     from allocenv.utils.paths import MissingData
     from allocenv.wrappers.sb3 import make_sb3
     from allocenv.wrappers.single import make
@@ -52,6 +53,7 @@ __all__ = [
     "Solution",
     "SolverSpec",
     "TwoStageNetwork",
+    "UserError",
     "VoteResult",
     "evaluate",
     "load",

@@ -27,6 +27,7 @@ MODULE_OF = {
     "Sample": "allocenv.tools.voting.sampling",
     "VoteResult": "allocenv.tools.voting.vote",
     "vote": "allocenv.tools.voting.vote",
+    "UserError": "allocenv.utils.errors",
     "MissingData": "allocenv.utils.paths",
     "make_sb3": "allocenv.wrappers.sb3",
     "make": "allocenv.wrappers.single",

@@ -22,7 +22,7 @@ from allocenv.core import Instance, Problem
 from allocenv.core.clock import is_counted, perf_counter
 from allocenv.core.replay import replay
 from allocenv.core.solver import BOUND_TOLERANCE, Solution, Solver, SolverOptions, SolverSpec
-from allocenv.utils.errors import UserError, one_line
+from allocenv.utils.errors import UserError, is_bug, one_line
 
 MIN_EXACT_SECONDS = 0.5  # with a shorter time limit, an exact solver is not worth starting
 WARM_START_FRACTION = 0.15  # fraction of the time limit spent on search before the exact solver starts
@@ -79,7 +79,7 @@ def run_portfolio(
 ) -> PlanResult:
     """Return the best plan that a portfolio of solvers finds for one instance within a time limit.
 
-    A solver that fails, or returns a plan that the environment rejects, is logged in one line; the others continue.
+    A solver that fails, or returns a plan that the environment rejects, is logged, and the others continue.
 
     Args:
         problem: the problem to plan for.
@@ -259,8 +259,7 @@ class _Portfolio:
             reason = one_line(f"{type(error).__name__}: {error}", 200)
             if not isinstance(error, OutOfTimeError):
                 self.failures[job.name] = reason
-            _log.warning("Solver %s failed and is left out: %s", job.name, reason)
-            _log.debug("Solver %s", job.name, exc_info=True)
+            _log.warning("Solver %s failed and is left out: %s", job.name, reason, exc_info=is_bug(error))
 
     def _offer(self, name: str, solution: Solution) -> None:
         """Update the incumbent and the best bound with a solver's result."""

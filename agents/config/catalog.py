@@ -39,7 +39,7 @@ def find_config(config: str | os.PathLike[str]) -> Path:
     if path.as_posix() in config_names():
         return CONFIG_FOLDER / f"{path.as_posix()}.toml"
 
-    raise InputError(str(config), "file", "No such file", f"a TOML file or a built-in config ({_suggestion(path)})")
+    raise InputError.saying(str(config), f"there is no such file or built-in config ({_suggestion(path)})")
 
 
 def _suggestion(path: Path) -> str:

@@ -4,6 +4,7 @@ A dotted key such as `train.learning_rate` names an entry of a nested table.
 """
 
 import os
+import re
 from collections.abc import Iterable, Mapping
 from typing import Any
 
@@ -25,11 +26,13 @@ def parse_assignments(assignments: Iterable[str]) -> dict[str, Any]:
         key, equals_sign, literal = assignment.partition("=")
         key = key.strip()
         if not equals_sign or not key:
-            raise ConfigError("--set", assignment, assignment, "key=value, for example train.learning_rate=1e-4")
+            raise ConfigError.saying(
+                "--set", f"expected key=value, such as train.learning_rate=1e-4; got {assignment!r}"
+            )
 
         try:
             values[key] = parse_value(literal)
-        except ValueError:
+        except (ValueError, RecursionError):
             values[key] = literal.strip()
     return values
 
@@ -58,6 +61,13 @@ def apply_override(tables: dict[str, Any], dotted_key: str, value: object) -> No
         table[key] = table[key] | value
     else:
         table[key] = value
+
+
+def is_overridden(field: str, overrides: Mapping[str, Any]) -> bool:
+    """Return whether the overrides have set a field such as `train.n_envs` or `params.sizes[0]`, or a part of it."""
+    path = re.split(r"[.\[]", field)
+    key_paths = [key.split(".") for key in flatten_tables(overrides)]
+    return any(path[: len(key_path)] == key_path[: len(path)] for key_path in key_paths)
 
 
 def to_plain(value: object) -> Any:

@@ -16,6 +16,8 @@ from allocenv.agents.config.overrides import to_plain
 from allocenv.agents.config.tables import read_value, validate_keys
 from allocenv.core import Problem
 from allocenv.problems.registry import PROBLEMS
+from allocenv.utils.errors import UserError
+from allocenv.utils.imports import validate_arguments
 
 _PLAIN_TYPES = (NoneType, bool, int, float, str, date, time, list, tuple, dict)
 
@@ -35,9 +37,11 @@ def build_problem(name: str, params: Mapping[str, Any], source: str) -> Problem:
     checked_params = read_problem_params(to_plain(params), problem_class, source)
 
     try:
+        validate_arguments(problem_class, **checked_params)
         return problem_class(**checked_params)
-    except (TypeError, ValueError) as error:
-        raise ConfigError(source, "params", dict(params), f"parameters of {name} ({error})") from error
+    except UserError as error:
+        # Several values can be at fault together, some from a file and some from `--set`, so no source is named.
+        raise ConfigError.saying(f"Invalid parameters for {name}", str(error)) from None
 
 
 def read_problem_params(

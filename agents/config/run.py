@@ -23,9 +23,9 @@ from pathlib import Path
 from typing import Any
 
 from allocenv.agents.config.errors import ConfigError
-from allocenv.agents.config.overrides import apply_override, parse_assignments, to_plain
+from allocenv.agents.config.overrides import apply_override, is_overridden, parse_assignments, to_plain
 from allocenv.agents.config.problem_params import build_problem, read_problem_params
-from allocenv.agents.config.resolving import ConfigTables, is_agent, resolve_config
+from allocenv.agents.config.resolving import DEFAULT_AGENT, ConfigTables, is_agent, resolve_config
 from allocenv.agents.config.search import SearchRange, read_search
 from allocenv.agents.config.tables import get_table, read_table, read_value, validate_keys
 from allocenv.agents.config.toml import format_toml
@@ -34,6 +34,7 @@ from allocenv.agents.registry import AGENTS, agent_class
 from allocenv.agents.runs import without_seed
 from allocenv.core import Problem
 from allocenv.problems.registry import PROBLEMS
+from allocenv.utils.errors import UserError
 from allocenv.utils.spelling import did_you_mean
 
 DEFAULT_NAME = "default"
@@ -96,6 +97,7 @@ class RunConfig:
         Raises:
             InputError: there is no such config, or an entry is invalid.
         """
+        override_source = "overrides" if isinstance(overrides, Mapping) else "--set"
         if not isinstance(overrides, Mapping):
             overrides = parse_assignments(overrides)
 
@@ -115,7 +117,14 @@ class RunConfig:
                 tables["name"] = f"{base_name}-seed{seed}"
         tables.setdefault("name", f"{short_name}-seed{tables.get('seed', 0)}")
 
-        return cls.from_dict(tables, source)
+        try:
+            return cls.from_dict(tables, source)
+        except ConfigError as error:
+            if seed is not None and error.field == "seed":
+                raise error.with_source("--seed" if override_source == "--set" else "argument") from None
+            if is_overridden(error.field, overrides):
+                raise error.with_source(override_source) from None
+            raise
 
     @classmethod
     def from_dict(cls, tables: Mapping[str, Any], source: str = "config") -> "RunConfig":
@@ -125,9 +134,12 @@ class RunConfig:
             ConfigError: an entry is invalid. The message begins with `source`.
         """
         validate_keys(tables, cls, source)
+        for key, example in (("problem", "vm"), ("agent", DEFAULT_AGENT)):
+            if key not in tables:
+                raise ConfigError.saying(source, f'the config names no {key}; add a line such as {key} = "{example}"')
 
-        problem = _read_problem_name(tables.get("problem"), source)
-        agent = _read_agent_name(tables.get("agent"), source)
+        problem = _read_problem_name(tables["problem"], source)
+        agent = _read_agent_name(tables["agent"], source)
         problem_class = PROBLEMS[problem]
         params_class = agent_class(agent).Params
 
@@ -215,8 +227,8 @@ def _read_problem_name(value: object, source: str) -> str:
 
     try:
         PROBLEMS.find(name)
-    except ValueError as error:
-        raise ConfigError(source, "problem", name, f"module:Class that can be imported ({error})") from None
+    except UserError as error:
+        raise ConfigError.saying(source, f"problem: {error}", field="problem") from None
     return name
 
 
@@ -229,8 +241,8 @@ def _read_agent_name(value: object, source: str) -> str:
 
     try:
         agent_class(name)
-    except ValueError as error:
-        raise ConfigError(source, "agent", value, f"an SB3 algorithm ({error})") from error
+    except UserError as error:
+        raise ConfigError.saying(source, f"agent: {error}", field="agent") from None
     return name
 
 

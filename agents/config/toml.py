@@ -20,14 +20,15 @@ def read_toml(path: Path) -> dict[str, Any]:
     """Return the tables of a TOML file.
 
     Raises:
-        ConfigError: the file cannot be read or is not TOML.
+        InputError: the file cannot be read or is not TOML.
     """
+    text = read_text(path)
     try:
-        return tomllib.loads(read_text(path))
+        return tomllib.loads(text)
     except RecursionError:
         raise ConfigError(str(path), "the file", "lists within lists", "less deep nesting") from None
     except ValueError as error:
-        raise ConfigError(str(path), "the file", str(error), "TOML") from None
+        raise ConfigError.saying(str(path), f"this is not valid TOML: {error}") from None
 
 
 def format_toml(tables: Mapping[str, Any]) -> str:

@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from allocenv.utils.errors import ArgumentError, one_line
 from allocenv.utils.pool import ChunkResult, Job, Pool, Task, Work, run_chunk
+from allocenv.utils.process import RemoteTracebackError
 from allocenv.utils.provenance import code_fingerprint
 
 if TYPE_CHECKING:
@@ -75,7 +76,7 @@ def ray_pool(job: Job, address: str | None = None, cpus: int | None = None) -> I
         try:
             yield _RayPool(ray, job)
         except ray.exceptions.RayTaskError as error:
-            raise error.cause from None
+            raise error.cause from RemoteTracebackError(error.traceback_str)
         except ray.exceptions.RayError as error:
             first_line = str(error).strip().splitlines()[0]
             raise ArgumentError(f"`engine='ray'`: {one_line(first_line)}") from None

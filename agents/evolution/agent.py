@@ -3,6 +3,8 @@
 It suits policies that choose among compiled proposals: the returns need no gradient, and whole episodes run in kernels.
 """
 
+import inspect
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Annotated, Any
 
@@ -20,6 +22,8 @@ from allocenv.core.rollout import Policy
 from allocenv.core.spec import FitnessFunction
 from allocenv.problems.registry import spec_of
 from allocenv.utils.errors import FieldError, UserError
+from allocenv.utils.imports import validate_arguments
+from allocenv.utils.validation import convert
 
 
 @dataclass(frozen=True)
@@ -125,7 +129,16 @@ def _make_fitness(config: RunConfig, problem: Problem) -> FitnessFunction:
 
     settings = config.agent_params.fitness
     try:
+        validate_arguments(make_fitness, problem, **settings)
+        _validate_types(make_fitness, settings)
         return make_fitness(problem, **settings)
-    except (TypeError, ValueError) as error:
+    except UserError as error:
         expected = f"settings of the fitness function ({error})"
         raise ConfigError(config.name, "agent_params.fitness", settings, expected) from error
+
+
+def _validate_types(make_fitness: Callable[..., FitnessFunction], settings: Mapping[str, Any]) -> None:
+    """Raise InputError if a setting that is annotated as a number or a text is something else."""
+    for name, parameter in inspect.signature(make_fitness).parameters.items():
+        if name in settings and parameter.annotation in (int, float, str):
+            convert(settings[name], parameter.annotation, "fitness", name)

@@ -22,6 +22,7 @@ from allocenv.agents.sb3.params import algorithm_parameters
 from allocenv.agents.sb3.policy_choice import choose_policy
 from allocenv.core import Problem
 from allocenv.core.rollout import Policy
+from allocenv.utils.errors import packages_passed
 from allocenv.wrappers.sb3 import make_sb3
 
 AlgorithmT = TypeVar("AlgorithmT", bound=BaseAlgorithm)
@@ -33,6 +34,8 @@ _LENGTH = "l"
 _WALL_TIME = "t"
 
 _SB3_TAGS = {_RETURN: "ep_rew_mean", _LENGTH: "ep_len_mean"}
+
+_OUR_PACKAGES = {"allocenv", "sb3_contrib", "stable_baselines3", "torch"}
 
 
 class SB3Agent(Trainable, Generic[AlgorithmT]):
@@ -181,6 +184,8 @@ class SB3Agent(Trainable, Generic[AlgorithmT]):
                 **self.algorithm_kwargs(),
             )
         except (AssertionError, TypeError) as error:  # SB3 checks its spaces and arguments with assertions
+            if not _OUR_PACKAGES.issuperset(packages_passed(error)):
+                raise  # from the user's own algorithm or policy
             expected = f"an algorithm that accepts this environment and these [agent_params] ({error})"
             raise ConfigError(self.config.name, "agent", self.config.agent, expected) from error
         return cast(AlgorithmT, model)

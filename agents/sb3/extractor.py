@@ -15,6 +15,7 @@ from stable_baselines3.common.torch_layers import BaseFeaturesExtractor
 from torch import Tensor, nn
 from torch.nn.functional import pad
 
+from allocenv.agents.shapes import validate_indices
 from allocenv.utils.errors import UserError
 from allocenv.wrappers.spaces import PLACEMENT, SLOT
 
@@ -87,6 +88,7 @@ class SetExtractor(BaseFeaturesExtractor):
 
     def _score_stages(self, obs: dict[str, Tensor], slots: Tensor, bins: Tensor, summary: Tensor) -> Tensor:
         """Return action scores [B, A]: slot scores for first-stage rows, and placement scores for second-stage rows."""
+        validate_indices("SetPolicy", obs)
         scores = slots.new_zeros(obs["action_mask"].shape)
         stage = obs["stage"][:, 0]
 

@@ -78,13 +78,17 @@ class SB3Model(Agent):
                 raise UserError("no model in the archive")
 
             policy_kwargs = data["policy_kwargs"]
-            network = _build_policy(
-                data["policy_class"], data["observation_space"], data["action_space"], policy_kwargs
-            )
-            network.load_state_dict(parameters["policy"])  # type: ignore[arg-type]
+            policy_arguments = (data["policy_class"], data["observation_space"], data["action_space"], policy_kwargs)
+            weights = parameters["policy"]
         except Exception as error:  # unpickling can raise anything
             expected = "a file of model.save() whose policy classes can be imported"
             raise InputError(str(file), "content", f"{type(error).__name__}: {error}", expected) from error
+
+        network = _build_policy(*policy_arguments)
+        try:
+            network.load_state_dict(weights)  # type: ignore[arg-type]
+        except RuntimeError as error:
+            raise InputError.saying(str(file), f"the weights do not fit the policy's class: {error}") from None
 
         # An on-policy model keeps the original observation only under VecNormalize.
         is_on_policy = "buffer_size" not in data
@@ -152,7 +156,7 @@ class SB3Model(Agent):
     def _matches_training(self, obs: Observations) -> bool:
         return all(key in obs and obs[key].shape[1:] == space.shape for key, space in self.observation_space.items())
 
-    def _shape_mismatch(self, obs: Observations) -> ValueError:
+    def _shape_mismatch(self, obs: Observations) -> UserError:
         expected = describe_shapes(self.observation_space.spaces)
         return shape_mismatch(self.name, expected, describe_shapes(obs, batched=True))
 

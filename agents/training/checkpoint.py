@@ -14,14 +14,14 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from safetensors import SafetensorError, safe_open
-from safetensors.numpy import save_file
+from safetensors.numpy import save
 from torch import Tensor
 
 from allocenv.agents.training.serialization import decode, encode
 from allocenv.core import Array, Sizes
 from allocenv.utils.errors import InputError
 from allocenv.utils.hashing import checksum
-from allocenv.utils.io import write_atomically
+from allocenv.utils.io import append, writing
 from allocenv.utils.validation import convert
 
 FORMAT_VERSION = 2
@@ -69,29 +69,38 @@ class _Contents:
 
 
 def write_checkpoint(folder: Path, header: Header, state: Mapping[str, Any]) -> None:
-    """Write a nested dictionary of numbers, text, arrays and tensors as the checkpoint `folder`, atomically."""
+    """Write a nested dictionary of numbers, text, arrays and tensors as the checkpoint `folder`, atomically.
+
+    Raises:
+        WriteError: it cannot be written. The other checkpoints are intact.
+    """
     arrays: dict[str, Array] = {}
     tree = encode(state, arrays)
 
     temporary = folder.with_name(f".{folder.name}.{os.getpid()}")
     shutil.rmtree(temporary, ignore_errors=True)
-    temporary.mkdir(parents=True)
+    try:
+        with writing(folder):
+            _write_files(temporary, header, tree, arrays)
+            shutil.rmtree(folder, ignore_errors=True)
+            temporary.rename(folder)
+            _sync_to_disk(folder.parent)
+    finally:
+        shutil.rmtree(temporary, ignore_errors=True)  # after a failure, it would keep the disk full
 
-    save_file(arrays, temporary / ARRAYS_FILE)
-    _sync_to_disk(temporary / ARRAYS_FILE)
+
+def _write_files(folder: Path, header: Header, tree: dict[str, Any], arrays: dict[str, Array]) -> None:
+    folder.mkdir(parents=True)
+    append(folder / ARRAYS_FILE, save(arrays))
 
     contents = {
         **header._asdict(),
         "sizes": header.sizes._asdict(),
-        "arrays": checksum(temporary / ARRAYS_FILE),
+        "arrays": checksum(folder / ARRAYS_FILE),
         "tree": tree,
     }
     document = {"format": FORMAT_VERSION, "sum": checksum(json.dumps(contents)), "state": contents}
-    write_atomically(temporary / STATE_FILE, json.dumps(document, indent=1))
-
-    shutil.rmtree(folder, ignore_errors=True)
-    temporary.rename(folder)
-    _sync_to_disk(folder.parent)
+    append(folder / STATE_FILE, json.dumps(document, indent=1))
 
 
 def read_header(folder: Path) -> Header:
@@ -184,7 +193,7 @@ class Checkpoints:
         checkpoint = self.folder / f"step-{header.step:010d}"
         write_checkpoint(checkpoint, header._replace(best=best), state)
 
-        older = [other for other in self.newest_first() if _step_of(other) < header.step]
+        older = [other for other in self.newest_first() if step_of(other) < header.step]
         checkpoints_to_keep = {checkpoint, *older[: self.keep - 1]}
         if not best:
             checkpoints_to_keep.update(_candidates_for_best(older))
@@ -233,10 +242,11 @@ class Checkpoints:
         """Return the folders of all checkpoints, including damaged ones."""
         entries = self.folder.glob("step-*")
         checkpoints = [entry for entry in entries if entry.is_dir() and _FOLDER_NAME.fullmatch(entry.name)]
-        return sorted(checkpoints, key=_step_of, reverse=True)
+        return sorted(checkpoints, key=step_of, reverse=True)
 
 
-def _step_of(checkpoint: Path) -> int:
+def step_of(checkpoint: Path) -> int:
+    """Return the step in the name of a checkpoint's folder."""
     return int(checkpoint.name.removeprefix("step-"))
 
 
@@ -293,11 +303,11 @@ def _read_json_object(file: Path) -> dict[str, Any]:
 
 def _validate_exists(file: Path) -> None:
     if not file.is_file():
-        raise CheckpointError(str(file), "the file", None, "to exist")
+        raise CheckpointError.saying(str(file), "there is no such file")
 
 
 def _sync_to_disk(path: Path) -> None:
-    """Wait until a file, or the entries of a folder, have reached the disk."""
+    """Wait until the entries of a folder have reached the disk."""
     descriptor = os.open(path, os.O_RDONLY)
     try:
         os.fsync(descriptor)

@@ -4,6 +4,7 @@ After a resume, the weights are bit-identical to those of an uninterrupted run o
 cluster, a resumed run keeps its weights, optimiser state and step counts, but starts new episodes.
 """
 
+import logging
 import threading
 import time
 from collections.abc import Callable, Iterator, Sequence
@@ -17,7 +18,7 @@ from filelock import FileLock, Timeout
 from matplotlib.figure import Figure
 
 from allocenv.agents.base import AgentBuilder, Phase, build_agent, current_phase, is_due, total_steps_done
-from allocenv.agents.config import RunConfig
+from allocenv.agents.config import ConfigError, RunConfig
 from allocenv.agents.runs import BASELINES_FOLDER, CHECKPOINTS_FOLDER, CONFIG_FILE, TENSORBOARD_FOLDER
 from allocenv.agents.training import run_dir
 from allocenv.agents.training.baselines import Baselines, compare_with_baselines
@@ -38,13 +39,16 @@ from allocenv.agents.training.validation import (
 from allocenv.core import Problem
 from allocenv.core.batch import Batch
 from allocenv.core.rollout import Policy, SimulatedPolicy
-from allocenv.utils.errors import InputError, one_line
+from allocenv.utils.errors import InputError, WriteError, is_bug, one_line
+from allocenv.utils.io import writing
 
 LOCK_FILE = "train.lock"
 FIGURE_SEED = 2**31 - 1  # seed of the instance rendered at each evaluation
 
 #: Called after each evaluation with the step and the lowest `validation_score` so far.
 ScoreCallback: TypeAlias = Callable[[int, float], None]
+
+_log = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True)
@@ -88,9 +92,10 @@ def train(
         baselines_folder: the folder for the baseline curves; by default inside the run folder.
 
     Raises:
-        ConfigError: a setting is invalid, or the folder holds a run of another config.
+        ConfigError: a setting is invalid, or the folder holds a run of another config or of more steps.
         CheckpointError: all checkpoints are damaged or gone.
         InputError: another process is training in the folder.
+        WriteError: a file cannot be written. The same call resumes from the last checkpoint.
     """
     folder = config.folder() if run_folder is None else Path(run_folder)
     torch.set_num_threads(config.train.num_threads)
@@ -108,7 +113,7 @@ def train(
             build_agent_fn=build_agent_fn,
             evaluate_fn=evaluate_fn,
             score_callback=score_callback,
-            pending_baselines=baselines() if callable(baselines) else iter([baselines or {}]),
+            start_baselines_fn=baselines if callable(baselines) else lambda: iter([baselines or {}]),
             baselines_folder=baselines_folder or folder / BASELINES_FOLDER,
             show_progress=progress,
         )
@@ -134,7 +139,7 @@ class Trainer:
         build_agent_fn: AgentBuilder,
         evaluate_fn: PolicyEvaluator | None,
         score_callback: ScoreCallback | None,
-        pending_baselines: Iterator[Baselines],
+        start_baselines_fn: Callable[[], Iterator[Baselines]],
         baselines_folder: Path,
         show_progress: bool,
     ) -> None:
@@ -145,7 +150,8 @@ class Trainer:
         self.score_callback = score_callback
 
         self.baselines: Baselines = {}
-        self.pending_baselines: Iterator[Baselines] | None = pending_baselines  # None once it is exhausted
+        self.start_baselines_fn = start_baselines_fn
+        self.pending_baselines: Iterator[Baselines] | None = None  # set only while they are being computed
         self.baselines_folder = baselines_folder
 
         self.evaluations: list[dict[str, float]] = []  # the step and metrics of each evaluation
@@ -158,7 +164,9 @@ class Trainer:
             header = read_header(checkpoint.folder)
             validate_header(checkpoint.folder, header, self._header(header.step, header.phase))
             self.saved_step = header.step
-        run_dir.record_session(folder, config, resumed_from=checkpoint.folder)
+
+        self.resumed_from = checkpoint.folder
+        self.is_recorded = False  # whether the config and the manifest describe this session
 
         self.writer = TensorBoardWriter(folder / TENSORBOARD_FOLDER, config.problem, self.saved_step)
         self.agent = build_agent_fn(config, problem, self.writer.logger)
@@ -181,7 +189,14 @@ class Trainer:
         """Train until every phase is finished or a stop is requested."""
         start_time = time.perf_counter()
         had_steps_left = current_phase(self.phases) is not None
-        self._print_start()
+        self._validate_total_steps()
+        self._print_start(had_steps_left)
+
+        # A resumed session is recorded with its first checkpoint, so that one without any work changes nothing.
+        if self.resumed_from is None or not run_dir.has_record(self.folder):
+            self._record_session()
+        if had_steps_left or not run_dir.read_baselines(self.folder):
+            self.pending_baselines = self.start_baselines_fn()
 
         with self.progress:
             self._poll_baselines()
@@ -222,6 +237,21 @@ class Trainer:
         self.writer.close()
 
     # Training
+
+    def _validate_total_steps(self) -> None:
+        """Raise ConfigError if the total was changed to fewer steps than the run has already taken."""
+        steps_done = self.phases[-1].steps_done()
+        total_steps = self.config.train.total_steps
+
+        # The last iteration may overshoot the total, so an unchanged one is always accepted.
+        if total_steps < steps_done and run_dir.recorded_total_steps(self.folder) not in (None, total_steps):
+            expected = f"at least the {steps_done} steps that this run has taken ({run_dir.RESTART_ADVICE})"
+            raise ConfigError(str(self.folder), "train.total_steps", total_steps, expected)
+
+    def _record_session(self) -> None:
+        if not self.is_recorded:
+            run_dir.record_session(self.folder, self.config, self.resumed_from)
+            self.is_recorded = True
 
     def _start_new_run(self) -> None:
         """Evaluate and save the initial weights."""
@@ -310,8 +340,10 @@ class Trainer:
         try:
             with preserve_rng_state():
                 baselines = next(self.pending_baselines, None)
+        except WriteError:
+            raise
         except Exception as error:  # a failing solver must not end the training
-            self.progress.print(f"No baselines: {type(error).__name__}: {one_line(str(error))}")
+            _log.warning("No baselines: %s: %s", type(error).__name__, one_line(str(error)), exc_info=is_bug(error))
             baselines = None
 
         if baselines is None:
@@ -345,6 +377,7 @@ class Trainer:
             "history": self.evaluations,
             "best": self.best_score,
         }
+        self._record_session()
         self.checkpoints.save(self._header(self.step, phase_name), state, is_best)
         self.saved_step = self.step
 
@@ -367,7 +400,11 @@ class Trainer:
 
     # Messages
 
-    def _print_start(self) -> None:
+    def _print_start(self, has_steps_left: bool) -> None:
+        if not has_steps_left:
+            self.progress.print(f"Nothing to train: {self.folder} has already reached step {self.step:,}.")
+            return
+
         resume_note = f", resumed at step {self.step:,}" if self.step else ""
         logdir = self.baselines_folder.parent  # it holds the curves of both the run and the baselines
         self.progress.print(f"Training in {self.folder}{resume_note}. Curves: tensorboard --logdir {logdir}")
@@ -396,14 +433,14 @@ class Trainer:
 @contextmanager
 def _lock_folder(folder: Path) -> Iterator[None]:
     """Create the folder and lock it against concurrent runs. The lock is released even if the process is killed."""
-    folder.mkdir(parents=True, exist_ok=True)
-
     lock = FileLock(folder / LOCK_FILE)
-    try:
-        lock.acquire(blocking=False)
-    except Timeout:
-        expected = "one at a time; wait for it or stop it"
-        raise InputError(str(folder), "run folder", "another training running in it", expected) from None
+    with writing(folder):
+        folder.mkdir(parents=True, exist_ok=True)
+        try:
+            lock.acquire(blocking=False)
+        except Timeout:
+            expected = "one at a time; wait for it or stop it"
+            raise InputError(str(folder), "run folder", "another training running in it", expected) from None
 
     try:
         yield

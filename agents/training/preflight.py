@@ -37,7 +37,7 @@ def dry_run(config: RunConfig, problem: Problem, is_resumed: bool) -> Weights | 
         weights = _read_weights(config.init)
         try:
             return match_weights(weights, agent.weights())
-        except ValueError as error:
+        except UserError as error:
             expected = f"weights of the same agent, network and features as in this config ({error})"
             raise ConfigError(config.name, "init", config.init, expected) from None
 

@@ -20,6 +20,7 @@ from allocenv.agents.runs import (
 from allocenv.agents.training.checkpoint import CheckpointError, Checkpoints
 from allocenv.agents.training.validation import OBJECTIVE, Metrics
 from allocenv.utils.checksums import read_verified, with_checksum
+from allocenv.utils.errors import UserError
 from allocenv.utils.hashing import checksum
 from allocenv.utils.io import visible_entries, write_atomically
 from allocenv.utils.provenance import provenance
@@ -36,7 +37,7 @@ _CHANGEABLE_KEYS = {
     "train.num_threads",
     "train.env_threads",
 }
-_RESTART_ADVICE = "or give this run another name, or pass --no-resume or resume=False"
+RESTART_ADVICE = "or give this run another name, or pass --no-resume or resume=False"
 
 
 def record_session(folder: Path, config: RunConfig, resumed_from: Path | None) -> None:
@@ -57,6 +58,17 @@ def record_session(folder: Path, config: RunConfig, resumed_from: Path | None) -
 
     settings = _fixed_settings(read_toml(folder / CONFIG_FILE))
     _write_json(folder / MANIFEST_FILE, {"sessions": sessions, "settings": settings, "data": _data_checksums(config)})
+
+
+def has_record(folder: Path) -> bool:
+    """Return whether the run has its config and an intact manifest."""
+    return (folder / CONFIG_FILE).is_file() and bool(_read_if_intact(folder / MANIFEST_FILE))
+
+
+def recorded_total_steps(folder: Path) -> int | None:
+    """Return `train.total_steps` of the run's config, or None if it has no config."""
+    config_file = folder / CONFIG_FILE
+    return RunConfig.load(config_file).train.total_steps if config_file.is_file() else None
 
 
 def write_results(folder: Path, evaluations: Sequence[Metrics], baselines: Mapping[str, Metrics]) -> None:
@@ -124,14 +136,14 @@ def validate_same_run(folder: Path, config: RunConfig) -> None:
 
     key = _first_difference(settings, stored_settings)
     if key is not None:
-        expected = f"{stored_settings.get(key)!r} as in the run to be resumed ({_RESTART_ADVICE})"
+        expected = f"{stored_settings.get(key)!r} as in the run to be resumed ({RESTART_ADVICE})"
         raise ConfigError(str(config_file), key, settings.get(key), expected)
 
     stored_checksums = _read_if_intact(folder / MANIFEST_FILE).get("data")  # None if the manifest is damaged
     if stored_checksums is not None:
         changed_file = _first_difference(_data_checksums(config), stored_checksums)
         if changed_file is not None:
-            expected = f"the same data as in the run to be resumed ({_RESTART_ADVICE})"
+            expected = f"the same data as in the run to be resumed ({RESTART_ADVICE})"
             raise ConfigError(str(config_file), "params.source", f"a change to {changed_file}", expected)
 
 
@@ -187,5 +199,5 @@ def _read_if_intact(file: Path) -> dict[str, Any]:
     """Read one of the run's JSON files, or return {} if it is missing or damaged; training does not depend on it."""
     try:
         return read_verified(file)
-    except ValueError:
+    except UserError:
         return {}

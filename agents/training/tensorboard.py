@@ -13,7 +13,6 @@ the objective first:
 """
 
 import json
-import shutil
 from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Any
@@ -22,10 +21,11 @@ import matplotlib.figure
 from filelock import FileLock
 from stable_baselines3.common.logger import Figure, HParam, Logger, TensorBoardOutputFormat
 from tensorboard.backend.event_processing.event_accumulator import EventAccumulator, ScalarEvent
-from torch.utils.tensorboard import SummaryWriter
 
 from allocenv.agents.config.overrides import flatten_tables
+from allocenv.agents.training.event_file import EventWriter
 from allocenv.agents.training.validation import OBJECTIVE, Metrics
+from allocenv.utils.io import writing
 
 
 class TensorBoardWriter:
@@ -77,10 +77,11 @@ class TensorBoardWriter:
 
         Runs with the same validation instances share the folder, so the lines extend to the end of the longest run.
         """
-        folder.mkdir(parents=True, exist_ok=True)
-        with FileLock(folder / "lines.lock"):
-            for name, metrics in baselines.items():
-                self._draw_baseline(folder / name, metrics, last_step)
+        with writing(folder):
+            folder.mkdir(parents=True, exist_ok=True)
+            with FileLock(folder / "lines.lock"):
+                for name, metrics in baselines.items():
+                    self._draw_baseline(folder / name, metrics, last_step)
 
     def close(self) -> None:
         """Close the event file."""
@@ -90,11 +91,14 @@ class TensorBoardWriter:
         earlier_events = read_scalars(folder, with_problem(evaluation_tag(OBJECTIVE), self.problem))
         end_step = max([last_step, *(event.step for event in earlier_events)])
 
-        shutil.rmtree(folder, ignore_errors=True)
-        with SummaryWriter(str(folder)) as writer:
+        earlier_files = list(folder.glob("events.*"))
+        with EventWriter(folder) as writer:
             for step in (0, end_step):
                 for name, value in metrics.items():
                     writer.add_scalar(with_problem(evaluation_tag(name), self.problem), value, step)
+
+        for file in earlier_files:
+            file.unlink()
 
 
 class ProblemLogger(Logger):
@@ -114,7 +118,7 @@ class _ProblemOutputFormat(TensorBoardOutputFormat):
 
     def __init__(self, folder: Path, problem: str, purge_step: int | None) -> None:
         # SB3's constructor is not called, because it would open a writer without a `purge_step`.
-        self.writer = SummaryWriter(log_dir=str(folder), purge_step=purge_step)
+        self.writer = EventWriter(folder, purge_step)
         self.problem = problem
         self._is_closed = False
 

@@ -18,6 +18,7 @@ from allocenv.agents.acting import Agent
 from allocenv.agents.base import Phase
 from allocenv.agents.config import ConfigError, RunConfig
 from allocenv.agents.config.bounds import Coefficient, Size, Threshold, UnitInterval
+from allocenv.agents.config.problem_params import read_problem_params
 from allocenv.agents.sb3.on_policy import OnPolicyAgent
 from allocenv.agents.sb3.params import PPOParams, Width
 from allocenv.agents.two_stage.base_network import BaseTwoStageNetwork, Widths
@@ -28,7 +29,8 @@ from allocenv.agents.two_stage.ppo import StepInputs, TwoStageActorCritic, TwoSt
 from allocenv.core import Problem
 from allocenv.core.rollout import Policy
 from allocenv.problems.registry import spec_of
-from allocenv.utils.imports import import_subclass
+from allocenv.utils.errors import UserError
+from allocenv.utils.imports import import_subclass, validate_arguments
 
 
 @dataclass(frozen=True)
@@ -117,11 +119,14 @@ class TwoStageAgent(OnPolicyAgent):
                 expected = f"none: {network_class.__name__} has no such argument; use agent_params.network_kwargs"
                 raise self._config_error(name, expected)
 
+        widths = Widths.of(self.problem.sizes)
+        arguments |= params.network_kwargs
         try:
-            return network_class(Widths.of(self.problem.sizes), **(arguments | params.network_kwargs))
-        except TypeError as error:
+            validate_arguments(network_class, widths, **arguments)
+        except UserError as error:
             expected = f"a network that can be built from `widths` and agent_params.network_kwargs ({error})"
             raise ConfigError(self.config.name, "agent_params.network", network_class.__name__, expected) from error
+        return network_class(widths, **arguments)
 
     @cached_property
     def inputs(self) -> StepInputs:
@@ -147,9 +152,10 @@ class TwoStageAgent(OnPolicyAgent):
     def _variant(self, changes: dict[str, Any]) -> Problem:
         """Return a copy of the problem with changed parameters. Raises ConfigError if they are invalid."""
         key = "agent_params.imitation_variants"
+        checked_changes = read_problem_params(changes, type(self.problem), self.config.name, key)
         try:
-            variant: Problem = replace(self.problem, **changes)  # type: ignore[type-var]
-        except (TypeError, ValueError) as error:
+            variant: Problem = replace(self.problem, **checked_changes)  # type: ignore[type-var]
+        except UserError as error:
             expected = f"parameters of {self.config.problem} ({error})"
             raise ConfigError(self.config.name, key, changes, expected) from error
 

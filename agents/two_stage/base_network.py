@@ -11,7 +11,6 @@ from torch import Tensor, nn
 from allocenv.agents.two_stage.decoding import Decodable
 from allocenv.agents.two_stage.kernels import FORBIDDEN
 from allocenv.core import BoolArray, FloatArray, IntArray, Observation, Sizes
-from allocenv.utils.errors import UserError
 
 
 class Widths(NamedTuple):
@@ -109,7 +108,7 @@ class ForwardPass:
     def _check(self, method: str, output: Tensor, shape: torch.Size) -> None:
         if output.shape != shape:  # broadcasting would hide it
             name = f"{type(self.network).__name__}.{method}"
-            raise UserError(f"{name}: expected a tensor of shape {tuple(shape)}, got {tuple(output.shape)}.")
+            raise ValueError(f"{name}: expected a tensor of shape {tuple(shape)}, got {tuple(output.shape)}.")
 
 
 class _TorchNetwork(NamedTuple):

@@ -134,7 +134,7 @@ class ExpertEpisodes:
         name = f"The expert of {type(problem).__name__}"
         if actions.size and (actions.shape != (len(actions), 2) or rewards.shape != (len(actions),)):
             shapes = f"{actions.shape} and {rewards.shape}"
-            raise UserError(f"{name}: expected actions [n, 2] and rewards [n], got {shapes}.")
+            raise ValueError(f"{name}: expected actions [n, 2] and rewards [n], got {shapes}.")
         actions = actions.astype(np.int32).reshape(-1, 2)
 
         if self.n_steps == 0:

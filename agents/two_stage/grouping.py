@@ -23,7 +23,6 @@ from torch import Tensor
 
 from allocenv.core import LongArray, Observation
 from allocenv.jit import kernel, merged
-from allocenv.utils.errors import UserError
 
 Hashes: TypeAlias = NDArray[np.uint64]
 Words: TypeAlias = NDArray[np.uint32]
@@ -67,7 +66,7 @@ def find_groups(slots: Tensor, bins: Tensor, slot_bin: Tensor) -> Grouping:
     n_bins = bins.shape[1]
     holders = np.ascontiguousarray(slot_bin.cpu().numpy(), np.int64)
     if holders.max() >= n_bins:  # kernels do not check bounds
-        raise UserError(f"Expected `slot_bin` below the number of bins, {n_bins}, got {holders.max()}.")
+        raise ValueError(f"Expected `slot_bin` below the number of bins, {n_bins}, got {holders.max()}.")
 
     slot_hashes = _hash_features(slots, SLOT_SEED)
     tree_hashes = _hash_features(bins, BIN_SEED)

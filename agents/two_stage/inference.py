@@ -77,7 +77,7 @@ class Scorer:
         """Return the stage-one logits [B, S]. The observation is kept until the next call and must not change."""
         max_bin = obs.slot_bin.max()
         if max_bin >= obs.bins.shape[1]:
-            raise UserError(f"Expected `slot_bin` below the number of bins, {obs.bins.shape[1]}, got {max_bin}.")
+            raise ValueError(f"Expected `slot_bin` below the number of bins, {obs.bins.shape[1]}, got {max_bin}.")
 
         logits = np.empty(obs.slot_mask.shape, np.float32)
         score_slots(self.network.weights, self.encoding, self.last_obs, obs, logits)

@@ -16,7 +16,7 @@ from allocenv.cli.train import train_command
 from allocenv.cli.tune import tune_command
 from allocenv.cli.vote import vote_command
 from allocenv.core.clock import ended_by_interrupt
-from allocenv.utils.errors import ArgumentError, one_line
+from allocenv.utils.errors import ArgumentError, UserError, WriteError, is_bug, one_line, reason_of
 
 USER_ERROR = 2  # the same exit status as for an invalid option
 MAX_ERROR_LENGTH = 1000
@@ -95,13 +95,24 @@ def _as_flag(keyword: re.Match[str]) -> str:
     return f"{flag} {keyword['value']}" if keyword["value"] else flag
 
 
+def _describe(error: Exception) -> str:
+    """Return the message of an error that is no bug, in the terms of the command line."""
+    if isinstance(error, ArgumentError):
+        return _KEYWORD_ARGUMENT.sub(_as_flag, str(error))
+
+    is_from_system = isinstance(error, OSError) and error.errno is not None and not isinstance(error, WriteError)
+    if is_from_system:
+        filename = getattr(error, "filename", None)
+        return f"{filename}: {reason_of(error)}." if filename else f"{reason_of(error).capitalize()}."
+    return str(error)
+
+
 def main() -> None:
-    """Run the command line; report user errors in one line."""
+    """Run the command line. Bad input and failed writes are reported in one line; a bug keeps its traceback."""
     try:
         app(prog_name="allocenv")
-    except (ValueError, OSError) as error:
-        message = str(error)
-        if isinstance(error, ArgumentError):
-            message = _KEYWORD_ARGUMENT.sub(_as_flag, message)
-        typer.echo(f"Error: {one_line(message, MAX_ERROR_LENGTH)}", err=True)
+    except (UserError, OSError) as error:
+        if is_bug(error):
+            raise
+        typer.echo(f"Error: {one_line(_describe(error), MAX_ERROR_LENGTH)}", err=True)
         sys.exit(USER_ERROR)

@@ -66,7 +66,8 @@ def evaluate_episodes(
 
     # The general heuristics may be unable to finish an episode of a user's problem, which is not the user's fault.
     has_illegal_plan = any(not row.legal and row.method not in HEURISTICS for row in results.rows)
-    if results.warnings or has_illegal_plan:
+    has_bug = any(row.traceback for row in results.rows)
+    if results.warnings or has_illegal_plan or has_bug:
         raise typer.Exit(1)
 
 

@@ -64,7 +64,7 @@ def _array_fields(record_class: type) -> list[_ArrayField]:
 def copy_padded(target: Array, source: Array, padding: float = 0) -> None:
     """Copy an array into the corner of a larger one, and pad the rest. Raises ValueError if it does not fit."""
     if any(needed > length for needed, length in zip(source.shape, target.shape, strict=True)):
-        raise UserError(f"Expected an array that fits into the shape {target.shape}, got {source.shape}.")
+        raise ValueError(f"Expected an array that fits into the shape {target.shape}, got {source.shape}.")
 
     target[...] = padding
     target[tuple(slice(length) for length in source.shape)] = source

@@ -74,20 +74,21 @@ class Batch(Generic[ProblemT]):
             ValueError: an instance does not fit the arrays; `problem.for_instances(instances)` has room for it.
         """
         if len(instances) != self.n:
-            raise UserError(f"Expected {self.n} instances, one per row, got {len(instances)}.")
+            raise ValueError(f"Expected {self.n} instances, one per row, got {len(instances)}.")
 
         for row, instance in enumerate(instances):
             try:
                 self.problem.reset_row(self.state, row, instance)
             except ValueError as error:
                 hint = "problem.for_instances([instance]) has room for one of another size"
-                raise UserError(f"Expected an instance of this problem: {hint} ({error}).") from error
+                error_class = UserError if isinstance(error, UserError) else ValueError  # which may be a bug
+                raise error_class(f"Expected an instance of this problem: {hint} ({error}).") from error
 
     def step(self, actions: IntArray) -> Outcome:
         """Apply one action (slot, placement) per row, [B, 2]. The next step overwrites the returned arrays."""
         actions = np.ascontiguousarray(actions, np.int32)
         if actions.shape != (self.n, 2):
-            raise UserError(f"Expected actions of shape ({self.n}, 2), got {actions.shape}.")
+            raise ValueError(f"Expected actions of shape ({self.n}, 2), got {actions.shape}.")
 
         self._for_all_rows(self.problem.step, self.state, actions, self.outcome)
         return self.outcome
@@ -172,7 +173,7 @@ class Batch(Generic[ProblemT]):
     def _as_slots(self, slots: IntArray) -> IntArray:
         slots = np.ascontiguousarray(slots, np.int32)
         if slots.shape != (self.n,):
-            raise UserError(f"Expected one slot per row, shape ({self.n},), got {slots.shape}.")
+            raise ValueError(f"Expected one slot per row, shape ({self.n},), got {slots.shape}.")
         return slots
 
     def _for_all_rows(self, method: Callable[..., None], *arguments: Any) -> None:

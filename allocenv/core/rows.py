@@ -28,6 +28,7 @@ class Row:
     curves: Mapping[str, Sequence[float]] = field(default_factory=dict)  # for charts
     proven: bool = False  # the method has proven its plan optimal
     run: int = 0  # the index of the training run, for an agent that was trained with several seeds
+    traceback: str = field(default="", compare=False)  # of a bug that has stopped the method; never saved
 
     def to_dict(self) -> dict[str, Any]:
         """Return the fields by name."""
@@ -36,7 +37,7 @@ class Row:
     def to_flat_dict(self) -> dict[str, Any]:
         """Return a flat table row, with one column per metric and no curves."""
         values = self.to_dict()
-        del values["metrics"], values["curves"]
+        del values["metrics"], values["curves"], values["traceback"]
         return values | {f"metric_{name}": value for name, value in self.metrics.items()}
 
 

@@ -83,7 +83,7 @@ def _read_folders(folders: Sequence[Path]) -> _FolderContents:
     for folder in _find_result_folders(folders):
         try:
             _read_folder(folder, contents)
-        except (ValueError, OSError) as error:
+        except (UserError, OSError) as error:
             contents.errors.append(str(error))
     return contents
 

@@ -1,6 +1,7 @@
 """Running tasks whose results are rows of a table, and in particular a problem's own `Comparison`."""
 
 import itertools
+import logging
 import math
 from collections.abc import Callable, Sequence
 from dataclasses import replace
@@ -25,6 +26,8 @@ from allocenv.utils.task_cache import SHARDS_FOLDER, ResultCache, run_resumable
 ShowProgress: TypeAlias = Callable[[str, float], None]  # called with a description and the fraction completed
 RowListener: TypeAlias = Callable[[Row], None]
 
+_log = logging.getLogger(__name__)
+
 
 def no_progress(description: str, fraction: float) -> None:
     """Show nothing."""
@@ -45,6 +48,8 @@ def collect_rows(
 ) -> list[Row]:
     """Run tasks that each return a list of `Row.to_dict()`, and return all rows in the order of the tasks.
 
+    The first traceback of each method is logged as soon as it arrives.
+
     Args:
         pool: the pool that runs the tasks.
         tasks: the task names.
@@ -52,11 +57,15 @@ def collect_rows(
         cache: a store of finished tasks, which are not run again.
     """
     rows_by_task: dict[Task, list[Row]] = {}
+    failed_methods = set()
     for results in run_resumable(pool, tasks, cache):
         for task, records in results.items():
             rows_by_task[task] = [Row(**record) for record in records]
-            if listener is not None:
-                for row in rows_by_task[task]:
+            for row in rows_by_task[task]:
+                if row.traceback and row.method not in failed_methods:
+                    failed_methods.add(row.method)
+                    _log.error("%s failed on %s. The evaluation goes on.\n%s", row.method, row.instance, row.traceback)
+                if listener is not None:
                     listener(row)
 
     return [row for task in tasks for row in rows_by_task[task]]

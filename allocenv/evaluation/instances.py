@@ -24,7 +24,7 @@ def with_room_for(problem: Problem, instances: Sequence[Instance]) -> Problem:
     needed_sizes = resized_problem.sizes
     try:
         current_sizes = problem.sizes
-    except ValueError:  # its parameters suit only these instances, as a GPU objective does
+    except UserError:  # its parameters suit only these instances, as a GPU objective does
         return resized_problem
 
     has_room = needed_sizes.slots <= current_sizes.slots and needed_sizes.bins <= current_sizes.bins
@@ -34,7 +34,7 @@ def with_room_for(problem: Problem, instances: Sequence[Instance]) -> Problem:
 
     try:
         Batch(problem, len(instances)).load(instances)
-    except ValueError:  # an array that `sizes` does not describe is too small
+    except ValueError:  # an array that `sizes` does not describe is too small; a bug will recur
         return resized_problem
     return problem
 

@@ -84,6 +84,8 @@ def _to_json(results: Results) -> str:
     """Return the document with one line per row, which keeps it small and its diffs readable."""
     document = asdict(results) | {"format": FORMAT}
     document["rows"] = [_with_nulls(record) for record in document["rows"]]
+    for record in document["rows"]:
+        del record["traceback"]  # it names the files of this machine
     document = with_checksum(document)
 
     rows = ",\n".join(f"  {json.dumps(record)}" for record in document.pop("rows"))

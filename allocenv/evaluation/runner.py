@@ -6,6 +6,7 @@ that it reports are measured.
 """
 
 import itertools
+import traceback
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, TypeAlias
@@ -20,7 +21,7 @@ from allocenv.core.solver import Solution, Solver, SolverOptions
 from allocenv.evaluation import kinds
 from allocenv.evaluation.comparisons import RowListener, collect_rows
 from allocenv.problems.registry import spec_of
-from allocenv.utils.errors import one_line
+from allocenv.utils.errors import is_bug, one_line
 from allocenv.utils.pool import Pool, Task, local_pool
 from allocenv.utils.profiling import Usage
 from allocenv.utils.task_cache import ResultCache
@@ -135,14 +136,17 @@ def evaluate_method(
     """Run one method on one instance, and replay its plan in the environment. Only the method's own time is measured.
 
     If the method raises an exception, its row is illegal and holds the message, so that the evaluation can go on.
+    For a bug it also holds the traceback, which thus reaches the main process from any worker.
     """
     failure = ""
+    bug_traceback = ""
     with counted(), Usage() as usage:
         try:
             solution = solve(problem, instance, rng)
         except Exception as error:
             message = one_line(f"{type(error).__name__}: {error}", MAX_ERROR_LENGTH)
             failure = f"no plan: {message}".removesuffix(".")
+            bug_traceback = traceback.format_exc() if is_bug(error) else ""
             solution = Solution(np.zeros((0, 2), np.int32), np.inf)
 
     replay_result = replay(problem, instance, solution.actions)
@@ -163,6 +167,7 @@ def evaluate_method(
         refused=reason_refused,
         curves=spec_of(problem).report.curves(replay_result.state, 0),
         proven=solution.proven,
+        traceback=bug_traceback,
     )
     if solution.measurement is None:
         return row

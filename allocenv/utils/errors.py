@@ -1,10 +1,18 @@
-"""Errors in a user's input, reported in one line."""
+"""Errors that the user can put right, reported in one line. Any other error is a bug, and keeps its traceback."""
 
+import errno
 import reprlib
+import sys
+import traceback
 
 import numpy as np
+from typing_extensions import Self
 
 MAX_VALUE_LENGTH = 80
+MAX_STATEMENT_LENGTH = 600
+
+#: These errors describe the disk, whoever's code has met them.
+_DISK_ERRORS = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG, errno.EROFS, errno.EIO)
 
 _SHORT_REPR = reprlib.Repr()
 _SHORT_REPR.maxstring = MAX_VALUE_LENGTH
@@ -29,10 +37,25 @@ class InputError(UserError):
     def __init__(self, source: str, field: str, found: object, expected: str) -> None:
         value = _SHORT_REPR.repr(_as_builtin(found))
         super().__init__(f"{one_line(source)}: {one_line(field)}: found {value}, expected {one_line(expected)}.")
+        self.field = field
         self._arguments = (source, field, found, expected)
 
-    def __reduce__(self) -> tuple[type, tuple[object, ...]]:
-        return type(self), self._arguments  # so that it can be raised in a worker process
+    @classmethod
+    def saying(cls, source: str, statement: str, field: str = "") -> Self:
+        """Return the error "SOURCE: STATEMENT.", for a fault that has no offending value, such as a missing file."""
+        error = cls(source, field, None, "")
+        error.args = (f"{one_line(source)}: {one_line(statement, MAX_STATEMENT_LENGTH).removesuffix('.')}.",)
+        return error
+
+    def with_source(self, source: str) -> Self:
+        """Return the same error, attributed to another source."""
+        old_source, *details = self._arguments
+        error = type(self)(source, *details)  # type: ignore[arg-type]
+        error.args = (one_line(source) + str(self).removeprefix(one_line(old_source)),)
+        return error
+
+    def __reduce__(self) -> tuple[type, tuple[object, ...], dict[str, object]]:
+        return type(self), self._arguments, {"args": self.args}  # so that it can be raised in a worker process
 
 
 class FieldError(UserError):
@@ -58,6 +81,38 @@ class ArgumentError(UserError):
     The message refers to keyword arguments in backticks, as in `out` or `engine='ray'`. The command line rewrites them
     as flags.
     """
+
+
+class WriteError(OSError):
+    """A file could not be written, for example because the disk is full. Its previous content is intact."""
+
+    def __str__(self) -> str:
+        return f"{self.filename} could not be written: {reason_of(self)}."
+
+
+def reason_of(error: Exception) -> str:
+    """Return the system's reason for an error as part of a sentence, such as `permission denied`."""
+    reason = getattr(error, "strerror", None) or str(error)
+    return reason[:1].lower() + reason[1:]
+
+
+def is_bug(error: BaseException) -> bool:
+    """Return whether an error needs its traceback, because it is a fault of neither the input nor the machine.
+
+    An OSError counts as a bug if other code than ours has made the failing call: only the traceback shows which.
+    """
+    if isinstance(error, UserError):
+        return False
+    if not isinstance(error, OSError):
+        return True
+    return error.errno not in _DISK_ERRORS and packages_passed(error)[-1:] != ["allocenv"]
+
+
+def packages_passed(error: BaseException) -> list[str]:
+    """Return the top-level package of each frame in a traceback, innermost last, without the standard library."""
+    modules = [frame.f_globals.get("__name__", "") for frame, _ in traceback.walk_tb(error.__traceback__)]
+    packages = [module.partition(".")[0] for module in modules]
+    return [package for package in packages if package not in sys.stdlib_module_names]
 
 
 def one_line(text: str, limit: int = 300) -> str:

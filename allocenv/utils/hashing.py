@@ -11,11 +11,13 @@ DIGEST_BYTES = 8  # one chance in 10**9 that any two of 100,000 instances collid
 BLOCK_BYTES = 1 << 20
 
 
-def checksum(content: str | Path) -> str:
-    """Return the checksum of a string, or of a file's bytes, as 16 hexadecimal digits."""
+def checksum(content: str | bytes | Path) -> str:
+    """Return the checksum of a string, of bytes or of a file's content, as 16 hexadecimal digits."""
     digest = blake2b(digest_size=DIGEST_BYTES)
     if isinstance(content, str):
-        digest.update(content.encode())
+        digest.update(content.encode(errors="surrogatepass"))
+    elif isinstance(content, bytes):
+        digest.update(content)
     else:
         with open(content, "rb") as file:
             while block := file.read(BLOCK_BYTES):

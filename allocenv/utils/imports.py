@@ -1,15 +1,17 @@
 """Importing user-defined classes and functions by `module:name`."""
 
 import importlib
+import inspect
 import re
 import sys
+from collections.abc import Callable
 from importlib.util import find_spec
-from pkgutil import resolve_name
 from typing import Any
 
 from allocenv.utils.errors import UserError
+from allocenv.utils.spelling import did_you_mean
 
-_IMPORT_PATH = re.compile(r"[\w.]+:[\w.]+")
+_IMPORT_PATH = re.compile(r"\w+(\.\w+)*:\w+(\.\w+)*")
 
 
 def is_import_path(text: str) -> bool:
@@ -44,10 +46,19 @@ def import_object(path: str) -> Any:
         sys.path.insert(0, "")  # `python` does this itself, but console scripts do not
     importlib.invalidate_caches()  # a notebook may have written the file a moment ago
 
+    module_name, _, object_name = path.partition(":")
     try:
-        return resolve_name(path)
-    except (ImportError, AttributeError) as error:
-        raise UserError(f"{path}: {error}; expected a module that is installed or in the working folder.") from error
+        imported = importlib.import_module(module_name)
+    except ModuleNotFoundError as error:
+        if not f"{module_name}.".startswith(f"{error.name}."):
+            raise  # the module exists, and one of its own imports has failed
+        raise UserError(f"{path}: {error}; expected a module that is installed or in the working folder.") from None
+
+    for name in object_name.split("."):
+        if not hasattr(imported, name):
+            raise UserError(f"{path}: {module_name} defines no {object_name}{did_you_mean(name, dir(imported))}.")
+        imported = getattr(imported, name)
+    return imported
 
 
 def import_subclass(path: str, *bases: type) -> Any:
@@ -63,6 +74,14 @@ def import_subclass(path: str, *bases: type) -> Any:
         names = " or ".join(base.__name__ for base in bases)
         raise UserError(f"{path}: expected a subclass of {names}, got {imported!r}.")
     return imported
+
+
+def validate_arguments(function: Callable[..., object], /, *args: object, **kwargs: object) -> None:
+    """Raise UserError if a function does not take these arguments. Catching its TypeError would hide bugs inside it."""
+    try:
+        inspect.signature(function).bind(*args, **kwargs)
+    except TypeError as error:
+        raise UserError(str(error)) from None
 
 
 def import_path(cls: type) -> str:

@@ -8,12 +8,13 @@ import re
 import secrets
 import zlib
 from codecs import BOM_UTF16_BE, BOM_UTF16_LE
-from contextlib import suppress
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager, suppress
 from io import BytesIO
 from pathlib import Path
 from typing import Any
 
-from allocenv.utils.errors import InputError, UserError
+from allocenv.utils.errors import InputError, UserError, WriteError, reason_of
 
 MAX_BYTES = 1 << 30  # limit on decompressed size, to guard against decompression bombs
 
@@ -35,12 +36,20 @@ def read_content(path: str | os.PathLike[str]) -> bytes:
     except (EOFError, gzip.BadGzipFile, zlib.error, lzma.LZMAError) as error:
         raise InputError(source, "compressed data", str(error), "a complete gzip or xz file") from None
     except (OSError, ValueError) as error:
-        reason = getattr(error, "strerror", None) or str(error)
-        raise InputError(source, "file", reason, "a file that can be read") from None
+        raise unreadable(source, error) from None
 
     if len(data) > MAX_BYTES:
         raise InputError(source, "size", f"over {MAX_BYTES} bytes", f"at most {MAX_BYTES} bytes of text")
     return data
+
+
+def unreadable(source: str, error: OSError | ValueError) -> InputError:
+    """Return the error for a file that cannot be opened or read. Python raises ValueError for a name with a NUL."""
+    if isinstance(error, FileNotFoundError):
+        return InputError.saying(source, "there is no such file")
+    if isinstance(error, IsADirectoryError):
+        return InputError.saying(source, "this is a folder, not a file")
+    return InputError.saying(source, f"the file cannot be read: {reason_of(error)}")
 
 
 def read_text(path: str | os.PathLike[str]) -> str:
@@ -105,22 +114,69 @@ def compress(name: str, content: bytes) -> bytes:
     return content
 
 
-def write_atomically(path: str | os.PathLike[str], content: str | bytes) -> None:
-    """Write a file via a temporary name, so that readers never see partial content. Creates the parent folder."""
-    path = Path(path)
-    path.parent.mkdir(parents=True, exist_ok=True)
-    data = content.encode("utf-8") if isinstance(content, str) else content
-
-    temporary = path.with_name(f".{path.name}.{os.getpid()}.{secrets.token_hex(4)}")
+@contextmanager
+def writing(path: str | os.PathLike[str]) -> Iterator[None]:
+    """Report any error of the system inside the block as a WriteError for this path, not for a temporary one."""
     try:
-        with open(temporary, "xb") as file:
-            file.write(data)
-            file.flush()
-            os.fsync(file.fileno())
-        os.replace(temporary, path)
+        yield
+    except OSError as error:
+        is_file_in_path = isinstance(error, FileExistsError | NotADirectoryError)
+        reason = "a file is in the place of one of its folders" if is_file_in_path else reason_of(error)
+        raise WriteError(error.errno, reason, os.fspath(path)) from None
+
+
+def write_atomically(path: str | os.PathLike[str], content: str | bytes) -> None:
+    """Write a file via a temporary name, so that readers never see partial content. Creates the parent folder.
+
+    Raises:
+        WriteError: the file cannot be written. It keeps its previous content.
+    """
+    write_together({Path(path): content})
+
+
+def write_together(contents: Mapping[Path, str | bytes]) -> None:
+    """Write files that belong together, each atomically. None is replaced until all of them are on the disk.
+
+    Raises:
+        WriteError: a file cannot be written.
+    """
+    temporaries = {path: path.parent / f".{os.getpid()}.{secrets.token_hex(4)}.partial" for path in contents}
+    try:
+        for path, content in contents.items():
+            with writing(path):
+                path.parent.mkdir(parents=True, exist_ok=True)
+                append(temporaries[path], content)
+
+        for path, temporary in temporaries.items():
+            with writing(path):
+                os.replace(temporary, path)
     except BaseException:
-        temporary.unlink(missing_ok=True)
+        for temporary in temporaries.values():
+            with suppress(OSError):  # it was never created, or has been renamed
+                temporary.unlink()
         raise
+
+
+def append(path: Path, content: str | bytes, sync: bool = True) -> None:
+    """Add to the end of a file, completely or not at all. With `sync`, wait until it has reached the disk.
+
+    Raises:
+        WriteError: the file cannot be written. It keeps its previous content.
+    """
+    # Names from the command line or from JSON can hold lone surrogates, which UTF-8 cannot express.
+    data = content.encode("utf-8", "backslashreplace") if isinstance(content, str) else content
+
+    with writing(path), open(path, "ab", buffering=0) as file:
+        previous_size = file.tell()
+        try:
+            remaining = memoryview(data)
+            while remaining:
+                remaining = remaining[file.write(remaining) :]
+            if sync:
+                os.fsync(file.fileno())
+        except OSError:
+            file.truncate(previous_size)
+            raise
 
 
 def visible_entries(folder: Path) -> list[Path]:

@@ -2,12 +2,17 @@
 
 import multiprocessing
 import signal
+import traceback
 from collections.abc import Callable
 from contextlib import suppress
 from multiprocessing.connection import Connection
 from typing import Generic, TypeVar, cast
 
 T = TypeVar("T")
+
+
+class RemoteTracebackError(Exception):
+    """The traceback of an error in another process, as text. Pickling loses it, so it is attached as the cause."""
 
 
 class Background(Generic[T]):
@@ -40,12 +45,12 @@ class Background(Generic[T]):
             return self.function()
 
         try:
-            value, error = self.receiver.recv()
+            value, error, remote_traceback = self.receiver.recv()
         except EOFError:
             raise ChildProcessError("a background process died (out of memory?)") from None
 
         if error is not None:
-            raise error
+            raise error from RemoteTracebackError(remote_traceback)
         return cast(T, value)
 
     def __enter__(self) -> "Background[T]":
@@ -63,10 +68,12 @@ class Background(Generic[T]):
 
         value = None
         error = None
+        remote_traceback = ""
         try:
             value = self.function()
         except Exception as raised:
             error = raised
+            remote_traceback = f"\n{traceback.format_exc()}"
 
         with suppress(BrokenPipeError):  # the parent was killed
-            sender.send((value, error))
+            sender.send((value, error, remote_traceback))

@@ -4,6 +4,7 @@ from collections.abc import Mapping
 from typing import Any, TypeAlias
 
 import numpy as np
+from gymnasium.error import ResetNeeded
 from numpy.typing import ArrayLike
 
 from allocenv.core import Array, BoolArray, IntArray, Observation, Problem, Sizes
@@ -73,16 +74,30 @@ def action_masks(batch: Batch, slot_mask: BoolArray) -> BoolArray:
     return np.concatenate([slot_mask, all_placements], axis=1)
 
 
+def validate_is_reset(is_reset: bool) -> None:
+    """Raise Gymnasium's ResetNeeded unless an episode has been started. Before that, the state holds no instance."""
+    if not is_reset:
+        raise ResetNeeded("Expected a call of `reset` before the first `step`.")
+
+
+def as_indices(actions: ArrayLike) -> Array:
+    """Return actions as an array. Raises ValueError for fractions, which a cast would silently round down."""
+    actions = np.asarray(actions)
+    if actions.dtype.kind == "f" and (actions != np.round(actions)).any():
+        raise ValueError(f"Expected actions that are whole numbers, got {actions.tolist()}.")
+    return actions
+
+
 def as_pairs(actions: ArrayLike, n_rows: int, sizes: Sizes) -> IntArray:
     """Convert one `spaces.action_space` action per row to a new array of (slot, placement) pairs, [B, 2].
 
     Raises:
-        ValueError: the actions have the wrong shape.
+        ValueError: the actions have the wrong shape, or are not whole numbers.
     """
-    actions = np.asarray(actions)
+    actions = as_indices(actions)
     expected_shape = (n_rows, 2) if sizes.slots > 1 else (n_rows,)
     if actions.shape != expected_shape:
-        raise UserError(f"Expected actions of shape {expected_shape}, got {actions.shape}.")
+        raise ValueError(f"Expected actions of shape {expected_shape}, got {actions.shape}.")
 
     pairs = np.zeros((n_rows, 2), np.int32)
     if sizes.slots > 1:

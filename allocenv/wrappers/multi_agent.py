@@ -5,13 +5,14 @@ from typing import Any
 
 import numpy as np
 from gymnasium import spaces
+from gymnasium.error import ResetNeeded
 from numpy.typing import ArrayLike
 from pettingzoo import ParallelEnv
 
 from allocenv.core import Array, Problem
 from allocenv.core.batch import Batch
 from allocenv.utils.errors import UserError
-from allocenv.wrappers.conversion import ObsDict, as_dict, as_problem, one_slot_choices
+from allocenv.wrappers.conversion import ObsDict, as_dict, as_indices, as_problem, one_slot_choices
 from allocenv.wrappers.info import Info, metric_infos
 from allocenv.wrappers.rendering import HUMAN, RENDER_FPS, RENDER_MODES, render_row, validate_render_mode
 from allocenv.wrappers.spaces import observation_space
@@ -102,7 +103,10 @@ class MultiAgentEnv(ParallelEnv):  # type: ignore[misc]
         self, actions: Mapping[str, ArrayLike]
     ) -> tuple[dict[str, ObsDict], dict[str, float], dict[str, bool], dict[str, bool], dict[str, Info]]:
         """Apply the agents' action. Return observations, rewards, terminations, truncations and infos by agent."""
-        choices = {agent: int(np.asarray(actions[agent]).item()) for agent in self.possible_agents}
+        if not self.agents:
+            raise ResetNeeded("Expected a call of `reset` before `step`: no episode is running.")
+
+        choices = {agent: int(as_indices(actions[agent]).item()) for agent in self.possible_agents}
         masks = self._masks()
         illegal = {
             agent: not (0 <= choice < len(masks[agent]) and masks[agent][choice]) for agent, choice in choices.items()

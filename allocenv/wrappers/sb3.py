@@ -21,6 +21,7 @@ from allocenv.wrappers.conversion import (
     copy_row,
     from_dict,
     one_slot_choices,
+    validate_is_reset,
 )
 from allocenv.wrappers.info import Info, metric_infos
 from allocenv.wrappers.rendering import RENDER_FPS, RENDER_MODES, render_image, render_row, validate_render_mode
@@ -79,6 +80,7 @@ class AllocVecEnv(VecEnv):
         return self._obs
 
     def step_async(self, actions: Array) -> None:
+        validate_is_reset(bool(self._obs))
         self._actions = actions
 
     def step_wait(self) -> VecEnvStepReturn:

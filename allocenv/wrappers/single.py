@@ -5,12 +5,13 @@ from typing import Any
 import gymnasium
 import numpy as np
 from gymnasium import spaces
+from gymnasium.error import ResetNeeded
 from numpy.typing import ArrayLike
 
 from allocenv.core import Array, BoolArray, Instance, Observation, Outcome, Problem
 from allocenv.core.batch import Batch
 from allocenv.utils.errors import UserError
-from allocenv.wrappers.conversion import ObsDict, action_masks, as_pairs, as_problem
+from allocenv.wrappers.conversion import ObsDict, action_masks, as_indices, as_pairs, as_problem, validate_is_reset
 from allocenv.wrappers.info import Info, metric_infos
 from allocenv.wrappers.rendering import HUMAN, RENDER_FPS, RENDER_MODES, render_row, validate_render_mode
 from allocenv.wrappers.seeding import validate_seed
@@ -57,6 +58,8 @@ class AllocEnv(gymnasium.Env[ObsDict, Any]):
         self.action_space = action_space(sizes)
         self._has_one_slot = sizes.slots == 1
         self._is_seeded = False
+        self._is_reset = False
+        self._has_ended = False
 
         # A step takes microseconds, so allocating these arrays every time would be noticeable.
         self._slot_buffer = np.zeros(1, np.int32)
@@ -72,6 +75,8 @@ class AllocEnv(gymnasium.Env[ObsDict, Any]):
             self.batch.seed(self.np_random_seed)
             self._is_seeded = True
         self._start_episode(instance)
+        self._is_reset = True
+        self._has_ended = False
 
         obs = self._observe()
         if self.render_mode == HUMAN:
@@ -79,8 +84,17 @@ class AllocEnv(gymnasium.Env[ObsDict, Any]):
         return obs, self._info(obs, illegal=False)
 
     def step(self, action: ArrayLike) -> tuple[ObsDict, float, bool, bool, Info]:
-        """Apply an action. Return the observation, the reward, `terminated`, `truncated` and `info`."""
+        """Apply an action. Return the observation, the reward, `terminated`, `truncated` and `info`.
+
+        Raises:
+            ResetNeeded: no episode has been started, or it has terminated.
+        """
+        validate_is_reset(self._is_reset)
+        if self._has_ended:
+            raise ResetNeeded("Expected a call of `reset` before the next `step`: the episode has terminated.")
+
         outcome = self._apply(action)
+        self._has_ended = outcome.terminated.item(0)
         obs = self._observe()
         info = self._info(obs, outcome.illegal.item(0))
 
@@ -125,7 +139,7 @@ class AllocEnv(gymnasium.Env[ObsDict, Any]):
         if self._has_one_slot and isinstance(action, (int, np.integer)):
             self._action_buffer[0, 1] = action
         elif not self._has_one_slot and isinstance(action, np.ndarray) and action.shape == (2,):
-            self._action_buffer[0] = action
+            self._action_buffer[0] = as_indices(action)
         else:
             return self.batch.step(as_pairs(np.asarray(action)[None], 1, self.problem.sizes))
 

@@ -11,8 +11,7 @@ from numpy.typing import ArrayLike
 
 from allocenv.core import Array, BoolArray, FloatArray, Instance, IntArray, Outcome, Problem
 from allocenv.core.batch import Batch
-from allocenv.utils.errors import UserError
-from allocenv.wrappers.conversion import ObsDict, as_dict
+from allocenv.wrappers.conversion import ObsDict, as_dict, as_indices
 from allocenv.wrappers.spaces import PLACEMENT, SLOT, n_choices
 
 NO_CHOICE = -1  # nothing has been chosen yet, or the choice was out of range
@@ -67,9 +66,9 @@ class TwoStepBatch:
 
         The next step overwrites the returned arrays.
         """
-        choices = np.asarray(choices)
+        choices = as_indices(choices)
         if choices.shape != (self.batch.n,):
-            raise UserError(f"Expected one choice per row, shape ({self.batch.n},), got {choices.shape}.")
+            raise ValueError(f"Expected one choice per row, shape ({self.batch.n},), got {choices.shape}.")
 
         placements = _within_range(choices, self._sizes.placements)
         actions = np.stack([self.chosen, placements], axis=1)

@@ -22,6 +22,7 @@ from allocenv.wrappers.conversion import (
     copy_row,
     from_dict,
     one_slot_choices,
+    validate_is_reset,
 )
 from allocenv.wrappers.info import Info, vector_metric_infos
 from allocenv.wrappers.rendering import RENDER_FPS, VECTOR_RENDER_MODES, render_row, validate_render_mode
@@ -78,6 +79,7 @@ class AllocVectorEnv(VectorEnv[ObsDict, Any, Array]):
         self.action_space: spaces.Space[Any] = batch_space(self.single_action_space, num_envs)
 
         self._needs_reset = np.zeros(num_envs, np.bool_)
+        self._was_reset = np.zeros(num_envs, np.bool_)
         self._is_seeded = False
 
     def reset(self, *, seed: Seeds = None, options: dict[str, Any] | None = None) -> tuple[ObsDict, Info]:
@@ -95,12 +97,14 @@ class AllocVectorEnv(VectorEnv[ObsDict, Any, Array]):
         self._seed_rows(seed, rows)
         self._start_episodes(rows, options.get("instances"))
         self._needs_reset[rows] = False
+        self._was_reset[rows] = True
 
         obs = self._observe()
         return obs, self._infos(obs, illegal=np.zeros(self.num_envs, np.bool_))
 
     def step(self, actions: ArrayLike) -> tuple[ObsDict, Array, BoolArray, BoolArray, Info]:
         """Apply one action per row. Return the observations, rewards, `terminated`, `truncated` and `infos`."""
+        validate_is_reset(bool(self._was_reset.all()))
         reset_rows = np.flatnonzero(self._needs_reset).tolist()
         if reset_rows and self.autoreset_mode == AutoresetMode.DISABLED:
             raise ResetNeeded(f"Expected the ended rows {reset_rows} to be reset before the next step.")

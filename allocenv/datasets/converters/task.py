@@ -13,7 +13,6 @@ import numpy as np
 from allocenv.core import Array
 from allocenv.datasets.converters.common import Originals
 from allocenv.datasets.converters.safe_pickle import NUMPY_ARRAYS, AllowedGlobals, Placeholder, load_pickle
-from allocenv.utils.errors import UserError
 
 MAKESPAN_DIGITS = 4
 
@@ -180,7 +179,7 @@ def _next_ready_stop(remaining_stops: Sequence[Sequence[int]]) -> tuple[int, lis
         team = [robot for robot, stops in enumerate(remaining_stops) if stop in stops]
         if all(remaining_stops[robot][0] == stop for robot in team):
             return stop, team
-    raise UserError("Expected feasible routes, got robots that wait for each other.")
+    raise ValueError("Expected feasible routes, got robots that wait for each other.")
 
 
 def _reference_makespans(problem: Mapping[str, Any], originals: Originals, folder: str) -> dict[str, float]:

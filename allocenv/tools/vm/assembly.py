@@ -16,7 +16,6 @@ from allocenv.tools.vm.reasons import explain_moves
 from allocenv.tools.vm.transfers import Transfer, total_demand
 from allocenv.tools.vm.violations import find_violations
 from allocenv.tools.vm.waves import assign_waves
-from allocenv.utils.errors import UserError
 
 
 def make_plan(
@@ -54,14 +53,14 @@ def make_plan(
     for order, transfer in enumerate(transfers, 1):
         obstacle = placement.obstacle(*transfer)
         if obstacle is not None:
-            raise UserError(f"Expected legal moves, move {order} is not: {obstacle.detail}.")
+            raise ValueError(f"Expected legal moves, move {order} is not: {obstacle.detail}.")
         effects.append(apply_move(placement, *transfer))
         curve.append(placement.objective())
         prices.append(_hourly_price(placement))
 
     n_moves = sum(not is_placeholder(cluster, effect.source) for effect in effects)
     if any(is_placeholder(cluster, effect.source) for effect in effects[:n_moves]):
-        raise UserError("Expected pending VMs to be placed after all moves.")
+        raise ValueError("Expected pending VMs to be placed after all moves.")
 
     reasons = explain_moves(cluster, rules, effects, drain, repair_reasons or {})
     waves = assign_waves(cluster, rules, transfers[:n_moves], wave_cap, host_cap)

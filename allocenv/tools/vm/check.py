@@ -27,7 +27,7 @@ from allocenv.tools.vm.repair import with_real_limits
 from allocenv.tools.vm.scenarios import close_machines, evacuate, prepare_for_objective
 from allocenv.tools.vm.transfers import Transfer, drop_useless, rules_for
 from allocenv.tools.vm.violations import find_violations
-from allocenv.utils.errors import InputError
+from allocenv.utils.errors import InputError, UserError
 
 # Move statuses, in addition to those in `placement.py`.
 DONE = "done"
@@ -131,7 +131,7 @@ class _Replay:
             else:
                 self.cluster = prepare_for_objective(snapshot, plan.objective)
             self.rules = _compile_objective(self.cluster, plan.objective)
-        except ValueError as error:
+        except UserError as error:
             raise InputError(snapshot.source, "objective of the plan", plan.objective, str(error)) from None
 
         self.locations = vm_locations(snapshot)

@@ -50,7 +50,7 @@ from allocenv.problems.vm.units import amount_text
 from allocenv.tools.vm.document import Move, Pending, Plan, Violation
 from allocenv.tools.vm.export import STYLES, commands_file_name
 from allocenv.utils.checksums import read_verified, with_checksum
-from allocenv.utils.errors import InputError, one_line
+from allocenv.utils.errors import InputError, UserError, one_line
 from allocenv.utils.io import write_atomically
 
 VERSION = 1
@@ -157,7 +157,7 @@ def _parse_objective(objective: Field) -> str:
     text = objective.text()
     try:
         Objective.parse(text)
-    except ValueError:
+    except UserError:
         raise objective.error("an objective such as cpu:16") from None
     return text
 

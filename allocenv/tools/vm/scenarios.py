@@ -113,7 +113,7 @@ def _parse_size(cluster: Cluster, size: str) -> tuple[ChunkTerm, ...]:
     """Parse a VM's size, which is written like an objective without weights and with each resource at most once."""
     try:
         parsed_objective = Objective.parse(size)
-    except ValueError:
+    except UserError:
         parsed_objective = Objective(())
 
     terms = parsed_objective.terms

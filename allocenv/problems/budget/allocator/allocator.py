@@ -546,5 +546,5 @@ def _last_row_of_each_rollout(groups: LongArray, rollout_ids: Sequence[Any]) -> 
     return np.array(list(last_row.values()), np.int64)
 
 
-def _malformed_state(error: Exception) -> ValueError:
-    return ValueError(f"Expected a state from Allocator.state_dict: {type(error).__name__} {error}.")
+def _malformed_state(error: Exception) -> UserError:
+    return UserError(f"Expected a state from Allocator.state_dict: {type(error).__name__} {error}.")

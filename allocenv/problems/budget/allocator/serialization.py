@@ -14,7 +14,7 @@ import numpy as np
 from allocenv.core import Array
 from allocenv.utils.checksums import read_verified, with_checksum
 from allocenv.utils.errors import InputError, UserError
-from allocenv.utils.io import write_atomically
+from allocenv.utils.io import unreadable, write_atomically
 
 SavedState: TypeAlias = dict[str, Array | str]
 
@@ -58,7 +58,7 @@ def read_state(path: str | os.PathLike[str]) -> SavedState:
     except InputError:
         raise
     except OSError as error:
-        raise InputError(source, "file", error.strerror or str(error), "a file that can be read") from None
+        raise unreadable(source, error) from None
     except DECODING_ERRORS as error:
         raise InputError(source, "content", str(error), "a state written by Allocator.save") from None
 

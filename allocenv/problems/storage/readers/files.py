@@ -12,6 +12,7 @@ from typing import IO, Protocol
 import numpy as np
 
 from allocenv.utils.errors import InputError
+from allocenv.utils.io import unreadable
 
 BLOCK_BYTES = 1 << 22
 HEAD_BYTES = 1 << 14
@@ -171,8 +172,7 @@ def _as_input_errors(path: str) -> Iterator[None]:
         if _is_decompression_error(error):
             raise InputError(path, "compressed data", str(error), "a whole, undamaged gzip, xz or zstd file") from None
         if isinstance(error, OSError | ValueError):
-            reason = getattr(error, "strerror", None) or str(error)
-            raise InputError(path, "file", reason, "a file that can be read") from None
+            raise unreadable(path, error) from None
         raise
 
 

@@ -29,7 +29,7 @@ from allocenv.problems.storage.readers.parsing import (
     parse_lines,
 )
 from allocenv.problems.storage.readers.raw import SECTOR_BYTES, ErrorLog, FileContent, RawRequests, guess_block_bytes
-from allocenv.utils.errors import InputError
+from allocenv.utils.errors import InputError, UserError
 
 # The row of the parser's `values` array that holds each role
 OUTPUT_ROWS = {"time": 0, "offset": 1, "size": 2, "op": 3, "volume": 4}
@@ -65,7 +65,7 @@ def table_columns(header: str, block_bytes: int = SECTOR_BYTES) -> Columns | Non
 
     try:
         return parse_columns(description, names)._replace(header_lines=1)
-    except ValueError:
+    except UserError:
         return None
 
 

@@ -9,7 +9,7 @@ import numpy as np
 from allocenv.core import Array, BoolArray, LongArray
 from allocenv.problems.storage.readers.raw import SECTOR_BYTES, ErrorLog, RawRequests, Units
 from allocenv.problems.storage.simulator.trace import MAX_INT64, PAGE_BYTES, Trace
-from allocenv.utils.errors import InputError
+from allocenv.utils.errors import InputError, UserError
 
 MAX_REQUEST_BYTES = 1 << 30  # no block layer accepts more in one request, so a larger size is corrupt
 MAX_TIME_DISTANCE_NS = 10 * 365 * 86_400 * 10**9  # ten years; a time further from the trace's median is corrupt
@@ -126,7 +126,7 @@ def build_trace(path: str, requests: RawRequests, units: Units, name: str) -> Tr
 
     try:
         return Trace.from_bytes(name, time, offset, size, is_write, volume)
-    except ValueError as error:
+    except UserError as error:
         raise InputError(path, "requests", str(error), "a trace") from None
 
 

@@ -127,14 +127,14 @@ class Simulation:
     def validate_not_started(self) -> None:
         """Raise ValueError if a request has been served. For policies that must see the whole trace."""
         if self.next_request > 0:
-            raise UserError(f"Expected a simulation at its first request, got one at {self.next_request}.")
+            raise ValueError(f"Expected a simulation at its first request, got one at {self.next_request}.")
 
     def summary(self) -> Summary:
         """Return the metrics since `measure_from_here`. Raises ValueError if no request was served."""
         state = self.state
         n_served = int(state.n_served[0])
         if n_served == 0:
-            raise UserError("Expected at least one request served, got 0.")
+            raise ValueError("Expected at least one request served, got 0.")
 
         total_latency = float(state.latency[0])
         p50, p99 = np.percentile(self.latency[self._first_measured : self.next_request], [50, 99])

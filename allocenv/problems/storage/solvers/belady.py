@@ -19,7 +19,6 @@ from allocenv.problems.storage.simulator.state import State
 from allocenv.problems.storage.simulator.system import Rules, System
 from allocenv.problems.storage.simulator.trace import Requests, Trace
 from allocenv.problems.storage.solvers.page_heap import NOT_IN_HEAP, PageHeap, empty_heap, increase_key, push, remove
-from allocenv.utils.errors import UserError
 
 # The tuning grid.
 MAX_DISTANCES = (0.5, 1.0, 2.0, 4.0, 8.0, 16.0, 32.0)  # in multiples of the fastest device's capacity
@@ -100,7 +99,7 @@ class Belady:
     def _start(self, simulation: Simulation) -> BeladyState:
         n_known = len(self.future.first_access) - 1
         if len(simulation.trace) != n_known:
-            raise UserError(f"Expected {n_known} requests, got {len(simulation.trace)}.")
+            raise ValueError(f"Expected {n_known} requests, got {len(simulation.trace)}.")
         simulation.validate_not_started()
 
         return BeladyState(

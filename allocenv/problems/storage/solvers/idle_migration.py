@@ -33,7 +33,7 @@ class IdleMigration:
         if not simulation.rules.open_loop:
             raise UserError("Expected loop=open for idle_migration: in a closed loop, idle time is unknown.")
         if simulation.trace.original_footprint is None:
-            raise UserError("Expected a trace from `with_room_to_read_ahead`; otherwise read-ahead sees the future.")
+            raise ValueError("Expected a trace from `with_room_to_read_ahead`; otherwise read-ahead sees the future.")
 
         follow_simulation(self._guard, simulation)
         latencies = simulation.next_latencies(n_requests)

@@ -28,7 +28,6 @@ from allocenv.problems.vm.solvers.moves import EPSILON, N_MOVE_COLUMNS, SearchRe
 from allocenv.problems.vm.solvers.ordering import order_on_layout, required_moves
 from allocenv.problems.vm.solvers.places import PlaceIndex, build_place_index
 from allocenv.problems.vm.solvers.sampling import THRESHOLDS
-from allocenv.utils.errors import UserError
 
 # The schedule. Amounts are in chunks, and were tuned on churned clusters other than the benchmark's.
 START_TEMPERATURE = 0.08
@@ -82,7 +81,7 @@ def anneal(
     """
     start_time = perf_counter()
     if max_moves < 1:
-        raise UserError(f"Expected max_moves >= 1, got {max_moves}.")
+        raise ValueError(f"Expected max_moves >= 1, got {max_moves}.")
 
     home = build_layout(cluster, rules)
     layout = copy_layout(home)
@@ -91,9 +90,9 @@ def anneal(
     bin_of, variant_of = start or _greedy_placement(home, max_moves, rules.goal)
     start_moves = required_moves(layout, bin_of, variant_of)
     if len(start_moves) > max_moves:
-        raise UserError(f"Expected a start with at most {max_moves} displaced VMs, got {len(start_moves)}.")
+        raise ValueError(f"Expected a start with at most {max_moves} displaced VMs, got {len(start_moves)}.")
     if not displace_all(layout, state, start_moves):
-        raise UserError("Expected a start that keeps every capacity and every placement constraint.")
+        raise ValueError("Expected a start that keeps every capacity and every placement constraint.")
     places = build_place_index(cluster, layout)
 
     setup_seconds = perf_counter() - start_time  # the final steps take about as long

@@ -81,7 +81,7 @@ def solve_exact(
     if rules.load_weight:
         raise UserError("Expected an objective without `balance`, which has no exact solver.")
     if max_moves < 0:
-        raise UserError(f"Expected max_moves >= 0, got {max_moves}.")
+        raise ValueError(f"Expected max_moves >= 0, got {max_moves}.")
 
     search = _ExactSearch(cluster, rules, max_moves, seconds, workers)
     plan = search.evaluate(search.kinds.counts)
@@ -177,14 +177,14 @@ class _ExactSearch:
         cluster = self.cluster
         is_displaced = (bin_of != cluster.bin_of) | (variant_of != cluster.variant_of)
         if is_displaced[self.kinds.kind_of == FIXED].any():
-            raise UserError("Expected `start` to leave VMs that may not move where they are.")
+            raise ValueError("Expected `start` to leave VMs that may not move where they are.")
         if (cluster.with_placement(bin_of, variant_of).used > cluster.capacity).any():
-            raise UserError("Expected `start` to keep every machine within its capacity.")
+            raise ValueError("Expected `start` to keep every machine within its capacity.")
 
         counts = counts_of(self.kinds, bin_of, variant_of)
         n_moves = int(moves_between(self.kinds.counts, counts).sum())
         if n_moves > self.max_moves:
-            raise UserError(f"Expected `start` to displace at most {self.max_moves} VMs, it displaces {n_moves}.")
+            raise ValueError(f"Expected `start` to displace at most {self.max_moves} VMs, it displaces {n_moves}.")
         return counts
 
     # Without a goal

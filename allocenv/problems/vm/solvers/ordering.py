@@ -32,7 +32,6 @@ from allocenv.problems.vm.solvers.moves import (
     read_move,
     write_move,
 )
-from allocenv.utils.errors import UserError
 
 N_ATTEMPTS = 50  # orders tried before resorting to detours
 NOISE = 1.0  # in chunks; added to the gains in all attempts but the first
@@ -133,9 +132,9 @@ def required_moves(layout: Layout, target_bin: IntArray | LongArray, target_vari
 
 def _validate_target(layout: Layout, vm: int, pm: int, variant: int) -> None:
     if not layout.movable[vm]:
-        raise UserError(f"Expected VM {vm} to stay on machine {layout.vms[vm, BIN]}: it may not move.")
+        raise ValueError(f"Expected VM {vm} to stay on machine {layout.vms[vm, BIN]}: it may not move.")
     if not (0 <= pm < len(layout.pms) and 0 <= variant < layout.n_variants[layout.vms[vm, SHAPE]]):
-        raise UserError(f"Expected a place for VM {vm}, got machine {pm}, variant {variant}.")
+        raise ValueError(f"Expected a place for VM {vm}, got machine {pm}, variant {variant}.")
 
 
 @kernel
