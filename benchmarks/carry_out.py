@@ -112,7 +112,10 @@ def carry_out(plane: ControlPlane, seed: int, folder: Path, count: Counter[str])
     script = plane.run(folder / "commands.kubectl.txt")
     plane.settle()
     after = plane.snapshot(folder / "after.json")
-    if script.returncode != planned.returncode:  # 3: a node to drain keeps pods, as planned
+
+    # `plan` also exits with 3 if pods stay pending. That is no failure of the script, which was not to place them.
+    keeps_pods = any(plan["drain"].values())
+    if script.returncode != (3 if keeps_pods else 0):
         return script.stdout + script.stderr
     if missing := +expected - count_pods(plane):
         return f"pods are not where the plan has them: {dict(missing)}"

@@ -14,6 +14,7 @@ from allocenv.agents.config import RunConfig
 from allocenv.agents.training.validation import INVALID_SCORE
 from allocenv.agents.tuning.trials import COMPLETE, PRUNED, Trial, best_trial, rank_trials, trial_config
 from allocenv.utils.console import report_console
+from allocenv.utils.escaping import chart_text, spreadsheet_csv
 from allocenv.utils.io import read_text, write_atomically
 from allocenv.utils.plotting import to_png
 
@@ -62,14 +63,11 @@ def print_trials(config: RunConfig, trials: Sequence[Trial]) -> None:
 
 
 def _format_csv(trials: Sequence[Trial], keys: Sequence[str]) -> str:
-    text = io.StringIO()
-    writer = csv.writer(text, lineterminator="\n")
-    writer.writerow([*_FIRST_COLUMNS, *keys])
-
+    rows = [[*_FIRST_COLUMNS, *keys]]
     for trial in trials:
         objective = math.inf if _has_no_valid_plan(trial) else trial.objective
-        writer.writerow(_table_row(trial, _format_cell(objective), keys))
-    return text.getvalue()
+        rows.append(_table_row(trial, _format_cell(objective), keys))
+    return spreadsheet_csv(rows)
 
 
 def _table_row(trial: Trial, objective: str, keys: Sequence[str]) -> list[str]:
@@ -110,7 +108,7 @@ def _plot_key(axes: Axes, trials: Sequence[Trial], key: str) -> None:
         objectives = []
         for trial in trials:
             if trial.state == state and trial.objective is not None and not _has_no_valid_plan(trial):
-                values.append(trial.values[key] if is_numeric else str(trial.values[key]))
+                values.append(trial.values[key] if is_numeric else chart_text(str(trial.values[key])))
                 objectives.append(trial.objective)
         axes.scatter(values, objectives, marker=marker)
 

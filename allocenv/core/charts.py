@@ -5,6 +5,7 @@ from typing import TYPE_CHECKING
 
 from allocenv.core.solver import ORACLE
 from allocenv.core.types import Array
+from allocenv.utils.escaping import chart_text
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
@@ -20,7 +21,7 @@ def panels(title: str, n: int = 1) -> "tuple[Figure, list[Axes]]":
 
     width = 8.5 if n == 1 else 5.75 * n
     figure = Figure(figsize=(width, 4), layout="constrained")
-    figure.suptitle(title, fontsize=9)
+    figure.suptitle(chart_text(title), fontsize=9)
 
     charts = list(figure.subplots(1, n, squeeze=False)[0])
     for axes in charts:
@@ -48,7 +49,8 @@ def plot_lines(axes: "Axes", x: Array, lines: Mapping[str, Array], baseline: str
         else:
             colour = next(colours)
             style = "--" if name.startswith(ORACLE) else "-"
-        axes.plot(x, y, color=colour, linestyle=style, marker=marker, markersize=3, linewidth=1.4, label=name)
+        label = chart_text(name)
+        axes.plot(x, y, color=colour, linestyle=style, marker=marker, markersize=3, linewidth=1.4, label=label)
 
 
 def add_legend(axes: "Axes") -> None:

@@ -5,6 +5,7 @@ The palette is Okabe and Ito's (2008), which colour-blind readers can distinguis
 
 import itertools
 import re
+import warnings
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
@@ -17,6 +18,7 @@ from allocenv.core import Array
 from allocenv.evaluation.results import Results
 from allocenv.evaluation.statistics import margin_of_error, performance_profile
 from allocenv.evaluation.summary import PERCENT, MethodSummary, best_known, gap_scale, gap_unit, gaps
+from allocenv.utils.escaping import chart_text
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
@@ -61,7 +63,7 @@ def plot_gap_over_time(results: Results, methods: Sequence[str]) -> str:
         max_gap = 0.0
         for method, style in zip(methods, _styles(), strict=False):
             seconds, mean_gaps = _time_and_gap_by_limit(results, method)
-            axes.plot(seconds, mean_gaps, label=method, clip_on=False, **style)
+            axes.plot(seconds, mean_gaps, label=chart_text(method), clip_on=False, **style)
             max_gap = np.nanmax([max_gap, *mean_gaps])
 
         axes.set_xscale("log")
@@ -88,7 +90,7 @@ def plot_gaps_by_instance(results: Results, methods: Sequence[str]) -> str:
         axes.set_xscale("symlog", linthresh=LINEAR_GAP_RANGE)
         axes.set_xlim(_gap_limits(max_gap))
         axes.set_xlabel(_gap_label(results))
-        axes.set_yticks(range(len(methods)), methods)
+        axes.set_yticks(range(len(methods)), [chart_text(method) for method in methods])
         axes.set_ylim(len(methods) - 0.5, -0.5)  # the best at the top
         return _to_svg(figure)
 
@@ -103,7 +105,7 @@ def plot_performance_profiles(results: Results, methods: Sequence[str]) -> str:
     with _chart("profile") as (figure, axes):
         for method, colour in zip(methods, COLOURS, strict=False):
             fractions = performance_profile(gaps_by_method[method], thresholds)
-            axes.plot(thresholds, fractions, label=method, color=colour, linewidth=LINE_WIDTH)
+            axes.plot(thresholds, fractions, label=chart_text(method), color=colour, linewidth=LINE_WIDTH)
 
         axes.set_xlabel(_gap_label(results))
         axes.set_ylabel("share of instances within this gap")
@@ -123,14 +125,14 @@ def plot_learning_curves(curves: Sequence[LearningCurve], unit: Literal["steps",
         for curve, style in zip(curves, _styles(), strict=False):
             progress = curve.steps if unit == "steps" else curve.minutes
             means = curve.values.mean(axis=1)
-            axes.plot(progress, means, label=curve.name, clip_on=False, **style)
+            axes.plot(progress, means, label=chart_text(curve.name), clip_on=False, **style)
 
             margins = np.array([margin_of_error(values) for values in curve.values])
             if margins.any():
                 axes.fill_between(progress, means - margins, means + margins, color=style["color"], alpha=0.2, lw=0)
 
         for (name, objective), dashes in zip(baselines.items(), itertools.cycle(BASELINE_DASHES), strict=False):
-            axes.axhline(objective, color=TEXT_COLOUR, linestyle=dashes, linewidth=1, label=name)
+            axes.axhline(objective, color=TEXT_COLOUR, linestyle=dashes, linewidth=1, label=chart_text(name))
 
         axes.set_xlabel(f"{unit} of training")
         axes.xaxis.set_major_formatter("{x:,.10g}")
@@ -209,9 +211,11 @@ def _chart(name: str) -> Iterator[tuple["Figure", "Axes"]]:
 def _to_svg(figure: "Figure") -> str:
     """Return a figure as an `<svg>` element to embed in a page."""
     buffer = StringIO()
-    figure.savefig(
-        buffer, format="svg", transparent=True, metadata={"Date": None}, bbox_inches="tight", pad_inches=0.15
-    )
+    with warnings.catch_warnings():
+        warnings.simplefilter("ignore")  # names may have characters that the font lacks, or leave little room
+        figure.savefig(
+            buffer, format="svg", transparent=True, metadata={"Date": None}, bbox_inches="tight", pad_inches=0.15
+        )
     document = buffer.getvalue()
 
     svg = document[document.index("<svg") :]

@@ -20,8 +20,9 @@ from allocenv.evaluation.statistics import margin_of_error
 from allocenv.evaluation.summary import validate_reference
 from allocenv.evaluation.tables import latex_table, markdown_table, print_table
 from allocenv.utils.console import report_console, summary_table
-from allocenv.utils.errors import UserError
-from allocenv.utils.io import write_atomically
+from allocenv.utils.errors import UserError, is_bug
+from allocenv.utils.escaping import markdown_text
+from allocenv.utils.io import write_together
 
 
 @dataclass
@@ -65,8 +66,7 @@ def compare_folders(
         files[markdown] = _markdown_document(evaluations, reference)
     if latex is not None:
         files[latex] = _latex_document(evaluations, reference)
-    for path, text in files.items():
-        write_atomically(path, text)
+    write_together(files)
 
     console = report_console()
     for evaluation in evaluations:
@@ -84,6 +84,8 @@ def _read_folders(folders: Sequence[Path]) -> _FolderContents:
         try:
             _read_folder(folder, contents)
         except (UserError, OSError) as error:
+            if is_bug(error):
+                raise
             contents.errors.append(str(error))
     return contents
 
@@ -119,7 +121,7 @@ def _markdown_document(evaluations: Sequence[SavedEvaluation], reference: str | 
     sections = []
     for evaluation in evaluations:
         table = markdown_table(evaluation.results, evaluation.applicable_reference(reference))
-        sections.append(f"## {evaluation.title}\n\n{table}")
+        sections.append(f"## {markdown_text(evaluation.title)}\n\n{table}")
     return "\n".join(sections)
 
 

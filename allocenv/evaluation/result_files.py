@@ -1,6 +1,5 @@
 """Evaluation output files: results.json, which can be read back, and its rows as CSV and Parquet."""
 
-import csv
 import io
 import itertools
 import json
@@ -16,7 +15,8 @@ from allocenv.core.rows import Row
 from allocenv.evaluation.results import Results
 from allocenv.utils.checksums import CHECKSUM, verify_checksum, with_checksum
 from allocenv.utils.errors import InputError
-from allocenv.utils.io import read_json_object, write_atomically
+from allocenv.utils.escaping import spreadsheet_csv
+from allocenv.utils.io import read_json_object, write_together
 from allocenv.utils.validation import convert
 
 FORMAT = "allocenv-results-2"
@@ -43,8 +43,7 @@ def write_results(results: Results, folder: Path) -> list[Path]:
     if find_spec("pyarrow") is not None:
         contents["rows.parquet"] = _to_parquet(records, header)
 
-    for name, content in contents.items():
-        write_atomically(folder / name, content)
+    write_together({folder / name: content for name, content in contents.items()})
     return [folder / name for name in contents]
 
 
@@ -95,11 +94,7 @@ def _to_json(results: Results) -> str:
 
 
 def _to_csv(records: Sequence[Mapping[str, Any]], header: Sequence[str]) -> str:
-    text = io.StringIO()
-    writer = csv.DictWriter(text, header, lineterminator="\n")
-    writer.writeheader()
-    writer.writerows(records)
-    return text.getvalue()
+    return spreadsheet_csv([header, *([record.get(name) for name in header] for record in records)])
 
 
 def _to_parquet(records: Sequence[Mapping[str, Any]], header: Sequence[str]) -> bytes:

@@ -8,7 +8,7 @@ from typing import NamedTuple
 from allocenv.evaluation.result_files import write_results
 from allocenv.evaluation.results import Results
 from allocenv.evaluation.tables import markdown_table
-from allocenv.utils.io import write_atomically
+from allocenv.utils.io import write_atomically, write_together
 
 TABLE_FILE = "table.md"
 
@@ -27,8 +27,7 @@ def save_results(results: Results, draw_fn: Callable[[Results], Sequence[Picture
     write_atomically(folder / TABLE_FILE, markdown_table(results))
 
     pictures = draw_fn(results)
-    for picture in pictures:
-        write_atomically(folder / picture.name, picture.content)
+    write_together({folder / picture.name: picture.content for picture in pictures})
 
     captions = {picture.name: picture.caption for picture in pictures}
     result_files = write_results(replace(results, pictures=captions), folder)

@@ -4,7 +4,6 @@ If the results have `columns` of their own, these replace the general columns.
 """
 
 import math
-import re
 from collections.abc import Sequence
 
 import numpy as np
@@ -16,6 +15,8 @@ from allocenv.evaluation.results import Results
 from allocenv.evaluation.statistics import Interval
 from allocenv.evaluation.summary import MethodSummary, choose_reference, gap_unit, summarize
 from allocenv.utils.console import report_console, summary_table
+from allocenv.utils.errors import printable
+from allocenv.utils.escaping import latex_text, markdown_code, markdown_text
 from allocenv.utils.provenance import machine
 
 # Differences in this range get six digits instead of four: for budget problems, 0.0001 is a large difference.
@@ -53,13 +54,14 @@ def markdown_table(results: Results, reference: str | None = None) -> str:
     """Return the table as Markdown, followed by the command, the method of measurement and the machine."""
     rows = _document_rows(results, reference)
     alignments = ["---" if cell.number is None else "---:" for cell in rows[0]]
-    table = "\n".join(f"| {' | '.join(texts)} |" for texts in [_headers(rows), alignments, *_texts(rows)])
+    table = "\n".join(map(_markdown_row, [_headers(rows), alignments, *_texts(rows)]))
 
     machine_name = results.provenance.get("machine") or machine()
-    footer = f"`{results.command}`; {_describe_measurement(results)}; {machine_name}."
+    footer = f"{_describe_measurement(results)}; {machine_name}."
     if results.note:
         footer += f" {results.note}"
-    return f"{table}\n\n{' '.join([footer + _runs_note(results), *footnotes(results)])}\n"
+    footer = " ".join([footer + _runs_note(results), *footnotes(results)])
+    return f"{table}\n\n{markdown_code(results.command)}; {markdown_text(footer)}\n"
 
 
 def latex_table(results: Results, reference: str | None = None) -> str:
@@ -68,7 +70,7 @@ def latex_table(results: Results, reference: str | None = None) -> str:
     alignments = "".join("l" if cell.number is None else "r" for cell in rows[0])
 
     lines = [
-        f"% {table_title(results)}",
+        f"% {printable(table_title(results))}",
         rf"\begin{{tabular}}{{{alignments}}}",
         r"\toprule",
         _latex_row(_headers(rows)),
@@ -183,9 +185,12 @@ def _texts(rows: Sequence[Sequence[Cell]]) -> list[list[str]]:
     return [[cell.full_text for cell in row] for row in rows]
 
 
+def _markdown_row(texts: Sequence[str]) -> str:
+    return f"| {' | '.join(map(markdown_text, texts))} |"
+
+
 def _latex_row(texts: Sequence[str]) -> str:
-    escaped_texts = [re.sub(r"([%&_#$])", r"\\\1", text) for text in texts]
-    return " & ".join(escaped_texts) + r" \\"
+    return " & ".join(map(latex_text, texts)) + r" \\"
 
 
 def _count_instances(results: Results) -> str:

@@ -5,6 +5,7 @@
 
 import io
 import os
+import re
 import sys
 import textwrap
 import time
@@ -13,17 +14,30 @@ from contextlib import contextmanager
 from typing import Any
 
 from rich import box
-from rich.console import Console
+from rich.console import Console, ConsoleOptions, RenderableType
 from rich.progress import BarColumn, Progress, SpinnerColumn, TextColumn, TimeElapsedColumn, TimeRemainingColumn
+from rich.segment import Segment
 from rich.table import Table
 
 WIDTH = 100  # table width when writing to a file or pipe
 LINE_SECONDS = 20.0  # the interval between progress lines in a log
 
+_CONTROL_CHARACTER = re.compile("[\x00-\x08\x0b-\x1f\x7f-\x9f\ud800-\udfff]")  # lone surrogates cannot be printed
+
+
+class _ReportConsole(Console):
+    """A console that replaces control characters in text, with which a name could command the terminal."""
+
+    def render(self, renderable: RenderableType, options: ConsoleOptions | None = None) -> Iterator[Segment]:
+        for segment in super().render(renderable, options):
+            if segment.control is None and _CONTROL_CHARACTER.search(segment.text):
+                segment = segment._replace(text=_CONTROL_CHARACTER.sub("\N{REPLACEMENT CHARACTER}", segment.text))
+            yield segment
+
 
 def report_console(**options: Any) -> Console:
     """Return a console as wide as the terminal, $COLUMNS or `WIDTH`. `options` are passed on to rich's `Console`."""
-    console = Console(markup=False, emoji=False, **options)
+    console = _ReportConsole(markup=False, emoji=False, **options)
     if not console.is_terminal and "COLUMNS" not in os.environ and "width" not in options:
         console.width = WIDTH
     return console

@@ -119,6 +119,11 @@ def one_line(text: str, limit: int = 300) -> str:
     """Return the text with unprintable characters escaped, and shortened in the middle to about `limit` characters."""
     if len(text) > limit:
         text = f"{text[: limit // 2]}...{text[-limit // 2 :]}"
+    return printable(text)
+
+
+def printable(text: str) -> str:
+    """Return the text with line breaks and other unprintable characters escaped, as in `\\n`."""
     return "".join(character if character.isprintable() else ascii(character)[1:-1] for character in text)
 
 

@@ -8,6 +8,7 @@ from allocenv.core import Array
 from allocenv.problems.storage.episode import Episode
 from allocenv.problems.storage.simulator.metrics import N_SEGMENTS
 from allocenv.problems.storage.simulator.system import System
+from allocenv.utils.escaping import chart_text
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
@@ -42,7 +43,7 @@ def render_figure(system: System, trace_name: str, episode: Episode, row: int) -
     from matplotlib.figure import Figure
 
     figure = Figure(figsize=(11, 3.8), dpi=110, layout="constrained")
-    figure.suptitle(_headline(system, trace_name, episode, row), fontsize=10)
+    figure.suptitle(chart_text(_headline(system, trace_name, episode, row)), fontsize=10)
 
     device_axes, latency_axes = figure.subplots(1, 2, width_ratios=(1, 1.6))
     _plot_devices(device_axes, system, episode, row)
@@ -88,7 +89,7 @@ def _plot_devices(axes: "Axes", system: System, episode: Episode, row: int) -> N
     axes.barh(positions - 0.2, fill, height=0.36, color=BLUE, label="full")
     axes.barh(positions + 0.2, load, height=0.36, color=ORANGE, label="busy")
 
-    axes.set_yticks(positions, [device.name for device in system.devices])
+    axes.set_yticks(positions, [chart_text(device.name) for device in system.devices])
     axes.set_xlim(0, 1)
     axes.set_xticks([0, 0.5, 1], ["0", "50 %", "100 %"])
     axes.invert_yaxis()

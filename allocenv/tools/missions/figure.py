@@ -10,6 +10,7 @@ import numpy as np
 
 from allocenv.tools.missions.document import Plan, Service, format_time
 from allocenv.utils.errors import one_line
+from allocenv.utils.escaping import chart_text
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
@@ -146,7 +147,7 @@ def _draw_map(axes: "Axes", plan: Plan, starts: Mapping[str, Point], places: Map
     markers = _draw_routes(axes, list(routes.values()), side)
     _draw_tasks(axes, _task_fills(plan, list(routes)), places)
 
-    labels = [one_line(name, 14).replace("$", r"\$") for name in routes]
+    labels = [chart_text(one_line(name, 14)) for name in routes]
     axes.legend(markers, labels, loc="lower center", bbox_to_anchor=(0.5, 1), ncols=3, fontsize=8, frameon=False)
     unserved_key = "; white: not served; cross: outside the map" if plan.unserved else ""
     axes.set_xlabel(f"circle: start; square: task{unserved_key}", fontsize=8)

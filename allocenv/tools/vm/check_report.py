@@ -18,7 +18,7 @@ from allocenv.tools.vm.report import remarks, violation_lines
 from allocenv.tools.vm.scenarios import avoid_machines, request_room
 from allocenv.utils.console import written_lines
 from allocenv.utils.errors import ArgumentError, InputError
-from allocenv.utils.io import validate_folder, write_atomically
+from allocenv.utils.io import validate_folder
 from allocenv.utils.options import repeated_option
 
 REPLANNING_SECONDS = 5.0  # for the moves of VMs that the plan leaves on machines to drain
@@ -222,9 +222,5 @@ def _extension_lines(remainder: Plan, extended_plan: Plan, printed_remarks: Sequ
 
 
 def _write_remainder(remainder: Plan, folder: Path, export: str | None) -> list[Path]:
-    paths = write_plan(remainder, folder)
-    if export is not None:
-        commands_path = folder / commands_file_name(export)
-        write_atomically(commands_path, export_commands(remainder, export))
-        paths.append(commands_path)
-    return paths
+    commands = {} if export is None else {commands_file_name(export): export_commands(remainder, export)}
+    return write_plan(remainder, folder, commands)

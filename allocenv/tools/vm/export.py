@@ -27,6 +27,8 @@ from allocenv.utils.errors import UserError, one_line
 TAINT = "startup-taint.cluster-autoscaler.kubernetes.io/allocenv"
 MAX_COMMENT_LENGTH = 1500
 
+_KUBERNETES_NAME = re.compile(r"(\w[\w.-]*/)?\w[\w.-]*", re.ASCII)  # of a node, or NAMESPACE/POD
+
 # KubeVirt names the pod of a virtual machine after it: virt-launcher-<name>-<five characters>.
 _LAUNCHER_POD = re.compile(r"virt-launcher-(?P<name>.+)-[a-z0-9]{5}")
 
@@ -39,10 +41,10 @@ def export_commands(plan: Plan, style: str) -> str:
     """Return the plan as text in the given style, wave by wave.
 
     Raises:
-        ValueError: the style is not one of `STYLES`, or does not match the plan's system.
+        ValueError: the style is not one of `STYLES`, or does not match the plan's system or its names.
     """
     validate_style(style, plan.format)
-    title = f"# {plan.objective}: {plan.before:.4f} -> {plan.after:.4f} with {len(plan.moves)} moves"
+    title = f"# {one_line(plan.objective)}: {plan.before:.4f} -> {plan.after:.4f} with {len(plan.moves)} moves"
     return "\n".join([title, *STYLES[style](plan)]) + "\n"
 
 
@@ -87,12 +89,17 @@ def _kubectl_lines(plan: Plan) -> Iterator[str]:
 
     targets = [move.to_pm for move in plan.moves] + [node for _, node in placements]
     sources = [move.from_pm for move in plan.moves]
+    unplaced_pods = [] if plan.room else [entry.vm for entry in plan.pending if entry.pm is None]
+    pods = [*(move.vm for move in plan.moves), *(entry.vm for entry, _ in placements), *unplaced_pods]
+    _validate_kubernetes_names([*sources, *targets, *plan.emptied, *reserved_nodes, *pods])
+
     variables = {
         "TAINT": TAINT,
         "PLAN": _plan_id(plan),
         "NODES": shlex.join(sorted({*sources, *targets, *plan.emptied})),
         "EMPTIED": shlex.join(sorted({*plan.emptied, *reserved_nodes})),
         "TARGETS": shlex.join(targets),
+        "UNPLACED": shlex.join(unplaced_pods),
         "KEPT": shlex.join([pod for remaining_pods in plan.drain.values() for pod in remaining_pods]),
     }
     template = Path(__file__).with_name("kubectl.sh").read_text("utf-8")
@@ -103,6 +110,13 @@ def _kubectl_lines(plan: Plan) -> Iterator[str]:
     for entry, node in placements:
         yield _kubectl_step("place", entry.vm, (node,), entry.takes, entry.reason)
     yield "finish"
+
+
+def _validate_kubernetes_names(names: Sequence[str]) -> None:
+    """Raise UserError for a name that no API server would accept. In the script it could be an option or a pattern."""
+    for name in names:
+        if not _KUBERNETES_NAME.fullmatch(name):
+            raise UserError(f"--export kubectl: expected names that Kubernetes allows, got {one_line(name)!r}.")
 
 
 def _kubectl_step(function: str, pod_id: str, nodes: Sequence[str], demand: Mapping[str, int], reason: str) -> str:
@@ -165,10 +179,12 @@ def _virtctl_lines(plan: Plan) -> Iterator[str]:
         namespace, _, pod = move.vm.rpartition("/")
         launcher = _LAUNCHER_POD.fullmatch(pod)
 
-        words = ["virtctl", "migrate", launcher["name"] if launcher else pod]
-        if namespace:
-            words += ["-n", namespace]
-        return shlex.join([*words, "--addedNodeSelector", f"kubernetes.io/hostname={move.to_pm}"])
+        name = launcher["name"] if launcher else pod
+
+        options = ["-n", namespace] if namespace else []
+        options += ["--addedNodeSelector", f"kubernetes.io/hostname={move.to_pm}"]
+        arguments = [*options, "--", name] if name.startswith("-") else [name, *options]
+        return shlex.join(["virtctl", "migrate", *arguments])
 
     yield "# NEEDS virtctl, a KubeVirt whose migrations know addedNodeSelector, and VMs that can migrate live."
     yield "# Start each wave when all migrations of the one before have finished."
@@ -204,7 +220,7 @@ finish() {
 # The client's --wait reports success even if the server did not move, and hangs on paused servers, so we poll instead.
 _OPENSTACK_FUNCTIONS = r"""PATIENCE=${PATIENCE:-3600}  # seconds for one migration
 nova() { openstack --os-compute-api-version 2.56 server "$@"; }
-field() { nova show "$1" -f value -c "$2"; }
+field() { nova show -f value -c "$2" -- "$1"; }  # after --, a name such as --all is no option
 await() {  # server field pattern
   local until=$((SECONDS + PATIENCE)) value
   until value=$(field "$1" "$2") && [[ $value == $3 ]]; do
@@ -216,10 +232,10 @@ migrate() {  # server host
   local status host how=--live-migration
   status=$(field "$1" status) || return 1
   [ "$status" != SHUTOFF ] || how=
-  nova migrate $how --host "$2" "$1" && await "$1" OS-EXT-STS:task_state '@(None|)' || return 1
+  nova migrate $how --host="$2" -- "$1" && await "$1" OS-EXT-STS:task_state '@(None|)' || return 1
   host=$(field "$1" OS-EXT-SRV-ATTR:host) || return 1
   [ "$host" = "$2" ] || { echo "$1 is on ${host:-no known host}, not on $2: its migration failed" >&2; return 1; }
-  [ -n "$how" ] || { nova resize confirm "$1" && await "$1" status SHUTOFF; }
+  [ -n "$how" ] || { nova resize confirm -- "$1" && await "$1" status SHUTOFF; }
 }"""
 
 # pvesh's exit status is unreliable: it is 0 after a failed migration, and old versions fail on the non-JSON log of a

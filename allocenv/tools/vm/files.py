@@ -31,10 +31,9 @@ and `cells`, the NUMA nodes or GPUs), `takes` (the VM's resources in millicores,
 `gain` (decrease of the objective) and `reason`. The CSV contains only the moves.
 """
 
-import csv
 import json
+from collections.abc import Mapping, Sequence
 from dataclasses import asdict
-from io import StringIO
 from math import inf, isfinite
 from os.path import isdir
 from pathlib import Path
@@ -51,7 +50,8 @@ from allocenv.tools.vm.document import Move, Pending, Plan, Violation
 from allocenv.tools.vm.export import STYLES, commands_file_name
 from allocenv.utils.checksums import read_verified, with_checksum
 from allocenv.utils.errors import InputError, UserError, one_line
-from allocenv.utils.io import write_atomically
+from allocenv.utils.escaping import spreadsheet_csv
+from allocenv.utils.io import write_together
 
 VERSION = 1
 CURVE_FILE = "curve.csv"
@@ -66,16 +66,17 @@ MAX_PRICE = 1e12
 MAX_CELL = 1000
 
 
-def write_plan(plan: Plan, folder: Path) -> list[Path]:
-    """Write `plan.json` and `plan.csv`, and return their paths. The other files of an earlier plan are removed."""
-    stale_files = [CURVE_FILE, PICTURE_FILE, *(commands_file_name(style) for style in STYLES)]
-    for name in stale_files:
-        (folder / name).unlink(missing_ok=True)
+def write_plan(plan: Plan, folder: Path, other_files: Mapping[str, str] | None = None) -> list[Path]:
+    """Write `plan.json`, `plan.csv` and other texts by file name, and return their paths.
 
-    files = {folder / "plan.json": plan_json(plan), folder / "plan.csv": plan_csv(plan)}
-    for path, text in files.items():
-        write_atomically(path, text)
-    return list(files)
+    The remaining files of an earlier plan are removed. If a file cannot be written, that plan stays as it is.
+    """
+    texts = {"plan.json": plan_json(plan), "plan.csv": plan_csv(plan), **(other_files or {})}
+    write_together({folder / name: text for name, text in texts.items()})
+
+    for name in {CURVE_FILE, PICTURE_FILE, *map(commands_file_name, STYLES)}.difference(texts):
+        (folder / name).unlink(missing_ok=True)
+    return [folder / name for name in texts]
 
 
 def plan_json(plan: Plan) -> str:
@@ -92,18 +93,15 @@ def plan_json(plan: Plan) -> str:
 
 def plan_csv(plan: Plan) -> str:
     """Return the moves as CSV text."""
-    text = StringIO()
-    writer = csv.DictWriter(text, CSV_COLUMNS, lineterminator="\n")
-    writer.writeheader()
-
+    rows: list[Sequence[object]] = [CSV_COLUMNS]
     for move in plan.moves:
         record = asdict(move)
         record["takes"] = ", ".join(amount_text(resource, amount) for resource, amount in move.takes.items())
         record["from_cells"] = cells_text(move.from_cells)
         record["to_cells"] = cells_text(move.to_cells)
         record["gain"] = f"{move.gain:.9g}"
-        writer.writerow(record)
-    return text.getvalue()
+        rows.append([record[name] for name in CSV_COLUMNS])
+    return spreadsheet_csv(rows)
 
 
 def read_plan(path: str | Path) -> Plan:

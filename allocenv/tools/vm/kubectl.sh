@@ -10,9 +10,9 @@
 # wait for room are let in likewise. ALL OTHER NEW PODS WAIT until a replacement has its node: seconds, but for those of a
 # StatefulSet as long as the old pod takes to end. Budgets are honoured. The script stops at the first surprise, opens
 # all nodes at its end, and may be run again. After a kill -9: kubectl taint nodes --all TAINT-
-# Its exit status is 0 if all moves are made and the pods that they make room for have a node, 1 if it stopped or some
-# have none, 2 if pods of the plan are gone that it did not move: then check the plan, 3 if a node to drain
-# keeps pods.
+# Its exit status is 0 if all moves are made and the pods that they make room for (or replicas of them) have a node,
+# 1 if it stopped or some have none, 2 if pods of the plan are gone that it did not move: then check the plan, 3 if a
+# node to drain keeps pods.
 set -euo pipefail
 : "${CONTEXT:?name the kubectl context that the plan was made for: CONTEXT=name bash $0}"
 DRY_RUN=${DRY_RUN:-}
@@ -25,6 +25,8 @@ NODES=(@NODES@)
 EMPTIED=(@EMPTIED@)  # or with room to keep: closed until the end
 TARGETS=(@TARGETS@)  # of each step below; closed until their last one
 KEPT=(@KEPT@)  # pods that stay on nodes to drain
+UNPLACED=(@UNPLACED@)  # pending pods for which the plan has no room
+declare -A stood_in  # those of them that have taken the room of a replica
 declare -A tried  # in a dry run: where pods would be, and nodes that they would have left
 step=0 gone=0 refused=0 waiting=()
 
@@ -239,14 +241,33 @@ steer_replacement() {  # with the variables of move
   done
   echo "moved: $ns/$pod -> $to as $name"
 }
+has_twin() {  # with the variables of place: whether a replica that had no place in the plan is on the node instead
+  local name on
+  [ -n "$owner" ] || return 1
+  while IFS='|' read -r _ name on _; do
+    [[ $on = "$to" && " ${UNPLACED[*]} " == *" $ns/$name "* && -z ${stood_in[$ns/$name]:-} ]] || continue
+    stood_in[$ns/$name]=1
+    echo "has a node now: $ns/$name on $to, in place of its replica $pod"
+    return
+  done < <(family "$ns" "$owner")
+  return 1
+}
 place() {  # namespace pod node name=amount...: let a pending pod onto its node
-  local ns=$1 pod=$2 to=$3 uid owner kind node until since output
+  local ns=$1 pod=$2 to=$3 uid owner kind node until since output is_free=
   step=$((step + 1))
   find_pod "$ns" "$pod" || return 0
   [ -z "$node" ] || { echo "has a node already: $ns/$pod on $node"; return; }
   output=$(let_in "$ns" "$pod" "$uid" --dry-run=server) || { refuse "$ns/$pod may not be patched: $output"; return; }
   [ -z "$DRY_RUN" ] || { echo "may be let in: $ns/$pod"; return; }
-  if await_room "$to" "${@:4}"; then
+  # The taints cannot hold back pods that tolerate them all: this pod or a twin may take the room at any time.
+  until=$((SECONDS + READY))
+  while [[ -z $node && -n $uid && $SECONDS -le $until ]]; do
+    if has_room "$to" "${@:4}"; then is_free=1; break; fi
+    ! has_twin || return 0
+    sleep 2
+    find_pod "$ns" "$pod" || true
+  done
+  if [ -n "$is_free" ]; then
     reserve "$to" "$uid" || stop "the nodes could not be closed"
     output=$(let_in "$ns" "$pod" "$uid") || stop "$ns/$pod may not be patched: $output"
     until=$((SECONDS + READY)) since=$SECONDS
@@ -257,7 +278,8 @@ place() {  # namespace pod node name=amount...: let a pending pod onto its node
     [[ -n $node || -z $uid ]] || echo "the scheduler keeps $ns/$pod off $to: $(why_pending "$ns" "$pod")"
     close_needed || stop "the nodes could not be opened again"
   fi
-  if [ -n "$node" ]; then echo "has a node now: $ns/$pod on $node"; elif [ -n "$uid" ]; then waiting+=("$ns/$pod"); fi
+  if [ -n "$node" ]; then echo "has a node now: $ns/$pod on $node"
+  elif [ -n "$uid" ] && ! has_twin; then waiting+=("$ns/$pod"); fi
 }
 stop_gone() {
   echo "STOPPED: a pod of the plan is gone, and its replacement may be anywhere or missing. Take a new snapshot, then" \

@@ -1,6 +1,6 @@
 """Writing a new plan's output files: the plan itself, its curve, its migration commands and its picture."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from pathlib import Path
 
 import numpy as np
@@ -12,35 +12,20 @@ from allocenv.tools.vm.overview import draw_overview
 from allocenv.tools.vm.picture import draw_small_plan
 from allocenv.tools.vm.planner import SnapshotPlan
 from allocenv.tools.vm.summary import achievement
-from allocenv.utils.errors import one_line
 from allocenv.utils.io import write_atomically
 from allocenv.utils.plotting import to_png
 
 
-def write_outputs(planned: SnapshotPlan, folder: Path, export: str | None = None) -> tuple[list[Path], list[str]]:
-    """Write the plan's files to the folder.
-
-    Args:
-        export: the style of migration commands to write, if any.
-
-    Returns:
-        The paths written, and a message for each auxiliary file that failed. Such failures never lose the plan.
-    """
-    paths = write_plan(planned.document, folder)
-
-    contents: dict[str, Callable[[], str | bytes]] = {CURVE_FILE: lambda: _curve_csv(planned)}
+def write_outputs(planned: SnapshotPlan, folder: Path, export: str | None = None) -> list[Path]:
+    """Write the plan's files to the folder, with migration commands in the style `export`. Return their paths."""
+    other_files = {CURVE_FILE: _curve_csv(planned)}
     if export is not None:
-        contents[commands_file_name(export)] = lambda: export_commands(planned.document, export)
-    contents[PICTURE_FILE] = lambda: _picture_png(planned)
+        other_files[commands_file_name(export)] = export_commands(planned.document, export)
+    paths = write_plan(planned.document, folder, other_files)
 
-    failures = []
-    for name, make_content in contents.items():
-        try:
-            write_atomically(folder / name, make_content())
-            paths.append(folder / name)
-        except Exception as error:
-            failures.append(f"{name} could not be written: {one_line(str(error) or type(error).__name__)}")
-    return paths, failures
+    # The picture comes last, so that the plan is safe even if drawing fails.
+    write_atomically(folder / PICTURE_FILE, _picture_png(planned))
+    return [*paths, folder / PICTURE_FILE]
 
 
 def reported_cluster(planned: SnapshotPlan) -> Cluster:

@@ -26,6 +26,7 @@ from allocenv.problems.voting.samples import Recording
 from allocenv.problems.voting.selection import METHODS_WITH_SCORES, Selection
 from allocenv.problems.voting.solvers.rules import Rule
 from allocenv.utils.errors import UserError
+from allocenv.utils.escaping import chart_text
 from allocenv.utils.hashing import fingerprint
 from allocenv.utils.spelling import parse_names
 
@@ -166,7 +167,8 @@ def _draw_pictures(title: str, pass_at: int, rows: Sequence[Row]) -> dict[str, P
     for name in names:
         accuracy, tokens = np.mean([_curve_of(row) for row in rows if row.method == name], axis=0)
         colour, style = (GREY, ":") if name == BASELINE else (next(colours), "-")
-        axes.plot(tokens, 100 * accuracy, color=colour, linestyle=style, marker="o", markersize=3, label=name)
+        label = chart_text(name)
+        axes.plot(tokens, 100 * accuracy, color=colour, linestyle=style, marker="o", markersize=3, label=label)
 
     ticks = (1, 2, 4, 8, 16)
     axes.set_xscale("log")

@@ -1,13 +1,12 @@
 """Export a plan as CSV or JSON."""
 
-import csv
-import io
 import json
 from collections.abc import Mapping
 
 import numpy as np
 
 from allocenv.tools.budget.plan.planner import CREDIBLE_INTERVAL, Plan
+from allocenv.utils.escaping import spreadsheet_csv
 
 FORMAT_VERSION = 1
 PROBABILITY_DECIMALS = 6
@@ -16,12 +15,7 @@ PROBABILITY_DECIMALS = 6
 def plan_to_csv(plan: Plan) -> str:
     """Return one line for each prompt, in the order of the history."""
     rows = _prompt_rows(plan)
-
-    text = io.StringIO()
-    writer = csv.DictWriter(text, fieldnames=list(rows[0]), lineterminator="\n")
-    writer.writeheader()
-    writer.writerows(rows)
-    return text.getvalue()
+    return spreadsheet_csv([rows[0].keys(), *(row.values() for row in rows)])
 
 
 def plan_to_json(plan: Plan, settings: Mapping[str, object]) -> str:

@@ -14,7 +14,7 @@ from allocenv.tools.budget.plan.files import plan_to_csv, plan_to_json
 from allocenv.tools.budget.plan.planner import Plan, PlanOptions, make_plan
 from allocenv.tools.budget.plan.plot import plot_plan
 from allocenv.utils.console import print_lines, printed_text, written_lines
-from allocenv.utils.io import validate_folder, write_atomically
+from allocenv.utils.io import validate_folder, write_together
 from allocenv.utils.options import validate_range
 from allocenv.utils.plotting import to_png
 
@@ -102,7 +102,6 @@ def _write_files(log: Path, history: History, options: PlanOptions, plan: Plan, 
         out / "rollouts_by_rate.png": to_png(plot_plan(plan)),
     }
 
-    for path, content in contents.items():
-        write_atomically(path, content)
+    write_together(contents)
     plan.allocator.save(out / STATE_FILE)
     return [*contents, out / STATE_FILE]

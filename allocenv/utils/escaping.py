@@ -1,0 +1,73 @@
+"""Escaping of names, so that spreadsheets, charts and documents show them instead of interpreting them.
+
+Names of machines, tasks, prompts and agents come from other people's files, and may hold any character.
+"""
+
+import csv
+import io
+import re
+from collections.abc import Iterable
+
+from allocenv.utils.errors import printable
+
+_FORMULA = re.compile(r"\s*[=+\-@]|[\t\r]")
+_NUMBER = re.compile(r"[+-]?(\d+([.,]\d*)?|[.,]\d+)([eE][+-]?\d+)?")
+
+# An underscore inside a word, as in most of our names, means nothing in Markdown. Neither do brackets without a link.
+_MARKDOWN_SYNTAX = re.compile(r"[\\`*|<&$~]|(?<=\])\(|(?<![^\W_])_|_(?![^\W_])")
+_LATEX_COMMANDS = {
+    **{character: f"\\{character}" for character in "%&_#${}"},
+    "\\": r"\textbackslash{}",
+    "~": r"\textasciitilde{}",
+    "^": r"\textasciicircum{}",
+    "<": r"\textless{}",
+    ">": r"\textgreater{}",
+    "|": r"\textbar{}",
+}
+
+
+def spreadsheet_csv(rows: Iterable[Iterable[object]], separator: str = ",") -> str:
+    """Return CSV text that is safe to open in a spreadsheet.
+
+    A text that would be run as a formula gets a leading apostrophe (OWASP, "CSV Injection"). None is an empty cell.
+    """
+    lines = []
+    for row in rows:
+        line = io.StringIO()
+        # Only this line ending makes every version of Python quote cells with either of its characters.
+        csv.writer(line, delimiter=separator, lineterminator="\r\n").writerow(map(_spreadsheet_cell, row))
+        lines.append(line.getvalue().removesuffix("\r\n") + "\n")
+    return "".join(lines)
+
+
+def chart_text(name: str) -> str:
+    """Return a name for matplotlib, which reads `$x$` as a formula and omits `_x` from legends."""
+    text = printable(name).replace("$", r"\$")
+    return f"\N{ZERO WIDTH SPACE}{text}" if text.startswith("_") else text
+
+
+def markdown_text(name: str) -> str:
+    """Return a name for a line or a table cell of Markdown."""
+    return _MARKDOWN_SYNTAX.sub(r"\\\g<0>", printable(name))
+
+
+def markdown_code(text: str) -> str:
+    """Return text as inline code, between more backticks than it has in a row."""
+    longest_run = max(map(len, re.findall("`+", text)), default=0)
+    fence = "`" * (longest_run + 1)
+    padding = " " if longest_run else ""
+    return f"{fence}{padding}{printable(text)}{padding}{fence}"
+
+
+def latex_text(name: str) -> str:
+    """Return a name for a table cell of LaTeX."""
+    text = "".join(_LATEX_COMMANDS.get(character, character) for character in printable(name))
+    return "{}" + text if text.startswith(("[", "*")) else text  # the `\\` of the previous row would take these
+
+
+def _spreadsheet_cell(value: object) -> object:
+    if not isinstance(value, str):
+        return value
+
+    text = value.replace("\0", r"\x00")  # Python 3.10 cannot write it
+    return f"'{text}" if _FORMULA.match(text) and not _NUMBER.fullmatch(text) else text
