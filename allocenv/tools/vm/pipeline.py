@@ -27,6 +27,8 @@ if TYPE_CHECKING:
     from allocenv.tools.vm.result import VMPlan
 
 MIN_SEARCH_FRACTION = 0.3  # the search gets at least this fraction of the time limit, however long reading takes
+MIN_PROBE_FRACTION = 0.1  # of the time limit, to find out what has stopped a plan, even if that exceeds the limit
+MAX_PROBE_SECONDS = 1.0
 LARGE_SNAPSHOT_BYTES = 30_000_000
 MAX_OVERCOMMIT = 1000
 
@@ -86,6 +88,7 @@ def plan_vm(
         validate_style(export, snapshot.format)
     reading_seconds = perf_counter() - start_time
 
+    from allocenv.tools.vm.limits import limiting_option
     from allocenv.tools.vm.outputs import write_outputs
     from allocenv.tools.vm.planner import plan_snapshot
     from allocenv.tools.vm.result import VMPlan
@@ -96,12 +99,12 @@ def plan_vm(
     if folder is not None:
         prepare_drawing()
 
-    planned = plan_snapshot(
+    plan_fn = partial(
+        plan_snapshot,
         snapshot,
-        objective,
-        max_moves,
-        search_seconds,
-        seed,
+        objective=objective,
+        max_moves=max_moves,
+        seed=seed,
         drain_pms=drain,
         room=room,
         avoid=repeated_option(avoid),
@@ -109,12 +112,20 @@ def plan_vm(
         wave_cap=wave_cap,
         host_cap=host_cap,
         min_savings_ratio=worth,
+    )
+    planned = plan_fn(
+        seconds=search_seconds,
         agent=own_agent,
         listener=lambda problem, value: on_progress(f"{problem.objective} {value:.4f}"),
     )
-    planned = planned._replace(document=replace(planned.document, allow=allow))
 
-    files, warnings = ([], []) if folder is None else write_outputs(planned, folder, export)
+    seconds_left = seconds - (perf_counter() - start_time)
+    probe_seconds = min(max(seconds_left, MIN_PROBE_FRACTION * seconds), MAX_PROBE_SECONDS)
+    limit = limiting_option(planned, partial(plan_fn, seconds=probe_seconds), max_moves, worth)
+    planned = planned._replace(document=replace(planned.document, allow=allow), limit=limit)
+
+    files = [] if folder is None else write_outputs(planned, folder, export)
+    warnings = []
     if planned.document.tightened:
         rules = "; ".join(planned.document.tightened)
         warnings.append(f"Planned more strictly than the cluster's own rules demand: {rules}.")

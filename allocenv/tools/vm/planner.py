@@ -2,6 +2,7 @@
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
+from itertools import takewhile
 from typing import NamedTuple
 
 import numpy as np
@@ -12,6 +13,7 @@ from allocenv.core.clock import perf_counter
 from allocenv.core.solver import SolverSpec
 from allocenv.planner import PlanResult
 from allocenv.problems.vm.cluster import Cluster
+from allocenv.problems.vm.objective import Rules
 from allocenv.problems.vm.pending import placeholder_mask
 from allocenv.problems.vm.problem import VM, planning_problem
 from allocenv.problems.vm.solvers.bounds import lower_bound
@@ -19,7 +21,7 @@ from allocenv.problems.vm.solvers.savings import SavingsPlan
 from allocenv.problems.vm.text import count_of, resolve_machine_names
 from allocenv.tools.vm.assembly import make_plan
 from allocenv.tools.vm.consolidation import empty_by_price, empty_by_size, machine_sizes
-from allocenv.tools.vm.document import HOST_CAP, WAVE_CAP, Pending, Plan
+from allocenv.tools.vm.document import DRAIN_PREFIX, HOST_CAP, WAVE_CAP, Pending, Plan
 from allocenv.tools.vm.drain import remaining_vms, search_drain
 from allocenv.tools.vm.goals import default_objective, goal_value, validate_chunks
 from allocenv.tools.vm.phrases import vm_noun
@@ -55,6 +57,7 @@ class SnapshotPlan(NamedTuple):
     moves: list[Transfer]  # the document's moves as indices, followed by the placements of pending VMs
     snapshot: Cluster  # the input snapshot, plus the VMs to make room for
     savings: SavingsPlan | None = None  # set if machines have prices or differ in size
+    limit: str = ""  # a sentence about the option that is in the way of a better plan; see `limiting_option`
 
 
 def plan_snapshot(
@@ -129,11 +132,15 @@ def plan_snapshot(
         request = _Request(cluster, objective, max_moves, goal, drain_pms, min_savings_ratio, seed, search)
         attempt = request.solve(repairs, seconds)
 
+    if drain_pms and len(attempt.repairs) < len(repairs):
+        attempt = _with_late_repairs(attempt, cluster, problem.rules, max_moves, repair_seconds, drain_pms)
+
     outcome = attempt.outcome
     tightened_rules = attempt.start.tightened
     result = without_proofs(outcome.result) if tightened_rules else outcome.result
-    transfers = [repair.transfer for repair in attempt.repairs] + outcome.transfers
-    has_only_repairs = attempt.repairs and not outcome.transfers
+    transfers = attempt.transfers
+    all_repairs = [*attempt.repairs, *attempt.late_repairs]
+    has_only_repairs = all_repairs and not outcome.transfers
     document = make_plan(
         cluster,
         problem.rules,
@@ -144,7 +151,7 @@ def plan_snapshot(
         wave_cap=wave_cap,
         host_cap=host_cap,
         drain=drain_pms,
-        repair_reasons={repair.vm: repair.reason for repair in attempt.repairs},
+        repair_reasons={repair.vm: repair.reason for repair in all_repairs},
     )
     document = replace(document, room=tuple(room), avoid=tuple(avoid), tightened=tightened_rules)
     document = _with_unmet_requests(document, snapshot, attempt, drain_pms, result.proven, max_moves)
@@ -157,6 +164,13 @@ class _Attempt(NamedTuple):
     repairs: Sequence[Repair]
     start: Cluster  # the cluster after the repairs, as the solvers saw it
     outcome: SearchOutcome
+    late_repairs: Sequence[Repair] = ()  # in the room that a drain has left
+
+    @property
+    def transfers(self) -> list[Transfer]:
+        """All moves, in order."""
+        late_transfers = [repair.transfer for repair in self.late_repairs]
+        return [repair.transfer for repair in self.repairs] + self.outcome.transfers + late_transfers
 
 
 @dataclass(frozen=True)
@@ -186,7 +200,8 @@ class _Request:
         with_repairs = self._solve_after(repairs, seconds / 2)
         if self._count_unplaced(with_repairs) == 0:
             return with_repairs
-        without_repairs = self._solve_after([], seconds / 2)
+        departures = list(takewhile(lambda repair: repair.reason.startswith(DRAIN_PREFIX), repairs))
+        without_repairs = self._solve_after(departures, seconds / 2)
         return min(with_repairs, without_repairs, key=self._count_unplaced)
 
     def _solve_after(self, repairs: Sequence[Repair], seconds: float) -> _Attempt:
@@ -194,7 +209,9 @@ class _Request:
         if not self.must_place_vms:  # placing VMs takes priority over keeping replicas apart
             cluster = keep_replicas_apart(cluster)
 
-        max_moves = self.max_moves - len(repairs)
+        max_moves = self.max_moves - _count_limited(
+            self.cluster, [repair.transfer for repair in repairs], self.drain_pms
+        )
         if repairs and max_moves == 0:  # only VMs that have to be placed may still move, since they do not count
             cluster = replace(cluster, movable=cluster.movable & self._evacuation_mask(cluster)[cluster.bin_of])
             max_moves = 1
@@ -240,6 +257,22 @@ class _Request:
         return int(self._evacuation_mask(final)[final.bin_of].sum())
 
 
+def _count_limited(cluster: Cluster, transfers: Sequence[Transfer], drain_pms: Sequence[str]) -> int:
+    """Return the number of transfers that count towards the move limit. VMs on drained machines have to move anyway."""
+    return sum(cluster.pm_ids[cluster.bin_of[vm]] not in drain_pms for vm, _, _ in transfers)
+
+
+def _with_late_repairs(
+    attempt: _Attempt, cluster: Cluster, rules: Rules, max_moves: int, seconds: float, drain_pms: Sequence[str]
+) -> _Attempt:
+    """Add the repairs that are still possible after a drain, which has taken priority over them."""
+    is_moved = np.isin(np.arange(cluster.n_vms), [vm for vm, _, _ in attempt.transfers])
+    drained = replace(cluster.after_moves(attempt.transfers), movable=cluster.movable & ~is_moved)
+
+    moves_left = max_moves - _count_limited(cluster, attempt.transfers, drain_pms)
+    return attempt._replace(late_repairs=find_repairs(drained, rules, moves_left, seconds, drain_pms))
+
+
 def _resolve_machines(snapshot: Cluster, names: Sequence[str], option: str) -> list[str]:
     """Return the ids of the machines that an option names. Raises ValueError for an unknown one."""
     machines = resolve_machine_names(names, snapshot.pm_ids)
@@ -261,7 +294,8 @@ def _with_unmet_requests(
     outcome = attempt.outcome
     unplaced_vms = _unplaced_vms(snapshot, document, proven, max_moves)
     no_room_reason = "finds no room elsewhere" if outcome.result.proven else "found no room elsewhere in time"
-    stranded_vms = remaining_vms(attempt.start, drain_pms, outcome.transfers, snapshot.active, no_room_reason)
+    later_transfers = attempt.transfers[len(attempt.repairs) :]
+    stranded_vms = remaining_vms(attempt.start, drain_pms, later_transfers, snapshot.active, no_room_reason)
     return replace(document, pending=(*document.pending, *unplaced_vms), drain=stranded_vms)
 
 

@@ -22,7 +22,7 @@ from allocenv.problems.vm.placement import Placement
 from allocenv.problems.vm.placement_rules import Overload, PlacementRule
 from allocenv.problems.vm.readers.pinning import TOPOLOGY_SPREAD, UNEVEN_SPREAD
 from allocenv.problems.vm.units import MEASURED_CPU
-from allocenv.tools.vm.document import REPAIR_PREFIX
+from allocenv.tools.vm.document import DRAIN_PREFIX, REPAIR_PREFIX
 from allocenv.tools.vm.scenarios import avoid_machines
 from allocenv.tools.vm.transfers import Transfer
 from allocenv.tools.vm.violations import excess_load
@@ -130,12 +130,15 @@ def find_repairs(
     Args:
         cluster: the result of `with_real_limits`.
         rules: the objective of the plan. If it empties machines, repairs prefer targets that are in use.
-        drain: machines that will be emptied. Their VMs are tried first, since they have to move anyway.
+        drain: machines that will be emptied. Their VMs are tried first, since they have to move anyway, and do not
+            count towards `max_moves`.
     """
     if not cluster.overloads and not cluster.hard_rules:
         return []
 
     search = _RepairSearch(cluster, rules, max_moves, perf_counter() + seconds, drain)
+    search.evacuate_spread_vms()
+
     # Making room is slow, so it waits until all direct moves are made.
     for make_room in (False, True):
         for rule in cluster.hard_rules:
@@ -165,6 +168,25 @@ class _RepairSearch:
         for preference in cluster.preferences:
             for vm_id in {*preference.vms, *preference.neighbour_vms}:
                 self.preferences_of[vm_id].append(preference)
+
+    def evacuate_spread_vms(self) -> None:
+        """Move the VMs of broken spreads off the drained machines, to where they repair the most.
+
+        The solvers could not move them to another domain, and a repair by other VMs would fill the domains they need.
+        """
+        cluster = self.cluster
+        leaving_vms = [vm for vm in cluster.spreads_of if self.is_drained[cluster.bin_of[vm]]]
+
+        for vm in self._movable_vms(sorted(leaving_vms, key=lambda vm: -int(self.placement.demand(vm, 0).sum()))):
+            spreads = cluster.spreads_of[vm]
+            transfer = self._best_transfer(vm, partial(self._departure_gain, spreads))
+            if transfer is None:
+                continue
+
+            reason = DRAIN_PREFIX + cluster.pm_ids[cluster.bin_of[vm]]
+            if repaired := [rule.name for rule in spreads if self._violation_decrease([rule], vm, transfer[1]) > 0]:
+                reason += f"; {REPAIR_PREFIX}{repaired[0]}"
+            self._apply(transfer, reason)
 
     def repair_rule(self, rule: PlacementRule, make_room: bool) -> None:
         """Move members of the rule until it holds or no move reduces the violation."""
@@ -224,7 +246,7 @@ class _RepairSearch:
                 self._apply(transfer, reason)
                 return True
 
-        if not make_room or len(self.repairs) + 2 > self.max_moves:
+        if not make_room or self._moves_left() < 2:
             return False
         return any(self._move_after_making_room(vm, gain_fn, reason) for vm in self._movable_vms(vms))
 
@@ -244,10 +266,12 @@ class _RepairSearch:
 
     def _movable_vms(self, vms: Sequence[int]) -> Iterator[int]:
         """Generate the VMs that may still move, while moves and time are left."""
+        has_moves_left = self._moves_left() > 0
         for vm in vms:
-            if len(self.repairs) >= self.max_moves or perf_counter() > self.deadline:
+            if perf_counter() > self.deadline:
                 return
-            if self.cluster.can_move[vm] and self.placement.bin_of[vm] == self.cluster.bin_of[vm]:
+            is_affordable = has_moves_left or self.is_drained[self.cluster.bin_of[vm]]
+            if is_affordable and self.cluster.can_move[vm] and self.placement.bin_of[vm] == self.cluster.bin_of[vm]:
                 yield vm
 
     def _blockers(self, vm: int, gain_fn: _GainFunction) -> list[int]:
@@ -293,6 +317,13 @@ class _RepairSearch:
             if len(scores) == MAX_TARGETS_COMPARED:
                 break
         return max(scores, key=lambda transfer: scores[transfer]) if scores else None
+
+    def _departure_gain(self, rules: Sequence[PlacementRule], vm: int, pm: int) -> float:
+        """Gain function for a VM that has to leave: positive even if the move repairs nothing."""
+        return 1.0 + self._violation_decrease(rules, vm, pm)
+
+    def _moves_left(self) -> int:
+        return self.max_moves - sum(not self.is_drained[self.cluster.bin_of[repair.vm]] for repair in self.repairs)
 
     def _violation_decrease(self, rules: Sequence[PlacementRule], vm: int, pm: int) -> float:
         """Return the decrease in the rules' total violation if the VM moves to the machine."""

@@ -59,6 +59,8 @@ class VMPlan:
         if goal_message := summary.missed_goal_text(self.planned):
             lines.append(goal_message)
         lines.append(summary.summary_line(self.planned))
+        if self.planned.limit:
+            lines.append(self.planned.limit)
         print_lines(console, [*lines, *written_lines(self.files)])
 
     def __str__(self) -> str:

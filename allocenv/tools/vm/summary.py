@@ -75,6 +75,8 @@ def _objective_outcome(planned: SnapshotPlan) -> str:
         return f"{_objective_change(planned)} by {moves}"
     if plan.violations:
         return f"no move found: {_unchanged_state(planned)}"
+    if planned.limit:
+        return f"No gain within the limits: {_unchanged_state(planned)}"
     return f"Nothing to be gained: {_unchanged_state(planned)}"
 
 

@@ -58,12 +58,18 @@ class NodeCapacity:
             for resource in volume_resources:
                 self._allocatable[node][resource] = volume_limits.get(node, {}).get(resource, MAX_AMOUNT)
 
+        unlisted = _unlisted_resources(sample_pods.values(), allocatable.values())
+        self._unlisted_by_key: dict[tuple[Template, bool], list[str]] = {}
+
         # If any node limits the number of pods, a node without that limit accepts none.
         has_pod_limits = any("pods" in amounts for amounts in allocatable.values())
         self._demands = {}
         for key, pod in sample_pods.items():
             slots = _slots(pod, volumes, volume_resources, has_pod_limits)
             current, replacement = (to_stored_units(part, byte_steps, round_up=True) for part in requests_of(pod))
+            self._unlisted_by_key[key] = sorted(unlisted.intersection(current + replacement))
+            for resource in self._unlisted_by_key[key]:
+                del current[resource], replacement[resource]
             self._demands[key] = Requests(current + slots, replacement + slots)
         self._growing_demands = {key for key, demand in self._demands.items() if demand.replacement - demand.current}
 
@@ -77,6 +83,10 @@ class NodeCapacity:
     def demand_of(self, pod: Pod) -> Requests:
         """Return the requests of a pod in stored units, with its slots for the pod itself and for its volumes."""
         return self._demands[_demand_key(pod)]
+
+    def unlisted_requests(self, pod: Pod) -> list[str]:
+        """Return the pod's resources that a device scheduler accounts for. They are not part of its demand."""
+        return self._unlisted_by_key[_demand_key(pod)]
 
     def would_grow(self, pod: Pod) -> bool:
         """Return whether the pod's replacement would request more of any resource than the pod has now."""
@@ -229,6 +239,17 @@ class NodeCapacity:
 def _demand_key(pod: Pod) -> tuple[Template, bool]:
     """Return a key that is equal for pods with the same demand."""
     return pod.template, pod.node != ""
+
+
+def _unlisted_resources(pods: Iterable[Pod], allocatable: Iterable[Counter[str]]) -> set[str]:
+    """Return the extended resources that running pods request although no node lists them, such as HAMi's gpumem.
+
+    A scheduler of their own accounts for these, card by card, and the kubelet ignores them. A device that has failed is
+    different: its node still lists it, with the amount 0. Source: Kubernetes documentation, "Resource Management for
+    Pods and Containers", cluster-level extended resources.
+    """
+    requested = {resource for pod in pods if pod.node for resource in requests_of(pod).current if "/" in resource}
+    return requested.difference(*allocatable)
 
 
 def _add(total: Counter[str], amounts: Mapping[str, int]) -> None:

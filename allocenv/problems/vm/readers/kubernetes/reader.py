@@ -58,6 +58,7 @@ NO_OTHER_NODE = "may run on no other node by their own rules"
 NODE_NOT_READY = "run on a node that is not ready"
 NODE_PROTECTED = "run on a node that is marked to stay, or of the control plane"
 RESIZE_PENDING = "wait for a resize that their node cannot grant"
+DEVICE_SHARES = "hold resources that only a device scheduler accounts for"
 
 # `check vm` looks for a note with this prefix.
 TERMINATING_NOTE = "Pods on nodes to drain are still terminating"
@@ -167,6 +168,8 @@ class _Converter:
         behind_unready = eviction.behind_unready_pods(self.pods, _is_serving)
 
         def reason_for(pod: Pod) -> str:
+            if resources := self.capacity.unlisted_requests(pod):
+                return f"{DEVICE_SHARES} ({', '.join(resources)})"
             if reason := eviction.pin_reason(pod, self.volumes, self.budgets, allow):
                 return reason
             if pod.node in self.capacity.down_nodes:
@@ -225,6 +228,7 @@ class _Converter:
         # Each of these is a reason why moving other pods cannot help.
         reason = (
             _unschedulable_reason(pod)
+            or _device_share_reason(self.capacity.unlisted_requests(pod))
             or self.volumes.pending_reason(pod)
             or _no_node_reason(pod, eligible_nodes)
             or self.restrictions.pending_reasons.get(pod.id)
@@ -376,6 +380,10 @@ def _unschedulable_reason(pod: Pod) -> str:
     if node := nominated_node(pod):
         return f"room is being made for it on {node} already"
     return ""
+
+
+def _device_share_reason(resources: Sequence[str]) -> str:
+    return f"it asks for {', '.join(resources)}, which only a device scheduler accounts for" if resources else ""
 
 
 def _no_node_reason(pod: Pod, eligible_nodes: NodeSet) -> str:

@@ -1,0 +1,83 @@
+"""Finding out whether one of the operator's own limits is all that stops a plan, by planning again without it."""
+
+from typing import Any, NamedTuple, Protocol
+
+import numpy as np
+
+from allocenv.tools.vm.document import Plan
+from allocenv.tools.vm.planner import SnapshotPlan
+from allocenv.tools.vm.summary import achievement, is_complete
+
+MIN_GAIN = 1e-6  # the least that another plan has to gain to be worth mentioning
+
+# The second search may make this many times the moves, or at least the fixed number.
+MORE_MOVES_FACTOR = 10
+MIN_MORE_MOVES = 1000
+
+
+class Replanner(Protocol):
+    """`plan_snapshot` with the arguments of a plan and a short time limit."""
+
+    def __call__(self, **changes: Any) -> SnapshotPlan:
+        """Plan again, with some other arguments."""
+
+
+class _Shortfall(NamedTuple):
+    """What a plan leaves undone; lower is better."""
+
+    n_unplaced: int  # VMs that stay pending, or on machines to drain
+    n_unrepaired: int
+    objective: float
+
+
+def limiting_option(planned: SnapshotPlan, replan: Replanner, max_moves: int, worth: float) -> str:
+    """Return a sentence about the option that keeps a plan from gaining anything or from doing what was asked.
+
+    It is empty if the plan is fine, or if no better one is found without that limit. The sentence quotes a plan that
+    was really found, so its number of moves is enough, but need not be the least.
+    """
+    plan = planned.document
+    must_place_vms = bool(plan.drain) or plan.objective == "pending"
+    gains_nothing = not must_place_vms and plan.after > plan.before - MIN_GAIN
+    stops_repairing = len(plan.moves) >= max_moves and _shortfall(plan).n_unrepaired > 0
+    if is_complete(planned) and not gains_nothing and not stops_repairing:
+        return ""
+
+    n_movable = int(np.count_nonzero(planned.cluster.can_move))
+    if n_movable > max_moves:
+        changes: dict[str, Any] = {"max_moves": min(n_movable, max(MORE_MOVES_FACTOR * max_moves, MIN_MORE_MOVES))}
+        if gains_nothing and planned.problem.goal is None and not plan.price:
+            changes |= _first_gain(plan)
+
+        other = replan(**changes)
+        n_needed = _count_limited_moves(other.document)
+        if n_needed > max_moves and _is_better(other.document, plan):
+            return f"--max-moves {max_moves} is in the way. With --max-moves {n_needed}: {achievement(other)}."
+
+    if gains_nothing and plan.price and worth > 0:
+        other = replan(objective=plan.objective, min_savings_ratio=0.0)
+        if _is_better(other.document, plan):
+            return f"--worth {worth:g} is in the way. With --worth 0: {achievement(other)}."
+    return ""
+
+
+def _first_gain(plan: Plan) -> dict[str, Any]:
+    """Return the arguments that ask for any gain at all, with as few moves as possible."""
+    goal = 1.0 if plan.objective == "empty" else plan.before - 2 * MIN_GAIN  # for `empty`, it counts machines
+    return {"objective": plan.objective, "goal": goal}
+
+
+def _count_limited_moves(plan: Plan) -> int:
+    """Return the number of moves that count towards the limit. Those off drained machines do not."""
+    return sum(move.from_pm not in plan.drain for move in plan.moves)
+
+
+def _shortfall(plan: Plan) -> _Shortfall:
+    n_unplaced = len(plan.pending) - plan.n_placed + sum(map(len, plan.drain.values()))
+    n_unrepaired = sum(not violation.repaired for violation in plan.violations)
+    return _Shortfall(n_unplaced, n_unrepaired, 0.0 if plan.drain else plan.after)
+
+
+def _is_better(other: Plan, plan: Plan) -> bool:
+    shortfall = _shortfall(plan)
+    return _shortfall(other) < shortfall._replace(objective=shortfall.objective - MIN_GAIN)
