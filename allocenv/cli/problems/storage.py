@@ -28,7 +28,8 @@ Columns = Annotated[
     str | None,
     typer.Option(
         help="Columns of a text file in any other format, left to right: time:UNIT, op[:CODE=read], offset[:BYTES], "
-        "size[:BYTES], volume, or - to skip one. Example: time:s,op,offset:512,size."
+        "size[:BYTES], volume, only:VALUE to keep only the lines with this value, or - to skip one. "
+        "Example: time:s,op,offset:512,size."
     ),
 ]
 SkipBad = Annotated[bool, typer.Option("--skip-bad", help="Skip invalid lines or records, and report how many.")]

@@ -8,6 +8,7 @@ entry, are skipped.
     offset[:BYTES]               the start address; `offset:512` means that it is given in 512-byte sectors
     size[:BYTES]                 the request size, with an optional unit as for the offset
     volume                       a name or a number; volumes have separate address spaces
+    only:VALUE                   lines with another value are skipped; `only:D` keeps the rows of issued requests
 """
 
 import re
@@ -48,23 +49,25 @@ def _linux_operations() -> dict[str, int]:
         operations[f"w{suffix}"] = WRITE
         operations[f"fw{suffix}"] = WRITE
 
-    for discard_or_flush in ("d", "ds", "de", "des", "f", "fs", "ff", "ffs", "n"):
+    for discard_or_flush in ("d", "ds", "de", "des", "f", "fs", "ff", "ffs", "fn", "n"):
         operations[discard_or_flush] = OTHER_OPERATION
     return operations
 
 
-KNOWN_OPERATIONS = OPERATION_WORDS | _linux_operations()
+OTHER_WORDS = ("discard", "trim", "unmap", "deallocate", "erase", "write_zeroes", "flush", "sync", "fsync", "datasync")
+KNOWN_OPERATIONS = OPERATION_WORDS | _linux_operations() | dict.fromkeys(OTHER_WORDS, OTHER_OPERATION)
 
 
 class Columns(NamedTuple):
     """The columns of a text trace, and how its lines are laid out."""
 
     names: tuple[str, ...]  # shown in error messages
-    roles: tuple[str, ...]  # time, op, offset, size, volume or SKIPPED
+    roles: tuple[str, ...]  # time, op, offset, size, volume, only or SKIPPED
     time_unit: str  # a key of TIME_SCALES or DATE_TYPES
     units: Units
     operations: Mapping[int, int]  # maps a code packed by `pack_code` to its operation
     default_operation: int  # the operation for unknown codes
+    required_value: str = ""  # of the column `only`
     separator: str = ","  # a space stands for any run of spaces and tabs
     reject_extra_fields: bool = False
     header_lines: int | None = None  # the number of lines before the first request; None to detect a header
@@ -107,7 +110,14 @@ def parse_columns(description: str, names: Sequence[str] = (), reject_extra_fiel
 
     operations, default_operation = _parse_operations(argument_by_role.get("op", ""))
     return Columns(
-        names, roles, time_unit, units, operations, default_operation, reject_extra_fields=reject_extra_fields
+        names,
+        roles,
+        time_unit,
+        units,
+        operations,
+        default_operation,
+        required_value=argument_by_role.get("only", ""),
+        reject_extra_fields=reject_extra_fields,
     )
 
 
@@ -124,6 +134,8 @@ def _parse_entry(entry: str) -> tuple[str, str]:
         time_units = [*TIME_SCALES, *DATE_TYPES]
         is_valid = argument in time_units
         expected = f"a unit: time:{', time:'.join(time_units)}"
+    elif role == "only":
+        is_valid = argument != ""
     elif role == "op":
         is_valid = all(re.fullmatch(r".+=(read|write)", assignment) for assignment in argument.split(":"))
     else:

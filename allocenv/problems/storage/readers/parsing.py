@@ -28,7 +28,7 @@ LETTER_P = ord("p")
 LOWER_CASE_BIT = 32
 
 # Column types. The three date types differ in the order of year, month and day.
-SKIP, NUMBER, VOLUME, OPERATION, DATE_YMD, DATE_DMY, DATE_MDY = range(7)
+SKIP, NUMBER, VOLUME, OPERATION, FILTER, DATE_YMD, DATE_DMY, DATE_MDY = range(8)
 
 # Operation values other than READ and WRITE
 OTHER_OPERATION = -1  # such as a flush or a discard
@@ -61,7 +61,7 @@ UNIT_SEPARATOR = 31  # hashed after each name
 class LineFormat(NamedTuple):
     """The format of a line with K columns and C operation codes, in the form that kernels take."""
 
-    column_types: LongArray  # [K]  SKIP, NUMBER, VOLUME, OPERATION or a date type
+    column_types: LongArray  # [K]  SKIP, NUMBER, VOLUME, OPERATION, FILTER or a date type
     decimal_shifts: LongArray  # [K]  a NUMBER is multiplied by 10**shift and truncated to an integer
     output_rows: LongArray  # [K]  the row of `values` that receives the column
     n_required: int  # the number of columns up to and including the last one that is read
@@ -70,6 +70,7 @@ class LineFormat(NamedTuple):
     n_expected_words: int  # words per line, used to detect process names that contain spaces; 0 disables this
     operation_codes: LongArray  # [C]  the known codes, packed by `pack_code`
     operations: LongArray  # [C + 1]  the operation for each code, followed by the default for unknown codes
+    required_value: Array  # the bytes that the FILTER column of a request holds
 
 
 def pack_code(code: str) -> int:
@@ -154,6 +155,7 @@ def _parse_line(
         n_expected_words,
         operation_codes,
         operations,
+        required_value,
     ) = line_format
 
     # Skip empty lines and comments.
@@ -185,8 +187,15 @@ def _parse_line(
                 n_extra_words -= 1
             continue
 
+        if column_type == FILTER:
+            if not _equals(text, begin, end, required_value):
+                return NOT_A_REQUEST, column, begin, end
+            continue
+
         # Parse the field according to its type, and store the value.
         if column_type == NUMBER:
+            if end > begin and text[end - 1] == COLON:  # as after the times of the kernel's tracers
+                end -= 1
             value, status = parse_number(text, begin, end, decimal_shifts[column])
         elif column_type == OPERATION:
             value, status = _parse_operation(text, begin, end, operation_codes, operations)
@@ -246,6 +255,17 @@ def _count_words(text: Array, position: int) -> int:
         n_expected_words += text[position] > SPACE and text[position + 1] <= SPACE
         position += 1
     return n_expected_words
+
+
+@inlined
+def _equals(text: Array, begin: int, end: int, value: Array) -> bool:
+    if end - begin != len(value):
+        return False
+
+    n_equal = 0
+    while n_equal < len(value) and text[begin + n_equal] == value[n_equal]:
+        n_equal += 1
+    return n_equal == len(value)
 
 
 @inlined

@@ -19,9 +19,15 @@ from allocenv.problems.storage.readers.headers import guess_columns
 from allocenv.problems.storage.readers.layouts import LAYOUT_NAMES, read_layout
 from allocenv.problems.storage.readers.raw import ErrorLog, FileContent
 from allocenv.problems.storage.readers.records import BlockIds, Vscsi, read_oracle_general, read_records, read_vscsi
+from allocenv.problems.storage.readers.repeated_rows import without_repeated_rows
 from allocenv.problems.storage.readers.sampling import columns_for_file
 from allocenv.problems.storage.readers.text import MSR, SPC, read_columns, read_table
-from allocenv.problems.storage.readers.validation import build_trace, validate_requests, validate_sector_alignment
+from allocenv.problems.storage.readers.validation import (
+    build_trace,
+    clock_warning,
+    validate_requests,
+    validate_sector_alignment,
+)
 from allocenv.problems.storage.simulator.trace import Trace
 from allocenv.utils.errors import InputError, UserError
 
@@ -44,7 +50,7 @@ READERS: dict[str, Reader] = {
     **{name: partial(read_layout, name) for name in LAYOUT_NAMES},
 }
 
-# In these formats, a column given in sectors is easily mistaken for bytes.
+# In these formats, a column given in sectors is easily mistaken for bytes, and one unit of time for another.
 TABULAR_FORMATS = ("columns", "msr", "spc", "table", *LAYOUT_NAMES)
 
 
@@ -103,10 +109,10 @@ def read_requests(
         raise errors.first_error
 
     trace = build_trace(path, requests, content.units, name=uncompressed_name(path).partition(".")[0])
+    note = header_note or content.note
     if format in TABULAR_FORMATS:
         validate_sector_alignment(path, requests, content.units)
-
-    note = header_note or content.note
+        note = f"{note} {clock_warning(trace)}".strip()
     if requests.is_write is None:
         note = f"{note} The file does not distinguish reads from writes, so all requests count as reads.".strip()
 
@@ -130,7 +136,8 @@ def _choose_reader(path: str, format: str | None, columns: str | None) -> tuple[
             note = f"Columns taken from the header: {columns}. For other units, use --columns."
 
     if columns is not None:
-        return "columns", partial(read_columns, columns_for_file(path, columns)), note
+        columns, repeat_note = without_repeated_rows(path, columns)
+        return "columns", partial(read_columns, columns_for_file(path, columns)), f"{note} {repeat_note}".strip()
     if format is None or format not in READERS:
         raise InputError(path, "format", format, f"one of {', '.join(READERS)}")
     return format, READERS[format], note

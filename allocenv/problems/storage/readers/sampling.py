@@ -70,8 +70,12 @@ def columns_for_file(path: str, description: str, header_lines: int = 0, require
     sample = read_sample(path, numeric_columns, header_lines)
     if not sample.rows:
         raise InputError(path, "first lines", read_first_lines(path)[0], f"requests with the columns {description}")
+    if "only" in columns.roles:
+        sample = _with_required_value(path, columns, sample)
     if "op:" in description:
         _validate_codes(path, description, columns, sample)
+    if "time" in columns.roles and columns.time_unit == "ns":
+        _validate_whole_nanoseconds(path, description, columns, sample)
 
     n_fields = sample.n_fields
     splits_at_spaces = sample.separator == " "
@@ -131,3 +135,26 @@ def _validate_codes(path: str, description: str, columns: Columns, sample: LineS
             f"{path}: expected read and write codes that occur in column {index + 1}, {examples}; "
             f"got the columns {description}."
         )
+
+
+def _with_required_value(path: str, columns: Columns, sample: LineSample) -> LineSample:
+    """Return the sample without the rows that the column `only` excludes, which may have other fields."""
+    index = columns.roles.index("only")
+    rows = [row for row in sample.rows if row[index : index + 1] == [columns.required_value]]
+    return sample._replace(rows=rows or sample.rows)  # the value may first occur later in the file
+
+
+def _validate_whole_nanoseconds(path: str, description: str, columns: Columns, sample: LineSample) -> None:
+    """Raise InputError if most times have decimals. No tracer measures that finely, so their unit is a larger one."""
+    index = columns.roles.index("time")
+    fields = [row[index].removesuffix(":") for row in sample.rows if index < len(row)]
+    times = [time for time in map(parse_float, fields) if math.isfinite(time)]
+
+    fractional_times = [time for time in times if not time.is_integer()]
+    if len(fractional_times) > len(times) / 2:
+        other_columns = description.replace("time:ns", "time:ms")
+        expected = (
+            "whole nanoseconds; if these are milliseconds, as in the traces of DiskSim and SSDsim, "
+            f"use --columns {other_columns} (or time:us, time:s)"
+        )
+        raise InputError(path, "time of most requests", fractional_times[0], expected)

@@ -1,5 +1,6 @@
 """Reader for text traces with one request per line, including the MSR, SPC and `table` formats."""
 
+import os
 import sys
 
 import numpy as np
@@ -16,6 +17,7 @@ from allocenv.problems.storage.readers.parsing import (
     ERROR_RECORD_SIZE,
     ERROR_STATUS,
     EXTRA_FIELD,
+    FILTER,
     MISSING_FIELD,
     NOT_A_DATE,
     NOT_A_NUMBER,
@@ -125,6 +127,7 @@ def _line_format(columns: Columns) -> LineFormat:
         "size": NUMBER,
         "op": OPERATION,
         "volume": VOLUME,
+        "only": FILTER,
         SKIPPED: SKIP,
     }
     time_scale = TIME_SCALES.get(columns.time_unit, 0)
@@ -140,6 +143,7 @@ def _line_format(columns: Columns) -> LineFormat:
         n_expected_words=columns.n_expected_words,
         operation_codes=np.array(list(columns.operations), np.int64),
         operations=np.array([*columns.operations.values(), columns.default_operation], np.int64),
+        required_value=np.array(list(os.fsencode(columns.required_value)), np.uint8),
     )
 
 

@@ -16,6 +16,11 @@ MAX_TIME_DISTANCE_NS = 10 * 365 * 86_400 * 10**9  # ten years; a time further fr
 MAX_ADDRESS = 2**62  # in pages, with the volumes laid out one after another
 MAX_PAGE_ACCESSES = 2**40
 
+# Outside this range of mean requests per second, the unit of time is more likely wrong than not.
+MIN_PLAUSIBLE_RATE = 0.1
+MAX_PLAUSIBLE_RATE = 2e6
+MIN_REQUESTS_FOR_RATE = 100  # a few requests may be a single burst
+
 
 class _Check(NamedTuple):
     """The result of checking one field of all requests."""
@@ -87,6 +92,20 @@ def validate_sector_alignment(path: str, requests: RawRequests, units: Units) ->
         f"if they are sectors, use {suggested_columns} in --columns (if pages, {PAGE_BYTES})"
     )
     raise InputError(path, f"{field} of most requests", int(value), expected)
+
+
+def clock_warning(trace: Trace) -> str:
+    """Return a warning if the rate of requests suggests that the times were read in the wrong unit, else ""."""
+    if not trace.timed or len(trace) < MIN_REQUESTS_FOR_RATE:
+        return ""
+
+    seconds = float(trace.requests.time[-1] - trace.requests.time[0]) / 1e9
+    if MIN_PLAUSIBLE_RATE * seconds <= len(trace) <= MAX_PLAUSIBLE_RATE * seconds:
+        return ""
+    return (
+        f"Warning: {len(trace):,} requests in {seconds:.3g} s is unusual for a device. "
+        "If the times have another unit, name it in --columns, such as time:ms or time:us."
+    )
 
 
 def build_trace(path: str, requests: RawRequests, units: Units, name: str) -> Trace:
