@@ -35,17 +35,18 @@ class CurrentPlan(NamedTuple):
     absent: list[str]
 
 
-def read_current_plan(path: Path) -> CurrentPlan:
-    """Read a plan.json. Raises InputError if it is missing, damaged or not a plan."""
+def read_current_plan(path: Path, origin: float = 0.0) -> CurrentPlan:
+    """Read a plan.json, and count its times from the origin. Raises InputError if it is missing, damaged or not a plan."""
     content = read_verified(path, EDITABLE_FIELDS)
     try:
         activities = []
         for journey in [*content["returns"], *content.get("detours", ())]:
             task = journey.get("task", NO_TASK_ID)
-            activities.append(Activity(task, float(journey["arrives"]), _parse_team([journey]), has_work=False))
+            team = _parse_team([journey], origin)
+            activities.append(Activity(task, float(journey["arrives"]) - origin, team, has_work=False))
         for service in content["tasks"]:
-            team = _parse_team(service["team"])
-            activities.append(Activity(service["task"], float(service["starts"]), team, has_work=True))
+            team = _parse_team(service["team"], origin)
+            activities.append(Activity(service["task"], float(service["starts"]) - origin, team, has_work=True))
         absent = [str(name) for name in content.get("absent", ())]
     except (AttributeError, KeyError, TypeError, ValueError):
         raise InputError(str(path), "tasks", "an unrecognised structure", "the plan.json of an earlier plan") from None
@@ -54,6 +55,6 @@ def read_current_plan(path: Path) -> CurrentPlan:
     return CurrentPlan(activities, absent)
 
 
-def _parse_team(members: Iterable[Mapping[str, Any]]) -> dict[str, Journey]:
+def _parse_team(members: Iterable[Mapping[str, Any]], origin: float) -> dict[str, Journey]:
     journeys = [Journey(member["entity"], float(member["leaves"]), float(member["arrives"])) for member in members]
-    return {journey.entity: journey for journey in journeys}
+    return {journey.entity: journey.shifted(-origin) for journey in journeys}

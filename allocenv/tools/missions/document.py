@@ -16,18 +16,20 @@ plan.csv is a human-readable sheet with one line per journey, grouped by entity.
 separator as the mission's tables.
 """
 
-import csv
-import io
 import json
 import math
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
-from dataclasses import asdict, dataclass, field
+from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
 from typing import NamedTuple
 
+from typing_extensions import Self
+
+from allocenv.problems.missions.readers.to_routing import RoutingMission
 from allocenv.utils.checksums import with_checksum
-from allocenv.utils.io import write_atomically
+from allocenv.utils.escaping import spreadsheet_csv
+from allocenv.utils.io import write_together
 
 VERSION = 1
 EDITABLE_FIELDS = ("absent",)  # plan.json fields that the checksum excludes
@@ -52,6 +54,10 @@ class Journey:
     def duration(self) -> float:
         return self.arrives - self.leaves
 
+    def shifted(self, offset: float) -> Self:
+        """Return the same journey, later by the offset."""
+        return replace(self, leaves=self.leaves + offset, arrives=self.arrives + offset)
+
 
 @dataclass(frozen=True)
 class Detour(Journey):
@@ -70,6 +76,11 @@ class Service:
     value: float  # the task's value when it is done
     cost: float
     team: tuple[Journey, ...]  # the journey of each member
+
+    def shifted(self, offset: float) -> "Service":
+        """Return the same service, later by the offset."""
+        team = tuple(journey.shifted(offset) for journey in self.team)
+        return replace(self, starts=self.starts + offset, done=self.done + offset, team=team)
 
     def teammates(self, entity: str) -> list[str]:
         """Return the names of the other members."""
@@ -134,6 +145,16 @@ class Plan:
     def n_tasks(self) -> int:
         return len(self.services) + len(self.unserved)
 
+    def shifted(self, offset: float) -> "Plan":
+        """Return the same plan, with all points in time later by the offset."""
+        return replace(
+            self,
+            makespan=None if self.makespan is None else self.makespan + offset,
+            services=tuple(service.shifted(offset) for service in self.services),
+            returns=tuple(journey.shifted(offset) for journey in self.returns),
+            detours=tuple(detour.shifted(offset) for detour in self.detours),
+        )
+
     def itineraries(self) -> dict[str, list[Visit]]:
         """Return each active entity's visits in chronological order. The entities are sorted by name."""
         # Returns come first on ties, because an entity can start a task at home the moment it gets back.
@@ -158,11 +179,15 @@ def format_time(time: float, as_clock_time: bool) -> str:
     return f"{hours:02d}:{minutes:02d}"
 
 
+def mission_time(mission: RoutingMission, time: float) -> str:
+    """Return a time of the routing problem as the mission's file would write it."""
+    return format_time(mission.origin + time, mission.file.uses_clock_times)
+
+
 def write_plan(plan: Plan, folder: Path) -> list[Path]:
     """Write plan.json and plan.csv, and return their paths."""
     contents = {folder / "plan.json": plan_json(plan), folder / "plan.csv": BYTE_ORDER_MARK + plan_csv(plan)}
-    for path, content in contents.items():
-        write_atomically(path, content)
+    write_together(contents)
     return list(contents)
 
 
@@ -193,16 +218,14 @@ def plan_csv(plan: Plan) -> str:
     carried_names = list(dict.fromkeys(name for fields in plan.carried_fields.values() for name in fields))
     header = [*CSV_COLUMNS, *carried_names]
 
-    text = io.StringIO()
-    writer = csv.writer(text, delimiter=plan.separator, lineterminator="\n")
-    writer.writerow(header)
+    rows = [header]
     for itinerary in plan.itineraries().values():
         origin = START
         for visit in itinerary:
             cells = _csv_cells(plan, origin, visit, carried_names)
-            writer.writerow(cells + [""] * (len(header) - len(cells)))
+            rows.append(cells + [""] * (len(header) - len(cells)))
             origin = visit.destination
-    return text.getvalue()
+    return spreadsheet_csv(rows, plan.separator)
 
 
 def _csv_cells(plan: Plan, origin: str, visit: Visit, carried_names: Sequence[str]) -> list[str]:

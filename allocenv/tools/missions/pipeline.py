@@ -114,7 +114,7 @@ def plan_missions(
         document, changes = replan(mission, replan_request, source, search_seconds, seed)
         search_notes = (changes,)
 
-    document = _in_style_of(file, document)
+    document = _in_style_of(file, document.shifted(mission.origin))
     files = () if out is None else _write_files(document, file, Path(out))
     return MissionPlan(document, (*mission.notes, *search_notes, *_carried_notes(file)), files, show_table=table)
 

@@ -10,7 +10,7 @@ from allocenv.problems.missions.routing.bound import max_served_value
 from allocenv.problems.missions.routing.model import Schedule
 from allocenv.problems.missions.routing.planner import plan_routing
 from allocenv.tools.missions.agent_schedule import schedule_with
-from allocenv.tools.missions.document import Plan, format_time
+from allocenv.tools.missions.document import Plan, mission_time
 from allocenv.tools.missions.schedule import schedule_to_plan
 
 AGENT_FRACTION = 0.25  # of the search's time, for sampling episodes of an agent
@@ -39,7 +39,7 @@ def plan_day(
 def _describe_schedule(mission: RoutingMission, schedule: Schedule) -> str:
     problem = mission.problem
     is_served = np.isfinite(schedule.start)
-    end = format_time(schedule.makespan, mission.file.uses_clock_times)
+    end = mission_time(mission, schedule.makespan)
 
     travel = 0.0
     for entity, route in enumerate(schedule.routes):

@@ -27,7 +27,7 @@ class DayProgress:
         self._request = request
 
         self.task_end = np.full(mission.problem.n_tasks, np.inf)  # inf if the task has not begun
-        self.free_at = np.zeros(mission.problem.n_entities)
+        self.free_at = np.full(mission.problem.n_entities, -np.inf)  # the current plan may begin before time 0
         self.place = mission.problem.depots  # where each entity is when it is next free
 
         self.services: list[Service] = []
@@ -56,8 +56,7 @@ class DayProgress:
         if entity is None:
             return journey
 
-        delay = max(float(self.free_at[entity]) - journey.leaves, 0.0)
-        return Journey(journey.entity, journey.leaves + delay, journey.arrives + delay)
+        return journey.shifted(max(float(self.free_at[entity]) - journey.leaves, 0.0))
 
     def _add_service(self, task_id: str, start: float, team: Sequence[Journey]) -> None:
         problem = self._mission.problem

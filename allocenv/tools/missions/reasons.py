@@ -8,7 +8,7 @@ import numpy as np
 from allocenv.problems.missions.readers.to_routing import RoutingMission
 from allocenv.problems.missions.routing.dispatch import earliest_team, make_fleet, make_layout
 from allocenv.problems.missions.routing.model import EPSILON, NO_TASK, Routing, Schedule, topological_order
-from allocenv.tools.missions.document import Unserved, format_time
+from allocenv.tools.missions.document import Unserved, mission_time
 from allocenv.tools.missions.remedies import ability_label, find_gaps, suggest_remedies
 from allocenv.tools.missions.terminal import short_name
 
@@ -91,9 +91,9 @@ def _describe_infeasible(mission: RoutingMission, task: int, unlimited_end: floa
             f"travel_times has no direct route {direction} for the entities it needs, nor was one found via other tasks"
         )
 
-    end_phrase = f"it can end at {format_time(unlimited_end, mission.file.uses_clock_times)} at the earliest"
+    end_phrase = f"it can end at {mission_time(mission, unlimited_end)} at the earliest"
     if unlimited_end > problem.latest_end[task] + EPSILON:
-        return f"{end_phrase}, but must end by {format_time(problem.latest_end[task], mission.file.uses_clock_times)}"
+        return f"{end_phrase}, but must end by {mission_time(mission, problem.latest_end[task])}"
 
     short_shift = _describe_short_shift(mission, task)
     if short_shift:
@@ -118,7 +118,7 @@ def _describe_short_shift(mission: RoutingMission, task: int) -> str:
     if np.isinf(overtime[entity]):
         return ""
 
-    as_text = partial(format_time, as_clock_time=mission.file.uses_clock_times)
+    as_text = partial(mission_time, mission)
     name = short_name(mission.entities[entity]["id"])
     availability = f"is only available until {as_text(problem.shift_end[entity])}"
     if home[entity] > done[entity]:

@@ -10,7 +10,7 @@ from allocenv.core import Array, BoolArray, LongArray
 from allocenv.problems.missions.readers.records import Record
 from allocenv.problems.missions.readers.to_routing import RoutingMission
 from allocenv.problems.missions.routing.model import EPSILON, Routing, Schedule
-from allocenv.tools.missions.document import format_time
+from allocenv.tools.missions.document import mission_time
 from allocenv.tools.missions.terminal import short_name
 
 
@@ -89,7 +89,7 @@ def _suggest_start_times(
 ) -> list[str]:
     """Suggest the first time at which a full team is free, if any, and the allowed time that needs the least help."""
     problem = mission.problem
-    as_text = partial(format_time, as_clock_time=mission.file.uses_clock_times)
+    as_text = partial(mission_time, mission)
 
     # The candidate start times, and the unmet need at each.
     starts = np.unique([first_allowed, *windows.min_start[windows.min_start <= windows.max_start]])
@@ -123,7 +123,7 @@ def _suggest_overtime(
     day_end = task_end + windows.onward_travel
     gap = candidate_gaps[np.argmin(day_end[candidate_gaps] - gaps.end[candidate_gaps])]
     name = short_name(mission.entities[gaps.entity[gap]]["id"])
-    return [f"if {name} worked until {format_time(day_end[gap], mission.file.uses_clock_times)}"]
+    return [f"if {name} worked until {mission_time(mission, day_end[gap])}"]
 
 
 def ability_label(name: str) -> str:

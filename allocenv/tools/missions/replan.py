@@ -6,6 +6,7 @@ from dataclasses import replace
 import numpy as np
 
 from allocenv.problems.missions.readers.to_routing import RoutingMission
+from allocenv.problems.missions.readers.values import MAX_NUMBER
 from allocenv.problems.missions.routing.model import Schedule
 from allocenv.tools.missions.current import Activity, ReplanRequest, read_current_plan
 from allocenv.tools.missions.document import Journey, Plan
@@ -30,9 +31,12 @@ def replan(mission: RoutingMission, request: ReplanRequest, source: str, seconds
             hint = did_you_mean(name, mission.entity_index)
             raise UserError(f"--absent: expected an entity, got {one_line(name)!r}{hint}.")
 
-    current = read_current_plan(request.plan_path)
+    if mission.origin and request.time <= MAX_NUMBER:
+        raise UserError(f"--now: expected a Unix timestamp, like the mission's times; got {request.time:g}.")
+
+    current = read_current_plan(request.plan_path, mission.origin)
     still_absent = [name for name in current.absent if name in mission.entity_index and name not in request.absent]
-    request = request._replace(absent=(*still_absent, *request.absent))
+    request = request._replace(time=request.time - mission.origin, absent=(*still_absent, *request.absent))
     planned_tasks = [activity for activity in current.activities if activity.has_work]
 
     progress = DayProgress(mission, current.activities, request)

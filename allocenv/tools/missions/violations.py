@@ -4,7 +4,7 @@ from collections.abc import Iterator, Sequence
 from functools import partial
 
 from allocenv.problems.missions.readers.to_routing import RoutingMission
-from allocenv.tools.missions.document import Journey, Service, format_time
+from allocenv.tools.missions.document import Journey, Service, mission_time
 
 TOLERANCE = 1e-5  # larger than the slack with which replanning pins start times
 
@@ -12,7 +12,7 @@ TOLERANCE = 1e-5  # larger than the slack with which replanning pins start times
 def find_violations(mission: RoutingMission, services: Sequence[Service], returns: Sequence[Journey]) -> Iterator[str]:
     """Yield a sentence for each mission constraint that these tasks and journeys home violate."""
     problem = mission.problem
-    as_text = partial(format_time, as_clock_time=mission.file.uses_clock_times)
+    as_text = partial(mission_time, mission)
     end_by_task = {service.task: service.done for service in services}
 
     for service in services:

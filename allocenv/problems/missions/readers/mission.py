@@ -23,7 +23,7 @@ from allocenv.problems.missions.readers.tables import (
     read_table,
 )
 from allocenv.problems.missions.readers.unknown_fields import find_field, is_custom_field, validate_carried
-from allocenv.problems.missions.readers.values import is_clock_time, parse_time, parse_window
+from allocenv.problems.missions.readers.values import is_clock_time, parse_duration, parse_time, parse_window
 from allocenv.utils.errors import InputError
 from allocenv.utils.io import read_text
 
@@ -78,6 +78,10 @@ def read_json(source: str) -> Any:
         return json.loads(normalize("NFC", read_text(source)), object_pairs_hook=reject_duplicates)
     except json.JSONDecodeError as error:
         raise InputError(source, f"line {error.lineno}", error.msg, "JSON") from None
+    except InputError:
+        raise
+    except ValueError as error:  # a number with thousands of digits
+        raise InputError(source, "content", str(error), "JSON") from None
     except RecursionError:
         raise InputError(source, "content", "deeply nested", "JSON") from None
 
@@ -189,7 +193,7 @@ class _MissionParser:
 
     def _parse_value(self, source: str, where: str, value: object, field: Field) -> object:
         assert field.parse is not None
-        if field.parse in (parse_time, parse_window) and is_clock_time(value):
+        if field.parse in (parse_duration, parse_time, parse_window) and is_clock_time(value):
             self.has_clock_times = True
         return field.parse(source, where, value)
 

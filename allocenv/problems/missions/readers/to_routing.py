@@ -11,6 +11,7 @@ import numpy as np
 
 from allocenv.core import Array
 from allocenv.problems.missions.readers.records import MissionFile, Record
+from allocenv.problems.missions.readers.timestamps import counted_from, time_origin
 from allocenv.problems.missions.readers.travel import travel_matrix
 from allocenv.problems.missions.readers.unknown_fields import suggestion_suffix
 from allocenv.problems.missions.routing.model import Precedence, Routing, topological_order
@@ -32,6 +33,7 @@ class RoutingMission:
     entities: tuple[Record, ...]
     tasks: tuple[Record, ...]
     notes: tuple[str, ...]  # messages for the user about how the file was interpreted
+    origin: float = 0.0  # the file's time that is 0 here; see `timestamps.py`
 
     @cached_property
     def entity_index(self) -> dict[str, int]:
@@ -56,12 +58,17 @@ def to_routing_mission(file: MissionFile, horizon: float | None = None, speed: f
         settings["horizon"] = horizon
     if speed is not None:
         settings["speed"] = speed
-    end_of_day = settings.get("horizon", math.inf)
 
-    entities = sorted(file.entities, key=lambda entity: (entity["cost"], np.count_nonzero(entity["abilities"])))
+    order = sorted(range(len(file.entities)), key=lambda index: _preference(file.entities[index]))
+    travel_times, notes = travel_matrix(file, settings, [file.entities[index] for index in order])
+
+    origin = time_origin(file, settings.get("horizon"), travel_times)
+    file = counted_from(file, origin)
+    end_of_day = max(settings.get("horizon", math.inf) - origin, 0.0)
+
+    entities = [file.entities[index] for index in order]
     tasks = file.tasks
     ability, need = _skill_matrices(file, entities)
-    travel_times, notes = travel_matrix(file, settings, entities)
     if "slots" in settings:
         notes.append("slots: not used; it applies only with --preset, and all tasks are planned at once")
 
@@ -84,7 +91,11 @@ def to_routing_mission(file: MissionFile, horizon: float | None = None, speed: f
         precedences=_precedences(tasks),
         objective=settings.get("objective", "finish"),
     )
-    return RoutingMission(file, problem, tuple(entities), tuple(tasks), tuple(notes))
+    return RoutingMission(file, problem, tuple(entities), tuple(tasks), tuple(notes), origin)
+
+
+def _preference(entity: Record) -> tuple[float, int]:
+    return entity["cost"], int(np.count_nonzero(entity["abilities"]))
 
 
 def _index_by_id(records: Sequence[Record]) -> dict[str, int]:

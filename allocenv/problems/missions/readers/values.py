@@ -13,7 +13,8 @@ from allocenv.utils.errors import InputError
 
 Parser: TypeAlias = Callable[[str, str, object], object]
 
-MAX_NUMBER = 1e9  # the largest cost, value, time or coordinate
+MAX_NUMBER = 1e9  # the largest cost, value, duration or coordinate
+MAX_TIMESTAMP = 1e13  # times above MAX_NUMBER are Unix timestamps, in seconds or milliseconds
 
 _CLOCK_TIME = re.compile(
     r"(?P<hours>\d{1,2}):(?P<minutes>[0-5]\d)(?::(?P<seconds>[0-5]\d))?"
@@ -61,6 +62,13 @@ def parse_count(source: str, where: str, value: object) -> int:
 
 
 def parse_time(source: str, where: str, value: object) -> float:
+    """Return a point in time: anything that `parse_duration` accepts, or a Unix timestamp."""
+    if MAX_NUMBER < _to_float(value) <= MAX_TIMESTAMP:
+        return _to_float(value)
+    return parse_duration(source, where, value)
+
+
+def parse_duration(source: str, where: str, value: object) -> float:
     """Return a non-negative number, or a clock time converted to minutes since midnight."""
     if not is_clock_time(value):
         return parse_amount(source, where, value)
