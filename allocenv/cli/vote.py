@@ -43,6 +43,9 @@ def vote_command(
     rule: Annotated[
         str, typer.Option(help="index, self_consistency (equally many samples), adaptive_consistency, esc or ttspm.")
     ] = "index",
+    compare: Annotated[
+        str, typer.Option(help="math: 3/4 and 0.75 are the same answer; text: only equal strings are.")
+    ] = "math",
     concurrency: Annotated[int, typer.Option(min=1, max=1000, help="Requests at a time.")] = 8,
     timeout: Annotated[float, typer.Option(min=0.001, help="Time limit of one request, in seconds.")] = 600.0,
     retries: Annotated[int, typer.Option(min=0, help="Further attempts after a time-out or a server error.")] = 3,
@@ -54,6 +57,8 @@ def vote_command(
     --tokens to extend it. The exit status is 1 if the requests for some questions have failed.
     """
     require("openai", extra="openai", purpose="`allocenv vote`")
+    if compare == "math":
+        require("math_verify", extra="openai", purpose="`allocenv vote --compare math`")
 
     from allocenv.tools.voting.command import run_vote
     from allocenv.tools.voting.question_file import read_questions
@@ -75,6 +80,7 @@ def vote_command(
             max_samples=max_samples,
             concurrency=concurrency,
             rule=rule,
+            compare=compare,
             retries=0,  # the client retries, since it knows which errors are temporary
             model=model,
             settings=settings.describe(),
@@ -86,8 +92,13 @@ def vote_command(
 
 
 def _validate_url(url: str) -> None:
-    parts = urlsplit(url)
-    if parts.scheme not in ("http", "https") or not parts.hostname:
+    try:
+        parts = urlsplit(url)
+        is_valid = parts.scheme in ("http", "https") and bool(parts.hostname) and parts.port != 0
+    except ValueError:  # a port that is no number, or an unclosed bracket
+        is_valid = False
+
+    if not is_valid or not url.isprintable():
         raise UserError(f"--url: expected an address such as http://localhost:8000/v1, got {url!r}.")
 
 

@@ -38,7 +38,9 @@ def run_vote(start: Callable[..., VoteResult], budget: int, out: Path) -> VoteRe
 
 def _answer_rows(result: VoteResult) -> Sequence[dict[str, object]]:
     rows = []
-    for question, answer, samples in zip(result.questions, result.answers, result.samples, strict=True):
+    for question, answer, samples, is_correct in zip(
+        result.questions, result.answers, result.samples, result.correct, strict=True
+    ):
         row: dict[str, object] = {
             "id": question.id,
             "answer": answer,
@@ -46,8 +48,8 @@ def _answer_rows(result: VoteResult) -> Sequence[dict[str, object]]:
             "samples": len(samples),
             "tokens": sum(sample.tokens for sample in samples),
         }
-        if question.reference is not None:
-            row["correct"] = answer == question.reference
+        if is_correct is not None:
+            row["correct"] = is_correct
         if question.id in result.failures:
             row["error"] = result.failures[question.id]
         rows.append(row | {"question": question.text})
@@ -63,7 +65,6 @@ def _print_summary(result: VoteResult, budget: int, console: Console) -> None:
     console.print(f"Answered {n_answered:,} of {n_questions:,} questions with {result.tokens:,} of {budget:,} tokens.")
     console.print(f"{sum(counts):,} samples, {min(counts)} to {max(counts)} per question; {n_cut:,} cut off.")
 
-    references = [question.reference for question in result.questions]
-    if None not in references:
-        n_correct = sum(answer == reference for answer, reference in zip(result.answers, references, strict=True))
+    if None not in result.correct:
+        n_correct = result.correct.count(True)
         console.print(f"Equal to the reference answer: {n_correct:,} ({100 * n_correct / n_questions:.1f} %).")

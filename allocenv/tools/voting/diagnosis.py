@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 
 from allocenv.tools.voting.ballot import Ballot
+from allocenv.tools.voting.equivalence import AnswerComparer
 from allocenv.tools.voting.sampling import Question, Sample
 from allocenv.utils.errors import one_line
 from allocenv.utils.hashing import checksum
@@ -46,6 +47,19 @@ def missing_answer_warnings(ballot: Ballot) -> list[str]:
 
     n_questions = len(ballot.questions)
     return [f"{len(ids)} of {n_questions} questions {reason}: {_list(ids)}." for reason, ids in ids_by_reason.items()]
+
+
+def comparison_warnings(comparer: AnswerComparer) -> list[str]:
+    """Return a warning for each reason why equal answers may have been counted as different."""
+    messages = []
+    if comparer.lacks_library:
+        messages.append(
+            "Answers were compared as text, so 3/4 and 0.75 split a vote. "
+            'Run `pip install math-verify`, or pass compare="text" if that is what you want.'
+        )
+    if comparer.n_timeouts:
+        messages.append(f"{comparer.n_timeouts} comparison(s) of answers took too long, so these count as different.")
+    return messages
 
 
 def _without_shortened(samples: Sequence[Sample]) -> list[Sample]:

@@ -13,7 +13,7 @@ from allocenv.problems.voting.readers.records import parse_record, read_json_lin
 from allocenv.tools.voting.sampling import Question, Sample
 from allocenv.utils.errors import InputError, UserError
 from allocenv.utils.hashing import checksum
-from allocenv.utils.io import decode_text
+from allocenv.utils.io import append, decode_text, writing
 
 
 class SampleLog:
@@ -34,12 +34,14 @@ class SampleLog:
     @contextmanager
     def locked(self) -> Iterator[None]:
         """Keep other processes from using the log. Raises ValueError if one already does."""
-        self.path.parent.mkdir(parents=True, exist_ok=True)
         lock = FileLock(self.path.with_name(f".{self.path.name}.lock"))
-        try:
-            lock.acquire(timeout=0)
-        except Timeout:
-            raise UserError(f"{self.path}: another run is writing to this log. Wait for it, or use another.") from None
+        with writing(self.path):
+            self.path.parent.mkdir(parents=True, exist_ok=True)
+            try:
+                lock.acquire(timeout=0)
+            except Timeout:
+                message = f"{self.path}: another run is writing to this log. Wait for it, or use another."
+                raise UserError(message) from None
 
         try:
             yield
@@ -70,14 +72,14 @@ class SampleLog:
         self._end_last_line(content, is_complete=n_last_line > content.count(b"\n"))
         return samples
 
-    def append(self, question: Question, sample: Sample) -> None:
-        """Write a sample through to the disk."""
+    def append(self, question: Question, sample: Sample, is_correct: bool | None) -> None:
+        """Write a sample through to the disk. Raises WriteError, and then leaves no part of its line."""
         fields = {
             "question": question.id,
             "answer": sample.answer,
             "tokens": sample.tokens,
             "cut": sample.cut,
-            "correct": None if question.reference is None else sample.answer == question.reference,
+            "correct": is_correct,
             "score": sample.score,
             "model": self.model,
             "request": self._request_hash(question),
@@ -86,10 +88,8 @@ class SampleLog:
         self._write(json.dumps(fields) + "\n")
 
     def _write(self, text: str) -> None:
-        with self._write_lock, open(self.path, "ab") as file:
-            file.write(text.encode())
-            file.flush()
-            os.fsync(file.fileno())
+        with self._write_lock:
+            append(self.path, text)
 
     def _request_hash(self, question: Question) -> str:
         return checksum(json.dumps([question.text, self.settings]))

@@ -30,7 +30,7 @@ class Sample(NamedTuple):
     """One response of a model. A plain pair (answer, tokens) is enough.
 
     Attributes:
-        answer: the final answer, normalised so that equal answers are equal strings; None if there is none.
+        answer: the final answer; None if there is none.
         tokens: the number of generated tokens.
         text: the whole response, for the log.
         cut: whether the response was cut off at the token limit. Then it does not vote.

@@ -1,17 +1,19 @@
 """`allocenv.vote`: answer a batch of questions with a live model, within a token budget. It needs no torch."""
 
+import logging
 import operator
 import os
 import warnings
 from collections.abc import Callable, Sequence
-from contextlib import nullcontext
+from contextlib import closing, nullcontext
 from pathlib import Path
 from typing import NamedTuple
 
 from allocenv.problems.voting.solvers import rules
 from allocenv.problems.voting.tally import MAX_SAMPLES
 from allocenv.tools.voting.ballot import Ballot
-from allocenv.tools.voting.diagnosis import identical_samples_warning, missing_answer_warnings
+from allocenv.tools.voting.diagnosis import comparison_warnings, identical_samples_warning, missing_answer_warnings
+from allocenv.tools.voting.equivalence import AnswerComparer
 from allocenv.tools.voting.log import SampleLog
 from allocenv.tools.voting.sampling import (
     Question,
@@ -35,6 +37,8 @@ RULES: dict[str, rules.Rule] = {
 
 EARLY_CHECK_REPEATS = 10  # identical samples are reported after this many repeats, while stopping still saves tokens
 
+_log = logging.getLogger(__name__)
+
 
 class VoteResult(NamedTuple):
     """The result of `allocenv.vote`. The lists are in the order of the questions.
@@ -45,6 +49,7 @@ class VoteResult(NamedTuple):
         questions: the questions, with their ids.
         tokens: the tokens of all these samples.
         failures: the error message for each question id whose request has failed.
+        correct: whether each answer equals its question's reference; None for a question without one.
     """
 
     answers: list[str | None]
@@ -52,6 +57,7 @@ class VoteResult(NamedTuple):
     questions: list[Question]
     tokens: int
     failures: dict[str, str]
+    correct: list[bool | None]
 
 
 def vote(
@@ -64,6 +70,7 @@ def vote(
     max_samples: int = 40,
     concurrency: int = 1,
     rule: str = "index",
+    compare: str = "math",
     retries: int = 3,
     model: str = "",
     settings: str = "",
@@ -86,6 +93,8 @@ def vote(
         max_samples: the limit for one question.
         concurrency: the number of requests at a time. Above 1, it needs `max_tokens`.
         rule: `index`, `self_consistency` (equally many samples), `adaptive_consistency`, `esc` or `ttspm`.
+        compare: `math` counts spellings of one value, such as 3/4 and 0.75, as the one that came first. It needs
+            Math-Verify, and warns if that is missing. With `text`, only equal strings are the same answer.
         retries: how often `sample` is called again after an error, with growing pauses. Then the question is left as it
             is. A ValueError means that the question is rejected, and is not retried.
         model: a name for the log. A log of another model is refused.
@@ -103,7 +112,10 @@ def vote(
     _validate_range("retries", retries, 0)
     if rule not in RULES:
         raise ArgumentError(f"`rule`: expected one of {', '.join(RULES)}; got {rule!r}.")
+    if compare not in ("math", "text"):
+        raise ArgumentError(f"`compare`: expected math or text; got {compare!r}.")
 
+    comparer = AnswerComparer(as_math=compare == "math")
     sample_log = None if log is None else SampleLog(Path(log), model, settings)
     ballot = Ballot(question_list, RULES[rule], max_samples)
     reporter = _Reporter(ballot, limits.tokens, on_progress)
@@ -114,18 +126,20 @@ def vote(
         except TypeError:  # a mistake in the caller's code needs its traceback
             raise
         except Exception as error:
+            reporter.on_error(error)
             return error
 
         # The worker writes the sample, so that it is kept even if the main thread has been interrupted.
-        new_sample = as_sample(output)
+        new_sample = _in_known_spelling(as_sample(output), ballot.samples[question], comparer)
         if sample_log is not None:
-            sample_log.append(question_list[question], new_sample)
+            is_correct = _is_correct(question_list[question], new_sample.answer, comparer)
+            sample_log.append(question_list[question], new_sample, is_correct)
         return new_sample
 
     scheduler = Scheduler(ballot, draw, limits)
-    with nullcontext() if sample_log is None else sample_log.locked():
+    with closing(comparer), nullcontext() if sample_log is None else sample_log.locked():
         if sample_log is not None:
-            reporter.warn(_resume(ballot, sample_log))
+            reporter.warn(_resume(ballot, sample_log, comparer))
 
         try:
             scheduler.run(reporter.on_sample)
@@ -133,12 +147,30 @@ def vote(
             remedy = "" if log is None else f" Run again to resume from {log}."
             raise SamplingError(f"{error}.{remedy}") from error.__cause__
 
+        answers = [ballot.answer(question) for question in range(len(question_list))]
+        correct = [_is_correct(*pair, comparer) for pair in zip(question_list, answers, strict=True)]
+
     failures = {question_list[question].id: describe(error) for question, error in scheduler.failures.items()}
     reporter.warn(_request_warnings(failures, scheduler.n_overlong))
     reporter.warn([*identical_samples_warning(ballot), *missing_answer_warnings(ballot)])
+    reporter.warn(comparison_warnings(comparer))
+    return VoteResult(answers, ballot.samples, question_list, ballot.spent, failures, correct)
 
-    answers = [ballot.answer(question) for question in range(len(question_list))]
-    return VoteResult(answers, ballot.samples, question_list, ballot.spent, failures)
+
+def _in_known_spelling(sample: Sample, earlier_samples: Sequence[Sample], comparer: AnswerComparer) -> Sample:
+    """Return the sample with its answer spelt like the first equal one, so that strings decide from here on."""
+    known_answers = dict.fromkeys(earlier.answer for earlier in earlier_samples if earlier.answer is not None)
+    if sample.answer is None or sample.answer in known_answers:
+        return sample
+
+    equal_answers = (answer for answer in known_answers if comparer.are_equal(answer, sample.answer))
+    return sample._replace(answer=next(equal_answers, sample.answer))
+
+
+def _is_correct(question: Question, answer: str | None, comparer: AnswerComparer) -> bool | None:
+    if question.reference is None:
+        return None
+    return answer is not None and comparer.are_equal(question.reference, answer)
 
 
 class _Reporter:
@@ -149,6 +181,13 @@ class _Reporter:
         self.budget = budget
         self.on_progress = on_progress
         self._given_warnings: set[str] = set()
+        self._has_shown_traceback = False
+
+    def on_error(self, error: Exception) -> None:
+        """Log the first error that is neither a rejection nor a network's, since it may be a bug in the sampler."""
+        if not isinstance(error, ValueError | OSError) and not self._has_shown_traceback:
+            self._has_shown_traceback = True
+            _log.error("A request has failed.", exc_info=error)
 
     def on_sample(self) -> None:
         spent = self.ballot.spent
@@ -182,12 +221,15 @@ def _validate_range(name: str, value: int, minimum: int, maximum: float = float(
         raise ArgumentError(f"`{name}`: expected a whole number {expected}, got {value!r}.")
 
 
-def _resume(ballot: Ballot, sample_log: SampleLog) -> list[str]:
+def _resume(ballot: Ballot, sample_log: SampleLog, comparer: AnswerComparer) -> list[str]:
     """Add the logged samples to the ballot. Return a warning if the log has other questions too."""
     logged_samples = sample_log.resume(ballot.questions)
     for position, question in enumerate(ballot.questions):
-        if question.id in logged_samples:
-            ballot.add(position, logged_samples.pop(question.id))
+        samples: list[Sample] = []
+        for sample in logged_samples.pop(question.id, ()):
+            samples.append(_in_known_spelling(sample, samples, comparer))
+        if samples:
+            ballot.add(position, samples)
 
     if not logged_samples:
         return []
