@@ -2,13 +2,14 @@
 PYTHON ?= python3
 VENV := .venv
 BIN := $(VENV)/bin
+LOWEST := .venv-lowest
 MARK := $(VENV)/.installed
 CONSTRAINTS ?= -c constraints.txt
 
 # Real data beside the repository, if there is any and nothing else is set; otherwise the user's data folder.
 export ALLOCENV_DATA ?= $(realpath ../shared/data)
 
-.PHONY: setup kubernetes server demo test kernels check constraints bench readme notebooks docs clean
+.PHONY: setup kubernetes server demo test lowest kernels check constraints bench readme notebooks docs clean
 .DEFAULT_GOAL := help
 
 help:  ## what there is
@@ -37,6 +38,11 @@ demo: setup  ## train an agent from rewards, compare it with rules and the optim
 
 test: setup  ## run the tests; ARGS='-m data' only those that need real data
 	PATH="$$PATH:$(CURDIR)/$(VENV)/kubernetes/bin" $(BIN)/python -m pytest -q -n 2 --dist loadgroup $(ARGS)
+
+lowest:  ## run the tests with the oldest versions that pyproject.toml allows, in an environment of their own; needs uv
+	uv venv --quiet --clear --python $(PYTHON) $(LOWEST)
+	uv pip install --quiet --python $(LOWEST) --resolution lowest-direct -r pyproject.toml --extra dev --extra parquet -e .
+	$(LOWEST)/bin/python -m pytest -q $(or $(ARGS),-n 2 --dist loadgroup)
 
 kernels: setup  ## the dynamics tests with bounds checks, and a plan on the fallback for other versions of numba
 	NUMBA_BOUNDSCHECK=1 $(BIN)/python -m pytest -q tests/core/test_resource_state.py tests/problems/*/test_dynamics.py
@@ -69,4 +75,4 @@ docs: setup  ## build the documentation site from READMEs, notebooks and docstri
 	cp out/docs/README.html out/docs/index.html
 
 clean:  ## remove the environment and what was built
-	rm -rf $(VENV) build dist *.egg-info out runs
+	rm -rf $(VENV) $(LOWEST) build dist *.egg-info out runs

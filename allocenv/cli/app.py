@@ -23,8 +23,8 @@ MAX_ERROR_LENGTH = 1000
 
 #: A keyword argument in the message of an `ArgumentError`, such as `out` or `engine='ray'`.
 _KEYWORD_ARGUMENT = re.compile(
-    r"`(?P<name>address|against|animate|engine|env_runners|export|learners|limit|out|processes|reference|rule|"
-    r"seconds|seeds)"
+    r"`(?P<name>address|against|animate|compare|engine|env_runners|export|learners|limit|out|processes|reference|"
+    r"rule|seconds|seeds)"
     r"(?:='(?P<value>\w+)')?`"
 )
 

@@ -284,7 +284,7 @@ class Problem(Immutable, ABC, Generic[StateT, InstanceT]):
         figure = Figure(figsize=(7, 3), layout="constrained")
         axes = figure.subplots()
         image = axes.imshow(bin_features.T, aspect="auto", interpolation="nearest", cmap="viridis")
-        axes.set(title=self.render_text(state, row).replace("$", r"\$"), xlabel="bin", ylabel="feature as observed")
+        axes.set(title=self.render_text(state, row), xlabel="bin", ylabel="feature as observed")
         axes.locator_params(integer=True)
         figure.colorbar(image)
         return figure

@@ -39,7 +39,7 @@ from allocenv.tools.vm.check import check_plan
 from allocenv.tools.vm.document import Plan
 from allocenv.tools.vm.export import STYLES, export_commands
 from allocenv.tools.vm.files import plan_json, read_plan
-from allocenv.utils.errors import InputError
+from allocenv.utils.errors import InputError, UserError
 from tests.support.fuzz_clusters import odd_cluster
 from tests.support.fuzz_configs import mutated_config
 from tests.support.fuzz_documents import DATA, Files, mutated
@@ -177,8 +177,8 @@ def _examine_cluster(cluster: Cluster, rng: random.Random, i: int) -> Counter[st
     try:
         problem = VM.on(cluster, objective=objective, max_moves=max_moves, goal=goal, move_price=price)
         solutions = list(_solutions(problem, cluster, i))
-    except ValueError as error:
-        _check_line(str(error), ValueError)
+    except UserError as error:
+        _check_line(str(error), UserError)
         return Counter({"plan: refused": 1})
     assert sound, f"objective {objective!r} was accepted"
     for name, solution in solutions:
@@ -288,8 +288,8 @@ def _examine_config(config: dict[str, Any] | bytes, label: str) -> Counter[str]:
         if problem.n_pms <= 10:
             try:
                 assert problem.sizes.bins > 0
-            except ValueError as error:
-                _check_line(str(error), ValueError)
+            except UserError as error:
+                _check_line(str(error), UserError)
                 return Counter({"config: nowhere to begin": 1})
         path.write_text(settings.to_toml(), encoding="utf-8")
         assert RunConfig.load(path).to_toml() == settings.to_toml()

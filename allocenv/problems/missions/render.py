@@ -4,7 +4,6 @@ from typing import TYPE_CHECKING
 
 from allocenv.problems.missions.routing.model import Schedule
 from allocenv.problems.missions.state import State
-from allocenv.utils.escaping import chart_text
 
 if TYPE_CHECKING:
     from matplotlib.figure import Figure
@@ -52,6 +51,6 @@ def plot_schedule(state: State, row: int, schedule: Schedule, title: str) -> "Fi
                 axes.text(start + duration / 2, entity, str(task), ha="center", va="center", fontsize=7)
 
     axes.set(xlabel="time (bars: tasks; lines: travel)", ylabel="entity", ylim=(n_entities - 0.5, -0.5))
-    axes.set_title(chart_text(title), fontsize=10)
+    axes.set_title(title, fontsize=10)
     axes.locator_params(axis="y", integer=True)
     return figure

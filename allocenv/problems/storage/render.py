@@ -43,7 +43,8 @@ def render_figure(system: System, trace_name: str, episode: Episode, row: int) -
     from matplotlib.figure import Figure
 
     figure = Figure(figsize=(11, 3.8), dpi=110, layout="constrained")
-    figure.suptitle(chart_text(_headline(system, trace_name, episode, row)), fontsize=10)
+    title_lines = _headline(system, trace_name, episode, row).split("\n")
+    figure.suptitle("\n".join(map(chart_text, title_lines)), fontsize=10)
 
     device_axes, latency_axes = figure.subplots(1, 2, width_ratios=(1, 1.6))
     _plot_devices(device_axes, system, episode, row)

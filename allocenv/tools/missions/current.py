@@ -36,7 +36,7 @@ class CurrentPlan(NamedTuple):
 
 
 def read_current_plan(path: Path, origin: float = 0.0) -> CurrentPlan:
-    """Read a plan.json, and count its times from the origin. Raises InputError if it is missing, damaged or not a plan."""
+    """Read a plan.json, with times counted from the origin. Raises InputError if it is missing or not a plan."""
     content = read_verified(path, EDITABLE_FIELDS)
     try:
         activities = []

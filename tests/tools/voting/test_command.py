@@ -124,6 +124,8 @@ def test_an_unusable_server_gives_one_line(cli, response, message):
     ("options", "message"),
     [
         (["--url", "localhost:8000"], "--url: expected an address"),
+        (["--url", "http://[::1/v1"], "--url: expected an address"),
+        (["--compare", "words"], "--compare: expected math or text"),
         (["--pattern", "("], "--pattern: expected a regular expression"),
         (["--extra-body", "top_k=5"], "--extra-body: expected a JSON object"),
         (["--extra-body", '{"n": 8}'], "`n` cannot be set"),

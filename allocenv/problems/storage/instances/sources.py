@@ -51,7 +51,7 @@ def find_trace(name: str, seed: int = 0) -> Trace:
         return _load_known_trace(name, seed)
     if Path(name).exists():
         return read_trace(name)
-    raise UserError(f"Expected a trace file or one of {', '.join(known_traces())}; got {one_line(name)!r}.")
+    raise UserError(f"{one_line(name)}: there is no such file, nor a built-in trace ({', '.join(known_traces())}).")
 
 
 @cache

@@ -117,7 +117,7 @@ def find_source(name: str, n_pms: int, places_vms: bool = False) -> Source:
         return _read_source(Path(name))
 
     names = ", ".join([*CALIBRATIONS, "varied", "t1", *REAL_SNAPSHOTS])
-    raise UserError(f"Expected a source among {names} or a file, got {name!r}.")
+    raise UserError(f"{name}: there is no such file, nor a built-in source ({names}).")
 
 
 def real_snapshot(name: str) -> Cluster:

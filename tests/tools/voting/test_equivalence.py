@@ -1,0 +1,76 @@
+"""Spellings of one value are one answer, and no text of a model can hang or subvert the comparison."""
+
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+
+import pytest
+
+import allocenv
+from allocenv.tools.voting import equivalence
+from allocenv.tools.voting.equivalence import AnswerComparer
+
+pytest.importorskip("math_verify")
+
+EQUAL = [
+    ("3/4", "0.75"),
+    (r"\dfrac{3}{4}", r"\frac34"),
+    ("1,200", "1200.0"),
+    (r"\sqrt{8}", r"2\sqrt{2}"),
+    ("3", "x = 3"),
+    (r"\text{(B)}", "B"),
+]
+DIFFERENT = [
+    ("3/4", "0.76"),
+    ("0.0000001", "0.0000002"),
+    ("5 m", "5 cm"),
+    ("(1,2)", "(2,1)"),
+    ("listen", "silent"),
+    ("2:30", "1:15"),
+    ("2024-01-02", "2021"),
+    ("1 2", "3"),
+]
+
+
+@pytest.fixture(scope="module")
+def comparer():
+    with closing(AnswerComparer()) as comparer:
+        yield comparer
+
+
+@pytest.mark.parametrize(("first", "second"), EQUAL + DIFFERENT)
+def test_only_spellings_of_one_value_are_equal(comparer, first, second):
+    assert comparer.are_equal(first, second) == comparer.are_equal(second, first) == ((first, second) in EQUAL)
+
+
+def test_an_answer_is_never_run_as_code(comparer, tmp_path):
+    assert not comparer.are_equal(f"__import__('pathlib').Path('{tmp_path}/x').touch()", "1")
+    assert not (tmp_path / "x").exists()
+
+
+def test_an_endless_answer_is_given_up_once_also_off_the_main_thread(comparer, monkeypatch):
+    with monkeypatch.context() as patch, ThreadPoolExecutor(1) as pool:
+        patch.setattr(equivalence, "COMPARISON_SECONDS", 1.0)
+        assert not pool.submit(comparer.are_equal, "9^{9^{9^{9^9}}}", "2").result()
+
+    assert not comparer.are_equal("9^{9^{9^{9^9}}}", "3")
+    assert comparer.n_timeouts == 1
+    assert comparer.are_equal("1/8", "0.125")
+
+
+def vote_on(answers, **options):
+    samples = iter(answers)
+    return allocenv.vote(
+        ["?"], lambda text, limit: (next(samples), 1), len(answers), rule="self_consistency", **options
+    ).answers
+
+
+def test_text_can_be_compared_as_it_is():
+    assert vote_on(["3/4", "0.75", "6/8", "2", "2"], compare="text") == ["2"]
+
+
+def test_without_the_library_a_vote_warns_and_compares_text(monkeypatch):
+    monkeypatch.setattr(equivalence, "find_spec", lambda name: None)
+
+    assert vote_on(["1", "2", "2"]) == ["2"]
+    with pytest.warns(UserWarning, match="pip install math-verify"):
+        assert vote_on(["3/4", "0.75", "6/8", "2", "2"]) == ["2"]
