@@ -9,7 +9,6 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from allocenv.agents.model_cards import model_cards
 from allocenv.agents.training.validation import Validation
 from allocenv.core.rollout import rollout
 from allocenv.problems.voting.problem import Voting
@@ -23,6 +22,9 @@ from tests.reference import voting_reference as reference
 from tests.support.voting import instances, make_instance
 
 AMPLE_BUDGET = 10**6
+
+# The costs of the pretrained network on the first validation instances. Retraining it changes them.
+COSTS_AFTER_TRAINING = [0.44399812163816493, 0.27074625630797017, 0.040507832106999486]
 
 
 def n_samples_taken(policy, answers, price=0.0):
@@ -51,6 +53,7 @@ def test_where_a_rule_stops(rule, answers, expected):
 def test_ttspm_with_the_true_rate_stops_at_the_saturation_point(n_correct):
     rate = n_correct / 40
     saturation_point = math.ceil(math.log(0.01 / rate) / math.log(1 - rate))
+
     assert n_samples_taken(oracle_ttspm, "a" * n_correct + "b" * (40 - n_correct), price=0.01) == saturation_point
 
 
@@ -58,6 +61,7 @@ def test_the_index_prefers_close_votes_then_few_and_short_samples():
     instance = make_instance(["ab", "ab", "abab", "aa"], 1, tokens=[[5, 5], [9, 9], [9] * 4, [5, 5]])
     history = tally_history(instance.samples, instance.mean_tokens)
     priorities = rules.index(history)[np.arange(4), instance.samples.n_samples]
+
     assert (np.diff(priorities) < 0).all()
 
 
@@ -110,7 +114,8 @@ def test_the_fitness_is_the_return_in_the_environment():
         assert fitness.flatten(fitness.unflatten(weights)) == pytest.approx(weights, abs=1e-6)
 
 
-def test_the_pretrained_network_reproduces_its_model_card():
+def test_the_pretrained_network_reproduces_the_costs_recorded_after_its_training():
     problem = Voting()
     episodes = rollout(problem, Validation(problem, 3).instances, policies_for(problem)["network"])
-    assert [episode.cost for episode in episodes] == pytest.approx(model_cards()["voting_evolution"]["reproduce"])
+
+    assert [episode.cost for episode in episodes] == pytest.approx(COSTS_AFTER_TRAINING)
