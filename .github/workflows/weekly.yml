@@ -1,5 +1,5 @@
-# What the pinned CI cannot see: new releases of our dependencies, the real data, the optional packages, and new
-# examples from Hypothesis. A skipped test fails here, since everything that it could need is installed.
+# What the pinned CI cannot see: the newest and the oldest releases of our dependencies, the real data, the optional
+# packages, and new examples from Hypothesis. A skipped test fails in `newest`, where all that it could need is installed.
 name: Weekly
 on:
   schedule:
@@ -30,6 +30,20 @@ jobs:
         env:
           VERL_TESTS: tests/tools/budget/trainers/test_verl.py
       - run: .ci/fallback vm
+
+  lowest:
+    runs-on: ubuntu-latest
+    timeout-minutes: 120
+    env:
+      OMP_NUM_THREADS: "1"
+      UV_TORCH_BACKEND: cpu # PyPI's torch brings gigabytes of CUDA
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/setup-python@v5
+        with:
+          python-version: "3.11"
+      - run: pip install uv
+      - run: make lowest
 
   # verl pins many packages, so it has an environment of its own.
   verl:

@@ -54,7 +54,7 @@ def apply_override(tables: dict[str, Any], dotted_key: str, value: object) -> No
     for parent_key in parent_keys:
         table = table.setdefault(parent_key, {})
         if not isinstance(table, dict):
-            raise ConfigError("override", dotted_key, table, f"`{parent_key}` to be a table")
+            raise ConfigError.saying(dotted_key, f"expected `{parent_key}` to be a table, but it is {table!r}")
 
     is_top_level_table = not parent_keys and isinstance(table.get(key), dict)
     if is_top_level_table and isinstance(value, dict):

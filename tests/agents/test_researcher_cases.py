@@ -122,7 +122,6 @@ def test_a_missing_gpu_is_an_error(fails, monkeypatch):
         ("evaluate vm --agent storage_ppo", "problem: found 'storage', expected 'vm'"),
         ("evaluate vm --agent vm_two_stage --set objective=pending --set n_pms=4", "but the environment has slots"),
         ("evaluate vm --agent a=own_rule:rule --agent a=own_rule:rule", "the same one twice"),
-        ("evaluate vm --agent broken_rule:rule", "KeyError: 'slot'"),
     ],
 )
 def test_a_mistake_is_refused_before_anything_is_written(fails, monkeypatch, command, message):

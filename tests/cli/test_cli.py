@@ -59,7 +59,7 @@ def test_data_lists_the_data_sets_and_their_folder(cli, monkeypatch, tmp_path):
 @pytest.mark.parametrize(
     ("text", "message"),
     [
-        (None, "config.toml: file: found 'No such file"),
+        (None, "config.toml: there is no such file"),
         ("problem = ", "config.toml: the file"),
         ('problem = "vm"\nagent = "pop"', "did you mean `ppo`?"),
         ('problem = "vm"\nagent = "ppo"\n[params]\nn_pms = 0', "n_pms from 1 to"),

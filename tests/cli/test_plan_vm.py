@@ -84,7 +84,7 @@ def test_a_goal_that_is_already_met_needs_no_move(cli):
 @pytest.mark.parametrize(
     ("arguments", "message"),
     [
-        (("--input", "missing.json"), "missing.json: file: found 'No such file"),
+        (("--input", "missing.json"), "missing.json: there is no such file"),
         (("--input", "."), "content: found 'a folder without such files'"),
         (("--input", SAMPLES / "plan.json"), "content: found 'other JSON'"),
         (("--input", BYTEDANCE, "--format", "yaml"), "format: found 'yaml'"),

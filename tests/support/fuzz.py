@@ -9,6 +9,7 @@ are numbered: `examine(seed, number)` repeats one.
 
 import faulthandler
 import random
+import re
 import sys
 import tempfile
 import time
@@ -92,6 +93,11 @@ NONSENSE = [
 ]
 PORTFOLIO_EVERY, BASELINES_EVERY, EXACT_EVERY, OBSERVE_EVERY = 50, 100, 500, 20  # documents
 SHOWN = 10  # failures
+
+#: The messages about faults that have no single offending value
+_PLAIN_SENTENCE = re.compile(
+    "^Invalid parameters for vm: Expected |: (there is no such file|this is not valid TOML|the config names no) ?"
+)
 
 
 class Failed(AssertionError):
@@ -231,8 +237,17 @@ def _check_solution(problem: VM, cluster: Cluster, name: str, solution: Solution
         path = _folder() / "plan.json"
         path.write_text(plan_json(found), encoding="utf-8")
         assert read_plan(path).moves == found.moves
-        for style in STYLES:
-            assert export_commands(replace(found, format=""), style)
+        _check_exports(found)
+
+
+def _check_exports(plan: Plan) -> None:
+    """Every style exports the plan, except that the script for kubectl refuses names that Kubernetes would."""
+    for style in STYLES:
+        try:
+            assert export_commands(replace(plan, format=""), style)
+        except UserError as error:
+            if not _check_line(str(error), UserError).startswith("--export kubectl: expected names"):
+                raise
 
 
 def _is_cell(cluster: Cluster, pm: int, k: int) -> bool:
@@ -265,8 +280,7 @@ def _plan_can_be_used(plan: Plan) -> bool:
         return "objective of the plan" not in _check_line(str(error), InputError)
     assert len(verdicts) == len(plan.moves)
     assert len(rest.moves) <= sum(verdict.legal for verdict in verdicts)
-    for style in STYLES:
-        assert export_commands(replace(plan, format=""), style)
+    _check_exports(plan)
     return True
 
 
@@ -300,6 +314,9 @@ def _check_line(text: str, kind: type[Exception], folder: str = "") -> str:
     """One printable line that says what was expected; of a file also which, and what was found."""
     assert text.isprintable(), text
     assert len(text) < 3000, text
+    if _PLAIN_SENTENCE.search(text):
+        return text
+
     assert "xpected " in text, text
     if kind is InputError:
         assert text.startswith(folder), text

@@ -62,7 +62,7 @@ def test_text_is_read_in_the_encodings_of_windows(tmp_path: Path, encoding: str)
 @pytest.mark.parametrize(
     ("content", "expected"),
     [
-        (None, "No such file or directory"),
+        (None, "there is no such file"),
         (gzip.compress(b"x" * 1000, mtime=0)[:-9], "a complete gzip or xz file"),
         (b"\x1f\x8b", "a complete gzip or xz file"),
         (b"\x1f\x8b\x08\x00\x00\x00\x00\x00\x00\x03\xff\xff\xff", "a complete gzip or xz file"),
@@ -82,7 +82,7 @@ def test_an_unreadable_file_is_named(tmp_path: Path, content: bytes | None, expe
 
 @pytest.mark.parametrize("path", ["nul\x00byte", "x" * 5000, "."])
 def test_an_invalid_path_is_refused(path: str) -> None:
-    with pytest.raises(InputError, match="a file that can be read"):
+    with pytest.raises(InputError, match=r"the file cannot be read|this is a folder"):
         read_text(path)
 
 

@@ -79,8 +79,8 @@ def test_overrides_are_toml_values_or_else_strings(file):
         ("train.n_envs=0", r"train.n_envs: found 0, expected a whole number >= 1"),
         ("train=3", r"train: found 3, expected a table"),
         ("name='../up'", r"name: .*names a folder"),
-        ("nothing", r"--set: nothing: .*key=value"),
-        ("seed.x=1", r"override: seed.x: .*`seed` to be a table"),
+        ("nothing", r"--set: expected key=value.*'nothing'"),
+        ("seed.x=1", r"seed.x: .*`seed` to be a table"),
     ],
 )
 def test_a_wrong_entry_is_named_with_what_was_expected(file, override, message):
@@ -149,7 +149,7 @@ def test_any_toml_value_in_an_imitation_variant_reads_back_equal(tmp_path):
 
 
 def test_a_missing_file_is_named(tmp_path):
-    with pytest.raises(InputError, match=r"missing.toml: file: found 'No such file"):
+    with pytest.raises(InputError, match=r"missing.toml: there is no such file"):
         RunConfig.load(tmp_path / "missing.toml")
 
 

@@ -86,7 +86,7 @@ def test_a_truncated_file_is_named(checkpoint, file):
 def test_a_missing_file_is_named(checkpoint, file):
     (checkpoint / file).unlink()
 
-    with pytest.raises(CheckpointError, match=rf"{file}: the file: found None, expected to exist"):
+    with pytest.raises(CheckpointError, match=rf"{file}: there is no such file"):
         read_checkpoint(checkpoint)
 
 
@@ -181,7 +181,7 @@ def test_having_only_damaged_checkpoints_is_an_error_but_having_none_is_not(tmp_
     save(checkpoints, 1)
     (tmp_path / "step-0000000001/arrays.safetensors").unlink()
 
-    with pytest.raises(CheckpointError, match=r"arrays.safetensors: the file: found None"):
+    with pytest.raises(CheckpointError, match=r"arrays.safetensors: there is no such file"):
         checkpoints.load_newest()
 
 

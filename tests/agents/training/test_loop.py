@@ -138,7 +138,7 @@ def test_baselines_that_arrive_late_are_stored_and_do_not_change_the_training(ti
     assert_same_weights(tmp_path / "with", tmp_path / "without")
 
 
-def test_a_failing_baseline_is_reported_and_the_training_finishes(tiny, evaluate_fn, tmp_path, capsys):
+def test_a_failing_baseline_is_reported_and_the_training_finishes(tiny, evaluate_fn, tmp_path, caplog):
     def failing_baselines():
         yield {}
         raise KeyError("no such machine")
@@ -146,7 +146,7 @@ def test_a_failing_baseline_is_reported_and_the_training_finishes(tiny, evaluate
     result = train(tiny(total_steps=16), tmp_path, evaluate_fn=evaluate_fn, baselines=failing_baselines)
 
     assert result.finished
-    assert "No baselines: KeyError: 'no such machine'" in capsys.readouterr().err
+    assert "No baselines: KeyError: 'no such machine'" in caplog.text
 
 
 # Resuming

@@ -3,6 +3,7 @@
 import shutil
 import signal
 import subprocess
+from dataclasses import replace
 
 import pytest
 
@@ -76,6 +77,24 @@ def test_a_pending_pod_runs_after_the_script_which_can_be_run_again(plane):
 
     verdicts, _ = check_plan(plan, read_cluster(plane.snapshot(plane.folder / "after.json")))
     assert [verdict.done for verdict in verdicts] == [True]
+
+
+def test_a_replica_may_take_the_room_in_place_of_the_planned_pod(plane):
+    """No taint holds back pods that tolerate them all, so the scheduler decides which of the twins runs."""
+    plane.create(node("a"), node("b"), workload("web", 2, "1500m"))
+    plane.create(workload("big", 2, "3", tolerations=[{"operator": "Exists"}]))
+    plan, script = plan_and_export(plane)
+    placed, unplaced = plan.pending
+
+    # The second run takes the other twin for the planned one, so one of the runs meets the wrong twin on the node.
+    swapped = replace(plan, pending=(replace(placed, vm=unplaced.vm), replace(unplaced, vm=placed.vm)))
+    first_run = plane.run(script)
+    script.write_text(export_commands(swapped, "kubectl"))
+    second_run = plane.run(script)
+
+    assert (first_run.returncode, second_run.returncode) == (0, 0), first_run.stderr + second_run.stderr
+    assert (first_run.stdout + second_run.stdout).count("in place of its replica") == 1
+    assert nodes_of(plane, "big") == ["", placed.pm]
 
 
 def test_a_disruption_budget_blocks_the_script_and_a_signal_reopens_all_nodes(plane):

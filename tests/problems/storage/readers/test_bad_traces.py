@@ -144,7 +144,7 @@ def test_a_truncated_compressed_file_is_refused(suffix, tmp_path):
 
 
 def test_a_missing_file_is_refused(tmp_path):
-    with pytest.raises(InputError, match="a file that can be read"):
+    with pytest.raises(InputError, match="there is no such file"):
         read_trace(tmp_path / "missing")
 
 
