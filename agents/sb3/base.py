@@ -35,7 +35,7 @@ _WALL_TIME = "t"
 
 _SB3_TAGS = {_RETURN: "ep_rew_mean", _LENGTH: "ep_len_mean"}
 
-_OUR_PACKAGES = {"allocenv", "sb3_contrib", "stable_baselines3", "torch"}
+_SB3_PACKAGES = {"stable_baselines3", "sb3_contrib"}
 
 
 class SB3Agent(Trainable, Generic[AlgorithmT]):
@@ -183,9 +183,9 @@ class SB3Agent(Trainable, Generic[AlgorithmT]):
                 policy_kwargs=policy_kwargs,
                 **self.algorithm_kwargs(),
             )
-        except (AssertionError, TypeError) as error:  # SB3 checks its spaces and arguments with assertions
-            if not _OUR_PACKAGES.issuperset(packages_passed(error)):
-                raise  # from the user's own algorithm or policy
+        except (AssertionError, TypeError, ValueError) as error:
+            if not _is_refusal(error):
+                raise
             expected = f"an algorithm that accepts this environment and these [agent_params] ({error})"
             raise ConfigError(self.config.name, "agent", self.config.agent, expected) from error
         return cast(AlgorithmT, model)
@@ -224,3 +224,11 @@ def _validate_device(config: RunConfig) -> None:
     if config.train.device not in devices:
         expected = f"a device that PyTorch finds on this machine: {', '.join(devices)}"
         raise ConfigError(config.name, "train.device", config.train.device, expected)
+
+
+def _is_refusal(error: Exception) -> bool:
+    """Return whether an error of an algorithm's constructor is SB3's check of its spaces and arguments, and no bug."""
+    packages = packages_passed(error)
+    if not {"allocenv", "torch", *_SB3_PACKAGES}.issuperset(packages):
+        return False  # it comes from the user's own algorithm or policy
+    return not isinstance(error, ValueError) or packages[-1] in _SB3_PACKAGES

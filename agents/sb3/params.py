@@ -37,6 +37,7 @@ _ARGUMENT_TYPES: dict[str, object] = {
     "target_kl": Threshold,
     "buffer_size": Annotated[int, Meta(ge=1, le=10**8)],
     "learning_starts": Annotated[int, Meta(ge=0, le=10**9)],
+    "stats_window_size": Annotated[int, Meta(ge=1, le=10**6)],
     "tau": UnitInterval,
     "train_freq": Annotated[int, Meta(ge=1, le=10**6)],
     "gradient_steps": Annotated[int, Meta(ge=-1, le=10**6)],  # -1: one for each step that was collected

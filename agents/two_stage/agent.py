@@ -17,7 +17,7 @@ from stable_baselines3.common.logger import Logger
 from allocenv.agents.acting import Agent
 from allocenv.agents.base import Phase
 from allocenv.agents.config import ConfigError, RunConfig
-from allocenv.agents.config.bounds import Coefficient, Size, Threshold, UnitInterval
+from allocenv.agents.config.bounds import Coefficient, LearningRate, Size, Threshold, UnitInterval
 from allocenv.agents.config.problem_params import read_problem_params
 from allocenv.agents.sb3.on_policy import OnPolicyAgent
 from allocenv.agents.sb3.params import PPOParams, Width
@@ -67,7 +67,7 @@ class TwoStageParams(PPOParams):
     imitation_epochs: Size = 1
     imitation_batch_size: Size = 32
     imitation_rollin_prob: UnitInterval = 0.5
-    imitation_learning_rate: float = 1e-3
+    imitation_learning_rate: LearningRate = 1e-3
     imitation_value_weight: float = 0.005
     imitation_variants: tuple[dict[str, Any], ...] = ()
 

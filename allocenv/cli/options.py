@@ -43,7 +43,7 @@ AGENTS_HELP = (
 
 Agents = Annotated[list[str] | None, typer.Option("--agent", help=AGENTS_HELP)]
 Instances = Annotated[str, typer.Option(help="An instance set from `allocenv list PROBLEM`, or your own file.")]
-InstanceLimit = Annotated[int | None, typer.Option(min=1, help="Use only the first N instances.")]
+InstanceLimit = Annotated[int | None, typer.Option(min=1, max=10**9, help="Use only the first N instances.")]
 Against = Annotated[
     str,
     typer.Option(

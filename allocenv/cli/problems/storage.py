@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from allocenv.utils.errors import UserError
+from allocenv.utils.options import validate_range
 
 if TYPE_CHECKING:
     from allocenv.problems.storage.instances.sources import TraceOptions
@@ -142,11 +143,11 @@ def generate_command(
         str, typer.Option(help="Workload to imitate, such as hm_1, prxy_0 or cloudphysics_writes.")
     ] = "hm_1",
     requests: Annotated[
-        int | None, typer.Option(min=1, help="Approximate number of requests (default: as in the workload).")
+        int | None, typer.Option(min=1, max=10**9, help="Approximate number of requests (default: as in the workload).")
     ] = None,
     hours: Annotated[
         float | None,
-        typer.Option(min=0.001, help="Approximate duration (default: at 100 requests a second)."),
+        typer.Option(help="Approximate duration (default: at 100 requests a second)."),
     ] = None,
     format: Annotated[str, typer.Option(help="Output format: msr, fio_iolog3, oracle_general or table.")] = "msr",
     seed: Seed = 0,
@@ -159,6 +160,7 @@ def generate_command(
     from allocenv.problems.storage.readers.write import validate_format, write_trace
 
     validate_format(format, "--format")
+    validate_range("--hours", hours, 0.001, 10_000)
     if like not in PRESETS:
         raise UserError(f"--like: expected one of {', '.join(PRESETS)}, got {like!r}.")
 

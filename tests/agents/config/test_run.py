@@ -64,7 +64,7 @@ def test_overrides_are_toml_values_or_else_strings(file):
 @pytest.mark.parametrize(
     ("override", "message"),
     [
-        ("train.learning_rat=1", r"small.toml: train.learning_rat: .*did you mean `learning_rate`"),
+        ("train.learning_rat=1", r"--set: train.learning_rat: .*did you mean `learning_rate`"),
         ("agent_params.n_step=1", r"agent_params.n_step: .*did you mean `n_steps`"),
         ("params.n_pm=1", r"params.n_pm: .*did you mean `n_pms`"),
         ("sed=1", r"sed: .*did you mean `seed`"),
@@ -99,7 +99,7 @@ def test_a_file_that_is_not_toml_is_named(tmp_path):
     path = tmp_path / "broken.toml"
     path.write_text("problem = ")
 
-    with pytest.raises(ConfigError, match=r"broken.toml: the file"):
+    with pytest.raises(ConfigError, match=r"broken.toml: this is not valid TOML"):
         RunConfig.load(path)
 
 

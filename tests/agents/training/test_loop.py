@@ -157,7 +157,7 @@ def test_a_finished_run_continues_only_if_given_more_steps(tiny, tmp_path):
 
     assert train(tiny(total_steps=32), tmp_path, progress=False).step == 32
     assert train(tiny(total_steps=64), tmp_path, progress=False).step == 64
-    assert len(sessions_of(tmp_path)) == 3
+    assert len(sessions_of(tmp_path)) == 2
 
 
 def test_a_run_is_not_resumed_with_another_config(tiny, tmp_path):

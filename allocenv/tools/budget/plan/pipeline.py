@@ -75,6 +75,7 @@ def plan_budget(
     options = PlanOptions(total=total, rule=rule, value=value, low=low, up=up, costs=costs, forget=forget)
 
     validate_range("--total", total, 1)
+    validate_range("--up", up, 1, 10**9)
     options.make_allocator()  # rejects invalid options before a long log is read
     if out is not None:
         validate_folder(Path(out))
