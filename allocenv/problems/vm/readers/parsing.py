@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, NoReturn, TypeAlias, TypedDict, TypeVar
 
-from msgspec import Raw
+from msgspec import DecodeError, Raw
 from msgspec.json import Decoder, decode
 from msgspec.msgpack import encode
 
@@ -44,7 +44,7 @@ def read_json(path: str | Path, content: str | bytes | None = None, schema: Sche
     if schema is not None:
         try:
             return Field(source, ("document",), decode(content, type=_msgspec_type(schema)))
-        except (ValueError, RecursionError):
+        except (DecodeError, ValueError, RecursionError):
             pass  # the plain parser and the methods of Field give better messages
 
     text = decode_text(source, content) if isinstance(content, bytes) else content
@@ -66,7 +66,7 @@ def parse_elements(raw_list: Field, schema: Schema) -> Iterator[Field]:
         else:
             try:
                 value = decoder.decode(element.value)
-            except (ValueError, RecursionError):
+            except (DecodeError, ValueError, RecursionError):
                 value = read_json(raw_list.source, bytes(element.value), schema).value
         yield Field(raw_list.source, (i,), value, raw_list)
 
