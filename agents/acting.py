@@ -60,7 +60,7 @@ class Agent(ABC):
             The action (or B actions for a batch), and the state for the next call.
 
         Raises:
-            ValueError: the observation's shapes do not match the agent's.
+            UserError: the observation's shapes do not match the agent's.
         """
         if not isinstance(obs, Mapping) or "context" not in obs:
             raise UserError(f"{self.name}: expected the dictionary that allocenv observes, got {type(obs).__name__}.")

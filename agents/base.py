@@ -82,7 +82,7 @@ class Trainable(ABC):
         """Return the same policy as an agent that acts on observations.
 
         Raises:
-            ValueError: the policy needs more than observations.
+            UserError: the policy needs more than observations.
         """
 
     @abstractmethod

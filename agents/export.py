@@ -42,7 +42,7 @@ def export_run(run: Path, which: str, name: str, folder: Path, only: Sequence[st
         covers: a description of the instances and objectives that the weights are meant for.
 
     Raises:
-        ValueError: the folder is not a run, or its problem lacks one of the parameters.
+        UserError: the folder is not a run, or its problem lacks one of the parameters.
     """
     agent = TrainedAgent.from_run(run, which)
     trainable = agent.build()

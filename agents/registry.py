@@ -26,7 +26,7 @@ def agent_class(name: str) -> type[Any]:
     """Return the subclass of `Trainable` for a built-in agent, or for an SB3 algorithm given as `module:Class`.
 
     Raises:
-        ValueError: the class cannot be imported, or is not an algorithm that `train` can run.
+        UserError: the class cannot be imported, or is not an algorithm that `train` can run.
     """
     trainable_class: type[Any]
     if name in AGENTS:

@@ -34,7 +34,7 @@ def planning_solver(agent: Agent, problem: Problem) -> Solver:
     """Return the solver that plays one episode for the planner. A two-stage agent's is cut at its best step.
 
     Raises:
-        ValueError: the agent does not fit the problem.
+        UserError: the agent does not fit the problem.
     """
     policy = agent.policy(problem)
     if problem.fully_observable and isinstance(policy, TwoStagePolicy):

@@ -94,7 +94,7 @@ class TrainedAgent(Agent):
         return [replace(self.config, problem=member.problem, params=member.params) for member in members]
 
     def config_for(self, problem_class: type[Problem]) -> RunConfig:
-        """Return the training config for a problem class. Raises ValueError if the agent was not trained on it."""
+        """Return the training config for a problem class. Raises UserError if the agent was not trained on it."""
         for config in self.configs:
             if are_related(PROBLEMS[config.problem], problem_class):
                 return config
@@ -107,7 +107,7 @@ class TrainedAgent(Agent):
         """Return a `Trainable` with these weights for the given problem (default: the training problem).
 
         Raises:
-            ValueError: the weights do not fit the problem.
+            UserError: the weights do not fit the problem.
         """
         problem = problem or self.config.make_problem()
         config = self.config_for(type(problem))
@@ -188,7 +188,7 @@ class TrainedAgent(Agent):
         return trainable
 
     def _validate_weights(self, config: RunConfig) -> None:
-        """Raise ValueError if the weights no longer fit even the problem they were trained on."""
+        """Raise UserError if the weights no longer fit even the problem they were trained on."""
         trainable = _build_untrained(config, config.make_problem())
         try:
             trainable.load_weights(match_weights(self.weights, trainable.weights()))

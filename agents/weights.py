@@ -48,7 +48,7 @@ def match_weights(stored: Weights, expected: Weights) -> Weights:
     """Return the stored tensors under all the names that a network expects, including those of shared tensors.
 
     Raises:
-        ValueError: a name or a shape differs.
+        UserError: a name or a shape differs.
     """
     weights = dict(stored)
     for name, canonical_name in canonical_names(expected).items():

@@ -66,7 +66,7 @@ def train(
         The run folder, `OUT/PROBLEM/AGENT/NAME`, which can be passed to `load` and `evaluate`.
 
     Raises:
-        ValueError: a setting is invalid or would have no effect, or the folder holds a run with a different config.
+        UserError: a setting is invalid or would have no effect, or the folder holds a run with a different config.
         KeyboardInterrupt: training was interrupted. A checkpoint has been saved.
     """
     from allocenv.agents.training import loop
@@ -126,7 +126,7 @@ def load(source: object) -> Agent:
         contain no code, but loading a run imports any classes that its config names.
 
     Raises:
-        ValueError: the source is none of these, or its files are damaged.
+        UserError: the source is none of these, or its files are damaged.
     """
     from allocenv.agents import loading
 
@@ -179,7 +179,7 @@ def evaluate(
         more_params: further problem parameters as keyword arguments, such as `n_pms=10`.
 
     Raises:
-        ValueError: an argument is invalid or would have no effect, or an agent does not fit the environment.
+        UserError: an argument is invalid or would have no effect, or an agent does not fit the environment.
     """
     _validate_limits(seconds, limit=limit, seeds=seeds, processes=processes)
     engine_options = EngineOptions(engine, address, processes)
@@ -227,7 +227,7 @@ def plan(
         A `VMPlan`, `StoragePlan`, `MissionPlan` or `BudgetPlan`. Its `str()` is the report that the command prints.
 
     Raises:
-        ValueError: the problem cannot plan, an option is unknown or invalid, or the file is missing or invalid.
+        UserError: the problem cannot plan, an option is unknown or invalid, or the file is missing or invalid.
     """
     if seconds is not None:
         options["seconds"] = seconds
@@ -237,7 +237,7 @@ def plan(
 
 
 def _validate_limits(seconds: float, **counts: int | None) -> None:
-    """Raise ValueError if the time limit is out of range, or a count is neither None nor positive."""
+    """Raise UserError if the time limit is out of range, or a count is neither None nor positive."""
     validate_seconds(seconds)
 
     for name, count in counts.items():

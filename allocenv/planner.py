@@ -92,7 +92,7 @@ def run_portfolio(
         listener: a function called on every improvement with the elapsed seconds, solver name and objective.
 
     Raises:
-        ValueError: `seconds` is not positive, no solver finished, or some solvers failed and the rest neither found a
+        UserError: `seconds` is not positive, no solver finished, or some solvers failed and the rest neither found a
             plan nor proved that doing nothing is optimal.
     """
     if not seconds > 0:
@@ -273,7 +273,7 @@ class _Portfolio:
                 self.proven.set()
 
     def _keep_if_better(self, name: str, solution: Solution) -> None:
-        """Replay a solution, and make it the incumbent if it ranks better. Raises ValueError if it is invalid."""
+        """Replay a solution, and make it the incumbent if it ranks better. Raises UserError if it is invalid."""
         replayed = replay(self.problem, self.instance, solution.actions)
         if replayed.illegal.any():
             step = int(np.argmax(replayed.illegal))

@@ -145,7 +145,7 @@ class RayAgent(Trainable):
 
 
 def validate_distribution(config: RunConfig, n_runners: int, n_learners: int) -> None:
-    """Raise ValueError if the agent cannot train on a cluster, or if its work cannot be split evenly."""
+    """Raise UserError if the agent cannot train on a cluster, or if its work cannot be split evenly."""
     if config.agent not in PPO_AGENTS:
         raise ArgumentError(
             f"`engine='ray'`: expected an agent among {', '.join(PPO_AGENTS)}, got {config.agent!r}, "

@@ -18,7 +18,7 @@ def agent_builder(
     """Return a context manager that yields an agent builder for this engine. See `ray_builder` for the arguments.
 
     Raises:
-        ValueError: the engine is not available, or a Ray option is given with the local engine.
+        UserError: the engine is not available, or a Ray option is given with the local engine.
     """
     validate_engine(engine, address)
     if engine == "ray":
@@ -44,7 +44,7 @@ def ray_builder(
         n_learners: the number of learner processes. With 0, updates run in this process.
 
     Raises:
-        ValueError: the agent cannot train on a cluster, its work cannot be split evenly, or no cluster answers.
+        UserError: the agent cannot train on a cluster, its work cannot be split evenly, or no cluster answers.
     """
     # Ray is optional, and slow to import.
     import ray

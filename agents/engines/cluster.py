@@ -37,7 +37,7 @@ def ray_connection(address: str | None = None, cpus: int | None = None) -> Itera
         cpus: the number of CPUs, if a local cluster is started.
 
     Raises:
-        ValueError: no cluster answers at the address.
+        UserError: no cluster answers at the address.
     """
     os.environ.setdefault("RAY_ACCEL_ENV_VAR_OVERRIDE_ON_ZERO", "0")  # so that Ray leaves CUDA_VISIBLE_DEVICES alone
     import ray
@@ -69,7 +69,7 @@ def ray_pool(job: Job, address: str | None = None, cpus: int | None = None) -> I
     """Open a pool with one worker per CPU of a cluster. `ray_connection` describes `address` and `cpus`.
 
     Raises:
-        ValueError: the cluster is unavailable or runs a different allocenv version, or a chunk exceeded `MAX_RETRIES`.
+        UserError: the cluster is unavailable or runs a different allocenv version, or a chunk exceeded `MAX_RETRIES`.
             Exceptions raised by the tasks are propagated.
     """
     with ray_connection(address, cpus) as ray:
@@ -83,7 +83,7 @@ def ray_pool(job: Job, address: str | None = None, cpus: int | None = None) -> I
 
 
 def _validate_reachable(address: str) -> None:
-    """Raise ValueError if nothing listens at `host:port`. Ray itself would retry for minutes."""
+    """Raise UserError if nothing listens at `host:port`. Ray itself would retry for minutes."""
     host, _, port = address.rpartition(":")
     if not port.isdigit() or "//" in host:
         return  # `auto`, or the address of a Ray client

@@ -12,7 +12,7 @@ ENGINES = ("local", "ray")
 
 
 def validate_engine(engine: str, address: str | None = None) -> None:
-    """Raise ValueError if the engine is unknown or not installed, or if an address is given without Ray."""
+    """Raise UserError if the engine is unknown or not installed, or if an address is given without Ray."""
     if engine not in ENGINES:
         raise ArgumentError(f"`engine`: expected {' or '.join(ENGINES)}, got {engine!r}.")
     if engine == "ray":
@@ -31,7 +31,7 @@ class EngineOptions:
         processes: the number of workers on this machine. The default is one, or one per core with Ray.
 
     Raises:
-        ValueError: the engine is not available, or the options contradict each other.
+        UserError: the engine is not available, or the options contradict each other.
     """
 
     engine: str = "local"

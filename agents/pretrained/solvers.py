@@ -64,7 +64,7 @@ def load_two_stage_network(name: str, problem: str = "") -> FrozenNetwork:
         problem: for a generalist, the problem whose adapter to use.
 
     Raises:
-        ValueError: there are no such weights.
+        UserError: there are no such weights.
     """
     file = weights_file(name)
     if not file.exists():

@@ -40,7 +40,7 @@ def agent_for(path: str) -> type[Trainable]:
     """Return the class of the agent that trains the algorithm `module:Class`.
 
     Raises:
-        ValueError: it is not an on- or off-policy algorithm, or it overrides `learn`, which would never be called.
+        UserError: it is not an on- or off-policy algorithm, or it overrides `learn`, which would never be called.
     """
     algorithm = import_subclass(path, OnPolicyAlgorithm, OffPolicyAlgorithm)
     if not is_from_sb3(algorithm.learn):

@@ -33,7 +33,7 @@ class SetExtractor(BaseFeaturesExtractor):
         width: the number of units per hidden layer, W.
 
     Raises:
-        ValueError: the observation has no `action_mask`.
+        UserError: the observation has no `action_mask`.
     """
 
     def __init__(self, observation_space: spaces.Dict, width: int = DEFAULT_WIDTH) -> None:

@@ -35,7 +35,7 @@ class SB3Model(Agent):
         normalizer: the observation statistics, if the model was trained under `VecNormalize`.
 
     Raises:
-        ValueError: the model was not trained on allocenv observations.
+        UserError: the model was not trained on allocenv observations.
     """
 
     def __init__(
@@ -70,7 +70,7 @@ class SB3Model(Agent):
         """Load a file written by `model.save`. It contains pickles, so loading it can run arbitrary code.
 
         Raises:
-            ValueError: the file is damaged, names a class that cannot be imported, or lacks its normalisation.
+            UserError: the file is damaged, names a class that cannot be imported, or lacks its normalisation.
         """
         try:
             data, parameters, _ = load_from_zip_file(file, device="cpu")

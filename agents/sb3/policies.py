@@ -50,7 +50,7 @@ class SetPolicy(_SetExtractorMixin, MaskableActorCriticPolicy):  # type: ignore[
         width: the number of units per hidden layer; pass it as `policy_kwargs={"width": 64}`.
 
     Raises:
-        ValueError: the environment's actions are pairs, which cannot be masked exactly.
+        UserError: the environment's actions are pairs, which cannot be masked exactly.
 
     Source: Zaheer et al., "Deep Sets", NeurIPS 2017, section 3.1.
     """

@@ -28,7 +28,7 @@ def choose_policy(algorithm: type[BaseAlgorithm], params: PolicyParams) -> tuple
     """Return the policy class that the config asks for, and its `policy_kwargs`.
 
     Raises:
-        ValueError: the policy is unknown, or `width` is given for a policy that has none.
+        UserError: the policy is unknown, or `width` is given for a policy that has none.
     """
     policy_class = _find_policy_class(algorithm, params.policy)
     policy_kwargs = {name: _import_if_class_path(value) for name, value in params.policy_kwargs.items()}

@@ -23,7 +23,7 @@ def dry_run(config: RunConfig, problem: Problem, is_resumed: bool) -> Weights | 
         The initial weights given by `config.init`; None if it is unset or the run resumes from a checkpoint.
 
     Raises:
-        ValueError: a setting is invalid or would have no effect, or the weights do not fit the agent.
+        UserError: a setting is invalid or would have no effect, or the weights do not fit the agent.
     """
     _reject_unused_settings(config)
 

@@ -75,7 +75,7 @@ def given_options(context: typer.Context, names: Collection[str]) -> list[str]:
 
 
 def reject_options(context: typer.Context, names: Collection[str], reason: str) -> None:
-    """Raise ValueError with the reason if the user has set any of the named parameters."""
+    """Raise UserError with the reason if the user has set any of the named parameters."""
     flags = given_options(context, names)
     if flags:
         raise UserError(f"{', '.join(flags)}: {reason}")

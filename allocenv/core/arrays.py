@@ -85,7 +85,7 @@ def copy_arrays(state: State) -> dict[str, Array]:
 
 
 def load_arrays(state: State, saved: dict[str, Array]) -> None:
-    """Load the result of `copy_arrays` into the state, in place. Raises ValueError if fields or shapes differ."""
+    """Load the result of `copy_arrays` into the state, in place. Raises UserError if fields or shapes differ."""
     arrays = dict(named_arrays(state))
     if arrays.keys() != saved.keys():
         differing = sorted(arrays.keys() ^ saved.keys())

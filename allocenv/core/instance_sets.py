@@ -59,7 +59,7 @@ def bare_name(name: str, version: int) -> str:
     """Return the name of a set without its version.
 
     Raises:
-        ValueError: the name specifies a version other than the installed `version`.
+        UserError: the name specifies a version other than the installed `version`.
     """
     match = _VERSIONED_NAME.fullmatch(name)
     if match is None:
@@ -71,5 +71,5 @@ def bare_name(name: str, version: int) -> str:
 
 
 def full_name(name: str, version: int) -> str:
-    """Return the name of a set with its version. Raises ValueError as `bare_name` does."""
+    """Return the name of a set with its version. Raises UserError as `bare_name` does."""
     return f"{bare_name(name, version)}-v{version}"

@@ -8,7 +8,7 @@ from allocenv.core.problem import Problem
 
 
 def with_interface(problem: Any, interface: Mapping[str, object]) -> Problem:
-    """Return the problem with these values of its `interface_params`. Raises ValueError if it rejects them."""
+    """Return the problem with these values of its `interface_params`. Raises UserError if it rejects them."""
     is_same = all(getattr(problem, name) == value for name, value in interface.items())
     result: Problem = problem if is_same else replace(problem, **interface)
     return result

@@ -216,7 +216,7 @@ class Problem(Immutable, ABC, Generic[StateT, InstanceT]):
         What a set holds depends only on the problem's parameters.
 
         Raises:
-            ValueError: there is no set with this name.
+            UserError: there is no set with this name.
         """
         if name == TEST:
             return sample_set(TEST, self.sample_instance, TEST_SEED)

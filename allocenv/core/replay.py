@@ -28,7 +28,7 @@ def replay(problem: Problem, instance: Instance, actions: IntArray) -> Replay:
     """Apply the actions [n, 2] in order, starting from the instance.
 
     Raises:
-        ValueError: the problem's `cost` is NaN at some point.
+        UserError: the problem's `cost` is NaN at some point.
     """
     batch = Batch(problem, 1)
     batch.load([instance])

@@ -11,7 +11,7 @@ Size: TypeAlias = int | tuple[int, ...]  # as a user gives it: a number, or (low
 
 
 def as_range(name: str, size: Size) -> Range:
-    """Return the value of the parameter `n_NAME` as a range. Raises ValueError if it is malformed."""
+    """Return the value of the parameter `n_NAME` as a range. Raises UserError if it is malformed."""
     ends = (size, size) if isinstance(size, int) else tuple(size)
     if len(ends) != 2 or not all(isinstance(end, int) for end in ends):
         raise UserError(f"Expected n_{name} to be a number or a (low, high) pair, got {size!r}.")

@@ -38,7 +38,7 @@ def select_datasets(names: Sequence[str]) -> dict[str, Dataset]:
     problems. A problem name does not select data sets that have an `opt_in_reason`.
 
     Raises:
-        ValueError: a name matches no data set.
+        UserError: a name matches no data set.
     """
     selected_keys = set()
     for name in names or {dataset.problem for dataset in DATASETS.values()}:
@@ -57,7 +57,7 @@ def get_datasets(names: Sequence[str], mirror: str | None = None) -> bool:
         mirror: a base URL to use instead of GitHub; see `download`.
 
     Raises:
-        ValueError: a name is unknown, or the data folder cannot be created or written.
+        UserError: a name is unknown, or the data folder cannot be created or written.
         HostError: the host cannot be reached, or is rate-limiting requests.
     """
     datasets = select_datasets(names)

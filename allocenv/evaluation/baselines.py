@@ -42,7 +42,7 @@ def choose_baselines(problem: Problem, available: Mapping[str, SolverSpec], agai
     """Return the names that `against` stands for: a comma-separated list that may include `main`, or `all`.
 
     Raises:
-        ValueError: a name is unknown, or its method does not suit the problem's parameters.
+        UserError: a name is unknown, or its method does not suit the problem's parameters.
     """
     names = []
     for name in map(str.strip, against.split(",")):
@@ -88,7 +88,7 @@ def _main_baselines(problem: Problem, available: Mapping[str, SolverSpec]) -> li
 
 
 def _validate_parameters_suit(problem: Problem, name: str) -> None:
-    """Raise ValueError if this is the name of a method that needs other problem parameters."""
+    """Raise UserError if this is the name of a method that needs other problem parameters."""
     if params := spec_of(problem).solver_requirements.get(name) or needed_params(name, problem):
         raise ArgumentError(f"`against`: {name} needs the problem parameters {', '.join(format_assignments(params))}.")
 

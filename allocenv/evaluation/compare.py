@@ -50,7 +50,7 @@ def compare_folders(
         latex: an optional output path for the evaluation tables as LaTeX.
 
     Raises:
-        ValueError: no folder can be read, or the reference is not among the methods.
+        UserError: no folder can be read, or the reference is not among the methods.
     """
     contents = _read_folders(folders)
     if not (contents.evaluations or contents.runs or contents.searches):

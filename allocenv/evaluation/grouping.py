@@ -19,7 +19,7 @@ def load_agent_groups(agents: object) -> dict[str, list[Agent]]:
             grouped by config. Alternatively, a mapping from row names to any of the above.
 
     Raises:
-        ValueError: an agent cannot be loaded, or the agents in a named group are not distinct seeds of one config.
+        UserError: an agent cannot be loaded, or the agents in a named group are not distinct seeds of one config.
     """
     if isinstance(agents, Mapping):
         return {str(name): _load_named_group(name, _flatten(sources)) for name, sources in agents.items()}

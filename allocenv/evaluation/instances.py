@@ -40,7 +40,7 @@ def with_room_for(problem: Problem, instances: Sequence[Instance]) -> Problem:
 
 
 def validate_params_used(problem: Problem, params: Mapping[str, Any], set_name: str) -> None:
-    """Raise ValueError if one of the parameters that the user gave has no effect on this instance set."""
+    """Raise UserError if one of the parameters that the user gave has no effect on this instance set."""
     for name, value in params.items():
         if name not in problem.sampling_params or value == set_name:
             continue

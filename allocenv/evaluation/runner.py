@@ -121,7 +121,7 @@ def run_benchmark(
     """Run a benchmark of one round on this machine. `Benchmark` and its `run` describe the arguments.
 
     Raises:
-        ValueError: several processes on a system that cannot fork.
+        UserError: several processes on a system that cannot fork.
     """
     only_round = {name: method if isinstance(method, Method) else Method([method]) for name, method in methods.items()}
     benchmark = Benchmark(problem, list(instances), [only_round])

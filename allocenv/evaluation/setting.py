@@ -40,7 +40,7 @@ def choose_setting(
     """Resolve the arguments of `allocenv.evaluate` into a setting.
 
     Raises:
-        ValueError: an unknown problem, parameter or instance set, or a parameter that would have no effect.
+        UserError: an unknown problem, parameter or instance set, or a parameter that would have no effect.
     """
     agents = [agent for group in agent_groups.values() for agent in group]
     problem_class = PROBLEMS.find(problem) if isinstance(problem, str) else type(problem)
@@ -88,7 +88,7 @@ def choose_setting(
 
 
 def problem_for(agent: Agent, problem: Problem) -> Problem:
-    """Return the problem as the agent observes it and acts in it. Raises ValueError if the problem rules that out."""
+    """Return the problem as the agent observes it and acts in it. Raises UserError if the problem rules that out."""
     interface = agent.interface(type(problem))
     try:
         return with_interface(problem, interface)

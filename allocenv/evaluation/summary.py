@@ -108,7 +108,7 @@ def choose_reference(results: Results, requested: str | None = None) -> str:
     non-oracle method.
 
     Raises:
-        ValueError: the requested method is not among the results.
+        UserError: the requested method is not among the results.
     """
     if requested is not None:
         validate_reference(requested, results.methods)
@@ -124,7 +124,7 @@ def choose_reference(results: Results, requested: str | None = None) -> str:
 
 
 def validate_reference(reference: str | None, methods: Sequence[str]) -> None:
-    """Raise ValueError unless the reference is None or one of the methods."""
+    """Raise UserError unless the reference is None or one of the methods."""
     if reference is not None and reference not in methods:
         raise ArgumentError(f"`reference`: expected one of {', '.join(methods)}, got {reference!r}.")
 

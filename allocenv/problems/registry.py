@@ -102,7 +102,7 @@ class _ProblemClasses(Mapping[str, type[Problem]]):
         """Return the problem class for a user-supplied name.
 
         Raises:
-            ValueError: the name is unknown, or the class cannot be imported or is not a problem.
+            UserError: the name is unknown, or the class cannot be imported or is not a problem.
         """
         if name not in self:
             hint = did_you_mean(name, REGISTRY)
@@ -114,7 +114,7 @@ PROBLEMS = _ProblemClasses()
 
 
 def make_problem(name: str, **params: Any) -> Problem:
-    """Create the named problem with the given parameters. Raises ValueError for an unknown name."""
+    """Create the named problem with the given parameters. Raises UserError for an unknown name."""
     return PROBLEMS.find(name)(**params)
 
 
@@ -191,7 +191,7 @@ def _plugin_class_paths() -> dict[str, str]:
 
 
 def _import_user_problem(class_path: str) -> type[Problem]:
-    """Import a user-defined problem class. Raises ValueError unless it is a complete problem."""
+    """Import a user-defined problem class. Raises UserError unless it is a complete problem."""
     imported = import_object(class_path)
     if not (isinstance(imported, type) and issubclass(imported, Problem)):
         raise UserError(f"{class_path}: expected a subclass of allocenv.Problem, got {imported!r}.")

@@ -20,7 +20,7 @@ def is_import_path(text: str) -> bool:
 
 
 def require(module: str, extra: str, purpose: str) -> None:
-    """Raise ValueError, with the command that installs it, if an optional package is missing.
+    """Raise UserError, with the command that installs it, if an optional package is missing.
 
     Args:
         module: the package's import name, such as `optuna`.
@@ -35,7 +35,7 @@ def import_object(path: str) -> Any:
     """Return the object `module:name`. The module may be a file in the working directory.
 
     Raises:
-        ValueError: there is no such module or name.
+        UserError: there is no such module or name.
     """
     if not is_import_path(path):
         raise UserError(f"{path}: expected module:name, such as my_file:MyClass.")
@@ -67,7 +67,7 @@ def import_subclass(path: str, *bases: type) -> Any:
     The check keeps a config file from calling an arbitrary function with arguments of its choice.
 
     Raises:
-        ValueError: the object cannot be imported, or is not such a subclass.
+        UserError: the object cannot be imported, or is not such a subclass.
     """
     imported = import_object(path)
     if not (isinstance(imported, type) and issubclass(imported, bases)):

@@ -185,6 +185,6 @@ def visible_entries(folder: Path) -> list[Path]:
 
 
 def validate_folder(out: Path) -> None:
-    """Raise ValueError if the option --out names a file. Call this before a long run starts."""
+    """Raise UserError if the option --out names a file. Call this before a long run starts."""
     if out.exists() and not out.is_dir():
         raise UserError(f"--out: expected a folder, got {out}, which is a file.")

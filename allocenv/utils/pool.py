@@ -62,7 +62,7 @@ def run_tasks(pool: Pool, tasks: Sequence[Task]) -> Iterator[dict[Task, TaskResu
     """Run all tasks, and yield the results of one or more chunks whenever these finish, in no particular order.
 
     Raises:
-        ValueError: a worker died and was not replaced. Exceptions raised by the tasks are propagated.
+        UserError: a worker died and was not replaced. Exceptions raised by the tasks are propagated.
     """
     waiting_tasks = deque(tasks)
     running_chunks: dict[Future[ChunkResult], list[Task]] = {}
@@ -106,7 +106,7 @@ def local_pool(work: Work, processes: int = 1) -> Iterator[Pool]:
     """Open a pool that runs in this process or in forks of it. Forks inherit `work`, so it need not be picklable.
 
     Raises:
-        ValueError: several processes on a system that cannot fork, or one of them died.
+        UserError: several processes on a system that cannot fork, or one of them died.
     """
     if processes == 1:
         yield _InProcessPool(work)

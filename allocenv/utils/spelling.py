@@ -23,7 +23,7 @@ def parse_names(text: str, known: Iterable[str], option: str) -> tuple[str, ...]
     """Return the unique names in a comma-separated list, or all known names for `all`.
 
     Raises:
-        ValueError: a name is unknown, or there is none. The message begins with `option`.
+        UserError: a name is unknown, or there is none. The message begins with `option`.
     """
     known = tuple(known)
     names = tuple(dict.fromkeys(name.strip() for name in text.split(",") if name.strip()))

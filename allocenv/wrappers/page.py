@@ -37,7 +37,7 @@ def environment_page(name: str, picture: str | None = None) -> str:
         picture: the URL of an image to show below the description.
 
     Raises:
-        ValueError: the problem is unknown, or its docstring lacks a section.
+        UserError: the problem is unknown, or its docstring lacks a section.
     """
     problem_class = PROBLEMS.find(name)
     problem = problem_class()

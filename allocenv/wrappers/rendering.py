@@ -17,7 +17,7 @@ _CLEAR_SCREEN = "\x1b[H\x1b[2J"
 
 
 def validate_render_mode(mode: str | None, supported: Sequence[str]) -> None:
-    """Raise ValueError unless the mode is None or supported."""
+    """Raise UserError unless the mode is None or supported."""
     if mode is not None and mode not in supported:
         raise UserError(f"Expected render_mode None or one of {', '.join(supported)}, got {mode!r}.")
 

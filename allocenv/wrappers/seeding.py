@@ -19,7 +19,7 @@ def row_generators(seeds: Seeds, n_rows: int) -> list[np.random.Generator | None
     for each row, which then starts like a single environment with that seed.
 
     Raises:
-        ValueError: the number of seeds is wrong, or a seed is not a non-negative integer.
+        UserError: the number of seeds is wrong, or a seed is not a non-negative integer.
     """
     if seeds is None:
         return [None] * n_rows
@@ -42,7 +42,7 @@ def batch_seed(seeds: Seeds) -> int | None:
 
 
 def validate_seed(seed: object) -> int:
-    """Return the seed as an int. Raises ValueError unless it is a non-negative integer."""
+    """Return the seed as an int. Raises UserError unless it is a non-negative integer."""
     message = f"Expected a seed that is a non-negative integer, got {seed!r}."
     try:
         value = operator.index(cast(SupportsIndex, seed))

@@ -225,7 +225,7 @@ def make(
         params: the problem's parameters, if it is given by name; `allocenv list PROBLEM` shows them.
 
     Raises:
-        ValueError: the problem or render mode is unknown, or a parameter is invalid.
+        UserError: the problem or render mode is unknown, or a parameter is invalid.
     """
     problem = as_problem(problem, params)
     env_class = TwoStepEnv if is_two_step(problem, two_step) else AllocEnv
@@ -233,7 +233,7 @@ def make(
 
 
 def _instance_option(options: dict[str, Any]) -> Instance | None:
-    """Return the `instance` reset option, if given. Raises ValueError for any other option."""
+    """Return the `instance` reset option, if given. Raises UserError for any other option."""
     unknown_options = sorted(options.keys() - {"instance"})
     if unknown_options:
         raise UserError(f"Expected only the reset option 'instance', got {', '.join(unknown_options)}.")

@@ -67,7 +67,7 @@ def generate_command(
 
 
 def _load_rules(agent_sources: Sequence[str], samples: str) -> "dict[str, Rule]":
-    """Return the rule of each agent by name. Raises ValueError if an agent is no rule, or knows these questions."""
+    """Return the rule of each agent by name. Raises UserError if an agent is no rule, or knows these questions."""
     import allocenv
     from allocenv.problems.voting.problem import Voting
     from allocenv.problems.voting.samples import as_one_batch

@@ -265,7 +265,7 @@ class Missions(Problem[State, MissionInstance]):
 
 
 def _size_range(name: str, size: int | tuple[int, ...] | None) -> Range | None:
-    """Return the range that the parameter `n_NAME` gives. Raises ValueError if it is malformed or out of range."""
+    """Return the range that the parameter `n_NAME` gives. Raises UserError if it is malformed or out of range."""
     if size is None:
         return None
 

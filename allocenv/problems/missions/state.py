@@ -118,7 +118,7 @@ class State(NamedTuple):
 
 
 def empty_state(n_rows: int, shape: Shape, n_teams: int) -> State:
-    """Return a state with room for `n_rows` missions of this shape. Raises ValueError if it would be too large."""
+    """Return a state with room for `n_rows` missions of this shape. Raises UserError if it would be too large."""
     n_places = shape.tasks + shape.entities
     n_bytes = n_rows * n_places * shape.tasks * np.dtype(np.float64).itemsize
     if n_bytes > MAX_TRAVEL_BYTES:

@@ -78,7 +78,7 @@ class Objective:
         """Parse `cpu:16`, `cpu:64x2` (double-NUMA), `empty`, `balance`, `pending` or `0.7*cpu:16 + 0.3*memory:64`.
 
         Raises:
-            ValueError: the text has another form, or a number in it is out of range.
+            UserError: the text has another form, or a number in it is out of range.
         """
         if text.strip() == "pending":
             return cls((), pending=True)
@@ -175,7 +175,7 @@ def compile_rules(
     of weight 0, for DEFAULT_CHUNK units of the first resource.
 
     Raises:
-        ValueError: the machines lack a resource that the objective needs, or a chunk is too small or too large.
+        UserError: the machines lack a resource that the objective needs, or a chunk is too small or too large.
     """
     if objective.pending:
         objective = Objective(_pending_terms(host_resources))

@@ -101,7 +101,7 @@ class VM(Problem[Episode, Cluster]):
             raise UserError(f"Expected max_moves from 1 to {MAX_MOVES}, got {self.max_moves}.")
         if not 1 <= self.n_pms <= MAX_PMS:
             raise UserError(f"Expected n_pms from 1 to {MAX_PMS}, got {self.n_pms}.")
-        Objective.parse(self.objective)  # raises ValueError if it is malformed
+        Objective.parse(self.objective)  # raises UserError if it is malformed
         if self.goal is not None and not np.isfinite(self.goal):
             raise UserError(f"Expected a finite goal, got {self.goal}.")
         if not 0 <= self.move_price <= MAX_COST:

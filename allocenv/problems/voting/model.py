@@ -71,7 +71,7 @@ def empty_state(n_rows: int, n_questions: int, max_samples: int) -> State:
 
 
 def reset_row(state: State, row: int, instance: Questions, selection: Selection) -> None:
-    """Start an episode in one row. Raises ValueError if the instance is too large."""
+    """Start an episode in one row. Raises UserError if the instance is too large."""
     samples = instance.samples
     if instance.budget > MAX_BUDGET:
         raise UserError(f"Expected a budget of at most {MAX_BUDGET:,} tokens, got {instance.budget:,}.")

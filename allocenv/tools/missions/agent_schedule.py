@@ -17,7 +17,7 @@ def schedule_with(agent: Agent, routing: Routing, seconds: float, seed: int) -> 
     """Return the schedule of the best episode that the agent plays within the time limit.
 
     Raises:
-        ValueError: the agent does not fit the problem, or its episode is not a valid plan.
+        UserError: the agent does not fit the problem, or its episode is not a valid plan.
     """
     instance = MissionInstance(routing)
     problem = Missions(source=(instance,))

@@ -81,7 +81,7 @@ def plan_missions(
         on_progress: a function that is called with a line of text when the search starts.
 
     Raises:
-        ValueError: an option is invalid, or (InputError) a file is missing or invalid.
+        UserError: an option is invalid, or (InputError) a file is missing or invalid.
     """
     source = os.fspath(input)
     end_of_day = None if horizon is None else parse_time("options", "--horizon", horizon)

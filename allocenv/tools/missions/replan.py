@@ -24,7 +24,7 @@ def replan(mission: RoutingMission, request: ReplanRequest, source: str, seconds
 
     Raises:
         InputError: the current plan cannot be read, or the mission is missing an entity or task that has started.
-        ValueError: an absent entity does not exist.
+        UserError: an absent entity does not exist.
     """
     for name in request.absent:
         if name not in mission.entity_index:

@@ -63,7 +63,7 @@ def check_vm(
         export: the style of migration commands to write to `out`, if any.
 
     Raises:
-        ValueError: an option is invalid, or (InputError) a file is invalid or describes another cluster.
+        UserError: an option is invalid, or (InputError) a file is invalid or describes another cluster.
     """
     if out is not None:
         validate_folder(Path(out))

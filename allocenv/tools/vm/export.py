@@ -41,7 +41,7 @@ def export_commands(plan: Plan, style: str) -> str:
     """Return the plan as text in the given style, wave by wave.
 
     Raises:
-        ValueError: the style is not one of `STYLES`, or does not match the plan's system or its names.
+        UserError: the style is not one of `STYLES`, or does not match the plan's system or its names.
     """
     validate_style(style, plan.format)
     title = f"# {one_line(plan.objective)}: {plan.before:.4f} -> {plan.after:.4f} with {len(plan.moves)} moves"
@@ -49,7 +49,7 @@ def export_commands(plan: Plan, style: str) -> str:
 
 
 def validate_style(style: str, format: str = "") -> None:
-    """Raise ValueError unless the style exists and suits this snapshot format (empty if unknown)."""
+    """Raise UserError unless the style exists and suits this snapshot format (empty if unknown)."""
     if style not in STYLES:
         raise UserError(f"--export: expected one of {', '.join(STYLES)}, got {style!r}.")
 

@@ -61,7 +61,7 @@ def suggest_chunk(cluster: Cluster) -> str | None:
 
 
 def validate_chunks(cluster: Cluster, objective: str, rules: Rules) -> None:
-    """Raise ValueError if a chunk of the objective fits on no machine, even without VMs."""
+    """Raise UserError if a chunk of the objective fits on no machine, even without VMs."""
     for i, term in enumerate(Objective.parse(objective).terms):
         capacities = cluster.capacity[term_rows(rules, i)]
         largest = int(capacities[:, cluster.active].max(initial=0))
@@ -76,7 +76,7 @@ def goal_value(cluster: Cluster, objective: str, goal: float) -> float:
     """Return the objective value to reach. For `empty`, `goal` is a fraction (below 1) or number of machines to empty.
 
     Raises:
-        ValueError: a goal for `pending`, or no machine to empty.
+        UserError: a goal for `pending`, or no machine to empty.
     """
     if objective == "pending":
         raise UserError("--goal: expected an --objective with a value to reach, such as empty, not pending.")

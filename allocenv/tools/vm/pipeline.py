@@ -66,7 +66,7 @@ def plan_vm(
         on_progress: a function that is called with a line of text when the search starts and whenever it improves.
 
     Raises:
-        ValueError: an option is invalid, or (InputError) the snapshot is missing or invalid.
+        UserError: an option is invalid, or (InputError) the snapshot is missing or invalid.
     """
     folder = None if out is None else Path(out)
     room = repeated_option(room)

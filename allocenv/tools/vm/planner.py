@@ -96,7 +96,7 @@ def plan_snapshot(
         listener: a function called with the problem and the objective value at every improvement.
 
     Raises:
-        ValueError: the objective does not apply to this cluster, or a named machine is not in it.
+        UserError: the objective does not apply to this cluster, or a named machine is not in it.
     """
     start_time = perf_counter()
     drain_pms = _resolve_machines(snapshot, drain_pms, "--drain")
@@ -274,7 +274,7 @@ def _with_late_repairs(
 
 
 def _resolve_machines(snapshot: Cluster, names: Sequence[str], option: str) -> list[str]:
-    """Return the ids of the machines that an option names. Raises ValueError for an unknown one."""
+    """Return the ids of the machines that an option names. Raises UserError for an unknown one."""
     machines = resolve_machine_names(names, snapshot.pm_ids)
     if unknown := set(machines).difference(snapshot.pm_ids):
         examples = ", ".join(snapshot.pm_ids[:5]) + (", ..." if snapshot.n_pms > 5 else "")

@@ -88,7 +88,7 @@ def request_room(snapshot: Cluster, sizes: Sequence[str]) -> Cluster:
     Plans for `pending` then make room for these VMs only, and ignore those that were waiting already.
 
     Raises:
-        ValueError: a size is malformed, or names a resource that the machines do not have.
+        UserError: a size is malformed, or names a resource that the machines do not have.
     """
     vms = [_vm_of_size(snapshot, size) for size in sizes]
     if len(vms) > 1:

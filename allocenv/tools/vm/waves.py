@@ -28,7 +28,7 @@ def assign_waves(
         host_cap: the maximum number of transfers into and out of one host per wave.
 
     Raises:
-        ValueError: a cap below 1.
+        UserError: a cap below 1.
     """
     if wave_cap < 1 or host_cap < 1:
         raise UserError(f"Expected caps of at least 1, got {wave_cap} per wave and {host_cap} per host.")

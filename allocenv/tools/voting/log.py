@@ -33,7 +33,7 @@ class SampleLog:
 
     @contextmanager
     def locked(self) -> Iterator[None]:
-        """Keep other processes from using the log. Raises ValueError if one already does."""
+        """Keep other processes from using the log. Raises UserError if one already does."""
         lock = FileLock(self.path.with_name(f".{self.path.name}.lock"))
         with writing(self.path):
             self.path.parent.mkdir(parents=True, exist_ok=True)

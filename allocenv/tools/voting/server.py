@@ -70,7 +70,7 @@ class ServerSampler:
         """Return one sample.
 
         Raises:
-            ValueError: the server has rejected this request.
+            UserError: the server has rejected this request.
             ConnectionError: the server has failed every attempt, or its response is not a usable chat completion.
         """
         completion = self._request_in_dialect(text, max_tokens)

@@ -103,7 +103,7 @@ def vote(
         on_progress: called after each sample with a description and the spent fraction of the budget.
 
     Raises:
-        ValueError: an argument is invalid, or the log is damaged, in use, or belongs to another run.
+        UserError: an argument is invalid, or the log is damaged, in use, or belongs to another run.
         ConnectionError: three requests in a row have failed despite their retries, or all questions have failed.
     """
     question_list = as_questions(questions)

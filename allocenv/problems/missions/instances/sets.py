@@ -25,7 +25,7 @@ def named_set(name: str) -> Iterator[tuple[str, MissionInstance]]:
     """Yield the label and the mission of each member of a set that does not depend on the problem's parameters.
 
     Raises:
-        ValueError: there is no set of this name, or its data is missing.
+        UserError: there is no set of this name, or its data is missing.
     """
     if name == "technicians":
         return sample_set(name, MissionGenerator("technicians").sample, HELD_OUT_SEED + 1, N_TECHNICIANS)

@@ -31,7 +31,7 @@ def plan_routing(
         start: a valid schedule to start from. The result is at least as good.
 
     Raises:
-        ValueError: the time limit is not positive.
+        UserError: the time limit is not positive.
     """
     if not seconds > 0:
         raise UserError(f"Expected a positive time limit, got {seconds} s.")

@@ -41,7 +41,7 @@ def pretrained_weights() -> Array:
 
 
 def from_tensors(tensors: Mapping[str, Array]) -> Array:
-    """Return the weight table in a file's tensors. Raises ValueError if there is none, or if it is not finite."""
+    """Return the weight table in a file's tensors. Raises UserError if there is none, or if it is not finite."""
     weights = np.array(tensors.get(TENSOR_NAME, ()), np.float64)
     if weights.shape != WEIGHTS_SHAPE or not np.isfinite(weights).all():
         raise UserError(f"Expected a tensor `{TENSOR_NAME}` of finite numbers with the shape {WEIGHTS_SHAPE}.")

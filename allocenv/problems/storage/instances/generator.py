@@ -49,7 +49,7 @@ def generate(workload: str | Workload, rng: np.random.Generator) -> Trace:
     """Return a synthetic trace with the statistics of a workload, given directly or by preset name.
 
     Raises:
-        ValueError: the preset is unknown.
+        UserError: the preset is unknown.
     """
     if isinstance(workload, str):
         if workload not in PRESETS:

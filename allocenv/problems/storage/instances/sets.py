@@ -94,14 +94,14 @@ def replay_of(trace: Trace) -> Window:
     """Return the instance in which a policy serves the whole trace, and is measured on its second half.
 
     Raises:
-        ValueError: the trace is too short.
+        UserError: the trace is too short.
     """
     validate_length(trace)
     return Window(trace, 0, len(trace), is_replay=True)
 
 
 def validate_length(trace: Trace) -> None:
-    """Raise ValueError if the trace is too short to be split into halves."""
+    """Raise UserError if the trace is too short to be split into halves."""
     if len(trace) < MIN_REPLAY_REQUESTS:
         raise UserError(
             f"{trace.name}: found {len(trace)} requests, expected at least {MIN_REPLAY_REQUESTS}: the trace is too "

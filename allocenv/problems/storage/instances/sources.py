@@ -44,7 +44,8 @@ def find_trace(name: str, seed: int = 0) -> Trace:
     """Load a trace from `known_traces`, or from a file. `seed` affects only synthetic traces.
 
     Raises:
-        ValueError: the name is neither known nor a file, or the real trace has not been downloaded.
+        UserError: the name is neither known nor a file.
+        MissingData: the real trace has not been downloaded.
         InputError: the file is invalid.
     """
     if name in known_traces():
@@ -88,7 +89,7 @@ class TraceOptions:
         """Read the trace. `reading_notes` describes the result.
 
         Raises:
-            ValueError: the name is neither a file nor a known trace.
+            UserError: the name is neither a file nor a known trace.
             InputError: the file is invalid.
         """
         if not Path(self.name).exists():

@@ -84,7 +84,7 @@ def parse_columns(description: str, names: Sequence[str] = (), reject_extra_fiel
         reject_extra_fields: whether a line with more fields than columns is invalid.
 
     Raises:
-        ValueError: the description is invalid, or lacks the offset or the size.
+        UserError: the description is invalid, or lacks the offset or the size.
     """
     entries = [_parse_entry(entry.strip()) for entry in description.split(",")]
     roles = tuple(role for role, _ in entries)
@@ -122,7 +122,7 @@ def parse_columns(description: str, names: Sequence[str] = (), reject_extra_fiel
 
 
 def _parse_entry(entry: str) -> tuple[str, str]:
-    """Split an entry such as `offset:512` into its role and argument. Raises ValueError if it is invalid."""
+    """Split an entry such as `offset:512` into its role and argument. Raises UserError if it is invalid."""
     if entry in ("", SKIPPED):
         return SKIPPED, ""
     if entry in ("op", "offset", "size", "volume"):

@@ -73,7 +73,7 @@ def read_layout(name: str, path: str, limit: int | None, errors: ErrorLog) -> Fi
         errors: the log that invalid lines are reported to.
 
     Raises:
-        ValueError: the file does not match the layout.
+        UserError: the file does not match the layout.
     """
     layout, header_lines = _find_header(path)
     if layout is None:

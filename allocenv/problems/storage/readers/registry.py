@@ -91,7 +91,7 @@ def read_requests(
         columns: a description of a text file's columns, in place of a format; see `columns.py`.
 
     Raises:
-        ValueError: the options are invalid.
+        UserError: the options are invalid.
         InputError: the file is invalid.
     """
     if max_requests is not None and max_requests < 1:

@@ -62,7 +62,7 @@ def columns_for_file(path: str, description: str, header_lines: int = 0, require
         require_all_columns: whether to reject a file that has more or fewer columns than the description.
 
     Raises:
-        ValueError: the description is invalid, lacks the offset or the size, or does not fit the file.
+        UserError: the description is invalid, lacks the offset or the size, or does not fit the file.
     """
     columns = parse_columns(description)
     numeric_columns = [columns.roles.index("offset"), columns.roles.index("size")]
@@ -122,7 +122,7 @@ def _find_separator(line: str) -> str:
 
 
 def _validate_codes(path: str, description: str, columns: Columns, sample: LineSample) -> None:
-    """Raise ValueError if the user's read and write codes do not match the sampled rows."""
+    """Raise UserError if the user's read and write codes do not match the sampled rows."""
     index = columns.roles.index("op")
     codes = {pack_code(row[index]): row[index] for row in sample.rows if index < len(row)}
     unknown_codes = codes.keys() - columns.operations.keys()

@@ -50,7 +50,7 @@ def write_trace(trace: Trace, path: str | os.PathLike[str], format: str) -> tupl
     The file is compressed if its name ends with .gz, .xz or .zst.
 
     Raises:
-        ValueError: the format is unknown, or the trace has numbers that the format cannot hold.
+        UserError: the format is unknown, or the trace has numbers that the format cannot hold.
     """
     validate_format(format, "format")
     writer = WRITERS[format]
@@ -84,7 +84,7 @@ def write_trace(trace: Trace, path: str | os.PathLike[str], format: str) -> tupl
 
 
 def validate_format(name: str, option: str) -> None:
-    """Raise ValueError, mentioning `option`, unless the format `name` can be written."""
+    """Raise UserError, mentioning `option`, unless the format `name` can be written."""
     if name not in WRITERS:
         raise UserError(f"{option}: expected one of {', '.join(WRITERS)}, got {name!r}.")
 

@@ -135,7 +135,7 @@ def find_devices(text: str) -> tuple[Device, ...]:
     Each name is a key of `DEVICES`, or a file written by `allocenv data fit-device`.
 
     Raises:
-        ValueError: a name is unknown, or there are too few or too many devices.
+        UserError: a name is unknown, or there are too few or too many devices.
         InputError: a device file is invalid.
     """
     names = [name.strip() for name in text.replace(",", "&").split("&")]
@@ -148,7 +148,7 @@ def find_devices(text: str) -> tuple[Device, ...]:
 
 
 def validate_device_count(n_devices: int) -> None:
-    """Raise ValueError unless a system can have this many devices."""
+    """Raise UserError unless a system can have this many devices."""
     if not MIN_DEVICES <= n_devices <= MAX_DEVICES:
         raise UserError(f"Expected {MIN_DEVICES} to {MAX_DEVICES} devices, got {n_devices}.")
 

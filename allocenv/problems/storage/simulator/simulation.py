@@ -109,7 +109,7 @@ class Simulation:
             n_requests: the number of requests to serve; None for all remaining ones.
 
         Raises:
-            ValueError: the policy needs tiers, but the system is a cache.
+            UserError: the policy needs tiers, but the system is a cache.
         """
         if self.system.kind == "cache" and getattr(policy, "tiers_only", False):
             raise UserError(f"Expected a system of tiers for {type(policy).__name__}, got a cache.")

@@ -115,7 +115,7 @@ class System:
             options: the other fields of `System`.
 
         Raises:
-            ValueError: a device is unknown, or an option is invalid.
+            UserError: a device is unknown, or an option is invalid.
         """
         models = find_devices(devices)
         if shares is None:
@@ -157,7 +157,7 @@ class System:
         """Return the rules of this system for a trace.
 
         Raises:
-            ValueError: the loop is open, but the trace has no timestamps.
+            UserError: the loop is open, but the trace has no timestamps.
         """
         if self.loop == "open" and not trace.timed:
             raise UserError(
@@ -204,7 +204,7 @@ def parse_capacities(text: str | None, option: str = "--fast") -> tuple[float, .
     """Parse capacities: fractions such as `0.05,0.1`, or sizes such as `64GiB`, which are returned in bytes.
 
     Raises:
-        ValueError: a capacity is neither a fraction nor a size.
+        UserError: a capacity is neither a fraction nor a size.
     """
     if text is None:
         return None

@@ -68,7 +68,7 @@ class Trace(Immutable):
             page_bytes: the size of a page. A request that touches a part of a page counts as touching all of it.
 
         Raises:
-            ValueError: there is no request, times decrease, an offset is negative, or a size is below 1.
+            UserError: there is no request, times decrease, an offset is negative, or a size is below 1.
         """
         offset = np.asarray(offset, np.int64)
         size = np.asarray(size, np.int64)

@@ -42,7 +42,7 @@ class ReplayPolicy(SimulatedPolicy):
     reads_ahead: bool = False
 
     def simulate(self, problem: Storage, window: Window) -> Measurement:
-        """Serve the window and measure its second half. Raises ValueError if it is a training window."""
+        """Serve the window and measure its second half. Raises UserError if it is a training window."""
         if not window.is_replay:
             raise UserError("Expected a replay of a trace, got a training window. Use `instances.sets.replay_of`.")
 

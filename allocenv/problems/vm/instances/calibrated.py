@@ -108,7 +108,7 @@ def churned_cluster(base: Cluster, rng: np.random.Generator) -> Cluster:
     are named `new_0`, `new_1` and so on; they are movable, cost 1 and belong to no group.
 
     Raises:
-        ValueError: no attempt came near the target rate.
+        UserError: no attempt came near the target rate.
     """
     churn = Churn()
     cluster, rate = _churn_to_target(base, base.shape_of, churn, CHURN_ATTEMPTS, rng)

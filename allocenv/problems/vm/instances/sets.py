@@ -105,7 +105,7 @@ def named_set(name: str) -> Iterator[tuple[str, Cluster]]:
     """Yield the label and the cluster of each member of one of the INSTANCE_SETS.
 
     Raises:
-        ValueError: the name is unknown, or the real data is missing.
+        UserError: the name is unknown, or the real data is missing.
     """
     if name not in INSTANCE_SETS:
         raise unknown_set(name, [*SAMPLED_SETS, *INSTANCE_SETS])

@@ -98,7 +98,7 @@ def find_source(name: str, n_pms: int, places_vms: bool = False) -> Source:
         places_vms: whether the clusters should have waiting VMs, for the `pending` objective.
 
     Raises:
-        ValueError: the name is neither known nor a file, or the real data is missing.
+        UserError: the name is neither known nor a file, or the real data is missing.
     """
     if places_vms:
         return _find_pending_source(name, n_pms)

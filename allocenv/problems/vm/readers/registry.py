@@ -63,7 +63,7 @@ def read_cluster(
 
     Raises:
         InputError: the content is in none of `FORMATS`, or is invalid.
-        ValueError: an unknown name in `allow`, or `prices` or `overcommit` for a format without them.
+        UserError: an unknown name in `allow`, or `prices` or `overcommit` for a format without them.
     """
     path = Path(path)
     content = None

@@ -84,7 +84,7 @@ def build_layout(cluster: Cluster, rules: Rules) -> Layout:
     """Return the layout of the cluster in its current placement.
 
     Raises:
-        ValueError: a resource of the objective comes in more than MAX_TABLE_SIZE distinct amounts.
+        UserError: a resource of the objective comes in more than MAX_TABLE_SIZE distinct amounts.
     """
     coefficients = coefficients_of(cluster, rules)
     divisors = _common_divisors(cluster, rules)

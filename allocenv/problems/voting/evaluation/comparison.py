@@ -60,7 +60,7 @@ def compare_methods(source: str, names: str, agents: Mapping[str, Rule], selecti
         selection: the settings of the selection. Each method brings its own `selection.method`.
 
     Raises:
-        ValueError: a name is unknown, a method needs scores that the samples lack, or the file is invalid.
+        UserError: a name is unknown, a method needs scores that the samples lack, or the file is invalid.
     """
     recordings = _recordings_of(source)
     methods = {name: METHODS[name] for name in (BASELINE, *_choose_methods(source, names, recordings))}

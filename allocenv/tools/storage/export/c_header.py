@@ -41,7 +41,7 @@ def render_header(policy: str, rules: Rules, name: str = PREFIX, origin: str = "
         origin: a sentence on what the header was made for, which becomes a comment.
 
     Raises:
-        ValueError: the name is not a C identifier.
+        UserError: the name is not a C identifier.
     """
     validate_name(name)
     constants = "".join(f"#define TIER_{key} {value}\n" for key, value in _constants(policy, rules).items())
@@ -60,7 +60,7 @@ def render_header(policy: str, rules: Rules, name: str = PREFIX, origin: str = "
 
 
 def validate_name(name: str) -> None:
-    """Raise ValueError for a name that is not a C identifier."""
+    """Raise UserError for a name that is not a C identifier."""
     if not C_IDENTIFIER.fullmatch(name):
         raise UserError(f"Expected a name of up to 31 letters, digits and _, that begins with a letter, got {name!r}.")
 

@@ -63,7 +63,7 @@ class CompiledHeader:
         page_bytes: the size of one such entry.
 
     Raises:
-        ValueError: there is no C compiler, or it fails.
+        UserError: there is no C compiler, or it fails.
     """
 
     tiers_only = True

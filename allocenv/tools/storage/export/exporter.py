@@ -43,7 +43,7 @@ def choose_header(problem: Storage, trace: Trace) -> Export:
     """Compile each policy that suits the problem's system, choose one on the first half, and measure it on the second.
 
     Raises:
-        ValueError: the trace is too short, an open loop has no clock or more than two devices, or compiling fails.
+        UserError: the trace is too short, an open loop has no clock or more than two devices, or compiling fails.
     """
     system = problem.system
     replay = replay_of(trace)
@@ -80,7 +80,7 @@ def run_export(problem: Storage, trace: Trace, out: Path, name: str, force: bool
     """Print what the best header achieves, and write it as `out/name.h`.
 
     Raises:
-        ValueError: as `choose_header`; the name is invalid; or the header gains nothing and `force` is not set.
+        UserError: as `choose_header`; the name is invalid; or the header gains nothing and `force` is not set.
     """
     validate_name(name)
     validate_folder(out)

@@ -64,7 +64,7 @@ def run_fit(
     The other arguments are those of `fit_device`.
 
     Raises:
-        ValueError: the model is far from the measurements, and `force` is not set.
+        UserError: the model is far from the measurements, and `force` is not set.
         InputError: a file is invalid.
     """
     if out.suffix != ".json":

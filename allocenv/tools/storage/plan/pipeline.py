@@ -68,7 +68,7 @@ def plan_storage(
         on_progress: a function that is called before each stack with a line of text and the fraction that is done.
 
     Raises:
-        ValueError: an option is invalid, or the trace is missing, invalid or too short.
+        UserError: an option is invalid, or the trace is missing, invalid or too short.
     """
     stack_names = parse_names(comma_separated(stack), STACK_NAMES, "--stack")
     capacities = parse_capacities(None if fast is None else str(fast))
