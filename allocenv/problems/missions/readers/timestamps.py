@@ -39,7 +39,7 @@ def time_origin(file: MissionFile, horizon: float | None, travel_times: Array) -
 
     # An entity without a shift can leave early enough to be anywhere when the first task opens.
     head_start = 0.0 if all(shift_starts) else float(travel_times[travel_times < float("inf")].max(initial=0.0))
-    return max(min(starts) - head_start, 0.0)
+    return max(float(min(starts)) - head_start, 0.0)
 
 
 def counted_from(file: MissionFile, origin: float) -> MissionFile:

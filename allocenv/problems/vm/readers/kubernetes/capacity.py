@@ -67,7 +67,7 @@ class NodeCapacity:
         for key, pod in sample_pods.items():
             slots = _slots(pod, volumes, volume_resources, has_pod_limits)
             current, replacement = (to_stored_units(part, byte_steps, round_up=True) for part in requests_of(pod))
-            self._unlisted_by_key[key] = sorted(unlisted.intersection(current + replacement))
+            self._unlisted_by_key[key] = sorted(unlisted.intersection([*current, *replacement]))
             for resource in self._unlisted_by_key[key]:
                 del current[resource], replacement[resource]
             self._demands[key] = Requests(current + slots, replacement + slots)
