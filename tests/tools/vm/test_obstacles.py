@@ -103,6 +103,14 @@ def test_they_stay_under_the_default_scheduler_too(tmp_path):
     assert "chat-1 stays pending: it asks for nvidia.com/gpumem, which only a device scheduler" in str(plan)
 
 
+def test_a_request_for_none_of_a_resource_keeps_no_pod_in_place(tmp_path):
+    file = tmp_path / "cluster.json"
+    snapshot = json.loads((CASES / "repair_blocks_drain.json").read_text())
+    file.write_text(json.dumps(snapshot).replace('"requests": {', '"requests": {"nvidia.com/gpu": "0", '))
+
+    assert plan_for(file, drain="n1").is_complete
+
+
 def test_a_device_that_has_failed_is_still_a_broken_rule(tmp_path):
     snapshot = json.loads((CASES / "shared_gpus_hami.json").read_text())
     snapshot["items"][0]["status"]["allocatable"]["nvidia.com/gpu"] = "0"

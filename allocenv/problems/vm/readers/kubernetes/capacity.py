@@ -67,7 +67,7 @@ class NodeCapacity:
         for key, pod in sample_pods.items():
             slots = _slots(pod, volumes, volume_resources, has_pod_limits)
             current, replacement = (to_stored_units(part, byte_steps, round_up=True) for part in requests_of(pod))
-            self._unlisted_by_key[key] = sorted(unlisted.intersection([*current, *replacement]))
+            self._unlisted_by_key[key] = [resource for resource in unlisted if current[resource]]
             for resource in self._unlisted_by_key[key]:
                 del current[resource], replacement[resource]
             self._demands[key] = Requests(current + slots, replacement + slots)
@@ -241,15 +241,16 @@ def _demand_key(pod: Pod) -> tuple[Template, bool]:
     return pod.template, pod.node != ""
 
 
-def _unlisted_resources(pods: Iterable[Pod], allocatable: Iterable[Counter[str]]) -> set[str]:
+def _unlisted_resources(pods: Iterable[Pod], allocatable: Iterable[Counter[str]]) -> list[str]:
     """Return the extended resources that running pods request although no node lists them, such as HAMi's gpumem.
 
     A scheduler of their own accounts for these, card by card, and the kubelet ignores them. A device that has failed is
     different: its node still lists it, with the amount 0. Source: Kubernetes documentation, "Resource Management for
     Pods and Containers", cluster-level extended resources.
     """
-    requested = {resource for pod in pods if pod.node for resource in requests_of(pod).current if "/" in resource}
-    return requested.difference(*allocatable)
+    requests = [requests_of(pod).current for pod in pods if pod.node]
+    requested = {resource for amounts in requests for resource in amounts if "/" in resource and amounts[resource]}
+    return sorted(requested.difference(*allocatable))
 
 
 def _add(total: Counter[str], amounts: Mapping[str, int]) -> None:
