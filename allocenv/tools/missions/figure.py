@@ -105,6 +105,8 @@ def _draw_timeline(axes: "Axes", plan: Plan, names: Sequence[str]) -> None:
         hours_per_tick = max(round(span / (60 * TIME_TICKS)), 1)
         axes.xaxis.set_major_locator(MultipleLocator(60 * hours_per_tick))
         axes.xaxis.set_major_formatter(lambda time, _: format_time(time, as_clock_time=True))
+    else:
+        axes.ticklabel_format(axis="x", style="plain", useOffset=False)  # timestamps in full
 
     key = "thin: travelling; grey: in a team"
     if len(itineraries) > len(names):
