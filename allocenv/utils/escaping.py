@@ -13,8 +13,8 @@ from allocenv.utils.errors import printable
 _FORMULA = re.compile(r"\s*[=+\-@]|[\t\r]")
 _NUMBER = re.compile(r"[+-]?(\d+([.,]\d*)?|[.,]\d+)([eE][+-]?\d+)?")
 
-# An underscore inside a word, as in most of our names, means nothing in Markdown. Neither do brackets without a link.
-_MARKDOWN_SYNTAX = re.compile(r"[\\`*|<&$~]|(?<=\])\(|(?<![^\W_])_|_(?![^\W_])")
+# An underscore inside a word, as in most of our names, means nothing in Markdown. Neither do `p < 1` and `[0, 1]`.
+_MARKDOWN_SYNTAX = re.compile(r"[\\`*|&$~]|<(?! )|(?<=\])\(|(?<![^\W_])_|_(?![^\W_])")
 _LATEX_COMMANDS = {
     **{character: f"\\{character}" for character in "%&_#${}"},
     "\\": r"\textbackslash{}",
