@@ -44,7 +44,7 @@ def test_the_known_traces_include_real_and_synthetic_ones():
 
 
 def test_the_error_for_an_unknown_name_lists_the_known_traces():
-    with pytest.raises(ValueError, match=r"cloudphysics, w106.*got 'none'"):
+    with pytest.raises(ValueError, match=r"none: there is no such file.*cloudphysics, w106"):
         find_trace("none")
 
 
