@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from allocenv.utils.errors import ArgumentError, one_line
 from allocenv.utils.pool import ChunkResult, Job, Pool, Task, Work, run_chunk
+from allocenv.utils.process import RemoteTracebackError
 from allocenv.utils.provenance import code_fingerprint
 
 if TYPE_CHECKING:
@@ -36,7 +37,7 @@ def ray_connection(address: str | None = None, cpus: int | None = None) -> Itera
         cpus: the number of CPUs, if a local cluster is started.
 
     Raises:
-        ValueError: no cluster answers at the address.
+        UserError: no cluster answers at the address.
     """
     os.environ.setdefault("RAY_ACCEL_ENV_VAR_OVERRIDE_ON_ZERO", "0")  # so that Ray leaves CUDA_VISIBLE_DEVICES alone
     import ray
@@ -68,21 +69,21 @@ def ray_pool(job: Job, address: str | None = None, cpus: int | None = None) -> I
     """Open a pool with one worker per CPU of a cluster. `ray_connection` describes `address` and `cpus`.
 
     Raises:
-        ValueError: the cluster is unavailable or runs a different allocenv version, or a chunk exceeded `MAX_RETRIES`.
+        UserError: the cluster is unavailable or runs a different allocenv version, or a chunk exceeded `MAX_RETRIES`.
             Exceptions raised by the tasks are propagated.
     """
     with ray_connection(address, cpus) as ray:
         try:
             yield _RayPool(ray, job)
         except ray.exceptions.RayTaskError as error:
-            raise error.cause from None
+            raise error.cause from RemoteTracebackError(error.traceback_str)
         except ray.exceptions.RayError as error:
             first_line = str(error).strip().splitlines()[0]
             raise ArgumentError(f"`engine='ray'`: {one_line(first_line)}") from None
 
 
 def _validate_reachable(address: str) -> None:
-    """Raise ValueError if nothing listens at `host:port`. Ray itself would retry for minutes."""
+    """Raise UserError if nothing listens at `host:port`. Ray itself would retry for minutes."""
     host, _, port = address.rpartition(":")
     if not port.isdigit() or "//" in host:
         return  # `auto`, or the address of a Ray client

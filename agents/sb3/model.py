@@ -35,7 +35,7 @@ class SB3Model(Agent):
         normalizer: the observation statistics, if the model was trained under `VecNormalize`.
 
     Raises:
-        ValueError: the model was not trained on allocenv observations.
+        UserError: the model was not trained on allocenv observations.
     """
 
     def __init__(
@@ -70,7 +70,7 @@ class SB3Model(Agent):
         """Load a file written by `model.save`. It contains pickles, so loading it can run arbitrary code.
 
         Raises:
-            ValueError: the file is damaged, names a class that cannot be imported, or lacks its normalisation.
+            UserError: the file is damaged, names a class that cannot be imported, or lacks its normalisation.
         """
         try:
             data, parameters, _ = load_from_zip_file(file, device="cpu")
@@ -78,13 +78,17 @@ class SB3Model(Agent):
                 raise UserError("no model in the archive")
 
             policy_kwargs = data["policy_kwargs"]
-            network = _build_policy(
-                data["policy_class"], data["observation_space"], data["action_space"], policy_kwargs
-            )
-            network.load_state_dict(parameters["policy"])  # type: ignore[arg-type]
+            policy_arguments = (data["policy_class"], data["observation_space"], data["action_space"], policy_kwargs)
+            weights = parameters["policy"]
         except Exception as error:  # unpickling can raise anything
             expected = "a file of model.save() whose policy classes can be imported"
             raise InputError(str(file), "content", f"{type(error).__name__}: {error}", expected) from error
+
+        network = _build_policy(*policy_arguments)
+        try:
+            network.load_state_dict(weights)  # type: ignore[arg-type]
+        except RuntimeError as error:
+            raise InputError.saying(str(file), f"the weights do not fit the policy's class: {error}") from None
 
         # An on-policy model keeps the original observation only under VecNormalize.
         is_on_policy = "buffer_size" not in data
@@ -152,7 +156,7 @@ class SB3Model(Agent):
     def _matches_training(self, obs: Observations) -> bool:
         return all(key in obs and obs[key].shape[1:] == space.shape for key, space in self.observation_space.items())
 
-    def _shape_mismatch(self, obs: Observations) -> ValueError:
+    def _shape_mismatch(self, obs: Observations) -> UserError:
         expected = describe_shapes(self.observation_space.spaces)
         return shape_mismatch(self.name, expected, describe_shapes(obs, batched=True))
 

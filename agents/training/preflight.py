@@ -23,7 +23,7 @@ def dry_run(config: RunConfig, problem: Problem, is_resumed: bool) -> Weights | 
         The initial weights given by `config.init`; None if it is unset or the run resumes from a checkpoint.
 
     Raises:
-        ValueError: a setting is invalid or would have no effect, or the weights do not fit the agent.
+        UserError: a setting is invalid or would have no effect, or the weights do not fit the agent.
     """
     _reject_unused_settings(config)
 
@@ -37,7 +37,7 @@ def dry_run(config: RunConfig, problem: Problem, is_resumed: bool) -> Weights | 
         weights = _read_weights(config.init)
         try:
             return match_weights(weights, agent.weights())
-        except ValueError as error:
+        except UserError as error:
             expected = f"weights of the same agent, network and features as in this config ({error})"
             raise ConfigError(config.name, "init", config.init, expected) from None
 

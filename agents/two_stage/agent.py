@@ -17,7 +17,8 @@ from stable_baselines3.common.logger import Logger
 from allocenv.agents.acting import Agent
 from allocenv.agents.base import Phase
 from allocenv.agents.config import ConfigError, RunConfig
-from allocenv.agents.config.bounds import Coefficient, Size, Threshold, UnitInterval
+from allocenv.agents.config.bounds import Coefficient, LearningRate, Size, Threshold, UnitInterval
+from allocenv.agents.config.problem_params import read_problem_params
 from allocenv.agents.sb3.on_policy import OnPolicyAgent
 from allocenv.agents.sb3.params import PPOParams, Width
 from allocenv.agents.two_stage.base_network import BaseTwoStageNetwork, Widths, initialise_orthogonally
@@ -29,8 +30,8 @@ from allocenv.agents.two_stage.ppo import StepInputs, TwoStageActorCritic, TwoSt
 from allocenv.core import Problem
 from allocenv.core.rollout import Policy
 from allocenv.problems.registry import spec_of
-from allocenv.utils.errors import FieldError
-from allocenv.utils.imports import import_subclass
+from allocenv.utils.errors import FieldError, UserError
+from allocenv.utils.imports import import_subclass, validate_arguments
 from allocenv.wrappers.sb3 import AllocVecEnv
 
 
@@ -79,7 +80,7 @@ class TwoStageParams(PPOParams):
     imitation_epochs: Size = 1
     imitation_batch_size: Size = 32
     imitation_rollin_prob: UnitInterval = 0.5
-    imitation_learning_rate: float = 1e-3
+    imitation_learning_rate: LearningRate = 1e-3
     imitation_value_weight: float = 0.005
     imitation_variants: tuple[dict[str, Any], ...] = ()
 
@@ -140,12 +141,15 @@ class TwoStageAgent(OnPolicyAgent):
                 expected = f"none: {network_class.__name__} has no such argument; use agent_params.network_kwargs"
                 raise self._config_error(name, expected)
 
+        widths = Widths.of(self.problem.sizes)
+        arguments |= params.network_kwargs
         try:
-            network = network_class(Widths.of(self.problem.sizes), **(arguments | params.network_kwargs))
-        except TypeError as error:
+            validate_arguments(network_class, widths, **arguments)
+        except UserError as error:
             expected = f"a network that can be built from `widths` and agent_params.network_kwargs ({error})"
             raise ConfigError(self.config.name, "agent_params.network", network_class.__name__, expected) from error
 
+        network = network_class(widths, **arguments)
         if params.ortho_init:
             initialise_orthogonally(network, params.output_gain)
         return network
@@ -174,9 +178,10 @@ class TwoStageAgent(OnPolicyAgent):
     def _variant(self, changes: dict[str, Any]) -> Problem:
         """Return a copy of the problem with changed parameters. Raises ConfigError if they are invalid."""
         key = "agent_params.imitation_variants"
+        checked_changes = read_problem_params(changes, type(self.problem), self.config.name, key)
         try:
-            variant: Problem = replace(self.problem, **changes)  # type: ignore[type-var]
-        except (TypeError, ValueError) as error:
+            variant: Problem = replace(self.problem, **checked_changes)  # type: ignore[type-var]
+        except UserError as error:
             expected = f"parameters of {self.config.problem} ({error})"
             raise ConfigError(self.config.name, key, changes, expected) from error
 

@@ -68,7 +68,8 @@ def evaluate_episodes(
     # The general heuristics may be unable to finish an episode of a user's problem, which is not the user's fault.
     excused = {name for name in HEURISTICS if results.kinds.get(name) != YOURS}
     has_illegal_plan = any(not row.legal and row.method not in excused for row in results.rows)
-    if results.warnings or has_illegal_plan:
+    has_bug = any(row.traceback for row in results.rows)
+    if results.warnings or has_illegal_plan or has_bug:
         raise typer.Exit(1)
 
 

@@ -64,7 +64,7 @@ def _array_fields(record_class: type) -> list[_ArrayField]:
 def copy_padded(target: Array, source: Array, padding: float = 0) -> None:
     """Copy an array into the corner of a larger one, and pad the rest. Raises ValueError if it does not fit."""
     if any(needed > length for needed, length in zip(source.shape, target.shape, strict=True)):
-        raise UserError(f"Expected an array that fits into the shape {target.shape}, got {source.shape}.")
+        raise ValueError(f"Expected an array that fits into the shape {target.shape}, got {source.shape}.")
 
     target[...] = padding
     target[tuple(slice(length) for length in source.shape)] = source
@@ -85,7 +85,7 @@ def copy_arrays(state: State) -> dict[str, Array]:
 
 
 def load_arrays(state: State, saved: dict[str, Array]) -> None:
-    """Load the result of `copy_arrays` into the state, in place. Raises ValueError if fields or shapes differ."""
+    """Load the result of `copy_arrays` into the state, in place. Raises UserError if fields or shapes differ."""
     arrays = dict(named_arrays(state))
     if arrays.keys() != saved.keys():
         differing = sorted(arrays.keys() ^ saved.keys())

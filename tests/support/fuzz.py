@@ -9,6 +9,7 @@ are numbered: `examine(seed, number)` repeats one.
 
 import faulthandler
 import random
+import re
 import sys
 import tempfile
 import time
@@ -39,7 +40,7 @@ from allocenv.tools.vm.check import check_plan
 from allocenv.tools.vm.document import Plan
 from allocenv.tools.vm.export import STYLES, export_commands
 from allocenv.tools.vm.files import plan_json, read_plan
-from allocenv.utils.errors import InputError
+from allocenv.utils.errors import InputError, UserError
 from tests.support.fuzz_clusters import odd_cluster
 from tests.support.fuzz_configs import mutated_config
 from tests.support.fuzz_documents import DATA, Files, mutated
@@ -92,6 +93,12 @@ NONSENSE = [
 ]
 PORTFOLIO_EVERY, BASELINES_EVERY, EXACT_EVERY, OBSERVE_EVERY = 50, 100, 500, 20  # documents
 SHOWN = 10  # failures
+
+#: The messages about faults that have no single offending value
+_PLAIN_SENTENCE = re.compile(
+    "^Invalid parameters for vm: Expected |"
+    ": (there is no such file|this is not valid TOML|the config names no|problem:|agent:)"
+)
 
 
 class Failed(AssertionError):
@@ -177,8 +184,8 @@ def _examine_cluster(cluster: Cluster, rng: random.Random, i: int) -> Counter[st
     try:
         problem = VM.on(cluster, objective=objective, max_moves=max_moves, goal=goal, move_price=price)
         solutions = list(_solutions(problem, cluster, i))
-    except ValueError as error:
-        _check_line(str(error), ValueError)
+    except UserError as error:
+        _check_line(str(error), UserError)
         return Counter({"plan: refused": 1})
     assert sound, f"objective {objective!r} was accepted"
     for name, solution in solutions:
@@ -231,8 +238,17 @@ def _check_solution(problem: VM, cluster: Cluster, name: str, solution: Solution
         path = _folder() / "plan.json"
         path.write_text(plan_json(found), encoding="utf-8")
         assert read_plan(path).moves == found.moves
-        for style in STYLES:
-            assert export_commands(replace(found, format=""), style)
+        _check_exports(found)
+
+
+def _check_exports(plan: Plan) -> None:
+    """Every style exports the plan, except that the script for kubectl refuses names that Kubernetes would."""
+    for style in STYLES:
+        try:
+            assert export_commands(replace(plan, format=""), style)
+        except UserError as error:
+            if not _check_line(str(error), UserError).startswith("--export kubectl: expected names"):
+                raise
 
 
 def _is_cell(cluster: Cluster, pm: int, k: int) -> bool:
@@ -265,8 +281,7 @@ def _plan_can_be_used(plan: Plan) -> bool:
         return "objective of the plan" not in _check_line(str(error), InputError)
     assert len(verdicts) == len(plan.moves)
     assert len(rest.moves) <= sum(verdict.legal for verdict in verdicts)
-    for style in STYLES:
-        assert export_commands(replace(plan, format=""), style)
+    _check_exports(plan)
     return True
 
 
@@ -288,8 +303,8 @@ def _examine_config(config: dict[str, Any] | bytes, label: str) -> Counter[str]:
         if problem.n_pms <= 10:
             try:
                 assert problem.sizes.bins > 0
-            except ValueError as error:
-                _check_line(str(error), ValueError)
+            except UserError as error:
+                _check_line(str(error), UserError)
                 return Counter({"config: nowhere to begin": 1})
         path.write_text(settings.to_toml(), encoding="utf-8")
         assert RunConfig.load(path).to_toml() == settings.to_toml()
@@ -300,6 +315,9 @@ def _check_line(text: str, kind: type[Exception], folder: str = "") -> str:
     """One printable line that says what was expected; of a file also which, and what was found."""
     assert text.isprintable(), text
     assert len(text) < 3000, text
+    if _PLAIN_SENTENCE.search(text):
+        return text
+
     assert "xpected " in text, text
     if kind is InputError:
         assert text.startswith(folder), text

@@ -88,7 +88,7 @@ def request_room(snapshot: Cluster, sizes: Sequence[str]) -> Cluster:
     Plans for `pending` then make room for these VMs only, and ignore those that were waiting already.
 
     Raises:
-        ValueError: a size is malformed, or names a resource that the machines do not have.
+        UserError: a size is malformed, or names a resource that the machines do not have.
     """
     vms = [_vm_of_size(snapshot, size) for size in sizes]
     if len(vms) > 1:
@@ -113,7 +113,7 @@ def _parse_size(cluster: Cluster, size: str) -> tuple[ChunkTerm, ...]:
     """Parse a VM's size, which is written like an objective without weights and with each resource at most once."""
     try:
         parsed_objective = Objective.parse(size)
-    except ValueError:
+    except UserError:
         parsed_objective = Objective(())
 
     terms = parsed_objective.terms

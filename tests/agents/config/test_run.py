@@ -64,7 +64,7 @@ def test_overrides_are_toml_values_or_else_strings(file):
 @pytest.mark.parametrize(
     ("override", "message"),
     [
-        ("train.learning_rat=1", r"small.toml: train.learning_rat: .*did you mean `learning_rate`"),
+        ("train.learning_rat=1", r"--set: train.learning_rat: .*did you mean `learning_rate`"),
         ("agent_params.n_step=1", r"agent_params.n_step: .*did you mean `n_steps`"),
         ("params.n_pm=1", r"params.n_pm: .*did you mean `n_pms`"),
         ("sed=1", r"sed: .*did you mean `seed`"),
@@ -79,8 +79,8 @@ def test_overrides_are_toml_values_or_else_strings(file):
         ("train.n_envs=0", r"train.n_envs: found 0, expected a whole number >= 1"),
         ("train=3", r"train: found 3, expected a table"),
         ("name='../up'", r"name: .*names a folder"),
-        ("nothing", r"--set: nothing: .*key=value"),
-        ("seed.x=1", r"override: seed.x: .*`seed` to be a table"),
+        ("nothing", r"--set: expected key=value.*'nothing'"),
+        ("seed.x=1", r"seed.x: .*`seed` to be a table"),
     ],
 )
 def test_a_wrong_entry_is_named_with_what_was_expected(file, override, message):
@@ -99,7 +99,7 @@ def test_a_file_that_is_not_toml_is_named(tmp_path):
     path = tmp_path / "broken.toml"
     path.write_text("problem = ")
 
-    with pytest.raises(ConfigError, match=r"broken.toml: the file"):
+    with pytest.raises(ConfigError, match=r"broken.toml: this is not valid TOML"):
         RunConfig.load(path)
 
 
@@ -149,7 +149,7 @@ def test_any_toml_value_in_an_imitation_variant_reads_back_equal(tmp_path):
 
 
 def test_a_missing_file_is_named(tmp_path):
-    with pytest.raises(InputError, match=r"missing.toml: file: found 'No such file"):
+    with pytest.raises(InputError, match=r"missing.toml: there is no such file"):
         RunConfig.load(tmp_path / "missing.toml")
 
 

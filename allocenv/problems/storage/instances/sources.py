@@ -44,14 +44,15 @@ def find_trace(name: str, seed: int = 0) -> Trace:
     """Load a trace from `known_traces`, or from a file. `seed` affects only synthetic traces.
 
     Raises:
-        ValueError: the name is neither known nor a file, or the real trace has not been downloaded.
+        UserError: the name is neither known nor a file.
+        MissingData: the real trace has not been downloaded.
         InputError: the file is invalid.
     """
     if name in known_traces():
         return _load_known_trace(name, seed)
     if Path(name).exists():
         return read_trace(name)
-    raise UserError(f"Expected a trace file or one of {', '.join(known_traces())}; got {one_line(name)!r}.")
+    raise UserError(f"{one_line(name)}: there is no such file, nor a built-in trace ({', '.join(known_traces())}).")
 
 
 @cache
@@ -88,7 +89,7 @@ class TraceOptions:
         """Read the trace. `reading_notes` describes the result.
 
         Raises:
-            ValueError: the name is neither a file nor a known trace.
+            UserError: the name is neither a file nor a known trace.
             InputError: the file is invalid.
         """
         if not Path(self.name).exists():

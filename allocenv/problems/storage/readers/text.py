@@ -1,5 +1,6 @@
 """Reader for text traces with one request per line, including the MSR, SPC and `table` formats."""
 
+import os
 import sys
 
 import numpy as np
@@ -16,6 +17,7 @@ from allocenv.problems.storage.readers.parsing import (
     ERROR_RECORD_SIZE,
     ERROR_STATUS,
     EXTRA_FIELD,
+    FILTER,
     MISSING_FIELD,
     NOT_A_DATE,
     NOT_A_NUMBER,
@@ -29,7 +31,7 @@ from allocenv.problems.storage.readers.parsing import (
     parse_lines,
 )
 from allocenv.problems.storage.readers.raw import SECTOR_BYTES, ErrorLog, FileContent, RawRequests, guess_block_bytes
-from allocenv.utils.errors import InputError
+from allocenv.utils.errors import InputError, UserError
 
 # The row of the parser's `values` array that holds each role
 OUTPUT_ROWS = {"time": 0, "offset": 1, "size": 2, "op": 3, "volume": 4}
@@ -65,7 +67,7 @@ def table_columns(header: str, block_bytes: int = SECTOR_BYTES) -> Columns | Non
 
     try:
         return parse_columns(description, names)._replace(header_lines=1)
-    except ValueError:
+    except UserError:
         return None
 
 
@@ -125,6 +127,7 @@ def _line_format(columns: Columns) -> LineFormat:
         "size": NUMBER,
         "op": OPERATION,
         "volume": VOLUME,
+        "only": FILTER,
         SKIPPED: SKIP,
     }
     time_scale = TIME_SCALES.get(columns.time_unit, 0)
@@ -140,6 +143,7 @@ def _line_format(columns: Columns) -> LineFormat:
         n_expected_words=columns.n_expected_words,
         operation_codes=np.array(list(columns.operations), np.int64),
         operations=np.array([*columns.operations.values(), columns.default_operation], np.int64),
+        required_value=np.array(list(os.fsencode(columns.required_value)), np.uint8),
     )
 
 

@@ -26,6 +26,7 @@ from allocenv.problems.voting.samples import Recording
 from allocenv.problems.voting.selection import METHODS_WITH_SCORES, Selection
 from allocenv.problems.voting.solvers.rules import Rule
 from allocenv.utils.errors import UserError
+from allocenv.utils.escaping import chart_text
 from allocenv.utils.hashing import fingerprint
 from allocenv.utils.spelling import parse_names
 
@@ -59,7 +60,7 @@ def compare_methods(source: str, names: str, agents: Mapping[str, Rule], selecti
         selection: the settings of the selection. Each method brings its own `selection.method`.
 
     Raises:
-        ValueError: a name is unknown, a method needs scores that the samples lack, or the file is invalid.
+        UserError: a name is unknown, a method needs scores that the samples lack, or the file is invalid.
     """
     recordings = _recordings_of(source)
     methods = {name: METHODS[name] for name in (BASELINE, *_choose_methods(source, names, recordings))}
@@ -166,7 +167,8 @@ def _draw_pictures(title: str, pass_at: int, rows: Sequence[Row]) -> dict[str, P
     for name in names:
         accuracy, tokens = np.mean([_curve_of(row) for row in rows if row.method == name], axis=0)
         colour, style = (GREY, ":") if name == BASELINE else (next(colours), "-")
-        axes.plot(tokens, 100 * accuracy, color=colour, linestyle=style, marker="o", markersize=3, label=name)
+        label = chart_text(name)
+        axes.plot(tokens, 100 * accuracy, color=colour, linestyle=style, marker="o", markersize=3, label=label)
 
     ticks = (1, 2, 4, 8, 16)
     axes.set_xscale("log")
