@@ -174,7 +174,7 @@ BREAKS_THE_ORDER = {"budget": pytest.mark.xfail(reason="discounting favours rule
 def test_discounted_rewards_order_policies_as_the_objective_does(name):
     params = {"max_requests": 2_000} if name == "storage" else {}
     problem = allocenv.make_problem(name, **params)
-    instances = [problem.sample_instance(np.random.default_rng(seed)) for seed in range(N_COMPARED_INSTANCES)]
+    instances = [instance for _, instance in islice(problem.instance_set("test"), N_COMPARED_INSTANCES)]
     problem = problem.for_instances(instances)
     options = SolverOptions(1.0, np.random.default_rng(0))
 

@@ -4,6 +4,8 @@ The updates are those of discrete soft actor-critic (Christodoulou, arXiv 1910.0
 lists how they differ from the published code.
 """
 
+from typing import Any
+
 import torch
 from torch import Tensor, nn
 
@@ -31,7 +33,7 @@ class Learner:
         self.tau = tau
 
         assign_critic = nn.ModuleList([network.assign_value, network.mixing])
-        stage_one = [
+        stage_one: list[dict[str, Any]] = [
             {"params": assign_critic.parameters()},
             {"params": network.assign.parameters(), "lr": assign_learning_rate},
         ]

@@ -201,7 +201,7 @@ class TwoStageAgent(OnPolicyAgent):
 
     def algorithm_kwargs(self) -> dict[str, Any]:
         params = self.config.agent_params
-        buffer_class = TwoStageBuffer
+        buffer_class: type[TwoStageBuffer] = TwoStageBuffer
         buffer_kwargs = {
             "inputs": self.inputs,
             "macro_credit": params.macro_credit,

@@ -195,4 +195,4 @@ def test_a_setting_without_any_effect_is_refused(setting, tmp_path):
 
 def test_the_parameters_that_pretrained_weights_need_are_named():
     with pytest.raises(ValueError, match='problem parameters preset="rbf"'):
-        allocenv.evaluate("task", against="maskable_ppo", limit=1, preset="material")
+        allocenv.evaluate("task", against="preassign", limit=1, preset="material")
