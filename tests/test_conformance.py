@@ -151,6 +151,8 @@ def solvers_to_compare(problem):
     }
     if problem.may_stop:
         solvers["do_nothing"] = PolicySolver(lambda problem, rng: lambda batch: [problem.noop_action])
+    for rule in spec_of(problem).observation_rules:
+        solvers[f"loaded_{rule}"] = PolicySolver(lambda problem, rng, rule=rule: allocenv.load(rule).policy(problem))
 
     baselines = spec_of(problem).report.baselines(problem)
     return solvers | {name: solvers_of(problem)[name].solver for name in (baselines.naive, baselines.rule)}
@@ -172,7 +174,7 @@ BREAKS_THE_ORDER = {"budget": pytest.mark.xfail(reason="discounting favours rule
 
 @pytest.mark.parametrize("name", [pytest.param(name, marks=BREAKS_THE_ORDER.get(name, ())) for name in REGISTRY])
 def test_discounted_rewards_order_policies_as_the_objective_does(name):
-    params = {"max_requests": 2_000} if name == "storage" else {}
+    params = {"max_requests": 8_000} if name == "storage" else {}
     problem = allocenv.make_problem(name, **params)
     instances = [instance for _, instance in islice(problem.instance_set("test"), N_COMPARED_INSTANCES)]
     problem = problem.for_instances(instances)
@@ -192,10 +194,11 @@ def test_discounted_rewards_order_policies_as_the_objective_does(name):
     clear_wins = []
     for winner, loser in permutations(objectives, 2):
         gains = objectives[loser] - objectives[winner]
-        if gains.mean() > CLEAR_DIFFERENCE * gains.std(ddof=1) / np.sqrt(len(gains)):
+        standard_error = gains.std(ddof=1) / np.sqrt(len(gains))
+        if (gains > 0).all() or gains.mean() > CLEAR_DIFFERENCE * standard_error:
             clear_wins.append((winner, loser))
 
-    assert clear_wins
+    assert clear_wins, objectives
     assert [(winner, loser) for winner, loser in clear_wins if returns[winner] <= returns[loser]] == [], returns
 
 
