@@ -42,7 +42,7 @@ HEADLINES = (
     ),
     Headline("Hybrid storage", "storage-instances", 3, noop_method="slow_only"),
     Headline("Task allocation", "task-instances-teams", 2),
-    Headline("Reasoning budget", "budget-instances", 4, noop_method="even"),
+    Headline("Reasoning budget", "budget", 2, noop_method="equal_8"),
 )
 
 

@@ -6,7 +6,7 @@ The table holds functions, so that a problem's module is imported only when one 
 from collections.abc import Callable, Mapping
 from typing import TypeAlias
 
-from allocenv.cli.evaluate import EPISODES_SUFFIX, evaluate_episodes
+from allocenv.cli.evaluate import evaluate_episodes
 
 Command: TypeAlias = Callable[..., None]
 CommandsByGroup: TypeAlias = Mapping[str, Mapping[str, Command]]  # group -> command name -> function
@@ -60,12 +60,9 @@ def _missions_commands() -> CommandsByGroup:
 
 
 def _budget_commands() -> CommandsByGroup:
-    from allocenv.cli.problems.budget import evaluate_command, plan_command
+    from allocenv.cli.problems.budget import generate_command, plan_command
 
-    return {
-        "evaluate": {"budget": evaluate_command, f"budget{EPISODES_SUFFIX}": evaluate_episodes},
-        "plan": {"budget": plan_command},
-    }
+    return {"plan": {"budget": plan_command}, "generate": {"budget": generate_command}}
 
 
 def _voting_commands() -> CommandsByGroup:

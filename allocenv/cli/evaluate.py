@@ -9,9 +9,6 @@ import allocenv
 from allocenv.cli import options
 from allocenv.utils.errors import UserError
 
-#: Budget can also replay recorded data. Its name with this suffix always evaluates on episodes.
-EPISODES_SUFFIX = "-episodes"
-
 
 def evaluate_episodes(
     context: typer.Context,
@@ -41,7 +38,7 @@ def evaluate_episodes(
     from allocenv.evaluation.tables import print_table
     from allocenv.heuristics import HEURISTICS
 
-    problem_name = (context.info_name or "").removesuffix(EPISODES_SUFFIX)
+    problem_name = context.info_name or ""
 
     results = allocenv.evaluate(
         problem_name,

@@ -6,7 +6,6 @@ import typer
 import typer.core
 
 from allocenv.cli.commands import Command, commands_of
-from allocenv.cli.evaluate import EPISODES_SUFFIX
 from allocenv.problems.registry import PROBLEMS, REGISTRY
 from allocenv.tools.registry import validate_can_plan
 
@@ -19,9 +18,8 @@ class ProblemGroup(typer.core.TyperGroup):
 
     def get_command(self, ctx: Any, cmd_name: str) -> Any:
         if cmd_name not in self.commands:
-            problem_name = cmd_name.removesuffix(EPISODES_SUFFIX)
-            if problem_name in PROBLEMS:
-                self._add_commands_of(problem_name)
+            if cmd_name in PROBLEMS:
+                self._add_commands_of(cmd_name)
             else:  # a command not named after a problem, such as `data convert`, or a typo
                 self._add_all_commands()
         return self.commands.get(cmd_name)

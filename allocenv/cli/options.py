@@ -1,12 +1,9 @@
 """Options that several commands share."""
 
-from collections.abc import Collection
 from pathlib import Path
 from typing import Annotated
 
 import typer
-
-from allocenv.utils.errors import UserError
 
 AGENT_SOURCES = (
     "a run folder, a checkpoint in it, a pretrained name, a .safetensors file, a function or torch module as "
@@ -57,25 +54,3 @@ Seconds = Annotated[
 Animate = Annotated[
     bool, typer.Option("--animate", help="With --out: also animate the best plan of the first instance (GIF).")
 ]
-
-#: The `evaluate_episodes` parameters that do not apply when replaying a trace or a recorded run.
-EPISODE_OPTIONS = ("instances", "against", "agent", "seconds", "set_", "engine", "address", "reference", "animate")
-
-
-def given_options(context: typer.Context, names: Collection[str]) -> list[str]:
-    """Return the flags, such as `--set`, for any of the named parameters that were given on the command line."""
-    flags = []
-    for parameter in context.command.params:
-        if parameter.name is None or parameter.name not in names:
-            continue
-        source = context.get_parameter_source(parameter.name)
-        if source is not None and source.name == "COMMANDLINE":
-            flags.append(parameter.opts[0])
-    return flags
-
-
-def reject_options(context: typer.Context, names: Collection[str], reason: str) -> None:
-    """Raise UserError with the reason if the user has set any of the named parameters."""
-    flags = given_options(context, names)
-    if flags:
-        raise UserError(f"{', '.join(flags)}: {reason}")

@@ -19,7 +19,7 @@ from allocenv.utils.errors import printable
 from allocenv.utils.escaping import latex_text, markdown_code, markdown_text
 from allocenv.utils.provenance import machine
 
-# Differences in this range get six digits instead of four: for budget problems, 0.0001 is a large difference.
+# Differences in this range get six digits instead of four: for some objectives, 0.0001 is a large difference.
 MIN_SMALL_DIFFERENCE = 5e-7
 MAX_SMALL_DIFFERENCE = 1e-3
 

@@ -62,7 +62,7 @@ REGISTRY = {
         class_path="allocenv.problems.budget.problem:Budget",
         spec_path="allocenv.problems.budget.spec:SPEC",
         env_name="RolloutBudget-v1",
-        config="budget/maskable_ppo",
+        config="budget/two_stage",
     ),
     "voting": BuiltInProblem(
         class_path="allocenv.problems.voting.problem:Voting",

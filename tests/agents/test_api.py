@@ -20,7 +20,7 @@ from tests.support.training import SMALL_PARAMS
 PRETRAINED_AGENTS_AND_PROBLEMS = [
     (name, problem) for name, card in model_cards().items() for problem in card.get("adapters", [card["problem"]])
 ]
-SHORTER_EPISODES = {"storage": {"episode": 300}, "budget": {"updates": 2}}
+SHORTER_EPISODES = {"storage": {"episode": 300}, "budget": {"prompts": 16}}
 
 
 def play(agent, env, instance):

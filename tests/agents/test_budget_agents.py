@@ -1,36 +1,34 @@
-"""Agents on sequential allocation: their configs train, and `evaluate budget --agent` evaluates the result."""
+"""Agents for the rollout budget: their configs train from rewards alone, and the pretrained ones match the rule."""
 
+import numpy as np
+import pytest
+
+import allocenv
 from allocenv.agents.config import RunConfig
-from allocenv.agents.training.loop import train
-from allocenv.evaluation.result_files import read_results
-from tests.support.paths import ROOT
-
-CONFIGS = ROOT / "configs" / "budget"
-SMALL = (
-    "params.prompts=16",
-    "params.batch=4",
-    "params.updates=1",
-    "train.n_envs=2",
-    "train.eval_every=1000000",
-    "agent_params.n_steps=16",
-    "agent_params.batch_size=16",
-    "agent_params.width=8",
-)
-OVERRIDES = {
-    "maskable_ppo": ("train.total_steps=32",),
-    "two_stage": ("train.total_steps=32", "agent_params.imitation_rounds=1", "agent_params.imitation_rows=2"),
-}
+from allocenv.core.rollout import rollout
+from allocenv.problems.budget.problem import Budget
+from allocenv.problems.budget.solvers.value_per_token import TUNED_RULE
 
 
-def trained(name, folder):
-    config = RunConfig.load(CONFIGS / f"{name}.toml", (*SMALL, *OVERRIDES[name]))
-    train(config, config.folder(folder), progress=False)
-    return config.folder(folder)
+def value_relative_to_the_rule(agent):
+    problem = Budget(passes=0.5)
+    instances = problem.validation_instances(16)
+    agent_cost, rule_cost = (
+        np.mean([episode.cost for episode in rollout(problem, instances, policy)])
+        for policy in (allocenv.load(agent).policy(problem), TUNED_RULE)
+    )
+    return agent_cost / rule_cost
 
 
-def test_both_configs_train_and_are_evaluated_beside_the_rules(cli, tmp_path):
-    runs = [trained(name, tmp_path / "runs") for name in OVERRIDES]
-    agents = [part for run in runs for part in ("--agent", run)]
-    status, _, err = cli("evaluate", "budget", *agents, "--against", "even", "--limit", 2, "--out", "figures")
-    assert (status, err) == (0, "")
-    assert set(read_results(tmp_path / "figures").methods) == {"even", *(f"{name}:{name}-seed0" for name in OVERRIDES)}
+@pytest.mark.parametrize("name", ["budget_two_stage", "budget_maskable_ppo"])
+def test_a_pretrained_agent_is_close_to_the_tuned_rule(name):
+    assert value_relative_to_the_rule(name) > 0.95
+
+
+@pytest.mark.slow
+def test_a_short_training_from_rewards_alone_goes_most_of_the_way(tmp_path):
+    assert RunConfig.load("budget").agent_params.imitation_rounds == 0
+
+    overrides = {"train.total_steps": 40_960, "train.n_eval_episodes": 1}
+    run = allocenv.train("budget", overrides=overrides, out=tmp_path, progress=False)
+    assert value_relative_to_the_rule(run) > 0.88  # the best equal groups have about 0.78

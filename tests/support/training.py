@@ -19,7 +19,7 @@ SMALL_PARAMS = {
     "storage": {"episode": 60, "warm": 200, "max_requests": 400},
     "task": {"n_entities": 8, "n_tasks": 3, "step_limit": 30},
     "missions": {"n_entities": 6, "n_tasks": 8},
-    "budget": {"updates": 1},
+    "budget": {"prompts": 16, "offered": 8, "passes": 0.5},
     "voting": {"questions": 4, "budget": 2},
 }
 

@@ -1,1 +1,1 @@
-"""Rollout budget: allocation of rollouts to prompts while a language model is trained."""
+"""Reasoning budget: which prompts a GRPO trainer spends its tokens on, and how many rollouts each gets."""

@@ -1,135 +1,152 @@
 """The model of the rollout budget environment: its state, its legal actions and their effects. Start reading here.
 
-Each update of the learner has a batch of M prompts and a budget of rollouts, divided into one or more pools. An action
-raises one prompt to a level, which is a number of rollouts. The missing rollouts are sampled at once, and the agent
-sees their outcomes before its next action. A prompt stays in the pool that paid for its first rollouts.
+A trainer has a budget of tokens, which it receives in equal parts, one for each update. In each update, the data loader
+offers the next prompts of the pool. An action gives one of them a group of rollouts, and reserves the tokens that the
+group is expected to take. The update ends when all its tokens are reserved, or when the agent stops. Only then does the
+agent see outcomes and lengths, as in a real trainer. What was left or overspent carries over to the next update.
 
-The stop action spreads the remaining budget evenly over the batch, updates the learner and loads the next batch. An
-agent that always stops immediately therefore trains with equal groups.
+A group earns its value (`value.py`), and pays for its tokens. The price of each token of the budget is fixed in
+advance, and unused tokens are paid for too. So all policies pay the same, and the return ranks them exactly as the
+value does. Without prices, a discounted return would favour large groups, merely because they need fewer steps.
 
-In `ResourceState` terms, prompts are items, pools are bins, levels are variants, and rollouts are the resource.
-The learner is in `simulator.py`, and the agent's beliefs are in `beliefs.py`.
+In `ResourceState` terms, the offered prompts are items, the update is the only bin, group sizes are variants, and
+tokens are the resource. An update's last group may overdraw the bin.
 """
 
+import math
 from typing import Annotated, NamedTuple
 
 import numpy as np
 
 from allocenv.core import Array, IntArray, LongArray, Outcome
-from allocenv.core.arrays import allocate_arrays, named_arrays
+from allocenv.core.arrays import allocate_arrays, copy_padded, named_arrays
 from allocenv.core.problem import ILLEGAL_REWARD
-from allocenv.core.resource_state import UNPLACED, ResourceState, clear, empty_resource_state, fits, place, remove
-from allocenv.jit import inlined, kernel, merged
-from allocenv.problems.budget.beliefs import Beliefs, allocate_beliefs, reset_beliefs, update_beliefs
-from allocenv.problems.budget.instances.sets import Instance
-from allocenv.problems.budget.simulator import (
-    LearnerState,
-    SimulatorParams,
-    allocate_learners,
-    load_learner,
-    load_next_batch,
-    pool_mean_rate,
-    sample_rollouts,
-    sample_tokens,
-    start_training,
-    update_learner,
-)
+from allocenv.core.resource_state import UNPLACED, ResourceState, check_links, clear, empty_resource_state, place
+from allocenv.jit import inlined, kernel
+from allocenv.jit.random import uniform
+from allocenv.problems.budget.beliefs import Beliefs, allocate_beliefs, estimate, record_group, reset_beliefs
+from allocenv.problems.budget.instances.pool import CORRECT, MAX_SEED, N_LENGTHS, N_STAGES, WRONG, Instance, Pool
+from allocenv.problems.budget.value import GRPO_GROUP, MIN_GROUP, first_value, first_value_at_rates, freshness
 
-PERCENTAGE_POINTS = 100.0  # converts a gain in mean success rate to a reward
-HARD_THRESHOLD = 0.1  # a prompt is hard if its true success rate is below this
+N_RECENT_REWARDS = 16  # as many as Knapsack RL remembers of each prompt
+PRICED_GROUP = 3  # the best size of equal groups
+MAX_CAPACITY = 2**30  # tokens; leaves room for the last group in the 32-bit integers of `ResourceState`
 
-# The columns of `State.totals`. A group is "effective" if it has both outcomes.
-RATE_GAIN = 0  # the gain in mean success rate
-GROUPS = 1  # prompts that got rollouts
-EFFECTIVE_GROUPS = 2
+# The only bin and the only resource
+UPDATE = 0
+TOKENS = 0
+
+# The columns of `State.totals`
+VALUE = 0
+GROUPS = 1
+MIXED_GROUPS = 2
 ROLLOUTS = 3
-EFFECTIVE_ROLLOUTS = 4
-HARD_PROMPTS = 5
-HARD_SOLVED = 6  # hard prompts with at least one correct rollout
-TOKENS = 7  # in units of an average correct rollout
-LARGEST_GROUP = 8
-ILLEGAL_ACTIONS = 9
-N_TOTALS = 10
+MIXED_ROLLOUTS = 4  # the rollouts of mixed groups
+LARGEST_GROUP = 5
+ILLEGAL_ACTIONS = 6
+N_TOTALS = 7
 
 
 class Rules(NamedTuple):
-    """The problem parameters that the kernels need."""
+    """The constants of a group's value."""
 
-    group_size: int  # the mean number of rollouts per prompt
-    n_updates: int  # learner updates per episode
-    forget: float  # the discount factor of the beliefs
+    saturation: float
+    repeat_discount: float
 
 
 class State(NamedTuple):
-    """The state of B episodes. Only this module writes to it."""
+    """The state of B episodes with P prompts, of which S are on offer. Only this module writes to it."""
 
     alloc: ResourceState
-    learner: LearnerState
     beliefs: Beliefs
-    totals: Annotated[Array, "B T"]  # statistics of the episode so far; T = N_TOTALS
-    initial_rate: Annotated[Array, "B"]  # the mean success rate at the start of the episode
-    updates_left: Annotated[LongArray, "B"]
+    offered: Annotated[LongArray, "B S"]  # the prompt in each slot
+    n_prompts: Annotated[LongArray, "B"]
+    mean_length: Annotated[Array, "B"]  # the tokens of a mean rollout, from which the budget was computed
+    budget: Annotated[LongArray, "B"]  # tokens for the whole episode
+    update: Annotated[LongArray, "B"]  # the index of the current update
+    n_updates: Annotated[LongArray, "B"]
     steps_left: Annotated[LongArray, "B"]
+
+    # Hidden from the agent
+    rates: Annotated[Array, "B P K"]
+    lengths: Annotated[IntArray, "B P 2 L"]
+    rngs: Annotated[Array, "B P 1", np.uint64]  # one per prompt, so that all policies get the same rollouts from it
+    group_correct: Annotated[LongArray, "B S"]  # the outcomes and lengths of the current update's groups
+    group_tokens: Annotated[LongArray, "B S"]
+    spent: Annotated[LongArray, "B"]  # tokens generated so far
+    paid: Annotated[LongArray, "B"]  # tokens whose price the rewards have included
+    first_price: Annotated[Array, "B"]  # the budget's t-th token costs first_price / (1 + price_decay * t)
+    price_decay: Annotated[Array, "B"]
+    totals: Annotated[Array, "B T"]  # statistics of the episode so far
 
 
 # Starting episodes
 
 
-def allocate_state(
-    rules: Rules, n_rows: int, n_prompts: int, batch_size: int, n_pools: int, levels: tuple[int, ...]
-) -> State:
-    """Return a state with room for `n_rows` episodes. The pools get equal shares of each update's budget."""
-    alloc = empty_resource_state(n_rows, items=batch_size, bins=n_pools, resources=1, shapes=1, variants=len(levels))
-    alloc.n_items[:] = batch_size
-    alloc.n_bins[:] = n_pools
-    alloc.n_variants[:] = len(levels)
-    alloc.demand[:, 0, :, 0] = levels
+def allocate_state(n_rows: int, n_prompts: int, n_offered: int, max_group: int) -> State:
+    """Return a state with room for `n_rows` episodes."""
+    n_sizes = max_group - MIN_GROUP + 1
+    alloc = empty_resource_state(n_rows, items=n_offered, bins=1, resources=1, shapes=n_offered, variants=n_sizes)
+    alloc.n_bins[:] = 1
+    alloc.n_variants[:] = n_sizes
+    alloc.shape_of[:] = np.arange(n_offered)
 
-    pool_size, remainder = divmod(batch_size * rules.group_size, n_pools)
-    alloc.capacity[:, 0, :] = pool_size
-    alloc.capacity[:, 0, :remainder] += 1
-
-    return allocate_arrays(State, B=n_rows, T=N_TOTALS)._replace(
-        alloc=alloc,
-        learner=allocate_learners(n_rows, n_prompts, batch_size),
-        beliefs=allocate_beliefs(n_rows, n_prompts),
-    )
+    state = allocate_arrays(State, B=n_rows, P=n_prompts, S=n_offered, K=N_STAGES, L=N_LENGTHS, T=N_TOTALS)
+    beliefs = allocate_beliefs(n_rows, n_prompts, n_sources=n_prompts, n_recent_rewards=N_RECENT_REWARDS)
+    return state._replace(alloc=alloc, beliefs=beliefs)
 
 
-def reset_row(
-    params: SimulatorParams, rules: Rules, state: State, row: int, instance: Instance, max_steps: int
-) -> None:
-    """Start an episode after the instance's warm-up, or resume it from the instance's snapshot."""
+def reset_row(rules: Rules, state: State, row: int, instance: Instance) -> None:
+    """Start an episode, or continue it from the instance's snapshot. Raises UserError if the pool is too large."""
     if instance.snapshot is not None:
         for name, array in named_arrays(state):
             array[row] = instance.snapshot[name]
         return
 
-    load_learner(state.learner, row, instance.learner)
-    reset_beliefs(state.beliefs, row)
-    _warm_up(params, rules, state, row, instance.warm_up_updates)
+    pool = instance.pool
+    mean_length = pool.mean_length
+    copy_padded(state.rates[row], pool.rates)
+    copy_padded(state.lengths[row], pool.lengths)
+    reset_beliefs(state.beliefs, row, pool.source, mean_length)
+    state.n_prompts[row] = pool.n_prompts
+    seed_rollouts(state, row, instance.seed)
 
-    state.totals[row] = 0.0
-    state.initial_rate[row] = state.learner.mean_rate[row]
-    state.updates_left[row] = rules.n_updates
-    state.steps_left[row] = max_steps
+    # Each update receives the tokens of one mean rollout per offered prompt.
+    n_offered = min(state.offered.shape[1], pool.n_prompts)
+    n_updates = max(round(GRPO_GROUP * instance.passes * pool.n_prompts / n_offered), 1)
+    state.alloc.n_items[row] = n_offered
+    state.n_updates[row] = n_updates
+    state.steps_left[row] = n_updates * n_offered
+    state.mean_length[row] = mean_length
+    state.budget[row] = round(n_updates * n_offered * mean_length)
+
+    _set_price(rules, state, row, pool)
+
+    for array in (state.update, state.spent, state.paid, state.totals):
+        array[row] = 0
+    _open_update(state, row)
+
+
+def _set_price(rules: Rules, state: State, row: int, pool: Pool) -> None:
+    """Price each token at about what it would earn in small groups on random prompts, which wear out over time."""
+    rates = pool.rates.mean(axis=1)
+    first_values = first_value_at_rates(rules.saturation, rates, PRICED_GROUP)
+    tokens_per_pass = PRICED_GROUP * pool.n_prompts * state.mean_length[row]
+    state.first_price[row] = first_values.sum() / tokens_per_pass
+
+    mixed_probabilities = 1.0 - rates**PRICED_GROUP - (1.0 - rates) ** PRICED_GROUP
+    mixed_groups_per_pass = first_values @ mixed_probabilities / (first_values.sum() or 1.0)
+    state.price_decay[row] = rules.repeat_discount * mixed_groups_per_pass / tokens_per_pass
+
+
+def seed_rollouts(state: State, row: int, seed: int) -> None:
+    """Determine the outcomes and lengths of all rollouts that are still to come."""
+    state.rngs[row] = np.random.default_rng(seed).integers(1, MAX_SEED, state.rngs.shape[1:], np.uint64)
 
 
 def copy_row(state: State, row: int) -> dict[str, Array]:
     """Return a copy of one row of every array, for `Instance.snapshot`."""
     return {name: array[row].copy() for name, array in named_arrays(state)}
-
-
-@kernel
-def _warm_up(params: SimulatorParams, rules: Rules, state: State, row: int, n_updates: int) -> None:
-    """Train a learner that was just loaded for `n_updates` updates with equal groups."""
-    start_training(params, state.learner, row)
-    clear(state.alloc, row)
-
-    for _ in range(n_updates):
-        for slot in range(state.learner.prompt.shape[1]):
-            sample_rollouts(state.learner, row, slot, rules.group_size)
-        _train_on_batch(params, rules, state, row)
 
 
 # Legal actions
@@ -138,54 +155,28 @@ def _warm_up(params: SimulatorParams, rules: Rules, state: State, row: int, n_up
 @inlined
 def is_over(state: State, row: int) -> bool:
     """Return whether the episode has ended."""
-    return bool(state.updates_left[row] <= 0 or state.steps_left[row] <= 0)
-
-
-@merged
-def rollouts_left(alloc: ResourceState, row: int, pool: int) -> int:
-    """Return a pool's remaining budget."""
-    return int(alloc.capacity[row, 0, pool] - alloc.used[row, 0, pool])
-
-
-@merged
-def next_level(alloc: ResourceState, row: int, slot: int) -> int:
-    """Return the index of the prompt's next level, or the number of levels if it is already at the top."""
-    return 0 if alloc.bin_of[row, slot] == UNPLACED else int(alloc.variant_of[row, slot] + 1)
+    return bool(state.update[row] >= state.n_updates[row] or state.steps_left[row] <= 0)
 
 
 @inlined
 def is_legal(state: State, row: int, slot: int, placement: int) -> bool:
-    """Return whether the action stops, or raises a prompt to a higher level that its pool can pay for."""
+    """Return whether the action stops, or gives a group to an offered prompt that has none yet."""
     alloc = state.alloc
-    stop_slot = alloc.bin_of.shape[1]
-    n_levels = alloc.demand.shape[2]
-
     if is_over(state, row):
         return False
-    if slot < 0 or slot > stop_slot or placement < 0 or placement >= alloc.n_bins[row] * n_levels:
-        return False
-    if slot == stop_slot:
+    if slot == state.offered.shape[1]:
         return placement == 0
-
-    pool = placement // n_levels
-    level = placement % n_levels
-    current_pool = alloc.bin_of[row, slot]
-    if current_pool != UNPLACED and (current_pool != pool or alloc.variant_of[row, slot] >= level):
+    if slot < 0 or slot >= alloc.n_items[row] or placement < 0 or placement >= alloc.demand.shape[2]:
         return False
-    return fits(alloc, row, slot, pool, level)
+    return bool(alloc.bin_of[row, slot] == UNPLACED)
 
 
 # Effects of actions
 
 
 @kernel
-def step(
-    params: SimulatorParams, rules: Rules, state: State, actions: IntArray, out: Outcome, lo: int, hi: int
-) -> None:
+def step(rules: Rules, state: State, actions: IntArray, out: Outcome, lo: int, hi: int) -> None:
     """Apply one action, [B, 2], in each row. After the end of an episode, actions have no effect."""
-    stop_slot = state.alloc.bin_of.shape[1]
-    n_levels = state.alloc.demand.shape[2]
-
     for row in range(lo, hi):
         out.rewards[row] = 0.0
         out.terminated[row] = False
@@ -194,100 +185,149 @@ def step(
         if out.truncated[row]:
             continue
 
-        slot = actions[row, 0]
-        placement = actions[row, 1]
-        if not is_legal(state, row, slot, placement):
+        slot = int(actions[row, 0])
+        placement = int(actions[row, 1])
+        if is_legal(state, row, slot, placement):
+            out.rewards[row] = _act(rules, state, row, slot, placement)
+        else:
             out.illegal[row] = True
             out.rewards[row] = ILLEGAL_REWARD
             state.totals[row, ILLEGAL_ACTIONS] += 1
-        elif slot == stop_slot:
-            out.rewards[row] = PERCENTAGE_POINTS * _finish_batch(params, rules, state, row)
-        else:
-            _raise_to_level(state, row, slot, placement // n_levels, placement % n_levels)
 
         state.steps_left[row] -= 1
-        out.terminated[row] = state.updates_left[row] <= 0
+        out.terminated[row] = state.update[row] >= state.n_updates[row]
         out.truncated[row] = not out.terminated[row] and state.steps_left[row] <= 0
 
 
 @inlined
-def _raise_to_level(state: State, row: int, slot: int, pool: int, level: int) -> None:
-    """Sample the extra rollouts needed to reach this level, and charge them to the pool."""
-    if state.alloc.bin_of[row, slot] != UNPLACED:
-        remove(state.alloc, row, slot)
-    place(state.alloc, row, slot, pool, level)
-
-    n_missing = state.alloc.demand[row, 0, level, 0] - state.learner.rollouts[row, slot]
-    sample_rollouts(state.learner, row, slot, n_missing)
+def current_stage(state: State, row: int) -> int:
+    """Return the stage of training, which determines the success rates."""
+    return int(state.update[row] * N_STAGES // state.n_updates[row])
 
 
 @inlined
-def _finish_batch(params: SimulatorParams, rules: Rules, state: State, row: int) -> float:
-    """Spread the remaining rollouts evenly, with any extra on the first prompts, and train. Return the gain."""
-    n_left = 0
-    for pool in range(state.alloc.n_bins[row]):
-        n_left += rollouts_left(state.alloc, row, pool)
+def _act(rules: Rules, state: State, row: int, slot: int, placement: int) -> float:
+    """Apply a legal action, and return its reward."""
+    alloc = state.alloc
+    is_stop = slot == state.offered.shape[1]
 
-    batch_size = state.learner.prompt.shape[1]
-    for slot in range(batch_size):
-        n_extra = 1 if slot < n_left % batch_size else 0
-        sample_rollouts(state.learner, row, slot, n_left // batch_size + n_extra)
+    if is_stop:
+        reward = -_pay_up_to(state, row, _tokens_received(state, row))
+    else:
+        place(alloc, row, slot, UPDATE, placement)
+        value = _sample_group(rules, state, row, slot, MIN_GROUP + placement)
+        reward = value - _pay_up_to(state, row, state.spent[row])
 
-    clear(state.alloc, row)
-    state.updates_left[row] -= 1
-    return _train_on_batch(params, rules, state, row)
+    is_full = alloc.used[row, TOKENS, UPDATE] >= alloc.capacity[row, TOKENS, UPDATE]
+    if is_stop or is_full or alloc.n_held[row, UPDATE] == alloc.n_items[row]:
+        _reveal_outcomes(state, row)
+        state.update[row] += 1
+        _open_update(state, row)
+
+    if state.update[row] >= state.n_updates[row]:
+        reward -= _pay_up_to(state, row, state.budget[row])
+    return reward
+
+
+@inlined
+def _sample_group(rules: Rules, state: State, row: int, slot: int, n_rollouts: int) -> float:
+    """Generate the rollouts of a group, and return its value."""
+    prompt = state.offered[row, slot]
+    rate = state.rates[row, prompt, current_stage(state, row)]
+    rng = state.rngs[row, prompt]
+
+    n_correct = 0
+    tokens = 0
+    for _ in range(n_rollouts):
+        outcome = CORRECT if uniform(rng) < rate else WRONG
+        n_correct += outcome == CORRECT
+        tokens += state.lengths[row, prompt, outcome, int(uniform(rng) * N_LENGTHS)]
+
+    state.group_correct[row, slot] = n_correct
+    state.group_tokens[row, slot] = tokens
+    state.spent[row] += tokens
+    if state.spent[row] > state.budget[row]:  # the group is cut off
+        return 0.0
+
+    value = first_value(rules.saturation, n_correct, n_rollouts)
+    value *= freshness(rules.repeat_discount, state.beliefs.n_mixed[row, prompt])
+    _add_to_totals(state.totals[row], value, n_correct, n_rollouts)
+    return value
+
+
+@inlined
+def _add_to_totals(totals: Array, value: float, n_correct: int, n_rollouts: int) -> None:
+    totals[VALUE] += value
+    totals[GROUPS] += 1
+    totals[ROLLOUTS] += n_rollouts
+    totals[LARGEST_GROUP] = max(totals[LARGEST_GROUP], n_rollouts)
+    if 0 < n_correct < n_rollouts:
+        totals[MIXED_GROUPS] += 1
+        totals[MIXED_ROLLOUTS] += n_rollouts
+
+
+@inlined
+def _pay_up_to(state: State, row: int, tokens: int) -> float:
+    """Return the price of those of the budget's first `tokens` that have not been paid for, and count them as paid."""
+    unpaid = max(min(tokens, state.budget[row]) - state.paid[row], 0)
+    wear = 1.0 + state.price_decay[row] * state.paid[row]
+    state.paid[row] += unpaid
+
+    # The integral of the falling price, so that the sum does not depend on how the tokens are divided into groups
+    added_wear = state.price_decay[row] * unpaid / wear
+    mean_share = math.log1p(added_wear) / added_wear if added_wear > 0.0 else 1.0
+    return float(state.first_price[row] / wear * unpaid * mean_share)
+
+
+@inlined
+def _tokens_received(state: State, row: int) -> int:
+    """Return the part of the budget that belongs to the updates so far, including the current one."""
+    return int(state.budget[row] * (state.update[row] + 1) // state.n_updates[row])
+
+
+@inlined
+def _reveal_outcomes(state: State, row: int) -> None:
+    for slot in range(state.alloc.n_items[row]):
+        if state.alloc.bin_of[row, slot] != UNPLACED:
+            n_rollouts = MIN_GROUP + state.alloc.variant_of[row, slot]
+            n_correct = float(state.group_correct[row, slot])
+            tokens = float(state.group_tokens[row, slot])
+            record_group(state.beliefs, row, state.offered[row, slot], n_correct, n_rollouts, tokens)
 
 
 @kernel
-def _train_on_batch(params: SimulatorParams, rules: Rules, state: State, row: int) -> float:
-    """Update the beliefs and the learner with the current batch, and load the next. Return the gain in success rate."""
-    learner = state.learner
-    sample_tokens(learner, row)
-    update_beliefs(state.beliefs, learner, row, rules.forget)
-    _add_batch_to_totals(learner, row, state.totals)
+def _open_update(state: State, row: int) -> None:
+    """Offer the next prompts, each with the expected tokens of every group size."""
+    alloc = state.alloc
+    clear(alloc, row)
 
-    gain = update_learner(params, learner, row)
-    state.totals[row, RATE_GAIN] += gain
+    # After a very long group, the tokens of whole updates may be gone already.
+    while state.update[row] < state.n_updates[row] and _tokens_received(state, row) <= state.spent[row]:
+        state.update[row] += 1
+    available = max(_tokens_received(state, row) - state.spent[row], 0)
+    alloc.capacity[row, TOKENS, UPDATE] = min(available, MAX_CAPACITY)
 
-    load_next_batch(params, learner, row)
-    return gain
+    n_offered = alloc.n_items[row]
+    for slot in range(n_offered):
+        prompt = (state.update[row] * n_offered + slot) % state.n_prompts[row]
+        state.offered[row, slot] = prompt
 
-
-@merged
-def _add_batch_to_totals(learner: LearnerState, row: int, totals: Array) -> None:
-    for slot in range(learner.prompt.shape[1]):
-        n_rollouts = learner.rollouts[row, slot]
-        n_correct = learner.correct[row, slot]
-
-        totals[row, TOKENS] += learner.tokens[row, slot]
-        totals[row, ROLLOUTS] += n_rollouts
-        totals[row, LARGEST_GROUP] = max(totals[row, LARGEST_GROUP], n_rollouts)
-
-        if n_rollouts > 0:
-            totals[row, GROUPS] += 1
-        if 0 < n_correct < n_rollouts:
-            totals[row, EFFECTIVE_GROUPS] += 1
-            totals[row, EFFECTIVE_ROLLOUTS] += n_rollouts
-        if learner.rate[row, slot] < HARD_THRESHOLD:
-            totals[row, HARD_PROMPTS] += 1
-            if n_correct > 0:
-                totals[row, HARD_SOLVED] += 1
+        length = estimate(state.beliefs, row, prompt).length
+        for variant in range(alloc.demand.shape[2]):
+            alloc.demand[row, slot, variant, TOKENS] = int((MIN_GROUP + variant) * length + 0.5)
 
 
-def check(params: SimulatorParams, state: State, row: int) -> None:
+def check(state: State, row: int) -> None:
     """Raise ValueError if the row breaks an invariant."""
-    learner = state.learner
-    level = state.alloc.variant_of[row]
-    level_rollouts = np.where(level == UNPLACED, 0, state.alloc.demand[row, 0, np.maximum(level, 0), 0])
-    all_prompts = np.arange(learner.order.shape[1])
-    gain = learner.mean_rate[row] - state.initial_rate[row]
+    alloc = state.alloc
+    check_links(alloc, row)
 
+    offered = state.offered[row, : alloc.n_items[row]]
+    has_tokens = alloc.used[row, TOKENS, UPDATE] < alloc.capacity[row, TOKENS, UPDATE]
     invariants = {
-        "every prompt has the rollouts of its level": np.array_equal(level_rollouts, learner.rollouts[row]),
-        "no prompt has more correct rollouts than rollouts": (learner.correct[row] <= learner.rollouts[row]).all(),
-        "a pass visits every prompt once": np.array_equal(np.sort(learner.order[row]), all_prompts),
-        "the mean rate is up to date": np.isclose(learner.mean_rate[row], pool_mean_rate(params, learner, row)),
-        "the gains of the updates add up": np.isclose(state.totals[row, RATE_GAIN], gain),
+        "no prompt is offered twice": len(set(offered.tolist())) == len(offered),
+        "an open update has tokens left": has_tokens or state.update[row] >= state.n_updates[row],
+        "all tokens are paid for": min(state.spent[row], state.budget[row]) <= state.paid[row] <= state.budget[row],
     }
     for description, holds in invariants.items():
         if not holds:

@@ -1,161 +1,107 @@
-"""The observation of the rollout budget environment: the meaning, scale and order of its features.
+"""What an agent observes: features of the offered prompts (slots), the update (the bin), the budget and group sizes.
 
-The true success rates and the learner's traits and ability are hidden. A prompt's "posterior" is the Beta
-distribution of its success rate, given all outcomes so far, including the current batch.
+All of them come from `beliefs.py`. The true success rates and lengths are hidden, and so are the outcomes of the
+current update. A prompt's features stay the same throughout an update.
+
+**To add a feature**, append a line to its table below and assign that column in the matching `describe_*` function.
 """
 
-import numpy as np
+import math
 
 from allocenv.core import BoolArray, FeatureNames, FloatArray, IntArray, Observation
+from allocenv.core.observation import FeatureTable
 from allocenv.jit import inlined, kernel
-from allocenv.problems.budget.beliefs import ALL_CORRECT, ALL_WRONG, BOTH_OUTCOMES, NEVER_VISITED, posterior
-from allocenv.problems.budget.model import Rules, State, is_legal, is_over, next_level, rollouts_left
+from allocenv.problems.budget.beliefs import Beliefs, estimate, mean_length
+from allocenv.problems.budget.model import TOKENS, UPDATE, Rules, State, is_legal, is_over
+from allocenv.problems.budget.value import GRPO_GROUP, MIN_GROUP, expected_first_value, freshness
 
-SLOT_FEATURES = (
-    "is the stop slot",
-    "posterior mean",
-    "posterior standard deviation x 2",
-    "evidence: log(1 + discounted rollouts) / 5",
-    "visits / 20, at most 2",
-    "updates since the last visit / 40, at most 2",
-    "the last group was all wrong",
-    "the last group had both outcomes",
-    "the last group was all correct",
-    "rollouts so far / mean group size / 4",
-    "fraction of correct rollouts so far",
-    "has both outcomes so far",
-)
-BIN_FEATURES = (
-    "fraction of the pool's rollouts that are left",
-    "fraction of the batch's prompts that use the pool",
-)
-CONTEXT_FEATURES = (
-    "fraction of the batch's rollouts that are left",
-    "fraction of the episode's updates that are left",
-    "fraction of the prompts with rollouts",
-    "fraction of the prompts with both outcomes",
-    "mean of the prior",
-    "log(first parameter of the prior) / 3",
-    "log(second parameter of the prior) / 3",
-    "signal of the last update x 2",
-    "fraction of effective rollouts in the last update",
-)
-PLACEMENT_FEATURES = (
-    "is the stop action",
-    "added rollouts / mean group size / 4",
-    "increase in the probability of both outcomes",
-    "that increase per added rollout x 8",
-    "that increase per added rollout, weighted by p (1-p)^2 as in Knapsack RL, x 50",
-    "fraction of the pool's rollouts that are left afterwards",
-)
-FEATURE_NAMES = FeatureNames(SLOT_FEATURES, BIN_FEATURES, CONTEXT_FEATURES, PLACEMENT_FEATURES)
+MAX_VARIANCE = 0.25  # of a reward of 0 or 1
+MAX_LOGARITHM = 8.0  # logarithms of ratios are clipped to plus or minus this
+MAX_SCALED_AMOUNT = 4.0  # scaled counts and budgets are clipped to this
+PASSES_SCALE = 4.0
 
-MAX_HISTORY_FEATURE = 2.0  # caps the scaled visit count and the scaled time since the last visit
+# Written by `describe_prompt`. Logarithms are natural.
+SLOT_FEATURES = FeatureTable()
+IS_NEW = SLOT_FEATURES.add("it has never had a group")
+UNCERTAINTY = SLOT_FEATURES.add("1 / (1 + its discounted rollouts / 2)")
+LOG_CORRECT = SLOT_FEATURES.add("log(1 + its discounted correct rollouts) / 2")
+LOG_WRONG = SLOT_FEATURES.add("log(1 + its discounted wrong rollouts) / 2")
+CENTRED_RATE = SLOT_FEATURES.add("2 x the posterior mean of its success rate p, less 1")
+LOG_VARIANCE = SLOT_FEATURES.add("log(4 x the posterior mean of p (1-p))")
+LOG_FRESHNESS = SLOT_FEATURES.add("log(the share of a group's value that its earlier mixed groups leave)")
+LOG_LENGTH = SLOT_FEATURES.add("log(its expected tokens per rollout / those of all sources)")
+LOG_LENGTH_IN_SOURCE = SLOT_FEATURES.add("log(its expected tokens per rollout / those of its source)")
+CENTRED_SOURCE_RATE = SLOT_FEATURES.add("2 x the mean success rate of its source, less 1")
+LOG_SOURCE_VARIANCE = SLOT_FEATURES.add("log(4 x the mean of p (1-p) in its source)")
+IS_STOP_SLOT = SLOT_FEATURES.add("this is the stop slot")
+
+# Written by `observe`
+BIN_FEATURES = FeatureTable()
+FREE_SHARE = BIN_FEATURES.add("the share of the update's tokens that is not reserved yet")
+
+CONTEXT_FEATURES = FeatureTable()
+FREE_ROLLOUTS = CONTEXT_FEATURES.add("the update's unreserved tokens, in mean rollouts per offered prompt (up to 4)")
+PASSES_LEFT = CONTEXT_FEATURES.add("the budget of the remaining updates, in passes with groups of 8 (up to 16), / 4")
+
+# Written by `_describe_group_sizes`. They are 0 for the stop slot.
+PLACEMENT_FEATURES = FeatureTable()
+GROUP_SIZE = PLACEMENT_FEATURES.add("log(the group's rollouts / 2)")
+GROUP_VALUE = PLACEMENT_FEATURES.add("the group's expected value / that of a mixed pair of a new prompt")
+GROUP_EFFICIENCY = PLACEMENT_FEATURES.add("log(the group's expected value per rollout / that of a pair)")
+
+FEATURE_NAMES = FeatureNames(
+    SLOT_FEATURES.descriptions,
+    BIN_FEATURES.descriptions,
+    CONTEXT_FEATURES.descriptions,
+    PLACEMENT_FEATURES.descriptions,
+)
 
 
 @kernel
 def observe(rules: Rules, state: State, out: Observation, lo: int, hi: int) -> None:
     """Write the observation of each row."""
     alloc = state.alloc
-    batch_size = state.learner.prompt.shape[1]
-    stop_slot = batch_size
+    stop_slot = state.offered.shape[1]
 
     for row in range(lo, hi):
-        for slot in range(batch_size):
-            _write_prompt_features(rules, state, row, slot, out.slots)
+        n_offered = alloc.n_items[row]
+        for slot in range(n_offered):
+            describe_prompt(rules.repeat_discount, state.beliefs, row, state.offered[row, slot], out.slots[row, slot])
             out.slot_bin[row, slot] = alloc.bin_of[row, slot]
-            out.slot_mask[row, slot] = _can_raise(state, row, slot)
+            out.slot_mask[row, slot] = is_legal(state, row, slot, 0)
 
-        out.slots[row, stop_slot, 0] = 1.0
+        out.slots[row, stop_slot, IS_STOP_SLOT] = 1.0
         out.slot_mask[row, stop_slot] = not is_over(state, row)
 
-        for pool in range(alloc.n_bins[row]):
-            capacity = max(alloc.capacity[row, 0, pool], 1)
-            out.bins[row, pool, 0] = 1.0 - alloc.used[row, 0, pool] / capacity
-            out.bins[row, pool, 1] = alloc.n_held[row, pool] / batch_size
-
-        _write_context(rules, state, row, out.context)
-
-
-@inlined
-def _can_raise(state: State, row: int, slot: int) -> bool:
-    """Return whether the prompt has a legal action. If any higher level fits, the next one does too."""
-    n_levels = state.alloc.demand.shape[2]
-    level = next_level(state.alloc, row, slot)
-    if level >= n_levels:
-        return False
-
-    can_raise = False
-    for pool in range(state.alloc.n_bins[row]):
-        can_raise |= is_legal(state, row, slot, pool * n_levels + level)
-    return can_raise
+        capacity = alloc.capacity[row, TOKENS, UPDATE]
+        free_tokens = capacity - alloc.used[row, TOKENS, UPDATE]
+        passes_left = (state.n_updates[row] - state.update[row]) * n_offered / (GRPO_GROUP * state.n_prompts[row])
+        out.bins[row, UPDATE, FREE_SHARE] = free_tokens / max(capacity, 1)
+        out.context[row, FREE_ROLLOUTS] = min(free_tokens / (state.mean_length[row] * n_offered), MAX_SCALED_AMOUNT)
+        out.context[row, PASSES_LEFT] = min(passes_left / PASSES_SCALE, MAX_SCALED_AMOUNT)
 
 
-@inlined
-def _write_prompt_features(rules: Rules, state: State, row: int, slot: int, out: FloatArray) -> None:
-    beliefs = state.beliefs
-    learner = state.learner
-    prompt = learner.prompt[row, slot]
-    n_rollouts = learner.rollouts[row, slot]
-    n_correct = learner.correct[row, slot]
+@kernel
+def describe_prompt(repeat_discount: float, beliefs: Beliefs, row: int, prompt: int, out: FloatArray) -> None:
+    """Write the features of a prompt into `out`, [F]."""
+    correct = beliefs.correct[row, prompt]
+    wrong = beliefs.wrong[row, prompt]
+    out[IS_NEW] = beliefs.n_visits[row, prompt] == 0
+    out[UNCERTAINTY] = 1.0 / (1.0 + (correct + wrong) / 2.0)
+    out[LOG_CORRECT] = _clipped_log(1.0 + correct) / 2.0
+    out[LOG_WRONG] = _clipped_log(1.0 + wrong) / 2.0
+    out[LOG_FRESHNESS] = _clipped_log(freshness(repeat_discount, beliefs.n_mixed[row, prompt]))
 
-    # The posterior
-    alpha, beta = posterior(beliefs, learner, row, slot)
-    mean = alpha / (alpha + beta)
-    out[row, slot, 1] = mean
-    out[row, slot, 2] = 2.0 * np.sqrt(mean * (1.0 - mean) / (alpha + beta + 1.0))
-    out[row, slot, 3] = np.log1p(beliefs.correct[row, prompt] + beliefs.wrong[row, prompt] + n_rollouts) / 5.0
+    expected = estimate(beliefs, row, prompt)
+    evidence = expected.alpha + expected.beta
+    variance = expected.alpha * expected.beta / (evidence * (evidence + 1.0))
+    out[CENTRED_RATE] = 2.0 * expected.alpha / evidence - 1.0
+    out[LOG_VARIANCE] = _clipped_log(variance / MAX_VARIANCE)
 
-    # Earlier visits
-    out[row, slot, 4] = min(beliefs.visits[row, prompt] / 20.0, MAX_HISTORY_FEATURE)
-    last_visit = beliefs.last_visit[row, prompt]
-    if last_visit == NEVER_VISITED:
-        out[row, slot, 5] = MAX_HISTORY_FEATURE
-    else:
-        out[row, slot, 5] = min((learner.n_updates[row] - last_visit) / 40.0, MAX_HISTORY_FEATURE)
-
-    last_outcome = beliefs.last_outcome[row, prompt]
-    out[row, slot, 6] = last_outcome == ALL_WRONG
-    out[row, slot, 7] = last_outcome == BOTH_OUTCOMES
-    out[row, slot, 8] = last_outcome == ALL_CORRECT
-
-    # The current group
-    out[row, slot, 9] = n_rollouts / (4.0 * rules.group_size)
-    out[row, slot, 10] = n_correct / max(n_rollouts, 1)
-    out[row, slot, 11] = 0 < n_correct < n_rollouts
-
-
-@inlined
-def _write_context(rules: Rules, state: State, row: int, out: FloatArray) -> None:
-    learner = state.learner
-    batch_size = learner.prompt.shape[1]
-
-    budget = 0
-    n_left = 0
-    for pool in range(state.alloc.n_bins[row]):
-        budget += state.alloc.capacity[row, 0, pool]
-        n_left += rollouts_left(state.alloc, row, pool)
-    out[row, 0] = n_left / max(budget, 1)
-    out[row, 1] = state.updates_left[row] / rules.n_updates
-
-    n_groups = 0
-    n_effective = 0
-    for slot in range(batch_size):
-        if learner.rollouts[row, slot] > 0:
-            n_groups += 1
-        if 0 < learner.correct[row, slot] < learner.rollouts[row, slot]:
-            n_effective += 1
-    out[row, 2] = n_groups / batch_size
-    out[row, 3] = n_effective / batch_size
-
-    prior_alpha = state.beliefs.prior[row, 0]
-    prior_beta = state.beliefs.prior[row, 1]
-    out[row, 4] = prior_alpha / (prior_alpha + prior_beta)
-    out[row, 5] = np.log(prior_alpha) / 3.0
-    out[row, 6] = np.log(prior_beta) / 3.0
-
-    out[row, 7] = 2.0 * learner.signal[row]
-    out[row, 8] = learner.effective[row]
+    out[LOG_LENGTH] = _clipped_log(expected.length / mean_length(beliefs, row))
+    out[LOG_LENGTH_IN_SOURCE] = _clipped_log(expected.length / expected.source_length)
+    out[CENTRED_SOURCE_RATE] = 2.0 * expected.source_rate - 1.0
+    out[LOG_SOURCE_VARIANCE] = _clipped_log(expected.source_variance / MAX_VARIANCE)
 
 
 @kernel
@@ -163,69 +109,33 @@ def placement_mask(state: State, slots: IntArray, out: BoolArray, lo: int, hi: i
     """Write the legal placements of each row's chosen slot."""
     for row in range(lo, hi):
         for placement in range(out.shape[1]):
-            out[row, placement] = is_legal(state, row, slots[row], placement)
+            out[row, placement] = is_legal(state, row, int(slots[row]), placement)
 
 
 @kernel
 def placement_features(rules: Rules, state: State, slots: IntArray, out: FloatArray, lo: int, hi: int) -> None:
-    """Write the features of each placement of each row's chosen slot."""
-    stop_slot = state.learner.prompt.shape[1]
-
+    """Write the features of each group size for each row's chosen slot."""
     for row in range(lo, hi):
-        out[row] = 0.0
-        slot = slots[row]
-        if slot == stop_slot:
-            out[row, :, 0] = 1.0
-        elif 0 <= slot < stop_slot:
-            _write_level_features(rules, state, row, slot, out)
+        if 0 <= slots[row] < state.alloc.n_items[row]:
+            _describe_group_sizes(rules, state.beliefs, row, state.offered[row, slots[row]], out[row])
 
 
 @inlined
-def _write_level_features(rules: Rules, state: State, row: int, slot: int, out: FloatArray) -> None:
-    """Write the cost and gain of raising a prompt to each level, in each pool."""
-    alloc = state.alloc
-    n_levels = alloc.demand.shape[2]
-    alpha, beta = posterior(state.beliefs, state.learner, row, slot)
-    n_rollouts = state.learner.rollouts[row, slot]
-    n_correct = state.learner.correct[row, slot]
+def _describe_group_sizes(rules: Rules, beliefs: Beliefs, row: int, prompt: int, out: FloatArray) -> None:
+    expected = estimate(beliefs, row, prompt)
+    pair_value = expected_first_value(rules.saturation, expected.alpha, expected.beta, MIN_GROUP)
+    scale = freshness(rules.repeat_discount, beliefs.n_mixed[row, prompt]) * (2.0 + rules.saturation)
 
-    for pool in range(alloc.n_bins[row]):
-        capacity = max(alloc.capacity[row, 0, pool], 1)
-
-        for level in range(n_levels):
-            placement = pool * n_levels + level
-            n_added = alloc.demand[row, 0, level, 0] - n_rollouts
-            n_left = rollouts_left(alloc, row, pool) - n_added
-            out[row, placement, 1] = n_added / (4.0 * rules.group_size)
-            out[row, placement, 5] = max(n_left / capacity, -1.0)
-
-            if n_added > 0:
-                gain = _effective_gain(alpha, beta, n_rollouts, n_correct, n_added)
-                weighted_gain = _weighted_effective_gain(alpha, beta, n_rollouts, n_correct, n_added)
-                out[row, placement, 2] = gain
-                out[row, placement, 3] = 8.0 * gain / n_added
-                out[row, placement, 4] = 50.0 * weighted_gain / n_added
+    for placement in range(out.shape[0]):
+        n_rollouts = MIN_GROUP + placement
+        value = expected_first_value(rules.saturation, expected.alpha, expected.beta, n_rollouts)
+        out[placement, GROUP_SIZE] = math.log(n_rollouts / MIN_GROUP)
+        out[placement, GROUP_VALUE] = min(value * scale, MAX_SCALED_AMOUNT)
+        out[placement, GROUP_EFFICIENCY] = _clipped_log(value / n_rollouts / (pair_value / MIN_GROUP))
 
 
-@kernel
-def _effective_gain(alpha: float, beta: float, n_rollouts: int, n_correct: int, n_added: int) -> float:
-    """Return how much `n_added` rollouts raise a group's probability of both outcomes, if p ~ Beta(alpha, beta)."""
-    if 0 < n_correct < n_rollouts:
-        return 0.0
-
-    all_wrong = 1.0
-    all_correct = 1.0
-    for i in range(n_added):
-        all_wrong *= (beta + i) / (alpha + beta + i)
-        all_correct *= (alpha + i) / (alpha + beta + i)
-
-    if n_rollouts == 0:
-        return 1.0 - all_wrong - all_correct
-    return 1.0 - (all_wrong if n_correct == 0 else all_correct)
-
-
-@kernel
-def _weighted_effective_gain(alpha: float, beta: float, n_rollouts: int, n_correct: int, n_added: int) -> float:
-    """Return `_effective_gain` weighted by p (1-p)^2. The weight tilts the belief to Beta(alpha + 1, beta + 2)."""
-    mean_weight = alpha * beta * (beta + 1.0) / ((alpha + beta) * (alpha + beta + 1.0) * (alpha + beta + 2.0))
-    return mean_weight * _effective_gain(alpha + 1.0, beta + 2.0, n_rollouts, n_correct, n_added)
+@inlined
+def _clipped_log(ratio: float) -> float:
+    if ratio <= 0.0:
+        return -MAX_LOGARITHM
+    return min(max(math.log(ratio), -MAX_LOGARITHM), MAX_LOGARITHM)

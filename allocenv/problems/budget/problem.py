@@ -1,95 +1,96 @@
 """The rollout budget environment as a `Problem`: its parameters, and the glue between the modules of this package."""
 
-from collections.abc import Iterator, Sequence
+import math
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
-from itertools import pairwise
+from itertools import cycle, islice
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 import numpy as np
 from typing_extensions import Self
 
-from allocenv.core import (
-    BoolArray,
-    FeatureNames,
-    FloatArray,
-    IntArray,
-    Observation,
-    Outcome,
-    Problem,
-    Sizes,
-    resource_state,
-)
+from allocenv.core import BoolArray, FeatureNames, FloatArray, IntArray, Observation, Outcome, Problem, Sizes
+from allocenv.core.instance_sets import INSTANCES_PER_SET, TEST, TEST_SEED, unknown_set
 from allocenv.problems.budget import model, observation, render
-from allocenv.problems.budget.instances import sets as instance_sets
-from allocenv.problems.budget.instances.sets import Instance
+from allocenv.problems.budget.instances.generator import generate_pool
+from allocenv.problems.budget.instances.pool import MAX_SEED, Instance, Pool, draw_instance
+from allocenv.problems.budget.instances.recorded import PUBLISHED_FILES, SYNTHETIC, load_pools
+from allocenv.problems.budget.instances.sets import INSTANCE_SETS, half_of
 from allocenv.problems.budget.model import Rules, State
-from allocenv.problems.budget.simulator import FITTED_PARAMS, MAX_SEED, seed_row
+from allocenv.problems.budget.value import DEFAULT_REPEAT_DISCOUNT, DEFAULT_SATURATION, GRPO_GROUP, MIN_GROUP
 from allocenv.utils.errors import UserError
 
 if TYPE_CHECKING:
     from matplotlib.figure import Figure
 
+MAX_GROUP = 128  # the largest that any of the published rules uses
+MAX_PASSES = 1000
 PARAMETER_RANGES = {
-    "prompts": (2, 100_000),
-    "batch": (1, 10_000),
-    "group": (1, 1000),
-    "updates": (1, 100_000),
-    "pools": (1, 1000),
-    "warm": (1, 100_000),
+    "prompts": (1, 100_000),
+    "offered": (1, 10_000),
+    "max_group": (MIN_GROUP, MAX_GROUP),
+    "saturation": (0, 1000),
+    "repeat_discount": (0, 1000),
 }
-MAX_LEVEL = 1000
+OBJECTIVE_ROLLOUTS = 100  # the objective is the value of this many mean rollouts
 
 
 @dataclass(frozen=True)
 class Budget(Problem[State, Instance]):
-    """Allocation of rollouts to the prompts of a training step, one prompt at a time, with outcomes seen in between.
+    """Choose the prompts on which a GRPO trainer spends its tokens, and the number of rollouts of each.
 
-    The learner is simulated, and fitted to a real GRPO run.
+    Only a group with both correct and wrong rollouts gives a gradient. Success rates and lengths are hidden, so the
+    agent has to find the informative prompts while it spends the budget.
 
-    Action: (prompt of the batch, pool * levels + level) raises the prompt to that level's number of rollouts. The last
-        slot, with placement 0, stops: the remaining rollouts are spread evenly and the learner is updated.
+    Action: (offered prompt, group size - 2) gives the prompt a group. An update ends when the expected tokens of its
+        groups use up its share of the budget. The last slot, with placement 0, ends it early. Tokens that are left or
+        overspent carry over, and a group that exceeds the whole budget is cut off.
 
-    Observation: slots are the prompts of the batch, and bins are the pools of rollouts. The "posterior" is a Beta
-        distribution of a prompt's success rate, given its rollouts so far. The true rates are hidden.
+    Observation: slots are the offered prompts, with what earlier updates have shown about them and their sources. The
+        only bin is the current update.
 
-    Rewards: the gain in the mean success rate from each update, in percentage points.
+    Rewards: the value of the group, less a price for its tokens. With k of n rollouts correct and x = k (n - k) / n,
+        the value is x / (1 + `saturation` x) / (1 + `repeat_discount` m), where m counts the prompt's earlier groups
+        with both outcomes. The price is about what the tokens would earn in groups of 3 on random prompts. Unused
+        tokens are paid for too, so the return is the total value less a constant. Rewards reveal outcomes early, so a
+        policy must not take them as input.
 
-    Start: a learner partway through training. Its hidden traits (how well learning transfers between prompts, and how
-        noisy its steps are) are sampled for each episode.
+    Start: a pool of prompts, none of which has been tried.
 
-    End: terminated after `updates` updates. That number is part of the problem, and the agent observes it.
+    End: terminated after the last update. With the defaults, one pass has 32 updates.
 
     Args:
-        prompts: the size of the data set that the learner trains on, P.
-        batch: the number of prompts per update, M.
-        group: the mean number of rollouts per prompt, so that each update has a budget of `batch * group`.
-        updates: the number of updates per episode.
-        levels: the group sizes that a prompt can be raised to, in ascending order.
-        pools: the number of equal shares of the budget, such as one per worker. A prompt stays in one pool.
-        forget: the discount factor applied to a prompt's observed counts at each visit.
-        warm: the maximum warm-up length. An episode starts after 1 to `warm` updates with equal groups.
-        instances: the instances that episodes start from. If empty, each episode has a random learner.
+        source: `synthetic`, the published data `boinf` or `grpo`, or a trainer's rollout log as `plan budget` reads it.
+            Training uses half of a source's prompts, and the instance set `test` the other half.
+        prompts: the size of the pool, P; smaller if the source has fewer prompts.
+        passes: the budget, as the number of passes over the pool that it would buy with groups of 8. Given a range,
+            each episode draws its own budget log-uniformly.
+        offered: the number of prompts on offer in an update, which also has the tokens of this many mean rollouts.
+        max_group: the largest group.
+        saturation: how little a larger group adds once it has both outcomes. Lower it for a learner that gains more
+            from large groups.
+        repeat_discount: how quickly a prompt wears out.
 
-    The objective is 1 - the mean success rate over all prompts.
-
-    Source: Knapsack RL (arXiv 2509.25849) for the problem; see `simulator.py` for the learner.
+    Source: Knapsack RL (arXiv 2509.25849) for the problem; see `value.py` for the value.
     """
 
     may_stop = True
     has_snapshot = True
+    instances_share_data = True
+    sampling_params = ("source",)
+    interface_params = ("max_group",)
 
-    minimises = "1 - mean success rate"
+    minimises = f"minus the value per {OBJECTIVE_ROLLOUTS} rollouts"
 
-    prompts: int = 128
-    batch: int = 16
-    group: int = 8
-    updates: int = 16
-    levels: tuple[int, ...] = (2, 4, 8, 16, 32)
-    pools: int = 1
-    forget: float = 0.9
-    warm: int = 64
-    instances: tuple[Instance, ...] = ()
+    source: str | Path = SYNTHETIC
+    prompts: int = 256
+    passes: float | tuple[float, float] = (0.25, 4.0)
+    offered: int = 64
+    max_group: int = 8
+    saturation: float = DEFAULT_SATURATION
+    repeat_discount: float = DEFAULT_REPEAT_DISCOUNT
 
     def __post_init__(self) -> None:
         for name, (minimum, maximum) in PARAMETER_RANGES.items():
@@ -97,86 +98,117 @@ class Budget(Problem[State, Instance]):
             if not minimum <= value <= maximum:
                 raise UserError(f"Expected {name} from {minimum} to {maximum}, got {value}.")
 
-        if self.batch > self.prompts:
-            raise UserError(f"Expected a batch of at most {self.prompts} prompts, got {self.batch}.")
-        if not self.levels or self._min_level_gap() <= 0 or self.levels[-1] > MAX_LEVEL:
-            raise UserError(f"Expected ascending levels from 1 to {MAX_LEVEL}, got {self.levels}.")
-        if not 0 < self.forget <= 1:
-            raise UserError(f"Expected 0 < forget <= 1, got {self.forget}.")
+        lowest, highest = self.passes_range
+        if not 0 < lowest <= highest <= MAX_PASSES:
+            raise UserError(f"Expected passes above 0 and up to {MAX_PASSES}, or a range of such; got {self.passes}.")
 
     @property
+    def passes_range(self) -> tuple[float, float]:
+        """The lowest and the highest budget, in passes."""
+        if isinstance(self.passes, int | float):
+            return self.passes, self.passes
+        lowest, highest = self.passes
+        return lowest, highest
+
+    @cached_property
     def rules(self) -> Rules:
         """The parameters that kernels need."""
-        return Rules(self.group, self.updates, float(self.forget))
+        return Rules(float(self.saturation), float(self.repeat_discount))
 
     @cached_property
     def sizes(self) -> Sizes:
         return Sizes(
-            slots=self.batch + 1,
-            bins=self.pools,
-            variants=len(self.levels),
+            slots=self.offered + 1,
+            bins=1,
+            variants=self.max_group - MIN_GROUP + 1,
             slot_features=len(observation.SLOT_FEATURES),
             bin_features=len(observation.BIN_FEATURES),
             context=len(observation.CONTEXT_FEATURES),
             placement_features=len(observation.PLACEMENT_FEATURES),
         )
 
-    @cached_property
+    @property
     def max_steps(self) -> int:
-        """The maximum length of an episode. Every action but a stop spends rollouts and raises a prompt by a level."""
-        max_raises = min(self.batch * self.group // self._min_level_gap(), self.batch * len(self.levels))
-        return self.updates * (max_raises + 1)
-
-    def _min_level_gap(self) -> int:
-        """Return the fewest rollouts that raising a prompt can cost."""
-        return min(higher - lower for lower, higher in pairwise((0, *self.levels)))
+        """The maximum length of an episode. An update takes at most one step per offered prompt."""
+        _, highest = self.passes_range
+        return math.ceil(GRPO_GROUP * highest * self.prompts) + self.offered
 
     # Instances
 
     def sample_instance(self, rng: np.random.Generator) -> Instance:
-        if self.instances:
-            return self.instances[int(rng.integers(len(self.instances)))]
-        return instance_sets.sample_instance(rng, self.prompts, self.warm)
+        if self.source == SYNTHETIC:
+            pool = generate_pool(rng, self.prompts)
+        else:
+            pool = self._training_pools[rng.integers(len(self._training_pools))]
+        return draw_instance(pool, rng, self.prompts, self.passes_range)
 
     def instance_set(self, name: str) -> Iterator[tuple[str, Instance]]:
-        return instance_sets.instance_set(name, self.prompts, self.warm)
+        if name not in INSTANCE_SETS:
+            raise unknown_set(name, INSTANCE_SETS)
+
+        if name in PUBLISHED_FILES:
+            return self._recorded_set(load_pools(name))
+        if name == TEST and self.source != SYNTHETIC:
+            return self._recorded_set(half_of(self._source_pools, held_out=True))
+        return super().instance_set(name)
 
     def for_instances(self, instances: Sequence[Instance]) -> Self:
-        return replace(self, instances=tuple(instances))
+        n_prompts = max(self.prompts, *(instance.pool.n_prompts for instance in instances))
+        most_passes = max(instance.passes for instance in instances)
+        lowest, highest = self.passes_range
+        return replace(self, prompts=n_prompts, passes=self.passes if most_passes <= highest else (lowest, most_passes))
 
     def snapshot(self, instance: Instance, state: State, row: int) -> Instance:
         return instance._replace(snapshot=model.copy_row(state, row))
 
     def resample_future(self, instance: Instance, rng: np.random.Generator) -> Instance:
-        """Return the same learner with the same history, but with fresh outcomes and noise from now on."""
-        state = self.allocate_state(1)
+        """Return the same state, but with the hidden rates and lengths shuffled among the prompts, and new rollouts."""
+        state = self.for_instances([instance]).allocate_state(1)
         self.reset_row(state, 0, instance)
-        seed_row(state.learner, 0, int(rng.integers(1, MAX_SEED)))
+
+        order = rng.permutation(instance.pool.n_prompts)
+        for hidden in (state.rates, state.lengths):
+            hidden[0, : len(order)] = hidden[0, order]
+        model.seed_rollouts(state, 0, int(rng.integers(MAX_SEED)))
         return self.snapshot(instance, state, 0)
+
+    def overlap(self, first: Instance, second: Instance) -> bool:
+        """Return whether two instances have a prompt in common."""
+        return not set(first.pool.keys.tolist()).isdisjoint(second.pool.keys.tolist())
+
+    @cached_property
+    def _source_pools(self) -> dict[str, Pool]:
+        return load_pools(self.source)
+
+    @cached_property
+    def _training_pools(self) -> list[Pool]:
+        return list(half_of(self._source_pools, held_out=False).values())
+
+    def _recorded_set(self, pools: Mapping[str, Pool]) -> Iterator[tuple[str, Instance]]:
+        for index, (name, pool) in enumerate(islice(cycle(pools.items()), INSTANCES_PER_SET)):
+            rng = np.random.default_rng([TEST_SEED, index])
+            yield f"{name}-{index}", draw_instance(pool, rng, self.prompts, self.passes_range)
 
     # Dynamics
 
     def allocate_state(self, n_rows: int) -> State:
-        return model.allocate_state(
-            self.rules, n_rows, n_prompts=self.prompts, batch_size=self.batch, n_pools=self.pools, levels=self.levels
-        )
+        return model.allocate_state(n_rows, self.prompts, self.offered, self.max_group)
 
     def reset_row(self, state: State, row: int, instance: Instance) -> None:
-        model.reset_row(FITTED_PARAMS, self.rules, state, row, instance, self.max_steps)
+        model.reset_row(self.rules, state, row, instance)
 
     def step(self, state: State, actions: IntArray, out: Outcome, lo: int, hi: int) -> None:
-        model.step(FITTED_PARAMS, self.rules, state, actions, out, lo, hi)
+        model.step(self.rules, state, actions, out, lo, hi)
 
     def steps_left(self, state: State, row: int) -> int:
         return int(state.steps_left[row])
 
     @property
     def noop_action(self) -> tuple[int, int]:
-        return self.batch, 0
+        return self.offered, 0
 
     def check(self, state: State, row: int) -> None:
-        model.check(FITTED_PARAMS, state, row)
-        resource_state.check(state.alloc, row)
+        model.check(state, row)
 
     # What agents see
 
@@ -196,23 +228,23 @@ class Budget(Problem[State, Instance]):
     # Results
 
     def cost(self, state: State, row: int) -> float:
-        return 1.0 - float(state.learner.mean_rate[row])
+        budget_in_rollouts = state.n_updates[row] * state.alloc.n_items[row]
+        return float(0.0 - OBJECTIVE_ROLLOUTS * state.totals[row, model.VALUE] / budget_in_rollouts)
 
     def metrics(self, state: State, row: int) -> dict[str, float]:
         totals = state.totals[row].tolist()
         return {
             "objective": self.cost(state, row),
-            "gain": model.PERCENTAGE_POINTS * float(state.learner.mean_rate[row] - state.initial_rate[row]),
-            "prompts_effective": totals[model.EFFECTIVE_GROUPS] / max(totals[model.GROUPS], 1),
-            "rollouts_effective": totals[model.EFFECTIVE_ROLLOUTS] / max(totals[model.ROLLOUTS], 1),
-            "hard_solved": totals[model.HARD_SOLVED] / max(totals[model.HARD_PROMPTS], 1),
-            "tokens": totals[model.TOKENS],
-            "most": totals[model.LARGEST_GROUP],
+            "value": totals[model.VALUE],
+            "mixed_groups": totals[model.MIXED_GROUPS] / max(totals[model.GROUPS], 1),
+            "effective_gradients": totals[model.MIXED_ROLLOUTS] / max(totals[model.ROLLOUTS], 1),
+            "mean_group": totals[model.ROLLOUTS] / max(totals[model.GROUPS], 1),
+            "largest_group": totals[model.LARGEST_GROUP],
             "illegal": totals[model.ILLEGAL_ACTIONS],
         }
 
     def render_text(self, state: State, row: int) -> str:
-        return render.render_text(render.view_batch(state, row))
+        return render.render_text(state, row)
 
     def render_figure(self, state: State, row: int) -> "Figure":
-        return render.render_figure(render.view_batch(state, row))
+        return render.render_figure(state, row)

@@ -164,7 +164,7 @@ def test_configs_that_cannot_share_a_trunk_are_refused(configs):
 
 
 @pytest.mark.parametrize(
-    ("name", "params"), [("vm", {}), ("storage", {"mode": "admission"}), ("task", {"action": "team"}), ("budget", {})]
+    ("name", "params"), [("vm", {}), ("storage", {"mode": "admission"}), ("task", {"action": "team"})]
 )
 def test_the_pretrained_generalist_improves_each_problem(name, params):
     problem = make_problem(name, **params)

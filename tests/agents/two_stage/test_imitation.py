@@ -1,5 +1,6 @@
 """Imitation: its loss, learning, resuming, and the episodes that it learns from."""
 
+from dataclasses import replace
 from math import log
 
 import numpy as np
@@ -11,6 +12,9 @@ from allocenv.agents.two_stage.examples import Examples, without_duplicates
 from allocenv.agents.two_stage.expert_episodes import ExpertEpisodes
 from allocenv.agents.two_stage.imitation import Imitation, Imitator, any_of_loss
 from allocenv.core.batch import Batch
+from allocenv.core.rollout import rollout
+from allocenv.problems.budget.solvers.planned import PlannedPolicy
+from allocenv.problems.budget.spec import SPEC as BUDGET_SPEC
 from allocenv.problems.registry import make_problem
 from tests.support.toy_problem import Toy
 
@@ -106,11 +110,18 @@ def test_imitation_resumes_exactly_between_two_rounds(make_imitator):
     torch.testing.assert_close(resumed.network.state_dict(), uninterrupted.network.state_dict(), rtol=0, atol=0)
 
 
-def test_a_stop_is_acceptable_only_when_it_is_the_experts_next_action():
-    """A budget's update ends with a stop, which earns the reward. Stopping earlier would be another plan."""
+def test_a_stop_is_acceptable_only_when_it_is_the_experts_next_action(monkeypatch):
+    """This expert ends each update of a budget with a stop. Stopping earlier would be another plan."""
+
+    def expert(problem, instance, max_steps, rng):
+        policy = PlannedPolicy(lambda problem, state, row: [(0, 2), (1, 2)])
+        (episode,) = rollout(problem, [instance], policy, max_steps)
+        return episode.actions, episode.rewards
+
+    monkeypatch.setattr("allocenv.problems.budget.spec.SPEC", replace(BUDGET_SPEC, expert=expert))
     n_rows = 3
     n_updates = 2
-    problem = make_problem("budget", prompts=12, batch=4, updates=n_updates)
+    problem = make_problem("budget", prompts=32, offered=32, passes=n_updates / 8)
     stop_slot, _ = problem.noop_action
     episodes = ExpertEpisodes(Batch(problem, n_rows), np.random.default_rng(0), 0.0)
 

@@ -1,167 +1,161 @@
-"""The environment by hand: the effects of raising and stopping, the legal actions, and the ranking of the policies."""
+"""The dynamics, rewards and beliefs of the rollout budget environment, against their references."""
 
 import numpy as np
 import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
 
-from allocenv import Allocator
 from allocenv.core.batch import Batch
 from allocenv.core.rollout import rollout
-from allocenv.problems.budget.instances.sets import Instance
-from allocenv.problems.budget.model import HARD_PROMPTS, HARD_THRESHOLD, LARGEST_GROUP, RATE_GAIN, ROLLOUTS
+from allocenv.heuristics import random_legal
+from allocenv.problems.budget import observation
+from allocenv.problems.budget.beliefs import allocate_beliefs, estimate, record_group, reset_beliefs
+from allocenv.problems.budget.instances.pool import CORRECT, N_LENGTHS, N_STAGES, Instance, Pool
 from allocenv.problems.budget.problem import Budget
-from allocenv.problems.budget.simulator import FITTED_PARAMS, Traits, sample_learner
-from allocenv.problems.budget.solvers.allocator_policy import allocator_policy
-from allocenv.problems.budget.solvers.index_policies import even, oracle_signal, signal_index
+from allocenv.problems.budget.value import MIN_GROUP, expected_first_value, first_value_at_rates
+from tests.reference import budget_reference as reference
+
+seeds = st.integers(0, 2**32)
 
 
-def instance(prompts=12, seed=0, kind=None, warm=9):
-    kind = Traits(0.3, 0.0, True) if kind is None else kind
-    return Instance(sample_learner(np.random.default_rng(seed), prompts, kind, FITTED_PARAMS), warm)
-
-
-def start(**params):
-    problem = Budget(**{"prompts": 12, "batch": 4, "updates": 2, **params})
+def started(problem, instance):
     batch = Batch(problem, 1)
-    batch.load([instance()])
-    return problem, batch
+    batch.load([instance])
+    return batch
 
 
-def test_raising_a_prompt_draws_the_difference_and_shows_the_outcomes():
-    _, batch = start()
-    batch.step(np.array([[1, 1]]))  # level 4
-    assert batch.state.learner.rollouts[0].tolist() == [0, 4, 0, 0]
-    batch.step(np.array([[1, 2]]))  # level 8: four more
-    assert batch.state.learner.rollouts[0].tolist() == [0, 8, 0, 0]
-    assert batch.state.alloc.used[0, 0, 0] == 8
-    obs = batch.observe()
-    assert obs.slots[0, 1, 9] == pytest.approx(8 / 32)
-    assert obs.slot_bin[0].tolist() == [-1, 0, -1, -1, -1]
+def uniform_instance(n_prompts, rate, length=10, passes=1.0):
+    pool = Pool(
+        rates=np.full((n_prompts, N_STAGES), rate),
+        lengths=np.full((n_prompts, 2, N_LENGTHS), length, np.int32),
+        source=np.zeros(n_prompts, np.int32),
+        keys=np.arange(n_prompts),
+    )
+    return Instance(pool, passes, seed=0)
 
 
-def test_stop_spreads_what_is_left_and_counts_the_update():
-    """4 prompts, 32 rollouts: 2 are spent, 30 left: 8, 8, 7, 7 more."""
-    problem, batch = start()
-    batch.step(np.array([[3, 0]]))
-    batch.step(np.array([problem.noop_action]))
-    totals = batch.state.totals
-    assert totals[0, ROLLOUTS] == 32
-    assert totals[0, LARGEST_GROUP] == 9
-    assert batch.state.learner.rollouts[0].tolist() == [0] * 4  # the next batch is at hand
-    assert batch.state.updates_left[0] == 1
-    outcome = batch.step(np.array([problem.noop_action]))
-    assert outcome.terminated[0]
+def give_group(batch, slot, n_rollouts):
+    return batch.step(np.array([[slot, n_rollouts - MIN_GROUP]]))
 
 
-def test_a_reward_is_the_gain_of_the_mean_rate_in_points():
-    problem, batch = start()
-    before = batch.costs()[0]
-    reward = batch.step(np.array([problem.noop_action])).rewards[0]
-    assert reward == pytest.approx(100 * (before - batch.costs()[0]), abs=1e-5)
+@settings(max_examples=25)
+@given(seeds, st.integers(1, 12), st.integers(1, 8), st.integers(2, 12), st.sampled_from([0.0, 4.0]))
+def test_random_episodes_agree_with_the_reference(seed, n_prompts, n_offered, max_group, saturation):
+    rng = np.random.default_rng(seed)
+    problem = Budget(prompts=n_prompts, offered=n_offered, max_group=max_group, saturation=saturation, passes=(0.1, 2))
+    instance = problem.sample_instance(rng)
+    batch = started(problem, instance)
+    state = batch.state
+    expected = reference.ReferenceEpisode(problem, instance)
+    total_reward = 0.0
+
+    while not expected.is_over:
+        assert state.alloc.capacity[0, 0, 0] == expected.available_tokens()
+        assert state.alloc.used[0, 0, 0] == expected.reserved_tokens()
+
+        actions = random_legal(rng)(batch)
+        outcome = batch.step(actions)
+        slot, placement = actions[0].tolist()
+        if slot == n_offered:
+            expected.end_update()
+        else:
+            n_correct = int(state.group_correct[0, slot])
+            expected.add_group(slot, n_correct, MIN_GROUP + placement, int(state.group_tokens[0, slot]))
+
+        problem.check(state, 0)
+        total_reward += float(outcome.rewards[0])
+        assert outcome.terminated[0] == expected.is_over
+
+    assert problem.metrics(state, 0)["value"] == pytest.approx(expected.value)
+    prices = state.first_price[0] / (1 + state.price_decay[0] * (np.arange(expected.budget) + 0.5))
+    assert total_reward == pytest.approx(expected.value - prices.sum(), abs=1e-4)
+
+
+@given(st.lists(st.tuples(st.integers(0, 5), st.integers(0, 9), st.integers(1, 9), st.integers(9, 900)), max_size=25))
+def test_estimates_agree_with_the_reference(visits):
+    sources = np.array([0, 0, 1, 1, 1, 2], np.int32)
+    groups = [(prompt, min(correct, size), size, tokens) for prompt, correct, size, tokens in visits]
+    beliefs = allocate_beliefs(1, len(sources), n_sources=3, n_recent_rewards=4)
+    reset_beliefs(beliefs, 0, sources, guessed_length=50.0)
+    for prompt, n_correct, n_rollouts, tokens in groups:
+        record_group(beliefs, 0, prompt, float(n_correct), n_rollouts, float(tokens))
+
+    for prompt in range(len(sources)):
+        assert estimate(beliefs, 0, prompt)[:3] == pytest.approx(reference.estimate(groups, sources, prompt, 50.0))
+
+        rewards = [correct / size for other, correct, size, _ in groups if other == prompt for _ in range(size)]
+        np.testing.assert_allclose(beliefs.recent_rewards[0, prompt], (rewards[::-1] + [np.nan] * 4)[:4], rtol=1e-6)
+
+
+@given(st.floats(0.01, 50), st.floats(0.01, 50), st.integers(2, 128), st.floats(0, 10))
+def test_expected_values_agree_with_the_reference(alpha, beta, n_rollouts, saturation):
+    expected = reference.expected_value(alpha, beta, n_rollouts, saturation)
+    assert expected_first_value(saturation, alpha, beta, n_rollouts) == pytest.approx(expected)
+
+
+def test_a_known_rate_is_the_limit_of_a_narrow_belief():
+    rates = np.array([0.02, 0.5, 0.9])
+    expected = [reference.expected_value(1e6 * rate, 1e6 * (1 - rate), 5, saturation=4.0) for rate in rates]
+    np.testing.assert_allclose(first_value_at_rates(4.0, rates, 5), expected, rtol=1e-4)
+
+
+def test_rollouts_follow_the_rate_of_their_stage_and_the_length_of_their_outcome():
+    instance = uniform_instance(n_prompts=128, rate=0.2, passes=2.0)
+    instance.pool.rates[:, N_STAGES // 2 :] = 0.9
+    instance.pool.lengths[:, CORRECT] = 11
+    batch = started(Budget(prompts=128), instance)
+    state = batch.state
+
+    correct_by_half = ([], [])
+    while state.update[0] < state.n_updates[0]:
+        half = 2 * state.update[0] // state.n_updates[0]
+        slot = state.alloc.n_held[0, 0]
+        give_group(batch, slot, 4)
+        correct_by_half[half].append(state.group_correct[0, slot] / 4)
+        assert state.group_tokens[0, slot] == 40 + state.group_correct[0, slot]
+
+    assert [np.mean(shares) for shares in correct_by_half] == pytest.approx([0.2, 0.9], abs=0.04)
+
+
+def test_outcomes_are_hidden_until_the_update_ends():
+    problem = Budget(prompts=8, offered=8)
+    solved, unsolved = (started(problem, uniform_instance(8, rate)) for rate in (1.0, 0.0))
+
+    for batch in (solved, unsolved):
+        give_group(batch, 0, 4)
+    np.testing.assert_equal(solved.observe(), unsolved.observe())
+
+    for batch in (solved, unsolved):
+        give_group(batch, 1, 4)
+    assert solved.observe().slots[0, 0, observation.CENTRED_RATE] > 0.8
+    assert unsolved.observe().slots[0, 0, observation.CENTRED_RATE] < -0.8
+
+
+def test_a_prompt_gives_every_policy_the_same_rollouts():
+    problem = Budget()
+    instance = problem.sample_instance(np.random.default_rng(0))
+    forwards, backwards = (started(problem, instance) for _ in range(2))
+
+    for slot in range(10):
+        give_group(forwards, slot, 3)
+        give_group(backwards, 9 - slot, 3)
+
+    assert forwards.state.group_correct.any()
+    np.testing.assert_array_equal(forwards.state.group_correct, backwards.state.group_correct)
+    np.testing.assert_array_equal(forwards.state.group_tokens, backwards.state.group_tokens)
+
+
+def test_a_policy_that_always_stops_earns_nothing_and_still_pays():
+    problem = Budget(prompts=16, offered=8, repeat_discount=0)
+    (episode,) = rollout(problem, [uniform_instance(16, 0.5)], lambda batch: np.array([problem.noop_action]))
+
+    assert episode.cost == 0
+    assert episode.rewards.sum() == pytest.approx(-16 * 8 * 0.75 * reference.group_value(1, 3) / 3)
 
 
 @pytest.mark.parametrize(
-    ("first", "then", "allowed"),
-    [
-        ([0, 1], [0, 0], False),  # a lower level
-        ([0, 1], [0, 1], False),  # the same
-        ([0, 1], [0, 2], True),
-        ([0, 1], [0, 7], False),  # another pool: levels 5..9 are those of pool 1
-        ([0, 3], [1, 0], False),  # 16 of the pool's 16 are spent
-        ([0, 3], [1, 5], True),  # the other pool has room
-        ([0, 3], [4, 1], False),  # stop has one placement
-    ],
+    "params", [{"passes": 0}, {"passes": (2, 1)}, {"max_group": 1}, {"offered": 0}, {"saturation": -1}]
 )
-def test_what_is_legal(first, then, allowed):
-    _, batch = start(pools=2)
-    assert not batch.step(np.array([first])).illegal[0]
-    assert batch.placement_mask(np.array([then[0]]))[0, then[1]] == allowed
-    assert batch.step(np.array([then])).illegal[0] == (not allowed)
-
-
-def test_the_allocator_policy_gives_the_groups_of_a_trainers_allocator():
-    """With a level for every group size, nothing is rounded."""
-    problem = Budget(prompts=12, batch=4, updates=9, levels=tuple(range(1, 33)))
-    batch = Batch(problem, 1)
-    batch.load([instance(warm=0)])
-    learner = batch.state.learner
-    allocator = Allocator(n_prompts=12)
-
-    for _ in range(problem.updates):
-        prompts = learner.prompt[0].tolist()
-        counts = allocator.allocate(prompts, 32)
-        for _ in prompts:
-            batch.step(allocator_policy(batch))
-        assert learner.rollouts[0].tolist() == counts.tolist()
-
-        allocator.observe(prompts, learner.correct[0], counts)
-        batch.step(allocator_policy(batch))
-
-    assert len(set(counts)) > 1
-
-
-@pytest.mark.parametrize("pools", [1, 3])
-def test_the_allocator_earns_more_than_equal_groups(pools):
-    problem = Budget(prompts=64, updates=8, pools=pools)
-    instances = [instance(64, seed, warm=40) for seed in range(4)]
-    allocated = rollout(problem, instances, allocator_policy)
-    equal = rollout(problem, instances, even)
-
-    assert all(episode.valid for episode in allocated)
-    assert sum(episode.cost for episode in allocated) < sum(episode.cost for episode in equal)
-
-
-def test_signal_goes_where_rewards_differ_most():
-    """4 prompts of evidence 20, rates .5, .3, .1, 0: the first is raised to 32, which is the budget."""
-    _, batch = start(updates=1)
-    beliefs, learner = batch.state.beliefs, batch.state.learner
-    prompts = learner.prompt[0]
-    beliefs.correct[0, prompts], beliefs.wrong[0, prompts] = [10.0, 6.0, 2.0, 0.0], [10.0, 14.0, 18.0, 20.0]
-    learner.rate[0] = [0.5, 0.3, 0.1, 0.0]
-    taken = []
-    while not taken or taken[-1][0] < 4:
-        taken.append(signal_index(batch)[0].tolist())
-        batch.step(np.array([taken[-1]]))
-    assert taken == [[0, 0], [0, 1], [0, 2], [0, 3], [0, 4], [4, 0]]
-
-
-def test_signal_earns_more_than_equal_groups_and_less_than_with_known_rates():
-    """The gain of the mean rate over 8 learners of every kind; never an illegal action, whatever the pools."""
-    problem = Budget(prompts=64, updates=20, pools=3)
-    instances = [problem.sample_instance(np.random.default_rng(seed)) for seed in range(8)]
-    gained = {}
-    for policy in (even, signal_index, oracle_signal):
-        batch = Batch(problem, 8)
-        batch.load(instances)
-        while (batch.state.updates_left > 0).any():
-            assert not batch.step(policy(batch)).illegal.any()
-        assert batch.state.totals[:, ROLLOUTS].tolist() == [20 * 128] * 8
-        gained[policy] = batch.state.totals[:, RATE_GAIN].mean()
-    assert gained[oracle_signal] > gained[signal_index] > 1.2 * gained[even]
-
-
-def test_a_plan_that_was_cut_off_is_still_one():
-    problem = Budget(prompts=12, batch=4, updates=2)
-    ((actions, rewards, *_),) = rollout(problem, [instance()], signal_index, steps=3)
-    assert len(actions) == len(rewards) == 3
-
-
-def test_hard_prompts_are_counted():
-    _, batch = start()
-    hard = int((batch.state.learner.rate[0] < HARD_THRESHOLD).sum())
-    batch.step(np.array([batch.problem.noop_action]))
-    assert batch.state.totals[0, HARD_PROMPTS] == hard
-
-
-@pytest.mark.parametrize(
-    ("params", "message"),
-    [
-        ({"batch": 200}, "Expected a batch of at most 128 prompts, got 200"),
-        ({"levels": (4, 2)}, r"Expected ascending levels from 1 to 1000, got \(4, 2\)"),
-        ({"levels": ()}, "Expected ascending levels"),
-        ({"forget": 0.0}, "Expected 0 < forget <= 1, got 0.0"),
-        ({"updates": 0}, "Expected updates from 1 to 100000, got 0"),
-    ],
-)
-def test_a_parameter_out_of_range_is_a_clear_error(params, message):
-    with pytest.raises(ValueError, match=message):
+def test_an_invalid_parameter_is_named(params):
+    with pytest.raises(ValueError, match=f"Expected {next(iter(params))}"):
         Budget(**params)

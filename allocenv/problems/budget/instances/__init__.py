@@ -1,1 +1,1 @@
-"""Where episodes start: the generator, and the fixed sets for evaluation."""
+"""Where episodes start: generated and recorded pools of prompts, and the fixed sets for evaluation."""

@@ -1,44 +1,32 @@
-"""Instances of the rollout budget environment: simulated learners partway through training."""
+"""The named instance sets, and the split of a source's prompts into a half for training and a half for testing."""
 
-from collections.abc import Iterator
-from typing import NamedTuple
+from collections.abc import Mapping
 
 import numpy as np
 
-from allocenv.core import Array
-from allocenv.core.instance_sets import unknown_set
-from allocenv.problems.budget.simulator import Learner, sample_learner, sample_traits
+from allocenv.core.instance_sets import INSTANCES_PER_SET, TEST, VALIDATION
+from allocenv.problems.budget.instances.pool import Pool
+from allocenv.utils.errors import UserError
 
-VERSION = 1  # incremented whenever the content of a set changes
-LEARNERS_PER_SET = 16
-SEEDS = {"test": 500_000, "validation": 500_001}  # far from the small seeds used in training
+VERSION = 2  # incremented whenever the content of a set changes
 
 #: The description of each set, for `allocenv list budget`.
 INSTANCE_SETS = {
-    "test": f"{LEARNERS_PER_SET} simulated learners of all kinds, partway through training; needs no data",
-    "validation": "the same with different seeds, for tuning and model selection",
+    TEST: f"{INSTANCES_PER_SET} synthetic pools; with a `source`, pools from the held-out half of its prompts",
+    VALIDATION: f"{INSTANCES_PER_SET} others, for tuning; with a `source`, from the half for training",
+    "boinf": "pools from the recorded samples of six reasoning models on AIME, GPQA and MATH-500, with real lengths",
+    "grpo": "pools from a real GRPO run, whose success rates drift; it has no lengths, so tokens are rollouts",
 }
 
 
-class Instance(NamedTuple):
-    """A learner and the point in training at which an episode starts."""
+def half_of(pools: Mapping[str, Pool], held_out: bool) -> dict[str, Pool]:
+    """Return the pools with only the prompts of one half. A prompt is in the same half in all pools.
 
-    learner: Learner
-    warm_up_updates: int  # updates with equal groups before the episode starts
-    snapshot: dict[str, Array] | None = None  # a mid-episode state row to resume from instead of warming up
-
-
-def sample_instance(rng: np.random.Generator, n_prompts: int, max_warm_up: int) -> Instance:
-    """Return a learner with random traits, which starts after 1 to `max_warm_up` updates."""
-    learner = sample_learner(rng, n_prompts, sample_traits(rng))
-    return Instance(learner, warm_up_updates=int(rng.integers(1, max_warm_up + 1)))
-
-
-def instance_set(name: str, n_prompts: int, max_warm_up: int) -> Iterator[tuple[str, Instance]]:
-    """Yield the (label, instance) pairs of a set. Raises ValueError for an unknown name."""
-    if name not in INSTANCE_SETS:
-        raise unknown_set(name, INSTANCE_SETS)
-
-    for index in range(LEARNERS_PER_SET):
-        rng = np.random.default_rng([SEEDS[name], index])
-        yield f"learner-{index}", sample_instance(rng, n_prompts, max_warm_up)
+    Raises:
+        UserError: the half is empty.
+    """
+    halves = {name: pool.select(np.flatnonzero(pool.keys % 2 == held_out)) for name, pool in pools.items()}
+    if any(half.n_prompts == 0 for half in halves.values()):
+        purpose = "testing" if held_out else "training"
+        raise UserError(f"source: none of its few prompts is in the half for {purpose}. Log more prompts.")
+    return halves

@@ -1,1 +1,1 @@
-"""Readers of rollout logs (`history`) and of the published GRPO run (`real_run`)."""
+"""Readers of rollout logs (`history`) and of the published data (`published`)."""

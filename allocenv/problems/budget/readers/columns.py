@@ -11,11 +11,12 @@ from allocenv.utils.errors import InputError, UserError, one_line
 from allocenv.utils.spelling import closest_name
 
 OUTCOME_FIELDS = ("correct", "pass_rate", "rollouts", "reward")
-FIELDS = ("prompt_id", *OUTCOME_FIELDS, "step", "tokens")
+FIELDS = ("prompt_id", *OUTCOME_FIELDS, "step", "tokens", "source")
 VALID_OUTCOME_SETS = ({"correct", "rollouts"}, {"pass_rate", "rollouts"}, {"reward"}, {"correct"})
 
 # Column names in trainer logs
 PROMPT_TEXT_COLUMNS = ("prompt", "input")  # used by TRL and verl, respectively
+VERL_SOURCE_COLUMN = "data_source"
 VERL_REWARD_COLUMN = "score"
 VERL_ACCURACY_COLUMN = "acc"  # correctness alone, without any penalties
 TRL_COLUMNS = ("step", "prompt", "completion", "advantage")  # its other columns are the reward functions
@@ -43,7 +44,7 @@ def parse_columns_option(text: str | None) -> dict[str, str]:
     """Parse `--columns`, such as `prompt_id=uid,reward=accuracy`, into a mapping from field to column.
 
     Raises:
-        ValueError: the text is malformed or names an unknown field.
+        UserError: the text is malformed or names an unknown field.
     """
     if not text:
         return {}
@@ -85,6 +86,8 @@ def match_columns(source: str, line: int, columns: list[str], overrides: Mapping
     for column in PROMPT_TEXT_COLUMNS:
         if column in columns:
             column_of.setdefault("prompt_id", column)
+    if VERL_SOURCE_COLUMN in columns:
+        column_of.setdefault("source", VERL_SOURCE_COLUMN)
 
     _match_verl_reward(columns, column_of, overrides)
     _match_trl_reward(source, location, columns, column_of)

@@ -12,6 +12,7 @@ Other columns:
 - `tokens` (optional) is the length of the visit or rollout.
 - `step` (optional) is a number. A prompt's rollouts in the same step form one visit, and visits are sorted by step.
   Without it, the lines must be in chronological order, and all of a prompt's single rollouts form one visit.
+- `source` or `data_source` (optional) names the data set or kind of question that the prompt belongs to.
 - The rest are ignored, unless `--columns` maps them to one of the names above.
 
 Rollouts with an empty or NaN reward are skipped. Trainer log folders, with one file per step, can be read directly:
@@ -31,8 +32,6 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.core import Array, LongArray
-from allocenv.problems.budget.allocator.prompt_ids import group_by_prompt
-from allocenv.problems.budget.allocator.rewards import equivalent_correct
 from allocenv.problems.budget.readers.columns import (
     PROMPT_TEXT_COLUMNS,
     Header,
@@ -43,13 +42,17 @@ from allocenv.problems.budget.readers.columns import (
 from allocenv.problems.budget.readers.formats import SUFFIXES, read_lines
 from allocenv.problems.budget.readers.questions import Question, merged_group_notes, name_questions
 from allocenv.problems.budget.readers.record import Record
+from allocenv.problems.budget.rewards import equivalent_correct
 from allocenv.utils.errors import InputError
+
+NO_SOURCE = ""
 
 
 class History(NamedTuple):
     """G visits of P prompts, in chronological order."""
 
     ids: list[str]  # [P]  in the order of their first visit
+    sources: list[str]  # [P]  NO_SOURCE if the log names none
     prompt: LongArray  # [G]  an index into `ids`
     correct: Array  # [G]  fractional if the rewards are graded
     rollouts: LongArray  # [G]
@@ -59,6 +62,12 @@ class History(NamedTuple):
     n_unscored: int  # rollouts without a reward, which were left out
     has_steps: bool
     notes: tuple[str, ...] = ()  # messages for the user about how the columns were interpreted
+
+    @property
+    def has_tokens(self) -> bool:
+        """Whether the log gives the length of every visit that had rollouts."""
+        lengths = self.tokens[self.rollouts > 0]
+        return bool(len(lengths) > 0 and lengths.all())
 
 
 def read_history(path: str | os.PathLike[str], columns: str | None = None) -> History:
@@ -70,7 +79,7 @@ def read_history(path: str | os.PathLike[str], columns: str | None = None) -> Hi
 
     Raises:
         InputError: a file cannot be read, lacks a column, has an invalid number, or has fractions instead of counts.
-        ValueError: `columns` is invalid.
+        UserError: `columns` is invalid.
     """
     reader = _HistoryReader(os.fspath(path), parse_columns_option(columns))
     for file in _log_files(reader.source):
@@ -106,6 +115,7 @@ class _HistoryReader:
 
         self.headers: list[Header] = []
         self.question_index: dict[Question, int] = {}
+        self.source_of: dict[int, str] = {}  # by question; its first line decides
         self.has_steps: bool | None = None  # the first line decides
 
         self.power_sums: dict[_VisitKey, Array] = {}  # the power sums of each visit's rewards, [4]; see `rewards.py`
@@ -138,10 +148,12 @@ class _HistoryReader:
         self._reject_group_means(power_sums)
         conversion = equivalent_correct(power_sums, recent_scales=np.zeros((0, 2)), solved=np.zeros(len(visits)))
 
-        ids, prompts = group_by_prompt([question_names[visit.question] for visit in visits])
+        prompt_of: dict[int, int] = {}  # by question, in the order of first visits
+        prompts = [prompt_of.setdefault(visit.question, len(prompt_of)) for visit in visits]
         return History(
-            ids=ids,
-            prompt=prompts,
+            ids=[question_names[question] for question in prompt_of],
+            sources=[self.source_of[question] for question in prompt_of],
+            prompt=np.array(prompts, np.int64),
             correct=conversion.n_correct,
             rollouts=power_sums[0].astype(np.int64),
             tokens=np.nan_to_num([self.tokens[visit] for visit in visits]).astype(np.int64),
@@ -163,6 +175,7 @@ class _HistoryReader:
     def _add(self, record: Record) -> None:
         question = self.question_index.setdefault(record.question(), len(self.question_index))
         step = self._read_step(record)
+        self.source_of.setdefault(question, str(record.fields["source"]) if record.has_value("source") else NO_SOURCE)
 
         if "rollouts" in record.fields:
             power_sums = self._read_group(record)

@@ -1,1 +1,1 @@
-"""Policies for the simulated environment (`registry.py`), and allocation rules for the replay of a run (`rules`)."""
+"""The tuned rule (`value_per_token`), and the baselines that `registry` lists."""

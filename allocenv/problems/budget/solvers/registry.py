@@ -1,36 +1,54 @@
 """The solvers and the expert of the rollout budget environment."""
 
+from functools import partial
+
 import numpy as np
 
 from allocenv.core import FloatArray, IntArray
-from allocenv.core.rollout import Policy, PolicySolver, rollout
+from allocenv.core.rollout import PolicySolver, rollout
 from allocenv.core.solver import SolverSpec
-from allocenv.problems.budget.instances.sets import Instance
-from allocenv.problems.budget.problem import Budget
-from allocenv.problems.budget.solvers.allocator_policy import allocator_policy
-from allocenv.problems.budget.solvers.index_policies import even, oracle_signal, signal_index
+from allocenv.problems.budget.instances.pool import Instance
+from allocenv.problems.budget.problem import MAX_GROUP, Budget
+from allocenv.problems.budget.solvers.gvm import gvm
+from allocenv.problems.budget.solvers.knapsack_rl import knapsack_rl
+from allocenv.problems.budget.solvers.planned import (
+    PlannedPolicy,
+    PlanUpdate,
+    equal_groups,
+    oracle_groups,
+    unequal_groups,
+)
+from allocenv.problems.budget.solvers.value_per_token import TUNED_RULE
 
+RULE_NAME = "value_per_token"
 
-def _as_solver(policy: Policy, name: str) -> PolicySolver:
-    return PolicySolver(lambda problem, rng: policy, name)
-
-
-SOLVERS = {
-    "even": SolverSpec(_as_solver(even, "even"), role="quick"),
-    "allocator": SolverSpec(_as_solver(allocator_policy, "allocator"), role="quick"),
-    "signal_index": SolverSpec(_as_solver(signal_index, "signal_index"), role="quick"),
-    "oracle_signal": SolverSpec(_as_solver(oracle_signal, "oracle_signal"), role="none"),
-}
+#: DAPO (arXiv 2503.14476) samples groups of 16, discards those without a gradient, and samples more. Discarded groups
+#: cost tokens and have no value anyway, so for a given budget it is a rule of equal groups.
+EQUAL_GROUP_SIZES = {"equal_2": 2, "equal_3": 3, "equal_4": 4, "equal_8": 8, "dapo": 16}
+UNEQUAL_GROUP_RULES = {"knapsack_rl": knapsack_rl, "gvm": gvm}
 
 
 def solvers_for(problem: Budget) -> dict[str, SolverSpec]:
-    """Return the solvers by name. Every solver supports all problem parameters."""
-    return SOLVERS
+    """Return the solvers by name. Each baseline gets the group sizes that it needs, whatever `max_group` is."""
+    solvers = {RULE_NAME: SolverSpec(PolicySolver(lambda problem, rng: TUNED_RULE, RULE_NAME), role="quick")}
+
+    for name, size in EQUAL_GROUP_SIZES.items():
+        solvers[name] = _planned(name, partial(equal_groups, size), max(size, problem.max_group))
+    for name, divide_rollouts in UNEQUAL_GROUP_RULES.items():
+        solvers[name] = _planned(name, partial(unequal_groups, divide_rollouts), MAX_GROUP)
+
+    solvers["oracle_rates"] = _planned("oracle_rates", oracle_groups, problem.max_group)
+    return solvers
 
 
 def expert(
     problem: Budget, instance: Instance, max_steps: int, rng: np.random.Generator
 ) -> tuple[IntArray, FloatArray]:
-    """Return the actions, [n, 2], and rewards, [n], of `signal_index`, which is the best policy without an oracle."""
-    (episode,) = rollout(problem, [instance], signal_index, max_steps)
+    """Return the actions, [n, 2], and rewards, [n], of the tuned rule."""
+    (episode,) = rollout(problem, [instance], TUNED_RULE, max_steps)
     return episode.actions, episode.rewards
+
+
+def _planned(name: str, plan_update: PlanUpdate, max_group: int) -> SolverSpec:
+    solver = PolicySolver(lambda problem, rng: PlannedPolicy(plan_update), name)
+    return SolverSpec(solver, role="none", interface={"max_group": max_group})

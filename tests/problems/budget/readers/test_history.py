@@ -1,4 +1,4 @@
-"""Readers of histories and of the real run."""
+"""The reader of rollout logs."""
 
 import gzip
 import json
@@ -7,8 +7,6 @@ import numpy as np
 import pytest
 
 from allocenv.problems.budget.readers.history import read_history
-from allocenv.problems.budget.readers.real_run import NO_VISIT, read_real_run
-from allocenv.problems.budget.readers.success_rates import read_success_rates, smooth_rates
 from allocenv.utils.errors import InputError
 
 CSV = "prompt_id,correct,rollouts,tokens\na,3,8,5210\nb,0,8,\na,8,8,100\n"
@@ -36,7 +34,7 @@ def read(tmp_path, text, name="history"):
         CSV.replace(",", ";"),
     ],
 )
-def test_both_formats_say_the_same(tmp_path, text):
+def test_csv_and_json_lines_give_the_same_history(tmp_path, text):
     history = read(tmp_path, text)
     assert history.ids == ["a", "b"]
     assert history.prompt.tolist() == [0, 1, 0]
@@ -45,13 +43,19 @@ def test_both_formats_say_the_same(tmp_path, text):
     assert history.tokens.tolist() == [5210, 0, 100]
 
 
-def test_columns_may_stand_in_any_order_and_tokens_be_absent(tmp_path):
+def test_columns_may_be_in_any_order_and_tokens_are_optional(tmp_path):
     history = read(tmp_path, "rollouts,prompt_id,correct\n4,x,1.0\n")
     assert (history.correct.tolist(), history.tokens.tolist()) == ([1], [0])
     assert read(tmp_path, '{"correct": 1, "rollouts": 4, "prompt_id": 17}').ids == ["17"]
 
 
-def test_graded_rewards_are_read_one_a_line(tmp_path):
+def test_sources_are_read_from_their_column_or_from_verls(tmp_path):
+    for column in ("source", "data_source"):
+        history = read(tmp_path, f"prompt_id,correct,rollouts,{column}\na,1,8,aime\nb,1,8,\n")
+        assert history.sources == ["aime", ""]
+
+
+def test_graded_rewards_are_read_one_per_line(tmp_path):
     rewards = [("a", 0.05, 1), ("b", 0.2, 1), ("a", 0.45, 1), ("a", 0.05, 2), ("b", 0.2, 1), ("a", 0.05, 2)]
     text = "prompt_id,reward,step,tokens\n" + "".join(f"{name},{x},{step},50\n" for name, x, step in rewards)
     history = read(tmp_path, text)
@@ -65,18 +69,20 @@ def test_graded_rewards_are_read_one_a_line(tmp_path):
 
 @pytest.mark.parametrize("header", ["prompt_id,step,correct,rollouts", "prompt_id,step,reward"])
 def test_visits_are_sorted_by_step_whatever_the_order_of_the_lines(tmp_path, header):
-    n = ",4" if header.endswith("rollouts") else ""
-    lines = [f"p{i},{step},{int(step > 9)}{n}" for step in (2, 9, 10) for i in (1, 2, 10) if (i, step) != (1, 2)]
-    orders = [np.random.default_rng(seed).permutation(lines) for seed in range(3)]
-    read_ones = [read(tmp_path, "\n".join([header, *order])) for order in (lines, lines[::-1], *orders)]
-    for history in read_ones:
+    rollouts_cell = ",4" if header.endswith("rollouts") else ""
+    visits = [(prompt, step) for step in (2, 9, 10) for prompt in (1, 2, 10) if (prompt, step) != (1, 2)]
+    lines = [f"p{prompt},{step},{int(step > 9)}{rollouts_cell}" for prompt, step in visits]
+    shuffled_orders = [np.random.default_rng(seed).permutation(lines) for seed in range(3)]
+
+    histories = [read(tmp_path, "\n".join([header, *order])) for order in (lines, lines[::-1], *shuffled_orders)]
+    for history in histories:
         assert history.ids == ["p2", "p10", "p1"]
         assert history.step.tolist() == [2, 2, 9, 9, 9, 10, 10, 10]
         assert history.correct.tolist() == [0] * 5 + [1] * 3
-        assert history.prompt.tolist() == read_ones[0].prompt.tolist()
+        assert history.prompt.tolist() == histories[0].prompt.tolist()
 
 
-def test_summed_partial_credit_is_no_whole_number(tmp_path):
+def test_summed_partial_credit_may_be_fractional(tmp_path):
     assert read(tmp_path, "prompt_id,correct,rollouts\na,2.5,8\n").correct.tolist() == [2.5]
 
 
@@ -94,7 +100,7 @@ def test_summed_partial_credit_is_no_whole_number(tmp_path):
         ),
     ],
 )
-def test_counts_rates_and_single_rollouts_say_the_same(tmp_path, text):
+def test_counts_rates_and_single_rollouts_give_the_same_history(tmp_path, text):
     history = read(tmp_path, text)
     correct = np.bincount(history.prompt, history.correct)
     assert correct[:2].tolist() == [1, 3]
@@ -177,6 +183,7 @@ def test_other_columns_and_rollouts_without_a_reward_are_left_out(tmp_path, text
     history = read_history(tmp_path / "log", "prompt_id=uid,reward=is_right" if "uid" in text else None)
     assert history.ids == ["a"]
     assert (history.correct.tolist(), history.rollouts.tolist(), history.n_unscored) == ([1], [2], 2)
+
     with pytest.raises(InputError, match="nowhere, which --columns names"):
         read_history(tmp_path / "log", "reward=nowhere")
     with pytest.raises(ValueError, match="--columns: expected FIELD=COLUMN"):
@@ -186,9 +193,11 @@ def test_other_columns_and_rollouts_without_a_reward_are_left_out(tmp_path, text
 def test_the_folders_that_trl_and_verl_log_are_histories(tmp_path):
     pyarrow = pytest.importorskip("pyarrow")
     parquet = pytest.importorskip("pyarrow.parquet")
+
     prompt = "<|user|>\nWhat is 1 + 1?\u200b"
     (tmp_path / "trl").mkdir()
     (tmp_path / "verl").mkdir()
+
     for step in (9, 10):
         right = [1.0, 0.0, 0.0, float(step == 10)]
         log = {"step": [step] * 4, "prompt": [prompt] * 4, "completion": ["2"] * 4, "accuracy": right}
@@ -196,11 +205,13 @@ def test_the_folders_that_trl_and_verl_log_are_histories(tmp_path):
         parquet.write_table(table, tmp_path / "trl" / f"completions_{step:05d}.parquet")
         lines = [json.dumps({"input": prompt, "output": "2", "gts": "2", "score": x, "step": step}) for x in right]
         (tmp_path / "verl" / f"{step}.jsonl").write_text("\n".join(lines) + "\n")
+
     for folder in ("trl", "verl"):
         history = read_history(tmp_path / folder)
         assert history.ids == [prompt]
         assert history.step.tolist() == [9, 10]
         assert history.correct.tolist() == [1, 2]
+
     two = table.append_column("format", [[1.0] * 4])
     parquet.write_table(two, tmp_path / "two.parquet")
     with pytest.raises(InputError, match=r"found 'accuracy, format'.*--columns, such as reward=accuracy"):
@@ -210,56 +221,6 @@ def test_the_folders_that_trl_and_verl_log_are_histories(tmp_path):
 def test_a_missing_file_is_named(tmp_path):
     with pytest.raises(InputError, match=r"absent\.csv"):
         read_history(tmp_path / "absent.csv")
-
-
-def test_a_run_is_read_and_what_is_odd_in_it_named(tmp_path):
-    path = tmp_path / "run.csv"
-    path.write_text("problem_id,prompt_chars,n_visits,k0,k1\n7,10,2,8,0\n9,10,1,3,\n")
-    run = read_real_run(path)
-    assert run.problem_id.tolist() == [7, 9]
-    assert run.correct.tolist() == [[8, 0], [3, NO_VISIT]]
-    path.write_text("problem_id,k0\n7,9\n")
-    with pytest.raises(InputError, match="line 2, column k0: found '9'"):
-        read_real_run(path)
-    path.write_text("id,k0\n7,9\n")
-    with pytest.raises(InputError, match="header"):
-        read_real_run(path)
-    with pytest.raises(InputError, match=r"none\.csv\.xz"):
-        read_real_run(tmp_path / "none.csv.xz")
-
-
-def test_a_history_replays_like_the_same_run_in_the_published_format(tmp_path):
-    k = np.random.default_rng(0).integers(0, 9, (4, 5))
-    rows = [f"{i},{','.join(map(str, row))}" for i, row in enumerate(k)]
-    (tmp_path / "run.csv").write_text("\n".join(["problem_id,k0,k1,k2,k3,k4", *rows]))
-    visits = [f"q{i},{step},{k[i, step]},8" for step in (3, 0, 4, 2, 1) for i in range(4)]
-    (tmp_path / "visits.csv").write_text("\n".join(["prompt_id,step,correct,rollouts", *visits]))
-    one, other = (read_success_rates(tmp_path / name, "all") for name in ("run.csv", "visits.csv"))
-    assert one.shape == (4, 5)
-    assert one.tolist() == other.tolist()
-    (tmp_path / "graded.csv").write_text("prompt_id,reward\na,0.1\na,0.5\na,2\n")
-    with pytest.raises(InputError, match="found 'graded rewards', expected rollouts that are right or wrong"):
-        read_success_rates(tmp_path / "graded.csv", "all")
-
-
-def test_true_rates_are_smooth_strictly_inside_and_each_prompt_by_itself():
-    correct = np.array([[0] * 20, [8] * 20, [0] * 10 + [8] * 10, [4] * 5 + [NO_VISIT] * 15], np.int32)
-    rates = smooth_rates(correct)
-    assert ((rates > 0) & (rates < 1)).all()
-    assert rates[0].max() < 0.01
-    assert (np.diff(rates[2]) > 0).all()
-    assert rates[3, :10] == pytest.approx(0.5, abs=0.01)
-    np.testing.assert_allclose(smooth_rates(correct[2:3])[0], rates[2], rtol=1e-12)
-
-
-def test_a_folder_of_logs_and_a_parquet_file_can_be_replayed(tmp_path):
-    pyarrow = pytest.importorskip("pyarrow")
-    parquet = pytest.importorskip("pyarrow.parquet")
-    log = {"prompt_id": ["a", "b", "a", "b"], "correct": [1, 2, 3, 4], "rollouts": [8] * 4}
-    parquet.write_table(pyarrow.table(log), tmp_path / "log.parquet")
-
-    assert read_success_rates(tmp_path / "log.parquet", "all").shape == (2, 2)
-    assert read_success_rates(tmp_path, "all").shape == (2, 2)
 
 
 def test_an_error_names_the_file_of_its_line_and_not_the_last_of_the_folder(tmp_path):

@@ -1,1 +1,0 @@
-"""`Allocator`, which divides a trainer's rollouts among prompts. Start with `allocator.py`."""

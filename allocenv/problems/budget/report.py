@@ -1,0 +1,52 @@
+"""What the rollout budget adds to `allocenv evaluate budget`."""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from functools import partial
+
+import numpy as np
+
+from allocenv.core.report import Baselines, OwnTable, Report
+from allocenv.core.rollout import rollout
+from allocenv.core.rows import Column, Row
+from allocenv.problems.budget.instances.pool import Instance
+from allocenv.problems.budget.problem import Budget
+from allocenv.problems.budget.solvers.planned import PlannedPolicy, equal_groups
+from allocenv.problems.budget.solvers.registry import RULE_NAME
+from allocenv.problems.budget.value import GRPO_GROUP
+
+BASELINES = Baselines(naive="equal_8", rule=RULE_NAME, search="oracle_rates", pretrained="two_stage")
+
+COLUMNS = (
+    Column("objective", "objective", digits=3),
+    Column("value / equal_8", "relative_value", digits=2),
+    Column("effective gradients %", "effective_gradients", scale=100, interval=False),
+    Column("mean group", "mean_group", interval=False, brief=False),
+    Column("largest group", "largest_group", digits=0, interval=False, brief=False),
+)
+CAPTION = (
+    "The value is a proxy for what a model learns. Effective gradients, the measure of Knapsack RL, are the rollouts "
+    "in groups with both outcomes."
+)
+
+
+def table(problem: Budget, instances: Mapping[str, Instance], rows: Sequence[Row]) -> OwnTable:
+    """Return the table, with each method's value as a multiple of the mean value of equal groups of 8."""
+    policy = PlannedPolicy(partial(equal_groups, GRPO_GROUP))
+    episodes = rollout(replace(problem, max_group=GRPO_GROUP), list(instances.values()), policy)
+    usual_objective = float(np.mean([episode.cost for episode in episodes])) or np.nan
+
+    rows = [replace(row, metrics={**row.metrics, "relative_value": row.objective / usual_objective}) for row in rows]
+    return OwnTable(rows, COLUMNS, CAPTION, notes=())
+
+
+def notes(problem: Budget, instances: Sequence[Instance]) -> list[str]:
+    """Return a caution if the pools have prompts in common."""
+    keys = np.concatenate([instance.pool.keys for instance in instances])
+    n_distinct = len(np.unique(keys))
+    if n_distinct == len(keys):
+        return []
+    return [f"Caution: these pools repeat {n_distinct:,} prompts. The intervals would be wider for new ones."]
+
+
+REPORT = Report(baselines=lambda problem: BASELINES, notes=notes, table=table)

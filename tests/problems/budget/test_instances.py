@@ -1,0 +1,92 @@
+"""Pools of prompts from a trainer's log and from the published data."""
+
+import numpy as np
+import pytest
+
+from allocenv.problems.budget.instances.recorded import load_pools
+from allocenv.problems.budget.problem import Budget
+from allocenv.problems.budget.readers.published import read_grpo_run, read_samples
+from allocenv.utils.errors import InputError
+
+N_VISITS = 20
+
+
+@pytest.fixture
+def log(tmp_path):
+    """Prompts that are never solved, always solved, and learned halfway; and 37 others."""
+    lines = ["step,prompt_id,data_source,correct,rollouts,tokens"]
+    for step in range(N_VISITS):
+        lines.append(f"{step},a,hard,0,8,8000")
+        lines.append(f"{step},b,easy,8,8,80")
+        lines.append(f"{step},c,hard,{8 * (step >= N_VISITS // 2)},8,800")
+    lines += [f"{N_VISITS},other-{index},easy,4,8,160" for index in range(37)]
+
+    path = tmp_path / "log.csv"
+    path.write_text("\n".join(lines))
+    return path
+
+
+def test_a_log_gives_smoothed_rates_lengths_and_sources(log):
+    pool = load_pools(log)["log"]
+    never, always, learned, seen_once = pool.rates[:4]
+
+    assert 0 < never.min() <= never.max() < 0.01
+    assert 0.99 < always.min() <= always.max() < 1
+    assert (np.diff(learned) > 0).all()
+    assert learned[[0, -1]] == pytest.approx([0, 1], abs=0.1)
+    assert seen_once == pytest.approx(0.5, abs=0.01)
+    assert pool.lengths[:4].mean(axis=(1, 2)).tolist() == [1000, 10, 100, 20]
+    assert pool.source[:4].tolist() == [1, 0, 1, 0]
+
+
+def test_without_all_lengths_a_rollout_costs_one_token(log):
+    log.write_text(log.read_text().replace(",8000", ",", 1))
+    assert load_pools(log)["log"].mean_length == pytest.approx(1)
+
+
+def test_training_and_the_test_set_share_no_prompt(log):
+    problem = Budget(source=log)
+    training_instance = problem.sample_instance(np.random.default_rng(0))
+    _, test_instance = next(problem.instance_set("test"))
+
+    assert not problem.overlap(training_instance, test_instance)
+    assert training_instance.pool.n_prompts + test_instance.pool.n_prompts == 40
+
+
+def test_a_source_that_cannot_be_used_is_explained(tmp_path):
+    with pytest.raises(InputError, match="did you mean `boinf`"):
+        next(Budget(source="bonif").instance_set("test"))
+
+    (tmp_path / "one.csv").write_text("prompt_id,correct,rollouts\na,1,8\n")
+    problem = Budget(source=tmp_path / "one.csv")
+    with pytest.raises(ValueError, match="Log more prompts"):
+        [next(problem.instance_set(name)) for name in ("test", "validation")]
+
+
+def test_the_published_formats_are_read(tmp_path):
+    path = tmp_path / "data.csv"
+    path.write_text("problem_id,prompt_chars,n_visits,k0,k1\n7,10,2,8,0\n9,10,1,3,\n")
+    history = read_grpo_run(path)
+    assert history.ids == ["7", "9"]
+    assert history.prompt.tolist() == [0, 1, 0]
+    assert history.correct.tolist() == [8, 3, 0]
+    with pytest.raises(InputError, match="data get boinf"):
+        read_samples(path)
+
+    path.write_text("dataset,model,question,answer,correct,tokens,cut\nx,m,0,1,1,50,0\nx,m,0,1,1,99,1\ny,m,0,2,1,7,0\n")
+    samples = read_samples(path)["m"]
+    assert samples.ids == ["x-0", "y-0"]
+    assert samples.correct.tolist() == [True, False, True]
+    with pytest.raises(InputError, match="data get grpo"):
+        read_grpo_run(path)
+
+
+@pytest.mark.data
+def test_the_published_pools_are_as_their_pages_say():
+    run = load_pools("grpo")["grpo"]
+    assert run.n_prompts == 806
+    assert run.rates[:, [0, -1]].mean(axis=0) == pytest.approx([0.35, 0.47], abs=0.03)
+
+    models = load_pools("boinf")
+    assert len(models) == 6
+    assert all(pool.n_prompts >= 530 and pool.mean_length > 1000 for pool in models.values())
