@@ -9,7 +9,7 @@ CONSTRAINTS ?= -c constraints.txt
 # Real data beside the repository, if there is any and nothing else is set; otherwise the user's data folder.
 export ALLOCENV_DATA ?= $(realpath ../shared/data)
 
-.PHONY: setup kubernetes server demo test lowest kernels check constraints bench readme notebooks docs clean
+.PHONY: setup kubernetes server trl demo test lowest kernels check constraints bench readme notebooks docs clean
 .DEFAULT_GOAL := help
 
 help:  ## what there is
@@ -27,6 +27,9 @@ kubernetes: setup  ## install a control plane, on which `make test` then carries
 
 server: setup  ## install `transformers serve`, against which `make test` then runs `allocenv vote`; its model has 270 MB
 	$(BIN)/python -m pip install --quiet --disable-pip-version-check $(CONSTRAINTS) -e '.[serve]'
+
+trl: setup  ## install TRL, in which `make test` then runs `Allocator`, with the model of `make server`
+	$(BIN)/python -m pip install --quiet --disable-pip-version-check $(CONSTRAINTS) -e '.[trl]'
 
 demo: setup  ## train an agent from rewards, compare it with rules and the optimum, plan for a synthetic cluster
 	$(BIN)/allocenv train vm/demo --out out/demo/runs --no-resume
@@ -57,7 +60,7 @@ check: setup  ## ruff, mypy, import contracts
 	$(BIN)/lint-imports
 
 constraints:  ## pin what pyproject.toml asks for, on every supported Python; needs uv; keeps pins that still fit
-	uv pip compile --quiet --universal --python-version 3.10 --extra dev --extra docs --extra serve --no-annotate \
+	uv pip compile --quiet --universal --python-version 3.10 --extra dev --extra docs --extra serve --extra trl --no-annotate \
 		--custom-compile-command 'make constraints' --output-file constraints.txt pyproject.toml
 
 bench: setup  ## speeds of environments and searches, by pytest-benchmark, on an idle machine

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from allocenv.core.spec import ProblemSpec
     from allocenv.evaluation.results import Results
     from allocenv.heuristics import HEURISTICS
-    from allocenv.problems.budget.allocator.allocator import Allocator
+    from allocenv.tools.budget.allocator.allocator import Allocator
     from allocenv.tools.voting.sampling import Question, Sample
     from allocenv.tools.voting.vote import VoteResult, vote
     from allocenv.utils.errors import UserError

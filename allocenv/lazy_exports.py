@@ -22,7 +22,7 @@ MODULE_OF = {
     "ProblemSpec": "allocenv.core.spec",
     "Results": "allocenv.evaluation.results",
     "HEURISTICS": "allocenv.heuristics",
-    "Allocator": "allocenv.problems.budget.allocator.allocator",
+    "Allocator": "allocenv.tools.budget.allocator.allocator",
     "Question": "allocenv.tools.voting.sampling",
     "Sample": "allocenv.tools.voting.sampling",
     "VoteResult": "allocenv.tools.voting.vote",

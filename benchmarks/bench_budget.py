@@ -1,7 +1,9 @@
-"""How fast the reasoning budget is: exact allocation, a trainer's step, both environments.
+"""How fast the reasoning budget is: choosing a trainer's batch, and both environments.
 
 pytest -o python_files='bench_*.py' benchmarks/bench_budget.py
 """
+
+import tracemalloc
 
 import numpy as np
 import pytest
@@ -9,31 +11,37 @@ import pytest
 from allocenv import Allocator, make_problem
 from allocenv.core.batch import Batch
 from allocenv.heuristics import random_legal
-from allocenv.problems.budget.allocator.knapsack import allocate
-from allocenv.problems.budget.values import VALUES, beta_belief
 
-GROUP, ROWS, STEPS = 8, 64, 50
+ROWS = 64
+STEPS = 50
 
-
-@pytest.mark.parametrize("prompts", [256, 512, 8192])
-def test_exact_allocation(benchmark, prompts):
-    rng = np.random.default_rng(prompts)
-    belief = beta_belief(rng.gamma(0.7, 2.0, prompts) + 0.05, rng.gamma(0.9, 3.0, prompts) + 0.05)
-    benchmark(allocate, VALUES["infogain"], belief, GROUP * prompts)
+N_PROMPTS = 1_000_000
+N_SOURCES = 10
+BATCH_SIZE = 1024
 
 
-def test_a_step_of_a_trainer(benchmark):
-    """`allocate` and `observe` for 256 of 1,024 prompts named by text."""
-    rng, allocator = np.random.default_rng(0), Allocator(n_prompts=1024)
-    rates = rng.beta(0.35, 0.7, 1024)
+@pytest.mark.parametrize("candidates", ["next", "all"])
+def test_choosing_from_a_million_prompts(benchmark, candidates):
+    """One batch, after every prompt has had a group: among the next prompts, as by default, or among all of them.
 
-    def step():
-        rows = rng.permutation(1024)[:256]
-        ids = [f"prompt {row}" for row in rows]
-        counts = allocator.allocate(ids, GROUP * 256)
-        allocator.observe(ids, rng.binomial(counts, rates[rows]), counts)
+    `peak_mb` is the most memory that the allocator has needed, including its construction.
+    """
+    rng = np.random.default_rng(0)
+    rows = np.arange(N_PROMPTS)
+    sources = rng.integers(N_SOURCES, size=N_PROMPTS)
+    outcomes = (rng.integers(5, size=N_PROMPTS), np.full(N_PROMPTS, 4), rng.integers(100, 10_000, N_PROMPTS))
+    Allocator(2).choose(1)  # compiles
 
-    benchmark(step)
+    tracemalloc.start()
+    allocator = Allocator(N_PROMPTS, sources)
+    for part in np.split(rows, 100):
+        allocator.observe_groups(part, *(column[part] for column in outcomes))
+    arguments = (BATCH_SIZE, rows if candidates == "all" else None)
+    allocator.choose(*arguments)
+    benchmark.extra_info["peak_mb"] = tracemalloc.get_traced_memory()[1] / 1e6
+    tracemalloc.stop()
+
+    benchmark(allocator.choose, *arguments)
 
 
 @pytest.fixture(params=["budget", "voting"])
@@ -50,7 +58,8 @@ def test_reset(benchmark, batch):
 @pytest.mark.parametrize("observed", [False, True])
 def test_steps_of_all_rows(benchmark, batch, observed):
     """The same legal actions in each round."""
-    policy, actions = random_legal(np.random.default_rng(0)), []
+    policy = random_legal(np.random.default_rng(0))
+    actions = []
     initial_state = batch.state_dict()
     for _ in range(STEPS):
         actions.append(policy(batch))

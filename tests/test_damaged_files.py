@@ -134,11 +134,18 @@ def mission_plan(folder: Path) -> Written:
     return [folder / "plan.json"], lambda: read_current_plan(folder / "plan.json")
 
 
-def allocator_state(name: str, folder: Path) -> Written:
-    allocator = Allocator()
-    allocator.observe(["a", "b"], [1, 4], [8, 8], allow_new=True)
-    allocator.save(folder / name)
-    return [folder / name], lambda: repr(Allocator.load(folder / name).state_dict())
+def allocator_state(folder: Path) -> Written:
+    path = folder / "allocator.npz"
+    allocator = Allocator(2)
+    allocator.observe_groups([0, 1], [1, 4], [8, 8])
+    allocator.save(path)
+
+    def read() -> str:
+        restored = Allocator(2)
+        restored.load(path)
+        return repr(restored.state_dict())
+
+    return [path], read
 
 
 @pytest.mark.parametrize(
@@ -151,8 +158,7 @@ def allocator_state(name: str, folder: Path) -> Written:
         (results, N_POSITIONS),
         (vm_plan, N_POSITIONS),
         (mission_plan, N_POSITIONS),
-        pytest.param(partial(allocator_state, "state.npz"), N_POSITIONS, id="allocator_npz"),
-        pytest.param(partial(allocator_state, "state.json"), N_POSITIONS, id="allocator_json"),
+        pytest.param(allocator_state, N_POSITIONS, id="allocator_npz"),
     ],
 )
 def test_a_damaged_file_gives_the_right_result_or_a_one_line_error(write, n_positions, tmp_path):

@@ -47,10 +47,10 @@ def test_the_allocator_works_without_the_large_dependencies():
 import sys
 sys.modules.update(dict.fromkeys({blocked}))  # as if they were not installed
 from allocenv import Allocator
-allocator = Allocator()
-counts = allocator.allocate(["a", "b"], total=16)
-allocator.observe(["a", "b"], [0, 4], counts)
-print(allocator.allocate(["a", "b"], total=16).sum())
+allocator = Allocator(8, group_size=4)
+rows = allocator.choose(4)
+allocator.observe(rows, rows % 2)
+print(len(allocator.choose(4)))
 """)
 
     assert output == "16"

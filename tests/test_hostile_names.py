@@ -263,7 +263,7 @@ def test_the_files_of_plan_budget(cli, folder, file_name, name):
     else:
         file.write_text("\n".join(map(json.dumps, records)))
 
-    was_written = run_or_refuse(cli, "plan", "budget", "--input", file, "--total", 8, out=folder())
+    was_written = run_or_refuse(cli, "plan", "budget", "--input", file, out=folder())
     assert was_written or name != WORST_NAME
 
 

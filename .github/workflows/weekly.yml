@@ -23,8 +23,8 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2
       - name: Install the newest dependencies and the optional packages
         run: |
-          make kubernetes server CONSTRAINTS=
-          .venv/bin/pip install datasets pyyaml torchrl trl
+          make kubernetes server trl CONSTRAINTS=
+          .venv/bin/pip install pyyaml torchrl
       - run: .venv/bin/allocenv data get
       - run: make test ARGS="--fail-on-skip --ignore $VERL_TESTS"
         env:

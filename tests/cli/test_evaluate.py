@@ -64,12 +64,6 @@ def test_storage_and_budget_take_the_common_options_of_evaluate(cli):
         assert re.search(rf"{problem}, test-v\d+: 1 instance", out)
 
 
-def test_the_help_of_an_evaluation_shows_every_option_that_it_takes(cli):
-    for problem, replay_option in (("budget", "--rules"),):
-        _, out, _ = cli("evaluate", problem, "--help")
-        assert all(f"\n  {option}" in out for option in (replay_option, "--agent", "--against", "--seeds"))
-
-
 def test_an_evaluation_animates_its_best_plan(cli, tmp_path):
     from PIL import Image
 

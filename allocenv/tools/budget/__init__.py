@@ -1,1 +1,1 @@
-"""Tools for rollout budgets: a plan from a trainer's log, and adapters for TRL and verl."""
+"""Tools for rollout budgets: `Allocator`, its adapters for TRL and verl, and a plan from a log."""

@@ -8,7 +8,7 @@ import numpy as np
 from allocenv.tools.budget.plan.planner import CREDIBLE_INTERVAL, Plan
 from allocenv.utils.escaping import spreadsheet_csv
 
-FORMAT_VERSION = 1
+FORMAT_VERSION = 2
 PROBABILITY_DECIMALS = 6
 
 
@@ -26,7 +26,7 @@ def plan_to_json(plan: Plan, settings: Mapping[str, object]) -> str:
         "credible_interval": list(CREDIBLE_INTERVAL),
         "expected": plan.forecast._asdict(),
         "equal_groups": plan.uniform_forecast._asdict(),
-        "gain": plan.gain._asdict(),
+        "gain": plan.gain,
         "hopeless": [plan.ids[prompt] for prompt in np.flatnonzero(plan.hopeless)],
         "solved": [plan.ids[prompt] for prompt in np.flatnonzero(plan.solved)],
         "prompts": _prompt_rows(plan),
@@ -43,10 +43,11 @@ def _prompt_row(plan: Plan, prompt: int) -> dict[str, object]:
     row: dict[str, object] = {
         "prompt_id": plan.ids[prompt],
         "rollouts": int(plan.rollouts[prompt]),
+        "source": plan.sources[prompt],
         "expected_rate": round(float(plan.rate[prompt]), PROBABILITY_DECIMALS),
         "rate_low": round(float(plan.rate_low[prompt]), PROBABILITY_DECIMALS),
         "rate_high": round(float(plan.rate_high[prompt]), PROBABILITY_DECIMALS),
-        "effective": round(float(plan.effective[prompt]), PROBABILITY_DECIMALS),
+        "mixed_probability": round(float(plan.mixed[prompt]), PROBABILITY_DECIMALS),
         "verdict": _verdict(plan, prompt),
         "seen_visits": int(plan.past_visits[prompt]),
         "seen_correct": int(past_correct) if past_correct.is_integer() else round(past_correct, 3),
@@ -54,7 +55,7 @@ def _prompt_row(plan: Plan, prompt: int) -> dict[str, object]:
     }
 
     if plan.tokens_per_rollout is not None:
-        row["tokens_a_rollout"] = round(float(plan.tokens_per_rollout[prompt]), 2)
+        row["tokens_per_rollout"] = round(float(plan.tokens_per_rollout[prompt]), 2)
     return row
 
 

@@ -7,15 +7,14 @@ from pathlib import Path
 
 from rich.console import Console
 
-from allocenv.problems.budget.allocator.serialization import STATE_FILE
 from allocenv.problems.budget.readers.history import History, read_history
+from allocenv.tools.budget.allocator.allocator import DEFAULT_MIN_SHARE, VALUE_PER_TOKEN
 from allocenv.tools.budget.plan import report
 from allocenv.tools.budget.plan.files import plan_to_csv, plan_to_json
 from allocenv.tools.budget.plan.planner import Plan, PlanOptions, make_plan
 from allocenv.tools.budget.plan.plot import plot_plan
 from allocenv.utils.console import print_lines, printed_text, written_lines
 from allocenv.utils.io import validate_folder, write_together
-from allocenv.utils.options import validate_range
 from allocenv.utils.plotting import to_png
 
 
@@ -42,7 +41,7 @@ class BudgetPlan:
         console.print(report.summary_table(self.planned, title))
         console.print(report.rates_table(self.planned))
 
-        print_lines(console, [*report.remarks(self.history, self.planned, self.options), *written_lines(self.files)])
+        print_lines(console, [*report.remarks(self.history, self.planned), *written_lines(self.files)])
 
     def __str__(self) -> str:
         return printed_text(self.print_report)
@@ -51,32 +50,25 @@ class BudgetPlan:
 def plan_budget(
     input: str | os.PathLike[str],
     *,
-    total: int,
-    rule: str = "posterior",
-    value: str = "grpo",
-    low: int = 2,
-    up: int = 128,
-    costs: bool = False,
-    forget: float | None = None,
+    total: int | None = None,
+    rule: str = VALUE_PER_TOKEN,
+    group: int | None = None,
+    min_share: float = DEFAULT_MIN_SHARE,
     columns: str | None = None,
     out: str | os.PathLike[str] | None = None,
     on_progress: Callable[[str], None] = lambda description: None,
 ) -> BudgetPlan:
-    """Allocate the next rollouts to the prompts in a history. `allocenv plan budget --help` describes the options.
+    """Choose the next batch from the prompts in a history. `allocenv plan budget --help` describes the options.
 
     Args:
-        out: the folder for the allocation, its plot and the allocator's state. Without it, nothing is written.
+        out: the folder for the allocation and its plot. Without it, nothing is written.
         on_progress: a function that is called with a line of text before each step.
 
     Raises:
-        ValueError: an option is invalid, or (InputError) the history is missing or invalid.
+        UserError: an option is invalid, or (InputError) the history is missing or invalid.
     """
     source = Path(input)
-    options = PlanOptions(total=total, rule=rule, value=value, low=low, up=up, costs=costs, forget=forget)
-
-    validate_range("--total", total, 1)
-    validate_range("--up", up, 1, 10**9)
-    options.make_allocator()  # rejects invalid options before a long log is read
+    options = PlanOptions(total=total, rule=rule, group=group, min_share=min_share)
     if out is not None:
         validate_folder(Path(out))
 
@@ -90,7 +82,7 @@ def plan_budget(
 
 
 def _write_files(log: Path, history: History, options: PlanOptions, plan: Plan, out: Path) -> list[Path]:
-    """Write the plan, its plot and the allocator state. Return the paths."""
+    """Write the plan and its plot. Return the paths."""
     settings = {
         "history": str(log),
         "rewards": report.describe_rewards(history),
@@ -104,5 +96,4 @@ def _write_files(log: Path, history: History, options: PlanOptions, plan: Plan, 
     }
 
     write_together(contents)
-    plan.allocator.save(out / STATE_FILE)
-    return [*contents, out / STATE_FILE]
+    return list(contents)

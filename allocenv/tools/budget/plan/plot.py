@@ -22,7 +22,6 @@ def plot_plan(plan: Plan) -> "Figure":
     _plot_distribution(right, plan)
 
     for axes in (left, right):
-        axes.legend(frameon=False, fontsize=8)
         axes.set_xlim(-0.02, 1.02)
         axes.set_ylim(bottom=0)
         axes.set_xlabel("expected success rate")
@@ -30,9 +29,7 @@ def plot_plan(plan: Plan) -> "Figure":
 
 
 def _plot_group_sizes(axes: "Axes", plan: Plan) -> None:
-    equal_group_size = plan.uniform_forecast.rollouts / len(plan.ids)
-    axes.scatter(plan.rate, plan.rollouts, s=9, alpha=0.5, color=COLOURS[0], linewidths=0)
-    axes.axhline(equal_group_size, color=GREY, linestyle=":", linewidth=1.2, label="equal groups")
+    axes.scatter(plan.rate, plan.rollouts, s=9, alpha=0.5, color=COLOURS[0], linewidths=0, clip_on=False)
     axes.set_ylabel("rollouts per prompt")
 
 
@@ -47,3 +44,4 @@ def _plot_distribution(axes: "Axes", plan: Plan) -> None:
     axes.bar(centres - BAR_WIDTH / 2, prompt_fractions, BAR_WIDTH, color=GREY, label="prompts")
     axes.bar(centres + BAR_WIDTH / 2, rollout_fractions, BAR_WIDTH, color=COLOURS[1], label="rollouts")
     axes.set_ylabel("fraction")
+    axes.legend(frameon=False, fontsize=8)

@@ -1,44 +1,42 @@
-"""Unequal groups in verl's trainer (`trainer.use_v1=True`, its default).
+"""Let `Allocator` choose the prompts of verl's trainer (`trainer.use_v1=True`, its default).
 
-Write this file, `unequal.py`:
+Write this file, `chosen.py`:
 
     from verl.trainer.ppo.v1 import PPOTrainerSync
     from verl.trainer.ppo.v1.trainer_base import TRAINER_REGISTRY
-    from allocenv import Allocator
-    from allocenv.tools.budget.trainers.verl import UnequalGroups
+    from allocenv.tools.budget.trainers.verl import ChosenPrompts
 
-    class Trainer(UnequalGroups, PPOTrainerSync):
-        allocator = Allocator()
+    class Trainer(ChosenPrompts, PPOTrainerSync):
+        pass
 
-    TRAINER_REGISTRY["sync"] = Trainer  # trainer.v1.trainer_mode; the async modes work the same way
+    TRAINER_REGISTRY["sync"] = Trainer  # trainer.v1.trainer_mode
 
 Then run the usual command, with that file's folder on the path:
 
-    PYTHONPATH=. VERL_USE_EXTERNAL_MODULES=unequal python -m verl.trainer.main_ppo algorithm.adv_estimator=grpo ...
+    PYTHONPATH=. VERL_USE_EXTERNAL_MODULES=chosen python -m verl.trainer.main_ppo actor_rollout_ref.rollout.n=4 ...
 
 On a Ray cluster that is already running, add
-`+ray_kwargs.ray_init.runtime_env.env_vars.VERL_USE_EXTERNAL_MODULES=unequal`.
+`+ray_kwargs.ray_init.runtime_env.env_vars.VERL_USE_EXTERNAL_MODULES=chosen`.
 
-`actor_rollout_ref.rollout.n` becomes the mean group size, so a batch has as many rollouts as before. Prompts are
-identified by `data_source` and `extra_info.index`, which verl's own data scripts write. Each checkpoint includes the
-allocator state, `global_step_N/allocator.npz`, which `Allocator.load` can also read.
+The allocator takes the place of the data loader, and `data_source` names each prompt's source. Each checkpoint includes
+the allocator's state, `global_step_N/allocator.npz`. `algorithm.filter_groups` is rejected before the first step,
+because it would hide groups of equal rewards from the allocator.
 
-These are rejected before the first step: duplicate prompt ids, and `algorithm.filter_groups`, which would hide groups
-of equal rewards from the allocator.
+For the unequal groups of Knapsack RL, set `allocator_options = {"rule": "knapsack_rl"}`. verl's advantages already
+allow them.
 
-Tested against verl 0.9.1's generation and reward functions; see its `trainer/ppo/v1/trainer_base.py` and
-`agent_loop_tq.py`.
+Written for verl 0.9.1; see its `trainer/ppo/v1/trainer_base.py` and `agent_loop_tq.py`.
 """
 
 import os
 import warnings
+from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 
 import numpy as np
 
-from allocenv.problems.budget.allocator.allocator import Allocator
-from allocenv.problems.budget.allocator.prompt_ids import PromptId, PromptIndex
-from allocenv.problems.budget.allocator.serialization import STATE_FILE, read_state
+from allocenv.tools.budget.allocator.allocator import KNAPSACK_RL, Allocator
+from allocenv.tools.budget.allocator.serialization import STATE_FILE
 from allocenv.utils.errors import UserError
 
 # At run time, the mix-in has no base class, so that this module does not import verl. For type checking, it derives
@@ -48,21 +46,28 @@ if TYPE_CHECKING:
 else:
     _Trainer = object
 
+ROW_FIELD = "prompt_row"  # added to each prompt; verl stores it with the rollouts
+ROLLOUTS_FIELD = "__rollout_n__"  # verl's own override of `rollout.n` for one prompt
 
-class UnequalGroups(_Trainer):  # type: ignore[misc]
-    """A mix-in that gives verl's trainers unequal groups. Set its attributes in your subclass.
+
+class ChosenPrompts(_Trainer):  # type: ignore[misc]
+    """A mix-in with which verl's trainers train on the prompts that an `Allocator` chooses.
+
+    Set the first two attributes in your subclass.
 
     Attributes:
-        allocator: the `Allocator` to use; required.
+        allocator_options: keyword arguments of `Allocator`, such as `agent`, `min_share` or `rule`.
         correctness: the entry of the reward function's result that defines success, such as `acc`. By default, it is
             the score on which GRPO trains. Set it if that score also rewards the format.
+        allocator: the allocator, once the data has been loaded.
     """
 
-    allocator: Allocator
+    allocator_options: Mapping[str, Any] = {}
     correctness: str | None = None
+    allocator: Allocator
 
     def _init_dataloader(self) -> None:
-        """Load the data as verl does, and check that the settings and the prompt ids allow unequal groups."""
+        """Load the data as verl does, check the settings, and create the allocator."""
         super()._init_dataloader()
 
         filter_groups = self.config.algorithm.get("filter_groups", None)
@@ -72,36 +77,45 @@ class UnequalGroups(_Trainer):  # type: ignore[misc]
                 "the allocator sees them."
             )
 
-        # A custom data set may have no data frame. Its duplicate prompts still raise an error in their batch.
+        # A custom data set may have no data frame.
         dataframe = getattr(self.train_dataset, "dataframe", None)
-        if dataframe is not None:
-            _validate_unique_prompts(dataframe)
+        sources = None if dataframe is None else list(dataframe["data_source"])
+        options = {"seed": self.config.data.get("seed") or 0, **self.allocator_options}
+        group_size = self.config.actor_rollout_ref.rollout.n
+        self.allocator = Allocator(len(self.train_dataset), sources, group_size=group_size, **options)
 
-    def _submit_batch_to_rollout(self, batch: Any) -> Any:
-        """Submit the prompts for generation as verl does, each with its own number of rollouts."""
-        from verl.utils.tensordict_utils import assign_non_tensor_stack  # type: ignore[import-not-found]
+    def _next_train_batch(self, num_prompts: int | None = None) -> Any:
+        """Return verl's next batch, made of the rows that the allocator chooses."""
+        rollout_rows = self.allocator.choose(num_prompts or self.config.data.train_batch_size)
+        rows, group_sizes = np.unique(rollout_rows, return_counts=True)
 
-        prompt_ids = _prompt_ids(batch)
-        total = len(prompt_ids) * self.config.actor_rollout_ref.rollout.n
-        counts = self.allocator.allocate(prompt_ids, total)
+        prompts = [{**self.train_dataset[row], ROW_FIELD: row} for row in rows.tolist()]
+        if self.allocator.rule == KNAPSACK_RL:
+            for prompt, group_size in zip(prompts, group_sizes.tolist(), strict=True):
+                prompt[ROLLOUTS_FIELD] = group_size
 
-        assign_non_tensor_stack(batch, "__rollout_n__", counts.tolist())
-        return super()._submit_batch_to_rollout(batch)
+        # verl assembles a batch from the chunks of this iterator.
+        loader = self.train_dataloader
+        starts = range(0, len(prompts), loader.batch_size)
+        self.train_dataloader_it = (loader.collate_fn(prompts[start : start + loader.batch_size]) for start in starts)
+        return super()._next_train_batch(num_prompts)
 
     def _compute_advantage(self, batch: Any, metrics: dict[str, Any]) -> Any:
         """Pass the rewards to the allocator, then compute the advantages as verl does."""
         import transfer_queue  # type: ignore[import-not-found]
 
-        # Padding rows copy the fields of a real row, so they must not be counted.
-        keys = [key for key, tag in zip(batch.keys, batch.tags, strict=True) if not tag.get("is_padding", False)]
+        # Keys have the form <rollout>_<turn>. Padding rows copy the fields of a real row, so they must not be counted.
+        turns_of: dict[str, dict[int, int]] = {}  # rollout -> turn -> generated tokens
+        for key, tag in zip(batch.keys, batch.tags, strict=True):
+            if not tag.get("is_padding", False):
+                rollout, _, turn = key.rpartition("_")
+                turns_of.setdefault(rollout, {})[int(turn)] = tag["response_len"]
 
-        # Keys have the form <rollout>_<turn>. Only the last turn has the rollout's reward, so that turn must come last.
-        keys.sort(key=lambda key: int(key.rpartition("_")[2]))
-        rollout_ids = [key.rpartition("_")[0] for key in keys]
-
+        # Only the last turn has the rollout's reward.
+        keys = [f"{rollout}_{max(turns)}" for rollout, turns in turns_of.items()]
         reward_field = "rm_scores" if self.correctness is None else "extra_fields"
         data = transfer_queue.kv_batch_get(
-            keys=keys, partition_id=batch.partition_id, select_fields=["data_source", "index", reward_field]
+            keys=keys, partition_id=batch.partition_id, select_fields=[ROW_FIELD, reward_field]
         )
         if self.correctness is None:
             rewards = data[reward_field].sum(dim=1).tolist()
@@ -109,7 +123,8 @@ class UnequalGroups(_Trainer):  # type: ignore[misc]
             extra_fields = _column_to_list(data[reward_field])
             rewards = [float(fields["reward_extra_info"][self.correctness]) for fields in extra_fields]
 
-        self.allocator.observe_rewards(_prompt_ids(data), rewards, rollout_ids, allow_new=True)
+        tokens = [sum(turns.values()) for turns in turns_of.values()]
+        self.allocator.observe(_column_to_list(data[ROW_FIELD]), rewards, tokens)
         metrics.update({f"allocator/{name}": value for name, value in self.allocator.stats().items()})
         return super()._compute_advantage(batch, metrics)
 
@@ -131,34 +146,12 @@ class UnequalGroups(_Trainer):  # type: ignore[misc]
 
         path = os.path.join(folder, STATE_FILE)
         if os.path.exists(path):
-            self.allocator.load_arrays(read_state(path))
+            self.allocator.load(path)
         else:
             warnings.warn(f"No {path}: the allocator starts from scratch.", stacklevel=2)
 
     def _current_checkpoint_folder(self) -> str:
         return os.path.join(self.config.trainer.default_local_dir, f"global_step_{self.global_steps}")
-
-
-def _validate_unique_prompts(dataframe: Any) -> None:
-    """Raise ValueError unless every row of a `datasets.Dataset` has a valid, unique prompt id."""
-    if "extra_info" in dataframe.column_names:
-        indices = [(info or {}).get("index", 0) for info in dataframe["extra_info"]]
-    else:
-        indices = [0] * len(dataframe)
-    prompt_ids = [(str(source), index) for source, index in zip(dataframe["data_source"], indices, strict=True)]
-
-    try:
-        PromptIndex().look_up(prompt_ids)
-    except ValueError as error:
-        hint = "Give each row of a data_source a unique integer in extra_info.index."
-        raise UserError(f"data.train_files: {error} {hint}") from None
-
-
-def _prompt_ids(batch: Any) -> list[PromptId]:
-    """Return the prompt id of each row of a TensorDict."""
-    sources = _column_to_list(batch["data_source"])
-    indices = _column_to_list(batch["index"])
-    return [(str(source), index) for source, index in zip(sources, indices, strict=True)]
 
 
 def _column_to_list(column: Any) -> list[Any]:

@@ -12,9 +12,9 @@ from tests.support.paths import DATA
 CASES = DATA / "cases" / "budget"
 
 
-def plan_case(case, total, folder):
+def plan_case(case, folder):
     """Return the rows of allocation.json, and the report."""
-    plan = plan_budget(CASES / case, total=total, out=folder)
+    plan = plan_budget(CASES / case, out=folder)
     return json.loads((folder / "allocation.json").read_text())["prompts"], str(plan)
 
 
@@ -25,7 +25,7 @@ def renamed(case, old, new, folder, count=-1):
 
 
 def test_questions_with_the_same_text_are_distinguished_by_their_answers(tmp_path):
-    prompts, report = plan_case("same_text_other_picture.jsonl", 48, tmp_path)
+    prompts, report = plan_case("same_text_other_picture.jsonl", tmp_path)
     same_text = [prompt for prompt in prompts if "marked side" in prompt["prompt_id"]]
 
     assert len(prompts) == 6
@@ -40,7 +40,7 @@ def test_merged_groups_are_reported_if_no_column_distinguishes_them(tmp_path):
 
 
 def test_length_penalties_are_not_taken_for_success(tmp_path):
-    prompts, report = plan_case("overlong_penalty.jsonl", 72, tmp_path)
+    prompts, report = plan_case("overlong_penalty.jsonl", tmp_path)
 
     assert max(prompt["expected_rate"] for prompt in prompts if prompt["prompt_id"].startswith("long")) < 0.02
     assert "read from the column acc" in report

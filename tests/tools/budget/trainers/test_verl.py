@@ -1,4 +1,4 @@
-"""Unequal groups in verl's trainer: both halves run against verl's own functions and its real queue.
+"""The mix-in for verl's trainer, run against verl's own functions and its real queue.
 
 There is no language model: `Worker` answers in its place. All else is verl's: configuration, data set, hand-over of
 prompts to workers, storage of what they generate, padding, advantages, checkpoints.
@@ -14,8 +14,7 @@ from types import SimpleNamespace
 import numpy as np
 import pytest
 
-from allocenv import Allocator
-from allocenv.tools.budget.trainers.verl import UnequalGroups
+from allocenv.tools.budget.trainers.verl import ChosenPrompts
 
 pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore")]
 RATES = np.array([0.0, 0.0, 0.1, 0.3, 0.5, 0.8, 1.0, 1.0])
@@ -47,17 +46,17 @@ def trainer_of(verl, tmp_path):
     import transformers
     from tokenizers import Tokenizer, models
 
-    class Trainer(UnequalGroups, verl.PPOTrainerSync):
+    class Trainer(ChosenPrompts, verl.PPOTrainerSync):
         pass
 
     tokenizer = transformers.PreTrainedTokenizerFast(
         tokenizer_object=Tokenizer(models.WordLevel({"<eos>": 0}, unk_token="<eos>")), eos_token="<eos>"
     )
 
-    def make(indices=range(8), options=(), correctness=None):
+    def make(batch_size=8, options=(), correctness=None, rule="value_per_token"):
         rows = [
             {"prompt": [{"role": "user", "content": str(i)}], "data_source": "sums", "extra_info": {"index": i}}
-            for i in indices
+            for i in range(len(RATES))
         ]
         path = tmp_path / "train.jsonl"
         path.write_text("".join(json.dumps(row) + "\n" for row in rows))
@@ -67,7 +66,7 @@ def trainer_of(verl, tmp_path):
                 [
                     f"data.train_files={path}",
                     f"data.val_files={path}",
-                    "data.train_batch_size=8",
+                    f"data.train_batch_size={batch_size}",
                     "data.seed=1",
                     "data.dataloader_num_workers=0",
                     "data.filter_overlong_prompts=False",
@@ -78,9 +77,12 @@ def trainer_of(verl, tmp_path):
                 ],
             )
         trainer = Trainer(config)
-        trainer.allocator, trainer.correctness = Allocator(), correctness
-        trainer.tokenizer, trainer.processor = tokenizer, None
-        trainer.global_steps, trainer.timing_raw = 1, {}
+        trainer.allocator_options = {"rule": rule}
+        trainer.correctness = correctness
+        trainer.tokenizer = tokenizer
+        trainer.processor = None
+        trainer.global_steps = 1
+        trainer.timing_raw = {}
         trainer.actor_rollout_wg = SimpleNamespace(
             save_checkpoint=lambda *_, **__: None, load_checkpoint=lambda *_, **__: None
         )
@@ -95,12 +97,16 @@ def answer(verl, config, batch):
     """Run verl's worker on a batch, but for the model: three turns an answer, correct at the question's rate."""
     from verl.experimental.agent_loop.agent_loop import AgentLoopMetrics, AgentLoopOutput
 
-    step, begun = int(batch["global_steps"]), Counter()
+    step = int(batch["global_steps"])
+    begun = Counter()
 
     class Worker(verl.AgentLoopWorkerTQ.__ray_metadata__.modified_class):
         def __init__(self):
-            self.config, self.background_tasks = config, set()
-            self.processor, self.reward_loop_worker_handles, self.distillation_enabled = None, [], False
+            self.config = config
+            self.background_tasks = set()
+            self.processor = None
+            self.reward_loop_worker_handles = []
+            self.distillation_enabled = False
 
         async def _run_agent_loop(self, sampling_params, trajectory, *, agent_name, trace=True, **kwargs):
             index = int(kwargs["index"])  # its answers are the same in whatever order the loop gets to them
@@ -136,36 +142,54 @@ def play_step(trainer):
     from verl.trainer.ppo.padding_utils import upsample_batch_to_divisible_size
 
     trainer._add_batch_to_generate()
-    batch, _ = trainer.replay_buffer.sample(global_steps=trainer.global_steps, partition_id="train", batch_size=8)
+    n_prompts = trainer.config.data.train_batch_size
+    batch, _ = trainer.replay_buffer.sample(
+        global_steps=trainer.global_steps, partition_id="train", batch_size=n_prompts
+    )
     batch = upsample_batch_to_divisible_size(batch, 3 * 64 + 5, eos_token_id=0)
     fields = transfer_queue.kv_batch_get(keys=batch.keys, partition_id="train", select_fields=["rollout_log_probs"])
     transfer_queue.kv_batch_put(
         keys=batch.keys, partition_id="train", fields=fields.rename_key_("rollout_log_probs", "old_log_probs")
     )
+
     metrics = {}
     trainer._compute_advantage(batch, metrics)
     data = transfer_queue.kv_batch_get(keys=batch.keys, partition_id="train", select_fields=["index", "advantages"])
     real = [not tag.get("is_padding", False) for tag in batch.tags]
     advantages = [(i, float(a[0])) for i, a, own in zip(data["index"], data["advantages"], real, strict=True) if own]
+
     transfer_queue.kv_clear(keys=batch.keys, partition_id="train")
     trainer.global_steps += 1
     return advantages, metrics
 
 
-@pytest.mark.parametrize("correctness", [None, "acc"])
-def test_counts_arrive_and_rewards_come_back(trainer_of, correctness):
-    trainer = trainer_of(correctness=correctness)
+def play_steps(trainer, n_steps):
+    """Return the group size of each question in each step, and the last metrics."""
     sizes = []
-    for _ in range(8):
+    for _ in range(n_steps):
         advantages, metrics = play_step(trainer)
-        sizes.append(np.bincount([index for index, _ in advantages], minlength=8) // 3)  # three turns a rollout
-        for index in range(8):
-            assert abs(sum(advantage for i, advantage in advantages if i == index)) < 1e-3
-    assert (np.sum(sizes, axis=1) == 64).all()
+        questions, values = np.array(advantages).T
+        assert np.abs(np.bincount(questions.astype(int), weights=values)).max() < 1e-3
+        sizes.append(np.bincount(questions.astype(int), minlength=len(RATES)) // 3)  # three turns per rollout
+    return np.array(sizes), metrics
+
+
+@pytest.mark.parametrize("correctness", [None, "acc"])
+def test_prompts_with_both_outcomes_are_chosen_in_equal_groups(trainer_of, correctness):
+    sizes, metrics = play_steps(trainer_of(batch_size=2, correctness=correctness), 8)
+
+    assert set(sizes.ravel()) == {0, 8}
+    assert not sizes[5:, (RATES == 0) | (RATES == 1)].any()
+    assert metrics["allocator/rollouts"] == 8 * 16
+    assert metrics["allocator/tokens"] == 8 * 16 * (2 + 3 + 4)
+
+
+def test_knapsack_rl_gives_unequal_groups(trainer_of):
+    sizes, _ = play_steps(trainer_of(rule="knapsack_rl"), 4)
+
+    assert (sizes.sum(axis=1) == 64).all()
     assert sizes[0].tolist() == [8] * 8
-    assert metrics["allocator/rollouts"] == 64
-    late = np.mean(sizes[4:], axis=0)
-    assert late[[2, 3, 4]].min() > late[[0, 1, 6, 7]].max()  # those that are sometimes right
+    assert (sizes[1:, RATES == 1] == 2).all()
 
 
 def test_a_checkpoint_holds_the_allocator(trainer_of):
@@ -179,7 +203,5 @@ def test_a_checkpoint_holds_the_allocator(trainer_of):
 
 
 def test_what_cannot_work_is_said_before_the_first_step(trainer_of):
-    with pytest.raises(ValueError, match=r"'sums', 0\) twice.*extra_info\.index"):
-        trainer_of(indices=[0] * 8)
     with pytest.raises(ValueError, match="filter_groups"):
         trainer_of(options=["algorithm.filter_groups.enable=True", "algorithm.filter_groups.metric=acc"])

@@ -1,0 +1,362 @@
+"""Choose the prompts on which a GRPO-like trainer spends its rollouts.
+
+    allocator = Allocator(len(dataset))
+    for step in range(n_steps):
+        rows = allocator.choose(256)              # 256 prompts, each repeated once per rollout
+        ... generate and reward one rollout for each of the rows ...
+        allocator.observe(rows, rewards, tokens)
+
+See `tools/budget/trainers` for TRL and verl, and docs/allocator.md for the guide.
+
+The allocator can be installed without most of allocenv's dependencies, so this module must not import msgspec, SciPy,
+rich or torch, even indirectly.
+"""
+
+import json
+import os
+import warnings
+from collections.abc import Mapping
+from typing import Any
+
+import numpy as np
+from numpy.typing import ArrayLike
+
+from allocenv.core import Array, FloatArray, LongArray
+from allocenv.core.arrays import load_arrays
+from allocenv.jit import kernel
+from allocenv.problems.budget.beliefs import Beliefs, allocate_beliefs, estimate, record_group, reset_beliefs
+from allocenv.problems.budget.model import N_RECENT_REWARDS
+from allocenv.problems.budget.observation import SLOT_FEATURES, describe_prompt
+from allocenv.problems.budget.rewards import equivalent_correct, power_sums_of_rewards, rewards_differ
+from allocenv.problems.budget.solvers.knapsack_rl import MAX_ROLLOUTS, knapsack_rl
+from allocenv.problems.budget.solvers.value_per_token import TUNED_RULE
+from allocenv.problems.budget.value import DEFAULT_REPEAT_DISCOUNT, MIN_GROUP
+from allocenv.tools.budget.allocator import serialization, validation
+from allocenv.tools.budget.allocator.agent_ranking import agent_priorities, load_agent
+from allocenv.tools.budget.allocator.selection import ShuffledRows, SourceQuotas
+from allocenv.tools.budget.allocator.serialization import SavedState
+from allocenv.utils.errors import UserError
+
+VALUE_PER_TOKEN = "value_per_token"
+KNAPSACK_RL = "knapsack_rl"
+RULES = (VALUE_PER_TOKEN, KNAPSACK_RL)
+
+DEFAULT_GROUP_SIZE = 3  # the most value per rollout, for nearly any success rate
+DEFAULT_MIN_SHARE = 0.5
+SOLVED_STREAK_FOR_WARNING = 256  # consecutive groups without a wrong answer
+
+ROW = 0  # the allocator's beliefs have a single row
+STATE_FORMAT = "3"
+MALFORMED_STATE_ERRORS = (KeyError, TypeError, AttributeError, IndexError, json.JSONDecodeError)
+
+
+class Allocator:
+    """Chooses the prompts of each batch from a data set, and learns from their rewards and lengths.
+
+    Prompts are the rows 0, 1, 2, ... of the data set. For each batch, the allocator looks at the next rows of a
+    shuffled order, one for each rollout, and takes those with the highest expected value per token. A prompt that was
+    never tried is judged by its source, so this also works on a data set too large for any prompt to return.
+
+    Args:
+        n_prompts: the size of the data set.
+        sources: each row's data set or kind of question, as strings or integers, [n_prompts].
+        group_size: the rollouts per chosen prompt.
+        rule: `value_per_token` chooses prompts for equal groups. `knapsack_rl` (arXiv 2509.25849) takes all prompts in
+            turn and gives them unequal groups, whose mean is `group_size`.
+        agent: an agent for `budget` that ranks the prompts in place of the rule: anything that `allocenv.load` accepts.
+            It needs the full installation.
+        min_share: every source gets at least this fraction of the prompts that it would get at random. With 0, the
+            hardest sources may get none.
+        seed: determines the shuffled order. Allocators with the same arguments and observations choose the same rows.
+
+    Raises:
+        UserError: an argument is invalid.
+    """
+
+    def __init__(
+        self,
+        n_prompts: int,
+        sources: ArrayLike | None = None,
+        *,
+        group_size: int = DEFAULT_GROUP_SIZE,
+        rule: str = VALUE_PER_TOKEN,
+        agent: object = None,
+        min_share: float = DEFAULT_MIN_SHARE,
+        seed: int = 0,
+    ) -> None:
+        self.n_prompts = validation.whole_number("n_prompts", n_prompts, 1)
+        self.group_size = validation.whole_number("group_size", group_size, MIN_GROUP, MAX_ROLLOUTS)
+        self.rule = rule
+        if rule not in RULES:
+            raise UserError(f"Expected a rule, one of {', '.join(RULES)}; got {rule!r}.")
+        if agent is not None and rule == KNAPSACK_RL:
+            raise UserError("Expected either an agent or the rule knapsack_rl, got both.")
+        if not 0 <= min_share <= 1:
+            raise UserError(f"Expected min_share from 0 to 1, got {min_share}.")
+
+        source = validation.source_numbers(sources, self.n_prompts)
+        n_sources = int(source.max()) + 1
+        self._beliefs = allocate_beliefs(1, self.n_prompts, n_sources, N_RECENT_REWARDS if rule == KNAPSACK_RL else 0)
+        reset_beliefs(self._beliefs, ROW, source, guessed_length=1.0)
+
+        self._agent = None if agent is None else load_agent(agent)
+        self._loader = ShuffledRows(self.n_prompts, validation.whole_number("seed", seed, 0))
+        self._quotas = SourceQuotas(n_sources, float(min_share))
+
+        # What `equivalent_correct` needs to know of earlier graded rewards
+        self._solved = np.zeros(self.n_prompts)
+        self._reward_scales: Array = np.zeros((0, 2))
+
+        self._solved_streak = 0
+        self._stats = {"rollouts": 0.0, "tokens": 0.0}
+
+    # The training loop
+
+    def choose(self, n_groups: int, candidates: ArrayLike | None = None, max_tokens: float | None = None) -> LongArray:
+        """Return the row of each rollout of the next batch, [n_groups * group_size]. A prompt's rollouts are adjacent.
+
+        Args:
+            n_groups: the number of distinct prompts in the batch.
+            candidates: the distinct rows to choose from, if your own data loader offers them.
+            max_tokens: if given, the batch has only as many of the `n_groups` prompts as are expected to fit, but at
+                least one. Until `observe` has seen lengths, a rollout counts as one token.
+
+        Raises:
+            UserError: there are fewer candidates than groups, or an argument is invalid.
+        """
+        if candidates is not None:
+            candidates = validation.distinct_rows(candidates, self.n_prompts)
+        n_available = self.n_prompts if candidates is None else len(candidates)
+        n_groups = validation.whole_number("n_groups", n_groups, 1, n_available)
+        if max_tokens is not None and self.rule == KNAPSACK_RL:
+            raise UserError("Expected no max_tokens with knapsack_rl, which counts rollouts.")
+        if max_tokens is not None and not max_tokens > 0:
+            raise UserError(f"Expected max_tokens above 0, got {max_tokens}.")
+
+        if self.rule == KNAPSACK_RL:
+            rows = self._loader.take(n_groups) if candidates is None else candidates[:n_groups]
+            return np.repeat(rows, knapsack_rl(self._beliefs.recent_rewards[ROW, rows], self.group_size))
+
+        if candidates is None:
+            candidates = self._loader.take(min(n_groups * self.group_size, self.n_prompts))
+        ranked_rows = candidates[np.argsort(-self._priorities(candidates, n_groups), kind="stable")]
+        ranked_sources = self._beliefs.source[ROW, ranked_rows]
+
+        n_groups = self._n_affordable(ranked_rows[:n_groups], max_tokens)
+        rows = ranked_rows[self._quotas.select(ranked_sources, n_groups)]
+        rows = rows[: self._n_affordable(rows, max_tokens)]
+        self._quotas.record(self._beliefs.source[ROW, rows])
+        return np.repeat(rows, self.group_size)
+
+    def observe(self, rows: ArrayLike, rewards: ArrayLike, tokens: ArrayLike | None = None) -> None:
+        """Learn from T rollouts, in any order. Those of one row form a group. The state is unchanged on error.
+
+        As in GRPO, only the differences between the rewards of a group matter, so they may be graded on any scale. If a
+        format reward is added to correctness, report correctness alone.
+
+        Args:
+            rows: the row of each rollout, [T].
+            rewards: the reward of each rollout, [T]. NaN marks a rollout without a reward, which is ignored.
+            tokens: the generated tokens of each rollout, [T]. Give them always or never.
+
+        Raises:
+            UserError: a row does not exist, a number is invalid, or the lengths differ.
+        """
+        rows = validation.rows(rows, self.n_prompts)
+        rewards = validation.rewards(rewards, len(rows))
+        tokens = np.ones(len(rows)) if tokens is None else validation.amounts("tokens", tokens, len(rows))
+
+        is_scored = ~np.isnan(rewards)
+        prompts, groups = np.unique(rows[is_scored], return_inverse=True)
+        if len(prompts) == 0:
+            return
+
+        power_sums = power_sums_of_rewards(rewards[is_scored], groups, len(prompts))
+        n_correct, self._reward_scales, self._solved[prompts] = equivalent_correct(
+            power_sums, self._reward_scales, self._solved[prompts]
+        )
+        n_rollouts = np.bincount(groups)
+        self.observe_groups(prompts, n_correct, n_rollouts, np.bincount(groups, weights=tokens[is_scored]))
+
+        self._stats["mean_reward"] = float(rewards[is_scored].mean())
+        self._stats["mixed_groups"] = float(rewards_differ(power_sums).mean())
+        self._warn_if_all_solved(n_correct, n_rollouts)
+
+    def observe_groups(
+        self, rows: ArrayLike, n_correct: ArrayLike, n_rollouts: ArrayLike, tokens: ArrayLike | None = None
+    ) -> None:
+        """Learn from the counts of G groups in chronological order, such as those of an old log.
+
+        Args:
+            rows: the row of each group, [G]. A row may recur.
+            n_correct: the correct rollouts of each group, [G].
+            n_rollouts: the size of each group, [G]. Empty groups are ignored.
+            tokens: the generated tokens of each whole group, [G].
+
+        Raises:
+            UserError: a row does not exist, a number is invalid, or the lengths differ.
+        """
+        rows = validation.rows(rows, self.n_prompts)
+        n_correct, n_rollouts = validation.outcomes(n_correct, n_rollouts, len(rows))
+        tokens = validation.amounts("tokens", n_rollouts if tokens is None else tokens, len(rows))
+
+        # An empty completion still costs something.
+        _record_groups(self._beliefs, ROW, rows, n_correct, n_rollouts, np.maximum(tokens, n_rollouts))
+        self._stats["rollouts"] += float(n_rollouts.sum())
+        self._stats["tokens"] += float(tokens.sum())
+
+    # Estimates and metrics
+
+    def estimates(self, rows: ArrayLike) -> tuple[Array, Array, Array]:
+        """Return alpha and beta of the posterior of each row's success rate, and its tokens per rollout, all [M]."""
+        rows = validation.rows(rows, self.n_prompts)
+        columns = np.zeros((3, len(rows)))
+        _write_estimates(self._beliefs, ROW, rows, columns)
+
+        alpha, beta, lengths = columns
+        return alpha, beta, lengths
+
+    def stats(self) -> dict[str, float]:
+        """Return metrics to log.
+
+        - `rollouts`, `tokens`: the totals observed so far.
+        - `tried_prompts`: the fraction of the data set that has had a group.
+        - `mean_reward`, `mixed_groups`: of the last batch. Mixed groups have unequal rewards, so they give a gradient.
+        """
+        return {**self._stats, "tried_prompts": np.count_nonzero(self._beliefs.n_visits) / self.n_prompts}
+
+    # Saving and loading
+
+    def state_dict(self) -> dict[str, Any]:
+        """Return the learned state. An allocator with the same arguments that loads it continues bit for bit.
+
+        It holds only strings, numbers and lists, so it survives JSON and `torch.load` with its default settings.
+        """
+        return serialization.to_builtin_types(self.arrays())
+
+    def load_state_dict(self, state: Mapping[str, Any]) -> None:
+        """Restore a state. Nothing changes on error.
+
+        Raises:
+            UserError: the state is malformed, or belongs to another data set or rule.
+        """
+        try:
+            arrays = serialization.from_builtin_types(state)
+        except MALFORMED_STATE_ERRORS as error:
+            raise _malformed_state(error) from None
+        self.load_arrays(arrays)
+
+    def save(self, path: str | os.PathLike[str]) -> None:
+        """Write the state to an NPZ file, atomically. For a large data set, this is much faster than `state_dict`."""
+        serialization.write_state(path, self.arrays())
+
+    def load(self, path: str | os.PathLike[str]) -> None:
+        """Restore the state that `save` wrote. Raises UserError like `load_state_dict`, and for a damaged file."""
+        state = serialization.read_state(path)
+        try:
+            self.load_arrays(state)
+        except UserError as error:
+            raise UserError(f"{os.fspath(path)}: {error}") from None
+
+    def arrays(self) -> SavedState:
+        """Return a copy of the state as arrays and strings, for a file format of your own."""
+        progress = [self._loader.seed, self._loader.epoch, self._loader.position, self._solved_streak]
+        return {
+            "format": STATE_FORMAT,
+            "rule": self.rule,
+            "progress": json.dumps(progress),
+            "stats": json.dumps(self._stats),
+            "owed": self._quotas.owed.copy(),
+            "solved": self._solved.copy(),
+            "reward_scales": self._reward_scales.copy(),
+            **{name: array.copy() for name, array in self._beliefs._asdict().items()},
+        }
+
+    def load_arrays(self, state: SavedState) -> None:
+        """Restore a state that `arrays` returned, like `load_state_dict`."""
+        try:
+            self._restore(state)
+        except MALFORMED_STATE_ERRORS as error:
+            raise _malformed_state(error) from None
+
+    def _restore(self, state: SavedState) -> None:
+        for name, expected in (("format", STATE_FORMAT), ("rule", self.rule)):
+            if state[name] != expected:
+                raise UserError(f"Expected a state with the {name} {expected}, got {state[name]!r}.")
+        if not np.array_equal(state["source"], self._beliefs.source):
+            raise UserError(f"Expected the state of this data set, with {self.n_prompts} prompts and the same sources.")
+
+        # Everything is decoded before anything is replaced, so that an error leaves the allocator as it was.
+        beliefs = Beliefs._make(map(np.empty_like, self._beliefs))
+        load_arrays(beliefs, {name: np.asarray(state[name]) for name in Beliefs._fields})
+        owed = validation.amounts("owed", state["owed"], len(self._quotas.owed))
+        solved = validation.amounts("solved", state["solved"], self.n_prompts)
+        reward_scales = np.array(state["reward_scales"], np.float64).reshape(-1, 2)
+        seed, epoch, position, solved_streak = json.loads(str(state["progress"]))
+        stats = dict(json.loads(str(state["stats"])))
+
+        self._loader = ShuffledRows(self.n_prompts, seed, epoch, position)
+        self._beliefs = beliefs
+        self._quotas.owed = owed
+        self._solved = solved
+        self._reward_scales = reward_scales
+        self._solved_streak = solved_streak
+        self._stats = stats
+
+    # Helpers
+
+    def _priorities(self, candidates: LongArray, n_groups: int) -> Array:
+        features = np.zeros((len(candidates), len(SLOT_FEATURES)), np.float32)
+        _describe_prompts(self._beliefs, ROW, candidates, features)
+
+        if self._agent is None:
+            return TUNED_RULE.score_slots(features)
+        return agent_priorities(self._agent, features, n_groups)
+
+    def _n_affordable(self, rows: LongArray, max_tokens: float | None) -> int:
+        """Return how many of the first rows are expected to fit into the tokens, but at least one."""
+        if max_tokens is None:
+            return len(rows)
+
+        _, _, lengths = self.estimates(rows)
+        return max(int(np.searchsorted(np.cumsum(self.group_size * lengths), max_tokens, side="right")), 1)
+
+    def _warn_if_all_solved(self, n_correct: Array, n_rollouts: LongArray) -> None:
+        previous_streak = self._solved_streak
+        self._solved_streak = previous_streak + len(n_correct) if (n_correct == n_rollouts).all() else 0
+
+        if previous_streak < SOLVED_STREAK_FOR_WARNING <= self._solved_streak:
+            warnings.warn(
+                f"The last {self._solved_streak} groups all appear solved: their rewards are all equal and high. Such "
+                "groups give no gradient, and their prompts cannot be told apart. If a format reward is added to "
+                "correctness, report correctness alone.",
+                stacklevel=3,
+            )
+
+
+@kernel
+def _describe_prompts(beliefs: Beliefs, row: int, rows: LongArray, out: FloatArray) -> None:
+    for i in range(len(rows)):
+        describe_prompt(DEFAULT_REPEAT_DISCOUNT, beliefs, row, rows[i], out[i])
+
+
+@kernel
+def _write_estimates(beliefs: Beliefs, row: int, rows: LongArray, out: Array) -> None:
+    for i in range(len(rows)):
+        expected = estimate(beliefs, row, rows[i])
+        out[0, i] = expected.alpha
+        out[1, i] = expected.beta
+        out[2, i] = expected.length
+
+
+@kernel
+def _record_groups(
+    beliefs: Beliefs, row: int, rows: LongArray, n_correct: Array, n_rollouts: LongArray, tokens: Array
+) -> None:
+    for i in range(len(rows)):
+        if n_rollouts[i] > 0:
+            record_group(beliefs, row, rows[i], n_correct[i], n_rollouts[i], tokens[i])
+
+
+def _malformed_state(error: Exception) -> UserError:
+    return UserError(f"Expected a state from Allocator.state_dict: {type(error).__name__} {error}.")

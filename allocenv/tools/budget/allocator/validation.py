@@ -1,0 +1,109 @@
+"""Convert what a trainer passes to `Allocator` into arrays. Failures raise UserError with a one-line message."""
+
+import math
+import reprlib
+from typing import Any
+
+import numpy as np
+from numpy.typing import ArrayLike
+
+from allocenv.core import Array, IntArray, LongArray
+from allocenv.utils.errors import UserError
+
+INTEGER_KINDS = "iu"
+NUMBER_KINDS = "iufb"
+
+
+def whole_number(name: str, value: object, minimum: int, maximum: float = math.inf) -> int:
+    """Return an integer argument that lies within the limits."""
+    if isinstance(value, bool) or not isinstance(value, int | np.integer) or not minimum <= value <= maximum:
+        limits = f"of at least {minimum}" if maximum == math.inf else f"from {minimum} to {maximum}"
+        raise UserError(f"Expected {name}: a whole number {limits}, got {reprlib.repr(value)}.")
+    return int(value)
+
+
+def source_numbers(sources: ArrayLike | None, n_prompts: int) -> IntArray:
+    """Return each prompt's source as a number from 0, [n_prompts]."""
+    if sources is None:
+        return np.zeros(n_prompts, np.int32)
+
+    # A dictionary needs far less memory than an array of a million long strings would.
+    numbers: dict[object, int] = {}
+    try:
+        source = np.array([numbers.setdefault(label, len(numbers)) for label in _as_list(sources)], np.int32)
+    except TypeError:
+        raise UserError(f"Expected sources: a list of strings or integers, got {reprlib.repr(sources)}.") from None
+
+    if len(source) != n_prompts:
+        raise UserError(f"Expected sources: one for each of {n_prompts} prompts, got {len(source)}.")
+    return source
+
+
+def rows(values: ArrayLike, n_prompts: int) -> LongArray:
+    """Return a list, array or tensor of rows of the data set as an array."""
+    array = _as_vector("rows", values, INTEGER_KINDS, "whole numbers").astype(np.int64)
+    _require("rows", array, (array >= 0) & (array < n_prompts), f"from 0 to {n_prompts - 1}")
+    return array
+
+
+def distinct_rows(values: ArrayLike, n_prompts: int) -> LongArray:
+    """Return `rows`, each of which must occur once."""
+    array = rows(values, n_prompts)
+    sorted_rows = np.sort(array)
+    duplicates = sorted_rows[1:][sorted_rows[1:] == sorted_rows[:-1]]
+    if len(duplicates) > 0:
+        raise UserError(f"Expected each candidate once, got row {duplicates[0]} twice.")
+    return array
+
+
+def rewards(values: ArrayLike, length: int) -> Array:
+    """Return rewards as an array. NaN is allowed, infinity is not."""
+    array = _numbers("rewards", values, length)
+    _require("rewards", array, ~np.isinf(array), "finite numbers, or NaN for none")
+    return array
+
+
+def amounts(name: str, values: ArrayLike, length: int) -> Array:
+    """Return finite numbers of at least 0 as an array."""
+    array = _numbers(name, values, length)
+    _require(name, array, (array >= 0) & (array < np.inf), "finite numbers of at least 0")
+    return array
+
+
+def outcomes(n_correct: ArrayLike, n_rollouts: ArrayLike, length: int) -> tuple[Array, LongArray]:
+    """Return the correct and total rollouts of groups as arrays."""
+    n_correct = amounts("n_correct", n_correct, length)
+    n_rollouts = amounts("n_rollouts", n_rollouts, length)
+    _require("n_rollouts", n_rollouts, n_rollouts % 1 == 0, "whole numbers")
+    _require("n_correct", n_correct, n_correct <= n_rollouts, "at most n_rollouts")
+    return n_correct, n_rollouts.astype(np.int64)
+
+
+def _numbers(name: str, values: ArrayLike, length: int) -> Array:
+    array = _as_vector(name, values, NUMBER_KINDS, "numbers").astype(np.float64)
+    if len(array) != length:
+        raise UserError(f"Expected {name}: one for each of {length} rows, got {len(array)}.")
+    return array
+
+
+def _as_vector(name: str, values: ArrayLike, kinds: str, description: str) -> Array:
+    try:
+        array = values if isinstance(values, np.ndarray) else np.array(_as_list(values))
+    except (TypeError, ValueError):
+        array = None
+
+    if array is None or array.ndim != 1 or (len(array) > 0 and array.dtype.kind not in kinds):
+        raise UserError(f"Expected {name}: a list of {description}, got {' '.join(reprlib.repr(values).split())}.")
+    return array
+
+
+def _as_list(values: Any) -> list[object]:
+    if isinstance(values, str):
+        raise TypeError("a string is not a list")
+    return list(values.tolist() if hasattr(values, "tolist") else values)
+
+
+def _require(name: str, array: Array, is_valid: Array, expected: str) -> None:
+    if not is_valid.all():
+        index = int(np.argmin(is_valid))
+        raise UserError(f"Expected {name}: {expected}, got {array[index]} at index {index}.")

@@ -1,0 +1,63 @@
+"""GRPO's advantages for groups of unequal size, replacing a trainer's `rewards.view(-1, num_generations)`."""
+
+from typing import NamedTuple
+
+import numpy as np
+
+from allocenv.core import Array, BoolArray, LongArray
+from allocenv.utils.errors import UserError
+
+SCALINGS = ("group", "batch", "none")
+ZERO_STD_TOLERANCE = 1e-8  # as in torch.isclose
+
+
+class GroupAdvantages(NamedTuple):
+    """The advantage of each of T rollouts, and the statistics of its group."""
+
+    advantages: Array  # [T]  0 if the reward is NaN or the only one in its group
+    mean: Array  # [T]
+    std: Array  # [T]  the sample standard deviation of the group, or of the batch
+    is_std_zero: BoolArray  # [T]
+
+
+def group_advantages(rewards: Array, rows: LongArray, scale: str = "group", epsilon: float = 1e-4) -> GroupAdvantages:
+    """Return the advantages of rollouts in unequal groups, computed as TRL does for equal ones.
+
+    Args:
+        rewards: the reward of each rollout, [T]. NaN marks an unscored rollout, which is excluded from its group's
+            mean.
+        rows: the prompt of each rollout, [T].
+        scale: the `scale_rewards` setting of TRL's `GRPOConfig`. `group` or `batch` divides by the corresponding
+            standard deviation; `none` does not scale (Dr. GRPO, arXiv 2503.20783).
+        epsilon: a small constant added to the standard deviation to avoid division by zero.
+
+    Raises:
+        UserError: `scale` is unknown.
+    """
+    if scale not in SCALINGS:
+        raise UserError(f"Expected scale (TRL's scale_rewards) to be one of {', '.join(SCALINGS)}, got {scale!r}.")
+
+    prompts, groups = np.unique(rows, return_inverse=True)
+    is_scored = ~np.isnan(rewards)
+
+    def sum_by_group(values: Array) -> Array:
+        return np.bincount(groups[is_scored], weights=values[is_scored], minlength=len(prompts))
+
+    n_scored = sum_by_group(np.ones(len(rewards)))
+    with np.errstate(invalid="ignore", divide="ignore"):  # groups with too few scores get NaN
+        mean = (sum_by_group(rewards) / n_scored)[groups]
+        centred_rewards = rewards - mean
+        degrees_of_freedom = np.where(n_scored > 1, n_scored - 1, np.nan)
+        std = np.sqrt(sum_by_group(centred_rewards**2) / degrees_of_freedom)[groups]
+
+    if scale == "batch":
+        batch_std = rewards[is_scored].std(ddof=1) if is_scored.sum() > 1 else 0.0
+        std = np.full(len(rewards), batch_std)
+
+    advantages = centred_rewards if scale == "none" else centred_rewards / (std + epsilon)
+    return GroupAdvantages(
+        advantages=np.nan_to_num(advantages, nan=0.0),
+        mean=mean,
+        std=std,
+        is_std_zero=np.nan_to_num(std, nan=0.0) <= ZERO_STD_TOLERANCE,
+    )

@@ -1,0 +1,220 @@
+"""`Allocator` in a simulated training loop: what it chooses, how it resumes, and what it rejects."""
+
+import json
+
+import numpy as np
+import pytest
+import torch
+
+from allocenv import Allocator
+
+NAN = float("nan")
+AGENT = "budget_two_stage"
+
+# A third of the prompts is never solved, a third half the time, and a third always.
+RATES = np.tile([0.0, 0.5, 1.0], 200)
+KINDS = np.tile(["hard", "middle", "easy"], 200)
+
+
+def train(allocator, rates, n_steps, n_groups=20, lengths=None, reward_of=np.asarray, seed=0):
+    """Return the rows of each batch."""
+    rng = np.random.default_rng(seed)
+    batches = []
+    for _ in range(n_steps):
+        rows = allocator.choose(n_groups)
+        is_correct = rng.random(len(rows)) < rates[rows]
+        allocator.observe(rows, reward_of(is_correct), None if lengths is None else lengths[rows])
+        batches.append(rows)
+    return np.array(batches)
+
+
+# Choosing
+
+
+@pytest.mark.parametrize("agent", [None, AGENT])
+def test_it_finds_the_prompts_with_both_outcomes(agent):
+    batches = train(Allocator(len(RATES), agent=agent), RATES, 100, n_groups=25)
+    assert (RATES[batches[60:]] == 0.5).mean() > 0.75
+
+
+@pytest.mark.parametrize("agent", [None, AGENT])
+@pytest.mark.parametrize(("n_prompts", "n_groups"), [(1, 1), (7, 7), (70, 9), (130, 130), (600, 101)])
+def test_a_batch_has_distinct_prompts_in_equal_groups(agent, n_prompts, n_groups):
+    allocator = Allocator(n_prompts, KINDS[:n_prompts], group_size=4, agent=agent)
+
+    for rows in train(allocator, RATES, 5, n_groups):
+        groups = rows.reshape(n_groups, 4)
+        assert (groups == groups[:, :1]).all()
+        assert len(set(rows.tolist())) == n_groups
+
+
+def test_it_chooses_by_source_if_no_prompt_returns():
+    rates = np.tile(RATES, 100)
+    batches = train(Allocator(len(rates), np.tile(KINDS, 100), min_share=0), rates, 40)
+
+    assert len(np.unique(batches)) == 40 * 20
+    assert (rates[batches[10:]] == 0.5).mean() > 0.85
+
+
+@pytest.mark.parametrize("agent", [None, AGENT])
+def test_no_source_starves_however_small_or_hopeless(agent):
+    sources = np.array(["useful"] * 490 + ["hopeless"] * 100 + ["tiny"] * 10)
+    rates = np.where(sources == "useful", 0.5, 0.0)
+    chosen = sources[train(Allocator(600, sources, agent=agent), rates, 150)[50:]]
+
+    for source in ("hopeless", "tiny"):
+        assert 0.45 < (chosen == source).mean() / (sources == source).mean() < 0.75
+
+
+def test_without_a_minimum_share_a_hopeless_source_is_abandoned():
+    sources = np.arange(600) < 100
+    batches = train(Allocator(600, sources, min_share=0), np.where(sources, 0.0, 0.5), 100)
+    assert sources[batches[50:]].mean() < 0.01
+
+
+def test_short_prompts_are_preferred_and_a_batch_keeps_to_its_tokens():
+    lengths = np.tile([100, 1000], 300)
+    allocator = Allocator(600)
+    batches = train(allocator, np.full(600, 0.5), 60, lengths=lengths)
+    assert (lengths[batches[30:]] == 100).mean() > 0.8
+    assert allocator.stats()["tokens"] == lengths[batches].sum()
+
+    rows = allocator.choose(50, max_tokens=6000)
+    assert 4500 < lengths[rows].sum() <= 6300
+    assert len(allocator.choose(50, max_tokens=1)) == allocator.group_size
+
+
+def test_it_chooses_among_the_candidates_that_it_is_given():
+    allocator = Allocator(10)
+    allocator.observe_groups([4, 5, 6], n_correct=[0, 4, 8], n_rollouts=[8, 8, 8])
+    assert allocator.choose(1, candidates=[4, 5, 6]).tolist() == [5, 5, 5]
+
+
+def test_knapsack_rl_takes_every_prompt_and_gives_the_large_groups_to_those_with_both_outcomes():
+    rates = np.tile([0.0, 0.12, 1.0], 20)
+    batches = train(Allocator(60, group_size=8, rule="knapsack_rl"), rates, 18)
+    sizes = np.bincount(batches[9:].ravel()) / 3
+
+    assert (np.bincount(batches[:3].ravel()) == 8).all()
+    assert sizes.min() >= 2
+    assert sizes[rates == 0.12].mean() > 3 * sizes[rates == 1].mean()
+
+
+# Rewards
+
+
+def test_the_scale_of_the_rewards_does_not_matter():
+    plain = train(Allocator(600), RATES, 30)
+    with_format_reward = train(Allocator(600), RATES, 30, reward_of=lambda is_correct: 1.0 + 5.0 * is_correct)
+    np.testing.assert_array_equal(with_format_reward, plain)
+
+
+def test_prompts_whose_partial_credit_varies_are_chosen():
+    rng = np.random.default_rng(0)
+    varies = RATES == 0.5
+    constant_credit = rng.uniform(0.05, 0.45, len(RATES))
+
+    allocator = Allocator(len(RATES))
+    for _ in range(60):
+        rows = allocator.choose(20)
+        allocator.observe(rows, np.where(varies[rows], rng.uniform(0.05, 0.45, len(rows)), constant_credit[rows]))
+
+    assert varies[allocator.choose(100)].mean() > 0.75
+
+
+@pytest.mark.parametrize("outlier", [100.0, -10.0, 1e9])
+@pytest.mark.parametrize("outlier_step", [0, 5])
+def test_an_outlier_changes_only_the_estimate_of_its_own_prompt(outlier, outlier_step):
+    allocator = Allocator(3)
+    for step in range(10):
+        rewards = np.repeat([1.0, 0.0, 1.0, 0.0], [8, 8, 4, 4])  # always, never and half solved
+        rewards[-1] = outlier if step == outlier_step else 0.0
+        allocator.observe(np.repeat([0, 1, 2], 8), rewards)
+
+    alpha, beta, _ = allocator.estimates([0, 1])
+    assert alpha / (alpha + beta) == pytest.approx([1, 0], abs=0.15)
+
+
+def test_rollouts_may_come_in_any_order_as_tensors_and_without_a_reward():
+    plain = Allocator(3)
+    plain.observe([0, 0, 1, 1], [1, 0, 1, 1], [5, 6, 7, 8])
+
+    shuffled = Allocator(3)
+    shuffled.observe(*map(torch.tensor, ([1, 0, 2, 1, 0, 0], [1, 0, NAN, 1, 1, NAN], [8, 6, 9, 7, 5, 9])))
+    shuffled.observe([2], [NAN])
+    assert shuffled.state_dict() == plain.state_dict()
+
+
+def test_it_warns_if_every_prompt_seems_solved():
+    with pytest.warns(UserWarning, match="report correctness alone"):
+        train(Allocator(600), np.ones(600), 15)
+
+
+# Resuming
+
+
+def through_json(allocator, other, folder):
+    other.load_state_dict(json.loads(json.dumps(allocator.state_dict())))
+
+
+def through_torch(allocator, other, folder):
+    torch.save(allocator.state_dict(), folder / "state.pt")
+    other.load_state_dict(torch.load(folder / "state.pt"))
+
+
+def through_a_file(allocator, other, folder):
+    allocator.save(folder / "allocator.npz")
+    other.load(folder / "allocator.npz")
+
+
+@pytest.mark.parametrize("transfer", [through_json, through_torch, through_a_file])
+@pytest.mark.parametrize("rule", ["value_per_token", "knapsack_rl"])
+def test_a_restored_allocator_continues_exactly(transfer, rule, tmp_path):
+    options = {"lengths": 1 + np.arange(600), "reward_of": lambda is_correct: 0.3 + 0.4 * is_correct}
+    allocator = Allocator(600, KINDS, rule=rule, seed=1)
+    train(allocator, RATES, 97, **options)
+
+    restored = Allocator(600, KINDS, rule=rule, seed=2)
+    transfer(allocator, restored, tmp_path)
+
+    np.testing.assert_array_equal(train(restored, RATES, 40, **options), train(allocator, RATES, 40, **options))
+    np.testing.assert_equal(restored.arrays(), allocator.arrays())
+
+
+# Errors
+
+
+@pytest.mark.parametrize(
+    ("call", "message"),
+    [
+        (lambda allocator: allocator.choose(5), "n_groups: a whole number from 1 to 4, got 5"),
+        (lambda allocator: allocator.choose(1, candidates=[1, 1]), "row 1 twice"),
+        (lambda allocator: allocator.choose(1, max_tokens=NAN), "max_tokens above 0"),
+        (lambda allocator: allocator.observe([0, 4], [1, 1]), "from 0 to 3, got 4 at index 1"),
+        (lambda allocator: allocator.observe(["a"], [1]), "rows: a list of whole numbers"),
+        (lambda allocator: allocator.observe([0, 0], [1]), "one for each of 2 rows, got 1"),
+        (lambda allocator: allocator.observe([0], [np.inf]), "finite numbers, or NaN"),
+        (lambda allocator: allocator.observe([0], np.ones((1, 2))), "rewards: a list of numbers"),
+        (lambda allocator: allocator.observe([0], [1], [-5]), "tokens: finite numbers of at least 0"),
+        (lambda allocator: allocator.observe_groups([0], [9], [8]), "at most n_rollouts"),
+        (lambda allocator: allocator.load_state_dict({}), "a state from Allocator.state_dict"),
+        (lambda allocator: allocator.load_state_dict(Allocator(5).state_dict()), "the state of this data set"),
+        (lambda allocator: allocator.load_state_dict(Allocator(4, rule="knapsack_rl").state_dict()), "the rule"),
+        (lambda allocator: allocator.load("nowhere.npz"), "nowhere.npz"),
+        (lambda allocator: Allocator(0), "n_prompts"),
+        (lambda allocator: Allocator(4, ["a"]), "one for each of 4 prompts"),
+        (lambda allocator: Allocator(4, group_size=1), "group_size: a whole number from 2 to 128"),
+        (lambda allocator: Allocator(4, rule="best"), "value_per_token, knapsack_rl"),
+        (lambda allocator: Allocator(4, min_share=2), "min_share"),
+        (lambda allocator: Allocator(4, agent="nearest_chunk"), "It is a rule for vm"),
+    ],
+)
+def test_a_mistake_gives_one_line_and_changes_nothing(call, message):
+    allocator = Allocator(4)
+    train(allocator, RATES, 2, n_groups=1)
+    state = allocator.state_dict()
+
+    with pytest.raises(ValueError, match=message) as error:
+        call(allocator)
+    assert "\n" not in str(error.value)
+    assert allocator.state_dict() == state

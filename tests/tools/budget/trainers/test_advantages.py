@@ -1,0 +1,39 @@
+"""The advantages of unequal groups are those that TRL computes for equal ones."""
+
+import numpy as np
+import pytest
+
+from allocenv.tools.budget.trainers.advantages import group_advantages
+from allocenv.tools.budget.trainers.trl import weighted_rewards
+
+NAN = float("nan")
+EPSILON = 1e-4
+
+
+@pytest.mark.parametrize("scale", ["group", "none"])
+def test_each_group_is_standardised_on_its_scored_rollouts(scale):
+    groups = [np.array(rewards) for rewards in ([0.1, 0.9], [0.3, NAN, 0.5, 0.2, 0.7], [1.0, 1.0, 1.0])]
+    expected = [
+        (rewards - np.nanmean(rewards)) / (np.nanstd(rewards, ddof=1) + EPSILON if scale == "group" else 1)
+        for rewards in groups
+    ]
+
+    result = group_advantages(np.concatenate(groups), np.repeat([7, 3, 5], [2, 5, 3]), scale)
+    np.testing.assert_allclose(result.advantages, np.nan_to_num(np.concatenate(expected)), atol=1e-12)
+    assert result.is_std_zero.tolist() == [False] * 7 + [True] * 3
+
+
+def test_the_batch_scale_divides_by_the_deviation_of_all_rewards():
+    result = group_advantages(np.array([0.0, 1.0, 1.0, NAN]), np.array([0, 0, 1, 1]), "batch")
+    advantage = 0.5 / (np.std([0, 1, 1], ddof=1) + EPSILON)
+    assert result.advantages.tolist() == pytest.approx([-advantage, advantage, 0, 0])
+
+
+def test_an_unknown_scale_is_rejected():
+    with pytest.raises(ValueError, match="scale_rewards"):
+        group_advantages(np.ones(1), np.zeros(1, int), "some")
+
+
+def test_weighted_rewards_leave_out_what_no_function_scored():
+    result = weighted_rewards(np.array([[1.0, NAN], [NAN, NAN], [0.5, 2.0]]), np.array([1.0, 0.5]))
+    assert result.tolist() == pytest.approx([1.0, NAN, 1.5], nan_ok=True)
