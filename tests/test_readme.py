@@ -3,10 +3,8 @@
 `python -m benchmarks.tables` writes the tables; with `--rerun`, it computes the results again first.
 """
 
-import json
 import re
 
-import numpy as np
 import pytest
 
 from allocenv.cli.app import app
@@ -15,8 +13,9 @@ from allocenv.evaluation.tables import markdown_table
 from benchmarks.headline import ROOT, STORED, headline
 from benchmarks.storage_tables import TABLES as STORAGE_TABLES
 from benchmarks.tables import replace_table, stored_arguments, table_names
+from benchmarks.tiny_grpo import report as tiny_grpo
+from benchmarks.tiny_grpo.run import STORED_RUNS, read_runs
 
-TINY_GRPO_RESULTS = ROOT / "benchmarks" / "tiny_grpo" / "results.json"  # stored beside the script that writes them
 FRONT_PAGE = (ROOT / "README.md").read_text()
 PROBLEM_PAGES = "\n".join(page.read_text() for page in sorted(ROOT.glob("allocenv/problems/*/README.md")))
 
@@ -31,17 +30,19 @@ SAMPLE_OPTIONS = {
     "missions-dcmrta": "--limit 1 --against two_stage,linear,earliest_start,published_rl_lf",
     "missions-heteromrta": "--limit 1 --against two_stage,linear,earliest_start,published_ctas_d",
     "missions-technicians": "--limit 1 --against two_stage,linear,hardest_first",
-    "budget-instances": "--limit 1 --against even,signal_index",
+    "budget": "--limit 1 --against equal_8,value_per_token,two_stage",
+    "budget-boinf": "--limit 1 --against equal_8,value_per_token",
+    "budget-grpo": "--limit 1 --against equal_8,knapsack_rl",
     "voting-instances": "--limit 1 --against self_consistency,index",
     "voting": "--seeds 1 --against index",
     "voting-scores": "--seeds 1 --against best_of_majority",
-    "budget": "--seeds 1 --rules uniform,knapsack_rl",
 }
 TABLES_OF_REAL_DATA = (
     "vm-instances",
     "missions-dcmrta",
     "missions-heteromrta",
-    "budget",
+    "budget-boinf",
+    "budget-grpo",
     "voting",
     "voting-instances",
     "voting-scores",
@@ -53,21 +54,18 @@ def table_on_page(name):
     return PROBLEM_PAGES.partition(f"<!-- {name}:start -->\n")[2].partition(f"<!-- {name}:end -->")[0]
 
 
-def rounds_to(value, text):
-    """Return whether the text is the value, rounded to the text's number of digits."""
-    digits = len(text.partition(".")[2])
-    return text == f"{value:.{digits}f}"
-
-
 def objectives(results):
     return {(row.method, row.instance, row.seed, row.limit): row.objective for row in results.rows}
 
 
 def test_every_table_has_its_results():
     marked_names = re.findall(r"<!-- (\S+):start -->", PROBLEM_PAGES)
-    assert {*table_names(), *(f"storage_{name}" for name in STORAGE_TABLES), "tiny_grpo", "voting_folds"} == set(
-        marked_names
-    )
+    assert {
+        *table_names(),
+        *(f"storage_{name}" for name in STORAGE_TABLES),
+        *tiny_grpo.tables(read_runs(STORED_RUNS)),
+        "voting_folds",
+    } == set(marked_names)
     assert "vm-instances" in marked_names
 
 
@@ -117,13 +115,6 @@ def test_the_example_of_the_front_page_beats_greedy():
     assert table.objective["my_ppo"] < 0.8 * table.objective["greedy"]
 
 
-def test_the_tiny_models_leads_are_those_of_the_stored_runs():
-    stored = json.loads(TINY_GRPO_RESULTS.read_text())
-    table = table_on_page("tiny_grpo")
-    assert f"`{stored['command']}`" in table
-
-    rows = [line.split("|")[1:-1] for line in table.splitlines() if line.startswith("|")][2:]
-    runs = [by_allocator[name] for by_allocator in stored["after_steps"].values() for name in ("posterior", "uniform")]
-    for cells, run in zip(rows, runs, strict=True):
-        assert rounds_to(np.mean(run["pool"]), cells[3].split()[0])
-        assert rounds_to(np.mean(run["fewer"]), cells[5].split()[0])
+def test_the_tables_of_the_tiny_model_are_what_its_stored_runs_give():
+    for name, table in tiny_grpo.tables(read_runs(STORED_RUNS)).items():
+        assert table_on_page(name) == table

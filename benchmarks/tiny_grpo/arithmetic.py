@@ -3,74 +3,91 @@
 from typing import NamedTuple
 
 import numpy as np
-import torch
+
+from allocenv.core import BoolArray, LongArray
 
 ALPHABET = "0123456789+*=. "
-TOKEN_OF = {character: token for token, character in enumerate(ALPHABET)}
-END_TOKEN = TOKEN_OF["."]
+END_TOKEN = ALPHABET.index(".")
 PROMPT_LENGTH = 8
 ANSWER_LENGTH = 5
 
-#: The kinds of questions: an operator, and the numbers of digits of its two operands.
-KINDS = (("+", 2, 1), ("+", 2, 2), ("+", 3, 3), ("*", 2, 1), ("*", 3, 1), ("*", 2, 2))
+#: The kinds of questions, which serve as sources. Each letter is a digit.
+KINDS = ("dd+d", "dd+dd", "ddd+ddd", "dd*d", "ddd*d", "dd*dd")
+MAX_QUESTIONS_PER_KIND = 60_000
 
-Expression = tuple[int, str, int]  # operand, operator, operand
+# Of each kind, these shares are never trained on. Two kinds have only 720 questions.
+TEST_SHARE = 0.3
+VALIDATION_SHARE = 0.15
+MAX_HELD_OUT_PER_KIND = 600
 
 
 class Questions(NamedTuple):
     """N questions, as tokens."""
 
-    prompts: torch.Tensor  # [N, PROMPT_LENGTH]  padded with spaces on the left
-    answers: torch.Tensor  # [N, ANSWER_LENGTH]  ended by a full stop, and padded with spaces on the right
+    prompts: LongArray  # [N, PROMPT_LENGTH]  padded with spaces on the left
+    answers: LongArray  # [N, ANSWER_LENGTH]  ended by a full stop, and padded with spaces on the right
+    kinds: LongArray  # [N]  indices into KINDS
+
+    def select(self, rows: LongArray) -> "Questions":
+        """Return these rows."""
+        return Questions._make(array[rows] for array in self)
 
 
-class Datasets(NamedTuple):
-    """The questions of an experiment."""
+class Splits(NamedTuple):
+    """Three sets of distinct questions, which have none in common."""
 
-    pool: Questions  # distinct questions for GRPO
-    unseen: Questions  # distinct questions that are never trained on
-    supervised: Questions  # for the supervised start; sampled with replacement from all but the unseen ones
-
-
-def make_datasets(n_pool: int, n_unseen: int, n_supervised: int, seed: int = 0) -> Datasets:
-    """Return data sets of these sizes, each with all kinds of questions in equal parts.
-
-    Raises:
-        ValueError: some kind has too few distinct questions.
-    """
-    rng = np.random.default_rng(seed)
-    pool: list[Expression] = []
-    unseen: list[Expression] = []
-    supervised: list[Expression] = []
-
-    for kind, (operator, left_digits, right_digits) in enumerate(KINDS):
-        expressions = [(left, operator, right) for left in _operands(left_digits) for right in _operands(right_digits)]
-        shuffled = [expressions[i] for i in rng.permutation(len(expressions))]
-
-        pool_end = _share_of_kind(n_pool, kind)
-        unseen_end = pool_end + _share_of_kind(n_unseen, kind)
-        if unseen_end > len(shuffled):
-            name = f"{left_digits}{operator}{right_digits}"
-            raise ValueError(f"Expected at most {len(shuffled)} questions of kind {name}, got {unseen_end}.")
-        pool += shuffled[:pool_end]
-        unseen += shuffled[pool_end:unseen_end]
-
-        trainable = shuffled[:pool_end] + shuffled[unseen_end:]
-        supervised += [trainable[i] for i in rng.integers(0, len(trainable), n_supervised // len(KINDS))]
-
-    return Datasets(_encode(pool), _encode(unseen), _encode(supervised))
+    train: Questions
+    validation: Questions  # for choosing learning rates
+    test: Questions
 
 
-def is_correct(completions: torch.Tensor, answers: torch.Tensor) -> torch.Tensor:
+def make_splits() -> Splits:
+    """Return the questions of all experiments."""
+    rng = np.random.default_rng(0)
+    train = []
+    validation = []
+    test = []
+
+    for kind in range(len(KINDS)):
+        questions = _questions_of_kind(kind, rng)
+        n_test = min(int(TEST_SHARE * len(questions)), MAX_HELD_OUT_PER_KIND)
+        n_held_out = n_test + min(int(VALIDATION_SHARE * len(questions)), MAX_HELD_OUT_PER_KIND)
+        test += questions[:n_test]
+        validation += questions[n_test:n_held_out]
+        train += questions[n_held_out:]
+
+    return Splits(_encode(train), _encode(validation), _encode(test))
+
+
+def draw_rows(questions: Questions, n_rows: int, rng: np.random.Generator) -> LongArray:
+    """Return rows drawn with replacement, all kinds equally often."""
+    weights = 1.0 / np.bincount(questions.kinds)[questions.kinds]
+    return rng.choice(len(weights), n_rows, p=weights / weights.sum())
+
+
+def is_correct(completions: LongArray, answers: LongArray) -> BoolArray:
     """Return whether each of T completions equals its answer up to and including the full stop, [T]."""
-    return ((completions == answers) | ~answer_mask(answers)).all(dim=1)
+    return ((completions == answers) | ~answer_mask(answers)).all(axis=1)
 
 
-def answer_mask(answers: torch.Tensor) -> torch.Tensor:
+def answer_mask(answers: LongArray) -> BoolArray:
     """Return which tokens of T answers are not after the first full stop, [T, ANSWER_LENGTH]."""
     is_end = answers == END_TOKEN
-    n_earlier_ends = is_end.long().cumsum(dim=1) - is_end.long()
-    return n_earlier_ends == 0
+    return is_end.cumsum(axis=1) - is_end == 0
+
+
+def _questions_of_kind(kind: int, rng: np.random.Generator) -> list[tuple[str, int]]:
+    """Return the padded text and the kind of distinct questions with their answers, in a random order."""
+    operator = KINDS[kind].strip("d")
+    lefts, rights = (_operands(len(digits)) for digits in KINDS[kind].split(operator))
+
+    questions = []
+    for index in rng.permutation(len(lefts) * len(rights))[:MAX_QUESTIONS_PER_KIND].tolist():
+        left = lefts[index // len(rights)]
+        right = rights[index % len(rights)]
+        result = left + right if operator == "+" else left * right
+        questions.append((f"{left}{operator}{right}=".rjust(PROMPT_LENGTH) + f"{result}.".ljust(ANSWER_LENGTH), kind))
+    return questions
 
 
 def _operands(n_digits: int) -> range:
@@ -79,20 +96,6 @@ def _operands(n_digits: int) -> range:
     return range(10 ** (n_digits - 1), 10**n_digits)
 
 
-def _share_of_kind(n_questions: int, kind: int) -> int:
-    share, remainder = divmod(n_questions, len(KINDS))
-    return share + 1 if kind < remainder else share
-
-
-def _encode(expressions: list[Expression]) -> Questions:
-    prompts = []
-    answers = []
-    for left, operator, right in expressions:
-        result = left + right if operator == "+" else left * right
-        prompts.append(_tokenize(f"{left}{operator}{right}=".rjust(PROMPT_LENGTH)))
-        answers.append(_tokenize(f"{result}.".ljust(ANSWER_LENGTH)))
-    return Questions(torch.tensor(prompts), torch.tensor(answers))
-
-
-def _tokenize(text: str) -> list[int]:
-    return [TOKEN_OF[character] for character in text]
+def _encode(questions: list[tuple[str, int]]) -> Questions:
+    tokens = np.array([[ALPHABET.index(character) for character in text] for text, _ in questions])
+    return Questions(tokens[:, :PROMPT_LENGTH], tokens[:, PROMPT_LENGTH:], np.array([kind for _, kind in questions]))

@@ -1,23 +1,61 @@
-"""The tiny language model: a character-level transformer of 0.15 million parameters, with a key-value cache.
+"""The tiny language model: a character-level transformer of 0.15 million parameters.
 
-M is the number of prompts and T the number of rollouts. `rows`, [T], gives the prompt of each rollout, so that a prompt
-is read only once, however many rollouts it has.
+Rollouts share most of their prefixes. Like an inference server with a prefix cache, the model computes each distinct
+prefix only once, as a node of a prefix tree. The results are those of an ordinary transformer.
+
+Shapes: T sequences, N nodes, L positions.
 """
 
-import torch
-from arithmetic import ALPHABET, ANSWER_LENGTH, PROMPT_LENGTH
-from torch import Tensor, nn
-from torch.nn import functional
+from typing import NamedTuple
 
-WIDTH = 64
+import numpy as np
+import torch
+from torch import Tensor, nn
+
+from allocenv.core import BoolArray, LongArray
+from benchmarks.tiny_grpo.arithmetic import ALPHABET, ANSWER_LENGTH, END_TOKEN, PROMPT_LENGTH, answer_mask
+from benchmarks.tiny_grpo.attention import HEAD_WIDTH, N_HEADS, NO_NODE, tree_attention
+
+WIDTH = N_HEADS * HEAD_WIDTH
 MLP_WIDTH = 4 * WIDTH
-N_HEADS = 4
-HEAD_WIDTH = WIDTH // N_HEADS
 N_LAYERS = 3
+N_POSITIONS = PROMPT_LENGTH + ANSWER_LENGTH - 1  # the last token is never an input
 POSITION_INIT_STD = 0.02
 
-LayerCache = tuple[Tensor, Tensor]  # keys and values, each [batch, N_HEADS, length, HEAD_WIDTH]
-Cache = list[LayerCache]
+
+class Nodes(NamedTuple):
+    """N nodes of a prefix tree, in the order of their positions."""
+
+    tokens: LongArray  # [N]
+    positions: LongArray  # [N]
+    paths: LongArray  # [N, L]  the nodes from the root to this one, followed by NO_NODE
+
+
+class PrefixTree:
+    """A prefix tree over T sequences, which grows position by position.
+
+    Attributes:
+        node_of: the node of each prefix of each sequence, or NO_NODE, [T, L].
+    """
+
+    def __init__(self, n_sequences: int) -> None:
+        self.node_of = np.full((n_sequences, N_POSITIONS), NO_NODE)
+        self.n_nodes = 0
+
+    def extend(self, tokens: LongArray, is_used: BoolArray, positions: range) -> Nodes:
+        """Add the used tokens, both [T, L], at these positions. Return the new nodes."""
+        levels = []
+        for position in positions:
+            sequences = np.flatnonzero(is_used[:, position])
+            parents = self.node_of[sequences, position - 1] if position > 0 else 0
+            prefixes = parents * len(ALPHABET) + tokens[sequences, position]
+            _, first, index = np.unique(prefixes, return_index=True, return_inverse=True)
+
+            self.node_of[sequences, position] = self.n_nodes + index
+            self.n_nodes += len(first)
+            examples = sequences[first]
+            levels.append(Nodes(tokens[examples, position], np.full(len(first), position), self.node_of[examples]))
+        return Nodes._make(map(np.concatenate, zip(*levels, strict=True)))
 
 
 class Layer(nn.Module):
@@ -26,89 +64,80 @@ class Layer(nn.Module):
     def __init__(self) -> None:
         super().__init__()
         self.attention_norm = nn.LayerNorm(WIDTH)
-        self.query_key_value = nn.Linear(WIDTH, 3 * WIDTH)
+        self.query = nn.Linear(WIDTH, WIDTH)
+        self.key_value = nn.Linear(WIDTH, 2 * WIDTH)
         self.attention_output = nn.Linear(WIDTH, WIDTH)
 
         self.mlp_norm = nn.LayerNorm(WIDTH)
         self.mlp = nn.Sequential(nn.Linear(WIDTH, MLP_WIDTH), nn.GELU(), nn.Linear(MLP_WIDTH, WIDTH))
 
-    def forward(self, hidden: Tensor, past: LayerCache | None) -> tuple[Tensor, LayerCache]:
-        attended, cache = self._attend(self.attention_norm(hidden), past)
-        hidden = hidden + self.attention_output(attended)
-        return hidden + self.mlp(self.mlp_norm(hidden)), cache
-
-    def _attend(self, hidden: Tensor, past: LayerCache | None) -> tuple[Tensor, LayerCache]:
-        batch_size, length, _ = hidden.shape
-        projections = self.query_key_value(hidden).view(batch_size, length, 3, N_HEADS, HEAD_WIDTH)
-        queries, keys, values = projections.permute(2, 0, 3, 1, 4)
-
-        mask = None
+    def forward(self, hidden: Tensor, paths: LongArray, past: Tensor | None, first: int) -> tuple[Tensor, Tensor]:
+        """Return the outputs of the new nodes from `first` on, and the keys and values of all nodes."""
+        normed = self.attention_norm(hidden)
+        keys_values = self.key_value(normed)
         if past is not None:
-            past_keys, past_values = past
-            keys = torch.cat([past_keys, keys], dim=2)
-            values = torch.cat([past_values, values], dim=2)
-            if length > 1:  # a single new token may attend to everything
-                mask = torch.ones(length, keys.shape[2], dtype=torch.bool).tril(past_keys.shape[2])
+            keys_values = torch.cat([past, keys_values])
 
-        heads = functional.scaled_dot_product_attention(queries, keys, values, attn_mask=mask, is_causal=past is None)
-        return heads.transpose(1, 2).reshape(batch_size, length, WIDTH), (keys, values)
+        attended = tree_attention(self.query(normed[first:]), keys_values, paths[first:])
+        hidden = hidden[first:] + self.attention_output(attended)
+        return hidden + self.mlp(self.mlp_norm(hidden)), keys_values
 
 
 class Transformer(nn.Module):
-    """A decoder that predicts the next token."""
+    """A decoder that predicts the tokens of an answer."""
 
     def __init__(self) -> None:
         super().__init__()
         self.token_embedding = nn.Embedding(len(ALPHABET), WIDTH)
-        self.position_embedding = nn.Parameter(POSITION_INIT_STD * torch.randn(PROMPT_LENGTH + ANSWER_LENGTH, WIDTH))
+        self.position_embedding = nn.Embedding(N_POSITIONS, WIDTH)
+        nn.init.normal_(self.position_embedding.weight, std=POSITION_INIT_STD)
+
         self.layers = nn.ModuleList(Layer() for _ in range(N_LAYERS))
         self.norm = nn.LayerNorm(WIDTH)
         self.head = nn.Linear(WIDTH, len(ALPHABET))
 
-    def forward(self, tokens: Tensor, past: Cache | None = None) -> tuple[Tensor, Cache]:
-        """Return the logits after each token, [batch, length, alphabet], and the cache that includes these tokens."""
-        start = 0
-        if past is not None:
-            past_keys, _ = past[0]
-            start = past_keys.shape[2]
-        hidden = self.token_embedding(tokens) + self.position_embedding[start : start + tokens.shape[1]]
+    def forward(self, nodes: Nodes, past: list[Tensor] | None = None) -> tuple[Tensor, list[Tensor]]:
+        """Return next-token log-probabilities of the last nodes, which precede answer tokens, and the caches."""
+        hidden = self.token_embedding(torch.from_numpy(nodes.tokens))
+        hidden = hidden + self.position_embedding(torch.from_numpy(nodes.positions))
+        n_within_prompts = int(np.searchsorted(nodes.positions, PROMPT_LENGTH - 1))
 
-        cache: Cache = []
-        for i, layer in enumerate(self.layers):
-            hidden, layer_cache = layer(hidden, None if past is None else past[i])
-            cache.append(layer_cache)
-        return self.head(self.norm(hidden)), cache
+        caches = []
+        for index, layer in enumerate(self.layers):
+            first = n_within_prompts if index == N_LAYERS - 1 else 0
+            hidden, cache = layer(hidden, nodes.paths, None if past is None else past[index], first)
+            caches.append(cache)
+        return self.head(self.norm(hidden)).log_softmax(dim=-1), caches
 
-    def log_probabilities(self, prompts: Tensor, rows: Tensor, completions: Tensor) -> Tensor:
-        """Return the log-probability of each token of the completions, [T, ANSWER_LENGTH]."""
-        prompt_logits, cache = self(prompts)
-        later_logits, _ = self(completions[:, :-1], _select_rows(cache, rows))
-        first_logits = prompt_logits[:, -1:].index_select(0, rows)
+    def log_probabilities(self, prompts: LongArray, completions: LongArray) -> Tensor:
+        """Return the log-probability of each of T completions up to its full stop, [T]."""
+        mask = answer_mask(completions)
+        is_used = np.hstack([np.ones_like(prompts[:, 1:], bool), mask])
+        tree = PrefixTree(len(prompts))
+        log_probs, _ = self(tree.extend(np.hstack([prompts, completions]), is_used, range(N_POSITIONS)))
 
-        log_probs = torch.cat([first_logits, later_logits], dim=1).log_softmax(dim=-1)
-        return log_probs.gather(2, completions[:, :, None])[:, :, 0]
+        rows = np.where(mask, tree.node_of[:, PROMPT_LENGTH - 1 :] - (tree.n_nodes - len(log_probs)), 0)
+        token_log_probs = log_probs[torch.from_numpy(rows), torch.from_numpy(completions)]
+        return (token_log_probs * torch.from_numpy(mask)).sum(dim=1)
 
     @torch.no_grad()
-    def sample(self, prompts: Tensor, rows: Tensor, generator: torch.Generator) -> tuple[Tensor, Tensor]:
-        """Return completions sampled at temperature 1, and their tokens' log-probabilities, both [T, ANSWER_LENGTH]."""
-        logits, cache = self(prompts)
-        next_logits = logits[rows, -1]
-        cache = _select_rows(cache, rows)
+    def sample(self, prompts: LongArray, rng: np.random.Generator) -> LongArray:
+        """Return a completion of each of T prompts at temperature 1, padded with full stops, [T, ANSWER_LENGTH]."""
+        tokens = np.hstack([prompts, np.full((len(prompts), ANSWER_LENGTH), END_TOKEN)])
+        tree = PrefixTree(len(prompts))
+        caches = None
+        n_read = 0
 
-        tokens = []
-        token_log_probs = []
-        for position in range(ANSWER_LENGTH):
-            log_probs = next_logits.log_softmax(dim=-1)
-            token = torch.multinomial(log_probs.exp(), 1, generator=generator)
-            tokens.append(token)
-            token_log_probs.append(log_probs.gather(1, token))
+        for position in range(PROMPT_LENGTH, PROMPT_LENGTH + ANSWER_LENGTH):
+            is_used = tokens != END_TOKEN
+            running = np.flatnonzero(is_used[:, position - 1])
+            if len(running) == 0:
+                break
 
-            if position < ANSWER_LENGTH - 1:
-                logits, cache = self(token, cache)
-                next_logits = logits[:, -1]
+            log_probs, caches = self(tree.extend(tokens, is_used, range(n_read, position)), caches)
+            n_read = position
 
-        return torch.cat(tokens, dim=1), torch.cat(token_log_probs, dim=1)
-
-
-def _select_rows(cache: Cache, rows: Tensor) -> Cache:
-    return [(keys.index_select(0, rows), values.index_select(0, rows)) for keys, values in cache]
+            rows = tree.node_of[running, position - 1] - (tree.n_nodes - len(log_probs))
+            cumulative = log_probs.exp().cumsum(dim=1).numpy()[rows]
+            tokens[running, position] = (cumulative[:, :-1] < rng.random((len(running), 1))).sum(axis=1)
+        return tokens[:, PROMPT_LENGTH:]

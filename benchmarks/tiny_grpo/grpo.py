@@ -1,0 +1,210 @@
+"""One run of GRPO on the tiny model: from the supervised start, with one way of spending rollouts, to its accuracy."""
+
+import io
+import time
+from collections import Counter
+from collections.abc import Iterator
+from pathlib import Path
+from typing import NamedTuple, Protocol, TypedDict
+
+import numpy as np
+import torch
+from torch import Tensor
+
+import allocenv
+from allocenv.core import Array, LongArray
+from allocenv.utils.io import write_atomically
+from benchmarks.tiny_grpo.arithmetic import KINDS, Questions, Splits, answer_mask, draw_rows, is_correct
+from benchmarks.tiny_grpo.model import Transformer
+
+# The supervised start
+SUPERVISED_STEPS = 600
+SUPERVISED_BATCH_SIZE = 256
+SUPERVISED_LEARNING_RATE = 3.2e-3
+
+# The two settings. A pool is visited many times; the data set of one epoch is too large for any row to return.
+POOL = "pool"
+ONE_EPOCH = "one_epoch"
+POOL_SIZE = 8192
+ONE_EPOCH_SIZE = 500_000
+
+# GRPO, with one optimiser step per batch
+ROLLOUTS_PER_STEP = 512
+WARM_UP_STEPS = 20
+MAX_GRAD_NORM = 1.0
+ADVANTAGE_EPSILON = 1e-6
+
+
+class Run(NamedTuple):
+    """What determines a run."""
+
+    setting: str  # POOL or ONE_EPOCH
+    method: str  # see `make_sampler`
+    steps: int
+    learning_rate: float
+    seed: int
+
+
+class Outcome(TypedDict):
+    """What a run has spent and learned."""
+
+    accuracy: list[float]  # on held-out questions of each kind
+    rollouts: list[int]  # spent on each kind
+    tokens: int  # generated
+    cpu_seconds: float  # of sampling, choosing and learning
+    mixed_groups: list[tuple[int, int, int, int]]  # rollouts, correct ones, earlier mixed groups; how often
+
+
+class Sampler(Protocol):
+    """The methods of `Allocator` that a run uses."""
+
+    group_size: int
+
+    def choose(self, n_prompts: int, /) -> LongArray: ...
+
+    def observe(self, rows: LongArray, rewards: Array, tokens: LongArray, /) -> None: ...
+
+
+class EqualGroups:
+    """GRPO's usual data loader: shuffled epochs, and the same number of rollouts for every prompt."""
+
+    def __init__(self, n_rows: int, group_size: int, seed: int) -> None:
+        self.n_rows = n_rows
+        self.group_size = group_size
+        self._rng = np.random.default_rng(seed)
+        self._queue = np.zeros(0, np.int64)
+
+    def choose(self, n_prompts: int) -> LongArray:
+        if len(self._queue) < n_prompts:
+            self._queue = self._rng.permutation(self.n_rows)
+        rows, self._queue = np.split(self._queue, [n_prompts])
+        return np.repeat(rows, self.group_size)
+
+    def observe(self, rows: LongArray, rewards: Array, tokens: LongArray) -> None:
+        pass
+
+
+def make_sampler(method: str, data: Questions, seed: int) -> Sampler:
+    """Return the sampler of `equal_N`, `allocator` (the default), `knapsack_rl` or `agent` (the pretrained one)."""
+    if method.startswith("equal_"):
+        return EqualGroups(len(data.kinds), int(method.removeprefix("equal_")), seed)
+
+    options = {
+        "allocator": {},
+        "knapsack_rl": {"rule": "knapsack_rl", "group_size": 8},
+        "agent": {"agent": "budget_two_stage"},
+    }
+    return allocenv.Allocator(len(data.kinds), sources=data.kinds, seed=seed, **options[method])
+
+
+def training_data(setting: str, train: Questions) -> Questions:
+    """Return the data set of a setting. The pool's questions are distinct; in one epoch, small kinds repeat texts."""
+    rows = draw_rows(train, ONE_EPOCH_SIZE, np.random.default_rng(0))
+    if setting == POOL:
+        _, first_draws = np.unique(rows, return_index=True)
+        rows = rows[np.sort(first_draws)[:POOL_SIZE]]
+    return train.select(rows)
+
+
+def supervised_start(path: Path, splits: Splits, n_steps: int = SUPERVISED_STEPS) -> dict[str, Tensor]:
+    """Return the weights in `path`. If the file does not exist, train them on correct answers first."""
+    if path.exists():
+        return torch.load(path, weights_only=True)
+
+    torch.manual_seed(0)
+    model = Transformer()
+    optimizer = torch.optim.AdamW(model.parameters(), SUPERVISED_LEARNING_RATE, fused=True)
+    schedule = torch.optim.lr_scheduler.OneCycleLR(optimizer, SUPERVISED_LEARNING_RATE, total_steps=n_steps)
+
+    rows = draw_rows(splits.train, n_steps * SUPERVISED_BATCH_SIZE, np.random.default_rng(1))
+    for batch in map(splits.train.select, np.split(rows, n_steps)):
+        loss = -model.log_probabilities(batch.prompts, batch.answers).sum() / answer_mask(batch.answers).sum()
+        optimizer.zero_grad()
+        loss.backward()
+        optimizer.step()
+        schedule.step()
+
+    buffer = io.BytesIO()
+    torch.save(model.state_dict(), buffer)
+    write_atomically(path, buffer.getvalue())
+    return model.state_dict()
+
+
+def train(run: Run, start: dict[str, Tensor], data: Questions, held_out: Questions) -> Outcome:
+    """Train from the weights `start` on `data`, and measure the accuracy on `held_out` at the end."""
+    model = Transformer()
+    model.load_state_dict(start)
+    optimizer = torch.optim.Adam(model.parameters(), fused=True)
+    sampler = make_sampler(run.method, data, run.seed)
+    rng = np.random.default_rng([run.seed, 1])
+
+    rollouts = np.zeros(len(KINDS), np.int64)
+    n_tokens = 0
+    n_mixed = np.zeros(len(data.kinds), np.int64)
+    mixed_groups: Counter[tuple[int, int, int]] = Counter()
+    start_time = time.process_time()
+
+    for learning_rate in _learning_rates(run):
+        rows = sampler.choose(ROLLOUTS_PER_STEP // sampler.group_size)
+        batch = data.select(rows)
+        completions = model.sample(batch.prompts, rng)
+        rewards = is_correct(completions, batch.answers).astype(np.float64)
+        tokens = answer_mask(completions).sum(axis=1)
+        sampler.observe(rows, rewards, tokens)
+
+        prompts, groups, sizes = np.unique(rows, return_inverse=True, return_counts=True)
+        n_correct = np.bincount(groups, weights=rewards).astype(np.int64)
+        optimizer.param_groups[0]["lr"] = learning_rate
+        learn(model, optimizer, batch.prompts, completions, advantages(rewards, n_correct[groups], sizes[groups]))
+
+        is_mixed = (n_correct > 0) & (n_correct < sizes)
+        mixed_groups.update(map(tuple, np.column_stack([sizes, n_correct, n_mixed[prompts]])[is_mixed].tolist()))
+        n_mixed[prompts] += is_mixed
+        rollouts += np.bincount(batch.kinds, minlength=len(KINDS))
+        n_tokens += int(tokens.sum())
+
+    cpu_seconds = time.process_time() - start_time
+    return Outcome(
+        accuracy=accuracy_by_kind(model, held_out).round(5).tolist(),
+        rollouts=rollouts.tolist(),
+        tokens=n_tokens,
+        cpu_seconds=round(cpu_seconds, 2),
+        mixed_groups=[(*group, count) for group, count in sorted(mixed_groups.items())],
+    )
+
+
+def advantages(rewards: Array, n_correct: LongArray, sizes: LongArray) -> Array:
+    """Return GRPO's advantages of T rewards of 0 or 1, given the correct and total rollouts of each one's group."""
+    variances = n_correct * (sizes - n_correct) / (sizes * (sizes - 1))
+    return (rewards - n_correct / sizes) / (np.sqrt(variances) + ADVANTAGE_EPSILON)
+
+
+def learn(
+    model: Transformer, optimizer: torch.optim.Optimizer, prompts: LongArray, completions: LongArray, advantages: Array
+) -> None:
+    """Take one step on the rollouts that have a gradient. They are on-policy, so no ratio needs clipping."""
+    has_gradient = advantages != 0
+    if not has_gradient.any():
+        return
+
+    log_probs = model.log_probabilities(prompts[has_gradient], completions[has_gradient])
+    weights = advantages[has_gradient] / answer_mask(completions[has_gradient]).sum()
+    loss = -(log_probs * torch.from_numpy(weights).float()).sum()
+
+    optimizer.zero_grad()
+    loss.backward()
+    torch.nn.utils.clip_grad_norm_(model.parameters(), MAX_GRAD_NORM, foreach=True)
+    optimizer.step()
+
+
+@torch.no_grad()
+def accuracy_by_kind(model: Transformer, questions: Questions) -> Array:
+    """Return the exact probability that a sample is correct, averaged over the questions of each kind."""
+    probabilities = model.log_probabilities(questions.prompts, questions.answers).exp().numpy()
+    return np.bincount(questions.kinds, weights=probabilities) / np.bincount(questions.kinds)
+
+
+def _learning_rates(run: Run) -> Iterator[float]:
+    """Yield the rate of each step: a warm-up, and then a linear decay to zero."""
+    for step in range(run.steps):
+        yield run.learning_rate * min((step + 1) / WARM_UP_STEPS, 1 - step / run.steps)
