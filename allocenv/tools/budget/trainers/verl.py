@@ -25,7 +25,7 @@ because it would hide groups of equal rewards from the allocator.
 For the unequal groups of Knapsack RL, set `allocator_options = {"rule": "knapsack_rl"}`. verl's advantages already
 allow them.
 
-Written for verl 0.9.1; see its `trainer/ppo/v1/trainer_base.py` and `agent_loop_tq.py`.
+Tested with verl 0.9.1, without a language model; see `trainer/ppo/v1/` in its source.
 """
 
 import os
