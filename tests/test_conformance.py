@@ -168,11 +168,7 @@ def discounted_return(problem, rewards):
     return rewards @ DISCOUNT**steps
 
 
-# `budget` pays once per update, so a rule that takes more actions per update is discounted more.
-BREAKS_THE_ORDER = {"budget": pytest.mark.xfail(reason="discounting favours rules with few actions", strict=True)}
-
-
-@pytest.mark.parametrize("name", [pytest.param(name, marks=BREAKS_THE_ORDER.get(name, ())) for name in REGISTRY])
+@every_problem
 def test_discounted_rewards_order_policies_as_the_objective_does(name):
     params = {"max_requests": 8_000} if name == "storage" else {}
     problem = allocenv.make_problem(name, **params)
