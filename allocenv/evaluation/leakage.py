@@ -113,7 +113,7 @@ def _are_indistinguishable(problem: Problem, instance: Instance, variant: Instan
 
 
 def _start_episode(problem: Problem, instance: Instance) -> Batch:
-    batch = Batch(problem.for_instances([instance]), 1)
+    batch = Batch(with_room_for(problem, [instance]), 1)  # as in `_solve`, since actions depend on the sizes
     batch.load([instance])
     return batch
 

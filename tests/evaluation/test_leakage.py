@@ -6,6 +6,7 @@ from itertools import islice
 import numpy as np
 import pytest
 
+import allocenv
 from allocenv.agents.training_data import trained_on
 from allocenv.core.batch import Batch
 from allocenv.core.solver import Solution
@@ -177,3 +178,10 @@ def test_a_resampled_future_differs_but_starts_the_same(name):
 
     assert fingerprint(variant) != fingerprint(instance)
     assert all(map(np.array_equal, first_observation(problem, variant), first_observation(problem, instance)))
+
+
+def test_an_honest_rule_passes_on_instances_of_different_sizes():
+    """The action that waits has the last index, which must be the same in planning and in the check."""
+    results = allocenv.evaluate("task", against="greedy", limit=4, n_entities=(30, 100), n_slots=(3, 8))
+
+    assert results.warnings == {}
