@@ -15,6 +15,8 @@ if TYPE_CHECKING:
     from allocenv.problems.storage.instances.sources import TraceOptions
     from allocenv.problems.storage.readers.registry import ReadResult
 
+DEFAULT_REQUESTS = 20_000  # few enough that a network replays them in seconds
+
 TraceName = Annotated[
     str,
     typer.Option(help="Trace file or name from `allocenv list storage`, such as cloudphysics."),
@@ -143,7 +145,12 @@ def generate_command(
         str, typer.Option(help="Workload to imitate, such as hm_1, prxy_0 or cloudphysics_writes.")
     ] = "hm_1",
     requests: Annotated[
-        int | None, typer.Option(min=1, max=10**9, help="Approximate number of requests (default: as in the workload).")
+        int | None,
+        typer.Option(
+            min=1,
+            max=10**9,
+            help=f"Approximate number of requests (default: {DEFAULT_REQUESTS:,}; with --hours, as in the workload).",
+        ),
     ] = None,
     hours: Annotated[
         float | None,
@@ -167,8 +174,8 @@ def generate_command(
     workload = PRESETS[like]
     if hours is not None:
         workload = workload.with_duration(hours, requests)
-    elif requests is not None:
-        workload = workload.with_requests(requests)
+    else:
+        workload = workload.with_requests(requests or DEFAULT_REQUESTS)
 
     trace = generate(workload, np.random.default_rng(seed))
     write_trace(trace, out, format)
