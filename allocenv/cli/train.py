@@ -9,6 +9,7 @@ import typer
 import allocenv
 from allocenv.cli.options import Address, Engine, Overrides
 
+OTHER_DATA = "OTHER_DATA"  # a placeholder in the suggested command
 EXIT_INTERRUPTED = 130  # the shell's exit status for Ctrl-C
 
 
@@ -81,7 +82,13 @@ def train_command(
         typer.echo(f"Finished: {run}")
 
     agent_folder = run.parent if seeds else run  # evaluating the parent folder includes every seed
-    typer.echo(f"Compare it with the baselines: {_evaluate_command(run, agent_folder)}")
+    command = _evaluate_command(run, agent_folder)
+    if OTHER_DATA in command:
+        typer.echo(
+            f"The agent has seen all of its source. For {OTHER_DATA}, name another file or folder, or make one with "
+            "`allocenv data generate` and another --seed."
+        )
+    typer.echo(f"Compare it with the baselines: {command}")
 
 
 def _evaluate_command(run: Path, agent_folder: Path) -> str:
@@ -104,7 +111,7 @@ def _evaluate_command(run: Path, agent_folder: Path) -> str:
 
     # Problems whose instances share data hold out a part of each file. The others train on all of it.
     if config.source_paths and not problem.instances_share_data:
-        arguments += ["--instances", "OTHER_DATA"]
+        arguments += ["--instances", OTHER_DATA]
         del params["source"]
 
     for assignment in format_assignments(params):

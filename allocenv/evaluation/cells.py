@@ -96,4 +96,5 @@ def _comparison_cells(summary: MethodSummary, results: Results, reference: str) 
 
 def _interval_cell(header: str, interval: Interval, number_format: str) -> Cell:
     mean, low, high = (format(value, number_format) for value in interval)
-    return Cell(header, mean, interval.mean, f"[{low}, {high}]")
+    has_spread = interval.low != interval.high  # a single measurement has no interval
+    return Cell(header, mean, interval.mean, f"[{low}, {high}]" if has_spread else "")

@@ -32,7 +32,7 @@ class SavedEvaluation:
     @property
     def title(self) -> str:
         """The problem and the instance set."""
-        return f"{self.results.problem}: {self.results.instances}"
+        return f"{self.results.problem}: {self.results.subject}"
 
     def applicable_reference(self, reference: str | None) -> str | None:
         """Return the reference if it is one of this evaluation's methods, and otherwise None for the default."""

@@ -52,6 +52,11 @@ class Results:
         return sorted({row.seed for row in self.rows})
 
     @property
+    def subject(self) -> str:
+        """The instance set and, if it was drawn from a source such as the user's file, that source."""
+        return f"{self.instances} of {self.params['source']}" if "source" in self.params else self.instances
+
+    @property
     def command(self) -> str:
         """The command that produced these results."""
         return str(self.provenance.get("command", ""))

@@ -87,7 +87,7 @@ def table_title(results: Results) -> str:
     size = _count_instances(results)
     if len(results.seeds) > 1:
         size += f", {len(results.seeds)} seeds"
-    return f"{results.problem}, {results.instances}: {size}; {results.objective}"
+    return f"{results.problem}, {results.subject}: {size}; {results.objective}"
 
 
 def footnotes(results: Results) -> list[str]:
