@@ -31,7 +31,7 @@ def find_planner(problem: str, option_names: Collection[str]) -> Callable[..., A
     """Return the function that plans for a problem.
 
     Raises:
-        UserError: the problem cannot plan, an option is unknown, or a required one is missing.
+        UserError: the problem cannot plan, or an option is unknown.
     """
     validate_can_plan(problem)
     planner: Callable[..., Any] = resolve_name(PLANNERS[problem])
@@ -42,8 +42,4 @@ def find_planner(problem: str, option_names: Collection[str]) -> Callable[..., A
         if name not in options:
             hint = did_you_mean(name, options)
             raise UserError(f"`plan {problem}` has no option `{name}`{hint}. Its options are {', '.join(options)}.")
-
-    for name, option in options.items():
-        if option.default is option.empty and name not in option_names:
-            raise UserError(f"`plan {problem}` needs the option `{name}`.")
     return planner

@@ -44,7 +44,7 @@ def test_the_planner_is_no_worse_than_its_starts_where_the_exact_model_is_too_la
 
 
 def test_a_quick_proof_makes_the_starts_unnecessary():
-    problem, cluster = first_problem("default")
+    problem, cluster = first_problem("test")
     with counted():
         result = run_portfolio(problem, cluster, default_portfolio(problem), seconds=5.0)
 
@@ -72,7 +72,7 @@ def test_an_agent_that_does_not_fit_is_reported_and_left_out(caplog):
 
 
 def test_plan_vm_starts_from_the_given_agent(tmp_path, monkeypatch):
-    _, cluster = first_problem("default")
+    _, cluster = first_problem("test")
     snapshot = tmp_path / "cluster.json"
     snapshot.write_text(write_bytedance(cluster))
     arguments = f"plan vm --input {snapshot} --out {tmp_path} --max-moves 20 --seconds 0.3 --agent vm_two_stage"

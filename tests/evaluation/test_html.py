@@ -198,9 +198,9 @@ def test_the_summary_shows_the_users_agent_beside_the_best_method_that_is_no_ora
         {
             "evaluation": "vm: test",
             "method": "mine (yours)",
-            "objective (95 %)": "0.4000 [0.4000, 0.4000]",
+            "objective (95 %)": "0.4000",
             "best other method": "annealing (search)",
-            "its objective": "0.2000 [0.2000, 0.2000]",
+            "its objective": "0.2000",
             "result": "behind",
         }
     ]

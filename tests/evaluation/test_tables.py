@@ -67,7 +67,7 @@ def test_a_method_with_an_illegal_plan_is_not_ranked():
     assert honest.best_fraction == 1
     assert slow.difference.mean == pytest.approx(0.1)
     assert np.isnan(cheat.gap)
-    assert "| cheat (ILLEGAL) | rule | 0.1000 [0.1000, 0.1000] | – | – | – | – |" in markdown_table(results)
+    assert "| cheat (ILLEGAL) | rule | 0.1000 | – | – | – | – |" in markdown_table(results)
 
 
 def test_a_method_with_a_warning_is_marked_and_does_not_set_the_best_known_objective():
@@ -91,7 +91,7 @@ def test_the_gap_is_a_difference_if_the_best_objective_is_zero():
     results = results_of(row("a", "i", 0.0), row("b", "i", 0.2))
 
     assert {summary.method: summary.gap for summary in summarize(results)} == {"a": 0, "b": 0.2}
-    assert "| 0.2000 | +0.2000 [" in markdown_table(results)
+    assert "| 0.2000 | +0.2000 |" in markdown_table(results)
 
 
 def test_differences_are_paired_by_instance():
@@ -150,9 +150,7 @@ def test_the_markdown_table_is_followed_by_the_command_that_reproduces_it():
         "| time (s) | CPU time (s) |"
     )
     assert alignments == "| --- | --- " + "| ---: " * 7 + "|"
-    assert exact.startswith(
-        "| exact | rule | 0.2500 [0.2000, 0.3000] | 0.00 % | +0.0000 [+0.0000, +0.0000] | 100 % | 1/2 |"
-    )
+    assert exact.startswith("| exact | rule | 0.2500 [0.2000, 0.3000] | 0.00 % | +0.0000 | 100 % | 1/2 |")
     assert greedy.startswith("| greedy | rule | 0.3500 [")
     assert " | 50 % | 0/2 | 0.25 | 0.5 |" in greedy
 
@@ -176,7 +174,7 @@ def test_the_latex_table_names_its_problem_and_escapes_its_cells():
 
     assert lines[0] == "% vm, test: 1 instance; fragment rate"
     assert lines[1] == r"\begin{tabular}{llrrrrrrr}"
-    assert lines[5].startswith(r"best\_fit & rule & 0.2000 [0.2000, 0.2000] & 0.00 \% & ")
+    assert lines[5].startswith(r"best\_fit & rule & 0.2000 & 0.00 \% & ")
 
 
 def test_rounding_noise_does_not_print_as_a_negative_gap():

@@ -12,13 +12,14 @@ from allocenv.cli.app import app
 from allocenv.core.replay import replay
 from allocenv.problems.registry import REGISTRY
 from allocenv.tools.registry import PLANNERS
+from allocenv.utils.console import WIDTH
 from allocenv.utils.errors import UserError
 
 OPTIONS = {
     "vm": {"seconds": 0.2, "max_moves": 3},
     "storage": {"stack": "lvm", "fast": 0.2},
     "missions": {"seconds": 0.1, "horizon": 300},
-    "budget": {"total": 16},
+    "budget": {"total": 6},
 }
 GENERATOR_OPTIONS = {"vm": ("--machines", 12), "storage": ("--requests", 1200), "missions": ()}
 SEARCH_TIME = re.compile(r"[\d.]+ s\.$", re.MULTILINE)
@@ -57,7 +58,10 @@ def test_the_function_has_the_options_and_defaults_of_the_command(problem):
 
 
 @pytest.mark.parametrize("problem", PLANNERS)
-def test_the_function_is_silent_and_returns_the_report_of_the_command(problem, input_file, cli, capsys, tmp_path):
+def test_the_function_is_silent_and_returns_the_report_of_the_command(
+    problem, input_file, cli, capsys, tmp_path, monkeypatch
+):
+    monkeypatch.setenv("COLUMNS", str(WIDTH))  # the command wraps lines to the terminal
     path = input_file(problem)
 
     plan = allocenv.plan(problem, path, **OPTIONS[problem])
@@ -102,7 +106,6 @@ def test_a_missing_file_is_named(problem):
         ("vm", {"export": "kubectl"}, "`export`: requires `out`"),
         ("vm", {"overcommit": 0}, "--overcommit: expected 1 to 1000, got 0"),
         ("storage", {"seconds": 1}, "`plan storage` has no option `seconds`"),
-        ("budget", {}, "needs the option `total`"),
         ("task", {}, "one of vm, storage, missions, budget; got 'task'"),
         (object(), {}, "call `allocenv.planner.run_portfolio`"),
     ],

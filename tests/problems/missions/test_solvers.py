@@ -60,12 +60,15 @@ def test_sampling_improves_on_one_episode_and_reports_the_objective_of_its_actio
 
 def test_sampling_improves_on_the_networks_episode_unless_the_temperature_is_near_zero():
     problem = Missions(preset="heteromrta")
-    instance = problem.sample_instance(np.random.default_rng(0))
+    missions = [problem.sample_instance(np.random.default_rng(seed)) for seed in range(3)]
     network = load_two_stage_network("missions_two_stage")
 
     def best_of(n_rows, temperature=1.0):
         rng = np.random.default_rng(0)
-        return best_trajectory(network, problem, instance, n_rows, rng, never, temperature).objective
+        trajectories = [
+            best_trajectory(network, problem, mission, n_rows, rng, never, temperature) for mission in missions
+        ]
+        return sum(trajectory.objective for trajectory in trajectories)
 
     assert best_of(24) < best_of(1)
     assert best_of(24, temperature=1e-6) == pytest.approx(best_of(1))

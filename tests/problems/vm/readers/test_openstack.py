@@ -27,9 +27,9 @@ GPU_PROPERTY = {"pci_passthrough:alias": "a100:1"}
 FAKE_CLIENT = """#!/bin/bash
 shift 2
 case "$*" in
-  *status) [[ $3 = *2 ]] && echo SHUTOFF || echo ACTIVE ;;
-  *task_state) echo None ;;
-  *host) cat "$LOG.$3" ;;
+  *"status -- "*) [[ ${@: -1} = *2 ]] && echo SHUTOFF || echo ACTIVE ;;
+  *"task_state -- "*) echo None ;;
+  *":host -- "*) cat "$LOG.${@: -1}" ;;
   *) echo "$@" >> "$LOG"; echo "$NEW_HOST" > "$LOG.${@: -1}" ;;
 esac
 """
@@ -389,9 +389,9 @@ def test_a_stopped_server_migrates_cold_if_that_is_allowed(tmp_path):
 
     assert process.returncode == 0, process.stderr
     assert sorted((tmp_path / "log").read_text().splitlines()) == [
-        f"server migrate --host nova2 {uuid(2)}",
-        f"server migrate --live-migration --host nova2 {uuid(1)}",
-        f"server resize confirm {uuid(2)}",
+        f"server migrate --host=nova2 -- {uuid(2)}",
+        f"server migrate --live-migration --host=nova2 -- {uuid(1)}",
+        f"server resize confirm -- {uuid(2)}",
     ]
 
 
