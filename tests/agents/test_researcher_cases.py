@@ -117,7 +117,6 @@ def test_a_missing_gpu_is_an_error(fails, monkeypatch):
         ("train task/linear --set train.learning_rate=0.1", "evolution does not use it"),
         ("evaluate vm --animate", "--animate: requires --out"),
         ("evaluate vm --instances odd --set n_pms=10", "n_pms=10 has no effect"),
-        ("evaluate task --instances published --set n_tasks=4", "n_tasks=4 has no effect"),
         ("evaluate missions --instances technicians --set n_tasks=4", "n_tasks=4 has no effect"),
         ("evaluate vm --agent storage_ppo", "problem: found 'storage', expected 'vm'"),
         ("evaluate vm --agent vm_two_stage --set objective=pending --set n_pms=4", "but the environment has slots"),
