@@ -1,15 +1,28 @@
 """The solvers, expert and instance sets of task allocation."""
 
+from collections.abc import Sequence
+
 from allocenv.core.report import Baselines, Report
 from allocenv.core.spec import ProblemSpec
 from allocenv.problems.task.bounds import upper_bound
 from allocenv.problems.task.instances.sets import INSTANCE_SETS, VERSION
+from allocenv.problems.task.mission import Mission
 from allocenv.problems.task.problem import Task
 from allocenv.problems.task.solvers.expert import expert
 from allocenv.problems.task.solvers.linear.training import TeamFitness
 from allocenv.problems.task.solvers.registry import SOLVER_REQUIREMENTS, solvers_for
 
 BASELINES = Baselines(naive="greedy", rule="tuned_patience", search=None, pretrained="two_stage")
+
+
+def notes(problem: Task, missions: Sequence[Mission]) -> list[str]:
+    """Return a caution if these are not the missions for which the rule was tuned, since that flatters an agent."""
+    tuned_for = Task()
+    is_same_kind = problem.preset == tuned_for.preset and problem.shape == tuned_for.shape
+    if is_same_kind or not problem.sends_teams:
+        return []
+    return [f"Caution: tuned_patience was tuned for {tuned_for.preset} at its default sizes, and may be weak here."]
+
 
 SPEC = ProblemSpec(
     Task,
@@ -19,6 +32,6 @@ SPEC = ProblemSpec(
     fitness=TeamFitness,
     instance_sets=INSTANCE_SETS,
     instance_set_version=VERSION,
-    report=Report(baselines=lambda problem: BASELINES),
+    report=Report(baselines=lambda problem: BASELINES, notes=notes),
     lower_bound=lambda problem, mission: -upper_bound(problem.rules, mission),
 )
