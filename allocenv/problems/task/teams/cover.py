@@ -12,7 +12,7 @@ from allocenv.jit.indices import as_index
 from allocenv.problems.task.mission import Mission
 from allocenv.problems.task.model import service_cost
 from allocenv.problems.task.state import CLOSED, STALE, State
-from allocenv.problems.task.teams.simplex import Workspace, empty_workspace, solve_relaxation
+from allocenv.problems.task.teams.simplex import Workspace, solve_relaxation
 
 
 @kernel
@@ -82,13 +82,3 @@ def initial_costs(mission: Mission, task: int) -> Array:
     distances = np.sqrt(((mission.task_xy[task] - mission.xy) ** 2).sum(axis=1))
     costs: Array = mission.cost + 0.5 * (mission.rate + mission.task_rate[task]) * distances
     return costs
-
-
-def initial_cover_costs(mission: Mission) -> Array:
-    """Return the cover cost of each task with all entities free at their start positions, [Q].
-
-    This is not a lower bound if entities travel and their costs depend on their positions; see `bounds.task_bounds`.
-    """
-    lp = empty_workspace(1, mission.n_entities, mission.n_abilities)
-    tasks = range(mission.n_tasks)
-    return np.array([task_cover_cost(lp, mission, task, initial_costs(mission, task)) for task in tasks])
