@@ -10,6 +10,7 @@ from hypothesis import HealthCheck, settings
 
 from allocenv.cli.app import main
 from allocenv.core.clock import counted
+from allocenv.utils.console import WIDTH
 from allocenv.utils.paths import MissingData, data_folder
 
 # `make test` must give everybody the same result. The weekly workflow explores, with HYPOTHESIS_PROFILE=explore.
@@ -42,6 +43,12 @@ def _counted_clock(request):
     else:
         with counted():
             yield
+
+
+@pytest.fixture(autouse=True)
+def _fixed_width(monkeypatch):
+    """Print tables at one width. In a narrower terminal, a name would wrap whenever a measured time has more digits."""
+    monkeypatch.setenv("COLUMNS", str(WIDTH))
 
 
 @pytest.fixture

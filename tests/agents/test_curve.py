@@ -46,8 +46,7 @@ def test_seeds_of_one_config_share_a_curve_and_other_configs_have_their_own(tiny
     assert single.values.shape == (len(shared.values), 1)
 
 
-def test_the_table_of_training_runs_names_the_problem_and_the_best_baseline(tiny, tmp_path, succeeds, monkeypatch):
-    monkeypatch.setenv("COLUMNS", "100")
+def test_the_table_of_training_runs_names_the_problem_and_the_best_baseline(tiny, tmp_path, succeeds):
     baselines = {"greedy": {"objective": 0.5}, "exact": {"objective": 0.125}}
     run = tmp_path / "mine"
     train(tiny(total_steps=16), run, progress=False, evaluate_fn=constant_objective(0.25), baselines=baselines)

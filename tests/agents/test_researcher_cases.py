@@ -19,8 +19,7 @@ STUDENTS_T_FOR_TWO_SEEDS = 12.706
 
 
 @pytest.fixture(autouse=True)
-def _case_files(tmp_path, monkeypatch):
-    monkeypatch.setenv("COLUMNS", "100")  # names wrap in narrower tables
+def _case_files(tmp_path):
     shutil.copytree(CASES, tmp_path, dirs_exist_ok=True)
 
 

@@ -12,7 +12,6 @@ from allocenv.cli.app import app
 from allocenv.core.replay import replay
 from allocenv.problems.registry import REGISTRY
 from allocenv.tools.registry import PLANNERS
-from allocenv.utils.console import WIDTH
 from allocenv.utils.errors import UserError
 
 OPTIONS = {
@@ -58,10 +57,7 @@ def test_the_function_has_the_options_and_defaults_of_the_command(problem):
 
 
 @pytest.mark.parametrize("problem", PLANNERS)
-def test_the_function_is_silent_and_returns_the_report_of_the_command(
-    problem, input_file, cli, capsys, tmp_path, monkeypatch
-):
-    monkeypatch.setenv("COLUMNS", str(WIDTH))  # the command wraps lines to the terminal
+def test_the_function_is_silent_and_returns_the_report_of_the_command(problem, input_file, cli, capsys, tmp_path):
     path = input_file(problem)
 
     plan = allocenv.plan(problem, path, **OPTIONS[problem])
