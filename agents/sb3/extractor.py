@@ -4,23 +4,37 @@ One small MLP embeds each slot, and another each bin. The embeddings are pooled 
 context into a summary. Each slot and each placement is then scored from its own embedding and the summary, so the
 scores are equivariant to permutations of the slots and of the bins.
 
-Shapes: B environments, S slots, N bins, V variants, A actions, W width, P placement features.
+Most slots of a batch are equal to others, and most actions are illegal. So each distinct row is embedded once, and only
+legal actions are scored.
+
+Shapes: B environments, S slots, N bins, V variants, A actions, W width, P placement features; K distinct rows, and C
+actions to score.
 """
 
 import warnings
+from typing import NamedTuple
 
 import torch
 from gymnasium import spaces
 from stable_baselines3.common.torch_layers import BaseFeaturesExtractor
 from torch import Tensor, nn
-from torch.nn.functional import pad
+from torch.nn.functional import embedding_bag, linear, pad
 
+from allocenv.agents.equal_rows import distinct_rows
 from allocenv.agents.shapes import validate_indices
 from allocenv.utils.errors import UserError
 from allocenv.wrappers.spaces import PLACEMENT, SLOT
 
 FORBIDDEN = -1e8  # the score of an illegal action
 DEFAULT_WIDTH = 32
+
+
+class EmbeddedSet(NamedTuple):
+    """The embeddings of the slots, or of the bins, of a batch."""
+
+    table: Tensor  # [K, W]  the embedding of each distinct row
+    entry: Tensor  # [B, n]  each member's row of the table
+    pooled: Tensor  # [B, 2 * W]  the mean and the maximum over the members, without padding
 
 
 class SetExtractor(BaseFeaturesExtractor):
@@ -67,81 +81,91 @@ class SetExtractor(BaseFeaturesExtractor):
             self.of_placement = nn.Linear(n_placement_features, width)
 
     def forward(self, obs: dict[str, Tensor]) -> Tensor:
-        slots = self.of_slot(obs["slots"])  # [B, S, W]
-        bins = self.of_bin(obs["bins"])  # [B, N, W]
+        slots = _embed(self.of_slot, obs["slots"])
+        bins = _embed(self.of_bin, obs["bins"])
+        summary = self.of_all(torch.cat([slots.pooled, bins.pooled, obs["context"]], dim=1))  # [B, W]
 
-        slot_mean, slot_max = _pool(slots, obs["slots"])
-        bin_mean, bin_max = _pool(bins, obs["bins"])
-        summary = self.of_all(torch.cat([slot_mean, slot_max, bin_mean, bin_max, obs["context"]], dim=1))  # [B, W]
-
-        if slots.shape[1] > 1:
-            scores = self._score_stages(obs, slots, bins, summary)
-        else:  # there is only one slot, and the summary already describes it
-            scores = self._score_placements(bins, summary, torch.zeros_like(summary), obs["placements"])
-
-        # A row without legal actions keeps its scores: Q-learning bootstraps from them at the end of a window.
+        # In a row without legal actions, all are scored: Q-learning bootstraps from them at the end of a window.
         is_legal = obs["action_mask"].bool()
-        has_legal_action = is_legal.any(dim=1, keepdim=True)
-        scores = scores.masked_fill(~is_legal & has_legal_action, FORBIDDEN)
+        is_scored = is_legal | ~is_legal.any(dim=1, keepdim=True)
+        scores = torch.where(is_scored, 0.0, FORBIDDEN).to(summary.dtype)
+
+        n_slots = obs["slots"].shape[1]
+        n_placements = obs["placements"].shape[1]
+        is_placement_scored = is_scored[:, :n_placements]
+        chosen_slot = torch.zeros_like(summary)  # if there is only one slot, the summary already describes it
+
+        if n_slots > 1:
+            validate_indices("SetPolicy", obs)
+            is_slot_scored = is_scored[:, :n_slots] & (obs["stage"] == SLOT)
+            is_placement_scored = is_placement_scored & (obs["stage"] == PLACEMENT)
+
+            chosen_entry = slots.entry.gather(1, obs["chosen"].long().clamp(min=0))[:, 0]
+            chosen_slot = slots.table.index_select(0, chosen_entry)
+
+            rows, actions = is_slot_scored.nonzero(as_tuple=True)
+            holders = obs["slot_bin"][rows, actions].long()
+            scores[rows, actions] = self._score_slots(rows, actions, holders, slots, bins, summary)
+
+        rows, actions = is_placement_scored.nonzero(as_tuple=True)
+        features = obs["placements"][rows, actions]
+        scores[rows, actions] = self._score_placements(rows, actions, features, chosen_slot, bins, summary)
 
         return torch.cat([summary, scores], dim=1)
 
-    def _score_stages(self, obs: dict[str, Tensor], slots: Tensor, bins: Tensor, summary: Tensor) -> Tensor:
-        """Return action scores [B, A]: slot scores for first-stage rows, and placement scores for second-stage rows."""
-        validate_indices("SetPolicy", obs)
-        scores = slots.new_zeros(obs["action_mask"].shape)
-        stage = obs["stage"][:, 0]
-
-        (rows,) = torch.where(stage == SLOT)
-        slot_scores = self._score_slots(slots[rows], bins[rows], summary[rows], obs["slot_bin"][rows].long())
-        scores[rows, : slot_scores.shape[1]] = slot_scores
-
-        (rows,) = torch.where(stage == PLACEMENT)
-        chosen_index = obs["chosen"][rows, 0].long().clamp(min=0)
-        chosen_slot = slots[rows, chosen_index]
-        placement_scores = self._score_placements(bins[rows], summary[rows], chosen_slot, obs["placements"][rows])
-        scores[rows, : placement_scores.shape[1]] = placement_scores
-
-        return scores
-
-    def _score_slots(self, slots: Tensor, bins: Tensor, summary: Tensor, slot_bin: Tensor) -> Tensor:
-        """Score each slot, [B, S], from its own embedding, its bin's embedding and the summary.
+    def _score_slots(
+        self, rows: Tensor, actions: Tensor, holders: Tensor, slots: EmbeddedSet, bins: EmbeddedSet, summary: Tensor
+    ) -> Tensor:
+        """Score slots, [C], each from its own embedding, its bin's embedding and the summary.
 
         Args:
-            slots: the slot embeddings, [B, S, W].
-            bins: the bin embeddings, [B, N, W].
+            rows: the environment of each slot to score, [C].
+            actions: the index of the slot, [C].
+            holders: the index of the slot's bin, negative if it is unassigned, [C].
+            slots: the slot embeddings.
+            bins: the bin embeddings.
             summary: the pooled summary, [B, W].
-            slot_bin: the index of each slot's bin, negative if the slot is unassigned, [B, S].
         """
         slot_layer, bin_layer, summary_layer = self.slot_score.first
 
         # Unassigned slots point to an extra all-zero bin.
-        n_bins = bins.shape[1]
-        padded_bins = pad(bins, (0, 0, 0, 1))
-        bin_index = torch.where(slot_bin >= 0, slot_bin, n_bins)
-        bin_term = _gather_rows(bin_layer(padded_bins), bin_index)  # [B, S, W]
+        padded_bins = pad(bins.table, (0, 0, 0, 1))
+        bin_entries = torch.where(holders >= 0, bins.entry[rows, holders.clamp(min=0)], len(bins.table))
 
-        hidden = slot_layer(slots) + bin_term + summary_layer(summary).unsqueeze(1)
+        hidden = slot_layer(slots.table).index_select(0, slots.entry[rows, actions])
+        hidden += bin_layer(padded_bins).index_select(0, bin_entries)
+        hidden += summary_layer(summary).index_select(0, rows)
         scores: Tensor = self.slot_score(hidden)
         return scores
 
-    def _score_placements(self, bins: Tensor, summary: Tensor, chosen_slot: Tensor, features: Tensor) -> Tensor:
-        """Return the score of each placement of the chosen slot, [B, N * V].
+    def _score_placements(
+        self, rows: Tensor, actions: Tensor, features: Tensor, chosen_slot: Tensor, bins: EmbeddedSet, summary: Tensor
+    ) -> Tensor:
+        """Score placements of the chosen slots, [C].
 
         Args:
-            bins: the bin embeddings, [B, N, W].
+            rows: the environment of each placement to score, [C].
+            actions: the index of the placement, [C].
+            features: the placement's features, [C, P].
+            chosen_slot: the embedding of each environment's chosen slot, [B, W].
+            bins: the bin embeddings.
             summary: the pooled summary, [B, W].
-            chosen_slot: the chosen slot's embedding, [B, W].
-            features: the placement features, [B, N * V, P].
         """
         placement_layer, slot_layer, summary_layer = self.placement_score.first
+        n_variants = self.of_variant.num_embeddings
 
-        bins_by_variant = bins.unsqueeze(2) + self.of_variant.weight  # [B, N, V, W]
-        placements = bins_by_variant.flatten(1, 2) + self.of_placement(features)  # [B, N * V, W]
+        # A placement's embedding is the sum of those of its features, its bin and its variant. The layer is linear, so
+        # it is applied to each of the three before they are repeated.
+        feature_weight = placement_layer.weight @ self.of_placement.weight  # [W, P]
+        bin_terms = linear(bins.table, placement_layer.weight)  # [K, W]
+        variant_terms = placement_layer(self.of_variant.weight + self.of_placement.bias)  # [V, W]
+        shared_terms = slot_layer(chosen_slot) + summary_layer(summary)  # [B, W]
 
-        placement_term = placement_layer(placements)
-        shared_term = slot_layer(chosen_slot) + summary_layer(summary)  # [B, W]
-        scores: Tensor = self.placement_score(placement_term + shared_term.unsqueeze(1))
+        hidden = linear(features, feature_weight)
+        hidden += bin_terms.index_select(0, bins.entry[rows, actions // n_variants])
+        hidden += variant_terms.index_select(0, actions % n_variants)
+        hidden += shared_terms.index_select(0, rows)
+        scores: Tensor = self.placement_score(hidden)
         return scores
 
 
@@ -167,17 +191,16 @@ def _make_mlp(n_inputs: int, width: int) -> nn.Sequential:
     return nn.Sequential(nn.Linear(n_inputs, width), nn.ReLU(), nn.Linear(width, width), nn.ReLU())
 
 
-def _pool(embeddings: Tensor, features: Tensor) -> tuple[Tensor, Tensor]:
-    """Return the mean and the maximum, [B, W], of embeddings [B, K, W]. Rows whose features are all 0 are padding."""
-    is_present = (features != 0).any(dim=2, keepdim=True)  # [B, K, 1]
-    masked_embeddings = embeddings * is_present
+def _embed(mlp: nn.Module, features: Tensor) -> EmbeddedSet:
+    """Embed and pool the members of each set, [B, n, F]. Members whose features are all 0 are padding."""
+    rows, entry = distinct_rows(features)
+    table = mlp(rows)
 
-    mean = masked_embeddings.sum(dim=1) / is_present.sum(dim=1).clamp(min=1)
-    maximum = masked_embeddings.amax(dim=1)  # embeddings are not negative, so the zeros of padding never win
-    return mean, maximum
+    # Padding points to an extra entry, which `embedding_bag` skips. It never builds a tensor [B, n, W].
+    padding = len(table)
+    is_present = (rows != 0).any(dim=1)
+    bags = torch.where(is_present[entry], entry, padding)
+    padded_table = pad(table, (0, 0, 0, 1))
 
-
-def _gather_rows(table: Tensor, index: Tensor) -> Tensor:
-    """Return the rows [B, K, W] of a table [B, M, W] that an index [B, K] selects."""
-    width = table.shape[2]
-    return table.gather(1, index.unsqueeze(2).expand(-1, -1, width))
+    pooled = [embedding_bag(bags, padded_table, mode=mode, padding_idx=padding) for mode in ("mean", "max")]
+    return EmbeddedSet(table, entry, torch.cat(pooled, dim=1))

@@ -6,7 +6,7 @@ same multiset of slots. A *group* is a set of slots with the same features in eq
 Trees and groups are shared across the whole batch. This matters most for consecutive steps of an episode, which differ
 in only the few trees that an action has changed.
 
-Equality is decided by 64-bit hashes. Among 10,000 distinct groups, the chance of a collision is below 1e-11.
+Equality is decided by the hashes of `equal_rows.py`.
 
 Shapes: B instances, S slots, N bins; T distinct trees, K groups, and A distinct pairs of an instance and a group.
 
@@ -14,22 +14,16 @@ Source: Li et al., "Achieving Sample and Computational Efficient Reinforcement L
 Grouping", ICLR 2024. Here only exactly equal actions are grouped, so no logit changes.
 """
 
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 import numpy as np
 import torch
-from numpy.typing import NDArray
 from torch import Tensor
 
+from allocenv.agents.equal_rows import EMPTY, Hashes, factorize, hash_features, mix
 from allocenv.core import LongArray, Observation
-from allocenv.jit import kernel, merged
+from allocenv.jit import kernel
 
-Hashes: TypeAlias = NDArray[np.uint64]
-Words: TypeAlias = NDArray[np.uint32]
-
-EMPTY = -1  # an unused entry of a table
-MULTIPLIER = np.uint64(0x9E3779B97F4A7C15)  # 2**64 divided by the golden ratio
-HALF_WIDTH = np.uint64(32)
 SLOT_SEED = np.uint64(1)
 BIN_SEED = np.uint64(2)
 
@@ -68,12 +62,12 @@ def find_groups(slots: Tensor, bins: Tensor, slot_bin: Tensor) -> Grouping:
     if holders.max() >= n_bins:  # kernels do not check bounds
         raise ValueError(f"Expected `slot_bin` below the number of bins, {n_bins}, got {holders.max()}.")
 
-    slot_hashes = _hash_features(slots, SLOT_SEED)
-    tree_hashes = _hash_features(bins, BIN_SEED)
+    slot_hashes = hash_features(slots, SLOT_SEED)
+    tree_hashes = hash_features(bins, BIN_SEED)
     _combine_hashes(slot_hashes, tree_hashes, holders)
 
-    tree_of_bin, first_bin = _factorize(tree_hashes)
-    group_of_slot, first_slot = _factorize(slot_hashes)
+    tree_of_bin, first_bin = factorize(tree_hashes)
+    group_of_slot, first_slot = factorize(slot_hashes)
     n_groups = len(first_slot)
 
     tree_of_group = np.full(n_groups, len(first_bin), np.int64)
@@ -116,37 +110,6 @@ def representative_slots(obs: Observation) -> LongArray:
     return np.where(obs.slot_mask, first_slot[action_of_slot], EMPTY)
 
 
-def _hash_features(features: Tensor, seed: np.uint64) -> Hashes:
-    """Return a hash [B, n] of each feature vector in `features`, [B, n, F]."""
-    words = np.ascontiguousarray(features.detach().cpu().numpy()).view(np.uint32)
-    hashes = np.empty(words.shape[:2], np.uint64)
-    _hash_words(words, seed, hashes)
-    return hashes
-
-
-def _factorize(hashes: Hashes) -> tuple[LongArray, LongArray]:
-    """Number the distinct hashes. Return the number of each hash [B, n], and the flat index of each first occurrence.
-
-    This is several times faster than `np.unique`, which sorts.
-    """
-    table = np.full(2 ** (2 * hashes.size).bit_length(), EMPTY, np.int32)
-    labels = np.empty(hashes.size, np.int64)
-    first_indices = np.empty(hashes.size, np.int64)
-
-    n_distinct = _label_hashes(hashes.reshape(-1), table, labels, first_indices)
-    return labels.reshape(hashes.shape), first_indices[:n_distinct]
-
-
-@kernel
-def _hash_words(words: Words, seed: np.uint64, out: Hashes) -> None:
-    for row in range(words.shape[0]):
-        for i in range(words.shape[1]):
-            value = seed
-            for j in range(words.shape[2]):
-                value = _mix(value ^ words[row, i, j])
-            out[row, i] = _mix(value)
-
-
 @kernel
 def _combine_hashes(slot_hashes: Hashes, bin_hashes: Hashes, slot_bin: LongArray) -> None:
     """Turn the hashes of bins [B, N] into hashes of their trees, and those of slots [B, S] into hashes of groups."""
@@ -158,27 +121,7 @@ def _combine_hashes(slot_hashes: Hashes, bin_hashes: Hashes, slot_bin: LongArray
 
         for slot in range(slot_bin.shape[1]):
             if slot_bin[row, slot] >= 0:
-                slot_hashes[row, slot] += _mix(bin_hashes[row, slot_bin[row, slot]])
-
-
-@kernel
-def _label_hashes(hashes: Hashes, table: NDArray[np.int32], labels: LongArray, first_indices: LongArray) -> int:
-    """Number the distinct hashes in a table with linear probing, and return how many there are."""
-    index_mask = len(table) - 1  # the length is a power of two
-    n_distinct = 0
-
-    for i in range(len(hashes)):
-        entry = np.int64(hashes[i] >> HALF_WIDTH) & index_mask
-        while table[entry] != EMPTY and hashes[first_indices[table[entry]]] != hashes[i]:
-            entry = (entry + 1) & index_mask
-
-        if table[entry] == EMPTY:
-            table[entry] = n_distinct
-            first_indices[n_distinct] = i
-            n_distinct += 1
-        labels[i] = table[entry]
-
-    return n_distinct
+                slot_hashes[row, slot] += mix(bin_hashes[row, slot_bin[row, slot]])
 
 
 @kernel
@@ -227,10 +170,3 @@ def _list_actions(
             action_of_slot[row, slot] = latest_action[group]
 
     return n_actions
-
-
-@merged
-def _mix(value: np.uint64) -> np.uint64:
-    """Scramble the bits of a value. No two values give the same result."""
-    product = value * MULTIPLIER
-    return product ^ (product >> HALF_WIDTH)

@@ -5,9 +5,11 @@ import pytest
 import torch
 from torch.nn.functional import pad
 
+import allocenv
 from allocenv.agents.sb3.extractor import FORBIDDEN, SetExtractor
 from allocenv.core import Sizes
 from allocenv.wrappers.spaces import PLACEMENT, SLOT, observation_space, two_step_space
+from tests.reference import set_extractor_reference
 
 SIZES = Sizes(slots=5, bins=3, variants=2, slot_features=4, bin_features=3, context=2, placement_features=3)
 WIDTH = 8
@@ -98,3 +100,32 @@ def test_one_slot_leaves_only_placements_to_score():
 def test_pairs_are_refused_since_they_cannot_be_masked():
     with pytest.raises(ValueError, match="without two_step=False"):
         SetExtractor(observation_space(SIZES))
+
+
+def outputs_and_gradients(extract, extractor, obs):
+    outputs = extract(extractor, obs)
+    loss = outputs.clamp(min=-100).sin().sum()  # every score has a slope of its own
+    return outputs, torch.autograd.grad(loss, list(extractor.parameters()), materialize_grads=True)
+
+
+@pytest.mark.parametrize(
+    ("problem", "params"),
+    [("vm", {"n_pms": 6, "max_moves": 3}), ("missions", {"preset": "heteromrta"}), ("voting", {"questions": 4})],
+)
+def test_random_episodes_give_the_outputs_and_gradients_of_the_reference(problem, params):
+    torch.manual_seed(0)
+    rng = np.random.default_rng(0)
+    envs = allocenv.make_vec(problem, 4, **params)
+    extractor = SetExtractor(envs.single_observation_space, WIDTH)
+    arrays, _ = envs.reset(seed=0)
+
+    for _ in range(12):
+        obs = {key: torch.from_numpy(array).float() for key, array in arrays.items()}
+        obs["action_mask"][0] = 0  # as at the end of an episode
+
+        actual = outputs_and_gradients(SetExtractor.forward, extractor, obs)
+        expected = outputs_and_gradients(set_extractor_reference.extract, extractor, obs)
+        torch.testing.assert_close(actual, expected, rtol=1e-3, atol=1e-4)
+
+        actions = (rng.random(arrays["action_mask"].shape) * arrays["action_mask"]).argmax(axis=1)
+        arrays, *_ = envs.step(actions)
