@@ -64,6 +64,11 @@ class Trainable(ABC):
         self.problem = problem
         self.logger = logger
 
+    @classmethod
+    def decisions_per_step(cls, problem: Problem) -> float:
+        """Return the most decisions, each a slot with its placement, that one of the agent's training steps takes."""
+        return 1.0
+
     @property
     @abstractmethod
     def phases(self) -> tuple[Phase, ...]:

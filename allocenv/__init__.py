@@ -1,7 +1,7 @@
 """Allocation problems as environments, with agents and planners.
 
 `make` creates a Gymnasium environment, `train` trains an agent, `load` reads one, `evaluate` compares it with the
-baselines, and `plan` turns an operator's file into a plan.
+baselines, `benchmark` scores an algorithm on all problems, and `plan` turns an operator's file into a plan.
 """
 
 from typing import TYPE_CHECKING
@@ -13,13 +13,15 @@ if TYPE_CHECKING:
     from allocenv.agents.sb3.policies import SetPolicy
     from allocenv.agents.two_stage.base_network import BaseTwoStageNetwork
     from allocenv.agents.two_stage.network import TwoStageNetwork
-    from allocenv.api import evaluate, load, plan, train
+    from allocenv.api import benchmark, evaluate, load, plan, train
     from allocenv.core import Problem, Sizes
     from allocenv.core.batch import Batch
     from allocenv.core.rollout import Policy, PolicySolver
     from allocenv.core.solver import Solution, SolverSpec
     from allocenv.core.spec import ProblemSpec
     from allocenv.evaluation.results import Results
+    from allocenv.evaluation.suite.results import BenchmarkResults
+    from allocenv.evaluation.suite.training_task import TrainingTask
     from allocenv.heuristics import HEURISTICS
     from allocenv.tools.budget.allocator.allocator import Allocator
     from allocenv.tools.voting.sampling import Question, Sample
@@ -40,6 +42,7 @@ __all__ = [
     "Allocator",
     "BaseTwoStageNetwork",
     "Batch",
+    "BenchmarkResults",
     "MissingData",
     "Policy",
     "PolicySolver",
@@ -52,9 +55,11 @@ __all__ = [
     "Sizes",
     "Solution",
     "SolverSpec",
+    "TrainingTask",
     "TwoStageNetwork",
     "UserError",
     "VoteResult",
+    "benchmark",
     "evaluate",
     "load",
     "make",

@@ -1,4 +1,4 @@
-"""The public functions `train`, `load`, `evaluate` and `plan`. The command line is a thin layer over them.
+"""The public functions `train`, `load`, `evaluate`, `benchmark` and `plan`. The command line is a thin layer over them.
 
 Torch takes seconds to import, so modules that depend on it are imported inside the functions.
 """
@@ -12,7 +12,8 @@ from pathlib import Path
 from typing import Any, TypeAlias
 
 from allocenv.agents.acting import Agent
-from allocenv.agents.config import RunConfig
+from allocenv.agents.config import RunConfig, parse_assignments
+from allocenv.agents.config.run import MAX_SEED
 from allocenv.agents.engines.builders import agent_builder
 from allocenv.agents.engines.options import EngineOptions
 from allocenv.core import Instance, Problem
@@ -21,6 +22,7 @@ from allocenv.evaluation.job import EvaluationJob
 from allocenv.evaluation.results import Results
 from allocenv.evaluation.run import run_evaluation
 from allocenv.evaluation.setting import choose_setting
+from allocenv.evaluation.suite.results import BenchmarkResults
 from allocenv.tools.registry import find_planner
 from allocenv.utils.errors import ArgumentError, UserError
 from allocenv.utils.hashing import checksum
@@ -181,7 +183,8 @@ def evaluate(
     Raises:
         UserError: an argument is invalid or would have no effect, or an agent does not fit the environment.
     """
-    _validate_limits(seconds, limit=limit, seeds=seeds, processes=processes)
+    validate_seconds(seconds)
+    _validate_counts(limit=limit, seeds=seeds, processes=processes)
     engine_options = EngineOptions(engine, address, processes)
 
     folder = None if out is None else Path(out)
@@ -206,6 +209,92 @@ def evaluate(
         seeds=seeds,
     )
     return run_evaluation(job, engine_options, reference, folder, animate)
+
+
+def benchmark(
+    algorithms: object = None,
+    *,
+    agents: object = None,
+    tasks: str | Sequence[str] = "all",
+    seeds: int = 3,
+    seed: int = 0,
+    overrides: Mapping[str, Any] | Sequence[str] | None = None,
+    real: bool = False,
+    quick: bool = False,
+    leaderboard: bool = False,
+    reference: str | None = None,
+    out: PathLike = "benchmark",
+    resume: bool = True,
+    processes: int | None = None,
+    engine: str = "local",
+    address: str | None = None,
+) -> BenchmarkResults:
+    """Train algorithms on every task of the benchmark, and score them: 0 is the naive method, and 1 the best rule.
+
+    Each finished run is stored in `out`, and is not repeated by a later call. The results cover all algorithms in that
+    folder, so they can be added one at a time. A run that fails is reported, and the others go on.
+
+    Args:
+        algorithms: one algorithm, a list, or a mapping from names to algorithms. An algorithm is one of:
+
+            - an agent of `train`, such as `"two_stage"` or an SB3 class, which uses its own config for each task;
+            - a config, whose `agent`, `[train]` and `[agent_params]` are used for all tasks;
+            - a function `train(task, seed)`, or its `"module:name"`. It gets a `TrainingTask`, and returns anything
+              that `load` accepts;
+            - `"random"`.
+        agents: trained agents, in the same three forms, each as `load` accepts it. In a name or path, `{task}`,
+            `{problem}` and `{seed}` are replaced.
+        tasks: names of tasks or of problems, as a list or a comma-separated string.
+        seeds: the number of training runs on each task.
+        seed: the first seed.
+        overrides: changes to the configs, such as `{"train.learning_rate": 1e-3}`.
+        real: whether to test the agents on real data too, which `allocenv data get` downloads.
+        quick: whether to run a smoke test instead: one seed and a fiftieth of each budget, in `OUT/quick`.
+        leaderboard: whether to show the published scores beside these.
+        reference: the algorithm for the probability of improvement; by default the best.
+        out: the folder for the runs, the tables, the plots, and `scores.npz` for rliable.
+        resume: whether to keep the finished runs of these algorithms. If False, they are run again.
+        processes: the number of parallel runs on this machine. It does not change the scores.
+        engine: `"local"` or `"ray"`.
+        address: the Ray cluster's address; by default one is started on this machine.
+
+    Raises:
+        UserError: an argument is invalid, real data is missing, or `out` holds results of the same name from other code
+            or settings.
+
+    Source: Agarwal et al., "Deep reinforcement learning at the edge of the statistical precipice", NeurIPS 2021.
+    """
+    from allocenv.evaluation.suite.files import collect_results, write_results
+    from allocenv.evaluation.suite.task import REAL, SYNTHETIC
+    from allocenv.evaluation.suite.tasks import choose_tasks
+
+    _validate_counts(seeds=seeds, processes=processes)
+    if not 0 <= seed <= MAX_SEED + 1 - seeds:
+        raise ArgumentError(f"`seed`: expected seeds from 0 to {MAX_SEED}, got {seed} to {seed + seeds - 1}.")
+    if quick and leaderboard:
+        raise ArgumentError("`leaderboard`: cannot be combined with `quick`, whose budgets are smaller.")
+
+    engine_options = EngineOptions(engine, address, processes)
+    chosen_tasks = choose_tasks(tasks, quick)
+    validate_folder(Path(out))
+    folder = Path(out) / "quick" if quick else Path(out)
+
+    if algorithms or agents:
+        from allocenv.evaluation.suite.job import SuiteJob  # imports torch
+        from allocenv.evaluation.suite.run import name_algorithms, run_suite
+
+        changes = overrides if isinstance(overrides, Mapping) else parse_assignments(overrides or ())
+        job = SuiteJob(
+            algorithms=name_algorithms(algorithms, agents, changes, chosen_tasks),
+            tasks={task.name: task for task in chosen_tasks},
+            tracks=(SYNTHETIC, REAL) if real else (SYNTHETIC,),
+            out=folder.resolve(),
+        )
+        run_suite(job, range(seed, seed + (1 if quick else seeds)), engine_options, resume)
+
+    results = collect_results(folder, chosen_tasks, quick, leaderboard, real, reference)
+    write_results(results, folder)
+    return results
 
 
 def plan(
@@ -236,10 +325,8 @@ def plan(
     return planner(input, out=out, **options)
 
 
-def _validate_limits(seconds: float, **counts: int | None) -> None:
-    """Raise UserError if the time limit is out of range, or a count is neither None nor positive."""
-    validate_seconds(seconds)
-
+def _validate_counts(**counts: int | None) -> None:
+    """Raise UserError if a count is neither None nor positive."""
     for name, count in counts.items():
         if count is not None and count < 1:
             raise ArgumentError(f"`{name}`: expected at least 1, got {count}.")

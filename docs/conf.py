@@ -55,6 +55,7 @@ ENVIRONMENT_PAGES
 :hidden:
 :caption: Training
 
+The benchmark <docs/benchmark>
 Training and configs <docs/agents>
 Clusters with Ray <docs/ray>
 ```
@@ -82,7 +83,7 @@ notebooks/*
 :caption: Reference
 
 Python API <docs/api>
-Benchmarks <benchmarks/README>
+Scripts behind the figures <benchmarks/README>
 CONTRIBUTING
 CHANGELOG
 ```

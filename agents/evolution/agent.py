@@ -62,6 +62,10 @@ class EvolutionAgent(Trainable):
         self.strategy = self._new_strategy(self.fitness.start())
         self._last_metrics: dict[str, float] = {}
 
+    @classmethod
+    def decisions_per_step(cls, problem: Problem) -> float:
+        return problem.max_steps  # its steps are episodes
+
     @property
     def phases(self) -> tuple[Phase, ...]:
         return (Phase("evolution", self.run_generation, self.episodes_played, self.config.train.total_steps),)

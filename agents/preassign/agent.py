@@ -97,6 +97,10 @@ class PreassignAgent(Trainable):
         self.iterations = 0
         self._last_metrics: dict[str, float] = {}
 
+    @classmethod
+    def decisions_per_step(cls, problem: Problem) -> float:
+        return problem.max_steps  # its steps are episodes
+
     @property
     def phases(self) -> tuple[Phase, ...]:
         return (Phase("preassign", self.run_iteration, self.episodes_played, self.config.train.total_steps),)

@@ -24,6 +24,7 @@ from allocenv.core import Problem
 from allocenv.core.rollout import Policy
 from allocenv.utils.errors import packages_passed
 from allocenv.wrappers.sb3 import AllocVecEnv, make_sb3
+from allocenv.wrappers.two_step import is_two_step
 
 AlgorithmT = TypeVar("AlgorithmT", bound=BaseAlgorithm)
 
@@ -87,6 +88,10 @@ class SB3Agent(Trainable, Generic[AlgorithmT]):
     @abstractmethod
     def run_iteration(self) -> None:
         """Collect some experience and learn from it."""
+
+    @classmethod
+    def decisions_per_step(cls, problem: Problem) -> float:
+        return 0.5 if is_two_step(problem, cls.two_step) else 1.0
 
     @property
     def phases(self) -> tuple[Phase, ...]:

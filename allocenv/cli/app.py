@@ -7,9 +7,10 @@ from typing import Annotated
 
 import typer
 
+from allocenv.cli.benchmark import benchmark_command
 from allocenv.cli.compare import compare_command
 from allocenv.cli.data import data_command, get_command
-from allocenv.cli.export import export_weights
+from allocenv.cli.export import export_example, export_weights
 from allocenv.cli.groups import PlanGroup, ProblemGroup
 from allocenv.cli.list import list_command
 from allocenv.cli.train import train_command
@@ -23,9 +24,9 @@ MAX_ERROR_LENGTH = 1000
 
 #: A keyword argument in the message of an `ArgumentError`, such as `out` or `engine='ray'`.
 _KEYWORD_ARGUMENT = re.compile(
-    r"`(?P<name>address|against|animate|compare|engine|env_runners|export|learners|limit|out|processes|reference|"
-    r"rule|seconds|seeds)"
-    r"(?:='(?P<value>\w+)')?`"
+    r"`(?P<name>address|against|agents|animate|compare|engine|env_runners|export|leaderboard|learners|limit|out|"
+    r"processes|quick|reference|resume|rule|seconds|seed|seeds|tasks)"
+    r"(?:='(?P<value>\w+)'|(?P<is_off>=False))?`"
 )
 
 app = typer.Typer(
@@ -66,6 +67,7 @@ def _end_search_on_interrupt(context: typer.Context) -> None:
 
 
 app.command("train")(train_command)
+app.command("benchmark")(benchmark_command)
 app.command("tune")(tune_command)
 app.command("compare")(compare_command)
 app.command("list")(list_command)
@@ -79,7 +81,8 @@ plan.callback()(_end_search_on_interrupt)
 check = _add_group(app, "check", "Check whether a plan still holds on newer data.")
 check.callback()(_end_search_on_interrupt)
 
-export = _add_group(app, "export", "Export trained policies as weights or as C.")
+export = _add_group(app, "export", "Export trained policies as weights or as C, or an example algorithm.")
+export.command("example")(export_example)
 export.command("weights")(export_weights)
 
 data = typer.Typer(cls=ProblemGroup, invoke_without_command=True, rich_markup_mode=None)
@@ -91,7 +94,8 @@ app.add_typer(data, name="data")
 
 def _as_flag(keyword: re.Match[str]) -> str:
     """Return the command-line form of a keyword argument, such as `--engine ray`."""
-    flag = "--" + keyword["name"].replace("_", "-")
+    name = "agent" if keyword["name"] == "agents" else keyword["name"].replace("_", "-")
+    flag = f"--no-{name}" if keyword["is_off"] else f"--{name}"
     return f"{flag} {keyword['value']}" if keyword["value"] else flag
 
 

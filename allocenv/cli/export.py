@@ -1,9 +1,15 @@
-"""The command `allocenv export weights`."""
+"""The commands `allocenv export weights` and `allocenv export example`."""
 
+from importlib.resources import files
 from pathlib import Path
 from typing import Annotated
 
 import typer
+
+from allocenv.utils.errors import UserError
+from allocenv.utils.io import write_atomically
+
+EXAMPLE = "single_file_ppo.py"
 
 
 def export_weights(
@@ -24,3 +30,14 @@ def export_weights(
 
     weights_file = export_run(run, which, name, out, only or [], covers)
     typer.echo(f"Written: {weights_file}")
+
+
+def export_example(out: Annotated[Path, typer.Option(help="The file to write.")] = Path(EXAMPLE)) -> None:
+    """Write PPO in a single file, as a start for an algorithm of your own."""
+    if out.suffix != ".py" or not out.stem.isidentifier():
+        raise UserError(f"--out: expected a file that Python can import, such as my_ppo.py; got {out}.")
+    if out.exists():
+        raise UserError(f"{out} exists, and may hold your changes. Delete it, or choose another file with --out.")
+
+    write_atomically(out, (files("allocenv.examples") / EXAMPLE).read_bytes())
+    typer.echo(f"Written: {out}. To try it, in its folder: allocenv benchmark {out.stem}:train --quick")

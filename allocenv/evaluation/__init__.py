@@ -6,4 +6,6 @@ does the same for a problem's own comparison on recorded data.
 
 `summary` reduces the results to one record per method, with the intervals of `statistics`. `tables`, `charts` and
 `html` present these records, and `compare` brings several folders together.
+
+`suite` is the benchmark, which trains algorithms on all problems and scores them on one scale.
 """

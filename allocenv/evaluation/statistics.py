@@ -51,7 +51,7 @@ def iqm_interval(values: Values, seed: int = 0) -> Interval:
         values: the sample, [instances] or [instances, seeds].
         seed: the random seed for resampling.
     """
-    return _bootstrap(values, _interquartile_mean, "percentile", seed)
+    return _bootstrap(values, interquartile_mean, "percentile", seed)
 
 
 def probability_of_improvement(objectives: Values, baseline: Values, seed: int = 0) -> Interval:
@@ -81,7 +81,7 @@ def margin_of_error(values: Values) -> float:
     return float(stdtrit(n - 1, 0.975) * np.std(values, ddof=1) / np.sqrt(n))
 
 
-def _interquartile_mean(values: Array, axis: int) -> Array:
+def interquartile_mean(values: Array, axis: int) -> Array:
     """Return the mean without the lowest and the highest quarter of the values, rounded down."""
     from scipy.stats import trim_mean
 

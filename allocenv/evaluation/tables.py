@@ -64,6 +64,12 @@ def markdown_table(results: Results, reference: str | None = None) -> str:
     return f"{table}\n\n{markdown_code(results.command)}; {markdown_text(footer)}\n"
 
 
+def markdown_grid(headers: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
+    """Return a Markdown table with names in its first column, and numbers in the others."""
+    alignments = ["---", *["---:"] * (len(headers) - 1)]
+    return "\n".join(map(_markdown_row, [headers, alignments, *rows]))
+
+
 def latex_table(results: Results, reference: str | None = None) -> str:
     """Return the columns of the Markdown table as a LaTeX `tabular`, which needs the package booktabs."""
     rows = _document_rows(results, reference)

@@ -6,12 +6,15 @@ the chunks.
 """
 
 import multiprocessing
+import os
+import sys
 import time
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import FIRST_COMPLETED, Future, ProcessPoolExecutor, wait
 from concurrent.futures.process import BrokenProcessPool
 from contextlib import contextmanager
+from threading import Thread
 from typing import Any, NamedTuple, Protocol, TypeAlias
 
 from allocenv.utils.errors import ArgumentError, UserError
@@ -58,8 +61,10 @@ def run_chunk(work: Work, tasks: Sequence[Task]) -> ChunkResult:
     return ChunkResult(time.perf_counter() - start_time, results)
 
 
-def run_tasks(pool: Pool, tasks: Sequence[Task]) -> Iterator[dict[Task, TaskResult]]:
+def run_tasks(pool: Pool, tasks: Sequence[Task], max_chunk_size: int = sys.maxsize) -> Iterator[dict[Task, TaskResult]]:
     """Run all tasks, and yield the results of one or more chunks whenever these finish, in no particular order.
+
+    Chunks are sized by the duration of earlier tasks. If durations differ widely, limit them with `max_chunk_size`.
 
     Raises:
         UserError: a worker died and was not replaced. Exceptions raised by the tasks are propagated.
@@ -75,7 +80,7 @@ def run_tasks(pool: Pool, tasks: Sequence[Task]) -> Iterator[dict[Task, TaskResu
 
         # Keep every worker supplied with chunks.
         while waiting_tasks and len(running_chunks) < SUBMITTED_CHUNKS_PER_WORKER * n_workers:
-            chunk_size = _chunk_size(len(waiting_tasks), n_workers, seconds_per_task)
+            chunk_size = min(_chunk_size(len(waiting_tasks), n_workers, seconds_per_task), max_chunk_size)
             chunk = [waiting_tasks.popleft() for _ in range(chunk_size)]
             future = pool.submit(chunk)
             running_chunks[future] = chunk
@@ -115,9 +120,14 @@ def local_pool(work: Work, processes: int = 1) -> Iterator[Pool]:
     if "fork" not in multiprocessing.get_all_start_methods():
         raise ArgumentError(f"`processes`: expected 1 on this system, which cannot fork; got {processes}.")
 
+    other_children = set(multiprocessing.active_children())
     pool = _ForkPool(work, processes)
     try:
         yield pool
+    except KeyboardInterrupt:
+        for worker in set(multiprocessing.active_children()) - other_children:
+            worker.kill()  # or each would first finish the chunks that it has been given
+        raise
     except BrokenProcessPool:
         raise UserError("A process of this evaluation died (out of memory?). Start it again.") from None
     finally:
@@ -157,6 +167,15 @@ _worker_work: Work  # set only in the processes of a `_ForkPool`
 def _set_worker_work(work: Work) -> None:
     global _worker_work
     _worker_work = work
+    Thread(target=_exit_with_parent, daemon=True).start()
+
+
+def _exit_with_parent() -> None:
+    """Wait until the parent has gone, and exit. If it was killed, its workers would otherwise stay for ever."""
+    parent = multiprocessing.parent_process()
+    if parent is not None:
+        parent.join()
+        os._exit(1)
 
 
 def _run_in_worker(tasks: Sequence[Task]) -> ChunkResult:

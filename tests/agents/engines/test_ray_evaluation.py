@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 
+import allocenv
 from allocenv.agents.training.loop import train
 from allocenv.evaluation.result_files import read_results
 from tests.support.two_raylets import raylet_of, two_raylets, workers_of
@@ -105,6 +106,15 @@ def test_a_cluster_gives_the_same_results_on_a_problem_with_a_hidden_future(eval
     evaluate_into("ray", *arguments, *ray_options)
 
     assert rows_in("ray") == rows_in("local")
+
+
+def test_a_cluster_gives_the_benchmark_scores_of_one_process(cluster, tmp_path):
+    options = {"tasks": "budget", "quick": True}
+
+    local = allocenv.benchmark("two_stage", out=tmp_path / "local", **options)
+    on_ray = allocenv.benchmark("two_stage", out=tmp_path / "ray", engine="ray", address=cluster.address, **options)
+
+    assert on_ray.scores()["two_stage"] == local.scores()["two_stage"]
 
 
 def test_a_killed_worker_is_replaced(evaluate_into, cluster, ray_options, local_rows):

@@ -1,0 +1,315 @@
+"""What can enter the benchmark: a config, a user's training function, trained agents, or random play."""
+
+import inspect
+import json
+import os
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
+from functools import cached_property, partial
+from pathlib import Path
+from typing import Any, ClassVar, NamedTuple
+
+import numpy as np
+
+from allocenv.agents.acting import Agent, AgentState, Observations
+from allocenv.agents.config import RunConfig
+from allocenv.agents.config.catalog import find_config
+from allocenv.agents.config.overrides import apply_override, flatten_tables, to_plain
+from allocenv.agents.config.resolving import is_agent, resolve_config
+from allocenv.agents.config.toml import read_toml
+from allocenv.agents.loading import load
+from allocenv.agents.registry import AGENTS, agent_class
+from allocenv.agents.trained import TrainedAgent
+from allocenv.agents.training import loop
+from allocenv.core import Array, Problem
+from allocenv.core.rollout import Policy
+from allocenv.evaluation.baselines import RANDOM
+from allocenv.evaluation.suite.task import Task
+from allocenv.evaluation.suite.training_task import TrainingTask
+from allocenv.heuristics import random_legal
+from allocenv.problems.registry import make_problem
+from allocenv.utils.errors import ArgumentError, InputError, UserError
+from allocenv.utils.hashing import checksum
+from allocenv.utils.imports import import_object, import_path, is_import_path, validate_arguments
+from allocenv.utils.spelling import did_you_mean
+
+#: The entries of a config that belong to the task, or to the benchmark.
+FIXED_KEYS = ("problem", "params", "name", "seed", "train.total_steps")
+
+
+class Training(NamedTuple):
+    """The outcome of training on one task."""
+
+    agent: Agent
+    decisions: int | None  # how many it took; None if that is unknown
+
+
+class Algorithm(ABC):
+    """A way to get an agent for each task and seed."""
+
+    #: Whether `train` really trains, so that its time means something.
+    is_trained_here: ClassVar[bool] = True
+
+    @property
+    def has_seeds(self) -> bool:
+        """Whether different seeds give different agents. If not, there is only one run."""
+        return True
+
+    @abstractmethod
+    def train(self, task: Task, seed: int, folder: Path) -> Training:
+        """Return the agent for a task. The run's files, if any, go into `folder`."""
+
+    @abstractmethod
+    def key(self, task: Task, seed: int) -> str | None:
+        """Return a hash that changes with the algorithm's code or settings; None if there is no way to tell."""
+
+
+@dataclass(frozen=True)
+class ConfigAlgorithm(Algorithm):
+    """An agent of `allocenv.train`.
+
+    Args:
+        source: an agent's name, for its own config of each task; or one config, whose settings apply to all tasks.
+        overrides: changes to these configs, by dotted key.
+    """
+
+    source: str | Mapping[str, Any]
+    overrides: Mapping[str, Any]
+
+    def config(self, task: Task, seed: int) -> RunConfig:
+        """Return the config for a task. Raises InputError if an entry is invalid."""
+        if isinstance(self.source, Mapping):
+            tables, source = to_plain(self.source), "config"
+        elif is_agent(self.source):
+            tables, source, _ = self._own_config(task, self.source)
+        else:
+            tables, source = read_toml(find_config(self.source)), self.source
+
+        for dotted_key, value in self.overrides.items():
+            apply_override(tables, dotted_key, to_plain(value))
+        tables |= {"problem": task.problem, "params": dict(task.params), "name": f"seed{seed}", "seed": seed}
+        tables.pop("search", None)
+
+        config = RunConfig.from_dict(tables, f"{source} with overrides" if self.overrides else source)
+        total_steps = max(1, round(task.decisions / _decisions_per_step(config)))
+        return RunConfig.load(
+            config.to_dict(), {"train.total_steps": total_steps, "train.checkpoint_every": total_steps}
+        )
+
+    def train(self, task: Task, seed: int, folder: Path) -> Training:
+        # There is no validation: choosing the best of several checkpoints would take decisions beyond the budget.
+        config = self.config(task, seed)
+        result = loop.train(config, folder, progress=False, resume=False)
+        if not result.finished:
+            raise KeyboardInterrupt
+
+        agent = TrainedAgent.from_run(folder, "last")
+        return Training(agent, round(result.step * _decisions_per_step(config)))
+
+    def key(self, task: Task, seed: int) -> str | None:
+        config = self.config(task, seed)
+        if not is_import_path(config.agent):
+            return checksum(config.recipe)
+
+        code_key = _source_checksum(import_object(config.agent))
+        return code_key and checksum(config.recipe + code_key)
+
+    @staticmethod
+    def _own_config(task: Task, agent: str) -> tuple[dict[str, Any], str, str]:
+        """Return the agent's config for the task. An agent without one borrows MaskablePPO's, as in `train`."""
+        name = task.configs.get(agent) or task.configs.get("maskable_ppo")
+        if name is None:
+            return resolve_config(f"{task.problem}/{agent}")
+        return resolve_config(name, agent)
+
+
+@dataclass(frozen=True)
+class FunctionAlgorithm(Algorithm):
+    """A user's function `train(task, seed)`, which gets a `TrainingTask` and returns anything that `load` accepts."""
+
+    function: Callable[[TrainingTask, int], object]
+
+    def train(self, task: Task, seed: int, folder: Path) -> Training:
+        training_task = TrainingTask(task)
+        agent = self.function(training_task, seed)
+        if agent is None:
+            raise UserError("The training function returned None. Let it return its model, network or policy.")
+        return Training(load(agent), training_task.decisions_taken or None)
+
+    def key(self, task: Task, seed: int) -> str | None:
+        return self._code_key
+
+    @cached_property
+    def _code_key(self) -> str | None:
+        """A hash of the function's file, read once, so that editing the file during a run does not change it."""
+        function = self.function
+        arguments: object = None
+        if isinstance(function, partial):
+            arguments = [function.args, function.keywords]
+            function = function.func
+
+        code_key = _source_checksum(function)
+        if code_key is None or not inspect.isfunction(function) or function.__closure__:
+            return None
+        try:
+            return checksum(json.dumps([code_key, function.__name__, arguments]))
+        except TypeError:  # an argument is an object, whose content is unknown
+            return None
+
+
+@dataclass(frozen=True)
+class TrainedAgents(Algorithm):
+    """Agents that were trained elsewhere: anything that `load` accepts.
+
+    In a name or path, `{task}`, `{problem}` and `{seed}` are replaced.
+    """
+
+    is_trained_here = False
+
+    source: object
+
+    @property
+    def has_seeds(self) -> bool:
+        return isinstance(self.source, str | os.PathLike) and "{seed}" in os.fspath(self.source)
+
+    def train(self, task: Task, seed: int, folder: Path) -> Training:
+        return Training(self._load(task, seed), decisions=None)
+
+    def key(self, task: Task, seed: int) -> str | None:
+        return None  # testing an agent again costs little
+
+    def _load(self, task: Task, seed: int) -> Agent:
+        if not isinstance(self.source, str | os.PathLike):
+            return load(self.source)
+
+        name = os.fspath(self.source)
+        for placeholder, value in {"{task}": task.name, "{problem}": task.problem, "{seed}": str(seed)}.items():
+            name = name.replace(placeholder, value)
+        return load(name)
+
+
+class RandomPlay(Algorithm):
+    """Uniformly random legal actions, without any training."""
+
+    is_trained_here = False
+
+    def train(self, task: Task, seed: int, folder: Path) -> Training:
+        return Training(_RandomAgent(seed), decisions=None)
+
+    def key(self, task: Task, seed: int) -> str | None:
+        return RANDOM
+
+
+class _RandomAgent(Agent):
+    """The baseline `random` as an agent."""
+
+    def __init__(self, seed: int) -> None:
+        super().__init__(RANDOM)
+        self.seed = seed
+
+    def policy(self, problem: Problem) -> Policy:
+        return random_legal(np.random.default_rng(self.seed))
+
+    def act(
+        self, obs: Observations, state: AgentState, episode_start: Array | None, deterministic: bool
+    ) -> tuple[Array, AgentState]:
+        raise NotImplementedError("The benchmark calls only `policy`.")
+
+
+def as_algorithm(source: Any, overrides: Mapping[str, Any]) -> Algorithm:
+    """Return the algorithm that a user's argument stands for; `allocenv.benchmark` lists the forms.
+
+    Raises:
+        UserError: it is none of them, or the overrides do not apply.
+    """
+    _validate_overrides(overrides)
+    if isinstance(source, os.PathLike):
+        source = os.fspath(source)
+    if isinstance(source, str) and is_import_path(source):
+        imported = import_object(source)
+        source = source if isinstance(imported, type) else imported
+
+    if isinstance(source, type):
+        source = import_path(source)
+    if isinstance(source, str) and source != RANDOM and not is_agent(source):
+        _validate_config_exists(source)
+    if source != RANDOM and isinstance(source, str | Mapping):
+        return ConfigAlgorithm(source, overrides)
+
+    if source == RANDOM:
+        return RandomPlay()
+    _validate_training_function(source)
+    return FunctionAlgorithm(source)
+
+
+def default_name(source: object) -> str:
+    """Return the name of an algorithm or agent in tables: its class, its function, or its file without the suffix."""
+    if isinstance(source, str | os.PathLike):
+        text = os.fspath(source)
+        module, _, name = text.rpartition(":") if is_import_path(text) else ("", "", Path(text).stem)
+    else:
+        module = getattr(source, "__module__", "")
+        name = getattr(source, "__name__", type(source).__name__)
+
+    # Most training functions are called `train`, so their file says more.
+    if name == "train" and module not in ("", "__main__"):
+        return module.rpartition(".")[2]
+    return name
+
+
+def validate_configs(algorithms: Sequence[Algorithm], tasks: Sequence[Task], overrides: Mapping[str, Any]) -> None:
+    """Raise UserError for a mistake in any config, before an hour of training would come to it."""
+    config_algorithms = [algorithm for algorithm in algorithms if isinstance(algorithm, ConfigAlgorithm)]
+    if overrides and not config_algorithms:
+        raise UserError(f"{min(overrides)}: only agents and configs have settings to override, and none was given.")
+
+    for algorithm in config_algorithms:
+        for task in tasks:
+            algorithm.config(task, seed=0)
+
+
+def _decisions_per_step(config: RunConfig) -> float:
+    problem = make_problem(config.problem, **config.params)
+    return float(agent_class(config.agent).decisions_per_step(problem))
+
+
+def _source_checksum(code: Any) -> str | None:
+    """Return the checksum of the file that defines a function or class; None if there is none, as in a notebook."""
+    try:
+        file = Path(inspect.getfile(code))
+    except (TypeError, OSError):
+        return None
+    return checksum(file) if file.is_file() else None
+
+
+def _validate_overrides(overrides: Mapping[str, Any]) -> None:
+    for key in flatten_tables(overrides):
+        if key in FIXED_KEYS or key.startswith("params."):
+            raise UserError(f"{key}: the benchmark fixes this, so that scores can be compared. Leave it out.")
+
+
+def _validate_config_exists(name: str) -> None:
+    if name.endswith(".py"):
+        raise UserError(f"{name}: expected module:function, such as {Path(name).stem}:train.")
+
+    try:
+        find_config(name)
+    except InputError:
+        known = [*AGENTS, RANDOM]
+        raise UserError(
+            f"{name}: expected an agent ({', '.join(known)}), a config, an SB3 algorithm as module:Class, or a "
+            f"training function as module:function{did_you_mean(name, known)}."
+        ) from None
+
+
+def _validate_training_function(function: Any) -> None:
+    name = default_name(function)
+    advice = "expected a training function with the arguments (task, seed). A trained agent goes under `agents`"
+    if not callable(function) or hasattr(function, "parameters"):  # a torch module is callable too
+        raise ArgumentError(f"{name}: {advice}.")
+
+    try:
+        validate_arguments(function, "task", "seed")
+    except UserError as error:
+        raise ArgumentError(f"{name}: {advice} ({error}).") from None

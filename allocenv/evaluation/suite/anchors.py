@@ -1,0 +1,80 @@
+"""The anchors of the benchmark's scale: on each test set, the naive method scores 0 and the best rule scores 1.
+
+They are stored in `anchors.json`, which `python -m benchmarks.anchors` writes, so that no user has to compute them.
+"""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from functools import cache
+from pathlib import Path
+
+import numpy as np
+
+from allocenv.core import Array, Instance, Problem
+from allocenv.core.interface import with_interface
+from allocenv.evaluation.baselines import available_baselines
+from allocenv.evaluation.runner import Method, run_benchmark
+from allocenv.evaluation.suite.task import Task
+from allocenv.utils.errors import UserError
+from allocenv.utils.io import read_json_object
+from allocenv.utils.validation import convert
+
+ANCHORS_FILE = Path(__file__).with_name("anchors.json")
+N_PROBES = 2
+PROBE_TOLERANCE = 1e-4  # relative; processors round differently
+
+
+@dataclass(frozen=True)
+class Anchors:
+    """The baselines' results on one test set.
+
+    Args:
+        naive: the mean objective of the naive method.
+        rule: the mean objective of the best rule.
+        standard_errors: the distance between the two, in standard errors of their paired difference.
+        ceiling: the score of the search or oracle.
+        probes: the naive method's objective on the first `N_PROBES` instances.
+    """
+
+    naive: float
+    rule: float
+    standard_errors: float
+    ceiling: float
+    probes: tuple[float, ...]
+
+    def score(self, mean_objective: float) -> float:
+        """Return the score of a mean objective. It is a ratio of means, since the anchors may tie on one instance."""
+        return (self.naive - mean_objective) / (self.naive - self.rule)
+
+
+@cache
+def stored_anchors() -> dict[str, dict[str, Anchors]]:
+    """Return the anchors by task and track."""
+    return convert(read_json_object(ANCHORS_FILE), dict[str, dict[str, Anchors]], str(ANCHORS_FILE))
+
+
+def baseline_objectives(problem: Problem, instances: Sequence[Instance], name: str, seconds: float = 1.0) -> Array:
+    """Return a baseline's objective on each instance, with a time limit in seconds of the counted clock."""
+    spec = available_baselines(problem, instances)[name]
+    method = Method([spec.solver], limit=seconds, problem=with_interface(problem, spec.interface))
+
+    labelled_instances = [(str(index), instance) for index, instance in enumerate(instances)]
+    rows = run_benchmark(problem, labelled_instances, {name: method})
+    if refusals := [row.refused for row in rows if not row.legal]:
+        raise RuntimeError(f"The baseline {name} has failed: {refusals[0]}.")
+    return np.array([row.objective for row in rows])
+
+
+def validate_anchors_hold(task: Task, track: str, problem: Problem, instances: Sequence[Instance]) -> None:
+    """Raise UserError if this installation has other test instances than the anchors were measured on.
+
+    NumPy does not promise the same random numbers in every version, and a data file may have been replaced.
+    """
+    expected = stored_anchors()[task.name][track].probes
+    actual = baseline_objectives(problem, instances[:N_PROBES], task.naive)
+
+    if len(instances) != task.test_sets[track].size or not np.allclose(actual, expected, rtol=PROBE_TOLERANCE):
+        raise UserError(
+            f"The {track} test instances of {task.name} are not those of the benchmark, so a score would mean nothing. "
+            "Install the versions in constraints.txt, and for real data run `allocenv data get` again."
+        )

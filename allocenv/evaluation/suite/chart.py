@@ -1,0 +1,114 @@
+"""The benchmark's plot: the scores on each task, their interquartile means, and their performance profiles."""
+
+import itertools
+from collections.abc import Mapping
+from typing import Any
+
+import numpy as np
+from matplotlib.axes import Axes
+from matplotlib.figure import Figure
+
+from allocenv.core.charts import GREY
+from allocenv.evaluation.charts import COLOURS, MARKERS
+from allocenv.evaluation.suite.aggregates import score_profile
+from allocenv.evaluation.suite.anchors import stored_anchors
+from allocenv.evaluation.suite.results import BenchmarkResults
+from allocenv.evaluation.suite.tables import title
+from allocenv.utils.escaping import chart_text
+
+# Random play can score -30, which would squeeze all else into a line. Scores beyond these are drawn at the edge.
+LOWEST_SCORE = -0.5
+HIGHEST_SCORE = 2.0
+N_THRESHOLDS = 251
+ROW_SPREAD = 0.6  # the share of a task's row over which the algorithms are spread
+
+Styles = Mapping[str, Mapping[str, Any]]
+
+
+def plot_results(results: BenchmarkResults, track: str) -> Figure:
+    """Return the plot of one track."""
+    algorithms = list(dict.fromkeys([*results.scores(), *results.algorithms]))  # the same colours on both tracks
+    looks = zip(algorithms, itertools.cycle(COLOURS), itertools.cycle(MARKERS), strict=False)
+    styles = {algorithm: {"color": colour, "marker": marker} for algorithm, colour, marker in looks}
+
+    figure = Figure(figsize=(10.5, 5.6), layout="constrained")
+    charts = figure.subplot_mosaic([["tasks", "means"], ["tasks", "profiles"]])
+    figure.suptitle(f"{title(results, track)}: 0 is the naive method, and 1 the best rule", fontsize=11)
+
+    _plot_tasks(charts["tasks"], results, track, styles)
+    _plot_means(charts["means"], results, track, styles)
+    _plot_profiles(charts["profiles"], results, track, styles)
+    for axes in charts.values():
+        _draw_scale(axes)
+
+    figure.legend(loc="outside lower center", ncols=4, frameon=False, fontsize=9)
+    return figure
+
+
+def _plot_tasks(axes: Axes, results: BenchmarkResults, track: str, styles: Styles) -> None:
+    tasks = results.tasks_of(track)
+    offsets = ROW_SPREAD * ((np.arange(len(styles)) + 0.5) / len(styles) - 0.5)
+
+    for (algorithm, style), offset in zip(styles.items(), offsets, strict=True):
+        axes.plot([], [], linestyle="", label=chart_text(algorithm), **style)
+        for row, task in enumerate(tasks):
+            scores = list(results.task_scores(algorithm, task.name, track).values())
+            if scores:
+                _draw_range(axes, row + offset, float(np.mean(scores)), min(scores), max(scores), style)
+
+    ceilings = np.array([stored_anchors()[task.name][track].ceiling for task in tasks])
+    rows = np.arange(len(tasks))
+    axes.vlines(np.minimum(ceilings, HIGHEST_SCORE), rows - 0.35, rows + 0.35, color="black", label="search or oracle")
+
+    for row in rows[::2]:
+        axes.axhspan(row - 0.5, row + 0.5, color="#f3f3f3", zorder=0)
+    axes.set_yticks(rows, [task.name for task in tasks])
+    axes.set_ylim(len(tasks) - 0.5, -0.5)
+    axes.set_xlabel("score, with the range of the seeds (hollow: beyond the axis)")
+
+
+def _plot_means(axes: Axes, results: BenchmarkResults, track: str, styles: Styles) -> None:
+    algorithms = list(results.scores(track))
+    for row, algorithm in enumerate(algorithms):
+        mean, low, high = results.iqm(algorithm, track)
+        _draw_range(axes, row, mean, low, high, styles[algorithm])
+
+        x = np.clip(high, LOWEST_SCORE, HIGHEST_SCORE)
+        axes.annotate(f"{mean:.2f}", (x, row), xytext=(7, 0), textcoords="offset points", va="center", fontsize=9)
+
+    axes.set_yticks(range(len(algorithms)), [chart_text(algorithm) for algorithm in algorithms])
+    axes.set_ylim(max(len(algorithms), 1) - 0.5, -0.5)
+    axes.set_xlabel("interquartile mean over all tasks, with its 95 % interval")
+
+
+def _plot_profiles(axes: Axes, results: BenchmarkResults, track: str, styles: Styles) -> None:
+    thresholds = np.linspace(LOWEST_SCORE, HIGHEST_SCORE, N_THRESHOLDS)
+    for algorithm, scores in results.scores(track).items():
+        fractions, low, high = score_profile(scores, thresholds)
+        colour = styles[algorithm]["color"]
+        axes.plot(thresholds, 100 * fractions, color=colour, linewidth=1.5)
+        axes.fill_between(thresholds, 100 * low, 100 * high, color=colour, alpha=0.15, linewidth=0)
+
+    axes.set_ylim(-3, 103)
+    axes.set_xlabel("score")
+    axes.set_ylabel("% of the runs that\nscore higher")
+
+
+def _draw_range(axes: Axes, row: float, mean: float, low: float, high: float, style: Mapping[str, Any]) -> None:
+    shown_mean, shown_low, shown_high = np.clip([mean, low, high], LOWEST_SCORE, HIGHEST_SCORE)
+    face_colour = style["color"] if shown_mean == mean else "white"
+
+    axes.plot([shown_low, shown_high], [row, row], color=style["color"], linewidth=1.2)
+    axes.plot(shown_mean, row, markersize=5, markerfacecolor=face_colour, **style)
+
+
+def _draw_scale(axes: Axes) -> None:
+    """Mark the two anchors."""
+    for anchor in (0, 1):
+        axes.axvline(anchor, color=GREY, linestyle=":", linewidth=1, zorder=1)
+
+    axes.set_xlim(LOWEST_SCORE - 0.08, HIGHEST_SCORE + 0.08)
+    axes.spines[["top", "right"]].set_visible(False)
+    axes.tick_params(labelsize=9)
+    axes.xaxis.label.set_fontsize(9)
+    axes.yaxis.label.set_fontsize(9)

@@ -1,0 +1,116 @@
+"""Reading the results in a benchmark's folder, and writing the files that present them."""
+
+import io
+import json
+import logging
+from collections.abc import Sequence
+from dataclasses import asdict, replace
+from pathlib import Path
+
+import numpy as np
+
+from allocenv.evaluation.suite.records import Record, read_record, record_files
+from allocenv.evaluation.suite.results import BenchmarkResults
+from allocenv.evaluation.suite.tables import markdown_results
+from allocenv.evaluation.suite.task import REAL, SYNTHETIC, Task
+from allocenv.evaluation.suite.tasks import VERSION
+from allocenv.utils.errors import ArgumentError, InputError
+from allocenv.utils.io import read_json_object, write_together
+from allocenv.utils.plotting import to_png
+from allocenv.utils.provenance import provenance
+from allocenv.utils.validation import convert
+
+RESULTS_FILE = "results.json"
+LEADERBOARD_FILE = Path(__file__).with_name("leaderboard.json")  # the `RESULTS_FILE` of the published runs
+
+_log = logging.getLogger(__name__)
+
+
+def collect_results(
+    out: Path, tasks: Sequence[Task], is_quick: bool, leaderboard: bool, real: bool, reference: str | None
+) -> BenchmarkResults:
+    """Return the results in a folder. `allocenv.benchmark` describes the arguments.
+
+    Raises:
+        UserError: there are none, or the reference is not among them.
+    """
+    records = folder_records(out, tasks)
+    if leaderboard:
+        records += leaderboard_records(tasks, taken_names=[record.algorithm for record in records])
+    if not records:
+        raise ArgumentError(f"{out} holds no results yet. Name an algorithm, such as two_stage, or use `leaderboard`.")
+
+    if not real:
+        records = [_without_real_track(record) for record in records]
+    results = BenchmarkResults(tasks, records, is_quick, reference)
+
+    if reference is not None and reference not in results.algorithms:
+        raise ArgumentError(f"`reference`: expected one of {', '.join(results.algorithms)}; got {reference!r}.")
+    return results
+
+
+def folder_records(out: Path, tasks: Sequence[Task]) -> list[Record]:
+    """Return the folder's records of these tasks. Those that are damaged or of another version are left out, loudly."""
+    task_keys = {task.name: task.key for task in tasks}
+
+    records = []
+    for file in record_files(out):
+        try:
+            record = read_record(file)
+        except InputError as error:
+            _log.warning("Warning: left out. %s", error)
+            continue
+
+        if task_keys.get(record.task) == record.task_key:
+            records.append(record)
+        elif record.task in task_keys:
+            _log.warning("Warning: left out %s, which is from another version of the benchmark.", file)
+    return records
+
+
+def leaderboard_records(tasks: Sequence[Task], taken_names: Sequence[str] = ()) -> list[Record]:
+    """Return the published records of these tasks. An algorithm whose name is taken becomes `published_NAME`."""
+    stored = read_json_object(LEADERBOARD_FILE)["records"]
+    task_keys = {task.key for task in tasks}
+
+    records = []
+    for record in convert(stored, list[Record], str(LEADERBOARD_FILE)):
+        if record.algorithm in taken_names:
+            record = replace(record, algorithm=f"published_{record.algorithm}")
+        if record.task_key in task_keys:
+            records.append(record)
+    return records
+
+
+def write_results(results: BenchmarkResults, out: Path) -> None:
+    """Write the records, the tables, and for each track a plot and the scores as rliable takes them."""
+    document = {
+        "version": VERSION,
+        "is_quick": results.is_quick,
+        "tasks": {track: [task.name for task in results.tasks_of(track)] for track in results.tracks},
+        "provenance": provenance(),
+        "records": [asdict(record) for record in results.records],
+    }
+    contents: dict[Path, str | bytes] = {
+        out / RESULTS_FILE: json.dumps(document, indent=1) + "\n",
+        out / "table.md": markdown_results(results),
+    }
+
+    for track in results.tracks:
+        suffix = "" if track == SYNTHETIC else f"_{track}"
+        contents[out / f"scores{suffix}.png"] = to_png(results.figure(track))
+
+        archive = io.BytesIO()
+        np.savez(archive, **results.scores(track))  # type: ignore[arg-type]
+        contents[out / f"scores{suffix}.npz"] = archive.getvalue()
+
+    write_together(contents)
+
+
+def _without_real_track(record: Record) -> Record:
+    return replace(
+        record,
+        scores={track: score for track, score in record.scores.items() if track != REAL},
+        objectives={track: objective for track, objective in record.objectives.items() if track != REAL},
+        errors={stage: message for stage, message in record.errors.items() if stage != REAL},
+    )

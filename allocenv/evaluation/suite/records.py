@@ -1,0 +1,75 @@
+"""The record of one run, and the folder that keeps the records.
+
+A benchmark's folder holds `NAME/TASK/seedN.json` for each finished run. These files are all that resuming needs.
+"""
+
+import json
+from dataclasses import asdict, dataclass, field
+from pathlib import Path
+
+from allocenv.utils.checksums import read_verified, with_checksum
+from allocenv.utils.io import write_atomically
+from allocenv.utils.validation import convert
+
+TRAINING = "training"  # in `Record.errors`, beside the tracks
+
+
+@dataclass(frozen=True)
+class Record:
+    """The result of one algorithm on one task with one seed.
+
+    Args:
+        algorithm: the algorithm's name.
+        task: the task's name.
+        seed: the training seed.
+        algorithm_key: the `Algorithm.key`, by which a change of code or settings is noticed.
+        task_key: the `Task.key`.
+        scores: the score on each track that could be tested.
+        objectives: the mean objective behind each score.
+        errors: why there is no score, by track, or under `TRAINING` for all tracks.
+        traceback: the traceback of the first error that was a bug.
+        decisions: the decisions taken in training; None if they could not be counted.
+        cpu_seconds: the CPU time of the training; None for an agent that came trained.
+    """
+
+    algorithm: str
+    task: str
+    seed: int
+    algorithm_key: str | None
+    task_key: str
+    scores: dict[str, float] = field(default_factory=dict)
+    objectives: dict[str, float] = field(default_factory=dict)
+    errors: dict[str, str] = field(default_factory=dict)
+    traceback: str = ""
+    decisions: int | None = None
+    cpu_seconds: float | None = None
+
+
+def run_folder(out: Path, algorithm: str, task: str, seed: int) -> Path:
+    """Return the folder for the checkpoint and the curves of a run. Its record lies beside it."""
+    return out / algorithm / task / f"seed{seed}"
+
+
+def record_file(out: Path, record: Record) -> Path:
+    """Return the file in which a record is kept."""
+    return run_folder(out, record.algorithm, record.task, record.seed).with_suffix(".json")
+
+
+def record_files(out: Path) -> list[Path]:
+    """Return the files of all records in a benchmark's folder."""
+    return sorted(out.glob("*/*/seed*.json"))
+
+
+def write_record(out: Path, record: Record) -> None:
+    """Store a record, in place of any earlier one of the same run."""
+    write_atomically(record_file(out, record), json.dumps(with_checksum(asdict(record)), indent=1) + "\n")
+
+
+def read_record(file: Path) -> Record:
+    """Return the record in a file. An algorithm is named after its folder, so renaming that renames it.
+
+    Raises:
+        InputError: the file is damaged.
+    """
+    fields = read_verified(file) | {"algorithm": file.parents[1].name}
+    return convert(fields, Record, str(file))

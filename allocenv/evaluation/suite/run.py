@@ -1,0 +1,159 @@
+"""Running the benchmark: which runs are still missing, carrying them out, and the files of the results."""
+
+import re
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
+from functools import partial
+from typing import Any
+
+from allocenv.agents.engines.options import EngineOptions
+from allocenv.evaluation.suite.algorithms import Algorithm, TrainedAgents, as_algorithm, default_name, validate_configs
+from allocenv.evaluation.suite.job import Run, SuiteJob
+from allocenv.evaluation.suite.records import Record, read_record, record_files, write_record
+from allocenv.evaluation.suite.task import REAL, SYNTHETIC, Task
+from allocenv.utils.console import progress_bar, report_console
+from allocenv.utils.errors import ArgumentError, InputError, UserError, one_line
+from allocenv.utils.pool import run_tasks
+
+_FOLDER_NAME = re.compile(r"\w[\w.+-]{0,59}")
+
+
+def name_algorithms(
+    algorithms: object, agents: object, overrides: Mapping[str, Any], tasks: Sequence[Task]
+) -> dict[str, Algorithm]:
+    """Return the arguments `algorithms` and `agents` of `allocenv.benchmark` as algorithms by name.
+
+    Raises:
+        UserError: one of them is invalid, or two have the same name.
+    """
+    entries = [(name, as_algorithm(source, overrides)) for name, source in _with_names(algorithms)]
+    entries += [(name, TrainedAgents(source)) for name, source in _with_names(agents)]
+
+    named: dict[str, Algorithm] = {}
+    for name, algorithm in entries:
+        if not _FOLDER_NAME.fullmatch(name):
+            raise UserError(
+                f"{one_line(name)}: expected a name of letters, digits and `._+-`, since it names a folder. "
+                "Give one, as in mine=ALGORITHM."
+            )
+        if name in named:
+            raise UserError(f"Two algorithms are called {name}. Give one of them a name, as in mine=ALGORITHM.")
+        named[name] = algorithm
+
+    validate_configs(list(named.values()), tasks, overrides)
+    return named
+
+
+def run_suite(job: SuiteJob, seeds: Sequence[int], engine: EngineOptions, resume: bool) -> None:
+    """Carry out those runs of the job that its folder does not hold yet, and store each as soon as it ends.
+
+    Raises:
+        UserError: the folder holds results of one of these names from other code or settings, or data is missing.
+    """
+    console = report_console(stderr=True, force_jupyter=False)
+    log = partial(console.print, soft_wrap=True, highlight=False)
+
+    if REAL in job.tracks:
+        _validate_real_data(job.tasks)
+    finished_runs = _finished_runs(job, resume, log)
+
+    # Seed by seed, so that a benchmark that is stopped early has whole seeds.
+    all_runs = [
+        Run(name, task, seed)
+        for seed in seeds
+        for name, algorithm in job.algorithms.items()
+        for task in job.tasks
+        if algorithm.has_seeds or seed == seeds[0]
+    ]
+    waiting = [run for run in all_runs if run not in finished_runs]
+    if len(waiting) < len(all_runs):
+        log(f"Resuming from {job.out}: {len(all_runs) - len(waiting)} of {len(all_runs)} runs are finished.")
+    if not waiting:
+        return
+
+    n_runs = len(waiting)
+    log(f"{n_runs} runs to do. The first on each problem compiles its environment, which can take a minute.")
+    with progress_bar(console) as show_progress, engine.pool(job) as pool:
+        show_progress(_describe(waiting[0]), 0.0)
+
+        for results in run_tasks(pool, [str(run) for run in waiting], max_chunk_size=1):
+            for run_name, fields in results.items():
+                record = Record(**fields)
+                write_record(job.out, record)
+                waiting.remove(Run.parse(run_name))
+                log(f"[{n_runs - len(waiting)}/{n_runs}] {_describe(Run.parse(run_name))}: {_outcome(record)}")
+
+            if waiting:
+                show_progress(_describe(waiting[0]), 1 - len(waiting) / n_runs)
+
+
+def _with_names(sources: object) -> list[tuple[str, object]]:
+    """Return (name, source) pairs from a mapping of names, a list of sources, or a single source."""
+    is_config = isinstance(sources, Mapping) and isinstance(sources.get("agent_params", sources.get("train")), Mapping)
+    if isinstance(sources, Mapping) and not is_config:
+        return [(str(name), source) for name, source in sources.items()]
+
+    if sources is None:
+        return []
+    listed = sources if isinstance(sources, list | tuple) else [sources]
+    return [(default_name(source), source) for source in listed]
+
+
+def _validate_real_data(tasks: Mapping[str, Task]) -> None:
+    """Raise MissingData now, rather than after the training."""
+    for task in tasks.values():
+        if REAL in task.test_sets:
+            replace(task.test_sets[REAL], size=1).load(task.problem)
+
+
+def _finished_runs(job: SuiteJob, resume: bool, log: Callable[[str], None]) -> set[Run]:
+    """Return the runs that need not be repeated, and delete the records that cannot be told apart from stale ones."""
+    finished_runs = set()
+    stale_files = []
+
+    for file in record_files(job.out):
+        algorithm = job.algorithms.get(file.parents[1].name)
+        if algorithm is None:
+            continue
+
+        try:
+            record = read_record(file)
+        except InputError as error:
+            log(f"Repeating the run of a damaged record. {error}")
+            stale_files.append(file)
+            continue
+
+        task = job.tasks.get(record.task)
+        if task is None:
+            continue
+
+        key = algorithm.key(task, record.seed)
+        is_same = (record.algorithm_key, record.task_key) == (key, task.key)
+        if not resume or not record.scores or (is_same and key is None):
+            stale_files.append(file)
+        elif not is_same:
+            raise ArgumentError(
+                f"{job.out / record.algorithm} holds results from other code or settings. To compare with them, give "
+                "the new version a name of its own, as in mine=ALGORITHM. To replace them, use `resume=False`."
+            )
+        elif all(track in record.scores for track in job.tracks if track in task.test_sets):
+            finished_runs.add(Run(record.algorithm, record.task, record.seed))
+
+    for file in stale_files:
+        file.unlink()
+    return finished_runs
+
+
+def _describe(run: Run) -> str:
+    return f"{run.algorithm} on {run.task}, seed {run.seed}"
+
+
+def _outcome(record: Record) -> str:
+    parts = [f"score {record.scores[SYNTHETIC]:.2f}"] if SYNTHETIC in record.scores else []
+    if REAL in record.scores:
+        parts.append(f"on real data {record.scores[REAL]:.2f}")
+    if record.cpu_seconds is not None:
+        parts.append(f"trained in {record.cpu_seconds:.0f} CPU s")
+
+    parts += [f"FAILED ({stage}): {message}" for stage, message in record.errors.items()]
+    return ", ".join(parts)

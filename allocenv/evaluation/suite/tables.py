@@ -1,0 +1,177 @@
+"""The benchmark's results as tables, for the terminal and as Markdown."""
+
+from collections.abc import Sequence
+from typing import NamedTuple
+
+import numpy as np
+from rich.console import Console
+
+from allocenv.evaluation.baselines import RANDOM
+from allocenv.evaluation.statistics import Interval
+from allocenv.evaluation.suite.anchors import stored_anchors
+from allocenv.evaluation.suite.results import BenchmarkResults
+from allocenv.evaluation.suite.task import REAL, Task
+from allocenv.evaluation.suite.tasks import VERSION
+from allocenv.evaluation.tables import markdown_grid
+from allocenv.utils.console import print_lines, summary_table
+from allocenv.utils.escaping import markdown_text
+
+NO_VALUE = "–"
+MAX_HEADER_WIDTH = 72  # of the algorithms' columns in one terminal table; further ones get another
+MIN_COLUMN_WIDTH = 6
+COLUMN_GAP = 3
+
+
+class Grid(NamedTuple):
+    """A table before it is formatted."""
+
+    headers: list[str]
+    rows: list[list[str]]
+
+
+def print_results(results: BenchmarkResults, console: Console) -> None:
+    """Print each track's scores by task and its ranking, followed by what the reader must know about them."""
+    for track in results.tracks:
+        for algorithms in _column_groups(_in_order(results, track)):
+            console.print(summary_table(title(results, track), *task_grid(results, track, algorithms)))
+        if results.scores(track):
+            console.print(summary_table("", *ranking_grid(results, track)))
+
+    print_lines(console, notes(results))
+
+
+def markdown_results(results: BenchmarkResults) -> str:
+    """Return the same tables and notes as Markdown."""
+    blocks = []
+    for track in results.tracks:
+        blocks += [f"**{title(results, track)}**", markdown_grid(*task_grid(results, track))]
+        if results.scores(track):
+            blocks.append(markdown_grid(*ranking_grid(results, track)))
+
+    blocks.append(markdown_text(" ".join(notes(results))))
+    return "\n\n".join(blocks) + "\n"
+
+
+def title(results: BenchmarkResults, track: str) -> str:
+    """Return the line above a track's table or plot."""
+    kind = "smoke test" if results.is_quick else "benchmark"
+    return f"allocenv {kind} v{VERSION}, {track} test data"
+
+
+def task_grid(results: BenchmarkResults, track: str, algorithms: Sequence[str] | None = None) -> Grid:
+    """Return the mean score of each algorithm on each task."""
+    algorithms = algorithms or _in_order(results, track)
+
+    rows = []
+    for task in results.tasks_of(track):
+        cells = [_task_cell(results, algorithm, task, track) for algorithm in algorithms]
+        rows.append([task.name, *cells, f"{stored_anchors()[task.name][track].ceiling:.2f}"])
+    return Grid(["task", *algorithms, "ceiling"], rows)
+
+
+def ranking_grid(results: BenchmarkResults, track: str) -> Grid:
+    """Return the statistics over all tasks, for the algorithms that have a score on each."""
+    matrices = results.scores(track)
+    reference = results.reference if results.reference in matrices else next(iter(matrices))
+
+    rows = []
+    for algorithm, scores in matrices.items():
+        improvement = ""
+        if algorithm != reference:
+            probability = results.probability_of_improvement(algorithm, reference, track)
+            improvement = _interval_text(probability, min(len(scores), len(matrices[reference])))
+
+        minutes = results.cpu_minutes(algorithm)
+        rows.append(
+            [
+                algorithm + ("*" if _budget_excess(results, algorithm) else ""),
+                str(len(scores)),
+                _interval_text(results.iqm(algorithm, track), len(scores)),
+                f"{scores.mean(axis=0).min():.2f}",
+                improvement,
+                NO_VALUE if minutes is None else f"{minutes:.1f}",
+            ]
+        )
+
+    headers = ["algorithm", "seeds", "interquartile mean (95 %)", "worst task", f"P(beats {reference})", "CPU minutes"]
+    return Grid(headers, rows)
+
+
+def notes(results: BenchmarkResults) -> list[str]:
+    """Return the explanation of the tables, and a line for everything that makes a score less than it seems."""
+    lines = [
+        "On each task, the naive method scores 0 and the best rule 1. The ceiling is search or an oracle.",
+        "Intervals are over seeds, and need at least two. CPU minutes are the training time of one seed.",
+    ]
+    if results.is_quick:
+        lines.append("A smoke test trains only briefly. It shows that an algorithm runs, not how good it is.")
+
+    for algorithm in results.algorithms:
+        if factors := _budget_excess(results, algorithm):
+            tasks = ", ".join(f"{task} ({factor:.1f} x)" for task, factor in factors.items())
+            lines.append(f"* {algorithm} took more decisions than the budget allows, on {tasks}.")
+
+        records = [record for record in results.records if record.algorithm == algorithm and record.scores]
+        if any(record.cpu_seconds is None for record in records) and algorithm.rpartition("_")[2] != RANDOM:
+            lines.append(f"{algorithm} came trained, so it was not held to the budget.")
+        elif any(record.cpu_seconds is not None and record.decisions is None for record in records):
+            lines.append(f"{algorithm} did not use the task's environments, so its decisions were not counted.")
+
+        if algorithm not in results.scores():
+            lines.append(f"{algorithm} is not ranked, because it lacks a score on some of these tasks.")
+
+    return lines + _failure_lines(results)
+
+
+def tasks_grid(tasks: Sequence[Task]) -> Grid:
+    """Return what each task is about, its budget and its anchors."""
+    rows = []
+    for task in tasks:
+        real_data = task.test_sets[REAL].instances if REAL in task.test_sets else None
+        rows.append([task.name, f"{task.decisions:,}", task.naive, task.rule, task.ceiling, real_data or NO_VALUE])
+    return Grid(["task", "decisions", "score 0", "score 1", "ceiling", "real data"], rows)
+
+
+def _in_order(results: BenchmarkResults, track: str) -> list[str]:
+    """Return all algorithms: the ranked ones, best first, and then the others."""
+    return list(dict.fromkeys([*results.scores(track), *results.algorithms]))
+
+
+def _column_groups(algorithms: Sequence[str]) -> list[list[str]]:
+    """Divide the algorithms among as few tables as fit a terminal."""
+    groups: list[list[str]] = [[]]
+    for algorithm in algorithms:
+        width = sum(max(len(name), MIN_COLUMN_WIDTH) + COLUMN_GAP for name in [*groups[-1], algorithm])
+        if groups[-1] and width > MAX_HEADER_WIDTH:
+            groups.append([])
+        groups[-1].append(algorithm)
+    return groups
+
+
+def _task_cell(results: BenchmarkResults, algorithm: str, task: Task, track: str) -> str:
+    failures = [record for record in results.failures if (record.algorithm, record.task) == (algorithm, task.name)]
+    if any(track not in record.scores for record in failures):
+        return "failed"
+
+    scores = list(results.task_scores(algorithm, task.name, track).values())
+    return f"{np.mean(scores):.2f}" if scores else NO_VALUE
+
+
+def _interval_text(interval: Interval, n_seeds: int) -> str:
+    if n_seeds < 2:
+        return f"{interval.mean:.2f}"
+    return f"{interval.mean:.2f} [{interval.low:.2f}, {interval.high:.2f}]"
+
+
+def _budget_excess(results: BenchmarkResults, algorithm: str) -> dict[str, float]:
+    return {} if results.is_quick else results.budget_excess(algorithm)  # one rollout may exceed so small a budget
+
+
+def _failure_lines(results: BenchmarkResults) -> list[str]:
+    """Return one line for each distinct error of an algorithm, with the tasks on which it occurred."""
+    tasks_by_error: dict[tuple[str, str], dict[str, None]] = {}
+    for record in results.failures:
+        for message in record.errors.values():
+            tasks_by_error.setdefault((record.algorithm, message), {})[record.task] = None
+
+    return [f"{name} failed on {', '.join(tasks)}: {message}" for (name, message), tasks in tasks_by_error.items()]

@@ -1,0 +1,80 @@
+"""What a task of the benchmark fixes: its environment, its budget, its test instances and its anchors."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import Any
+
+from allocenv.core import Instance, Problem
+from allocenv.core.instance_sets import TEST_SEED, sample_set
+from allocenv.evaluation.setting import choose_setting
+from allocenv.problems.registry import make_problem
+from allocenv.utils.hashing import fingerprint
+
+# The two tracks. Training is the same for both, and never sees real data.
+SYNTHETIC = "synthetic"
+REAL = "real"
+
+
+@dataclass(frozen=True)
+class TestSet:
+    """The instances on which a task scores an agent.
+
+    Args:
+        size: the number of instances.
+        params: the problem's parameters.
+        instances: an instance set of the problem. Without one, they are sampled with seeds that training never uses.
+        origin: where the data comes from, for pages.
+    """
+
+    __test__ = False  # tells pytest that this is no test
+
+    size: int
+    params: Mapping[str, Any] = field(default_factory=dict)
+    instances: str | None = None
+    origin: str = "synthetic"
+
+    def load(self, problem_name: str) -> tuple[Problem, list[Instance]]:
+        """Return the problem, sized to fit the instances, and the instances. Raises MissingData without their files."""
+        instances: str | list[Instance]
+        if self.instances is None:
+            problem = make_problem(problem_name, **self.params)
+            instances = [instance for _, instance in sample_set("test", problem.sample_instance, TEST_SEED, self.size)]
+            return problem.for_instances(instances), instances
+
+        setting = choose_setting(problem_name, self.params, self.instances, self.size, agent_groups={})
+        return setting.problem, [instance for _, instance in setting.instances]
+
+
+@dataclass(frozen=True)
+class Task:
+    """One task of the benchmark.
+
+    Args:
+        name: the name in tables and options.
+        description: what is decided, in a few words.
+        problem: the name of the problem.
+        params: the problem's parameters in training.
+        decisions: the training budget. A decision is one slot with its placement, whether chosen in one step or in two.
+        naive: the method that scores 0.
+        rule: the method that scores 1.
+        ceiling: the search or oracle that shows how much room there is above the rule.
+        test_sets: the test set of each track. Not every task has real data.
+        configs: the built-in config of an agent on this task, where that is not `PROBLEM/AGENT`.
+    """
+
+    name: str
+    description: str
+    problem: str
+    params: Mapping[str, Any]
+    decisions: int
+    naive: str
+    rule: str
+    ceiling: str
+    test_sets: Mapping[str, TestSet]
+    configs: Mapping[str, str] = field(default_factory=dict)
+
+    @property
+    def key(self) -> str:
+        """A hash of all that a score depends on. Scores with different keys cannot be compared."""
+        test_sets = {track: (test.size, dict(test.params), test.instances) for track, test in self.test_sets.items()}
+        return fingerprint(repr((self.problem, dict(self.params), self.decisions, self.naive, self.rule, test_sets)))

@@ -1,0 +1,101 @@
+"""The tasks of the benchmark. `docs/benchmark.md` says why they were chosen."""
+
+from collections.abc import Sequence
+from dataclasses import replace
+
+from allocenv.evaluation.suite.task import REAL, SYNTHETIC, Task, TestSet
+from allocenv.utils.errors import ArgumentError, UserError
+from allocenv.utils.spelling import parse_names
+
+VERSION = 1  # incremented whenever a task, its environment or its anchors change
+QUICK_FRACTION = 0.02  # of each budget, in a smoke test
+
+_SMALL_POOLS = {"prompts": 64, "offered": 24}
+_FEW_SAMPLES = {"questions": 16, "budget": 3.0, "max_samples": 12}
+
+TASKS = (
+    Task(
+        name="task",
+        description="send teams to tasks whose value decays, or wait",
+        problem="task",
+        params={"step_limit": 200},
+        decisions=200_000,
+        naive="greedy",
+        rule="tuned_patience",
+        ceiling="oracle_planner",
+        test_sets={SYNTHETIC: TestSet(100)},
+    ),
+    Task(
+        name="missions-robots",
+        description="schedule 20 robots for 50 tasks that need teams",
+        problem="missions",
+        params={"preset": "dcmrta"},
+        decisions=250_000,
+        naive="earliest_start",
+        rule="linear",
+        ceiling="annealing",
+        test_sets={
+            SYNTHETIC: TestSet(250, {"preset": "dcmrta"}),
+            REAL: TestSet(
+                34, instances="dcmrta", origin="34 of DCMRTA's 50 published missions, which its authors generated"
+            ),
+        },
+    ),
+    Task(
+        name="missions-technicians",
+        description="schedule a working day with skills and time windows",
+        problem="missions",
+        params={"preset": "technicians"},
+        decisions=250_000,
+        naive="earliest_start",
+        rule="linear",
+        ceiling="annealing",
+        test_sets={SYNTHETIC: TestSet(750, {"preset": "technicians"})},
+    ),
+    Task(
+        name="budget",
+        description="choose the prompts of GRPO, and their group sizes",
+        problem="budget",
+        params=_SMALL_POOLS,
+        decisions=160_000,
+        naive="equal_8",
+        rule="value_per_token",
+        ceiling="oracle_rates",
+        test_sets={
+            SYNTHETIC: TestSet(200, _SMALL_POOLS),
+            REAL: TestSet(10, {"passes": 1.0}, "boinf", origin="recorded answers of reasoning models"),
+        },
+    ),
+    Task(
+        name="voting",
+        description="choose the question that gets the next sample",
+        problem="voting",
+        params=_FEW_SAMPLES,
+        decisions=400_000,
+        naive="self_consistency",
+        rule="index",
+        ceiling="oracle_exact",
+        test_sets={
+            SYNTHETIC: TestSet(2000, _FEW_SAMPLES),
+            REAL: TestSet(1000, {**_FEW_SAMPLES, "source": "boinf"}, origin="recorded answers of reasoning models"),
+        },
+    ),
+)
+
+
+def choose_tasks(names: str | Sequence[str] = "all", quick: bool = False) -> list[Task]:
+    """Return the tasks with these names, in the order of the suite. A problem's name stands for all of its tasks.
+
+    Raises:
+        UserError: a name is unknown.
+    """
+    known_names = dict.fromkeys([*(task.name for task in TASKS), *(task.problem for task in TASKS)])
+    try:
+        chosen = parse_names(names if isinstance(names, str) else ",".join(names), known_names, "`tasks`")
+    except UserError as error:
+        raise ArgumentError(str(error)) from None
+
+    tasks = [task for task in TASKS if task.name in chosen or task.problem in chosen]
+    if quick:
+        return [replace(task, decisions=round(QUICK_FRACTION * task.decisions)) for task in tasks]
+    return tasks

@@ -1,0 +1,1 @@
+"""Examples to copy and change. They use only the public interface, and nothing in allocenv imports them."""

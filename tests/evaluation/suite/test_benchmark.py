@@ -1,0 +1,245 @@
+"""`allocenv benchmark`: what it takes, what it reports, and how it survives failures."""
+
+import json
+import subprocess
+import sys
+from dataclasses import replace
+from pathlib import Path
+
+import numpy as np
+import pytest
+
+import allocenv
+from allocenv.agents.rules import load_rule
+from allocenv.evaluation.suite import tasks
+from allocenv.evaluation.suite.anchors import stored_anchors
+from allocenv.evaluation.suite.records import record_files
+from allocenv.evaluation.suite.task import SYNTHETIC
+from tests.support.waiting import wait_until
+
+ONE_TASK = ("--tasks", "budget", "--quick")
+FIRST_LEGAL = """
+import allocenv
+
+class FirstLegal(allocenv.Agent):
+    def act(self, obs, state, episode_start, deterministic):
+        return obs["action_mask"].argmax(axis=1), None
+
+def train(task, seed):
+    return FirstLegal("first")
+"""
+
+
+class FixedChoice(allocenv.Agent):
+    """Takes the first legal action, or always the same action."""
+
+    def __init__(self, action=None):
+        super().__init__("fixed")
+        self.action = action
+
+    def act(self, obs, state, episode_start, deterministic):
+        first_legal = obs["action_mask"].argmax(axis=1)
+        return first_legal if self.action is None else np.full_like(first_legal, self.action), None
+
+
+@pytest.fixture(autouse=True)
+def _empty_folder(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.syspath_prepend(tmp_path)
+
+
+@pytest.fixture
+def small_test_sets(monkeypatch):
+    """Test on a few instances. Scores then differ from the benchmark's, but are quick."""
+    small_tasks = [
+        replace(task, test_sets={SYNTHETIC: replace(task.test_sets[SYNTHETIC], size=4)}) for task in tasks.TASKS
+    ]
+    monkeypatch.setattr(tasks, "TASKS", small_tasks)
+
+
+def test_the_best_rule_scores_1():
+    results = allocenv.benchmark(agents={"rule": load_rule("value_per_token")}, tasks="budget")
+
+    assert results.scores()["rule"].tolist() == [[pytest.approx(1.0, abs=1e-3)]]
+    assert "rule came trained" in str(results)
+
+
+@pytest.mark.usefixtures("small_test_sets")
+def test_the_example_is_compared_with_a_copy_in_which_one_line_differs(cli):
+    assert cli("export", "example", "--out", "original.py")[0] == 0
+    changed_code = Path("original.py").read_text().replace("LEARNING_RATE = 5e-3", "LEARNING_RATE = 0.0")
+    Path("changed.py").write_text(changed_code)
+
+    assert cli("benchmark", "original:train", *ONE_TASK)[0] == 0
+    status, out, err = cli("benchmark", "changed:train", *ONE_TASK, "--reference", "original")
+
+    assert status == 0
+    assert "original on budget" not in err
+    assert "P(beats" in out
+    assert Path("benchmark/quick/scores.png").read_bytes().startswith(b"\x89PNG")
+    assert "| task | " in Path("benchmark/quick/table.md").read_text()
+
+    scores = np.load("benchmark/quick/scores.npz")
+    assert scores["original"].shape == (1, 1)
+    assert scores["original"] != scores["changed"]
+
+
+@pytest.mark.usefixtures("small_test_sets")
+def test_results_of_changed_code_are_never_mixed_with_the_old(cli):
+    Path("edited.py").write_text(FIRST_LEGAL)
+    cli("benchmark", "edited:train", *ONE_TASK)
+    assert "1 of 1 runs are finished" in cli("benchmark", "edited:train", *ONE_TASK)[2]
+
+    Path("edited.py").write_text(FIRST_LEGAL + "# changed")
+    status, _, err = cli("benchmark", "edited:train", *ONE_TASK)
+
+    assert status == 2
+    assert "other code or settings" in err
+    assert "--no-resume" in err
+    assert "[1/1] edited on budget" in cli("benchmark", "edited:train", *ONE_TASK, "--no-resume")[2]
+
+
+@pytest.mark.usefixtures("small_test_sets")
+def test_a_function_whose_code_cannot_be_identified_runs_again():
+    seeds_trained = []
+
+    def train(task, seed):
+        seeds_trained.append(seed)
+        return FixedChoice()
+
+    allocenv.benchmark({"closure": train}, tasks="budget", seeds=2)
+    results = allocenv.benchmark({"closure": train}, tasks="budget", seeds=1)
+
+    assert seeds_trained == [0, 1, 0]
+    assert len(results.records) == 1
+
+
+@pytest.mark.usefixtures("small_test_sets")
+def test_a_failing_task_leaves_the_others_but_no_ranking():
+    def train(task, seed):
+        if (task.name, seed) == ("budget", 1):
+            raise ZeroDivisionError("my bug")
+        return FixedChoice()
+
+    results = allocenv.benchmark({"mine": train, "random": "random"}, tasks="budget,voting", seeds=2)
+
+    (failure,) = results.failures
+    assert 'raise ZeroDivisionError("my bug")' in failure.traceback
+    assert list(results.task_scores("mine", "voting")) == [0, 1]
+    assert list(results.scores()) == ["random"]
+    assert "mine failed on budget: ZeroDivisionError: my bug" in str(results)
+    with pytest.raises(allocenv.UserError, match="mine: expected an algorithm with scores on all"):
+        results.iqm("mine")
+
+
+@pytest.mark.usefixtures("small_test_sets")
+def test_an_agent_that_acts_illegally_gets_no_score():
+    results = allocenv.benchmark(agents={"illegal": FixedChoice(action=0)}, tasks="voting")
+
+    assert not results.scores()
+    assert "illegal action" in results.failures[0].errors[SYNTHETIC]
+
+
+@pytest.mark.usefixtures("small_test_sets")
+def test_decisions_beyond_the_budget_are_counted_and_shown(monkeypatch):
+    monkeypatch.setattr(tasks, "TASKS", [replace(task, decisions=8) for task in tasks.TASKS])
+
+    def train(task, seed):
+        envs = task.make_vec(2, autoreset_mode="SameStep")
+        obs, _ = envs.reset(seed=seed)
+        for _ in range(task.total_steps):  # forgets that each step counts twice
+            obs, *_ = envs.step(obs["action_mask"].argmax(axis=1))
+        return FixedChoice()
+
+    results = allocenv.benchmark({"greedy": train}, tasks="budget", seeds=1)
+
+    assert results.records[0].decisions == 16
+    assert "greedy took more decisions than the budget allows, on budget (2.0 x)" in str(results)
+
+
+@pytest.mark.usefixtures("small_test_sets")
+def test_the_runs_of_a_config_can_be_tested_again_as_trained_agents():
+    options = {"tasks": "budget", "quick": True}
+    allocenv.benchmark("benchmark/one_setting", overrides={"train.n_envs": 8}, **options)
+
+    results = allocenv.benchmark(agents={"again": "benchmark/quick/one_setting/{task}/seed{seed}"}, **options)
+
+    assert results.scores()["again"] == results.scores()["one_setting"]
+    assert results.cpu_minutes("again") is None
+    assert results.cpu_minutes("one_setting") > 0
+
+
+@pytest.mark.usefixtures("small_test_sets")
+def test_other_instances_than_those_of_the_anchors_get_no_score(monkeypatch):
+    anchors = stored_anchors()["budget"]
+    monkeypatch.setitem(anchors, SYNTHETIC, replace(anchors[SYNTHETIC], probes=(1.0, 2.0)))
+
+    results = allocenv.benchmark("random", tasks="budget", seeds=1)
+
+    assert "are not those of the benchmark" in str(results)
+    assert not results.scores()
+
+
+@pytest.mark.usefixtures("small_test_sets")
+def test_a_damaged_record_is_run_again():
+    expected = allocenv.benchmark("random", tasks="budget", seeds=1).scores()
+    (file,) = record_files(Path("benchmark"))
+    file.write_text(json.dumps(json.loads(file.read_text()) | {"scores": {SYNTHETIC: 9.0}}))
+
+    assert allocenv.benchmark("random", tasks="budget", seeds=1).scores() == expected
+
+
+@pytest.mark.slow
+def test_killed_and_resumed_in_two_processes_it_gives_the_scores_of_one(cli):
+    arguments = ["benchmark", "two_stage", "random", "--tasks", "budget,missions-robots", "--quick"]
+    process = subprocess.Popen([sys.executable, "-m", "allocenv", *arguments, "--processes", "2", "--out", "killed"])
+    wait_until(lambda: record_files(Path("killed/quick")) or process.poll() is not None)
+    process.kill()
+    process.wait()
+    assert 0 < len(record_files(Path("killed/quick"))) < 4
+
+    assert cli(*arguments, "--out", "killed")[0] == 0
+    assert cli(*arguments, "--out", "whole")[0] == 0
+
+    np.testing.assert_equal(dict(np.load("killed/quick/scores.npz")), dict(np.load("whole/quick/scores.npz")))
+
+
+def test_the_leaderboard_is_shown_without_any_training(cli):
+    status, out, _ = cli("benchmark", "--leaderboard", "--real")
+
+    assert status == 0
+    assert "synthetic test data" in out
+    assert "real test data" in out
+    assert max(map(len, out.partition("On each task")[0].splitlines())) <= 100
+
+
+@pytest.mark.parametrize(
+    ("arguments", "message"),
+    [
+        ([], "holds no results yet"),
+        (["two_stag"], "did you mean two_stage"),
+        (["mine.py"], "such as mine:train"),
+        (["random", "--tasks", "vms"], "--tasks"),
+        (["random", "random"], "Two algorithms are called random"),
+        (["../up=random"], "expected a name"),
+        (["os:getcwd"], "expected a training function with the arguments (task, seed)"),
+        (["two_stage", "--set", "train.total_steps=5"], "the benchmark fixes this"),
+        (["two_stage", "--set", "agent_params.gama=0.5"], "gamma"),
+        (["random", "--set", "train.n_envs=4"], "only agents and configs have settings"),
+        (["random", "--quick", "--leaderboard"], "--leaderboard: cannot be combined with --quick"),
+    ],
+)
+def test_a_mistake_is_refused_before_any_training(arguments, message, fails):
+    assert message in fails("benchmark", *arguments)
+
+
+def test_missing_real_data_is_reported_before_any_training(fails, monkeypatch, tmp_path):
+    monkeypatch.setenv("ALLOCENV_DATA", str(tmp_path / "nowhere"))
+
+    assert "allocenv data get" in fails("benchmark", "two_stage", "--real", "--tasks", "missions")
+
+
+def test_the_example_is_not_written_over_a_file(fails):
+    Path("single_file_ppo.py").write_text("my changes")
+
+    assert "may hold your changes" in fails("export", "example")

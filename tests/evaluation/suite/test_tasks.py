@@ -1,0 +1,77 @@
+"""The benchmark's tasks are frozen, and each has a scale that means something."""
+
+from dataclasses import replace
+
+import numpy as np
+import pytest
+
+from allocenv.evaluation.suite.algorithms import as_algorithm
+from allocenv.evaluation.suite.anchors import N_PROBES, baseline_objectives, stored_anchors
+from allocenv.evaluation.suite.files import collect_results
+from allocenv.evaluation.suite.task import REAL, SYNTHETIC
+from allocenv.evaluation.suite.tasks import TASKS, choose_tasks
+from allocenv.problems.registry import REGISTRY
+
+EACH_TASK = pytest.mark.parametrize("task", TASKS, ids=lambda task: task.name)
+EACH_TEST_SET = [
+    pytest.param(task, track, id=f"{task.name}-{track}", marks=[pytest.mark.data] if track == REAL else [])
+    for task in TASKS
+    for track in task.test_sets
+]
+
+
+@pytest.fixture(scope="module")
+def leaderboard(tmp_path_factory):
+    empty_folder = tmp_path_factory.mktemp("benchmark")
+    return collect_results(empty_folder, TASKS, is_quick=False, leaderboard=True, real=True, reference=None)
+
+
+def test_the_tasks_cover_every_problem():
+    assert {task.problem for task in TASKS} == set(REGISTRY)
+
+
+def test_a_problem_stands_for_its_tasks():
+    assert [task.name for task in choose_tasks("voting, missions")] == [
+        "missions-robots",
+        "missions-technicians",
+        "voting",
+    ]
+
+
+@EACH_TASK
+def test_a_task_separates_random_play_the_anchors_and_the_ceiling(task, leaderboard):
+    anchors = stored_anchors()[task.name][SYNTHETIC]
+
+    assert anchors.standard_errors >= 10
+    assert anchors.ceiling > 1.05
+    assert max(leaderboard.task_scores("random", task.name).values()) < 0.5
+
+
+@pytest.mark.parametrize(("task", "track"), EACH_TEST_SET)
+def test_the_anchors_were_measured_on_these_instances(task, track):
+    problem, instances = replace(task.test_sets[track], size=N_PROBES).load(task.problem)
+
+    objectives = baseline_objectives(problem, instances, task.naive)
+
+    np.testing.assert_allclose(objectives, stored_anchors()[task.name][track].probes, rtol=1e-6)
+
+
+def test_the_leaderboard_is_of_these_tasks_and_anchors(leaderboard):
+    # Records of a task that has changed since are left out, and their algorithm is then not ranked.
+    assert set(leaderboard.scores()) == set(leaderboard.algorithms) >= {"random", "maskable_ppo", "two_stage"}
+
+    for record in leaderboard.records:
+        for track, score in record.scores.items():
+            assert stored_anchors()[record.task][track].score(record.objectives[track]) == pytest.approx(score)
+
+
+@EACH_TASK
+def test_every_agent_gets_the_same_number_of_decisions(task):
+    one_step = as_algorithm("two_stage", {}).config(task, seed=0)
+    two_steps = as_algorithm("stable_baselines3:A2C", {}).config(task, seed=0)
+    steps_per_decision = 2 if one_step.make_problem().sizes.slots > 1 else 1
+
+    assert one_step.train.total_steps == task.decisions
+    assert two_steps.train.total_steps == steps_per_decision * task.decisions
+    assert one_step.agent_params.imitation_rounds == 0
+    assert one_step.make_problem() == two_steps.make_problem()
