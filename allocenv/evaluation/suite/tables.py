@@ -55,7 +55,8 @@ def markdown_results(results: BenchmarkResults) -> str:
 def title(results: BenchmarkResults, track: str) -> str:
     """Return the line above a track's table or plot."""
     kind = "smoke test" if results.is_quick else "benchmark"
-    return f"allocenv {kind} v{VERSION}, {track} test data"
+    data = "real or published" if track == REAL else track
+    return f"allocenv {kind} v{VERSION}, {data} test data"
 
 
 def task_grid(results: BenchmarkResults, track: str, algorithms: Sequence[str] | None = None) -> Grid:
@@ -127,8 +128,8 @@ def tasks_grid(tasks: Sequence[Task]) -> Grid:
     """Return what each task is about, its budget and its anchors."""
     rows = []
     for task in tasks:
-        real_data = task.test_sets[REAL].instances if REAL in task.test_sets else None
-        rows.append([task.name, f"{task.decisions:,}", task.naive, task.rule, task.ceiling, real_data or NO_VALUE])
+        real_data = "yes" if REAL in task.test_sets else "no"
+        rows.append([task.name, f"{task.decisions:,}", task.naive, task.rule, task.ceiling, real_data])
     return Grid(["task", "decisions", "score 0", "score 1", "ceiling", "real data"], rows)
 
 

@@ -35,7 +35,6 @@ class TestSet:
 
     def load(self, problem_name: str) -> tuple[Problem, list[Instance]]:
         """Return the problem, sized to fit the instances, and the instances. Raises MissingData without their files."""
-        instances: str | list[Instance]
         if self.instances is None:
             problem = make_problem(problem_name, **self.params)
             instances = [instance for _, instance in sample_set("test", problem.sample_instance, TEST_SEED, self.size)]

@@ -63,7 +63,7 @@ TASKS = (
         ceiling="oracle_rates",
         test_sets={
             SYNTHETIC: TestSet(200, _SMALL_POOLS),
-            REAL: TestSet(10, {"passes": 1.0}, "boinf", origin="recorded answers of reasoning models"),
+            REAL: TestSet(200, {**_SMALL_POOLS, "source": "boinf"}, origin="recorded answers of reasoning models"),
         },
     ),
     Task(
@@ -77,7 +77,7 @@ TASKS = (
         ceiling="oracle_exact",
         test_sets={
             SYNTHETIC: TestSet(2000, _FEW_SAMPLES),
-            REAL: TestSet(1000, {**_FEW_SAMPLES, "source": "boinf"}, origin="recorded answers of reasoning models"),
+            REAL: TestSet(2000, {**_FEW_SAMPLES, "source": "boinf"}, origin="recorded answers of reasoning models"),
         },
     ),
 )

@@ -209,7 +209,7 @@ def test_the_leaderboard_is_shown_without_any_training(cli):
 
     assert status == 0
     assert "synthetic test data" in out
-    assert "real test data" in out
+    assert "real or published test data" in out
     assert max(map(len, out.partition("On each task")[0].splitlines())) <= 100
 
 
