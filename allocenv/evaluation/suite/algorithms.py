@@ -224,23 +224,24 @@ def as_algorithm(source: Any, overrides: Mapping[str, Any]) -> Algorithm:
         UserError: it is none of them, or the overrides do not apply.
     """
     _validate_overrides(overrides)
-    if isinstance(source, os.PathLike):
-        source = os.fspath(source)
-    if isinstance(source, str) and is_import_path(source):
-        imported = import_object(source)
-        source = source if isinstance(imported, type) else imported
 
-    if isinstance(source, type):
-        source = import_path(source)
-    if isinstance(source, str) and source != RANDOM and not is_agent(source):
-        _validate_config_exists(source)
-    if source != RANDOM and isinstance(source, str | Mapping):
+    if isinstance(source, Mapping):
         return ConfigAlgorithm(source, overrides)
+    if isinstance(source, type):
+        return ConfigAlgorithm(import_path(source), overrides)
+    if not isinstance(source, str | os.PathLike):
+        _validate_training_function(source)
+        return FunctionAlgorithm(source)
 
-    if source == RANDOM:
+    name = os.fspath(source)
+    if name == RANDOM:
         return RandomPlay()
-    _validate_training_function(source)
-    return FunctionAlgorithm(source)
+    if is_import_path(name) and not isinstance(imported := import_object(name), type):
+        return as_algorithm(imported, overrides)
+
+    if not is_agent(name):
+        _validate_config_exists(name)
+    return ConfigAlgorithm(name, overrides)
 
 
 def default_name(source: object) -> str:
@@ -266,7 +267,8 @@ def validate_configs(algorithms: Sequence[Algorithm], tasks: Sequence[Task], ove
 
     for algorithm in config_algorithms:
         for task in tasks:
-            algorithm.config(task, seed=0)
+            if algorithm.config(task, seed=0).agent == "generalist":
+                raise ArgumentError("The generalist learns all problems at once. Train it, and pass it under `agents`.")
 
 
 def _decisions_per_step(config: RunConfig) -> float:
@@ -298,7 +300,7 @@ def _validate_config_exists(name: str) -> None:
     except InputError:
         known = [*AGENTS, RANDOM]
         raise UserError(
-            f"{name}: expected an agent ({', '.join(known)}), a config, an SB3 algorithm as module:Class, or a "
+            f"{name}: expected an agent such as two_stage, a config, an SB3 algorithm as module:Class, or a "
             f"training function as module:function{did_you_mean(name, known)}."
         ) from None
 
