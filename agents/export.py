@@ -114,12 +114,12 @@ def _requirements(config: RunConfig, required_params: Sequence[str]) -> Requirem
 
 
 def _adapter_requirements(config: RunConfig, required_params: Sequence[str]) -> dict[str, Requirements]:
-    """Return a generalist's requirements by problem. Each parameter applies to the problems that have it."""
+    """Return a generalist's requirements by adapter. Each parameter applies to the problems that have it."""
     requirements = {}
-    for problem_name, member_config in config.agent_params.load(config.seed).items():
+    for adapter, member_config in config.agent_params.load(config.seed).items():
         problem = member_config.make_problem()
         applicable_params = [name for name in required_params if hasattr(problem, name)]
-        requirements[problem_name] = _requirements(member_config, applicable_params)
+        requirements[adapter] = _requirements(member_config, applicable_params)
     return requirements
 
 

@@ -86,7 +86,7 @@ class TrainedAgent(Agent):
 
     @cached_property
     def configs(self) -> list[RunConfig]:
-        """One training config per supported problem. Only a generalist has more than one."""
+        """One training config per supported problem or mode. Only a generalist has more than one."""
         if self.config.agent != "generalist":
             return [self.config]
 
@@ -161,8 +161,15 @@ class TrainedAgent(Agent):
         return {name: value for name, value in config.params.items() if name not in problem_class.sampling_params}
 
     def interface(self, problem_class: type[Problem]) -> dict[str, Any]:
-        params = self.config_for(problem_class).params
-        return {name: params.get(name, getattr(problem_class, name)) for name in problem_class.interface_params}
+        problem_name = self.config_for(problem_class).problem
+        all_params = [config.params for config in self.configs if config.problem == problem_name]
+
+        interface = {}
+        for name in problem_class.interface_params:
+            first_value, *other_values = (params.get(name, getattr(problem_class, name)) for params in all_params)
+            if all(value == first_value for value in other_values):  # otherwise, a generalist has an adapter for each
+                interface[name] = first_value
+        return interface
 
     def has_fixed_sizes(self, problem: Problem) -> bool:
         has_custom_policy = getattr(self.config.agent_params, "policy", None) is not None  # SB3 agents only

@@ -51,7 +51,7 @@ class GeneralistParams:
     """The generalist's hyperparameters. Each problem trains for as long as its own config specifies.
 
     Args:
-        configs: one `two_stage` config per problem.
+        configs: one `two_stage` config per problem, or per mode if a problem's modes have different features.
         set: `key=value` overrides applied to all of these configs.
     """
 
@@ -59,19 +59,37 @@ class GeneralistParams:
     set: tuple[str, ...] = ()
 
     def load(self, seed: int) -> dict[str, RunConfig]:
-        """Return the config of each problem by name. Raises InputError if the configs are invalid or incompatible."""
-        configs = [RunConfig.load(name, self.set, seed) for name in self.configs]
-        by_problem = {config.problem: config for config in configs if config.agent == "two_stage"}
+        """Return the config of each adapter by name. Raises InputError if the configs are invalid or incompatible.
 
-        trunk_shapes = {(config.agent_params.width, config.agent_params.n_queries) for config in by_problem.values()}
-        if len(by_problem) < len(configs) or len(trunk_shapes) != 1:
-            expected = "configs of the agent two_stage, one per problem, with the same width and n_queries"
+        An adapter has the name of its problem. Further ones for the same problem add their interface, as in
+        `storage.migration`.
+        """
+        configs = [RunConfig.load(name, self.set, seed) for name in self.configs]
+        by_adapter: dict[str, RunConfig] = {}
+        for config in configs:
+            if config.agent == "two_stage":
+                by_adapter[_adapter_name(config, by_adapter.get(config.problem))] = config
+
+        trunk_shapes = {(config.agent_params.width, config.agent_params.n_queries) for config in by_adapter.values()}
+        if len(by_adapter) < len(configs) or len(trunk_shapes) != 1:
+            expected = "configs of the agent two_stage, one per problem or mode, with the same width and n_queries"
             raise ConfigError("generalist", "agent_params.configs", list(self.configs), expected)
 
         if any(config.init or config.agent_params.network or config.agent_params.network_kwargs for config in configs):
             expected = "configs without `init`, `network` and `network_kwargs`: the trunk is the built-in network"
             raise ConfigError("generalist", "agent_params.configs", list(self.configs), expected)
-        return by_problem
+        return by_adapter
+
+
+def _adapter_name(config: RunConfig, first_of_problem: RunConfig | None) -> str:
+    """Return the problem's name, followed by the interface parameters that differ from those of its first config."""
+    if first_of_problem is None:
+        return config.problem
+
+    problem = config.make_problem()
+    first_problem = first_of_problem.make_problem()
+    names = [name for name in problem.interface_params if getattr(problem, name) != getattr(first_problem, name)]
+    return ".".join([config.problem, *(str(getattr(problem, name)) for name in names)])
 
 
 class GeneralistAgent(Trainable):
@@ -92,7 +110,11 @@ class GeneralistAgent(Trainable):
         set_random_seed(config.seed)
         self.networks = {name: self._build_network(name) for name in self.configs}
 
-        if Widths.of(problem.sizes) != self.network.widths:
+        widths = Widths.of(problem.sizes)
+        adapters = [name for name, member in self.configs.items() if member.problem == config.problem]
+        self.adapter = next((name for name in adapters if self.networks[name].widths == widths), config.problem)
+
+        if widths != self.network.widths:
             training_params = ", ".join(format_assignments(self.configs[config.problem].params))
             expected = describe_problem_shapes(self.problems[config.problem])
             advice = f"It was trained with {training_params}."
@@ -101,7 +123,7 @@ class GeneralistAgent(Trainable):
     @property
     def network(self) -> TwoStageNetwork:
         """The trunk with the adapter of the config's problem."""
-        return self.networks[self.config.problem]
+        return self.networks[self.adapter]
 
     def _build_network(self, problem: str) -> TwoStageNetwork:
         """Return a network for the problem that shares all weights outside its adapter with the others."""
@@ -124,8 +146,8 @@ class GeneralistAgent(Trainable):
             if value != getattr(TrainConfig, name):
                 raise ConfigError(config.name, f"train.{name}", value, f'it as agent_params.set = ["train.{name}=..."]')
 
-        if config.make_problem() != self.problems[config.problem]:
-            expected = f"those of its config in agent_params.configs: {dict(self.configs[config.problem].params)}"
+        if config.make_problem() != self.problems[self.adapter]:
+            expected = f"those of its config in agent_params.configs: {dict(self.configs[self.adapter].params)}"
             raise ConfigError(config.name, "params", dict(config.params), expected)
 
         return {
@@ -176,7 +198,7 @@ class GeneralistAgent(Trainable):
     def _validate(self, problem: str) -> float:
         validation = Validation(self.problems[problem], self.configs[problem].train.n_eval_episodes)
         metrics = validation(self.members[problem].policy())
-        if problem != self.config.problem:  # the training loop logs the main problem
+        if problem != self.adapter:  # the training loop logs the main problem
             self.logger.record(f"eval/{problem}/{OBJECTIVE}", metrics[OBJECTIVE])
         return validation_score(metrics)
 
