@@ -102,17 +102,7 @@ def export_command(
     input: TraceName,
     devices: Annotated[str, typer.Option(help="Comma-separated, fastest first, such as H,M or H,M,L_SSD.")] = "H,M",
     fast: Fast = None,
-    idle_time: Annotated[
-        bool,
-        typer.Option(
-            "--idle-time",
-            help="Replay the trace by its clock, with moves in the background, so that `idle_migration` takes part.",
-        ),
-    ] = False,
-    wear_price: Annotated[
-        float | None,
-        typer.Option(help="Cost of writing to the fastest device, in µs per KiB (default: 2 with --idle-time, or 0)."),
-    ] = None,
+    wear_price: Annotated[float, typer.Option(help="Cost of writing to the fastest device, in µs per KiB.")] = 0.0,
     out: Annotated[Path, typer.Option(help="Folder for NAME.h.")] = Path("out/export"),
     name: Annotated[
         str, typer.Option(help="File name, and prefix of every name in the C header; a C identifier.")
@@ -124,7 +114,7 @@ def export_command(
     skip_bad: SkipBad = False,
     sort: Sort = False,
 ) -> None:
-    """Write the best policy for a trace as a C header: admission, frequency or idle_migration.
+    """Write the best policy for a trace as a C header: admission or frequency.
 
     Each is compiled, and the trace is replayed through it. The first half chooses, and the second half is reported.
     """
@@ -133,8 +123,7 @@ def export_command(
     from allocenv.problems.storage.simulator.system import parse_capacities
     from allocenv.tools.storage.export.exporter import run_export
 
-    mode = "migration" if idle_time else "admission"
-    problem = Storage(mode=mode, devices=devices, shares=parse_capacities(fast), wear_price=wear_price)
+    problem = Storage(devices=devices, shares=parse_capacities(fast), wear_price=wear_price)
     result = _read_trace(TraceOptions(input, format, limit, skip_bad, sort, columns))
     run_export(problem, result.trace, out, name, force)
 

@@ -4,7 +4,6 @@ import re
 import textwrap
 from importlib.resources import files
 
-from allocenv.problems.storage.simulator import idle
 from allocenv.problems.storage.simulator.admission import MAX_RUN_PAGES
 from allocenv.problems.storage.simulator.devices import MEAN_SQRT_DISTANCE, READ, WRITE
 from allocenv.problems.storage.simulator.system import Rules
@@ -13,8 +12,7 @@ from allocenv.utils.errors import UserError
 
 SOURCES = files("allocenv.tools.storage.export") / "c"
 PREFIX = "tier"  # of every name in the sources
-IDLE_POLICY = "idle_migration"
-POLICIES = ("admission", "frequency", IDLE_POLICY)
+POLICIES = ("admission", "frequency")
 
 C_IDENTIFIER = re.compile(r"[A-Za-z][A-Za-z0-9_]{0,30}")
 LOCAL_INCLUDE = re.compile(r'#include "(\w+\.h)"\n')
@@ -76,20 +74,7 @@ def _constants(policy: str, rules: Rules) -> dict[str, str]:
             "MAX_RUN_PAGES": f"{MAX_RUN_PAGES} /* that one I/O evicts */",
         }
 
-    if policy == "admission":
-        return _device_constants(rules) | {"MAX_RUN_PAGES": f"{MAX_RUN_PAGES} /* that one I/O evicts */"}
-
-    reserve, read_ahead, min_read_uses, wear_weight = idle.TUNED_SETTINGS
-    return _device_constants(rules) | {
-        "WEAR_WEIGHT_PERCENT": f"{round(100 * wear_weight)} /* of its wear that a write must save */",
-        "MIN_READ_USES": f"{min_read_uses} /* from which a read is admitted */",
-        "SEQUENTIAL_WINDOW": f"{idle.SEQUENTIAL_WINDOW} /* requests */",
-        "READ_AHEAD_MARGIN": f"{read_ahead} /* pages */",
-        "MAX_READ_AHEAD_PAGES": f"{idle.MAX_READ_AHEAD_PAGES}",
-        "RESERVE_PERCENT": f"{round(100 * reserve)} /* of the fast device that demotion keeps free */",
-        "IDLE_NS": f"{round(1000 * idle.IDLE_US)} /* before demotion begins */",
-        "MAX_DEMOTION_PAGES": f"{idle.MAX_DEMOTION_PAGES} /* in one I/O */",
-    }
+    return _device_constants(rules) | {"MAX_RUN_PAGES": f"{MAX_RUN_PAGES} /* that one I/O evicts */"}
 
 
 def _device_constants(rules: Rules) -> dict[str, str]:

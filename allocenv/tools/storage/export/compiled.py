@@ -18,22 +18,20 @@ import numpy as np
 from allocenv.core import Array, LongArray
 from allocenv.core.resource_state import touch_last
 from allocenv.jit import kernel, merged
-from allocenv.problems.storage.simulator.device_io import copy_run
-from allocenv.problems.storage.simulator.idle import IDLE_US, count_elsewhere, idle_from, next_arrival
+from allocenv.problems.storage.simulator.idle import count_elsewhere
 from allocenv.problems.storage.simulator.model import STAY, serve_on_tiers
-from allocenv.problems.storage.simulator.moves import relocate
 from allocenv.problems.storage.simulator.simulation import Simulation
 from allocenv.problems.storage.simulator.state import State
 from allocenv.problems.storage.simulator.system import Rules, System
 from allocenv.problems.storage.simulator.trace import Requests, Trace
-from allocenv.tools.storage.export.c_header import IDLE_POLICY, PREFIX, SOURCES, render_header
+from allocenv.tools.storage.export.c_header import PREFIX, SOURCES, render_header
 from allocenv.utils.errors import UserError, one_line
 
 COMPILER_FLAGS = ("-std=c99", "-O2", "-Wall", "-Wextra", "-pedantic", "-shared", "-fPIC")
 
 # As in `c/pages.h` and `c/driver.c`
-TIER_STAY, TIER_FAST, TIER_SLOW = range(3)
-MOVE_FIRST, MOVE_COUNT, MOVE_TARGET = range(3)
+TIER_STAY, TIER_FAST = range(2)
+RUN_FIRST, RUN_COUNT = range(2)
 
 _INT = ctypes.c_int64
 _POINTER = ctypes.c_void_p
@@ -41,9 +39,9 @@ _SIGNATURES = {
     "fixed_bytes": (_INT, []),
     "page_bytes": (_INT, []),
     "start": (None, [_POINTER, _INT, _INT, _POINTER]),
-    "place": (_INT, [_INT] * 5),
-    "next_move": (_INT, [_INT]),
-    "decide_all": (None, [_INT] + [_POINTER] * 4),
+    "place": (_INT, [_INT] * 3),
+    "next_eviction": (_INT, []),
+    "decide_all": (None, [_INT] + [_POINTER] * 3),
 }
 
 
@@ -52,7 +50,7 @@ class Volume(NamedTuple):
 
     number_of_page: LongArray  # [M]
     page_of_number: LongArray  # [the highest number + 1]
-    move: LongArray  # [3]  the last move that the header has asked for
+    eviction: LongArray  # [2]  the last eviction that the header has asked for
 
 
 class CompiledHeader:
@@ -69,7 +67,6 @@ class CompiledHeader:
     tiers_only = True
 
     def __init__(self, policy: str, trace: Trace, system: System) -> None:
-        self.moves_in_idle_time = policy == IDLE_POLICY
         self._trace = trace
         self._rules = system.rules(trace)
         self._library = _compile(render_header(policy, self._rules))
@@ -81,7 +78,7 @@ class CompiledHeader:
         pages = np.zeros(numbers[-1] + 1, np.int64)
         pages[numbers] = np.arange(trace.n_pages)
 
-        self._volume = Volume(numbers, pages, move=np.zeros(3, np.int64))
+        self._volume = Volume(numbers, pages, eviction=np.zeros(2, np.int64))
         self._entries = np.zeros(len(pages) * self.page_bytes, np.uint8)
         self.restart()
 
@@ -89,7 +86,7 @@ class CompiledHeader:
         """Forget all requests."""
         n_entries = len(self._volume.page_of_number)
         capacity = int(self._rules.capacity[0])
-        self._library.start(self._entries.ctypes.data, n_entries, capacity, self._volume.move.ctypes.data)
+        self._library.start(self._entries.ctypes.data, n_entries, capacity, self._volume.eviction.ctypes.data)
 
     def __call__(self, simulation: Simulation, n_requests: int) -> None:
         _replay(
@@ -99,16 +96,14 @@ class CompiledHeader:
             0,
             self._volume,
             self._library.place,
-            self._library.next_move,
-            self.moves_in_idle_time,
+            self._library.next_eviction,
             simulation.next_latencies(n_requests),
         )
 
     def time_per_request_ns(self) -> float:
         """Return the mean CPU time to decide on a request of the trace and on its moves. The header then restarts."""
         requests = self._trace.requests
-        idle_ns = np.diff(requests.time, append=requests.time[-1])
-        columns = (self._volume.number_of_page[requests.first_page], requests.n_pages, requests.is_write, idle_ns)
+        columns = (self._volume.number_of_page[requests.first_page], requests.n_pages, requests.is_write)
         arrays = [np.ascontiguousarray(column, np.int64) for column in columns]
 
         self.restart()
@@ -152,71 +147,43 @@ def _replay(
     state: State,
     row: int,
     volume: Volume,
-    place: Callable[[int, int, int, int, int], int],
-    next_move: Callable[[int], int],
-    moves_in_idle_time: bool,
+    place: Callable[[int, int, int], int],
+    next_eviction: Callable[[], int],
     latencies: Array,
 ) -> None:
-    """Serve the next requests as the C functions `place` and `next_move` say."""
+    """Serve the next requests as the C functions `place` and `next_eviction` say."""
     for i in range(latencies.size):
         request = state.next_request[row]
         first_page = requests.first_page[request]
         n_pages = requests.n_pages[request]
 
-        arrival = next_arrival(requests, rules, state, row) if rules.open_loop else state.finish_time[row]
-        fast_wait_ns = int(1000 * max(state.free_at[row, 0] - arrival, 0.0))
-        slow_wait_ns = int(1000 * max(state.free_at[row, 1] - arrival, 0.0))
-        choice = place(
-            volume.number_of_page[first_page], n_pages, requests.is_write[request], fast_wait_ns, slow_wait_ns
-        )
-
         target = STAY
         n_extra_evictions = 0
-        if choice == TIER_SLOW:
-            target = 1
-        elif choice == TIER_FAST:
+        if place(volume.number_of_page[first_page], n_pages, requests.is_write[request]) == TIER_FAST:
             target = 0
-            if not moves_in_idle_time:
-                n_extra_evictions = _line_up_victims(rules, state, row, volume, next_move, first_page, n_pages)
+            n_extra_evictions = _line_up_victims(rules, state, row, volume, next_eviction, first_page, n_pages)
 
         latencies[i] = serve_on_tiers(requests, rules, state, row, target, n_extra_evictions)
-        if moves_in_idle_time:
-            _move_while_idle(requests, rules, state, row, volume, next_move)
 
 
 @merged
 def _line_up_victims(
-    rules: Rules, state: State, row: int, volume: Volume, next_move: Callable[[int], int], first_page: int, n_pages: int
+    rules: Rules,
+    state: State,
+    row: int,
+    volume: Volume,
+    next_eviction: Callable[[], int],
+    first_page: int,
+    n_pages: int,
 ) -> int:
     """Put the header's victims at the end of the LRU list. Return the number of slots that stay free after them."""
     n_evicted = 0
-    while next_move(0):
-        first_victim = volume.page_of_number[volume.move[MOVE_FIRST]]
-        for page in range(first_victim + volume.move[MOVE_COUNT] - 1, first_victim - 1, -1):
+    while next_eviction():
+        first_victim = volume.page_of_number[volume.eviction[RUN_FIRST]]
+        for page in range(first_victim + volume.eviction[RUN_COUNT] - 1, first_victim - 1, -1):
             touch_last(state.alloc, row, page)
-        n_evicted += volume.move[MOVE_COUNT]
+        n_evicted += volume.eviction[RUN_COUNT]
 
     n_free = rules.capacity[0] - state.alloc.used[row, 0, 0]
     n_missing = count_elsewhere(state.alloc.bin_of, row, first_page, n_pages, 0)
     return int(n_free + n_evicted - n_missing) if n_evicted > 0 else 0
-
-
-@merged
-def _move_while_idle(
-    requests: Requests, rules: Rules, state: State, row: int, volume: Volume, next_move: Callable[[int], int]
-) -> None:
-    """Carry out the header's moves until the next request arrives. It is asked at once, and again after IDLE_US."""
-    arrival = next_arrival(requests, rules, state, row)
-
-    for idle_us in (0.0, IDLE_US):
-        start = idle_from(state, row) + idle_us
-        while start < arrival and next_move(int(1000 * idle_us)):
-            first_page = volume.page_of_number[volume.move[MOVE_FIRST]]
-            n_pages = volume.move[MOVE_COUNT]
-            dest = 0 if volume.move[MOVE_TARGET] == TIER_FAST else 1
-
-            copy_run(requests, rules, state, row, 1 - dest, dest, first_page, n_pages, start)
-            for page in range(first_page, first_page + n_pages):
-                relocate(state, row, page, page, 1, dest, state.next_request[row])
-            state.pages_written[row, dest] += n_pages
-            start = max(start, idle_from(state, row))

@@ -9,11 +9,10 @@ from typing import NamedTuple
 
 from allocenv.problems.storage.instances.sets import Window, replay_of
 from allocenv.problems.storage.problem import Storage
-from allocenv.problems.storage.simulator.idle import with_room_to_read_ahead
 from allocenv.problems.storage.simulator.trace import Trace
 from allocenv.problems.storage.solvers import registry
 from allocenv.problems.storage.solvers.replay import ReplayerFactory, ReplayPolicy
-from allocenv.tools.storage.export.c_header import IDLE_POLICY, POLICIES, render_header, validate_name
+from allocenv.tools.storage.export.c_header import POLICIES, render_header, validate_name
 from allocenv.tools.storage.export.compiled import CompiledHeader
 from allocenv.utils.console import progress_bar, report_console, summary_table
 from allocenv.utils.errors import UserError
@@ -40,30 +39,20 @@ class Export(NamedTuple):
 
 
 def choose_header(problem: Storage, trace: Trace) -> Export:
-    """Compile each policy that suits the problem's system, choose one on the first half, and measure it on the second.
+    """Compile each policy, choose one on the first half, and measure it on the second.
 
     Raises:
-        UserError: the trace is too short, an open loop has no clock or more than two devices, or compiling fails.
+        UserError: the trace is too short, or compiling fails.
     """
-    system = problem.system
     replay = replay_of(trace)
-    candidates = [policy for policy in POLICIES if policy != IDLE_POLICY]
-
-    if system.loop == "open":
-        if len(system.devices) > 2:
-            raise UserError(f"--idle-time: expected 2 devices, got {len(system.devices)}. A header manages only one.")
-        system.rules(trace)
-        candidates.append(IDLE_POLICY)
-        replay = replay_of(with_room_to_read_ahead(trace))
-
-    headers = {policy: CompiledHeader(policy, replay.trace, system) for policy in candidates}
+    headers = {policy: CompiledHeader(policy, trace, problem.system) for policy in POLICIES}
 
     def measure(name: str, window: Window) -> dict[str, float]:
         make = _restarted(headers[name]) if name in headers else registry.POLICIES[name].make
         return ReplayPolicy(make).simulate(problem, window).metrics
 
-    first_half = Window(replay.trace, 0, replay.measure_from, is_replay=True)
-    costs_us = {policy: measure(policy, first_half)["cost_us"] for policy in candidates}
+    first_half = Window(trace, 0, replay.measure_from, is_replay=True)
+    costs_us = {policy: measure(policy, first_half)["cost_us"] for policy in POLICIES}
     best = min(costs_us, key=lambda policy: costs_us[policy])
 
     return Export(

@@ -9,14 +9,12 @@ import pytest
 from allocenv.problems.storage.instances.sources import find_trace
 from allocenv.problems.storage.problem import Storage
 from allocenv.problems.storage.readers.write import write_trace
-from allocenv.problems.storage.simulator.idle import with_room_to_read_ahead
-from allocenv.problems.storage.simulator.simulation import Simulation, measure_second_half
+from allocenv.problems.storage.simulator.simulation import measure_second_half
 from allocenv.problems.storage.solvers import registry
-from allocenv.problems.storage.solvers.idle_migration import IdleMigration
 from allocenv.tools.storage.export.c_header import POLICIES, render_header
 from allocenv.tools.storage.export.compiled import CompiledHeader
 from allocenv.tools.storage.export.exporter import choose_header
-from tests.support.storage_traces import random_trace, trace_of
+from tests.support.storage_traces import trace_of
 
 pytestmark = pytest.mark.skipif(shutil.which("cc") is None, reason="needs a C compiler")
 
@@ -45,23 +43,12 @@ def test_integer_arithmetic_comes_close_to_the_simulated_policy(policy, devices)
     assert compiled.mean == pytest.approx(simulated.mean, rel=0.05)
 
 
-def test_the_idle_header_gives_the_latencies_of_the_rule():
-    trace = with_room_to_read_ahead(random_trace(2000, np.random.default_rng(0), n_addresses=3000))
-    system = Storage(mode="migration", devices="H,L_SSD").system
-
-    compiled = Simulation(trace, system)
-    simulated = Simulation(trace, system)
-    compiled.run(CompiledHeader("idle_migration", trace, system))
-    simulated.run(IdleMigration())
-
-    assert compiled.summary().mean == pytest.approx(simulated.summary().mean, rel=0.005)
-    assert compiled.summary().promoted == pytest.approx(simulated.summary().promoted, rel=0.005)
-
-
 def test_the_first_half_chooses_the_policy():
-    export = choose_header(Storage(mode="migration"), trace_of(np.arange(3000), time_us=5000 * np.arange(3000)))
-    assert export.policy == "idle_migration"  # only read-ahead helps a scan
-    assert export.first_half_costs_us.keys() == set(POLICIES)
+    export = choose_header(Storage(), find_trace("usr_0"))
+    costs_us = export.first_half_costs_us
+
+    assert costs_us.keys() == set(POLICIES)
+    assert costs_us[export.policy] < max(costs_us.values())
     assert export.beats_slow_only
 
 
@@ -90,7 +77,6 @@ def test_a_header_that_gains_nothing_is_withheld(cli, tmp_path):
 
 def test_bad_input_is_one_line(fails, monkeypatch):
     assert "begins with a letter" in fails("export", "storage", "--input", "usr_0", "--name", "1st")
-    assert "expected 2 devices" in fails("export", "storage", "--input", "usr_0", "--idle-time", "--devices", "H,M,L")
 
     monkeypatch.setenv("CC", "no-such-compiler")
     assert "Expected a C compiler" in fails("export", "storage", "--input", "usr_0")

@@ -5,8 +5,7 @@
 
 enum tier_target {
     TIER_STAY, /* serve every page where it is */
-    TIER_FAST, /* write to the fast device; after a read, copy the pages there */
-    TIER_SLOW  /* write to the slow device, and drop any copy on the fast one */
+    TIER_FAST  /* write to the fast device; after a read, copy the pages there */
 };
 
 /* Consecutive pages of the volume. */
@@ -18,8 +17,6 @@ struct tier_run {
 struct tier_request {
     struct tier_run pages;
     bool is_write;
-    uint64_t fast_wait_ns; /* the work queued on each device; 0 if unknown */
-    uint64_t slow_wait_ns;
 };
 
 struct tier_page {
@@ -126,9 +123,7 @@ static inline void tier_record_use(struct tier *tier, struct tier_run run, enum 
     for (uint32_t page = run.first; page < run.first + run.count; page++) {
         tier->pages[page].last_use = tier->now;
 
-        if (target == TIER_SLOW)
-            tier_unlist(tier, page);
-        else if (target == TIER_FAST || tier_is_fast(tier, page))
+        if (target == TIER_FAST || tier_is_fast(tier, page))
             tier_make_newest(tier, page);
     }
 }
