@@ -16,13 +16,7 @@ from allocenv.problems.storage.solvers.belady import tuned_belady
 from allocenv.problems.storage.solvers.cde import tuned_cde
 from allocenv.problems.storage.solvers.frequency import FrequencyReplayer
 from allocenv.problems.storage.solvers.harmonia import Harmonia
-from allocenv.problems.storage.solvers.heuristics import (
-    ADMIT_5_PERCENT,
-    ADMIT_ALL,
-    FixedTarget,
-    SelectiveLru,
-    lru_tuned_on_first_half,
-)
+from allocenv.problems.storage.solvers.heuristics import FixedTarget, Lru
 from allocenv.problems.storage.solvers.idle_migration import IdleMigration, joint_policy, migration_policy
 from allocenv.problems.storage.solvers.replay import ReplayPolicy
 from allocenv.problems.storage.solvers.s3_fifo import S3Fifo
@@ -37,11 +31,11 @@ POLICIES = {
         description="every page stays on the slowest device",
     ),
     "lru": MethodSpec(
-        make=lambda trace, system, seed: SelectiveLru(ADMIT_ALL),
+        make=lambda trace, system, seed: Lru(),
         description="admits every request, and evicts the least recently used pages",
     ),
     "lru_p05": MethodSpec(
-        make=lambda trace, system, seed: SelectiveLru(ADMIT_5_PERCENT),
+        make=lambda trace, system, seed: Lru(probability=0.05),
         description="LRU that admits 5 % of the requests at random",
     ),
     "s3fifo": MethodSpec(
@@ -51,11 +45,6 @@ POLICIES = {
     "frequency": MethodSpec(
         make=lambda trace, system, seed: FrequencyReplayer(trace),
         description="admits pages that are used more often than the one they would evict, as TinyLFU does",
-    ),
-    "tuned_lru": MethodSpec(
-        make=lru_tuned_on_first_half,
-        description="selective LRU, tuned on the first half",
-        trained_before=True,
     ),
     "cde": MethodSpec(
         make=lambda trace, system, seed: tuned_cde(trace, system),
