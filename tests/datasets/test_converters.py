@@ -30,6 +30,16 @@ def test_a_vscsi_trace_begins_at_0():
     )
 
 
+def test_an_hpl_trace_counts_blocks_of_256_bytes_and_has_its_disks_in_a_row():
+    def record(seconds, size, block, disk, flags):
+        return struct.pack(">14I", 56, 0x40001, seconds, 5, 0, 0, size, block, disk << 8, 0, 0, flags, 0, 0)
+
+    packed = b"version = 1.3;\f" + record(7, 4096, 32, 0, 27) + record(8, 1024, 2, 1, 26)
+    table = only_text(storage.hpl_trace({"x": packed}))
+
+    assert table == "ts_us,op,offset_sector,size_bytes\n0,R,16,4096\n1000000,W,2097153,1024\n"
+
+
 def test_in_disksim_traces_1_is_a_read():
     table = only_text(storage.disksim_trace({"x": b"10 0 303567 7 0\n20 1 55590 6 1\n"}))
 
