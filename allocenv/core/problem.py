@@ -189,14 +189,6 @@ class Problem(Immutable, ABC, Generic[StateT, InstanceT]):
         return self.may_stop and self.slots_persist
 
     @property
-    def agent_names(self) -> tuple[str, str] | None:
-        """The two agents of the PettingZoo environment: one chooses the bin, and one the variant. None without them.
-
-        The problem must have a single slot, and every legal bin must go with every legal variant.
-        """
-        return None
-
-    @property
     def feature_names(self) -> FeatureNames:
         """The meaning of each feature, for the environment's reference page."""
         raise self._not_defined("feature_names", "a reference page")

@@ -44,7 +44,7 @@ REGISTRY = {
         spec_path="allocenv.problems.storage.spec:SPEC",
         env_name="HybridStorage-v1",
         config="storage/ppo",
-        forms={"StorageMigration-v1": {"mode": "migration"}, "StorageJoint-v1": {"mode": "joint"}},
+        forms={"StorageMigration-v2": {"mode": "migration"}},
     ),
     "task": BuiltInProblem(
         class_path="allocenv.problems.task.problem:Task",

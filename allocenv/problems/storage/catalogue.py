@@ -12,11 +12,9 @@ def _describe_device(device: Device) -> str:
 
 CATALOGUE = {
     "Further environments": {
-        "allocenv/StorageMigration-v1": "mode `migration`: choose the settings of migration in idle time",
-        "allocenv/StorageJoint-v1": "mode `joint`: place each request, and use the idle time after it",
+        "allocenv/StorageMigration-v2": "mode `migration`: choose the extents to promote while the devices are idle",
         "allocenv.wrappers.multi_agent.MultiAgentEnv": (
-            'PettingZoo, MultiAgentEnv("storage", mode="joint"): one agent places requests, and another uses '
-            "the idle time; its docstring has an example"
+            "PettingZoo: one agent places requests, and another prefetches, in turn; its docstring has an example"
         ),
     },
     "Policies of `allocenv evaluate storage`": {name: policy.description for name, policy in POLICIES.items()},

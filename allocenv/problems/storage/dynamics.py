@@ -1,10 +1,10 @@
-"""What the steps of all modes have in common: checking the action, measuring each request, and ending the episode."""
+"""What the steps of both modes have in common: checking the action, measuring each request, and ending the episode."""
 
 import numpy as np
 
 from allocenv.core import BoolArray, IntArray, Outcome
 from allocenv.jit import inlined, kernel
-from allocenv.problems.storage.episode import REQUEST_SLOT, Episode, EpisodeParams, Progress
+from allocenv.problems.storage.episode import Episode, EpisodeParams, Progress
 from allocenv.problems.storage.instances.sets import Window
 from allocenv.problems.storage.reward import illegal_reward
 from allocenv.problems.storage.simulator.guard import UNGUARDED, Guard
@@ -23,12 +23,13 @@ def open_window(
     window: Window,
     is_guarded: bool,
 ) -> None:
-    """Begin an episode on a window, whose first request is the row's next one. Pages stay where they are."""
+    """Begin an episode on a window, which the row has not yet entered. Pages stay where they are."""
     progress = episode.progress
     reset_clocks(episode.model, row)
 
     progress.begin[row] = window.begin
     progress.end[row] = window.end
+    progress.horizon[row] = window.horizon
     progress.measure_from[row] = window.measure_from
     progress.start_time[row] = requests.time[window.begin] * rules.us_per_tick if rules.open_loop else 0.0
     for totals in (progress.latency_before, progress.written_before, progress.segment_latency, progress.latency_counts):
@@ -58,8 +59,9 @@ def begin_step(
         return False
 
     progress.steps_left[row] -= 1
-    slot, placement = actions[row, 0], actions[row, 1]
-    if slot == REQUEST_SLOT and 0 <= placement < legal.shape[1] and legal[row, placement]:
+    slot = actions[row, 0]
+    device = actions[row, 1]
+    if 0 <= slot < legal.shape[1] and 0 <= device < legal.shape[2] and legal[row, slot, device]:
         return True
 
     out.rewards[row] = illegal_reward(params, state, row)

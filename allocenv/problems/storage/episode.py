@@ -1,6 +1,6 @@
 """The state and the parameters of the environment's episodes. An episode serves one window of a trace.
 
-Axes: B rows, D devices, N bins, L placements, and T requests of the trace.
+Axes: B rows, S slots, D devices, and T requests of the trace.
 """
 
 from typing import Annotated, NamedTuple
@@ -8,26 +8,28 @@ from typing import Annotated, NamedTuple
 import numpy as np
 
 from allocenv.core import Array, BoolArray, FloatArray, IntArray, LongArray
-from allocenv.problems.storage.activity import Activity
 from allocenv.problems.storage.simulator.devices import idle_latency_us
 from allocenv.problems.storage.simulator.guard import Guard
+from allocenv.problems.storage.simulator.heat import Prices
+from allocenv.problems.storage.simulator.prefetch import Candidates
 from allocenv.problems.storage.simulator.reuse import ReuseCounts
 from allocenv.problems.storage.simulator.state import State
 from allocenv.problems.storage.simulator.system import Rules
 from allocenv.problems.storage.simulator.trace import Requests
 
-REQUEST_SLOT = 0  # the only slot
+REQUEST_SLOT = 0  # the only slot of mode `admission`
+
+# The values of `Progress.target` that are neither a device nor `model.STAY`
+BY_HEAT = -2  # the rule `heat` places all requests
+AWAITED = -3  # a placement agent has yet to choose
 
 
 class EpisodeParams(NamedTuple):
     """The environment's parameters for one trace, for kernels."""
 
-    stride: int  # the number of requests in a step of mode `migration`
-    reserve: float  # see `idle.IdleSettings`
     slow_read_us: float  # a random read of one page on the slowest device: the unit of time in rewards and features
     slow_only_us: Array  # [T]  the latency of each request if the slowest device served them all, without queueing
     fast_only_us: Array  # [T]  the same for a fastest device of unlimited capacity
-    next_use: LongArray  # [T]  from `admission.next_uses`; empty unless the reward is `hindsight`
 
 
 class Progress(NamedTuple):
@@ -37,9 +39,9 @@ class Progress(NamedTuple):
     reward: Annotated[LongArray, "B"]  # an index into `reward.REWARDS`
     begin: Annotated[LongArray, "B"]  # the window's first request
     end: Annotated[LongArray, "B"]  # one past its last request
+    horizon: Annotated[LongArray, "B"]  # one past the last request that the reward of a prefetch may look at
     steps_left: Annotated[LongArray, "B"]  # 0 once the episode has ended
-    rule_cost: Annotated[Array, "B STEPS"]  # for the reward `relative`: each step's cost under `idle_migration`
-    mean_rule_cost: Annotated[Array, "B"]
+    target: Annotated[LongArray, "B"]  # in mode `migration`, the device for the next request; see `two_agents.py`
 
     # The measured part of the window
     measure_from: Annotated[LongArray, "B"]  # its first request
@@ -55,13 +57,13 @@ class Progress(NamedTuple):
 class ObservationBuffers(NamedTuple):
     """The agent's observation, rewritten by every step. The first five fields match `Observation`."""
 
-    slots: Annotated[FloatArray, "B 1 F"]
-    bins: Annotated[FloatArray, "B N G"]
+    slots: Annotated[FloatArray, "B S F"]
+    bins: Annotated[FloatArray, "B D G"]
     context: Annotated[FloatArray, "B H"]
-    slot_mask: Annotated[BoolArray, "B 1"]
-    slot_bin: Annotated[IntArray, "B 1"]
-    legal: Annotated[BoolArray, "B L"]  # the placement mask
-    placements: Annotated[FloatArray, "B L P"]  # the placement features
+    slot_mask: Annotated[BoolArray, "B S"]
+    slot_bin: Annotated[IntArray, "B S"]
+    legal: Annotated[BoolArray, "B S D"]  # the placement mask of each slot
+    placements: Annotated[FloatArray, "B S D P"]  # its placement features
 
 
 class Episode(NamedTuple):
@@ -71,8 +73,9 @@ class Episode(NamedTuple):
     progress: Progress
     obs: ObservationBuffers
     guard: Guard
-    reuse: ReuseCounts  # not used in mode `migration`
-    activity: Activity  # not used in mode `admission`
+    reuse: ReuseCounts  # for mode `admission`
+    prices: Prices  # for mode `migration`
+    candidates: Candidates  # for mode `migration`
 
 
 def slow_only_latency_us(requests: Requests, rules: Rules) -> Array:

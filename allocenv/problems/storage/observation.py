@@ -1,4 +1,4 @@
-"""The features that several modes share: those of the devices and of the next request's history.
+"""The features that both modes share: those of the devices, and the scales of the others.
 
 Each mode's own features are in its module in `modes/`. All features are between -1 and 1.
 """

@@ -1,7 +1,6 @@
 """Hybrid storage as a `Problem`: its parameters, and the methods that connect the other modules."""
 
 import itertools
-import math
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
@@ -14,10 +13,8 @@ from allocenv.core.arrays import allocate_arrays, named_arrays
 from allocenv.core.instance_sets import TEST, VALIDATION, unknown_set
 from allocenv.core.types import Array
 from allocenv.jit import direct
-from allocenv.problems.storage.activity import allocate_activity
 from allocenv.problems.storage.dynamics import open_window
 from allocenv.problems.storage.episode import (
-    REQUEST_SLOT,
     Episode,
     EpisodeParams,
     ObservationBuffers,
@@ -35,17 +32,17 @@ from allocenv.problems.storage.instances.sets import (
     windows_overlap,
     with_other_future,
 )
-from allocenv.problems.storage.instances.sources import TraceOptions
+from allocenv.problems.storage.instances.sources import REAL_TRACES, TraceOptions
 from allocenv.problems.storage.invariants import check_episode
-from allocenv.problems.storage.modes import admission, joint, migration
-from allocenv.problems.storage.modes.mode import StepKernel
+from allocenv.problems.storage.modes import admission, migration
+from allocenv.problems.storage.modes.mode import StepKernel, Tables
 from allocenv.problems.storage.render import render_figure, render_text
-from allocenv.problems.storage.reward import LATENCY, RELATIVE, REWARDS
-from allocenv.problems.storage.simulator.admission import next_uses
+from allocenv.problems.storage.reward import LATENCY, REWARDS
 from allocenv.problems.storage.simulator.devices import find_devices, idle_latency_us
 from allocenv.problems.storage.simulator.guard import UNGUARDED, allocate_guard
-from allocenv.problems.storage.simulator.idle import TUNED_SETTINGS, with_room_to_read_ahead
+from allocenv.problems.storage.simulator.heat import Prices
 from allocenv.problems.storage.simulator.metrics import N_LEVELS, N_SEGMENTS, measured_metrics
+from allocenv.problems.storage.simulator.prefetch import N_CANDIDATES, Candidates, with_room_to_prefetch
 from allocenv.problems.storage.simulator.reuse import allocate_reuse_counts, reset_reuse_counts
 from allocenv.problems.storage.simulator.state import empty_state, reset_state
 from allocenv.problems.storage.simulator.system import FREE, Rules, System, parse_capacities
@@ -55,22 +52,20 @@ from allocenv.utils.errors import UserError
 if TYPE_CHECKING:
     from matplotlib.figure import Figure
 
-MODES = {"admission": admission.MODE, "migration": migration.MODE, "joint": joint.MODE}
+MODES = {"admission": admission.MODE, "migration": migration.MODE}
 DEFAULT_TRACE = "prxy_1"
-PARAMETER_RANGES = {"episode": (1, 10**9), "stride": (1, 10**9), "warm": (0, 10**9), "reserve": (0, 1)}
-
-# The defaults of the parameters that depend on whether the mode uses idle time
-DEFAULTS = {"accounting": "charged", "loop": "closed", "wear_price": 0.0}
-IDLE_DEFAULTS = {"accounting": "background", "loop": "open", "wear_price": 2.0}
+PARAMETER_RANGES = {"episode": (1, 10**9), "warm": (0, 10**9)}
+MAX_INTERVAL_MS = 60_000
 
 
 class Setup(NamedTuple):
     """A trace on a system, with everything that is needed to step episodes on it."""
 
-    trace: Trace  # with room to read ahead, if the mode needs that
+    trace: Trace  # with room to prefetch, if the mode needs that
     system: System
     rules: Rules
     params: EpisodeParams
+    tables: Tables
 
 
 @dataclass(frozen=True)
@@ -80,23 +75,23 @@ class Storage(Problem[Episode, Window]):
     Action: in the default mode, `admission`, the device to which the next request's pages move. The last device
         leaves them where they are. An illegal action serves nothing, takes a step and is penalised.
 
-        In mode `migration` (`allocenv/StorageMigration-v1`), the action selects how much to read ahead and what to
-        admit during the next `stride` requests, while demotion in idle time keeps space free. In mode `joint`
-        (`allocenv/StorageJoint-v1`), it is a device for the next request and a use for the idle time after it.
+        In mode `migration` (`allocenv/StorageMigration-v2`), the agent acts while the devices are idle. It chooses an
+        extent that the last read suggests, and a faster device to promote it to. The last slot stops.
 
     Observation: the slot is the next request, and bins are the devices, fastest first. Expected uses and gains are
-        estimated online from the earlier requests. For the other modes, see `problem.feature_names`.
+        estimated online from the earlier requests. In mode `migration`, the slots are the candidate extents; see
+        `problem.feature_names`.
 
     Rewards: minus the latency and the price of the wear, or a reward that is easier to learn from: see the argument
         `reward`. All are defined in `reward.py`.
 
-    Start: a window of a trace. In mode `admission`, LRU has served the `warm` requests before it. Validation and
+    Start: a window of a trace. A rule has served the `warm` requests before it. Validation and
         evaluation instead replay a trace from its start, and measure the second half.
 
     End: truncated once all requests of the window are served.
 
     Args:
-        mode: `admission`, `migration` or `joint`; see `modes/`.
+        mode: `admission` or `migration`; see `modes/`.
         source: comma-separated trace files or names from `allocenv list storage`, a `Trace`, or a `WindowSource`.
             Training uses the first half of a trace, and the instance set `test` measures the second. Without a
             source, episodes use a synthetic trace like prxy_1, and `test` holds other synthetic traces.
@@ -105,21 +100,20 @@ class Storage(Problem[Episode, Window]):
         accounting: who waits for page moves: the request that causes them (`charged`), later requests (`background`),
             or none (`free`). The default is `charged` in mode `admission`, and `background` otherwise.
         loop: `closed` for one request at a time, or `open` for requests that arrive at their timestamps. The default
-            is `closed` in mode `admission`. The other modes need `open`.
+            is `closed` in mode `admission`. Mode `migration` needs `open`.
         wear_price: the cost of writing to the fastest device, in microseconds per KiB. The default is 0 in mode
             `admission`, and 2 otherwise.
         guard: whether replays stop an agent from being more than 2 % slower than the slowest device alone; see
             `guard.py`. Training windows are never guarded, so that an agent sees what its mistakes cost.
-        reserve: the fraction of each device but the last that demotion in idle time keeps free.
-        stride: the number of requests in a step of mode `migration`.
-        reward: `latency` is minus the cost that an action adds, in units of a random page read on the slowest device
-            (in mode `migration`, divided by `stride`). `hindsight`, for modes `admission` and `joint`, is what a
-            decision will gain on the later requests of the trace; each decision then stands alone (gamma 0).
-            `relative`, for mode `migration`, is what a step saves against the rule `idle_migration`.
+        reward: `latency` is minus the cost that an action adds, in units of a random page read on the slowest device.
+            `hindsight` is what a decision will gain on the later requests of the trace; each decision then stands
+            alone (gamma 0). The default is `latency` in mode `admission`, and `hindsight` otherwise.
         episode: the number of requests in a training window. A validation replay has up to ten times as many.
-        warm: in mode `admission`, the number of requests before the window that LRU serves first, in no time.
+        warm: the number of requests before the window that are served first: by LRU, or in mode `migration` by `heat`
+            without prefetching.
         other_slow_devices: devices that take the place of the last one in some training and validation episodes.
         max_requests: the number of requests to read from each trace; None for all.
+        assumed_interval_ms: the time between two requests of a trace that has no clock; None to leave it without one.
         format: the format of the trace files; None to detect it.
         columns: the columns of text files in any other format, such as `time:s,op,offset:512,size`.
         skip_bad: whether to skip invalid lines or records in the trace files.
@@ -146,13 +140,12 @@ class Storage(Problem[Episode, Window]):
     loop: str | None = None
     wear_price: float | None = None
     guard: bool = True
-    reserve: float = TUNED_SETTINGS.reserve
-    stride: int = 50
-    reward: str = "latency"
+    reward: str | None = None
     episode: int = 1000
     warm: int = 1000
     other_slow_devices: tuple[str, ...] = ()
     max_requests: int | None = None
+    assumed_interval_ms: float | None = None
     format: str | None = None
     columns: str | None = None
     skip_bad: bool = False
@@ -161,7 +154,7 @@ class Storage(Problem[Episode, Window]):
     def __post_init__(self) -> None:
         if self.mode not in MODES:
             raise UserError(f"Expected mode among {', '.join(MODES)}, got {self.mode!r}.")
-        if self.reward not in REWARDS:
+        if self.reward not in (*REWARDS, None):
             raise UserError(f"Expected reward among {', '.join(REWARDS)}, got {self.reward!r}.")
 
         for name, (low, high) in PARAMETER_RANGES.items():
@@ -170,25 +163,23 @@ class Storage(Problem[Episode, Window]):
                 raise UserError(f"Expected {name} from {low} to {high}, got {value}.")
         if self.max_requests is not None and self.max_requests < 1:
             raise UserError(f"Expected max_requests of at least 1, got {self.max_requests}.")
+        if self.assumed_interval_ms is not None and not 0 < self.assumed_interval_ms <= MAX_INTERVAL_MS:
+            expected = f"assumed_interval_ms above 0 and up to {MAX_INTERVAL_MS}"
+            raise UserError(f"Expected {expected}, got {self.assumed_interval_ms}.")
 
         # The defaults are stored, so that a copy in another mode keeps the same rules and the same objective.
-        for name, value in (IDLE_DEFAULTS if self.uses_idle_time else DEFAULTS).items():
+        for name, value in MODES[self.mode].defaults.items():
             if getattr(self, name) is None:
                 object.__setattr__(self, name, value)
 
         _ = self.systems  # validates the remaining parameters
-        if self.uses_idle_time and self.loop != "open":
+        if self.mode == "migration" and self.loop != "open":
             raise UserError(f"Expected loop=open for mode `{self.mode}`: in a closed loop, idle time is unknown.")
 
     @classmethod
     def on(cls, *windows: Window, **params: Any) -> "Storage":
         """Return a problem whose episodes start from these windows."""
         return cls(source=FixedWindows(windows), **params)
-
-    @property
-    def uses_idle_time(self) -> bool:
-        """Whether the mode migrates pages in idle time."""
-        return MODES[self.mode].uses_idle_time
 
     @cached_property
     def system(self) -> System:
@@ -217,7 +208,7 @@ class Storage(Problem[Episode, Window]):
         elif isinstance(self.source, str):
             groups = tuple(self._read(name.strip()) for name in self.source.split(","))
         elif isinstance(self.source, Trace):
-            groups = ((self.source,),)
+            groups = ((self._with_clock(self.source),),)
         else:
             return self.source
         return FirstHalves(groups, self.episode, self.warm, len(self.systems))
@@ -233,9 +224,9 @@ class Storage(Problem[Episode, Window]):
     def sizes(self) -> Sizes:
         features = self.feature_names
         return Sizes(
-            slots=1,
-            bins=1 if self.mode == "migration" else len(self.system.devices),
-            variants=MODES[self.mode].n_variants,
+            slots=MODES[self.mode].n_slots,
+            bins=len(self.system.devices),
+            variants=1,
             slot_features=len(features.slots),
             bin_features=len(features.bins),
             context=len(features.context),
@@ -244,7 +235,7 @@ class Storage(Problem[Episode, Window]):
 
     @cached_property
     def max_steps(self) -> int:
-        return self._steps_for(self.windows.max_length)
+        return MODES[self.mode].steps_per_request * self.windows.max_length
 
     @property
     def feature_names(self) -> FeatureNames:
@@ -252,13 +243,8 @@ class Storage(Problem[Episode, Window]):
 
     @property
     def noop_action(self) -> tuple[int, int]:
-        """The action that serves the next requests without admitting them or reading ahead."""
-        return REQUEST_SLOT, self.sizes.placements - 1
-
-    @property
-    def agent_names(self) -> tuple[str, str] | None:
-        """Harmonia's two agents, in mode `joint`."""
-        return ("placement", "migration") if self.mode == "joint" else None
+        """The action that leaves the next request in place, or stops prefetching."""
+        return self.sizes.slots - 1, self.sizes.placements - 1
 
     # Instances
 
@@ -298,32 +284,52 @@ class Storage(Problem[Episode, Window]):
         return self._allocate(n_rows, max(setup.trace.n_pages for setup in self.setups))
 
     def reset_row(self, state: Episode, row: int, instance: Window) -> None:
-        setup_index = self._setup_index(instance)
-        if instance.saved is not None:
+        if instance.saved is None:
+            self.begin_episode(state, row, instance)
+            self.advance_to_first_choice(state, row)
+        else:
             _load_row(state, row, instance.saved)
-            state.progress.setup_index[row] = setup_index
+            state.progress.setup_index[row] = self._setup_index(instance)
+
+    def begin_episode(self, state: Episode, row: int, window: Window) -> None:
+        """Do the first part of `reset_row`: put the row before the window, without an observation."""
+        progress = state.progress
+        progress.setup_index[row] = self._setup_index(window)
+        progress.reward[row] = LATENCY if window.is_replay else REWARDS.index(str(self.reward))
+
+        trace, _, rules, params, _ = self.setup_of(state, row)
+        reset_state(rules, state.model, row, window.begin - window.warm)
+        reset_reuse_counts(state.reuse, row)
+
+        if self.mode == "migration":
+            migration.reset(trace, state, row)
+        elif window.warm > 0:
+            free_rules = rules._replace(accounting=FREE, open_loop=False)
+            state.guard.period_end[row] = UNGUARDED
+            admission.warm_up(trace.requests, free_rules, state.model, state.guard, state.reuse, row, window.warm)
+
+        open_window(trace.requests, rules, params, state, row, window, is_guarded=self.guard and window.is_replay)
+        progress.steps_left[row] = MODES[self.mode].steps_per_request * len(window)
+
+    def advance_to_first_choice(self, state: Episode, row: int) -> None:
+        """Do the second part of `reset_row`: serve any requests before the agent's first choice, and observe."""
+        if self.mode == "admission":
+            trace, _, rules, params, _ = self.setup_of(state, row)
+            admission.observe(trace.requests, rules, params, state, row)
             return
 
-        progress = state.progress
-        progress.setup_index[row] = setup_index
-        progress.reward[row] = LATENCY if instance.is_replay else self._training_reward()
-        trace, _, rules, params = self.setups[setup_index]
-
-        if progress.reward[row] == RELATIVE:
-            self._begin_episode(state, row, instance)
-            rule_costs = progress.rule_cost[row, : progress.steps_left[row]]
-            migration.measure_rule(trace.requests, rules, params, state, row, rule_costs)
-            progress.mean_rule_cost[row] = rule_costs.mean()
-
-        self._begin_episode(state, row, instance)
-        MODES[self.mode].start(trace.requests, rules, params, state, row)
+        # Stopping does just that. It is not one of the agent's steps, so it cannot end the episode either.
+        steps_left = self.steps_left(state, row)
+        actions = np.tile(np.array(self.noop_action, np.int32), (row + 1, 1))
+        self.step(state, actions, Outcome.zeros(row + 1), row, row + 1)
+        state.progress.steps_left[row] = steps_left
 
     def step(self, state: Episode, actions: IntArray, out: Outcome, lo: int, hi: int) -> None:
         # One call steps consecutive rows with the same setup.
         for setup_index, group in itertools.groupby(range(lo, hi), key=state.progress.setup_index.item):
             rows = list(group)
-            trace, _, rules, params = self.setups[setup_index]
-            self._step_kernel(trace.requests, rules, params, state, actions, out, rows[0], rows[-1] + 1)
+            trace, _, rules, params, tables = self.setups[setup_index]
+            self._step_kernel(trace.requests, rules, params, tables, state, actions, out, rows[0], rows[-1] + 1)
 
     def steps_left(self, state: Episode, row: int) -> int:
         return int(state.progress.steps_left[row])
@@ -338,10 +344,11 @@ class Storage(Problem[Episode, Window]):
                 array[lo:hi] = stored_array[lo:hi]
 
     def placement_mask(self, state: Episode, slots: IntArray, out: BoolArray, lo: int, hi: int) -> None:
-        out[lo:hi] = state.obs.legal[lo:hi] & (slots[lo:hi, None] == REQUEST_SLOT)
+        exists = (slots[lo:hi] >= 0) & (slots[lo:hi] < self.sizes.slots)
+        out[lo:hi] = state.obs.legal[np.arange(lo, hi), slots[lo:hi] * exists] & exists[:, None]
 
     def placement_features(self, state: Episode, slots: IntArray, out: FloatArray, lo: int, hi: int) -> None:
-        out[lo:hi] = state.obs.placements[lo:hi]
+        out[lo:hi] = state.obs.placements[np.arange(lo, hi), slots[lo:hi] % self.sizes.slots]
 
     def check(self, state: Episode, row: int) -> None:
         setup = self.setup_of(state, row)
@@ -370,7 +377,7 @@ class Storage(Problem[Episode, Window]):
 
     def metrics(self, state: Episode, row: int) -> dict[str, float]:
         """Return the objective, which covers the whole window, and metrics of the requests served so far."""
-        trace, _, rules, _ = self.setup_of(state, row)
+        trace, _, rules, _, _ = self.setup_of(state, row)
         latency_counts = state.progress.latency_counts[row]
         metrics = measured_metrics(trace, rules, state.model, row, _pages_written(state, row), latency_counts)
         return metrics | {"objective": self.cost(state, row)}
@@ -388,32 +395,27 @@ class Storage(Problem[Episode, Window]):
     @cached_property
     def _step_kernel(self) -> StepKernel:
         """The mode's compiled step. `direct` needs only the types of the arguments."""
-        trace, _, rules, params = self.setups[0]
+        trace, _, rules, params, tables = self.setups[0]
         example_state = self._allocate(n_rows=1, n_pages=1)
         actions = np.zeros((1, 2), np.int32)
-        return direct(
-            MODES[self.mode].step, trace.requests, rules, params, example_state, actions, Outcome.zeros(1), 0, 1
-        )
+        arguments = (trace.requests, rules, params, tables, example_state, actions, Outcome.zeros(1), 0, 1)
+        return direct(MODES[self.mode].step, *arguments)
 
     def _read(self, name: str) -> tuple[Trace, ...]:
-        return TraceOptions(name, self.format, self.max_requests, self.skip_bad, self.sort, self.columns).read_group()
+        options = TraceOptions(name, self.format, self.max_requests, self.skip_bad, self.sort, self.columns)
+        return tuple(self._with_clock(trace) for trace in options.read_group())
+
+    def _with_clock(self, trace: Trace) -> Trace:
+        if trace.timed or self.assumed_interval_ms is None:
+            return trace
+        return trace.with_assumed_clock(self.assumed_interval_ms)
 
     def _traces_of(self, set_name: str) -> Iterable[Trace]:
-        if set_name not in (TEST, VALIDATION):
+        if set_name in REAL_TRACES:
             return self._read(set_name)
-        if self.source is not None:
+        if set_name == TEST and self.source is not None:
             return self.windows.test_traces()
         return (trace.head(self.max_requests) if self.max_requests else trace for trace in synthetic_traces(set_name))
-
-    def _steps_for(self, n_requests: int) -> int:
-        return math.ceil(n_requests / self.stride) if self.mode == "migration" else n_requests
-
-    def _training_reward(self) -> int:
-        """Return the index of the reward. It is checked only now, because an evaluation may change the mode."""
-        rewards = MODES[self.mode].rewards
-        if self.reward not in rewards:
-            raise UserError(f"Expected reward among {', '.join(rewards)} for mode `{self.mode}`, got {self.reward!r}.")
-        return REWARDS.index(self.reward)
 
     def _setup_index(self, window: Window) -> int:
         traces = self.windows.traces
@@ -424,28 +426,24 @@ class Storage(Problem[Episode, Window]):
 
     def _set_up(self, trace: Trace, system: System) -> Setup:
         system.rules(trace)  # a trace without a clock fails before any work is done on it
-        if self.uses_idle_time:
-            trace = with_room_to_read_ahead(trace)
+        if self.mode == "migration":
+            trace = with_room_to_prefetch(trace)
 
         rules = system.rules(trace)
         params = EpisodeParams(
-            stride=self.stride,
-            reserve=float(self.reserve),
             slow_read_us=float(system.devices[-1].random_read_us),
             slow_only_us=slow_only_latency_us(trace.requests, rules),
             fast_only_us=idle_latency_us(trace.requests, rules.timing, device=0),
-            next_use=next_uses(trace) if self.reward == "hindsight" else np.zeros(0, np.int64),
         )
-        return Setup(trace, system, rules, params)
+        return Setup(trace, system, rules, params, MODES[self.mode].tables(trace, rules))
 
     def _allocate(self, n_rows: int, n_pages: int) -> Episode:
         sizes = self.sizes
-        n_rule_steps = self.max_steps if self.reward == "relative" else 0
         obs = allocate_arrays(
             ObservationBuffers,
             B=n_rows,
-            N=sizes.bins,
-            L=sizes.placements,
+            S=sizes.slots,
+            D=sizes.bins,
             F=sizes.slot_features,
             G=sizes.bin_features,
             H=sizes.context,
@@ -455,30 +453,13 @@ class Storage(Problem[Episode, Window]):
 
         return Episode(
             model=empty_state(n_rows, n_pages, len(self.system.devices)),
-            progress=allocate_arrays(Progress, B=n_rows, STEPS=n_rule_steps, SEGMENTS=N_SEGMENTS, LEVELS=N_LEVELS),
+            progress=allocate_arrays(Progress, B=n_rows, SEGMENTS=N_SEGMENTS, LEVELS=N_LEVELS),
             obs=obs,
             guard=allocate_guard(n_rows),
             reuse=allocate_reuse_counts(n_rows, 0 if self.mode == "migration" else n_pages),
-            activity=allocate_activity(n_rows),
+            prices=allocate_arrays(Prices, B=n_rows, D=sizes.bins),
+            candidates=allocate_arrays(Candidates, B=n_rows, C=N_CANDIDATES),
         )
-
-    def _begin_episode(self, state: Episode, row: int, window: Window) -> None:
-        """Put a row at the start of the window, after the warm-up."""
-        trace, _, rules, params = self.setup_of(state, row)
-        n_warmup = 0 if self.uses_idle_time else window.warm
-
-        reset_state(rules, state.model, row, window.begin - n_warmup)
-        reset_reuse_counts(state.reuse, row)
-        for array in state.activity:
-            array[row] = 0
-
-        if n_warmup > 0:
-            free_rules = rules._replace(accounting=FREE, open_loop=False)
-            state.guard.period_end[row] = UNGUARDED
-            admission.warm_up(trace.requests, free_rules, state.model, state.guard, state.reuse, row, n_warmup)
-
-        open_window(trace.requests, rules, params, state, row, window, is_guarded=self.guard and window.is_replay)
-        state.progress.steps_left[row] = self._steps_for(len(window))
 
 
 def _pages_written(state: Episode, row: int) -> int:

@@ -21,10 +21,10 @@ ALWAYS_PLOTTED = ("slow_only",)
 
 
 def baselines(problem: Storage) -> Baselines:
-    """Return the main baselines. Idle time exists only in an open loop."""
-    if problem.loop == "open":
-        return Baselines(naive="slow_only", rule="idle_migration", search=None, pretrained="migration")
-    return Baselines(naive="slow_only", rule="frequency", search="oracle_cost_aware", pretrained="ppo")
+    """Return the main baselines of the problem's mode. Its oracle has the agent's own actions."""
+    if problem.mode == "migration":
+        return Baselines(naive="no_prefetch", rule="heat", search="oracle_prefetch", pretrained="migration")
+    return Baselines(naive="slow_only", rule="frequency", search="oracle_admission", pretrained="ppo")
 
 
 def episode_curves(state: Episode, row: int) -> dict[str, list[float]]:
@@ -39,7 +39,10 @@ def table(problem: Storage, windows: Mapping[str, Window], rows: Sequence[Row]) 
     return OwnTable(
         rows=[_with_decision_time(row, windows[row.instance]) for row in rows],
         columns=_columns(problem, has_several_instances=len(windows) > 1),
-        caption=f"{system.description}. Moves {system.accounting}: {ACCOUNTING_DESCRIPTIONS[system.accounting]}.",
+        caption=(
+            f"{system.description}. Moves {system.accounting}: {ACCOUNTING_DESCRIPTIONS[system.accounting]}. "
+            "A policy's own time to decide is not charged."
+        ),
         notes=[*_trace_notes(problem, windows), *_overload_notes(rows)],
     )
 

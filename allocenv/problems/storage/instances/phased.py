@@ -15,6 +15,7 @@ N_REQUESTS = 20_000
 PHASE_REQUESTS = (100, 2_000)  # the range of a phase's length
 VOLUME_PAGES = (5_000, 200_000)
 REQUEST_PAGES = (1, 1, 2, 2, 4, 8, 16)
+MAX_CLUSTERED_FRACTION = 0.8
 
 
 class _Phase(NamedTuple):
@@ -28,13 +29,13 @@ class _Phase(NamedTuple):
 
 def generate_phased(name: str, rng: np.random.Generator) -> Trace:
     """Return a trace of N_REQUESTS requests."""
-    n_volume_pages = int(_log_uniform(rng, *VOLUME_PAGES))
-    hot_pages = rng.integers(n_volume_pages, size=int(_log_uniform(rng, 50, 3_000)))
+    n_volume_pages = int(log_uniform(rng, *VOLUME_PAGES))
+    hot_pages = rng.integers(n_volume_pages, size=int(log_uniform(rng, 50, 3_000)))
     kind_probabilities = rng.dirichlet([2.0, 1.0, 1.0])
 
     phases: list[_Phase] = []
     while sum(len(phase.n_pages) for phase in phases) < N_REQUESTS:
-        n_requests = int(_log_uniform(rng, *PHASE_REQUESTS))
+        n_requests = int(log_uniform(rng, *PHASE_REQUESTS))
         kind = rng.choice(["reuse", "scan", "write burst"], p=kind_probabilities)
         if kind == "reuse":
             scan = _sequential_phase(n_requests, n_volume_pages, False, rng)
@@ -59,13 +60,14 @@ def _reuse_phase(n_requests: int, hot_pages: LongArray, n_volume_pages: int, rng
 
     n_pages = rng.geometric(rng.uniform(0.3, 0.9), n_requests)
     is_write = rng.random(n_requests) < rng.random()
-    return _Phase(first_page, n_pages, is_write, _gaps_us(n_requests, _log_uniform(rng, 300, 30_000), rng))
+    gap_us = gaps_us(n_requests, log_uniform(rng, 300, 30_000), rng.uniform(0.0, MAX_CLUSTERED_FRACTION), rng)
+    return _Phase(first_page, n_pages, is_write, gap_us)
 
 
 def _sequential_phase(n_requests: int, n_volume_pages: int, is_write: bool, rng: np.random.Generator) -> _Phase:
     """Return runs of consecutive requests of one size. Writes come about as fast as a slow SSD can take them."""
     size = int(rng.choice(REQUEST_PAGES))
-    begins_run = rng.random(n_requests) < 1 / _log_uniform(rng, 1.5, 200)
+    begins_run = rng.random(n_requests) < 1 / log_uniform(rng, 1.5, 200)
     begins_run[0] = True
 
     run_of_request = np.cumsum(begins_run) - 1
@@ -73,9 +75,9 @@ def _sequential_phase(n_requests: int, n_volume_pages: int, is_write: bool, rng:
     run_start = rng.integers(n_volume_pages, size=int(begins_run.sum()))
     first_page = run_start[run_of_request] + size * index_in_run
 
-    mean_gap_us = _log_uniform(rng, 200, 3_000) if is_write else _log_uniform(rng, 400, 20_000)
-    gap_us = _gaps_us(n_requests, mean_gap_us, rng)
-    gap_us[0] += _log_uniform(rng, 1e4, 1e7)  # a pause before the phase
+    mean_gap_us = log_uniform(rng, 200, 3_000) if is_write else log_uniform(rng, 400, 20_000)
+    gap_us = gaps_us(n_requests, mean_gap_us, rng.uniform(0.0, MAX_CLUSTERED_FRACTION), rng)
+    gap_us[0] += log_uniform(rng, 1e4, 1e7)  # a pause before the phase
     return _Phase(first_page, np.full(n_requests, size), np.full(n_requests, is_write), gap_us)
 
 
@@ -90,15 +92,15 @@ def _interleave(phase: _Phase, scan: _Phase, rng: np.random.Generator) -> _Phase
     return phase
 
 
-def _gaps_us(n_requests: int, mean_us: float, rng: np.random.Generator) -> Array:
+def gaps_us(n_requests: int, mean_us: float, clustered_fraction: float, rng: np.random.Generator) -> Array:
     """Return the times between requests. Some come in clusters, as from an application with several I/Os in flight."""
-    clustered_fraction = rng.uniform(0.0, 0.8)
-    gaps_us = rng.exponential(mean_us / (1 - clustered_fraction), n_requests)
+    gaps = rng.exponential(mean_us / (1 - clustered_fraction), n_requests)
 
     is_clustered = rng.random(n_requests) < clustered_fraction
-    gaps_us[is_clustered] = rng.exponential(_log_uniform(rng, 5, 100), int(is_clustered.sum()))
-    return gaps_us
+    gaps[is_clustered] = rng.exponential(log_uniform(rng, 5, 100), int(is_clustered.sum()))
+    return gaps
 
 
-def _log_uniform(rng: np.random.Generator, low: float, high: float) -> float:
+def log_uniform(rng: np.random.Generator, low: float, high: float) -> float:
+    """Return a number between `low` and `high` whose logarithm is uniformly distributed."""
     return float(np.exp(rng.uniform(np.log(low), np.log(high))))

@@ -7,6 +7,7 @@ replay within the first half, and the instance sets replay whole traces.
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
+from itertools import zip_longest
 from typing import Protocol
 
 import numpy as np
@@ -16,6 +17,8 @@ from allocenv.problems.storage.instances.generator import generate
 from allocenv.problems.storage.instances.phased import generate_phased
 from allocenv.problems.storage.instances.sources import REAL_TRACES
 from allocenv.problems.storage.instances.workloads import PRESETS
+from allocenv.problems.storage.instances.workstation import N_REQUESTS as WORKSTATION_REQUESTS
+from allocenv.problems.storage.instances.workstation import generate_workstation
 from allocenv.problems.storage.simulator.trace import Trace
 from allocenv.utils.errors import UserError
 
@@ -25,7 +28,10 @@ VERSION = 2  # incremented whenever the content of a set changes
 SYNTHETIC_WORKLOADS = ("rsrch_0", "hm_1", "usr_0", "src1_0")
 N_PHASED_TRACES = 4
 SYNTHETIC_REQUESTS = 20_000
-SEEDS = {"test": 500_000, "validation": 500_001}  # training uses 0
+SEEDS = {"test": 500_000, "validation": 500_001}  # training uses small ones
+
+N_WORKSTATIONS = 24
+WORKSTATION_SEEDS = {"workstations": 500_002, "workstations_validation": 500_003}
 
 MIN_REPLAY_REQUESTS = 100  # a shorter trace cannot be split into a half to learn from and a half to measure
 VALIDATION_EPISODES = 10  # a validation replay is at most as long as this many training windows
@@ -39,6 +45,8 @@ INSTANCE_SETS = {
         f"{N_PHASED_TRACES} with phases; or each trace of `source`, measured on its second half"
     ),
     "validation": "the same with other seeds, for tuning; or replays within the first half of each trace of `source`",
+    "workstations": f"{N_WORKSTATIONS} synthetic, read-heavy traces of {WORKSTATION_REQUESTS:,} requests, held out",
+    "workstations_validation": "the same with other seeds, for tuning",
     **REAL_TRACES,
 }
 
@@ -51,7 +59,7 @@ class Window:
         trace: the trace, which windows share without copying.
         begin: the first request.
         end: one past the last request.
-        warm: the number of requests before the window that LRU serves first, to fill the devices. They take no time.
+        warm: the number of requests before the window that a rule serves first, to fill the devices.
         is_replay: whether only the second half of the window is measured; see `replay_of`.
         system: an index into `Storage.systems`.
         saved: a mid-window episode state to resume from; see `Storage.snapshot`.
@@ -83,6 +91,12 @@ class Window:
     def measure_from(self) -> int:
         """The first request that counts for the objective."""
         return self.end // 2 if self.is_replay else self.begin
+
+    @property
+    def horizon(self) -> int:
+        """One past the last request that rewards may depend on. A window in the first half never sees the second."""
+        middle = len(self.trace) // 2
+        return middle if self.end <= middle else len(self.trace)
 
     @property
     def future_from(self) -> int:
@@ -151,7 +165,13 @@ def windows_overlap(first: Window, second: Window) -> bool:
 
 
 def synthetic_traces(set_name: str) -> Iterator[Trace]:
-    """Yield the traces of the set `test` or `validation`."""
+    """Yield the traces of a set that is not among the `REAL_TRACES`."""
+    if set_name in WORKSTATION_SEEDS:
+        for index in range(N_WORKSTATIONS):
+            rng = np.random.default_rng([WORKSTATION_SEEDS[set_name], index])
+            yield generate_workstation(f"{set_name}_{index}", rng)
+        return
+
     seed = SEEDS[set_name]
     for name in SYNTHETIC_WORKLOADS:
         yield generate(PRESETS[name].with_requests(SYNTHETIC_REQUESTS), np.random.default_rng(seed))
@@ -217,9 +237,11 @@ class FirstHalves:
         return Window(trace, begin, begin + length, min(self.warm, begin), system=_draw_index(self.n_systems, rng))
 
     def validation_windows(self) -> list[Window]:
+        # The groups take turns, so that the first few windows cover all of them.
+        traces = [trace for turn in zip_longest(*self.groups) for trace in turn if trace is not None]
         return [
             Window(trace, 0, min(len(trace) // 2, VALIDATION_EPISODES * self.length), is_replay=True, system=system)
-            for trace in self.traces
+            for trace in traces
             for system in range(self.n_systems)
         ]
 

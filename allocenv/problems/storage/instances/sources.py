@@ -11,6 +11,7 @@ from allocenv.datasets.registry import DATASETS
 from allocenv.problems.storage.instances.generator import generate
 from allocenv.problems.storage.instances.phased import generate_phased
 from allocenv.problems.storage.instances.workloads import PRESETS
+from allocenv.problems.storage.instances.workstation import generate_workstation
 from allocenv.problems.storage.readers.registry import ReadResult, read_requests, read_trace
 from allocenv.problems.storage.simulator.trace import Trace
 from allocenv.utils.errors import UserError, one_line
@@ -19,9 +20,10 @@ from allocenv.utils.paths import data_file
 # The description of each real trace, by name
 REAL_TRACES = {name: dataset.description for name, dataset in DATASETS.items() if dataset.problem == "storage"}
 
-# As a `source` of the environment, this name stands for a group of synthetic traces.
-PHASED = "phased"
-N_PHASED_TRACES = 48
+# As a `source` of the environment, each of these names stands for a group of synthetic traces.
+GROUP_GENERATORS = {"phased": generate_phased, "workstation": generate_workstation}
+GROUP_DESCRIPTIONS = {"phased": "bursts, scans and idle time", "workstation": "programs that read their files"}
+TRACES_PER_GROUP = 48
 
 NAMED = "named"  # the format of a built-in trace
 
@@ -36,7 +38,8 @@ def known_traces() -> dict[str, str]:
             f"synthetic, like {name}: {workload.write_fraction:.0%} writes, {workload.mean_kib:g} KiB, "
             f"{workload.unique_pages} pages"
         )
-    descriptions[PHASED] = f"synthetic, with bursts, scans and idle time; as a `source`, {N_PHASED_TRACES} such traces"
+    for name, description in GROUP_DESCRIPTIONS.items():
+        descriptions[name] = f"synthetic, with {description}; as a `source`, {TRACES_PER_GROUP} such traces"
     return descriptions
 
 
@@ -59,8 +62,8 @@ def find_trace(name: str, seed: int = 0) -> Trace:
 def _load_known_trace(name: str, seed: int) -> Trace:
     if name in REAL_TRACES:
         return read_trace(data_file(DATASETS[name].files[0]))
-    if name == PHASED:
-        return generate_phased(f"{PHASED}_{seed}", np.random.default_rng(seed))
+    if name in GROUP_GENERATORS:
+        return GROUP_GENERATORS[name](f"{name}_{seed}", np.random.default_rng(seed))
     return generate(name, np.random.default_rng(seed))
 
 
@@ -77,8 +80,8 @@ class TraceOptions:
 
     def read_group(self) -> tuple[Trace, ...]:
         """Read the traces that the name stands for, and log what was skipped. Raises as `read` does."""
-        if self.name == PHASED:
-            return tuple(self._read_known_trace(seed).trace for seed in range(N_PHASED_TRACES))
+        if self.name in GROUP_GENERATORS:
+            return tuple(self._read_known_trace(seed).trace for seed in range(TRACES_PER_GROUP))
 
         result = self.read()
         if result.n_skipped:

@@ -4,7 +4,7 @@ The action is a device; the last one leaves all pages where they are. A full dev
 pages. Requests that leave no choice are served without a step.
 """
 
-from allocenv.core import FeatureNames, FloatArray, IntArray, Outcome
+from allocenv.core import FeatureNames, FloatArray, IntArray, LongArray, Outcome
 from allocenv.core.observation import NO_BIN, FeatureTable
 from allocenv.jit import inlined, kernel, merged
 from allocenv.problems.storage.dynamics import begin_step, end_step, record_request
@@ -24,6 +24,7 @@ from allocenv.problems.storage.simulator.admission import (
     continues_previous,
     estimate_admission,
     gain_in_hindsight,
+    next_uses,
     prepare_evictions,
     relative_gain,
 )
@@ -72,6 +73,7 @@ def step(
     requests: Requests,
     rules: Rules,
     params: EpisodeParams,
+    next_use: LongArray,
     episode: Episode,
     actions: IntArray,
     out: Outcome,
@@ -79,7 +81,7 @@ def step(
     hi: int,
 ) -> None:
     """Serve each row's next request as its action says, and the following ones for as long as they leave no choice."""
-    state, progress, obs, guard, reuse, _ = episode
+    state, progress, obs, guard, reuse, _, _ = episode
     slowest = rules.capacity.size - 1
 
     for row in range(lo, hi):
@@ -87,7 +89,7 @@ def step(
             device = actions[row, 1]
             cost_before = total_cost(rules, state, progress, row)
             if progress.reward[row] == HINDSIGHT and device < slowest:
-                out.rewards[row] = gain_in_hindsight(requests, rules, params.next_use, state, reuse, row, device)
+                out.rewards[row] = gain_in_hindsight(requests, rules, next_use, state, reuse, row, device)
 
             _serve_until_choice(requests, rules, params, state, progress, guard, reuse, row, device)
             if progress.reward[row] != HINDSIGHT:
@@ -155,17 +157,17 @@ def warm_up(
 @kernel
 def observe(requests: Requests, rules: Rules, params: EpisodeParams, episode: Episode, row: int) -> None:
     """Write the row's observation. The features of a device that cannot take the request are zero."""
-    state, progress, obs, guard, reuse, _ = episode
+    state, progress, obs, guard, reuse, _, _ = episode
     slowest = rules.capacity.size - 1
 
     write_device_features(requests, rules, params, state, progress, row, obs.bins[row])
     _write_context(params, state, progress, row, obs.context[row])
 
     obs.slots[row, REQUEST_SLOT, :] = 0.0
-    obs.placements[row, :, :] = 0.0
+    obs.placements[row, REQUEST_SLOT, :, :] = 0.0
     obs.slot_bin[row, REQUEST_SLOT] = NO_BIN
-    obs.legal[row, :] = False
-    obs.legal[row, slowest] = True
+    obs.legal[row, REQUEST_SLOT, :] = False
+    obs.legal[row, REQUEST_SLOT, slowest] = True
     if progress.steps_left[row] <= 0:
         return
 
@@ -176,14 +178,14 @@ def observe(requests: Requests, rules: Rules, params: EpisodeParams, episode: Ep
         if not is_legal(requests, rules, state, guard, row, device):
             continue
 
-        obs.legal[row, device] = True
+        obs.legal[row, REQUEST_SLOT, device] = True
         estimate = estimate_admission(requests, rules, state, reuse, row, device)
         if device == 0:
             _write_estimate(estimate, obs.slots[row, REQUEST_SLOT])
             _write_request(requests, rules, state, row, estimate.n_missing, obs.slots[row, REQUEST_SLOT])
         else:
-            _write_estimate(estimate, obs.placements[row, device])
-            obs.placements[row, device, IS_MIDDLE] = 1.0
+            _write_estimate(estimate, obs.placements[row, REQUEST_SLOT, device])
+            obs.placements[row, REQUEST_SLOT, device, IS_MIDDLE] = 1.0
 
 
 @inlined
@@ -225,9 +227,9 @@ MODE = Mode(
         context=CONTEXT_FEATURES.descriptions,
         placements=PLACEMENT_FEATURES.descriptions,
     ),
-    n_variants=1,
-    rewards=("latency", "hindsight"),
-    uses_idle_time=False,
-    start=observe,
+    n_slots=1,
+    steps_per_request=1,
+    defaults={"accounting": "charged", "loop": "closed", "wear_price": 0.0, "reward": "latency"},
+    tables=lambda trace, rules: next_uses(trace),
     step=step,
 )

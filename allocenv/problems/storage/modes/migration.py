@@ -1,55 +1,80 @@
-"""Mode `migration`: the agent chooses the settings of migration in idle time (`idle.py`) for the next requests.
+"""Mode `migration`: while the devices are idle, the agent chooses which extents to promote, and to which device.
 
-There is one bin, the fastest device, so the same agent fits any number of devices. Its variants are the combinations
-of settings. The last variant moves no page. The reserve is a parameter of the problem: bursts that need it are too
-rare for an agent to learn its size.
+The slots are the candidates that the last read offers (`simulator/prefetch.py`), and a slot that stops. The agent
+promotes one extent after another, until it stops, none is left, or the next request arrives. Requests are then served
+without a step until there is a choice again. The rule `heat` places them, and demotes pages (`simulator/heat.py`).
 """
 
-import itertools
+from typing import NamedTuple
 
 import numpy as np
 
-from allocenv.core import Array, FeatureNames, IntArray, Outcome
-from allocenv.core.observation import NO_BIN, FeatureTable
-from allocenv.jit import inlined, kernel
-from allocenv.problems.storage.activity import ACTIVITY_FEATURES, record_activity, write_activity
+from allocenv.core import IntArray, Outcome
+from allocenv.core.observation import NO_BIN
+from allocenv.jit import kernel, merged
 from allocenv.problems.storage.dynamics import begin_step, end_step, record_request
-from allocenv.problems.storage.episode import REQUEST_SLOT, Episode, EpisodeParams
+from allocenv.problems.storage.episode import AWAITED, BY_HEAT, Episode, EpisodeParams
+from allocenv.problems.storage.modes.migration_features import (
+    FEATURES,
+    IS_STOP,
+    STOP_SLOT,
+    RequestFeatures,
+    observe,
+    request_features,
+)
 from allocenv.problems.storage.modes.mode import Mode
-from allocenv.problems.storage.observation import DEVICE_FEATURES, encode_log, squash, write_device_features
-from allocenv.problems.storage.reward import RELATIVE, latency_reward, relative_reward, total_cost
-from allocenv.problems.storage.simulator.costs import saving_us
-from allocenv.problems.storage.simulator.devices import READ
-from allocenv.problems.storage.simulator.guard import serve_guarded
-from allocenv.problems.storage.simulator.idle import TUNED_SETTINGS, IdleSettings, serve_and_migrate
-from allocenv.problems.storage.simulator.model import STAY
+from allocenv.problems.storage.reward import HINDSIGHT, latency_reward, total_cost
+from allocenv.problems.storage.simulator.heat import (
+    HeatSettings,
+    choose_target,
+    demote_while_idle,
+    serve_and_evict,
+    tuned_settings,
+)
+from allocenv.problems.storage.simulator.hindsight import AccessIndex, index_accesses, prefetch_gain_us
+from allocenv.problems.storage.simulator.history import History, history_of
+from allocenv.problems.storage.simulator.prefetch import (
+    N_CANDIDATES,
+    list_candidates,
+    may_prefetch,
+    pages_to_promote,
+    prefetch,
+    withdraw_candidates,
+)
 from allocenv.problems.storage.simulator.system import Rules
-from allocenv.problems.storage.simulator.trace import Requests
+from allocenv.problems.storage.simulator.trace import Requests, Trace
 
-# The three levels of each setting. The middle ones are those of the rule `idle_migration`.
-READ_AHEAD_LEVELS = (0, TUNED_SETTINGS.read_ahead, 32)
-MIN_READ_USES_LEVELS = (2, TUNED_SETTINGS.min_read_uses, 1 << 30)
-WEAR_WEIGHT_LEVELS = (0.5, TUNED_SETTINGS.wear_weight, 2.5)
-N_LEVELS = 3
 
-#: The level of each setting in each variant but the last, [27, 3].
-LEVELS = np.array(list(itertools.product(range(N_LEVELS), repeat=3)))
-READ_AHEAD, MIN_READ_USES, WEAR_WEIGHT = range(3)
-RULE_VARIANT = len(LEVELS) // 2
-NO_MOVES = len(LEVELS)
+class Tables(NamedTuple):
+    """All that is computed in advance for a trace."""
 
-SLOT_FEATURES = FeatureTable()
-SLOT_FEATURES.add(*ACTIVITY_FEATURES)
+    history: History
+    settings: HeatSettings
+    features: RequestFeatures
+    index: AccessIndex  # only the reward `hindsight` reads it
 
-CONTEXT_FEATURES = FeatureTable()
-FASTEST_FREE = CONTEXT_FEATURES.add("free fraction of the fastest device")
-CAPACITY = CONTEXT_FEATURES.add("capacity of the fastest device, log2(pages) / 16, at most 1")
-WEAR_PRICE = CONTEXT_FEATURES.add("price p of a page's wear against the time s that a read of it saves, p / (p + s)")
 
-PLACEMENT_FEATURES = FeatureTable()
-PLACEMENT_FEATURES.add(*(f"reads ahead with a margin of {margin}" for margin in READ_AHEAD_LEVELS))
-PLACEMENT_FEATURES.add(*(f"admits reads from use {n_uses}" for n_uses in MIN_READ_USES_LEVELS[:-1]), "admits no reads")
-PLACEMENT_FEATURES.add(*(f"admits writes that save {weight:g} times their wear" for weight in WEAR_WEIGHT_LEVELS))
+def tables_of(trace: Trace, rules: Rules) -> Tables:
+    """Return the tables of a trace that has room to prefetch."""
+    history = history_of(trace.requests, rules)
+    features = request_features(trace.requests, rules, history)
+    return Tables(history, tuned_settings(rules), features, index_accesses(trace))
+
+
+def reset(trace: Trace, episode: Episode, row: int) -> None:
+    """Prepare a row whose only legal action is to stop. Its pages get their last use before the warm-up."""
+    state, progress, obs, _, _, prices, candidates = episode
+    for array in (*prices, *candidates):
+        array[row] = 0
+    progress.target[row] = BY_HEAT
+
+    n_pages = trace.requests.n_pages[: state.next_request[row]]
+    earlier_requests = np.repeat(np.arange(len(n_pages), dtype=np.int32), n_pages)
+    np.maximum.at(state.last_access[row], trace.page_accesses[: len(earlier_requests)], earlier_requests)
+
+    obs.slots[row, STOP_SLOT, IS_STOP] = 1.0
+    obs.slot_bin[row, STOP_SLOT] = NO_BIN
+    obs.legal[row, STOP_SLOT, -1] = True
 
 
 @kernel
@@ -57,97 +82,91 @@ def step(
     requests: Requests,
     rules: Rules,
     params: EpisodeParams,
+    tables: Tables,
     episode: Episode,
     actions: IntArray,
     out: Outcome,
     lo: int,
     hi: int,
 ) -> None:
-    """Serve each row's next `stride` requests with the settings of its action."""
-    state, progress, obs, _, _, _ = episode
+    """Prefetch or stop as each row's action says, and then serve requests until there is a choice again."""
+    history, settings, features, index = tables
+    state, progress, obs, _, _, prices, candidates = episode
 
     for row in range(lo, hi):
         if begin_step(params, state, progress, obs.legal, row, actions, out):
-            step_index = (state.next_request[row] - progress.begin[row]) // params.stride
-            cost_us = _serve_stride(requests, rules, params, episode, row, actions[row, 1])
+            slot = actions[row, 0]
+            device = actions[row, 1]
+            cost_before = total_cost(rules, state, progress, row)
 
-            if progress.reward[row] == RELATIVE:
-                out.rewards[row] = relative_reward(progress, row, step_index, cost_us)
+            if slot == STOP_SLOT:
+                withdraw_candidates(candidates, row)
             else:
-                out.rewards[row] = latency_reward(params, cost_us / params.stride)
+                if progress.reward[row] == HINDSIGHT:
+                    horizon = progress.horizon[row]
+                    gain_us = prefetch_gain_us(
+                        requests, rules, history, settings, index, state, prices, candidates, row, slot, device, horizon
+                    )
+                    out.rewards[row] = latency_reward(params, -gain_us)
+                prefetch(requests, rules, state, candidates, row, slot, device)
+
+            _serve_until_choice(requests, rules, params, history, settings, episode, row)
+            if progress.reward[row] != HINDSIGHT:
+                out.rewards[row] = latency_reward(params, total_cost(rules, state, progress, row) - cost_before)
 
         end_step(state, progress, row, out)
-        observe(requests, rules, params, episode, row)
+        observe(requests, rules, params, history, settings, features, episode, row)
 
 
-@kernel
-def measure_rule(
-    requests: Requests, rules: Rules, params: EpisodeParams, episode: Episode, row: int, step_costs: Array
+@merged
+def _serve_until_choice(
+    requests: Requests,
+    rules: Rules,
+    params: EpisodeParams,
+    history: History,
+    settings: HeatSettings,
+    episode: Episode,
+    row: int,
 ) -> None:
-    """Play the row's episode with the settings of the rule `idle_migration`, and write the cost of each step."""
-    for step_index in range(step_costs.size):
-        step_costs[step_index] = _serve_stride(requests, rules, params, episode, row, RULE_VARIANT)
+    state, progress, _, guard, _, prices, candidates = episode
 
+    while not _has_choice(requests, rules, episode, row):
+        withdraw_candidates(candidates, row)
+        if state.next_request[row] == progress.end[row]:
+            break
+        demote_while_idle(requests, rules, history, settings, state, guard, prices, row)
 
-@kernel
-def _serve_stride(
-    requests: Requests, rules: Rules, params: EpisodeParams, episode: Episode, row: int, variant: int
-) -> float:
-    """Serve the requests of one step, and return their cost in microseconds."""
-    state, progress, _, guard, _, activity = episode
-    cost_before = total_cost(rules, state, progress, row)
-
-    for _ in range(min(params.stride, progress.end[row] - state.next_request[row])):
-        record_activity(requests, rules, state, activity, row, params.slow_read_us)
-        if variant == NO_MOVES:
-            serve_guarded(requests, rules, state, guard, row, STAY, 0)
+        target = progress.target[row]
+        if target == BY_HEAT or state.next_request[row] < progress.begin[row]:
+            target = choose_target(requests, rules, history, settings, state, guard, prices, row)
+        elif target == AWAITED:
+            break
         else:
-            serve_and_migrate(requests, rules, state, guard, row, _settings_of(variant, params.reserve))
+            progress.target[row] = AWAITED
+
+        list_candidates(requests, history, state, candidates, row)
+        serve_and_evict(requests, rules, history, settings, state, guard, prices, row, target)
         record_request(params, state, progress, guard, row)
 
-    return total_cost(rules, state, progress, row) - cost_before
 
+@merged
+def _has_choice(requests: Requests, rules: Rules, episode: Episode, row: int) -> bool:
+    """Return whether a candidate can be promoted now. Only the time between two requests of the window counts."""
+    state, progress, _, guard, _, _, candidates = episode
 
-@inlined
-def _settings_of(variant: int, reserve: float) -> IdleSettings:
-    return IdleSettings(
-        reserve,
-        READ_AHEAD_LEVELS[LEVELS[variant, READ_AHEAD]],
-        MIN_READ_USES_LEVELS[LEVELS[variant, MIN_READ_USES]],
-        WEAR_WEIGHT_LEVELS[LEVELS[variant, WEAR_WEIGHT]],
-    )
-
-
-@kernel
-def observe(requests: Requests, rules: Rules, params: EpisodeParams, episode: Episode, row: int) -> None:
-    """Write the row's observation. The slot stands for the coming requests, and describes the recent ones."""
-    state, progress, obs, _, _, activity = episode
-
-    write_activity(activity, row, obs.slots[row, REQUEST_SLOT])
-    obs.slot_bin[row, REQUEST_SLOT] = NO_BIN
-    write_device_features(requests, rules, params, state, progress, row, obs.bins[row])
-
-    context = obs.context[row]
-    context[FASTEST_FREE] = 1.0 - state.alloc.used[row, 0, 0] / rules.capacity[0]
-    context[CAPACITY] = encode_log(float(rules.capacity[0]))
-    context[WEAR_PRICE] = squash(rules.wear_us, max(saving_us(rules, 0, READ, 1, False), 1.0))
-
-    obs.legal[row, :] = True
-    for variant in range(NO_MOVES):
-        for setting in range(LEVELS.shape[1]):
-            obs.placements[row, variant, setting * N_LEVELS + LEVELS[variant, setting]] = 1.0
+    has_choice = False
+    if progress.begin[row] < state.next_request[row] < progress.end[row]:
+        for candidate in range(N_CANDIDATES):
+            for device in range(rules.capacity.size - 1):
+                has_choice = has_choice or pages_to_promote(rules, state, candidates, row, candidate, device) > 0
+    return has_choice and may_prefetch(requests, rules, state, guard, row)
 
 
 MODE = Mode(
-    features=FeatureNames(
-        slots=SLOT_FEATURES.descriptions,
-        bins=DEVICE_FEATURES.descriptions,
-        context=CONTEXT_FEATURES.descriptions,
-        placements=PLACEMENT_FEATURES.descriptions,
-    ),
-    n_variants=NO_MOVES + 1,
-    rewards=("latency", "relative"),
-    uses_idle_time=True,
-    start=observe,
+    features=FEATURES,
+    n_slots=N_CANDIDATES + 1,
+    steps_per_request=N_CANDIDATES + 1,
+    defaults={"accounting": "background", "loop": "open", "wear_price": 2.0, "reward": "hindsight"},
+    tables=tables_of,
     step=step,
 )

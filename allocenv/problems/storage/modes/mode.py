@@ -1,25 +1,25 @@
 """What `Storage` needs to know about a mode."""
 
 from collections.abc import Callable
-from typing import NamedTuple, TypeAlias
+from typing import Any, NamedTuple, TypeAlias
 
 from allocenv.core import FeatureNames, IntArray, Outcome
 from allocenv.problems.storage.episode import Episode, EpisodeParams
 from allocenv.problems.storage.simulator.system import Rules
-from allocenv.problems.storage.simulator.trace import Requests
+from allocenv.problems.storage.simulator.trace import Requests, Trace
 
-#: (requests, rules, params, episode, actions, outcome, lo, hi): carries out an action in each row, and observes
-StepKernel: TypeAlias = Callable[[Requests, Rules, EpisodeParams, Episode, IntArray, Outcome, int, int], None]
-#: (requests, rules, params, episode, row): writes the first observation of an episode
-StartKernel: TypeAlias = Callable[[Requests, Rules, EpisodeParams, Episode, int], None]
+#: The read-only arrays that a mode computes from a trace. Each mode has its own type.
+Tables: TypeAlias = Any
+#: (requests, rules, params, tables, episode, actions, outcome, lo, hi): carries out an action in each row, and observes
+StepKernel: TypeAlias = Callable[[Requests, Rules, EpisodeParams, Tables, Episode, IntArray, Outcome, int, int], None]
 
 
 class Mode(NamedTuple):
     """A form of the environment."""
 
     features: FeatureNames
-    n_variants: int
-    rewards: tuple[str, ...]  # the rewards that it supports
-    uses_idle_time: bool
-    start: StartKernel
+    n_slots: int
+    steps_per_request: int  # at most
+    defaults: dict[str, Any]  # of the parameters of `Storage` that depend on the mode
+    tables: Callable[[Trace, Rules], Tables]
     step: StepKernel

@@ -29,6 +29,12 @@ def saving_us(rules: Rules, device: int, op: int, n_pages: int, is_sequential: b
 
 
 @inlined
+def page_saving_us(rules: Rules, source: int, device: int, n_pages: int) -> float:
+    """Return the time per page that a read of `n_pages` saves if they are on the device instead of on `source`."""
+    return (access_us(rules, source, READ, n_pages, False) - access_us(rules, device, READ, n_pages, False)) / n_pages
+
+
+@inlined
 def eviction_us(rules: Rules, device: int, n_pages: float) -> float:
     """Return the time to move a run of adjacent pages to the next slower device."""
     return access_us(rules, device, READ, n_pages, False) + access_us(rules, device + 1, WRITE, n_pages, False)

@@ -27,6 +27,15 @@ def first_large_enough(capacity: LongArray, device: int, n_pages: int) -> int:
 
 
 @inlined
+def count_elsewhere(bin_of: IntArray, row: int, first_page: int, n_pages: int, device: int) -> int:
+    """Return how many of the pages are not on the device."""
+    count = 0
+    for page in range(first_page, first_page + n_pages):
+        count += bin_of[row, page] != device
+    return count
+
+
+@inlined
 def relocate(state: State, row: int, front: int, back: int, n_pages: int, dest: int, request: int) -> None:
     """Record that pages moved to `dest` during `request`. This takes no time.
 

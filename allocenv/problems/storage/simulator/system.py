@@ -161,8 +161,8 @@ class System:
         """
         if self.loop == "open" and not trace.timed:
             raise UserError(
-                f"{trace.name}: it has no clock, so its idle time is unknown. It allows only placement in a closed "
-                "loop, as in `allocenv train storage/ppo`."
+                f"{trace.name}: it has no clock, so its idle time is unknown. Train placement in a closed loop, as "
+                "`storage/two_stage` does, or assume a clock with the parameter assumed_interval_ms."
             )
 
         return Rules(

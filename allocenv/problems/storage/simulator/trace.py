@@ -1,7 +1,7 @@
 """Block traces: read and write requests on pages.
 
 Only the pages that some request touches exist here. They are numbered 0 to M - 1 in the order of their addresses, so
-each of the T requests is a range of consecutive page numbers. Read-ahead needs untouched pages too: see `with_pages`.
+each of the T requests is a range of consecutive page numbers. Prefetching needs untouched pages too: see `with_pages`.
 """
 
 from dataclasses import dataclass, replace
@@ -168,6 +168,12 @@ class Trace(Immutable):
             first_page=new_numbers[requests.first_page].astype(np.int32), address=new_address
         )
         return replace(self, requests=renumbered, original_footprint=self.footprint)
+
+    def with_assumed_clock(self, interval_ms: float) -> "Trace":
+        """Return the trace with a request every `interval_ms`. Its name says so, and with it every table."""
+        time_ns = round(1e6 * interval_ms) * np.arange(len(self), dtype=np.int64)
+        name = f"{self.name} (assumed clock)"
+        return replace(self, name=name, requests=self.requests._replace(time=time_ns), timed=True)
 
     def halves(self) -> tuple["Trace", "Trace"]:
         """Return the first half, for training, and the second half, for evaluation."""

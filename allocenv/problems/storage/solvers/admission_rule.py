@@ -1,16 +1,22 @@
 """The `admission` rule: admit a request if it is expected to save clearly more time than its moves cost.
 
-The expectations are learned online, from the reuse of earlier requests; see `storage/admission.py`.
+The expectations are learned online, from the reuse of earlier requests; see `simulator/admission.py`.
 """
 
 import numpy as np
 
-from allocenv.core import Array, FloatArray, IntArray
+from allocenv.core import Array, FloatArray, IntArray, LongArray
 from allocenv.core.batch import Batch
 from allocenv.jit import kernel
+from allocenv.jit.random import KernelRng, next_bits
 from allocenv.problems.storage.episode import REQUEST_SLOT
 from allocenv.problems.storage.modes.admission import GAIN, is_legal, serve_on
-from allocenv.problems.storage.simulator.admission import estimate_admission, relative_gain
+from allocenv.problems.storage.simulator.admission import (
+    estimate_admission,
+    gain_in_hindsight,
+    next_uses,
+    relative_gain,
+)
 from allocenv.problems.storage.simulator.guard import Guard, allocate_guard, follow_simulation
 from allocenv.problems.storage.simulator.reuse import (
     ReuseCounts,
@@ -23,24 +29,41 @@ from allocenv.problems.storage.simulator.simulation import Simulation
 from allocenv.problems.storage.simulator.state import State
 from allocenv.problems.storage.simulator.system import Rules
 from allocenv.problems.storage.simulator.trace import Requests, Trace
+from allocenv.problems.storage.solvers.choosers import AT_RANDOM, BY_RULE, IN_HINDSIGHT
 
 MIN_RELATIVE_GAIN = 0.2  # (gain - cost) / (gain + cost), so the gain must be 1.5 times the cost
 
 
 class AdmissionReplayer:
-    """The rule as a `Replayer`, under the guard. It admits a request to the fastest device on which that pays."""
+    """A `Replayer` with the actions of mode `admission`, under the guard.
+
+    Args:
+        trace: the trace.
+        chooser: who chooses the device; see `choosers.py`. The rule and the oracle take the fastest that pays off.
+    """
 
     tiers_only = True
 
-    def __init__(self, trace: Trace) -> None:
+    def __init__(self, trace: Trace, chooser: int = BY_RULE) -> None:
+        self.chooser = chooser
+        self._next_use = next_uses(trace) if chooser == IN_HINDSIGHT else np.zeros(0, np.int64)
         self._guard = allocate_guard(1)
         self._counts = allocate_reuse_counts(1, trace.n_pages)
         reset_reuse_counts(self._counts, 0)
 
     def __call__(self, simulation: Simulation, n_requests: int) -> None:
         follow_simulation(self._guard, simulation)
-        latencies = simulation.next_latencies(n_requests)
-        _replay(simulation.trace.requests, simulation.rules, simulation.state, 0, self._guard, self._counts, latencies)
+        _replay(
+            simulation.trace.requests,
+            simulation.rules,
+            self._next_use,
+            simulation.state,
+            self._guard,
+            self._counts,
+            self.chooser,
+            simulation.rng,
+            simulation.next_latencies(n_requests),
+        )
 
 
 class AdmissionRule:
@@ -69,19 +92,37 @@ def admission_policy(batch: Batch) -> IntArray:
 
 @kernel
 def _replay(
-    requests: Requests, rules: Rules, state: State, row: int, guard: Guard, counts: ReuseCounts, latencies: Array
+    requests: Requests,
+    rules: Rules,
+    next_use: LongArray,
+    state: State,
+    guard: Guard,
+    counts: ReuseCounts,
+    chooser: int,
+    rng: KernelRng,
+    latencies: Array,
 ) -> None:
     slowest = rules.capacity.size - 1
 
     for i in range(latencies.size):
-        record_accesses(requests, state, counts, row, eviction_age(rules, state, row))
+        record_accesses(requests, state, counts, 0, eviction_age(rules, state, 0))
 
+        # Faster devices come later, and replace the choice.
         target = slowest
-        for device in range(slowest):
-            if is_legal(requests, rules, state, guard, row, device):
-                estimate = estimate_admission(requests, rules, state, counts, row, device)
-                if relative_gain(estimate) > MIN_RELATIVE_GAIN:
-                    target = device
-                    break
+        n_legal = 1
+        for device in range(slowest - 1, -1, -1):
+            if not is_legal(requests, rules, state, guard, 0, device):
+                continue
 
-        latencies[i] = serve_on(requests, rules, state, guard, counts, row, target)
+            n_legal += 1
+            if chooser == IN_HINDSIGHT:
+                is_chosen = gain_in_hindsight(requests, rules, next_use, state, counts, 0, device) > 0.0
+            elif chooser == AT_RANDOM:
+                is_chosen = next_bits(rng) % n_legal == 0
+            else:
+                estimate = estimate_admission(requests, rules, state, counts, 0, device)
+                is_chosen = relative_gain(estimate) > MIN_RELATIVE_GAIN
+            if is_chosen:
+                target = device
+
+        latencies[i] = serve_on(requests, rules, state, guard, counts, 0, target)

@@ -10,17 +10,20 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.core import Array, LongArray
-from allocenv.core.resource_state import NO_ITEM, touch_last
+from allocenv.core.resource_state import NO_ITEM
 from allocenv.jit import inlined, kernel
+from allocenv.jit.indices import as_index
 from allocenv.problems.storage.simulator.admission import MAX_RUN_PAGES, can_admit
 from allocenv.problems.storage.simulator.model import STAY, serve_on_tiers
+from allocenv.problems.storage.simulator.moves import count_elsewhere
 from allocenv.problems.storage.simulator.simulation import Simulation
-from allocenv.problems.storage.simulator.state import NEVER, State
+from allocenv.problems.storage.simulator.state import State
 from allocenv.problems.storage.simulator.system import Rules
 from allocenv.problems.storage.simulator.trace import Requests, Trace
+from allocenv.problems.storage.simulator.victims import line_up, may_evict, run_around
 
 # A neighbour is evicted along with the victim if its age is at least this fraction of the victim's.
-MIN_NEIGHBOUR_AGE_FRACTION = 0.25
+NEIGHBOUR_AGE_RATIO = 0.25
 
 
 class Settings(NamedTuple):
@@ -56,12 +59,11 @@ class FrequencyReplayer:
     def __init__(self, trace: Trace, settings: Settings = TUNED_SETTINGS) -> None:
         self.settings = settings
         self._counts = Counts.zeros(trace.n_pages)
-        self._evicted_for = np.full(trace.n_pages, NEVER, np.int64)
 
     def __call__(self, simulation: Simulation, n_requests: int) -> None:
         requests = simulation.trace.requests
         latencies = simulation.next_latencies(n_requests)
-        _replay(requests, simulation.rules, simulation.state, self.settings, self._counts, self._evicted_for, latencies)
+        _replay(requests, simulation.rules, simulation.state, self.settings, self._counts, latencies)
 
 
 @inlined
@@ -103,63 +105,25 @@ def _admits(requests: Requests, rules: Rules, state: State, settings: Settings, 
     return bool(frequency >= _count_of(counts, state.alloc.last_held[0, 0]) + settings.margin)
 
 
-@inlined
-def _may_evict(requests: Requests, state: State, evicted_by_request: LongArray, page: int, min_age: float) -> bool:
-    """Return whether a page is on the fastest device, old enough, not chosen yet, and not in the next request."""
+@kernel
+def _choose_victims(requests: Requests, rules: Rules, state: State) -> int:
+    """Line up the next request's victims. Return the number of surplus slots freed."""
     request = state.next_request[0]
     first_page = requests.first_page[request]
-    return bool(
-        state.alloc.bin_of[0, page] == 0
-        and request - state.last_access[0, page] >= min_age
-        and evicted_by_request[page] != request
-        and not first_page <= page < first_page + requests.n_pages[request]
-    )
+    n_pages = requests.n_pages[request]
+    spared = (as_index(first_page), first_page + n_pages)
 
-
-@kernel
-def _run_around(requests: Requests, state: State, evicted_by_request: LongArray, victim: int) -> tuple[int, int]:
-    """Return the range of adjacent pages that are evicted with the victim."""
-    address = requests.address
-    min_age = MIN_NEIGHBOUR_AGE_FRACTION * (state.next_request[0] - state.last_access[0, victim])
-    begin = victim
-    end = victim + 1
-
-    while end - begin < MAX_RUN_PAGES and end < address.size and address[end] == address[end - 1] + 1:
-        if not _may_evict(requests, state, evicted_by_request, end, min_age):
-            break
-        end += 1
-
-    while end - begin < MAX_RUN_PAGES and begin > 0 and address[begin - 1] == address[begin] - 1:
-        if not _may_evict(requests, state, evicted_by_request, begin - 1, min_age):
-            break
-        begin -= 1
-
-    return begin, end
-
-
-@kernel
-def _choose_victims(requests: Requests, rules: Rules, state: State, evicted_by_request: LongArray) -> int:
-    """Move the next request's victims to the end of the LRU list. Return the number of surplus slots freed.
-
-    Args:
-        evicted_by_request: the last request for which each page was chosen as a victim, [M].
-    """
-    request = state.next_request[0]
     n_free = rules.capacity[0] - state.alloc.used[0, 0, 0]
-    first_page = requests.first_page[request]
-    for page in range(first_page, first_page + requests.n_pages[request]):
-        n_free -= state.alloc.bin_of[0, page] != 0
+    n_free -= count_elsewhere(state.alloc.bin_of, 0, first_page, n_pages, 0)
 
     victim = state.alloc.last_held[0, 0]
     while n_free < 0 and victim != NO_ITEM:
         next_victim = state.alloc.prev_held[0, victim]
-        if _may_evict(requests, state, evicted_by_request, victim, 0.0):
-            begin, end = _run_around(requests, state, evicted_by_request, victim)
+        if may_evict(state, 0, 0, victim, spared):
+            begin, end = run_around(requests.address, state, 0, victim, spared, NEIGHBOUR_AGE_RATIO, MAX_RUN_PAGES)
             while begin <= next_victim < end:
                 next_victim = state.alloc.prev_held[0, next_victim]
-            for page in range(end - 1, begin - 1, -1):
-                touch_last(state.alloc, 0, page)
-                evicted_by_request[page] = request
+            line_up(state, 0, begin, end)
             n_free += end - begin
         victim = next_victim
 
@@ -173,7 +137,6 @@ def _replay(
     state: State,
     settings: Settings,
     counts: Counts,
-    evicted_by_request: LongArray,
     latencies: Array,
 ) -> None:
     """Serve the next requests, and write their latencies."""
@@ -182,5 +145,5 @@ def _replay(
         spare = 0
         if _admits(requests, rules, state, settings, counts):
             target = 0
-            spare = _choose_victims(requests, rules, state, evicted_by_request)
+            spare = _choose_victims(requests, rules, state)
         latencies[i] = serve_on_tiers(requests, rules, state, 0, target, spare)

@@ -7,22 +7,21 @@ import numpy as np
 from allocenv.core import FloatArray, IntArray
 from allocenv.core.comparison import MethodSpec
 from allocenv.core.rollout import Policy, PolicySolver, rollout
-from allocenv.core.solver import SolverSpec
+from allocenv.core.solver import ORACLE, SolverSpec
 from allocenv.problems.storage.instances.sets import Window
 from allocenv.problems.storage.problem import Storage
 from allocenv.problems.storage.simulator.model import STAY
 from allocenv.problems.storage.solvers.admission_rule import AdmissionReplayer, admission_policy
 from allocenv.problems.storage.solvers.belady import tuned_belady
 from allocenv.problems.storage.solvers.cde import tuned_cde
+from allocenv.problems.storage.solvers.choosers import AT_RANDOM, IN_HINDSIGHT, NOT_AT_ALL
 from allocenv.problems.storage.solvers.frequency import FrequencyReplayer
 from allocenv.problems.storage.solvers.harmonia import Harmonia
+from allocenv.problems.storage.solvers.heat import HeatReplayer, heat_policy
 from allocenv.problems.storage.solvers.heuristics import FixedTarget, Lru
-from allocenv.problems.storage.solvers.idle_migration import IdleMigration, joint_policy, migration_policy
-from allocenv.problems.storage.solvers.replay import ReplayPolicy
+from allocenv.problems.storage.solvers.replay import ReplayerFactory, ReplayPolicy
 from allocenv.problems.storage.solvers.s3_fifo import S3Fifo
 from allocenv.problems.storage.solvers.sibyl import Sibyl
-
-IDLE_MIGRATION = "idle_migration"
 
 #: `make(trace, system, seed)` returns a `simulation.Replayer`.
 POLICIES = {
@@ -55,9 +54,21 @@ POLICIES = {
         make=lambda trace, system, seed: AdmissionReplayer(trace),
         description="admits requests that are expected to save more than they cost, counting their reuse online",
     ),
-    IDLE_MIGRATION: MethodSpec(
-        make=lambda trace, system, seed: IdleMigration(),
-        description="demotes and reads ahead in idle time, and admits by the devices' queues; needs loop=open",
+    "heat": MethodSpec(
+        make=lambda trace, system, seed: HeatReplayer(trace, system),
+        description="places pages by their recent use; with loop=open, it also demotes and prefetches in idle time",
+    ),
+    "no_prefetch": MethodSpec(
+        make=lambda trace, system, seed: HeatReplayer(trace, system, NOT_AT_ALL),
+        description="`heat` without prefetching: an agent of mode `migration` that always stops; needs loop=open",
+    ),
+    "oracle_prefetch": MethodSpec(
+        make=lambda trace, system, seed: HeatReplayer(trace, system, IN_HINDSIGHT),
+        description="the actions of mode `migration`, chosen with knowledge of the later requests; needs loop=open",
+    ),
+    "oracle_admission": MethodSpec(
+        make=lambda trace, system, seed: AdmissionReplayer(trace, IN_HINDSIGHT),
+        description="the actions of mode `admission`, chosen with knowledge of the later requests",
     ),
     "oracle_cost_aware": MethodSpec(
         make=lambda trace, system, seed: tuned_belady(trace, system),
@@ -75,11 +86,19 @@ POLICIES = {
     ),
 }
 
+#: Random legal actions of each mode. They run compiled, because the general `random` would take minutes on a trace.
+RANDOM_PLAY: Mapping[str, ReplayerFactory] = {
+    "admission": lambda trace, system, seed: AdmissionReplayer(trace, AT_RANDOM),
+    "migration": lambda trace, system, seed: HeatReplayer(trace, system, AT_RANDOM),
+}
 
-#: The candidates for the best rule, which training draws as a line in TensorBoard.
-REFERENCE_RULES = ("lru_p05", "frequency", "cde", "admission", IDLE_MIGRATION)
+OPEN_LOOP_POLICIES = ("no_prefetch", "oracle_prefetch")
+PREFETCHING_POLICIES = ("heat", "oracle_prefetch", "random")
 
-EXPERTS: Mapping[str, Policy] = {"admission": admission_policy, "migration": migration_policy, "joint": joint_policy}
+#: The candidates for the best rule of each mode, which training draws as a line in TensorBoard.
+REFERENCE_RULES = {"admission": ("lru_p05", "frequency", "cde", "admission", "heat"), "migration": ("heat",)}
+
+EXPERTS: Mapping[str, Policy] = {"admission": admission_policy, "migration": heat_policy}
 
 
 def solvers_for(problem: Storage) -> dict[str, SolverSpec]:
@@ -87,11 +106,21 @@ def solvers_for(problem: Storage) -> dict[str, SolverSpec]:
 
     None of them is in the planner's portfolio: with a hidden future, choosing the best afterwards is hindsight.
     """
-    return {
-        name: SolverSpec(_as_solver(name), "none", learned=policy.learned, reference=name in REFERENCE_RULES)
-        for name, policy in POLICIES.items()
-        if name != IDLE_MIGRATION or problem.loop == "open"
-    }
+    names = [name for name in POLICIES if problem.loop == "open" or name not in OPEN_LOOP_POLICIES]
+    if problem.mode == "migration":  # an oracle that cannot prefetch says nothing about the room in this mode
+        names = [name for name in names if name == "oracle_prefetch" or not name.startswith(ORACLE)]
+
+    solvers = {"random": SolverSpec(_as_solver("random"), "none")}
+    for name in names:
+        is_reference = name in REFERENCE_RULES[problem.mode]
+        solvers[name] = SolverSpec(_as_solver(name), "none", learned=POLICIES[name].learned, reference=is_reference)
+    return solvers
+
+
+def replay_policy(name: str, problem: Storage, seed: int = 0) -> ReplayPolicy:
+    """Return one of the `POLICIES`, or `random`, as a policy for the problem's replays."""
+    make = RANDOM_PLAY[problem.mode] if name == "random" else POLICIES[name].make
+    return ReplayPolicy(make, seed, prefetches=problem.loop == "open" and name in PREFETCHING_POLICIES)
 
 
 def expert(problem: Storage, window: Window, max_steps: int, rng: np.random.Generator) -> tuple[IntArray, FloatArray]:
@@ -101,7 +130,4 @@ def expert(problem: Storage, window: Window, max_steps: int, rng: np.random.Gene
 
 
 def _as_solver(name: str) -> PolicySolver:
-    def make_policy(problem: Storage, rng: np.random.Generator) -> Policy:
-        return ReplayPolicy(POLICIES[name].make, int(rng.integers(2**31)), reads_ahead=name == IDLE_MIGRATION)
-
-    return PolicySolver(make_policy, name)
+    return PolicySolver(lambda problem, rng: replay_policy(name, problem, int(rng.integers(2**31))), name)

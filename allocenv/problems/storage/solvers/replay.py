@@ -10,7 +10,6 @@ from allocenv.core.rollout import SimulatedPolicy
 from allocenv.core.solver import Measurement
 from allocenv.problems.storage.instances.sets import Window
 from allocenv.problems.storage.problem import Storage
-from allocenv.problems.storage.simulator.idle import with_room_to_read_ahead
 from allocenv.problems.storage.simulator.metrics import (
     N_SEGMENTS,
     count_latencies,
@@ -18,6 +17,7 @@ from allocenv.problems.storage.simulator.metrics import (
     measured_metrics,
     segments_of,
 )
+from allocenv.problems.storage.simulator.prefetch import with_room_to_prefetch
 from allocenv.problems.storage.simulator.simulation import Replayer, Simulation
 from allocenv.problems.storage.simulator.system import System
 from allocenv.problems.storage.simulator.trace import Trace
@@ -34,19 +34,19 @@ class ReplayPolicy(SimulatedPolicy):
     Args:
         make: builds the replayer.
         seed: the seed for the replayer and for the devices' service times.
-        reads_ahead: whether the replayer needs a trace with room to read ahead.
+        prefetches: whether the replayer needs a trace with room to prefetch.
     """
 
     make: ReplayerFactory
     seed: int = 0
-    reads_ahead: bool = False
+    prefetches: bool = False
 
     def simulate(self, problem: Storage, window: Window) -> Measurement:
         """Serve the window and measure its second half. Raises UserError if it is a training window."""
         if not window.is_replay:
             raise UserError("Expected a replay of a trace, got a training window. Use `instances.sets.replay_of`.")
 
-        trace = with_room_to_read_ahead(window.trace) if self.reads_ahead else window.trace
+        trace = with_room_to_prefetch(window.trace) if self.prefetches else window.trace
         trace = trace.part(0, window.end)
         system = problem.systems[window.system]
         replayer = self.make(trace, system, self.seed)

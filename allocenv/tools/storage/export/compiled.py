@@ -18,8 +18,8 @@ import numpy as np
 from allocenv.core import Array, LongArray
 from allocenv.core.resource_state import touch_last
 from allocenv.jit import kernel, merged
-from allocenv.problems.storage.simulator.idle import count_elsewhere
 from allocenv.problems.storage.simulator.model import STAY, serve_on_tiers
+from allocenv.problems.storage.simulator.moves import count_elsewhere
 from allocenv.problems.storage.simulator.simulation import Simulation
 from allocenv.problems.storage.simulator.state import State
 from allocenv.problems.storage.simulator.system import Rules, System

@@ -1,0 +1,396 @@
+"""Placement and demotion by heat: the part of the rule `heat` that also runs under a migration agent.
+
+A page is worth the time that it is expected to save on a device: its expected uses, a weighted sum of its access
+counts (`history.py`), times the saving of each. Room on a device costs what its recent victims were worth. A request
+goes to the device on which its own latency, its wear, the room and the later savings add up to the least.
+
+Victims are chosen as by the CLOCK algorithm: the oldest few runs of pages are inspected, the one that is worth the
+least leaves, and the others get a second chance. In idle time, victims are demoted until a reserve of room is free.
+The reserve grows with the largest burst of writes so far, so that the next such burst finds room.
+
+Axes: B rows and D devices. Times are in microseconds.
+
+Sources: Corbató, "A paging experiment with the Multics system", 1968, for CLOCK; Lee et al., "LRFU", IEEE
+Transactions on Computers 2001, for decaying counts.
+"""
+
+import math
+from typing import Annotated, NamedTuple
+
+from allocenv.core import Array
+from allocenv.core.resource_state import NO_ITEM, touch
+from allocenv.jit import inlined, kernel, merged
+from allocenv.jit.indices import as_index
+from allocenv.problems.storage.simulator.admission import can_admit
+from allocenv.problems.storage.simulator.costs import access_us, eviction_us, page_saving_us, wear_us
+from allocenv.problems.storage.simulator.devices import WRITE
+from allocenv.problems.storage.simulator.guard import Guard, allows_admission, allows_idle_moves, serve_guarded
+from allocenv.problems.storage.simulator.history import TIME_CONSTANTS, History, heat_at
+from allocenv.problems.storage.simulator.idle import idle_from, next_arrival
+from allocenv.problems.storage.simulator.model import STAY
+from allocenv.problems.storage.simulator.moves import count_elsewhere, make_room
+from allocenv.problems.storage.simulator.state import NEVER, State
+from allocenv.problems.storage.simulator.system import CHARGED, Rules
+from allocenv.problems.storage.simulator.trace import Requests
+from allocenv.problems.storage.simulator.victims import line_up, may_evict, run_around
+
+N_INSPECTED_RUNS = 5  # for each victim
+PRICE_STEP = 0.05  # the weight of the latest victim in the prices
+PRICE_UPDATE_PERIOD = 32  # requests; see `serve_and_evict`
+NEARLY_FULL = 0.9
+
+DEMOTION_DELAY_US = 1000.0  # demotion begins once the devices have been idle for this long
+MAX_BURST_RESERVE = 0.85  # of a device
+
+PREFETCH_LIFETIME = 0.3  # the turnovers in which the chance that a prefetched page will be read falls to 1 / e
+TYPICAL_READ_PAGES = 4  # assumed for pages that have never been used
+
+NO_PAGES = (0, 0)
+
+
+class HeatSettings(NamedTuple):
+    """The settings of placement and demotion by heat."""
+
+    count_weights: tuple[float, ...]  # the expected uses for each unit of the access counts, [H]
+    written_weight: float  # how much the counts of a page weigh if all its accesses are writes
+    read_margin: float  # the expected uses that a read needs beyond its costs to move up
+    write_margin: float  # the same for a write; a negative one favours the faster devices
+    loss_weight: float  # of the later savings that are lost if a write takes pages down
+    queue_weight: float  # of a write's wait, which also delays the requests behind it
+    wear_weight: float
+
+    victim_weight: float  # of the victims' worth, in the price of room
+    eviction_weight: float  # of the time to evict, in the price of room on a full device
+    later_eviction_weight: float  # the same while there is room
+
+    run_weight: float  # of the time to evict, in the choice among runs
+    neighbour_age_ratio: float  # see `victims.run_around`
+    max_run_pages: int
+
+    min_reserve: float  # the fraction of a device that demotion keeps free without any bursts
+    burst_reserve: float  # the fraction of the largest burst for which it keeps room
+
+
+# `python -m benchmarks.tune_rules heat` tunes both on the first halves of traces.
+CHARGED_SETTINGS = HeatSettings(
+    count_weights=(0.003, 0.15, 0.28, 0.19),
+    written_weight=0.68,
+    read_margin=1.16,
+    write_margin=0.2,
+    loss_weight=2.9,
+    queue_weight=1.0,
+    wear_weight=1.0,
+    victim_weight=0.37,
+    eviction_weight=1.5,
+    later_eviction_weight=0.75,
+    run_weight=5.8,
+    neighbour_age_ratio=0.61,
+    max_run_pages=32,
+    min_reserve=0.05,
+    burst_reserve=0.32,
+)
+BACKGROUND_SETTINGS = HeatSettings(
+    count_weights=(0.064, 0.153, 0.024, 0.02),
+    written_weight=0.015,
+    read_margin=0.82,
+    write_margin=-0.53,
+    loss_weight=1.5,
+    queue_weight=1.7,
+    wear_weight=1.35,
+    victim_weight=0.18,
+    eviction_weight=0.13,
+    later_eviction_weight=0.036,
+    run_weight=0.016,
+    neighbour_age_ratio=0.52,
+    max_run_pages=16,
+    min_reserve=0.05,
+    burst_reserve=0.32,
+)
+
+
+class Prices(NamedTuple):
+    """Moving averages over the recent victims of each device, per page. They start at 0."""
+
+    victim_us: Annotated[Array, "B D"]  # what a victim was worth
+    eviction_us: Annotated[Array, "B D"]  # the time to move it down
+
+
+def tuned_settings(rules: Rules) -> HeatSettings:
+    """Return the settings for a system's accounting."""
+    return CHARGED_SETTINGS if rules.accounting == CHARGED else BACKGROUND_SETTINGS
+
+
+# Values and prices
+
+
+@inlined
+def was_prefetched(state: State, row: int, page: int) -> bool:
+    """Return whether a page has come to the fastest device since its last use."""
+    return bool(state.alloc.bin_of[row, page] == 0 and state.last_move[row, page] > state.last_access[row, page])
+
+
+@inlined
+def expected_uses(history: History, settings: HeatSettings, last_access: int, now: int) -> float:
+    """Return how often the pages of the request `last_access` are expected to be read after the request `now`."""
+    n_uses = 0.0
+    for index in range(len(TIME_CONSTANTS)):
+        n_uses += settings.count_weights[index] * heat_at(history, last_access, now, index)
+
+    write_share: float = history.write_share[last_access]
+    return n_uses * (1.0 - write_share + write_share * settings.written_weight)
+
+
+@inlined
+def room_price_us(rules: Rules, settings: HeatSettings, prices: Prices, row: int, device: int, is_free: bool) -> float:
+    """Return the price of room for one page, which `is_free` now or has to be made by an eviction."""
+    victim_us: float = settings.victim_weight * prices.victim_us[row, device]
+    move_us: float = prices.eviction_us[row, device]
+    if not is_free:
+        return victim_us + settings.eviction_weight * move_us
+
+    # With idle time, demotion soon restores the reserve, so free room has its victims too.
+    return rules.open_loop * victim_us + settings.later_eviction_weight * move_us
+
+
+@inlined
+def free_pages(rules: Rules, state: State, row: int, device: int) -> int:
+    """Return the number of pages that the device has room for."""
+    n_pages: int = rules.capacity[device] - state.alloc.used[row, 0, device]
+    return n_pages
+
+
+# Placement
+
+
+@kernel
+def choose_target(
+    requests: Requests,
+    rules: Rules,
+    history: History,
+    settings: HeatSettings,
+    state: State,
+    guard: Guard,
+    prices: Prices,
+    row: int,
+) -> int:
+    """Return the device for the next request, or STAY. A write always goes to one device as a whole."""
+    request = state.next_request[row]
+    first_page = requests.first_page[request]
+    n_pages = requests.n_pages[request]
+    is_write = requests.is_write[request]
+    slowest = rules.capacity.size - 1
+    n_uses = expected_uses(history, settings, request, request)
+
+    best_target = STAY
+    best_cost_us = math.inf if is_write else 0.0
+    for device in range(slowest, -1, -1):
+        n_missing = count_elsewhere(state.alloc.bin_of, row, first_page, n_pages, device)
+        is_free = n_missing <= free_pages(rules, state, row, device)
+        needs_room = n_missing > 0 and device < slowest
+
+        # A request may not take over a device, nor make victims wait in the queue of the next one.
+        if needs_room and 2 * n_pages > rules.capacity[device]:
+            continue
+        if not is_free and _wait_us(requests, rules, state, row, device + 1) > 0.0:
+            continue
+        if not is_write and not can_admit(requests, rules, state, row, device):
+            continue
+
+        cost_us = settings.wear_weight * wear_us(rules, device, n_pages if is_write else n_missing)
+        cost_us += n_missing * room_price_us(rules, settings, prices, row, device, is_free)
+        cost_us -= _later_gain_us(requests, rules, settings, state, prices, row, device, n_uses)
+        if is_write:
+            is_at_head = state.head[row, device] == requests.address[first_page]
+            cost_us += access_us(rules, device, WRITE, n_pages, is_at_head)
+            cost_us += settings.queue_weight * _wait_us(requests, rules, state, row, device)
+
+        if cost_us < best_cost_us and (not needs_room or allows_admission(requests, rules, state, guard, row, device)):
+            best_target = device
+            best_cost_us = cost_us
+    return best_target
+
+
+@inlined
+def _wait_us(requests: Requests, rules: Rules, state: State, row: int, device: int) -> float:
+    """Return how long the next request would wait in the device's queue."""
+    arrival = next_arrival(requests, rules, state, row) if rules.open_loop else state.finish_time[row]
+    wait_us: float = max(state.free_at[row, device] - arrival, 0.0)
+    return wait_us
+
+
+@merged
+def _later_gain_us(
+    requests: Requests,
+    rules: Rules,
+    settings: HeatSettings,
+    state: State,
+    prices: Prices,
+    row: int,
+    device: int,
+    n_uses: float,
+) -> float:
+    """Return what later requests gain if the next one's pages move to the device, including the room that they free."""
+    request = state.next_request[row]
+    first_page = requests.first_page[request]
+    n_pages = requests.n_pages[request]
+    margin = settings.write_margin if requests.is_write[request] else settings.read_margin
+
+    gain_us = 0.0
+    for source in range(rules.capacity.size):
+        n_on_source = n_pages - count_elsewhere(state.alloc.bin_of, row, first_page, n_pages, source)
+        saving_us = page_saving_us(rules, source, device, n_pages)
+        if source > device:
+            gain_us += n_on_source * (n_uses - margin) * saving_us
+        elif source < device:
+            freed_us = room_price_us(rules, settings, prices, row, source, False)
+            gain_us += n_on_source * (settings.loss_weight * n_uses * saving_us + freed_us)
+    return gain_us
+
+
+@kernel
+def serve_and_evict(
+    requests: Requests,
+    rules: Rules,
+    history: History,
+    settings: HeatSettings,
+    state: State,
+    guard: Guard,
+    prices: Prices,
+    row: int,
+    target: int,
+) -> float:
+    """Serve the next request on the target, whose coldest runs make room if it is full. Return the latency."""
+    request = state.next_request[row]
+    first_page = as_index(requests.first_page[request])
+    n_pages = requests.n_pages[request]
+    spared = (first_page, first_page + n_pages)
+
+    # A full device that admits nothing has no victims, so without idle time its prices would never fall again.
+    if not rules.open_loop and request % PRICE_UPDATE_PERIOD == 0:
+        for device in range(rules.capacity.size - 1):
+            if state.alloc.used[row, 0, device] > NEARLY_FULL * rules.capacity[device]:
+                _coldest_run(requests, rules, history, settings, state, prices, row, device, request, spared)
+
+    n_surplus = 0
+    if target != STAY:
+        n_free = free_pages(rules, state, row, target)
+        n_free -= count_elsewhere(state.alloc.bin_of, row, first_page, n_pages, target)
+        while n_free < 0:
+            begin, end = _coldest_run(requests, rules, history, settings, state, prices, row, target, request, spared)
+            if begin == end:
+                break
+            line_up(state, row, begin, end)
+            n_free += end - begin
+            n_surplus = max(n_free, 0)
+
+    return serve_guarded(requests, rules, state, guard, row, target, n_surplus)
+
+
+# Victims
+
+
+@kernel
+def _coldest_run(
+    requests: Requests,
+    rules: Rules,
+    history: History,
+    settings: HeatSettings,
+    state: State,
+    prices: Prices,
+    row: int,
+    device: int,
+    now: int,
+    spared: tuple[int, int],
+) -> tuple[int, int]:
+    """Inspect the device's oldest runs, update its prices, and return the range of the coldest; empty if none."""
+    best_begin = 0
+    best_end = 0
+    best_score = math.inf
+    best_worth_us = 0.0
+
+    for _ in range(N_INSPECTED_RUNS):
+        page = state.alloc.last_held[row, device]
+        while page != NO_ITEM and not may_evict(state, row, device, page, spared):
+            page = state.alloc.prev_held[row, page]
+        if page == NO_ITEM:
+            return best_begin, best_end
+
+        begin, end = run_around(
+            requests.address, state, row, page, spared, settings.neighbour_age_ratio, settings.max_run_pages
+        )
+        touch(state.alloc, row, begin, end - begin)
+
+        worth_us = _worth_us(requests, rules, history, settings, state, row, (begin + end) // 2, now)
+        score = worth_us + settings.run_weight * eviction_us(rules, device, end - begin) / (end - begin)
+        if score < best_score:
+            best_begin = begin
+            best_end = end
+            best_score = score
+            best_worth_us = worth_us
+
+    # The time to evict is a mean over pages, so a longer run weighs more.
+    n_pages = best_end - best_begin
+    eviction_step = PRICE_STEP * n_pages / 8
+    prices.victim_us[row, device] += PRICE_STEP * (best_worth_us - prices.victim_us[row, device])
+    prices.eviction_us[row, device] += eviction_step * (
+        eviction_us(rules, device, n_pages) / n_pages - prices.eviction_us[row, device]
+    )
+    return best_begin, best_end
+
+
+@merged
+def _worth_us(
+    requests: Requests,
+    rules: Rules,
+    history: History,
+    settings: HeatSettings,
+    state: State,
+    row: int,
+    page: int,
+    now: int,
+) -> float:
+    """Return the time that a page is expected to save by staying on its device instead of on the next one."""
+    device = state.alloc.bin_of[row, page]
+    last_access = state.last_access[row, page]
+    read_pages = TYPICAL_READ_PAGES if last_access == NEVER else requests.n_pages[last_access]
+
+    n_uses = expected_uses(history, settings, last_access, now)
+    if was_prefetched(state, row, page):
+        prefetched_after = state.last_move[row, page] - 1
+        n_uses = math.exp((history.clock[prefetched_after] - history.clock[now]) / PREFETCH_LIFETIME)
+    return n_uses * page_saving_us(rules, device + 1, device, read_pages)
+
+
+@kernel
+def demote_while_idle(
+    requests: Requests,
+    rules: Rules,
+    history: History,
+    settings: HeatSettings,
+    state: State,
+    guard: Guard,
+    prices: Prices,
+    row: int,
+) -> None:
+    """Demote the coldest runs until every device but the last has its reserve, or the next request arrives."""
+    now = state.next_request[row] - 1
+    start = idle_from(state, row) + DEMOTION_DELAY_US
+    arrival = next_arrival(requests, rules, state, row)
+    if not rules.open_loop or now < 0 or start >= arrival or not allows_idle_moves(rules, state, guard, row):
+        return
+
+    for device in range(rules.capacity.size - 1):
+        capacity = rules.capacity[device]
+        burst_reserve = min(settings.burst_reserve * history.burst_pages[now], MAX_BURST_RESERVE * capacity)
+        reserve = burst_reserve + settings.min_reserve * (capacity - burst_reserve)
+
+        while free_pages(rules, state, row, device) < reserve and start < arrival:
+            begin, end = _coldest_run(requests, rules, history, settings, state, prices, row, device, now, NO_PAGES)
+            if begin == end:
+                break
+
+            line_up(state, row, begin, end)
+            state.last_evictions[row] = 0
+            make_room(requests, rules, state, row, device, free_pages(rules, state, row, device) + end - begin, start)
+            state.n_migrated[row] += state.last_evictions[row]
+            start = max(start, idle_from(state, row))

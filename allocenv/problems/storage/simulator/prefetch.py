@@ -1,0 +1,158 @@
+"""Prefetching: the extents that may be promoted in the idle time after a read, and the move itself.
+
+A read that missed the fastest device, or ended on a prefetched page, offers the extents after it and one before it.
+Any read also offers its successors: the reads that followed it last time. The candidates follow from past requests
+alone, so many hold pages that no request will ever use. Each may be promoted once, into the free room of any faster
+device, for as long as the devices are idle.
+
+Axes: B rows and C candidates.
+
+Source: Gill and Modha, "SARC", USENIX ATC 2005, for sequential prefetching.
+"""
+
+from functools import lru_cache
+from typing import Annotated, NamedTuple
+
+import numpy as np
+
+from allocenv.core import IntArray, LongArray
+from allocenv.jit import inlined, kernel
+from allocenv.problems.storage.simulator.device_io import copy_run
+from allocenv.problems.storage.simulator.guard import Guard, allows_idle_moves
+from allocenv.problems.storage.simulator.heat import free_pages, was_prefetched
+from allocenv.problems.storage.simulator.history import N_SUCCESSORS, History
+from allocenv.problems.storage.simulator.idle import idle_from, next_arrival
+from allocenv.problems.storage.simulator.moves import count_elsewhere, relocate
+from allocenv.problems.storage.simulator.state import NEVER, State
+from allocenv.problems.storage.simulator.system import Rules
+from allocenv.problems.storage.simulator.trace import Requests, Trace
+
+# The extents after a read of n pages have its size, within these limits, and cover 4 n + 16 pages, or at most 64. The
+# first one may be as small as the read.
+MIN_EXTENT_PAGES = 4
+MAX_EXTENT_PAGES = 16
+MAX_AHEAD_PAGES = 64
+
+# The order of the candidates: the extents ahead, nearest first; the one behind; the successors.
+N_AHEAD = 8
+BEHIND = N_AHEAD
+FIRST_SUCCESSOR = BEHIND + 1
+N_CANDIDATES = FIRST_SUCCESSOR + N_SUCCESSORS
+
+
+class Candidates(NamedTuple):
+    """The extents that the last request offers. Their pages have consecutive addresses."""
+
+    first_page: Annotated[LongArray, "B C"]
+    n_pages: Annotated[LongArray, "B C"]  # 0 if the candidate is not on offer
+
+
+@lru_cache(maxsize=128)
+def with_room_to_prefetch(trace: Trace) -> Trace:
+    """Return the trace with all pages that its reads can offer.
+
+    A trace holds only the pages that its requests touch. Prefetching among those would never waste a page, which
+    amounts to knowing the future.
+    """
+    requests = trace.requests
+    is_read = ~requests.is_write
+    address = requests.address[requests.first_page[is_read]]
+    n_pages = requests.n_pages[is_read].astype(np.int64)
+
+    n_ahead = np.minimum(4 * n_pages + 16, MAX_AHEAD_PAGES)
+    return trace.with_pages(np.maximum(address - MIN_EXTENT_PAGES, 0), address + n_pages + n_ahead)
+
+
+@kernel
+def list_candidates(requests: Requests, history: History, state: State, candidates: Candidates, row: int) -> None:
+    """Write the candidates of the next request, before it is served. The trace needs `with_room_to_prefetch`."""
+    request = state.next_request[row]
+    first_page = requests.first_page[request]
+    n_pages = requests.n_pages[request]
+    read_end = first_page + n_pages
+
+    withdraw_candidates(candidates, row)
+    if requests.is_write[request]:
+        return
+
+    is_miss = count_elsewhere(state.alloc.bin_of, row, first_page, n_pages, 0) > 0
+    if is_miss or was_prefetched(state, row, read_end - 1):
+        ahead_end = read_end + min(4 * n_pages + 16, MAX_AHEAD_PAGES)
+        begin = read_end
+        size = min(n_pages, MAX_EXTENT_PAGES)
+        for candidate in range(N_AHEAD):
+            candidates.first_page[row, candidate] = begin
+            candidates.n_pages[row, candidate] = min(size, ahead_end - begin)
+            begin += candidates.n_pages[row, candidate]
+            size = max(size, MIN_EXTENT_PAGES)
+
+        n_behind = min(MIN_EXTENT_PAGES, requests.address[first_page])
+        candidates.first_page[row, BEHIND] = first_page - n_behind
+        candidates.n_pages[row, BEHIND] = n_behind
+
+    for rank in range(N_SUCCESSORS):
+        successor = history.successors[request, rank]
+        if successor != NEVER:
+            candidates.first_page[row, FIRST_SUCCESSOR + rank] = requests.first_page[successor]
+            candidates.n_pages[row, FIRST_SUCCESSOR + rank] = min(requests.n_pages[successor], MAX_AHEAD_PAGES)
+
+
+@inlined
+def withdraw_candidates(candidates: Candidates, row: int) -> None:
+    """End the offer of the last request."""
+    for candidate in range(N_CANDIDATES):
+        candidates.n_pages[row, candidate] = 0
+
+
+@inlined
+def may_prefetch(requests: Requests, rules: Rules, state: State, guard: Guard, row: int) -> bool:
+    """Return whether the devices are idle, and the guard allows moves."""
+    is_idle = idle_from(state, row) < next_arrival(requests, rules, state, row)
+    return is_idle and allows_idle_moves(rules, state, guard, row)
+
+
+@inlined
+def pages_to_promote(rules: Rules, state: State, candidates: Candidates, row: int, candidate: int, device: int) -> int:
+    """Return how many of a candidate's pages are on slower devices than this one; 0 if they would not fit on it."""
+    first_page = candidates.first_page[row, candidate]
+
+    count = 0
+    for page in range(first_page, first_page + candidates.n_pages[row, candidate]):
+        count += state.alloc.bin_of[row, page] > device
+    return count if count <= free_pages(rules, state, row, device) else 0
+
+
+@inlined
+def source_of(bin_of: IntArray, candidates: Candidates, row: int, candidate: int) -> int:
+    """Return the slowest device that holds one of a candidate's pages."""
+    first_page = candidates.first_page[row, candidate]
+
+    source = 0
+    for page in range(first_page, first_page + candidates.n_pages[row, candidate]):
+        source = max(source, bin_of[row, page])
+    return source
+
+
+@kernel
+def prefetch(
+    requests: Requests, rules: Rules, state: State, candidates: Candidates, row: int, candidate: int, device: int
+) -> None:
+    """Promote a candidate's `pages_to_promote`. Each run of them on one device is copied by a read and a write."""
+    bin_of = state.alloc.bin_of
+    begin = candidates.first_page[row, candidate]
+    extent_end = begin + candidates.n_pages[row, candidate]
+    candidates.n_pages[row, candidate] = 0
+
+    while begin < extent_end:
+        source = bin_of[row, begin]
+        end = begin + 1
+        while end < extent_end and bin_of[row, end] == source:
+            end += 1
+
+        if source > device:
+            copy_run(requests, rules, state, row, source, device, begin, end - begin, idle_from(state, row))
+            for page in range(begin, end):
+                relocate(state, row, page, page, 1, device, state.next_request[row])
+            state.pages_written[row, device] += end - begin
+            state.n_migrated[row] += end - begin
+        begin = end

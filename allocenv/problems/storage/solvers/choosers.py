@@ -1,0 +1,6 @@
+"""The ways in which a compiled replay can make the agent's decisions, with the agent's own actions."""
+
+BY_RULE = 0
+IN_HINDSIGHT = 1  # an oracle: it acts whenever the reward `hindsight` would be positive
+AT_RANDOM = 2  # a random legal slot, and then a random legal device
+NOT_AT_ALL = 3

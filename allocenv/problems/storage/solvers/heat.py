@@ -1,0 +1,305 @@
+"""The rule `heat`, and the other ways to prefetch on top of its placement and demotion (`simulator/heat.py`).
+
+The rule prefetches an extent if the time that a read of it would save, times the probability of that read, exceeds
+the wear and the price of the room. The probability is a logistic function: for a neighbour of the read, of the
+sequential streak, the distance and the extent's heat; for a successor, of how often it has repeated.
+"""
+
+import math
+from typing import NamedTuple
+
+import numpy as np
+
+from allocenv.core import Array, IntArray
+from allocenv.core.arrays import allocate_arrays
+from allocenv.core.batch import Batch
+from allocenv.jit import kernel, merged
+from allocenv.jit.random import KernelRng, next_bits
+from allocenv.problems.storage.modes.migration_features import STOP_SLOT
+from allocenv.problems.storage.problem import Storage
+from allocenv.problems.storage.simulator.costs import page_saving_us, wear_us
+from allocenv.problems.storage.simulator.guard import Guard, allocate_guard, follow_simulation
+from allocenv.problems.storage.simulator.heat import (
+    HeatSettings,
+    Prices,
+    choose_target,
+    demote_while_idle,
+    room_price_us,
+    serve_and_evict,
+    tuned_settings,
+)
+from allocenv.problems.storage.simulator.hindsight import AccessIndex, index_accesses, prefetch_gain_us
+from allocenv.problems.storage.simulator.history import TIME_CONSTANTS, History, heat_at, history_of
+from allocenv.problems.storage.simulator.prefetch import (
+    BEHIND,
+    FIRST_SUCCESSOR,
+    N_CANDIDATES,
+    Candidates,
+    list_candidates,
+    may_prefetch,
+    pages_to_promote,
+    prefetch,
+    source_of,
+)
+from allocenv.problems.storage.simulator.simulation import Simulation
+from allocenv.problems.storage.simulator.state import State
+from allocenv.problems.storage.simulator.system import Rules, System
+from allocenv.problems.storage.simulator.trace import Requests, Trace
+from allocenv.problems.storage.solvers.choosers import AT_RANDOM, BY_RULE, IN_HINDSIGHT, NOT_AT_ALL
+
+
+class PrefetchSettings(NamedTuple):
+    """The terms of the log-odds that an extent will be read. Each weight multiplies a log2(1 + x)."""
+
+    bias: float  # of a neighbour
+    behind_bias: float  # added for the one before the read
+    streak_weight: float  # x: the sequential reads that have led up to the read
+    distance_weight: float  # x: the pages from the read to the extent's far end, in units of the read
+    heat_weight: float  # x: four times the extent's slowest access count
+
+    successor_bias: float
+    rank_bias: float  # added for the second successor
+    repeat_weight: float  # x: how often in a row it has repeated
+
+    reads_per_hit: float  # the number of reads that an extent serves if it is read at all
+
+
+#: `python -m benchmarks.tune_rules heat` tunes them on the first halves of traces.
+PREFETCH_SETTINGS = PrefetchSettings(
+    bias=-1.66,
+    behind_bias=0.75,
+    streak_weight=1.75,
+    distance_weight=-1.32,
+    heat_weight=0.2,
+    successor_bias=0.95,
+    rank_bias=-2.0,
+    repeat_weight=1.13,
+    reads_per_hit=1.44,
+)
+
+NO_INDEX = AccessIndex(np.zeros(0, np.int64), np.zeros(0, np.int32))
+
+
+class HeatReplayer:
+    """A `Replayer` that places and demotes by heat, under the guard. In an open loop it also prefetches.
+
+    Args:
+        trace: the trace. To prefetch, it must come from `prefetch.with_room_to_prefetch`.
+        system: the devices and their accounting.
+        chooser: who chooses the extents to prefetch; see `choosers.py`.
+
+    Attributes:
+        settings: those of placement and demotion.
+        prefetch_settings: those of the rule's prefetching.
+    """
+
+    tiers_only = True
+
+    def __init__(self, trace: Trace, system: System, chooser: int = BY_RULE) -> None:
+        rules = system.rules(trace)
+        self.chooser = chooser if rules.open_loop else NOT_AT_ALL
+        if self.chooser != NOT_AT_ALL and trace.original_footprint is None:
+            raise ValueError("Expected a trace from `with_room_to_prefetch`; otherwise prefetching sees the future.")
+
+        self.settings = tuned_settings(rules)
+        self.prefetch_settings = PREFETCH_SETTINGS
+        self._history = history_of(trace.requests, rules)
+        self._index = index_accesses(trace) if chooser == IN_HINDSIGHT else NO_INDEX
+
+    def __call__(self, simulation: Simulation, n_requests: int) -> None:
+        if simulation.next_request == 0:
+            self._guard = allocate_guard(1)
+            self._prices = allocate_arrays(Prices, B=1, D=len(simulation.system.devices))
+            self._candidates = allocate_arrays(Candidates, B=1, C=N_CANDIDATES)
+
+        follow_simulation(self._guard, simulation)
+        _replay(
+            simulation.trace.requests,
+            simulation.rules,
+            self._history,
+            self.settings,
+            self.prefetch_settings,
+            self._index,
+            simulation.state,
+            self._guard,
+            self._prices,
+            self._candidates,
+            self.chooser,
+            simulation.rng,
+            simulation.next_latencies(n_requests),
+        )
+
+
+def heat_policy(batch: Batch[Storage]) -> IntArray:
+    """Return the rule's actions in mode `migration`, [B, 2]."""
+    state = batch.state
+    actions = np.empty((batch.n, 2), np.int32)
+
+    for row in range(batch.n):
+        trace, _, rules, _, tables = batch.problem.setup_of(state, row)
+        knowledge = (trace.requests, rules, tables.history, tables.settings, PREFETCH_SETTINGS)
+        actions[row] = _choose_by_rule(*knowledge, state.model, state.prices, state.candidates, row)
+    return actions
+
+
+@kernel
+def _replay(
+    requests: Requests,
+    rules: Rules,
+    history: History,
+    settings: HeatSettings,
+    prefetch_settings: PrefetchSettings,
+    index: AccessIndex,
+    state: State,
+    guard: Guard,
+    prices: Prices,
+    candidates: Candidates,
+    chooser: int,
+    rng: KernelRng,
+    latencies: Array,
+) -> None:
+    """Use the idle time before each of the next requests, and serve it."""
+    for i in range(latencies.size):
+        while chooser != NOT_AT_ALL and may_prefetch(requests, rules, state, guard, 0):
+            if chooser == IN_HINDSIGHT:
+                slot, device = _choose_in_hindsight(
+                    requests, rules, history, settings, index, state, prices, candidates
+                )
+            elif chooser == AT_RANDOM:
+                slot, device = _choose_at_random(rules, state, candidates, rng)
+            else:
+                slot, device = _choose_by_rule(
+                    requests, rules, history, settings, prefetch_settings, state, prices, candidates, 0
+                )
+
+            if slot == STOP_SLOT:
+                break
+            prefetch(requests, rules, state, candidates, 0, slot, device)
+
+        demote_while_idle(requests, rules, history, settings, state, guard, prices, 0)
+        target = choose_target(requests, rules, history, settings, state, guard, prices, 0)
+        list_candidates(requests, history, state, candidates, 0)
+        latencies[i] = serve_and_evict(requests, rules, history, settings, state, guard, prices, 0, target)
+
+
+@kernel
+def _choose_by_rule(
+    requests: Requests,
+    rules: Rules,
+    history: History,
+    settings: HeatSettings,
+    prefetch_settings: PrefetchSettings,
+    state: State,
+    prices: Prices,
+    candidates: Candidates,
+    row: int,
+) -> tuple[int, int]:
+    """Return the slot and the device with the highest expected gain, or the stop if none has any."""
+    read = state.next_request[row] - 1
+    best_slot = STOP_SLOT
+    best_device = rules.capacity.size - 1
+    best_gain_us = 0.0
+
+    for slot in range(N_CANDIDATES):
+        source = source_of(state.alloc.bin_of, candidates, row, slot)
+        if source == 0:
+            continue
+
+        log_odds = _log_odds(requests, history, prefetch_settings, state, candidates, row, slot)
+        n_reads = prefetch_settings.reads_per_hit / (1.0 + math.exp(-log_odds))
+        read_pages = requests.n_pages[read] if slot < FIRST_SUCCESSOR else candidates.n_pages[row, slot]
+
+        for device in range(source):
+            cost_us = settings.wear_weight * wear_us(rules, device, 1)
+            cost_us += room_price_us(rules, settings, prices, row, device, True)
+            gain_us = n_reads * page_saving_us(rules, source, device, read_pages) - cost_us
+            gain_us *= pages_to_promote(rules, state, candidates, row, slot, device)
+            if gain_us > best_gain_us:
+                best_slot = slot
+                best_device = device
+                best_gain_us = gain_us
+    return best_slot, best_device
+
+
+@merged
+def _log_odds(
+    requests: Requests,
+    history: History,
+    settings: PrefetchSettings,
+    state: State,
+    candidates: Candidates,
+    row: int,
+    slot: int,
+) -> float:
+    read = state.next_request[row] - 1
+    n_pages = candidates.n_pages[row, slot]
+
+    if slot >= FIRST_SUCCESSOR:
+        rank = slot - FIRST_SUCCESSOR
+        log_odds = settings.successor_bias + rank * settings.rank_bias
+        return log_odds + settings.repeat_weight * math.log2(1.0 + history.n_repeats[read, rank])
+
+    if slot == BEHIND:
+        log_odds = settings.bias + settings.behind_bias
+        distance = n_pages
+    else:
+        log_odds = settings.bias + settings.streak_weight * math.log2(1.0 + history.streak[read])
+        distance = candidates.first_page[row, slot] + n_pages - requests.first_page[read] - requests.n_pages[read]
+
+    last_use = state.last_access[row, candidates.first_page[row, slot] + n_pages // 2]
+    heat = heat_at(history, last_use, read, len(TIME_CONSTANTS) - 1)
+    log_odds += settings.distance_weight * math.log2(1.0 + distance / requests.n_pages[read])
+    return log_odds + settings.heat_weight * math.log2(1.0 + 4.0 * heat)
+
+
+@merged
+def _choose_in_hindsight(
+    requests: Requests,
+    rules: Rules,
+    history: History,
+    settings: HeatSettings,
+    index: AccessIndex,
+    state: State,
+    prices: Prices,
+    candidates: Candidates,
+) -> tuple[int, int]:
+    best_slot = STOP_SLOT
+    best_device = rules.capacity.size - 1
+    best_gain_us = 0.0
+    horizon = requests.time.size
+
+    for slot in range(N_CANDIDATES):
+        for device in range(rules.capacity.size - 1):
+            if pages_to_promote(rules, state, candidates, 0, slot, device) > 0:
+                gain_us = prefetch_gain_us(
+                    requests, rules, history, settings, index, state, prices, candidates, 0, slot, device, horizon
+                )
+                if gain_us > best_gain_us:
+                    best_slot = slot
+                    best_device = device
+                    best_gain_us = gain_us
+    return best_slot, best_device
+
+
+@merged
+def _choose_at_random(rules: Rules, state: State, candidates: Candidates, rng: KernelRng) -> tuple[int, int]:
+    """Sample a legal slot and one of its legal devices, each from a reservoir of one."""
+    chosen_slot = STOP_SLOT
+    chosen_device = rules.capacity.size - 1
+    n_slots = 1
+
+    for slot in range(N_CANDIDATES):
+        device_of_slot = 0
+        n_devices = 0
+        for device in range(rules.capacity.size - 1):
+            if pages_to_promote(rules, state, candidates, 0, slot, device) > 0:
+                n_devices += 1
+                if next_bits(rng) % n_devices == 0:
+                    device_of_slot = device
+
+        if n_devices > 0:
+            n_slots += 1
+            if next_bits(rng) % n_slots == 0:
+                chosen_slot = slot
+                chosen_device = device_of_slot
+    return chosen_slot, chosen_device
