@@ -10,8 +10,9 @@ from typing import Any, TypeAlias
 import numpy as np
 
 from allocenv.agents.shapes import INDEX_KEYS, validate_indices
-from allocenv.core import Array, Instance, IntArray, Problem
+from allocenv.core import Array, Instance, IntArray, Problem, Sizes
 from allocenv.core.batch import Batch
+from allocenv.core.compiled import CompiledNetwork
 from allocenv.core.rollout import Policy
 from allocenv.utils.errors import UserError
 from allocenv.wrappers.conversion import as_dict, as_pairs, one_slot_choices
@@ -98,6 +99,10 @@ class Agent(ABC):
         """Return a policy for new episodes of a `Batch`. It chooses the same actions as `predict`."""
         return ObservationPolicy(self)
 
+    def compiled_network(self, sizes: Sizes) -> CompiledNetwork | None:
+        """Return a compiled network that takes the same most likely actions, or None if there is none."""
+        return None
+
     # Evaluation metadata. The defaults apply to agents whose training is unknown.
 
     def training_params(self, problem_class: type[Problem]) -> dict[str, Any] | None:
@@ -145,6 +150,10 @@ class ObservationPolicy:
 
         obs = as_dict(batch.observe()) | one_slot_choices(batch)
         return as_pairs(self._act(obs), batch.n, batch.problem.sizes)
+
+    def compiled_network(self, sizes: Sizes) -> CompiledNetwork | None:
+        """Return the agent's compiled network, unless the policy samples."""
+        return self.agent.compiled_network(sizes) if self.deterministic else None
 
     def _act_in_two_steps(self, batch: Batch) -> IntArray:
         """Ask the agent for a slot, and then for its placement."""

@@ -18,6 +18,7 @@ from stable_baselines3.common.vec_env import VecNormalize
 
 from allocenv.agents.acting import Agent, AgentState, Observations
 from allocenv.agents.sb3.extractor import SetExtractor
+from allocenv.agents.sb3.inference import FrozenSetNetwork
 from allocenv.agents.sb3.policies import SetPolicy
 from allocenv.agents.shapes import describe_shapes, shape_mismatch
 from allocenv.core import Array, BoolArray, Problem, Sizes
@@ -114,6 +115,13 @@ class SB3Model(Agent):
         if isinstance(network, MaskableActorCriticPolicy):
             mask_kwargs["action_masks"] = self._action_masks(obs)
         return network.predict(inputs, state, episode_start, deterministic, **mask_kwargs)
+
+    def compiled_network(self, sizes: Sizes) -> FrozenSetNetwork | None:
+        if self.normalizer is not None or not _has_plain_scores(self.network):
+            return None
+
+        network = FrozenSetNetwork.of(self.network.pi_features_extractor)  # type: ignore[arg-type]
+        return network if network.fits(sizes) else None
 
     def has_fixed_sizes(self, problem: Problem) -> bool:
         # SB3's default extractor flattens the slots and bins into one vector.

@@ -9,8 +9,9 @@ from typing import Any, Protocol
 import numpy as np
 
 from allocenv.agents.acting import Agent, Observations
+from allocenv.agents.two_stage.inference import FrozenNetwork
 from allocenv.agents.two_stage.kernels import FORBIDDEN
-from allocenv.core import Array, BoolArray, FloatArray, IntArray, Observation, Problem
+from allocenv.core import Array, BoolArray, FloatArray, IntArray, Observation, Problem, Sizes
 from allocenv.core.batch import Batch
 from allocenv.wrappers.conversion import from_dict
 from allocenv.wrappers.spaces import PLACEMENT
@@ -87,6 +88,11 @@ class TwoStagePolicy:
         placement_logits = self._scorer.placement_logits(slots, features, allowed_placements(batch, slots))
         placements = self._pick(placement_logits, self.placement_choices)
         return np.stack([slots, placements], axis=1)
+
+    def compiled_network(self, sizes: Sizes) -> FrozenNetwork | None:
+        """Return the network if it is the built-in one, and the policy takes its most likely actions."""
+        is_greedy = self.rng is None and self.excluded_slots is None
+        return self.network if is_greedy and isinstance(self.network, FrozenNetwork) else None
 
     def _pick(self, logits: FloatArray, top_k: int) -> IntArray:
         """Choose one option per row, [B]. With a generator, all rows but the first sample from the `top_k` options."""

@@ -6,6 +6,7 @@ Shapes: B rows, S slots, L placements, P features of a placement.
 """
 
 from collections.abc import Mapping
+from functools import partial
 from typing import NamedTuple
 
 import numpy as np
@@ -13,6 +14,8 @@ import numpy as np
 from allocenv.agents.two_stage.fused_weights import FusedWeights, fuse
 from allocenv.agents.two_stage.kernels import FORBIDDEN, Encoding, predict_values, score_placements, score_slots
 from allocenv.core import Array, BoolArray, FloatArray, IntArray, Observation
+from allocenv.core.compiled import Chooser, LiveObservation
+from allocenv.jit import direct
 from allocenv.utils.errors import UserError
 
 TRUNK = "trunk"  # a generalist's weights are called trunk/NAME, and those of its adapters PROBLEM/NAME
@@ -31,6 +34,38 @@ class FrozenNetwork(NamedTuple):
     def scorer(self, obs: Observation) -> "Scorer":
         """Return a scorer for observations of this shape."""
         return Scorer(self, obs)
+
+    def chooser(self, live: LiveObservation) -> Chooser:
+        """Bind the network to an observation. This skips the checks and the allocations that `Scorer` repeats."""
+        obs, masks, features = live
+        scorer = Scorer(self, obs)
+        _validate_features("a placement", features, len(self.weights.place_features) - 1)
+
+        # The scorer's `last_obs` stays as it is, so everything is encoded anew. Little would be the same.
+        slot_logits = np.empty(obs.slot_mask.shape, np.float32)
+        slot_arguments = (self.weights, scorer.encoding, scorer.last_obs, obs, slot_logits)
+        run_stage_one = partial(direct(score_slots, *slot_arguments), *slot_arguments)
+
+        logits = np.empty((1, masks.shape[1]), np.float32)
+        placement_arguments = [
+            (self.weights, scorer.encoding, np.array([slot], np.int32), features[None, slot], masks[None, slot], logits)
+            for slot in range(len(masks))
+        ]
+        run_stage_two = direct(score_placements, *placement_arguments[0])
+
+        def choose() -> tuple[int, int]:
+            run_stage_one()
+            slot = int(slot_logits.argmax())
+
+            is_legal = masks[slot].tolist()
+            if sum(is_legal) == 1:
+                return slot, is_legal.index(True)
+
+            logits.fill(FORBIDDEN)
+            run_stage_two(*placement_arguments[slot])
+            return slot, int(logits.argmax())
+
+        return choose
 
 
 class Scorer:

@@ -9,8 +9,8 @@ from typing import NamedTuple
 
 import numpy as np
 
+from allocenv.agents.layers import ONE, ZERO, add, dot, linear, relu
 from allocenv.agents.two_stage.fused_weights import FusedWeights
-from allocenv.agents.two_stage.layers import ONE, ZERO, add, dot, linear, relu
 from allocenv.core import BoolArray, FloatArray, IntArray, Observation
 from allocenv.jit import kernel, merged
 

@@ -2,12 +2,13 @@
 
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Sequence
-from typing import Any, NamedTuple, Protocol
+from typing import Any, NamedTuple, Protocol, runtime_checkable
 
 import numpy as np
 
 from allocenv.core.batch import Batch
 from allocenv.core.clock import is_counted, perf_counter
+from allocenv.core.compiled import CompilablePolicy, CompiledNetwork
 from allocenv.core.problem import Problem
 from allocenv.core.solver import Measurement, Solution, SolverOptions, never
 from allocenv.core.types import BoolArray, FloatArray, Instance, IntArray
@@ -47,7 +48,19 @@ class Rollout(NamedTuple):
     metrics: dict[str, float]  # final metrics
     cost: float  # the objective at the end
     valid: bool  # every action was legal, and the episode finished if the problem requires that
-    measurement: Measurement | None = None  # of a `SimulatedPolicy`, whose actions and rewards are empty
+    measurement: Measurement | None = None  # of an episode that was played inside the simulator
+
+
+@runtime_checkable
+class PlaysCompiled(Protocol):
+    """A `Problem` that can play whole episodes with a compiled network; see `compiled.py`."""
+
+    @property
+    def can_play_compiled(self) -> bool:
+        """Whether `play_compiled` gives the same episodes as `step` and `observe` do."""
+
+    def play_compiled(self, instance: Instance, network: CompiledNetwork, /) -> Rollout:
+        """Play an episode with the network's most likely actions."""
 
 
 def rollout(
@@ -68,6 +81,10 @@ def rollout(
     """
     if isinstance(policy, SimulatedPolicy):
         return [_simulated_rollout(policy.simulate(problem, instance)) for instance in instances]
+
+    network = compiled_network(problem, policy) if steps is None else None
+    if network is not None and isinstance(problem, PlaysCompiled):
+        return [problem.play_compiled(instance, network) for instance in instances]
 
     batch = Batch(problem, len(instances))
     batch.load(instances)
@@ -106,6 +123,13 @@ def rollout(
 
     record_episodes(running)
     return [episodes[row] for row in range(batch.n)]
+
+
+def compiled_network(problem: Problem, policy: Policy) -> CompiledNetwork | None:
+    """Return the network with which the problem plays the policy's episodes; None if they need a `Batch`."""
+    if isinstance(problem, PlaysCompiled) and problem.can_play_compiled and isinstance(policy, CompilablePolicy):
+        return policy.compiled_network(problem.sizes)
+    return None
 
 
 def _simulated_rollout(measurement: Measurement) -> Rollout:

@@ -13,7 +13,7 @@ BOUND_TOLERANCE = 1e-9  # an objective this close to a lower bound is optimal
 
 
 class Measurement(NamedTuple):
-    """The result of a policy that runs inside the problem's simulator, and therefore has no actions to replay."""
+    """The result of a policy that runs inside the problem's simulator. It needs no replay of actions."""
 
     metrics: dict[str, float]  # as `Problem.metrics`, including `objective`
     curves: Mapping[str, Sequence[float]]  # as `Report.curves`
@@ -30,7 +30,7 @@ class Solution:
     found_by: str = ""  # the name of the solver
     seconds: float = 0.0  # wall time until it was found
     optimal: bool = False  # proven optimal by some means other than `bound`
-    measurement: Measurement | None = None  # takes the place of `actions`; see `rollout.SimulatedPolicy`
+    measurement: Measurement | None = None  # takes the place of a replay of `actions`; see `rollout.SimulatedPolicy`
 
     def __post_init__(self) -> None:
         if self.bound is None:  # user-defined solvers may pass None for "unknown"

@@ -149,7 +149,8 @@ def evaluate_method(
             bug_traceback = traceback.format_exc() if is_bug(error) else ""
             solution = Solution(np.zeros((0, 2), np.int32), np.inf)
 
-    replay_result = replay(problem, instance, solution.actions)
+    is_measured = solution.measurement is not None
+    replay_result = replay(problem, instance, solution.actions[:0] if is_measured else solution.actions)
     reason_refused = failure or replay_result.refused
 
     row = Row(

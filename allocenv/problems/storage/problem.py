@@ -3,14 +3,17 @@
 import itertools
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
-from functools import cached_property
+from functools import cached_property, partial
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 import numpy as np
 
 from allocenv.core import BoolArray, FeatureNames, FloatArray, IntArray, Observation, Outcome, Problem, Sizes
 from allocenv.core.arrays import allocate_arrays, named_arrays
+from allocenv.core.compiled import CompiledNetwork, LiveObservation
 from allocenv.core.instance_sets import TEST, VALIDATION, unknown_set
+from allocenv.core.rollout import Rollout
+from allocenv.core.solver import Measurement
 from allocenv.core.types import Array
 from allocenv.jit import direct
 from allocenv.problems.storage.dynamics import open_window
@@ -41,7 +44,7 @@ from allocenv.problems.storage.reward import LATENCY, REWARDS
 from allocenv.problems.storage.simulator.devices import find_devices, idle_latency_us
 from allocenv.problems.storage.simulator.guard import UNGUARDED, allocate_guard
 from allocenv.problems.storage.simulator.heat import Prices
-from allocenv.problems.storage.simulator.metrics import N_LEVELS, N_SEGMENTS, measured_metrics
+from allocenv.problems.storage.simulator.metrics import N_LEVELS, N_SEGMENTS, latency_curve, measured_metrics
 from allocenv.problems.storage.simulator.prefetch import N_CANDIDATES, Candidates, with_room_to_prefetch
 from allocenv.problems.storage.simulator.reuse import allocate_reuse_counts, reset_reuse_counts
 from allocenv.problems.storage.simulator.state import empty_state, reset_state
@@ -357,6 +360,49 @@ class Storage(Problem[Episode, Window]):
     def setup_of(self, state: Episode, row: int) -> Setup:
         """Return the trace and the system of a row."""
         return self.setups[state.progress.setup_index.item(row)]
+
+    # Playing a compiled network
+
+    @property
+    def can_play_compiled(self) -> bool:
+        """Whether this is the built-in problem. `play_compiled` would ignore what a subclass changes."""
+        return type(self) is Storage
+
+    def play_compiled(self, window: Window, network: CompiledNetwork) -> Rollout:
+        """Play an episode in which only two kernels take turns: the network's, and the step."""
+        trace, _, rules, params, tables = self.setups[self._setup_index(window)]
+        state = self._allocate(n_rows=1, n_pages=trace.n_pages)
+        self.reset_row(state, 0, window)
+
+        action = np.zeros((1, 2), np.int32)
+        out = Outcome.zeros(1)
+        step = partial(self._step_kernel, trace.requests, rules, params, tables, state, action, out, 0, 1)
+        choose = network.chooser(
+            LiveObservation(Observation(*state.obs[:5]), state.obs.legal[0], state.obs.placements[0])
+        )
+
+        actions = []
+        rewards = []
+        n_past_actions = 0
+        future_from = window.future_from
+        while not out.truncated.item():
+            n_past_actions += state.model.next_request.item() < future_from
+            actions.append(choose())
+            action[0, 0], action[0, 1] = actions[-1]
+            step()
+            rewards.append(out.rewards.item())
+
+        plan = np.array(actions, np.int32)
+        metrics = self.metrics(state, 0)
+        curves = latency_curve(state.progress.segment_latency[0], window.end - window.measure_from)
+        return Rollout(
+            actions=plan,
+            rewards=np.array(rewards, np.float32),
+            metrics=metrics,
+            cost=metrics["objective"],
+            valid=state.model.n_illegal.item() == 0,
+            measurement=Measurement(metrics, curves, past=plan[:n_past_actions]),
+        )
 
     # Results
 
