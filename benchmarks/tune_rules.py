@@ -2,7 +2,6 @@
 
 python -m benchmarks.tune_rules vm        # nearest_chunk; needs the real data
 python -m benchmarks.tune_rules storage   # frequency
-python -m benchmarks.tune_rules idle      # idle_migration; needs the real data
 python -m benchmarks.tune_rules task      # tuned_patience, for whole teams
 """
 
@@ -17,10 +16,8 @@ from allocenv.core.rollout import rollout
 from allocenv.problems.registry import spec_of
 from allocenv.problems.storage.instances.sets import synthetic_traces
 from allocenv.problems.storage.problem import Storage
-from allocenv.problems.storage.simulator.idle import IdleSettings, with_room_to_read_ahead
-from allocenv.problems.storage.simulator.simulation import measure, measure_second_half
+from allocenv.problems.storage.simulator.simulation import measure_second_half
 from allocenv.problems.storage.solvers.frequency import FrequencyReplayer, Settings
-from allocenv.problems.storage.solvers.idle_migration import IdleMigration
 from allocenv.problems.task.instances.sets import TUNING_SEED
 from allocenv.problems.task.problem import Task
 from allocenv.problems.task.solvers.tuned_patience import TunedPatience
@@ -73,39 +70,6 @@ def tune_storage():
     print_best("latency / Fast-Only", starmap(Settings, grid), normalised_latency)
 
 
-def tune_idle_migration():
-    """Search one setting at a time, on the first halves of the agents' training traces and of two real ones."""
-
-    def first_halves(source):
-        return [with_room_to_read_ahead(trace).halves()[0] for trace in Storage(source=source).windows.traces]
-
-    synthetic = first_halves("phased")
-    real = first_halves("cloudphysics,financial1")
-    systems = [Storage(mode="migration", devices=devices).system for devices in ("H,M", "H,L_SSD")]
-
-    def cost_us(trace, system, settings):
-        summary = measure(trace, system, IdleMigration(settings), begin=0)
-        return summary.mean + system.wear_price * summary.written_gb[0] * 1e9 / 1024 / summary.requests
-
-    @cache
-    def cost(settings):
-        return geometric_mean(
-            geometric_mean(cost_us(trace, system, settings) for trace, system in product(traces, systems))
-            for traces in (synthetic, real)
-        )
-
-    levels = {
-        "reserve": (0.1, 0.3, 0.5, 0.7, 0.8, 0.85, 0.9),
-        "read_ahead": (0, 1, 2, 4, 8, 16, 32),
-        "min_read_uses": (1, 2, 3, 4, 8, 16, 32, 64),
-        "wear_weight": (0.0, 0.5, 0.75, 0.9, 1.0, 1.25, 1.5, 2.0, 3.0),
-    }
-    best = IdleSettings(reserve=0.5, read_ahead=32, min_read_uses=3, wear_weight=0.0)
-    for name in 2 * list(levels):
-        best = min((best._replace(**{name: level}) for level in levels[name]), key=cost)
-        print(f"  {cost(best):.4f}  {best}", flush=True)
-
-
 def tune_task():
     problem = Task()
     missions = [mission for _, mission in sample_set("tuning", problem.sample_instance, TUNING_SEED)]
@@ -118,7 +82,7 @@ def tune_task():
 
 
 if __name__ == "__main__":
-    tuners = {"vm": tune_vm, "storage": tune_storage, "idle": tune_idle_migration, "task": tune_task}
+    tuners = {"vm": tune_vm, "storage": tune_storage, "task": tune_task}
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("problem", choices=tuners)
     tuners[parser.parse_args().problem]()

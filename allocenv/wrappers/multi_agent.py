@@ -1,74 +1,75 @@
-"""A PettingZoo wrapper: two agents share one instance, and each chooses one part of the action."""
+"""A PettingZoo environment for hybrid storage, in which a placement agent and a migration agent take turns."""
 
-from collections.abc import Mapping
 from typing import Any
 
 import numpy as np
 from gymnasium import spaces
-from gymnasium.error import ResetNeeded
 from numpy.typing import ArrayLike
-from pettingzoo import ParallelEnv
+from pettingzoo import AECEnv
 
-from allocenv.core import Array, Problem
-from allocenv.core.batch import Batch
+from allocenv.core import Array
+from allocenv.problems.storage.problem import Storage
+from allocenv.problems.storage.two_agents import TwoAgentEpisode
 from allocenv.utils.errors import UserError
-from allocenv.wrappers.conversion import ObsDict, as_dict, as_indices, as_problem, one_slot_choices
-from allocenv.wrappers.info import Info, metric_infos
+from allocenv.wrappers.conversion import ObsDict, as_dict, as_indices, copy_row, one_slot_choices, validate_is_reset
+from allocenv.wrappers.info import metric_infos
 from allocenv.wrappers.rendering import HUMAN, RENDER_FPS, RENDER_MODES, render_row, validate_render_mode
-from allocenv.wrappers.spaces import observation_space
+from allocenv.wrappers.spaces import n_choices, two_step_space
+from allocenv.wrappers.two_step import TwoStepBatch
 
-INVALID_PLACEMENT = -1
+PLACEMENT = "placement"
+MIGRATION = "migration"
+
+# The hindsight reward of a prefetch would tell the placement agent nothing.
+FIXED_PARAMS = {"mode": "migration", "reward": "latency"}
 
 
-class MultiAgentEnv(ParallelEnv):  # type: ignore[misc]
-    """A PettingZoo parallel environment for problems that define `agent_names`.
+class MultiAgentEnv(AECEnv):  # type: ignore[misc]
+    """Hybrid storage with two cooperating agents (Harmonia, arXiv 2503.20507), as a PettingZoo AEC environment.
 
-    Hybrid storage has two agents, `placement` and `migration` (Harmonia, arXiv 2503.20507). Here they act at random:
+    The agent `placement` chooses a device for each request, and `migration` prefetches in the idle time after it. Each
+    has the observations and actions of its own Gymnasium environment, so trained agents can play here:
 
+        import allocenv
         from allocenv.wrappers.multi_agent import MultiAgentEnv
 
-        env = MultiAgentEnv("storage", mode="joint")
-        observations, infos = env.reset(seed=0)
-        while env.agents:
-            actions = {agent: env.action_space(agent).sample(infos[agent]["action_mask"]) for agent in env.agents}
-            observations, rewards, terminations, truncations, infos = env.step(actions)
+        agents = {"placement": allocenv.load("admission"), "migration": allocenv.load("storage_migration")}
+        env = MultiAgentEnv(source="workstation", episode=200)
+        env.reset(seed=0)
+        for name in env.agent_iter():
+            obs, reward, terminated, truncated, info = env.last()
+            env.step(None if terminated or truncated else agents[name].predict(obs)[0])
 
-    An agent observes what the single agent of `allocenv.make` does, but with its own `action_mask`. The first agent
-    chooses the bin, from Discrete(N), and the second the variant, from Discrete(V). Both get the same reward, because
-    they share one objective.
-
-    An agent's info holds its `action_mask`, `illegal` for its own action, and the problem's metrics, such as
-    `metrics/objective`.
+    A prefetch takes two turns: the extent, and then its device. Both agents get the same reward, `latency`, because
+    they share one objective. Their infos hold `illegal` and the problem's metrics, such as `metrics/objective`.
 
     Args:
-        problem: a name such as `storage`, `module:Class`, or a `Problem`.
         render_mode: `ansi`, `rgb_array`, `human` or None.
-        params: the problem's parameters, if it is given by name.
+        params: the parameters of the problem `storage`, with the defaults of mode `migration`.
+
+    Raises:
+        UserError: a parameter is invalid, or is `mode` or `reward`.
     """
 
-    metadata = {"render_modes": RENDER_MODES, "render_fps": RENDER_FPS, "name": "allocenv"}  # noqa: RUF012
+    metadata = {"render_modes": RENDER_MODES, "render_fps": RENDER_FPS, "name": "allocenv_storage"}  # noqa: RUF012
 
-    def __init__(self, problem: str | Problem, render_mode: str | None = None, **params: Any) -> None:
+    def __init__(self, render_mode: str | None = None, **params: Any) -> None:
+        super().__init__()
         validate_render_mode(render_mode, RENDER_MODES)
+        for name in FIXED_PARAMS.keys() & params.keys():
+            raise UserError(f"Expected no `{name}` for two agents, got {params[name]!r}.")
+
         self.render_mode = render_mode
-        self.problem = as_problem(problem, params)
+        self.problem = Storage(**FIXED_PARAMS, **params)
+        self.episode = TwoAgentEpisode(self.problem)
+        self._two_step = TwoStepBatch(self.episode.migration)
+        self._rng: np.random.Generator | None = None
 
-        agent_names = self.problem.agent_names
-        if agent_names is None:
-            raise UserError("Expected a problem with two agents, such as storage in mode `joint`; see `agent_names`.")
-
-        self.batch = Batch(self.problem, 1)
-        self.possible_agents = list(agent_names)
+        self.possible_agents = [PLACEMENT, MIGRATION]
         self.agents: list[str] = []
-        self._is_seeded = False
-
-        sizes = self.problem.sizes
-        self.observation_spaces: dict[str, spaces.Space[Any]] = {}
-        self.action_spaces: dict[str, spaces.Space[Any]] = {}
-        for agent, n_actions in zip(agent_names, (sizes.bins, sizes.variants), strict=True):
-            parts = {**observation_space(sizes).spaces, "action_mask": spaces.MultiBinary(n_actions)}
-            self.observation_spaces[agent] = spaces.Dict(parts)
-            self.action_spaces[agent] = spaces.Discrete(n_actions)
+        sizes = {PLACEMENT: self.episode.placement.problem.sizes, MIGRATION: self.problem.sizes}
+        self.observation_spaces = {agent: two_step_space(sizes[agent]) for agent in sizes}
+        self.action_spaces = {agent: spaces.Discrete(n_choices(sizes[agent])) for agent in sizes}
 
     def observation_space(self, agent: str) -> spaces.Space[Any]:
         return self.observation_spaces[agent]
@@ -76,88 +77,69 @@ class MultiAgentEnv(ParallelEnv):  # type: ignore[misc]
     def action_space(self, agent: str) -> spaces.Space[Any]:
         return self.action_spaces[agent]
 
-    def reset(
-        self, seed: int | None = None, options: dict[str, Any] | None = None
-    ) -> tuple[dict[str, ObsDict], dict[str, Info]]:
+    def reset(self, seed: int | None = None, options: dict[str, Any] | None = None) -> None:
         """Start an episode on a random instance, or with `options={"instance": x}` on the given one.
 
         Other options are ignored, because PettingZoo's own tests pass some.
         """
-        if seed is None and not self._is_seeded:
-            seed = int(np.random.SeedSequence().generate_state(1)[0])
-        if seed is not None:
-            self.batch.seed(seed)
-            self._is_seeded = True
+        if seed is not None or self._rng is None:
+            self._rng = np.random.default_rng(None if seed is None else [seed, 0])  # as in row 0 of a `Batch`
 
-        if options and "instance" in options:
-            self.batch.load([options["instance"]])
-        else:
-            self.batch.reset()
+        window = (options or {}).get("instance") or self.problem.sample_instance(self._rng)
+        self.episode.start(window)
+        self.episode.serve_until_choice()
+        self._two_step.clear_choices([0])
+
         self.agents = list(self.possible_agents)
+        self._cumulative_rewards = dict.fromkeys(self.agents, 0.0)
+        self._end_turn(reward=0.0, offender=None)
 
-        if self.render_mode == HUMAN:
-            self.render()
-        return self._observe(), self._infos(illegal=dict.fromkeys(self.agents, False))
+    def step(self, action: ArrayLike | None) -> None:
+        """Take the action of the agent whose turn it is. Once the episode has ended, each agent passes None."""
+        validate_is_reset(bool(self.agents))
+        agent = self.agent_selection
+        if self.truncations[agent]:
+            self._was_dead_step(action)
+            return
 
-    def step(
-        self, actions: Mapping[str, ArrayLike]
-    ) -> tuple[dict[str, ObsDict], dict[str, float], dict[str, bool], dict[str, bool], dict[str, Info]]:
-        """Apply the agents' action. Return observations, rewards, terminations, truncations and infos by agent."""
-        if not self.agents:
-            raise ResetNeeded("Expected a call of `reset` before `step`: no episode is running.")
+        choice = int(as_indices(np.asarray(action)).item())
+        if agent == PLACEMENT:
+            reward, is_illegal = self.episode.place(choice)
+        else:
+            outcome = self._two_step.step([choice])
+            reward = outcome.rewards.item()
+            is_illegal = outcome.illegal.item()
 
-        choices = {agent: int(as_indices(actions[agent]).item()) for agent in self.possible_agents}
-        masks = self._masks()
-        illegal = {
-            agent: not (0 <= choice < len(masks[agent]) and masks[agent][choice]) for agent, choice in choices.items()
-        }
+        self._cumulative_rewards[agent] = 0.0
+        self._end_turn(reward + self.episode.serve_until_choice(), offender=agent if is_illegal else None)
 
-        bin_index, variant = choices.values()
-        placement = INVALID_PLACEMENT if any(illegal.values()) else bin_index * self.problem.sizes.variants + variant
-        outcome = self.batch.step(np.array([[0, placement]], np.int32))
-        terminated = bool(outcome.terminated[0])
-        truncated = bool(outcome.truncated[0])
+    def observe(self, agent: str) -> ObsDict:
+        """Return an agent's observation in new arrays. Its `action_mask` is empty unless it is the agent's turn."""
+        if agent == PLACEMENT:
+            batch = self.episode.placement
+            obs = copy_row(as_dict(batch.observe()) | one_slot_choices(batch), 0)
+        else:
+            obs = copy_row(self._two_step.observe(), 0)
 
-        rewards = dict.fromkeys(self.agents, float(outcome.rewards[0]))
-        terminations = dict.fromkeys(self.agents, terminated)
-        truncations = dict.fromkeys(self.agents, truncated)
-        if terminated or truncated:
-            self.agents = []
-
-        if self.render_mode == HUMAN:
-            self.render()
-        return self._observe(), rewards, terminations, truncations, self._infos(illegal)
+        obs["action_mask"] *= agent == self.agent_selection
+        return obs
 
     def render(self) -> str | Array | None:
         """Render the instance as `AllocEnv.render` does."""
-        return render_row(self.batch, 0, self.render_mode)
+        return render_row(self.episode.migration, 0, self.render_mode)
 
     def close(self) -> None:
-        self.batch.close()
+        """Do nothing: there are no threads or files to release."""
 
-    def _masks(self) -> dict[str, Array]:
-        """Return each agent's legal actions, as int8."""
-        sizes = self.problem.sizes
-        legal = self.batch.placement_mask(np.zeros(1, np.int32)).reshape(sizes.bins, sizes.variants)
+    def _end_turn(self, reward: float, offender: str | None) -> None:
+        """Give both agents the reward and their infos, and choose the next one."""
+        metrics = metric_infos(self.problem.metrics(self.episode.migration.state, 0))
+        self.infos = {agent: {**metrics, "illegal": np.array(agent == offender)} for agent in self.agents}
+        self.rewards = dict.fromkeys(self.agents, reward)
+        self.terminations = dict.fromkeys(self.agents, False)
+        self.truncations = dict.fromkeys(self.agents, self.episode.is_over)
+        self._accumulate_rewards()
 
-        bin_agent, variant_agent = self.possible_agents
-        return {
-            bin_agent: np.asarray(legal.any(axis=1), np.int8),
-            variant_agent: np.asarray(legal.any(axis=0), np.int8),
-        }
-
-    def _observe(self) -> dict[str, ObsDict]:
-        """Return each agent's observation in new arrays."""
-        batched_obs = as_dict(self.batch.observe()) | one_slot_choices(self.batch)
-        return {
-            agent: {key: array[0].copy() for key, array in batched_obs.items()} | {"action_mask": mask}
-            for agent, mask in self._masks().items()
-        }
-
-    def _infos(self, illegal: Mapping[str, bool]) -> dict[str, Info]:
-        metrics = metric_infos(self.problem.metrics(self.batch.state, 0))
-        masks = self._masks()
-        return {
-            agent: {**metrics, "illegal": np.array(was_illegal), "action_mask": masks[agent]}
-            for agent, was_illegal in illegal.items()
-        }
+        self.agent_selection: str = PLACEMENT if self.episode.is_placing else MIGRATION
+        if self.render_mode == HUMAN:
+            self.render()
