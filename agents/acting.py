@@ -35,6 +35,8 @@ class Agent(ABC):
 
     #: Whether the agent expects the two-step environment; see `allocenv.make`.
     two_step: bool | None = None
+    #: Whether `act` handles many observations at once, so that an evaluation gains by playing episodes side by side.
+    acts_in_batches: bool = True
 
     def __init__(self, name: str) -> None:
         self.name = name

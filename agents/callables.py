@@ -19,6 +19,8 @@ from allocenv.wrappers.spaces import PLACEMENT
 class FunctionAgent(Agent):
     """A function that takes one observation, a dictionary of NumPy arrays, and returns the action as an integer."""
 
+    acts_in_batches = False
+
     def __init__(self, function: Callable[[Mapping[str, Array]], object], name: str) -> None:
         super().__init__(name)
         self.function = function
@@ -45,6 +47,8 @@ class Predictor(Protocol):
 
 class PredictorAgent(Agent):
     """An object with a `predict` method. The agent's state is a list with one predictor state per environment."""
+
+    acts_in_batches = False
 
     def __init__(self, predictor: Predictor, name: str) -> None:
         super().__init__(name)
@@ -77,6 +81,8 @@ class ModuleAgent(Agent):
     It returns a score for every action, [1, A], or only for every slot or placement of the current stage. The agent
     takes the legal action with the highest score. An integer tensor [1] is taken as the action itself.
     """
+
+    acts_in_batches = False
 
     def __init__(self, module: nn.Module, name: str) -> None:
         super().__init__(name)

@@ -1,19 +1,45 @@
 """Agents as solvers, so that they can join heuristics and search in evaluations and plans."""
 
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
 from typing import NamedTuple
 
+import numpy as np
 import torch
 
 from allocenv.agents.acting import Agent
 from allocenv.agents.two_stage import TwoStagePolicy, TwoStageSolver
 from allocenv.core import Instance, Problem
-from allocenv.core.rollout import PolicySolver
+from allocenv.core.rollout import PlaysCompiled, PolicySolver, SimulatedPolicy, compiled_network, rollout
 from allocenv.core.solver import Solution, Solver, SolverOptions
 
 
 def episode_solver(agent: Agent) -> Solver:
     """Return the solver that plays one episode with the agent's most likely actions, as `predict` chooses them."""
     return _SingleThreaded(PolicySolver(lambda problem, rng: agent.policy(problem), agent.name))
+
+
+def gains_from_batches(agent: Agent, problem: Problem) -> bool:
+    """Return whether the problem's episodes are so long that it compiles networks, but cannot compile this agent."""
+    if not isinstance(problem, PlaysCompiled) or not agent.acts_in_batches:
+        return False
+
+    policy = agent.policy(problem)
+    return not isinstance(policy, SimulatedPolicy) and compiled_network(problem, policy) is None
+
+
+def batch_solver(agent: Agent) -> Callable[[Problem, Sequence[Instance]], list[Solution]]:
+    """Return a function that plays the episodes of `episode_solver` on many instances, all in one batch."""
+
+    def solve(problem: Problem, instances: Sequence[Instance]) -> list[Solution]:
+        with _one_thread():
+            episodes = rollout(problem, instances, agent.policy(problem))
+        return [
+            Solution(episode.actions, episode.cost if episode.valid else np.inf, found_by=agent.name)
+            for episode in episodes
+        ]
+
+    return solve
 
 
 def sampling_solver(agent: Agent, problem: Problem) -> Solver | None:
@@ -43,14 +69,21 @@ def planning_solver(agent: Agent, problem: Problem) -> Solver:
 
 
 class _SingleThreaded(NamedTuple):
-    """A solver that runs torch on one thread. More threads are slower on such small inputs, and round differently."""
+    """A solver that runs torch on one thread."""
 
     solver: Solver
 
     def __call__(self, problem: Problem, instance: Instance, options: SolverOptions) -> Solution:
-        n_threads = torch.get_num_threads()
-        torch.set_num_threads(1)
-        try:
+        with _one_thread():
             return self.solver(problem, instance, options)
-        finally:
-            torch.set_num_threads(n_threads)
+
+
+@contextmanager
+def _one_thread() -> Iterator[None]:
+    """Run torch on one thread. More threads are slower on such small inputs, and round differently."""
+    n_threads = torch.get_num_threads()
+    torch.set_num_threads(1)
+    try:
+        yield
+    finally:
+        torch.set_num_threads(n_threads)

@@ -101,12 +101,19 @@ class EvaluationJob:
 
     def _agent_methods(self) -> dict[str, Method]:
         """Return a deterministic method for each agent and, where possible, a best-of-many-samples method."""
-        from allocenv.agents.solvers import episode_solver, sampling_solver  # imports torch
+        from allocenv.agents.solvers import (  # imports torch
+            batch_solver,
+            episode_solver,
+            gains_from_batches,
+            sampling_solver,
+        )
 
         methods = {}
         for name, runs in self.agents.items():
             problem = problem_for(runs[0], self.setting.problem)
             methods[name] = Method([episode_solver(agent) for agent in runs], kinds.YOURS, problem=problem)
+            if all(gains_from_batches(agent, problem) for agent in runs):
+                methods[name] = replace(methods[name], batch_solvers=[batch_solver(agent) for agent in runs])
 
             candidates = [sampling_solver(agent, problem) for agent in runs]
             samplers = [solver for solver in candidates if solver is not None]

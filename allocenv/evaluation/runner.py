@@ -5,6 +5,7 @@ machine. So an evaluation gives the same results every time, on any machine and 
 that it reports are measured.
 """
 
+import functools
 import itertools
 import traceback
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -28,6 +29,11 @@ from allocenv.utils.task_cache import ResultCache
 
 #: A solver bound to a time limit.
 Solve: TypeAlias = Callable[[Problem, Instance, np.random.Generator], Solution]
+#: A solver that plays all of the instances at once.
+BatchSolver: TypeAlias = Callable[[Problem, Sequence[Instance]], Sequence[Solution]]
+
+BATCH_INSTANCES = 32  # that a `BatchSolver` gets at a time
+BATCH_MARK = "+"  # follows the first of them in the name of a task
 
 MAX_ERROR_LENGTH = 600  # the longest exception message stored in a row, in characters
 
@@ -49,6 +55,7 @@ class Method:
     kind: str = kinds.RULE
     limit: float = np.inf  # in seconds of the counted clock
     problem: Problem | None = None  # the problem with the method's own `interface_params`, if they differ
+    batch_solvers: Sequence[BatchSolver] = ()  # if given, they take the place of `solvers` in a benchmark
 
     @property
     def runs(self) -> list[Solve]:
@@ -64,6 +71,8 @@ class Benchmark:
     gets a generator seeded `[seed, instance]`, so results depend neither on the order of tasks nor on their worker.
     The measured times assume that the machine runs nothing but the workers.
 
+    Methods with `batch_solvers` have tasks of their own, each on a batch of instances that share its time.
+
     Args:
         problem: the problem, sized to fit the instances.
         instances: (label, instance) pairs.
@@ -76,15 +85,23 @@ class Benchmark:
 
     def __call__(self, task: Task) -> list[dict[str, Any]]:
         """Run a task, and return its rows as dictionaries."""
-        round_index, instance_index, seed = map(int, task.split("/"))
+        round_index, instance_index, seed = map(int, task.replace(BATCH_MARK, "").split("/"))
         label, instance = self.instances[instance_index]
 
         records = []
         for name, method in self.rounds[round_index].items():
+            if bool(method.batch_solvers) != (BATCH_MARK in task):
+                continue
+
+            problem = method.problem or self.problem
             for run, solve in enumerate(method.runs):
                 rng = np.random.default_rng([seed, instance_index])
-                row = evaluate_method(method.problem or self.problem, label, instance, name, solve, rng)
-                records.append(replace(row, seed=seed, limit=method.limit, run=run).to_dict())
+                if method.batch_solvers:
+                    batch = self.instances[instance_index : instance_index + BATCH_INSTANCES]
+                    rows = _evaluate_batch(problem, batch, name, method.batch_solvers[run], rng)
+                else:
+                    rows = [evaluate_method(problem, label, instance, name, solve, rng)]
+                records += [replace(row, seed=seed, limit=method.limit, run=run).to_dict() for row in rows]
         return records
 
     def run(
@@ -104,8 +121,12 @@ class Benchmark:
             listener: a function called with each row as it arrives.
             cache: a store of finished tasks, which are not run again.
         """
-        grid = itertools.product(range(len(self.rounds)), range(len(self.instances)), range(seed, seed + seeds))
-        tasks = [f"{round_index}/{instance_index}/{task_seed}" for round_index, instance_index, task_seed in grid]
+        parts = [str(index) for index in range(len(self.instances))]
+        if any(method.batch_solvers for methods in self.rounds for method in methods.values()):
+            parts = [part + BATCH_MARK for part in parts[::BATCH_INSTANCES]] + parts
+
+        grid = itertools.product(range(len(self.rounds)), parts, range(seed, seed + seeds))
+        tasks = [f"{round_index}/{part}/{task_seed}" for round_index, part, task_seed in grid]
         return collect_rows(pool, tasks, listener, cache)
 
 
@@ -128,6 +149,29 @@ def run_benchmark(
 
     with local_pool(benchmark, processes) as pool:
         return benchmark.run(pool, seed, seeds, listener)
+
+
+def _evaluate_batch(
+    problem: Problem,
+    instances: Sequence[tuple[str, Instance]],
+    name: str,
+    solve_batch: BatchSolver,
+    rng: np.random.Generator,
+) -> list[Row]:
+    """Run one method on all the instances at once. Each row gets an equal share of the time."""
+    get_solutions = functools.cache(lambda: solve_batch(problem, [instance for _, instance in instances]))
+
+    def solution_for(index: int) -> Solve:
+        return lambda problem, instance, rng: get_solutions()[index]
+
+    rows = [
+        evaluate_method(problem, label, instance, name, solution_for(index), rng)
+        for index, (label, instance) in enumerate(instances)
+    ]
+
+    wall = sum(row.wall for row in rows) / len(rows)
+    cpu = sum(row.cpu for row in rows) / len(rows)
+    return [replace(row, wall=wall, cpu=cpu) for row in rows]
 
 
 def evaluate_method(
