@@ -1,6 +1,7 @@
 """The observation of mode `migration`. A slot describes a candidate extent and the read that has offered it.
 
-The statistics of an extent are those of its middle page. Counts and times are on logarithmic scales.
+The statistics of an extent are those of its middle page. Counts and times are on logarithmic scales. The features of
+an extent are described from 0 to 1, and observed from -1 to 1.
 
 Axes: T requests.
 """
@@ -15,9 +16,10 @@ from allocenv.core.observation import NO_BIN, FeatureTable
 from allocenv.jit import inlined, kernel, merged
 from allocenv.problems.storage.episode import Episode, EpisodeParams
 from allocenv.problems.storage.observation import DEVICE_FEATURES, squash, write_device_features
-from allocenv.problems.storage.simulator.costs import access_us, page_saving_us, wear_us
+from allocenv.problems.storage.simulator.costs import access_us, page_saving_us
 from allocenv.problems.storage.simulator.devices import READ, WRITE
-from allocenv.problems.storage.simulator.heat import HeatSettings, room_price_us
+from allocenv.problems.storage.simulator.heat import HeatSettings
+from allocenv.problems.storage.simulator.hindsight import prefetch_cost_us
 from allocenv.problems.storage.simulator.history import TIME_CONSTANTS, History, heat_at
 from allocenv.problems.storage.simulator.prefetch import (
     BEHIND,
@@ -202,9 +204,7 @@ def observe(
                 continue
 
             saving_us = max(n_pages * page_saving_us(rules, source, device, n_pages), 1.0)
-            cost_us = wear_us(rules, device, n_pages) + n_pages * room_price_us(
-                rules, settings, prices, row, device, True
-            )
+            cost_us = prefetch_cost_us(rules, settings, prices, row, device, n_pages)
             busy_us = access_us(rules, source, READ, n_pages, False) + access_us(rules, device, WRITE, n_pages, False)
             obs.placements[row, slot, device, SAVING] = squash(saving_us, params.slow_read_us)
             obs.placements[row, slot, device, COST] = squash(cost_us, params.slow_read_us)
@@ -220,6 +220,8 @@ def observe(
                 out[column] = features.read[read, column]
             _write_position(requests, history, candidates, row, slot, read, out)
             _write_past_uses(requests, history, state, candidates, row, slot, read, out)
+            for column in range(out.size):
+                out[column] = 2.0 * out[column] - 1.0
 
 
 @merged

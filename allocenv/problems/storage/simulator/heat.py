@@ -71,40 +71,40 @@ class HeatSettings(NamedTuple):
     burst_reserve: float  # the fraction of the largest burst for which it keeps room
 
 
-# `python -m benchmarks.tune_rules heat` tunes both on the first halves of traces.
+# `python -m benchmarks.tune_heat` tunes both on the first halves of traces.
 CHARGED_SETTINGS = HeatSettings(
-    count_weights=(0.003, 0.15, 0.28, 0.19),
+    count_weights=(0.00672, 0.0938, 0.28, 0.19),
     written_weight=0.68,
     read_margin=1.16,
-    write_margin=0.2,
-    loss_weight=2.9,
+    write_margin=-0.8,
+    loss_weight=5.2,
     queue_weight=1.0,
     wear_weight=1.0,
-    victim_weight=0.37,
+    victim_weight=0.592,
     eviction_weight=1.5,
-    later_eviction_weight=0.75,
-    run_weight=5.8,
+    later_eviction_weight=1.68,
+    run_weight=3.62,
     neighbour_age_ratio=0.61,
     max_run_pages=32,
     min_reserve=0.05,
     burst_reserve=0.32,
 )
 BACKGROUND_SETTINGS = HeatSettings(
-    count_weights=(0.064, 0.153, 0.024, 0.02),
-    written_weight=0.015,
-    read_margin=0.82,
-    write_margin=-0.53,
+    count_weights=(0.064, 0.245, 0.0171, 0.032),
+    written_weight=0.024,
+    read_margin=0.42,
+    write_margin=-0.38,
     loss_weight=1.5,
     queue_weight=1.7,
     wear_weight=1.35,
-    victim_weight=0.18,
+    victim_weight=0.112,
     eviction_weight=0.13,
     later_eviction_weight=0.036,
-    run_weight=0.016,
+    run_weight=0.0256,
     neighbour_age_ratio=0.52,
     max_run_pages=16,
-    min_reserve=0.05,
-    burst_reserve=0.32,
+    min_reserve=0.0312,
+    burst_reserve=0.16,
 )
 
 

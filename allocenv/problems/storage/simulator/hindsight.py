@@ -30,6 +30,10 @@ LONG_STAY_PROBABILITY = 0.1
 LONG_STAY_TURNOVERS = 8.0
 MAX_COUNTED_READS = 4
 
+# The rule's price of room is tuned to its own cautious estimates of the savings. Against the savings in hindsight, it
+# would let an agent fill the device with pages that barely pay.
+ROOM_WEIGHT = 2.3
+
 MAX_DELAYED_REQUESTS = 16  # in a longer queue, placement sends requests elsewhere
 
 
@@ -46,6 +50,15 @@ def index_accesses(trace: Trace) -> AccessIndex:
     request_of_access = np.repeat(np.arange(len(trace), dtype=np.int32), trace.requests.n_pages)
     n_accesses = np.bincount(pages, minlength=trace.n_pages)
     return AccessIndex(np.append(0, np.cumsum(n_accesses)), request_of_access[np.argsort(pages, kind="stable")])
+
+
+@inlined
+def prefetch_cost_us(
+    rules: Rules, settings: HeatSettings, prices: Prices, row: int, device: int, n_pages: int
+) -> float:
+    """Return the wear of promoting pages to the device, plus the price of the room that they take."""
+    room_us = ROOM_WEIGHT * n_pages * room_price_us(rules, settings, prices, row, device, True)
+    return wear_us(rules, device, n_pages) + room_us
 
 
 @kernel
@@ -77,7 +90,7 @@ def prefetch_gain_us(
             )
 
     n_pages = pages_to_promote(rules, state, candidates, row, candidate, device)
-    gain_us -= wear_us(rules, device, n_pages) + n_pages * room_price_us(rules, settings, prices, row, device, True)
+    gain_us -= prefetch_cost_us(rules, settings, prices, row, device, n_pages)
 
     # The source is busy while it reads the pages, and the device until it has written them.
     source = source_of(bin_of, candidates, row, candidate)

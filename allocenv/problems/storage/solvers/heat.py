@@ -64,16 +64,16 @@ class PrefetchSettings(NamedTuple):
     reads_per_hit: float  # the number of reads that an extent serves if it is read at all
 
 
-#: `python -m benchmarks.tune_rules heat` tunes them on the first halves of traces.
+#: `python -m benchmarks.tune_heat` tunes them on the first halves of traces.
 PREFETCH_SETTINGS = PrefetchSettings(
-    bias=-1.66,
+    bias=-2.01,
     behind_bias=0.75,
-    streak_weight=1.75,
-    distance_weight=-1.32,
-    heat_weight=0.2,
+    streak_weight=0.872,
+    distance_weight=-0.825,
+    heat_weight=0.32,
     successor_bias=0.95,
-    rank_bias=-2.0,
-    repeat_weight=1.13,
+    rank_bias=-1.4,
+    repeat_weight=1.81,
     reads_per_hit=1.44,
 )
 
@@ -81,12 +81,13 @@ NO_INDEX = AccessIndex(np.zeros(0, np.int64), np.zeros(0, np.int32))
 
 
 class HeatReplayer:
-    """A `Replayer` that places and demotes by heat, under the guard. In an open loop it also prefetches.
+    """A `Replayer` that places and demotes by heat. In an open loop it also prefetches.
 
     Args:
         trace: the trace. To prefetch, it must come from `prefetch.with_room_to_prefetch`.
         system: the devices and their accounting.
         chooser: who chooses the extents to prefetch; see `choosers.py`.
+        is_guarded: whether it runs under the guard.
 
     Attributes:
         settings: those of placement and demotion.
@@ -95,8 +96,9 @@ class HeatReplayer:
 
     tiers_only = True
 
-    def __init__(self, trace: Trace, system: System, chooser: int = BY_RULE) -> None:
+    def __init__(self, trace: Trace, system: System, chooser: int = BY_RULE, is_guarded: bool = True) -> None:
         rules = system.rules(trace)
+        self.is_guarded = is_guarded
         self.chooser = chooser if rules.open_loop else NOT_AT_ALL
         if self.chooser != NOT_AT_ALL and trace.original_footprint is None:
             raise ValueError("Expected a trace from `with_room_to_prefetch`; otherwise prefetching sees the future.")
@@ -112,7 +114,8 @@ class HeatReplayer:
             self._prices = allocate_arrays(Prices, B=1, D=len(simulation.system.devices))
             self._candidates = allocate_arrays(Candidates, B=1, C=N_CANDIDATES)
 
-        follow_simulation(self._guard, simulation)
+        if self.is_guarded:
+            follow_simulation(self._guard, simulation)
         _replay(
             simulation.trace.requests,
             simulation.rules,
