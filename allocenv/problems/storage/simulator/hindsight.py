@@ -32,7 +32,7 @@ MAX_COUNTED_READS = 4
 
 # The rule's price of room is tuned to its own cautious estimates of the savings. Against the savings in hindsight, it
 # would let an agent fill the device with pages that barely pay.
-ROOM_WEIGHT = 2.3
+ROOM_WEIGHT = 3.0
 
 MAX_DELAYED_REQUESTS = 16  # in a longer queue, placement sends requests elsewhere
 

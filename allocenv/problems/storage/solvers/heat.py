@@ -1,8 +1,9 @@
 """The rule `heat`, and the other ways to prefetch on top of its placement and demotion (`simulator/heat.py`).
 
 The rule prefetches an extent if the time that a read of it would save, times the probability of that read, exceeds
-the wear and the price of the room. The probability is a logistic function: for a neighbour of the read, of the
-sequential streak, the distance and the extent's heat; for a successor, of how often it has repeated.
+the wear, the price of the room, and the expected delay of other requests. The probability is a logistic function: for
+a neighbour of the read, of the sequential streak, the distance and the extent's heat; for a successor, of how often it
+has repeated.
 """
 
 import math
@@ -17,7 +18,8 @@ from allocenv.jit import kernel, merged
 from allocenv.jit.random import KernelRng, next_bits
 from allocenv.problems.storage.modes.migration_features import STOP_SLOT
 from allocenv.problems.storage.problem import Storage
-from allocenv.problems.storage.simulator.costs import page_saving_us, wear_us
+from allocenv.problems.storage.simulator.costs import access_us, page_saving_us, wear_us
+from allocenv.problems.storage.simulator.devices import READ
 from allocenv.problems.storage.simulator.guard import Guard, allocate_guard, follow_simulation
 from allocenv.problems.storage.simulator.heat import (
     HeatSettings,
@@ -76,6 +78,8 @@ PREFETCH_SETTINGS = PrefetchSettings(
     repeat_weight=1.81,
     reads_per_hit=1.44,
 )
+
+RATE_WINDOW = 32  # the requests from which the rule estimates the rate of arrivals
 
 NO_INDEX = AccessIndex(np.zeros(0, np.int64), np.zeros(0, np.int32))
 
@@ -199,6 +203,10 @@ def _choose_by_rule(
 ) -> tuple[int, int]:
     """Return the slot and the device with the highest expected gain, or the stop if none has any."""
     read = state.next_request[row] - 1
+    first_in_window = max(read - RATE_WINDOW, 0)
+    window_us = (requests.time[read] - requests.time[first_in_window]) * rules.us_per_tick
+    arrivals_per_us = (read - first_in_window) / max(window_us, 1.0)
+
     best_slot = STOP_SLOT
     best_device = rules.capacity.size - 1
     best_gain_us = 0.0
@@ -215,8 +223,12 @@ def _choose_by_rule(
         for device in range(source):
             cost_us = settings.wear_weight * wear_us(rules, device, 1)
             cost_us += room_price_us(rules, settings, prices, row, device, True)
-            gain_us = n_reads * page_saving_us(rules, source, device, read_pages) - cost_us
-            gain_us *= pages_to_promote(rules, state, candidates, row, slot, device)
+            n_pages = pages_to_promote(rules, state, candidates, row, slot, device)
+            gain_us = n_pages * (n_reads * page_saving_us(rules, source, device, read_pages) - cost_us)
+
+            # A request that arrives during the prefetch waits for half of it, on average.
+            busy_us = access_us(rules, source, READ, n_pages, False)
+            gain_us -= arrivals_per_us * busy_us * busy_us / 2
             if gain_us > best_gain_us:
                 best_slot = slot
                 best_device = device
