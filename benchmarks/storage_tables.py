@@ -1,7 +1,7 @@
 """Measure and write the tables of storage's page that combine several systems or traces. They need the real data.
 
 python -m benchmarks.storage_tables accountings   # the papers' agents, with moves charged and in the background
-python -m benchmarks.storage_tables idle RUN...   # runs of storage/migration and storage/joint against the rule
+python -m benchmarks.storage_tables idle RUN...   # runs of storage/migration and the pretrained agent against the rule
 python -m benchmarks.storage_tables header        # the compiled C header on every trace with reuse
 """
 
@@ -18,8 +18,7 @@ from allocenv.evaluation.statistics import margin_of_error
 from allocenv.problems.storage.instances.sets import excerpt_of, replay_of
 from allocenv.problems.storage.instances.sources import find_trace
 from allocenv.problems.storage.problem import Storage
-from allocenv.problems.storage.solvers.registry import IDLE_MIGRATION, POLICIES
-from allocenv.problems.storage.solvers.replay import ReplayPolicy
+from allocenv.problems.storage.solvers.registry import replay_policy
 from allocenv.tools.storage.export.exporter import choose_header
 from allocenv.utils.provenance import machine
 from benchmarks.headline import ROOT
@@ -28,7 +27,14 @@ from benchmarks.tables import replace_table
 PAGE = ROOT / "allocenv" / "problems" / "storage" / "README.md"
 SEEDS = (0, 1, 2)
 RANDOM_POLICIES = ("lru_p05", "sibyl", "harmonia")
-TIMED_CASES = list(product(("cloudphysics", "financial1"), ("H,M", "H,L_SSD")))
+DEVICE_PAIRS = ("H,M", "H,L_SSD")
+IDLE_PARAMS = {"mode": "migration", "max_requests": 200_000, "assumed_interval_ms": 5.0}
+IDLE_TRACES = {
+    "real clock, 59 to 71 % writes": ("cloudphysics", "financial1", "hplajw"),
+    "assumed clock, only reads": ("P2", "P3"),
+}
+IDLE_BASELINES = ("slow_only", "no_prefetch", "random", "oracle_prefetch")
+PRETRAINED = "storage_migration"
 TRACES_WITH_REUSE = ("cloudphysics", "w106", "financial1", "OLTP", "P2", "P3")
 
 
@@ -36,7 +42,7 @@ def simulate(name, problem, window):
     """Return a named policy's metrics for each seed, with the CPU time per request."""
     results = []
     for seed in SEEDS if name in RANDOM_POLICIES else SEEDS[:1]:
-        policy = ReplayPolicy(POLICIES[name].make, seed, reads_ahead=name == IDLE_MIGRATION)
+        policy = replay_policy(name, problem, seed)
         policy.simulate(problem, excerpt_of(window))  # compiles
 
         start_time = process_time()
@@ -54,59 +60,65 @@ def with_margin(results, metric):
     return f"{mean_of(results, metric):,.1f}" + (f" ± {margin:,.1f}" if margin >= 0.05 else "")
 
 
-def cost_cell(results):
-    cost, latency, written = (mean_of(results, metric) for metric in ("cost_us", "mean_latency_us", "written_kib"))
-    return f"{cost:,.1f} ({latency:,.0f}; {written:.0f})"
-
-
 def accountings_table(runs):
     window = replay_of(find_trace("cloudphysics"))
     charged = Storage()
     background = Storage(loop="open", accounting="background")
-    names = ("slow_only", "lru", "lru_p05", "cde", "sibyl", "harmonia", "frequency", "admission", IDLE_MIGRATION)
+    rules = ("slow_only", "lru", "s3fifo", "lru_p05", "cde", "frequency", "admission", "heat")
 
-    rows = [["policy", "charged: latency µs", "KiB to H", "background: latency µs", "KiB to H", "CPU µs per request"]]
-    for name in (*names, "oracle_cost_aware"):
-        cells = ["–", "–"]
-        if name != IDLE_MIGRATION:
-            results = simulate(name, charged, window)
-            cells = [with_margin(results, "mean_latency_us"), f"{mean_of(results, 'written_kib'):.1f}"]
-
-        results = simulate(name, background, window)
-        cells += [with_margin(results, "mean_latency_us"), f"{mean_of(results, 'written_kib'):.1f}"]
+    rows = [["policy", "charged: µs", "KiB to H", "background: µs", "KiB to H", "CPU µs"]]
+    for name in (*rules, "sibyl", "harmonia", "oracle_cost_aware"):
+        cells = []
+        for problem in (charged, background):
+            results = simulate(name, problem, window)
+            cells += [with_margin(results, "mean_latency_us"), f"{mean_of(results, 'written_kib'):.1f}"]
         rows.append([name, *cells, f"{mean_of(results, 'cpu_us'):.1f}"])
 
     return rows, (
-        "cloudphysics on H,M; KiB per request; CPU time with background moves, including the simulation and any "
+        "cloudphysics (real) on H,M; all per request; CPU time with background moves, including the simulation and any "
         "tuning; 3 seeds where a policy is random, ± is half the 95 % interval"
     )
 
 
+def idle_costs(trace_name, devices, agents):
+    """Return the cost in µs of each baseline and agent on one case."""
+    problem = Storage(source=trace_name, devices=devices, **IDLE_PARAMS)
+    ((_, window),) = problem.instance_set("test")
+
+    policies = {name: replay_policy(name, problem) for name in ("heat", *IDLE_BASELINES)}
+    policies |= {name: agent.policy(problem) for name, agent in agents.items()}
+    return {name: rollout(problem, [window], policy)[0].metrics["cost_us"] for name, policy in policies.items()}
+
+
+def ratio_cells(cases, runs):
+    """Return each method's cost over that of the rule, as a geometric mean over the cases."""
+
+    def ratio(name):
+        return geometric_mean(costs[name] / costs["heat"] for costs in cases)
+
+    *baseline_cells, oracle_cell = (f"{ratio(name):.2f}" for name in IDLE_BASELINES)
+    runs_cell = f"{min(map(ratio, runs)):.2f}–{max(map(ratio, runs)):.2f}"
+    return [*baseline_cells, f"{ratio(PRETRAINED):.2f}", runs_cell, oracle_cell]
+
+
 def idle_table(runs):
-    problems = [
-        Storage.on(replay_of(find_trace(name)), mode="migration", devices=devices) for name, devices in TIMED_CASES
-    ]
+    if not runs:
+        raise SystemExit("Expected at least one run of storage/migration.")
+    agents = {name: allocenv.load(name) for name in (PRETRAINED, *runs)}
 
-    results = {}
-    for name in ("slow_only", "cde", "harmonia", "admission", IDLE_MIGRATION):
-        results[name] = [simulate(name, problem, problem.windows.windows[0]) for problem in problems]
+    rows = [["trace, devices", "heat µs", *IDLE_BASELINES[:-1], "pretrained", "trained", "oracle"]]
+    for group, trace_names in IDLE_TRACES.items():
+        cases = {
+            f"{name} {devices}": idle_costs(name, devices, agents)
+            for name, devices in product(trace_names, DEVICE_PAIRS)
+        }
+        rows.append([f"**{group}**", "", *ratio_cells(cases.values(), runs)])
+        rows += [[label, f"{costs['heat']:.1f}", *ratio_cells([costs], runs)] for label, costs in cases.items()]
 
-    for agent in map(allocenv.load, runs):
-        cases = []
-        for problem in problems:
-            own_problem = Storage.on(*problem.windows.windows, devices=problem.devices, **agent.interface(Storage))
-            (episode,) = rollout(own_problem, own_problem.windows.windows, agent.policy(own_problem))
-            cases.append([episode.metrics])
-        results[f"PPO, {agent.config.name}"] = cases
-
-    rule_costs = [mean_of(case, "cost_us") for case in results[IDLE_MIGRATION]]
-    rows = [["policy", *(f"{name} {devices}" for name, devices in TIMED_CASES), "cost / rule"]]
-    for name, cases in results.items():
-        cells = [cost_cell(case) for case in cases]
-        ratio = geometric_mean(mean_of(case, "cost_us") / cost for case, cost in zip(cases, rule_costs, strict=True))
-        rows.append([name, *cells, f"{ratio:.3f}"])
-
-    return rows, "cost in µs (latency in µs; KiB to H per request); geometric mean of the ratios; harmonia: 3 seeds"
+    return rows, (
+        "real traces; cost relative to `heat`, and for each group the geometric mean; trained: the range of "
+        f"{len(runs)} runs; no policy's own time to decide is charged"
+    )
 
 
 def header_table(runs):

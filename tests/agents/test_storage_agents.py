@@ -2,14 +2,20 @@
 
 import numpy as np
 import pytest
+import torch
 from tensorboard.backend.event_processing.event_accumulator import EventAccumulator
 
 import allocenv
+from allocenv.agents.acting import ObservationPolicy
+from allocenv.agents.config import RunConfig
+from allocenv.agents.sb3.model import SB3Model
+from allocenv.core.rollout import rollout
+from allocenv.problems.storage.instances.sets import replay_of
 from allocenv.problems.storage.instances.sources import find_trace
 from allocenv.problems.storage.readers.write import write_trace
+from tests.support.training import untrained_agent
 
 N_REQUESTS = 2400
-OPEN_LOOP = {"loop": "open", "accounting": "background"}  # as in the configs of the agents that migrate
 PPO_SETTINGS = {"train.total_steps": 64, "train.n_envs": 2, "agent_params.n_steps": 32, "agent_params.batch_size": 32}
 
 
@@ -40,15 +46,63 @@ def test_a_papers_agent_trains_with_curves_and_keeps_what_it_has_learned(name, t
     assert table.valid.all()
 
 
-def test_agents_of_different_modes_share_a_table_on_the_users_file(trace_file, tmp_path):
+def test_agents_of_both_modes_share_a_table_on_the_users_file(trace_file, tmp_path):
     runs = {
-        mode: train(f"storage/{mode}", trace_file, tmp_path, **PPO_SETTINGS, **{"params.episode": 30})
-        for mode in ("migration", "joint")
+        name: train(f"storage/{name}", trace_file, tmp_path, **PPO_SETTINGS, **{"params.episode": 30})
+        for name in ("migration", "two_stage")
     }
-    agents = {f"my_{mode}": run for mode, run in runs.items()}
-    results = allocenv.evaluate("storage", agents, against="idle_migration,lru", instances=trace_file, **OPEN_LOOP)
+    agents = {f"my_{name}": run for name, run in runs.items()}
+    results = allocenv.evaluate("storage", agents, against="heat,lru", instances=trace_file, mode="migration")
 
     assert results.labels == ["mine"]
     assert results.to_pandas().valid.all()
+    assert not results.warnings
     assert "moves background, open loop" in results.note
-    assert {row.method: row.decisions for row in results.rows}["my_migration"] == N_REQUESTS // 50
+
+
+def agent_with_random_weights(config, **params):
+    """Return an agent whose choices depend on all of its layers, unlike those of an untrained one."""
+    overrides = {"params.source": "workstation", "train.n_envs": 1}
+    overrides |= {f"params.{name}": value for name, value in params.items()}
+    agent = untrained_agent(RunConfig.load(config, overrides | {"params.max_requests": 200}))
+
+    generator = torch.Generator().manual_seed(0)
+    agent.load_weights({name: 0.4 * torch.randn(w.shape, generator=generator) for name, w in agent.weights().items()})
+    return agent
+
+
+@pytest.mark.parametrize("config", ["two_stage", "ppo", "migration", "migration_maskable_ppo"])
+def test_a_compiled_network_plays_the_episode_that_its_predict_does(config):
+    agent = agent_with_random_weights(f"storage/{config}", devices="H,M,L_SSD", shares=[0.3, 0.3], guard=False)
+    problem = agent.problem
+    (window,) = problem.validation_instances(1)
+
+    (compiled,) = rollout(problem, [window], agent.policy())
+    (stepped,) = rollout(problem, [window], lambda batch: ObservationPolicy(agent.actor())(batch))
+
+    assert compiled.measurement is not None
+    assert stepped.measurement is None
+    np.testing.assert_array_equal(compiled.actions, stepped.actions)
+    assert compiled.metrics == stepped.metrics
+    assert len(np.unique(compiled.actions, axis=0)) > 1
+
+
+def test_other_agents_play_all_replays_in_one_batch(monkeypatch):
+    windows = [replay_of(find_trace("workstation", seed).head(120)) for seed in range(3)]
+    compiled = allocenv.evaluate("storage", against="ppo", instances=windows)
+
+    batch_sizes = []
+    act = SB3Model.act
+
+    def act_and_count(self, obs, *arguments):
+        batch_sizes.append(len(obs["context"]))
+        return act(self, obs, *arguments)
+
+    monkeypatch.setattr(SB3Model, "compiled_network", lambda self, sizes: None)
+    monkeypatch.setattr(SB3Model, "act", act_and_count)
+    batched = allocenv.evaluate("storage", {"mine": "storage_ppo"}, against=[], instances=windows)
+
+    assert batch_sizes[-1] == len(windows)
+    assert [(row.instance, row.objective) for row in batched.rows] == [
+        (row.instance, row.objective) for row in compiled.rows
+    ]

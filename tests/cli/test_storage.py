@@ -59,6 +59,7 @@ def test_an_evaluation_names_its_rules_and_writes_what_it_shows(cli, trace, tmp_
     out = run_evaluation(cli, trace, "--seeds", 2)
     assert "H 10 %, M, moves charged, closed loop" in out
     assert "a request that causes moves waits for them" in out
+    assert "A policy's own time to decide is not charged." in out
     assert "Measured: the last 200 of 400 requests of t." in out
     assert "too few for reliable results" in out
 
@@ -255,7 +256,7 @@ def test_invalid_lines_are_skipped_only_on_request_and_are_counted(cli, fails, t
         (("--instances", "nowhere"), "nowhere: no such file or instance set"),
         (("--instances", "."), "this is a folder"),
         (("--against", "lruu"), "did you mean `lru`?"),
-        (("--against", "idle_migration"), "idle_migration needs the problem parameters loop="),
+        (("--against", "no_prefetch"), "no_prefetch needs the problem parameters loop="),
         (("--set", "devices=H,missing.json"), "missing.json: there is no such file"),
         (("--set", "shares=100"), "or sizes such as 100GB or 64GiB; got '100"),
         (("--set", "loop=knot"), "Expected loop"),

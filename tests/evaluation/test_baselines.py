@@ -67,5 +67,5 @@ def test_a_misspelt_baseline_gets_a_suggestion():
 
 
 def test_a_baseline_that_needs_other_problem_parameters_names_them():
-    with pytest.raises(ValueError, match='idle_migration needs the problem parameters loop="open"'):
-        evaluate("storage", against="idle_migration", max_requests=400)
+    with pytest.raises(ValueError, match='no_prefetch needs the problem parameters loop="open"'):
+        evaluate("storage", against="no_prefetch", max_requests=400)

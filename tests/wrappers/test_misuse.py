@@ -31,9 +31,9 @@ def test_a_step_of_two_agents_needs_a_reset():
     pytest.importorskip("pettingzoo")
     from allocenv.wrappers.multi_agent import MultiAgentEnv
 
-    env = MultiAgentEnv("storage", mode="joint")
+    env = MultiAgentEnv()
     with pytest.raises(ResetNeeded):
-        env.step(dict.fromkeys(env.possible_agents, 0))
+        env.step(0)
 
 
 def test_a_step_needs_a_reset_of_every_row():

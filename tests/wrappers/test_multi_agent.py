@@ -1,4 +1,4 @@
-"""Two agents on one instance: the PettingZoo environment."""
+"""Placement and migration in turn: the PettingZoo environment."""
 
 from inspect import getdoc
 from textwrap import dedent
@@ -7,61 +7,75 @@ import numpy as np
 import pytest
 
 pytest.importorskip("pettingzoo")
-from pettingzoo.test import api_test, parallel_api_test, parallel_seed_test
-from pettingzoo.utils.conversions import parallel_to_aec
+from pettingzoo.test import api_test, seed_test
 
-from allocenv.core.batch import Batch
-from allocenv.problems.storage.modes.joint import N_VARIANTS, WAIT
-from allocenv.problems.storage.problem import Storage
+import allocenv
+from allocenv.problems.storage.instances.sets import Window
+from allocenv.problems.storage.instances.sources import find_trace
 from allocenv.wrappers.multi_agent import MultiAgentEnv
-from tests.support.toy_problem import Toy
+from tests.support.storage_traces import trace_of
 
-PARAMS = {"mode": "joint", "source": "usr_0", "episode": 40, "devices": "H,M,L_SSD"}
+PARAMS = {"source": find_trace("workstation"), "episode": 40, "devices": "H,M,L_SSD"}
+STOP = 11
 
 
 @pytest.mark.filterwarnings("ignore::UserWarning")  # the tests warn of observations that are dictionaries
 def test_pettingzoos_api_tests_pass():
-    parallel_api_test(MultiAgentEnv("storage", **PARAMS), num_cycles=150)
-    parallel_seed_test(lambda: MultiAgentEnv("storage", **PARAMS), num_cycles=50)
-    api_test(parallel_to_aec(MultiAgentEnv("storage", **PARAMS)), num_cycles=100)
+    api_test(MultiAgentEnv(**PARAMS), num_cycles=100)
+    seed_test(lambda: MultiAgentEnv(**PARAMS), num_cycles=50)
 
 
 def test_the_example_in_the_docstring_runs():
-    code = getdoc(MultiAgentEnv).partition("at random:\n")[2].partition("\n\nAn agent observes")[0]
+    code = getdoc(MultiAgentEnv).partition("can play here:\n")[2].partition("\n\nA prefetch takes")[0]
     variables = {}
     exec(dedent(code), variables)
 
-    assert variables["truncations"] == {"placement": True, "migration": True}
+    assert variables["truncated"]
+    assert variables["env"].episode.migration.state.model.n_illegal[0] == 0
+    assert variables["info"]["metrics/promoted"] > 0
 
 
-def test_any_two_legal_choices_make_the_single_agents_action():
-    env = MultiAgentEnv("storage", **PARAMS)
-    observations, _ = env.reset(seed=3)
-    batch = Batch(Storage(**PARAMS), 1)
-    batch.reset(seed=3)
+def test_each_agent_has_the_spaces_of_its_own_environment():
+    env = MultiAgentEnv(**PARAMS)
 
-    rng = np.random.default_rng(0)
-    while env.agents:
-        actions = {agent: rng.choice(np.flatnonzero(obs["action_mask"])) for agent, obs in observations.items()}
-        observations, rewards, *_ = env.step(actions)
-        outcome = batch.step(np.array([[0, actions["placement"] * N_VARIANTS + actions["migration"]]]))
+    for agent, mode in (("placement", "admission"), ("migration", "migration")):
+        own_env = allocenv.make("storage", mode=mode, **PARAMS)
+        assert env.observation_space(agent) == own_env.observation_space
+        assert env.action_space(agent) == own_env.action_space
 
-        assert not outcome.illegal[0]
-        assert rewards == dict.fromkeys(("placement", "migration"), outcome.rewards[0])
+
+def test_the_agents_take_turns_and_share_the_cost():
+    """Page 10 is admitted, and page 11 is prefetched. Each wears H by 8 us, and the hit on 11 needs no placement."""
+    trace = trace_of([10, 11, 500, *range(1000, 2000, 2)], time_us=5000 * np.arange(503))
+    env = MultiAgentEnv(source=trace)
+    env.reset(options={"instance": Window(trace, 0, 3)})
+
+    turns = []
+    for action in (0, 0, 0, STOP, 1, STOP, 1, 1):
+        agent = env.agent_selection
+        env.step(action)
+        assert env.rewards["placement"] == env.rewards["migration"]
+        turns.append((agent, round(-37 * env.rewards[agent])))
+
+    prefetch = [("migration", 0), ("migration", 8)]
+    stop_then_hit = [("migration", 0), ("migration", 10)]
+    stop = [("migration", 0), ("migration", 0)]
+    assert turns == [("placement", 37 + 8), *prefetch, *stop_then_hit, *stop, ("placement", 37)]
+    assert all(env.truncations.values())
 
 
 def test_an_illegal_action_is_reported_for_its_agent():
-    env = MultiAgentEnv("storage", **PARAMS)
+    env = MultiAgentEnv(**PARAMS)
     env.reset(seed=0)
-    _, rewards, _, _, infos = env.step({"placement": 7, "migration": WAIT})
+    assert env.agent_selection == "placement"
+    assert not env.observe("migration")["action_mask"].any()
 
-    assert infos["placement"]["illegal"]
-    assert not infos["migration"]["illegal"]
-    assert rewards["migration"] < -1
+    env.step(7)
+    assert env.infos["placement"]["illegal"]
+    assert not env.infos["migration"]["illegal"]
+    assert env.rewards["migration"] < -1
 
 
-def test_a_problem_without_agents_is_refused():
-    with pytest.raises(ValueError, match="with two agents"):
-        MultiAgentEnv(Toy())
-    with pytest.raises(ValueError, match="with two agents"):
-        MultiAgentEnv("storage")
+def test_the_mode_cannot_be_chosen():
+    with pytest.raises(ValueError, match="no `mode` for two agents"):
+        MultiAgentEnv(mode="admission")

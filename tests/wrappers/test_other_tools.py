@@ -27,8 +27,7 @@ from allocenv.wrappers.rendering import RENDER_MODES
 SMALL_PARAMS = {
     "VMRescheduling": {"n_pms": 4, "max_moves": 12},
     "HybridStorage": {"episode": 60, "warm": 50},
-    "StorageMigration": {"episode": 60, "stride": 2},
-    "StorageJoint": {"episode": 60},
+    "StorageMigration": {"episode": 30, "warm": 50},
     "Voting": {"questions": 6, "budget": 3},
 }
 N_ENVS = 3

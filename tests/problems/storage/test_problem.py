@@ -7,10 +7,8 @@ from allocenv.core.batch import Batch
 from allocenv.core.rollout import rollout
 from allocenv.heuristics import random_legal
 from allocenv.problems.storage.instances.sets import FixedWindows, Window, replay_of
-from allocenv.problems.storage.modes import joint, migration
 from allocenv.problems.storage.problem import MODES, Storage
-from allocenv.problems.storage.solvers.registry import EXPERTS, POLICIES
-from allocenv.problems.storage.solvers.replay import ReplayPolicy
+from allocenv.problems.storage.solvers.registry import EXPERTS, replay_policy
 from tests.support.storage_traces import random_trace, trace_of
 
 FAST = 0
@@ -105,13 +103,13 @@ def test_a_window_begins_as_lru_left_the_devices():
 
 
 @pytest.mark.parametrize("devices", ["H,M", "H,M,L_SSD,L"])
-@pytest.mark.parametrize(("mode", "name"), [("admission", "admission"), ("migration", "idle_migration")])
+@pytest.mark.parametrize(("mode", "name"), [("admission", "admission"), ("migration", "heat")])
 def test_a_rule_gets_the_same_results_in_the_environment_and_in_the_simulator(mode, name, devices):
     window = replay_of(random_trace(1000, np.random.default_rng(0), n_addresses=600))
-    problem = Storage.on(window, mode=mode, devices=devices, stride=7)
+    problem = Storage.on(window, mode=mode, devices=devices)
 
     (episode,) = rollout(problem, [window], EXPERTS[mode])
-    measurement = ReplayPolicy(POLICIES[name].make, reads_ahead=mode == "migration").simulate(problem, window)
+    measurement = replay_policy(name, problem).simulate(problem, window)
     assert episode.metrics["promoted"] > 0
     assert episode.metrics == pytest.approx(measurement.metrics)
 
@@ -127,41 +125,11 @@ def test_doing_nothing_is_slow_only_and_the_first_half_does_not_count(mode):
     assert episode.cost == pytest.approx(3.7)
 
 
-def test_the_relative_reward_is_zero_for_the_rule_and_negative_for_doing_nothing():
-    scan = trace_of(np.arange(2000), time_us=5000 * np.arange(2000))
-    batch = begin(scan, end=200, mode="migration", reward="relative")
-
-    assert act(batch, migration.RULE_VARIANT, migration.RULE_VARIANT) == [0.0, 0.0]
-    assert act(batch, migration.NO_MOVES)[0] < 0
-
-
-def test_the_joint_agent_is_rewarded_for_the_reads_that_follow():
-    """A write saves 27 us at once and for each of two reads, and wears H by 8 us. The unit is 27 + 8 us."""
-    is_write = [True, False, False] + [False] * 100
-    trace = trace_of([0, 0, 0, *range(10, 210, 2)], 1, is_write, 5000 * np.arange(103))
-    params = {"mode": "joint", "reward": "hindsight", "reserve": 0.0}
-
-    assert act(begin(trace, **params), joint.WAIT) == pytest.approx([(3 * 27 - 8) / 35])
-    assert act(begin(trace, **params), joint.DEMOTE_FIRST) == pytest.approx([(27 - 8 + 0.02 * 27) / 35])
-
-
-def test_the_joint_agent_reads_ahead_only_after_a_sequential_read():
-    """Five pages are read ahead, at 8 us of wear each. Two of them are read later, and save 27 us each."""
-    trace = trace_of([0, 1, 2, 3, *range(100, 300, 2)], time_us=5000 * np.arange(104))
-    batch = begin(trace, mode="joint", reward="hindsight", reserve=0.0)
-    read_ahead = SLOW * joint.N_VARIANTS + joint.SHORT_READ_AHEAD
-    assert not batch.placement_mask(np.array([0]))[0, read_ahead]
-
-    act(batch, batch.problem.noop_action[1])
-    assert act(batch, read_ahead) == pytest.approx([(2 * 27 - 5 * 8) / 35])
-    assert batch.state.model.alloc.bin_of[0, :8].tolist() == [1, 1, 0, 0, 0, 0, 0, 1]
-
-
 @pytest.mark.parametrize("devices", ["H,L", "H,M,L_SSD,L"])
 @pytest.mark.parametrize("mode", MODES)
 def test_invariants_hold_and_features_stay_within_one(mode, devices):
     trace = random_trace(800, np.random.default_rng(0))
-    batch = Batch(Storage(mode=mode, source=trace, devices=devices, episode=200, stride=3), 2)
+    batch = Batch(Storage(mode=mode, source=trace, devices=devices, episode=200), 2)
     batch.reset()
 
     policy = random_legal(np.random.default_rng(0))
@@ -211,10 +179,10 @@ def test_training_and_validation_never_touch_the_half_that_the_test_measures(epi
 @pytest.mark.parametrize(
     ("params", "message"),
     [
-        ({"mode": "placement"}, "mode among admission, migration, joint"),
-        ({"mode": "joint", "loop": "closed"}, "idle time is unknown"),
-        ({"stride": 0}, "stride from 1"),
-        ({"reserve": 1.5}, "reserve from 0 to 1"),
+        ({"mode": "placement"}, "mode among admission, migration"),
+        ({"mode": "migration", "loop": "closed"}, "idle time is unknown"),
+        ({"episode": 0}, "episode from 1"),
+        ({"assumed_interval_ms": 0.0}, "assumed_interval_ms above 0"),
         ({"devices": "H"}, "2 to 8 devices"),
         ({"shares": "much"}, "shares: expected shares above 0"),
         ({"wear_price": -1.0}, "wear_price >= 0"),
@@ -225,11 +193,6 @@ def test_training_and_validation_never_touch_the_half_that_the_test_measures(epi
 def test_bad_parameters_are_named(params, message):
     with pytest.raises(ValueError, match=message):
         Storage(**params)
-
-
-def test_a_reward_of_another_mode_is_refused_in_training():
-    with pytest.raises(ValueError, match="latency, hindsight for mode `admission`, got 'relative'"):
-        begin(reward="relative")
 
 
 def test_an_open_loop_needs_a_clock():
