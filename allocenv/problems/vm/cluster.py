@@ -198,7 +198,8 @@ class Cluster:
     def used(self) -> LongArray:
         """The resources in use on each machine, [R, N]."""
         used = np.zeros(self.capacity.shape, np.int64)
-        np.add.at(used.T, self.bin_of, self.demand[self.shape_of, self.variant_of])
+        for row, amounts in zip(used, self.demand[self.shape_of, self.variant_of].T, strict=True):
+            np.add.at(row, self.bin_of, amounts.astype(np.int64))  # `add.at` is much faster in one dimension
         return used
 
     @cached_property

@@ -5,14 +5,14 @@ nodes, with ties broken at random. Random fit and first fit do not reproduce the
 """
 
 from dataclasses import replace
+from functools import cache, lru_cache
 from typing import NamedTuple
 
 import numpy as np
 
-from allocenv.core import Array, BoolArray, IntArray, LongArray
-from allocenv.core.resource_state import UNPLACED, has_room_in
-from allocenv.jit import kernel, merged
+from allocenv.core import IntArray, LongArray
 from allocenv.problems.vm.cluster import NO_GROUP, Cluster
+from allocenv.problems.vm.instances.best_fit import Arrivals, Machines, fill
 from allocenv.problems.vm.units import UNITS
 from allocenv.utils.errors import UserError
 
@@ -45,9 +45,7 @@ RESERVED_FRACTION = 0.17  # the fraction of machines that initially hold only VM
 
 CHURN_ATTEMPTS = 1_000
 CALIBRATION_ATTEMPTS = 40
-ARRIVALS_PER_BATCH = 2_048
 POOL_SIZE = 10_000  # synthetic arrivals are drawn from a pool of about this many VMs
-MAX_FAILURES = 300  # the cluster counts as full once this many arrivals in a row find no room
 
 
 class Churn(NamedTuple):
@@ -84,21 +82,12 @@ CALIBRATIONS = {
 }
 
 
-class _Arrivals(NamedTuple):
-    """The n VMs that have arrived and found room."""
+class _Churned(NamedTuple):
+    """The outcome of churn."""
 
-    pool_index: IntArray  # [n]  the entry of the pool that each one copies
-    shape_of: IntArray  # [n]
-    bin_of: IntArray  # [n]
-    variant_of: IntArray  # [n]
-
-
-class _Machines(NamedTuple):
-    """The machines on which VMs arrive."""
-
-    free: LongArray  # [N, R]  updated by every arrival
-    is_open: BoolArray  # [N]
-    cpu_rows: IntArray  # [K]  the capacity row of each cell's cores
+    survivors: LongArray  # the VMs that have stayed
+    arrivals: Arrivals
+    rate: float  # the fragment rate
 
 
 def churned_cluster(base: Cluster, rng: np.random.Generator) -> Cluster:
@@ -111,24 +100,27 @@ def churned_cluster(base: Cluster, rng: np.random.Generator) -> Cluster:
         UserError: no attempt came near the target rate.
     """
     churn = Churn()
-    cluster, rate = _churn_to_target(base, base.shape_of, churn, CHURN_ATTEMPTS, rng)
+    machines = _machines_of(base)
+    vms = Arrivals(np.arange(base.n_vms, dtype=np.int32), base.shape_of, base.bin_of, base.variant_of)
+
+    survivors, arrivals, rate = _churn_to_target(machines, vms, base.shape_of, churn, CHURN_ATTEMPTS, rng)
     if abs(rate - TARGET_RATE) > churn.tolerance:
         raise UserError(
             f"Expected a {CHUNK_CORES}-core fragment rate of {TARGET_RATE:g} +- {churn.tolerance:g} from churning "
             f"{base.source}; the nearest of {CHURN_ATTEMPTS} attempts has {rate:.3f}."
         )
-    return cluster
+    return _merge(base, survivors, arrivals)
 
 
 def calibrated_cluster(
     n_pms: int, rng: np.random.Generator, calibration: Calibration = CALIBRATIONS["calibrated"]
 ) -> Cluster:
     """Generate a synthetic cluster of `n_pms` machines. If no attempt reaches TARGET_RATE, the nearest is returned."""
-    pool = _flavour_pool()
-    full_cluster = _full_cluster(n_pms, pool, calibration, rng)
+    empty_cluster = _empty_cluster(n_pms, calibration.memory_per_core)
+    machines, vms = _pack(_machines_of(empty_cluster), calibration.empty_fraction, rng)
 
-    cpu_rows = _cpu_rows(full_cluster)
-    full_utilisation = float(full_cluster.used[cpu_rows].sum() / _total_cores(full_cluster))
+    used_cores = machines.demand[:, 0, machines.cpu_rows].sum(axis=1)[vms.shape_of].sum()
+    full_utilisation = float(used_cores / (machines.is_open.sum() * NODES_PER_PM * CORES_PER_NODE * UNITS["cpu"]))
     utilisation = min(calibration.utilisation / (1 - calibration.empty_fraction), 1.0)
     churn = Churn(
         departure_prob=max(calibration.departure_prob, min(1 - utilisation / full_utilisation, 1.0)),
@@ -136,53 +128,81 @@ def calibrated_cluster(
         tolerance=calibration.tolerance * max(1.0, (100 / n_pms) ** 0.5),
     )
 
-    cluster, _ = _churn_to_target(full_cluster, pool, churn, CALIBRATION_ATTEMPTS, rng)
-    return replace(cluster, active=np.ones(n_pms, np.bool_), vm_ids=tuple(f"vm_{i}" for i in range(cluster.n_vms)))
+    survivors, arrivals, _ = _churn_to_target(machines, vms, _flavour_pool(), churn, CALIBRATION_ATTEMPTS, rng)
+    n_vms = len(survivors) + len(arrivals.bin_of)
+    return replace(
+        empty_cluster,
+        vm_ids=numbered_ids("vm", n_vms),
+        shape_of=np.concatenate([vms.shape_of[survivors], arrivals.shape_of]),
+        bin_of=np.concatenate([vms.bin_of[survivors], arrivals.bin_of]),
+        variant_of=np.concatenate([vms.variant_of[survivors], arrivals.variant_of]),
+        movable=np.ones(n_vms, np.bool_),
+        cost=np.ones(n_vms, np.float32),
+        class_of=np.zeros(n_vms, np.int32),
+        group_of=np.zeros((n_vms, 0), np.int32),
+    )
+
+
+def numbered_ids(prefix: str, n: int) -> tuple[str, ...]:
+    """Return the ids `prefix_0` to `prefix_{n - 1}`."""
+    return _format_ids(prefix, 1 << n.bit_length())[:n]
+
+
+@lru_cache(maxsize=16)  # formatting the ids of a small cluster takes as long as placing its VMs
+def _format_ids(prefix: str, n: int) -> tuple[str, ...]:
+    return tuple(f"{prefix}_{i}" for i in range(n))
 
 
 # Churn
 
 
 def _churn_to_target(
-    base: Cluster, pool: IntArray, churn: Churn, n_attempts: int, rng: np.random.Generator
-) -> tuple[Cluster, float]:
-    """Return the first churned cluster whose fragment rate is within the tolerance, or else the nearest, and its rate.
+    machines: Machines, vms: Arrivals, pool: IntArray, churn: Churn, n_attempts: int, rng: np.random.Generator
+) -> _Churned:
+    """Return the first churn whose fragment rate is within the tolerance, or else the nearest.
 
-    The shapes of arrivals are drawn uniformly from `pool`.
+    Args:
+        machines: the machines without any VMs.
+        vms: the VMs on them before the churn.
+        pool: the shapes from which those of arrivals are drawn uniformly.
+        churn: the parameters of the churn.
+        n_attempts: how often to try.
+        rng: the random generator.
     """
-    cpu_rows = _cpu_rows(base)
-    target_free = round((1 - churn.utilisation) * _total_cores(base))
+    open_cells = np.ix_(machines.is_open, machines.cpu_rows)
+    target_free = round((1 - churn.utilisation) * int(machines.free[open_cells].sum()))
+
+    # The entries of the flattened `free` that each VM takes, [M, R], and the amounts
+    n_resources = machines.free.shape[1]
+    entries = vms.bin_of[:, None] * n_resources + np.arange(n_resources)
+    amounts = machines.demand[vms.shape_of, vms.variant_of].astype(np.int64)
 
     best = None
-    best_rate = np.inf
     for _ in range(n_attempts):
-        survivors = np.flatnonzero(rng.random(base.n_vms) >= churn.departure_prob)
-        free = base.capacity.T.astype(np.int64)
-        np.subtract.at(free, base.bin_of[survivors], base.demand[base.shape_of[survivors], base.variant_of[survivors]])
+        survivors = np.flatnonzero(rng.random(len(vms.bin_of)) >= churn.departure_prob)
+        free = machines.free.copy()
+        np.subtract.at(free.reshape(-1), entries.take(survivors, 0).ravel(), amounts.take(survivors, 0).ravel())
 
-        arrivals = _fill(base, _Machines(free, base.active, cpu_rows), pool, target_free, rng)
-        rate = _fragment_rate(free[base.active][:, cpu_rows])
+        arrivals = fill(machines._replace(free=free), pool, target_free, rng)
+        rate = _fragment_rate(free[open_cells])
 
-        if abs(rate - TARGET_RATE) < abs(best_rate - TARGET_RATE):
-            best = survivors, arrivals
-            best_rate = rate
+        if best is None or abs(rate - TARGET_RATE) < abs(best.rate - TARGET_RATE):
+            best = _Churned(survivors, arrivals, rate)
         if abs(rate - TARGET_RATE) <= churn.tolerance:
             break
 
     assert best is not None
-    return _merge(base, *best), best_rate
+    return best
 
 
-def _cpu_rows(cluster: Cluster) -> IntArray:
-    """Return the rows of the capacity that hold the cores of each cell, [K]."""
+def _machines_of(cluster: Cluster) -> Machines:
+    """Return the cluster's machines without its VMs."""
     if "cpu" not in cluster.cell_resources:
         raise UserError(f"Expected cells with 'cpu', got {', '.join(cluster.cell_resources) or 'none'}.")
-    return np.array([cluster.row_of("cpu", cell) for cell in range(cluster.n_cells)], np.int32)
 
-
-def _total_cores(cluster: Cluster) -> int:
-    """Return the capacity of the active machines in millicores."""
-    return int(cluster.capacity[_cpu_rows(cluster)][:, cluster.active].sum(dtype=np.int64))
+    cpu_rows = np.array([cluster.row_of("cpu", cell) for cell in range(cluster.n_cells)], np.int32)
+    free = np.ascontiguousarray(cluster.capacity.T, np.int64)
+    return Machines(free, cluster.active, cpu_rows, cluster.demand, cluster.n_variants)
 
 
 def _fragment_rate(free_per_cell: LongArray) -> float:
@@ -193,8 +213,8 @@ def _fragment_rate(free_per_cell: LongArray) -> float:
     return 1 - chunk * int((free_per_cell // chunk).sum()) / total_free
 
 
-def _merge(base: Cluster, survivors: LongArray, arrivals: _Arrivals) -> Cluster:
-    """Return the cluster of the surviving and the new VMs. If `base` has VM types, its own VMs must be the pool."""
+def _merge(base: Cluster, survivors: LongArray, arrivals: Arrivals) -> Cluster:
+    """Return the cluster of the surviving and the new VMs. The VMs of `base` must have been the pool."""
     n_new = len(arrivals.shape_of)
     no_groups = np.full((n_new, base.group_of.shape[1]), NO_GROUP, np.int32)
     vm_ids = [base.vm_ids[vm] for vm in survivors] + [f"new_{i}" for i in range(n_new)]
@@ -214,135 +234,10 @@ def _merge(base: Cluster, survivors: LongArray, arrivals: _Arrivals) -> Cluster:
     )
 
 
-# Arrivals
-
-
-def _fill(
-    cluster: Cluster, machines: _Machines, pool: IntArray, target_free: int, rng: np.random.Generator
-) -> _Arrivals:
-    """Let VMs from the pool arrive until at most `target_free` millicores are free, or the machines are full."""
-    demand = cluster.demand
-    candidates = np.empty((cluster.n_pms * demand.shape[1], 2), np.int32)
-    index_batches = []
-    place_batches = []
-
-    n_failures = 0
-    while n_failures < MAX_FAILURES:
-        pool_index = rng.integers(len(pool), size=ARRIVALS_PER_BATCH)
-        shapes = pool[pool_index].astype(np.int32)
-        tie_breakers = rng.random(ARRIVALS_PER_BATCH)
-
-        places = np.full((ARRIVALS_PER_BATCH, 2), UNPLACED, np.int32)
-        n_handled, n_failures = _place_arrivals(
-            machines, demand, cluster.n_variants, shapes, tie_breakers, target_free, n_failures, candidates, places
-        )
-
-        is_placed = places[:, 0] != UNPLACED
-        index_batches.append(pool_index[is_placed].astype(np.int32))
-        place_batches.append(places[is_placed])
-        if n_handled < ARRIVALS_PER_BATCH:
-            break
-
-    all_indices = np.concatenate(index_batches)
-    all_places = np.concatenate(place_batches)
-    return _Arrivals(all_indices, pool[all_indices].astype(np.int32), all_places[:, 0], all_places[:, 1])
-
-
-@kernel
-def _place_arrivals(
-    machines: _Machines,
-    demand: IntArray,
-    n_variants: IntArray,
-    shapes: IntArray,
-    tie_breakers: Array,
-    target_free: int,
-    n_failures: int,
-    candidates: IntArray,
-    places: IntArray,
-) -> tuple[int, int]:
-    """Place a batch of arrivals by best fit, until at most `target_free` is free or too many in a row find no room.
-
-    Args:
-        machines: the machines, whose free resources are updated in place.
-        demand: the demand of each shape and variant, [S, V, R].
-        n_variants: the number of variants of each shape, [S].
-        shapes: the shape of each arrival, [n].
-        tie_breakers: a uniform random number for each arrival, [n].
-        target_free: the total free millicores at which to stop.
-        n_failures: how many arrivals in a row have found no room so far.
-        candidates: scratch space, [N * V, 2].
-        places: receives the machine and variant of each arrival that finds room, [n, 2].
-
-    Returns:
-        The number of arrivals handled, and the new `n_failures`.
-    """
-    free = machines.free
-    total_free = 0
-    for pm in range(free.shape[0]):
-        for cell in range(machines.cpu_rows.size):
-            total_free += free[pm, machines.cpu_rows[cell]]
-
-    for i in range(shapes.size):
-        if total_free <= target_free or n_failures >= MAX_FAILURES:
-            return i, n_failures
-
-        shape = shapes[i]
-        n_candidates = _list_best_fits(machines, demand, shape, n_variants[shape], candidates)
-        if n_candidates == 0:
-            n_failures += 1
-            continue
-        n_failures = 0
-
-        # Pick one of the equally good places at random.
-        choice = int(tie_breakers[i] * n_candidates)
-        pm = candidates[choice, 0]
-        variant = candidates[choice, 1]
-        places[i, 0] = pm
-        places[i, 1] = variant
-
-        # Take the VM's demand out of the free capacity.
-        for resource in range(free.shape[1]):
-            free[pm, resource] -= demand[shape, variant, resource]
-        for cell in range(machines.cpu_rows.size):
-            total_free -= demand[shape, variant, machines.cpu_rows[cell]]
-
-    return shapes.size, n_failures
-
-
-@merged
-def _list_best_fits(machines: _Machines, demand: IntArray, shape: int, n_variants: int, candidates: IntArray) -> int:
-    """Write the places with room whose cells have the fewest free cores into `candidates`, and return their number."""
-    n_candidates = 0
-    min_free_cores = 0
-
-    for pm in range(machines.free.shape[0]):
-        if not machines.is_open[pm]:
-            continue
-        for variant in range(n_variants):
-            if not has_room_in(machines.free, demand, pm, shape, UNPLACED, variant):
-                continue
-
-            # Count the free cores of the cells that this variant uses.
-            free_cores = 0
-            for cell in range(machines.cpu_rows.size):
-                resource = machines.cpu_rows[cell]
-                if demand[shape, variant, resource] > 0:
-                    free_cores += machines.free[pm, resource]
-
-            # A tighter fit restarts the list, and an equally tight one joins it.
-            if n_candidates == 0 or free_cores < min_free_cores:
-                n_candidates = 0
-                min_free_cores = free_cores
-            if free_cores == min_free_cores:
-                candidates[n_candidates, 0] = pm
-                candidates[n_candidates, 1] = variant
-                n_candidates += 1
-    return n_candidates
-
-
 # Synthetic clusters before the churn
 
 
+@cache
 def _flavour_pool() -> IntArray:
     """Return indices into FLAVOURS, each about as frequent as in the Medium snapshot."""
     frequencies = np.array(FLAVOURS)[:, 2]
@@ -350,42 +245,30 @@ def _flavour_pool() -> IntArray:
     return np.repeat(np.arange(len(FLAVOURS), dtype=np.int32), counts)
 
 
-def _full_cluster(n_pms: int, pool: IntArray, calibration: Calibration, rng: np.random.Generator) -> Cluster:
-    """Return a fully packed cluster. Machines that must stay empty are marked inactive."""
-    empty_cluster = _empty_cluster(n_pms, calibration.memory_per_core)
+def _pack(machines: Machines, empty_fraction: float, rng: np.random.Generator) -> tuple[Machines, Arrivals]:
+    """Return the machines, of which those that must stay empty are closed, and VMs that fill the others."""
+    n_pms = len(machines.free)
     rng.random(n_pms)  # unused since all machines are alike, but the published instances depend on this draw
 
     shuffled = rng.permutation(n_pms)
-    n_empty = round(calibration.empty_fraction * n_pms)
+    n_empty = round(empty_fraction * n_pms)
     n_reserved = round(RESERVED_FRACTION * (n_pms - n_empty))
-    active = np.ones(n_pms, np.bool_)
-    active[shuffled[:n_empty]] = False
+    is_open = np.ones(n_pms, np.bool_)
+    is_open[shuffled[:n_empty]] = False
     is_reserved = np.zeros(n_pms, np.bool_)
     is_reserved[shuffled[n_empty : n_empty + n_reserved]] = True
 
-    free = empty_cluster.capacity.T.astype(np.int64)
-    cpu_rows = _cpu_rows(empty_cluster)
+    pool = _flavour_pool()
+    free = machines.free.copy()
     batches = []
     if is_reserved.any():
         is_large = 2 * np.array(FLAVOURS)[:, 1] > CORES_PER_NODE
-        batches.append(_fill(empty_cluster, _Machines(free, is_reserved, cpu_rows), pool[is_large[pool]], 0, rng))
-    batches.append(_fill(empty_cluster, _Machines(free, active & ~is_reserved, cpu_rows), pool, 0, rng))
+        batches.append(fill(machines._replace(free=free, is_open=is_reserved), pool[is_large.take(pool)], 0, rng))
+    batches.append(fill(machines._replace(free=free, is_open=is_open & ~is_reserved), pool, 0, rng))
 
-    bin_of = np.concatenate([batch.bin_of for batch in batches])
-    by_machine = np.argsort(bin_of, kind="stable")
-    n_vms = len(bin_of)
-    return replace(
-        empty_cluster,
-        active=active,
-        vm_ids=("",) * n_vms,
-        shape_of=np.concatenate([batch.shape_of for batch in batches])[by_machine],
-        bin_of=bin_of[by_machine],
-        variant_of=np.concatenate([batch.variant_of for batch in batches])[by_machine],
-        movable=np.ones(n_vms, np.bool_),
-        cost=np.ones(n_vms, np.float32),
-        class_of=np.zeros(n_vms, np.int32),
-        group_of=np.zeros((n_vms, 0), np.int32),
-    )
+    vms = Arrivals(*map(np.concatenate, zip(*batches, strict=True)))
+    by_machine = np.argsort(vms.bin_of, kind="stable")
+    return machines._replace(is_open=is_open), Arrivals(*(column[by_machine] for column in vms))
 
 
 def _empty_cluster(n_pms: int, memory_per_core: int) -> Cluster:
@@ -399,7 +282,7 @@ def _empty_cluster(n_pms: int, memory_per_core: int) -> Cluster:
         cell_resources=("cpu", "memory"),
         host_resources=(),
         n_cells=NODES_PER_PM,
-        pm_ids=tuple(f"pm_{i}" for i in range(n_pms)),
+        pm_ids=numbered_ids("pm", n_pms),
         vm_ids=(),
         capacity=np.tile(node_capacity, (NODES_PER_PM, n_pms)),
         active=np.ones(n_pms, np.bool_),

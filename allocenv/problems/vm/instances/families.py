@@ -14,7 +14,13 @@ from allocenv.core import Array, IntArray, LongArray
 from allocenv.core.resource_state import UNPLACED
 from allocenv.jit import kernel
 from allocenv.problems.vm.cluster import NO_GROUP, Cluster
-from allocenv.problems.vm.instances.calibrated import CALIBRATIONS, CHUNK_CORES, PMS_PER_RACK, calibrated_cluster
+from allocenv.problems.vm.instances.calibrated import (
+    CALIBRATIONS,
+    CHUNK_CORES,
+    PMS_PER_RACK,
+    calibrated_cluster,
+    numbered_ids,
+)
 from allocenv.problems.vm.model import Dimensions
 from allocenv.problems.vm.units import UNITS
 
@@ -85,8 +91,8 @@ def family_cluster(family: Family, n_pms: int, rng: np.random.Generator, n_cells
         cell_resources=RESOURCES,
         host_resources=(),
         n_cells=n_cells,
-        pm_ids=tuple(f"pm_{i}" for i in range(n_pms)),
-        vm_ids=tuple(f"vm_{i}" for i in range(n_vms)),
+        pm_ids=numbered_ids("pm", n_pms),
+        vm_ids=numbered_ids("vm", n_vms),
         capacity=np.ascontiguousarray(capacity.reshape(n_pms, -1).T),
         active=np.ones(n_pms, np.bool_),
         rack_of=(np.arange(n_pms) // PMS_PER_RACK).astype(np.int32),
