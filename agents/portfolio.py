@@ -7,7 +7,7 @@ from allocenv.agents.acting import Agent
 from allocenv.agents.pretrained.solvers import pretrained_solvers
 from allocenv.core import Problem
 from allocenv.core.solver import SolverSpec
-from allocenv.problems.registry import solvers_of
+from allocenv.problems.registry import solvers_of, spec_of
 from allocenv.utils.errors import UserError
 
 _log = logging.getLogger(__name__)
@@ -15,10 +15,7 @@ _log = logging.getLogger(__name__)
 
 def default_portfolio(problem: Problem) -> dict[str, SolverSpec]:
     """Return the problem's solvers and, if its search profits from good starts, the pretrained agents that give one."""
-    solvers = dict(solvers_of(problem))
-    if any(spec.role == "start" for spec in solvers.values()):
-        solvers |= {name: spec for name, spec in pretrained_solvers(problem).items() if spec.role == "start"}
-    return solvers
+    return _adapted(problem, _default_solvers(problem))
 
 
 def portfolio_with(agent: Agent, problem: Problem) -> Mapping[str, SolverSpec]:
@@ -30,4 +27,16 @@ def portfolio_with(agent: Agent, problem: Problem) -> Mapping[str, SolverSpec]:
     except UserError as error:
         _log.warning("Planning without the agent. %s", error)
         return default_portfolio(problem)
-    return {agent.name: SolverSpec(solver, "quick", learned=True), **default_portfolio(problem)}
+    return _adapted(problem, {agent.name: SolverSpec(solver, "quick", learned=True), **_default_solvers(problem)})
+
+
+def _default_solvers(problem: Problem) -> dict[str, SolverSpec]:
+    solvers = dict(solvers_of(problem))
+    if any(spec.role == "start" for spec in solvers.values()):
+        solvers |= {name: spec for name, spec in pretrained_solvers(problem).items() if spec.role == "start"}
+    return solvers
+
+
+def _adapted(problem: Problem, solvers: dict[str, SolverSpec]) -> dict[str, SolverSpec]:
+    adapt = spec_of(type(problem)).adapt_portfolio
+    return solvers if adapt is None else dict(adapt(problem, solvers))

@@ -88,7 +88,7 @@ def run_portfolio(
             this order.
         seconds: the wall-time limit. A proof of optimality ends the run early.
         seed: the seed of all solvers. Under a time limit, results still depend on the machine's speed.
-        workers: the number of threads; by default one per core.
+        workers: the number of threads or processes; by default one per core.
         listener: a function called on every improvement with the elapsed seconds, solver name and objective.
 
     Raises:
@@ -127,6 +127,7 @@ class _Job(NamedTuple):
     name: str
     stream: int
     seconds: float
+    workers: int = 1
 
 
 class _Portfolio:
@@ -168,7 +169,7 @@ class _Portfolio:
 
     def run(self) -> PlanResult:
         for name in self._solvers_with_role("quick"):
-            self._solve(_Job(name, 0, self._seconds_left()))
+            self._solve(_Job(name, 0, self._seconds_left(), self.workers))
 
         exact_solvers = self._solvers_with_role("exact") if self.time_limit >= MIN_EXACT_SECONDS else []
         if exact_solvers:
@@ -200,7 +201,8 @@ class _Portfolio:
 
     def _find_starts(self) -> None:
         for name in self._solvers_with_role("start"):
-            self._solve(_Job(name, 0, min(START_FRACTION * self.time_limit, self._seconds_left())))
+            seconds = min(START_FRACTION * self.time_limit, self._seconds_left())
+            self._solve(_Job(name, 0, seconds, self.workers))
 
     def _solve_with_proof(self, exact_solver: str) -> None:
         """Find a good plan, then run the exact solver until the time limit or a proof."""
@@ -249,6 +251,7 @@ class _Portfolio:
             rng=np.random.default_rng([self.seed, job.stream]),
             start=self.result.solution if has_plan else None,
             stop=self.proven.is_set,
+            workers=job.workers,
         )
 
         try:

@@ -60,6 +60,7 @@ class SolverOptions(NamedTuple):
     rng: np.random.Generator
     start: Solution | None = None  # a warm-start solution; the result must be at least as good
     stop: Callable[[], bool] = never  # the solver ends early once this returns True
+    workers: int = 1  # the cores that the solver has to itself
 
     def draw_seed(self) -> int:
         """Draw an integer seed from the generator, for code that cannot take a generator."""

@@ -98,6 +98,7 @@ class ProblemSpec(Generic[ProblemT]):
         report: what the problem adds to its evaluations, such as its main baselines or a table of its own.
         lower_bound: returns an objective that no plan for the instance can beat. Tables and curves show it.
         observation_rules: by name, the rules that need only the observation, which `allocenv.load` turns into agents.
+        adapt_portfolio: returns the planner's portfolio, agents included, as it suits a problem of this size.
     """
 
     problem: type[ProblemT]
@@ -113,6 +114,7 @@ class ProblemSpec(Generic[ProblemT]):
     lower_bound: Callable[[ProblemT, Instance], float] | None = None
     observation_rules: Mapping[str, ObservationRule] = field(default_factory=dict)
     solver_requirements: Mapping[str, Mapping[str, object]] = field(default_factory=dict)
+    adapt_portfolio: Callable[[ProblemT, Mapping[str, SolverSpec]], Mapping[str, SolverSpec]] | None = None
 
     def params_for(self, set_name: str) -> dict[str, object]:
         """Return the problem parameters that go with an instance set."""

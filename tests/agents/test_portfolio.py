@@ -78,7 +78,7 @@ def test_plan_vm_starts_from_the_given_agent(tmp_path, monkeypatch):
     arguments = f"plan vm --input {snapshot} --out {tmp_path} --max-moves 20 --seconds 0.3 --agent vm_two_stage"
 
     # Without other solvers, any plan is the agent's.
-    monkeypatch.setattr("allocenv.agents.portfolio.default_portfolio", lambda problem: {})
+    monkeypatch.setattr("allocenv.agents.portfolio._default_solvers", lambda problem: {})
     with counted():
         outcome = CliRunner().invoke(app, arguments.split())
 

@@ -240,11 +240,12 @@ class Cluster:
         """Return a placement [M] as VM id -> machine id."""
         return {vm_id: self.pm_ids[pm] for vm_id, pm in zip(self.vm_ids, bin_of.tolist(), strict=True)}
 
-    def subcluster(self, pms: IntArray | LongArray) -> "Cluster":
+    def subcluster(self, pms: IntArray | LongArray, vms: LongArray | None = None) -> "Cluster":
         """Return these machines and their VMs as a cluster of their own, without waiting VMs."""
         new_index = np.full(self.n_pms, -1, np.int32)
         new_index[pms] = np.arange(len(pms))
-        vms = np.flatnonzero(new_index[self.bin_of] >= 0)
+        if vms is None:  # a caller with many parts finds the VMs of all in one pass
+            vms = np.flatnonzero(new_index[self.bin_of] >= 0)
         _, rack_of = np.unique(self.rack_of[pms], return_inverse=True)
 
         return replace(

@@ -5,6 +5,7 @@ from allocenv.core.report import Baselines, Report
 from allocenv.core.spec import ProblemSpec
 from allocenv.problems.vm.instances.sets import INSTANCE_SETS, VERSION
 from allocenv.problems.vm.problem import VM
+from allocenv.problems.vm.solvers.divide_and_conquer import divide_if_large
 from allocenv.problems.vm.solvers.nearest_chunk import NearestChunk
 from allocenv.problems.vm.solvers.registry import expert, solvers_for
 
@@ -18,6 +19,7 @@ def baselines(problem: VM) -> Baselines:
 SPEC = ProblemSpec(
     VM,
     solvers=solvers_for,
+    adapt_portfolio=divide_if_large,
     expert=expert,
     instance_sets=SAMPLED_SETS | {name: instances.description for name, instances in INSTANCE_SETS.items()},
     instance_set_params={name: instances.params for name, instances in INSTANCE_SETS.items()},
