@@ -1,5 +1,6 @@
 """Transfers (moves given as indices, as solvers return them): replaying, costing and pruning."""
 
+from collections import defaultdict, deque
 from collections.abc import Collection, Iterable, Sequence
 from math import ceil
 
@@ -7,8 +8,10 @@ import numpy as np
 
 from allocenv.core import IntArray
 from allocenv.problems.vm.cluster import Cluster
+from allocenv.problems.vm.constraints import RACK
 from allocenv.problems.vm.objective import PLACEHOLDER_RESOURCE, Objective, Rules, compile_rules
 from allocenv.problems.vm.placement import Placement
+from allocenv.problems.vm.solvers.division import chains_of
 from allocenv.problems.vm.units import in_mib
 
 Transfer = tuple[int, int, int]  # the indices of a VM, its target machine, and its variant there
@@ -86,41 +89,72 @@ def _drop_useless_once(
 ) -> list[Transfer]:
     """Try to drop each transfer, the last one first."""
     final = Placement(cluster, rules)
-    origins = []
-    for vm, pm, variant in transfers:
-        origins.append((int(final.bin_of[vm]), int(final.variant_of[vm])))
-        final.move(vm, pm, variant)
+    origins = [_move(final, transfer) for transfer in transfers]
 
-    kept_transfers = list(transfers)
+    # This one is wound back to just before the transfer that is tried.
+    before = Placement(cluster.with_placement(final.bin_of, final.variant_of), rules)
+    chain_of = _independent_chains(cluster, transfers)
+
+    kept_transfers = []
+    kept_by_chain = defaultdict[int, deque[Transfer]](deque)
     objective = final.objective()
-    for i in reversed(range(len(transfers))):
-        vm, pm, variant = transfers[i]
-        if vm in keep:
-            continue
+    for transfer, origin, chain in reversed(list(zip(transfers, origins, chain_of, strict=True))):
+        vm, pm, variant = transfer
+        before.move(*origin)
 
-        # Only the last transfer of a VM changes the final placement.
-        source, source_variant = origins[i]
-        is_last = final.bin_of[vm] == pm and final.variant_of[vm] == variant
-        if is_last:
-            final.move(vm, source, source_variant)
+        if vm not in keep:
+            # Only the last transfer of a VM changes the final placement.
+            is_last = final.bin_of[vm] == pm and final.variant_of[vm] == variant
+            if is_last:
+                final.move(*origin)
 
-        candidate = kept_transfers[:i] + kept_transfers[i + 1 :]
-        candidate_objective = final.objective()
-        is_as_good = candidate_objective <= objective + EQUALITY_TOLERANCE
-        if is_as_good and _is_still_legal(cluster, rules, candidate, i, vm, source):
-            kept_transfers = candidate
-            objective = candidate_objective
-        elif is_last:
-            final.move(vm, pm, variant)
-    return kept_transfers
+            is_as_good = final.objective() <= objective + EQUALITY_TOLERANCE
+            if is_as_good and _are_legal_without(before, vm, kept_by_chain[chain]):
+                objective = final.objective()
+                continue
+            if is_last:
+                final.move(*transfer)
+
+        kept_transfers.append(transfer)
+        kept_by_chain[chain].appendleft(transfer)
+    return kept_transfers[::-1]
 
 
-def _is_still_legal(
-    cluster: Cluster, rules: Rules, transfers: Sequence[Transfer], position: int, vm: int, source: int
-) -> bool:
-    """Return whether the transfers are legal now that `vm` stays on `source` instead of moving at `position`."""
-    has_rules = bool((cluster.group_of[vm] >= 0).any()) or vm in cluster.spreads_of
-    affects_later = any(later_vm == vm or target == source for later_vm, target, _ in transfers[position:])
+def _independent_chains(cluster: Cluster, transfers: Sequence[Transfer]) -> list[int]:
+    """Return a label for each transfer. Those with different labels cannot make each other legal or illegal."""
+    moves = np.array(transfers, np.int32).reshape(-1, 3)
+    chain_of = chains_of(cluster, moves)[moves[:, 1]]
+
+    in_rack_group = np.isin(cluster.group_of[moves[:, 0]], np.flatnonzero(cluster.group_scope == RACK)).any(axis=1)
+    in_spread = np.isin(moves[:, 0], list(cluster.spreads_of))
+    is_linked = np.isin(chain_of, chain_of[in_rack_group | in_spread])
+    labels: list[int] = np.where(is_linked, -1, chain_of).tolist()
+    return labels
+
+
+def _are_legal_without(placement: Placement, vm: int, later_transfers: Sequence[Transfer]) -> bool:
+    """Return whether the later transfers are legal if `vm` does not move first. The placement is left as it was."""
+    cluster = placement.cluster
+    source = placement.bin_of[vm]
+    has_rules = bool((cluster.group_scope[placement.groups(vm)] == RACK).any()) or vm in cluster.spreads_of
+    affects_later = any(later_vm == vm or target == source for later_vm, target, _ in later_transfers)
     if not has_rules and not affects_later:
         return True
-    return replay_transfers(cluster, rules, transfers) is not None
+
+    origins = []
+    for transfer in later_transfers:
+        if placement.obstacle(*transfer) is not None:
+            break
+        origins.append(_move(placement, transfer))
+
+    for origin in reversed(origins):
+        placement.move(*origin)
+    return len(origins) == len(later_transfers)
+
+
+def _move(placement: Placement, transfer: Transfer) -> Transfer:
+    """Make a transfer, and return the one that undoes it."""
+    vm = transfer[0]
+    origin = (vm, int(placement.bin_of[vm]), int(placement.variant_of[vm]))
+    placement.move(*transfer)
+    return origin
