@@ -6,6 +6,9 @@ recomputes everything else on demand.
 
 from itertools import combinations
 
+from allocenv.problems.vm.builder import build_cluster
+from tests.reference import vm_fill_reference
+
 TYPICAL_MOVE = 0.05  # the typical change of a machine's squared use in one move
 SQUARE_SCALE = 1024  # the model rounds each squared load down to a multiple of 1 / SQUARE_SCALE
 UNITS = {"cpu": 1000, "memory": 1024, "gpu": 1000}
@@ -20,6 +23,7 @@ class ReferenceEpisode:
         self.pms = {pm.id: pm for pm in pms}
         self.vms = {vm.id: vm for vm in vms}
         self.groups = groups
+        self.cluster = build_cluster("reference", pms, vms)  # only for the sizes of the VMs, which `fill` needs
         self.objective = objective
         self.goal = goal
         self.move_price = move_price
@@ -108,14 +112,22 @@ class ReferenceEpisode:
             variances.append(squares / total_capacity - (sum(used.values()) / total_capacity) ** 2)
         return sum(variances) / len(variances)
 
+    def free_rows(self):
+        """Return the free amounts of each active machine, in the order of `Cluster.capacity`."""
+        rows = [(cell, resource) for cell in range(self.n_cells) for resource in self.cluster.cell_resources]
+        rows += [(WHOLE_MACHINE, resource) for resource in self.cluster.host_resources]
+        return [[self.free(pm, *row) for row in rows] for pm in self.active_pms]
+
     def value(self):
-        """Return the objective: the weighted fragment rates plus the imbalance, minus the share of empty machines."""
+        """Return the weighted fragment rates, stranded share and imbalance, minus the share of empty machines."""
         total = 0.0
         for term in self.objective.terms:
             if self.total_free(term):
                 total += term.weight - self.chunk_value(term) * self.count_chunks(term)
 
         total += self.objective.balance * self.imbalance()
+        if self.objective.fill:
+            total += self.objective.fill * vm_fill_reference.stranded_share(self.cluster, self.free_rows())
 
         occupied_pms = {pm for pm, _ in self.places.values()}
         n_empty = sum(pm not in occupied_pms for pm in self.active_pms)
@@ -126,6 +138,8 @@ class ReferenceEpisode:
         n_active = max(len(self.active_pms), 1)
         gains = [self.chunk_value(term) for term in self.objective.terms]
         gains += [self.objective.empty / n_active, TYPICAL_MOVE * self.objective.balance / n_active]
+        if self.objective.fill:
+            gains.append(self.objective.fill * vm_fill_reference.gpu_value(self.cluster, self.free_rows()))
         return max(gains) or 1.0
 
     # Legal moves

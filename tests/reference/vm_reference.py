@@ -13,6 +13,7 @@ import numpy as np
 
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.objective import TYPICAL_MOVE, Rules
+from tests.reference import vm_fill_reference
 
 Places = tuple[tuple[int, int], ...]  # (machine, variant) of each VM
 
@@ -74,7 +75,7 @@ def free_resources(cluster: Cluster, places: Places, pm: int, without_vm: int = 
 
 
 def objective(cluster: Cluster, rules: Rules, places: Places) -> float:
-    """Return the weighted fragment rates plus the imbalance, minus the share of empty machines."""
+    """Return the weighted fragment rates, stranded share and imbalance, minus the share of empty machines."""
     free = _free_on_active_machines(cluster, places)
 
     total = 0.0
@@ -84,6 +85,8 @@ def objective(cluster: Cluster, rules: Rules, places: Places) -> float:
             total += term.weight * (1 - term.part_size * term.n_parts * n_chunks / total_free)
 
     total += rules.load_weight * sum(_imbalance(cluster, rows, free) for rows in rules.load_rows)
+    if rules.fill_weight:
+        total += rules.fill_weight * vm_fill_reference.stranded_share(cluster, free.values())
 
     n_empty = len(free.keys() - {host for host, _ in places})
     return total - rules.empty_weight * n_empty / max(len(free), 1)
@@ -103,6 +106,8 @@ def reward_unit(cluster: Cluster, rules: Rules) -> float:
     for term in _terms(rules):
         if total_free := _total_free(term, free):
             gains.append(term.weight * term.part_size * term.n_parts / total_free)
+    if rules.fill_weight:
+        gains.append(rules.fill_weight * vm_fill_reference.gpu_value(cluster, free.values()))
     return max(gains) or 1.0
 
 

@@ -1,8 +1,10 @@
 """Small clusters for tests, either specified VM by VM or drawn at random with every kind of rule."""
 
+from contextlib import suppress
+
 import numpy as np
 
-from allocenv.problems.vm.builder import build_cluster
+from allocenv.problems.vm.builder import ClusterError, build_cluster
 from allocenv.problems.vm.cluster import PM, VM, Cluster, Group
 from allocenv.problems.vm.objective import Objective, Rules, compile_rules
 
@@ -34,6 +36,30 @@ def two_node_cluster(n_pms, vms, cores=44):
     pms = [PM(f"pm{i}", ({"cpu": cores * CORE},) * 2, rack=f"r{i % 2}") for i in range(n_pms)]
     records = [VM(f"vm{i}", f"pm{pm}", cells, {"cpu": size * CORE}) for i, (pm, cells, size) in enumerate(vms)]
     return build_cluster("test", pms, records)
+
+
+def random_gpu_cluster(rng, n_pms=3, n_attempts=12, max_gpus=3):
+    """Return nodes whose pods take a part of a GPU, several GPUs or none, and compete for cores and memory."""
+    pms = []
+    for i in range(n_pms):
+        gpus = ({"gpu": 1000},) * (max_gpus if i == 0 else int(rng.integers(max_gpus + 1)))
+        pms.append(PM(f"pm{i}", gpus, {"cpu": 12 * CORE, "memory": 24 * GIB}))
+
+    sizes = []
+    for n_gpus, part in [(0, 0), (1, 300), (1, 500), (1, 500), (1, 1000), (2, 1000), (3, 400)]:
+        per_host = {"cpu": CORE * int(rng.integers(1, 7)), "memory": GIB * int(rng.integers(1, 13))}
+        sizes.append((n_gpus, part, per_host))
+
+    vms = []
+    for i in range(n_attempts):
+        pm = pms[rng.integers(n_pms)]
+        n_gpus, part, per_host = sizes[rng.integers(len(sizes))]
+        cells = tuple(rng.permutation(len(pm.cells))[:n_gpus].tolist())
+        vm = VM(f"vm{i}", pm.id, cells, {"gpu": part} if cells else {}, per_host, movable=rng.random() > 0.1)
+        with suppress(ClusterError):  # it does not fit there
+            build_cluster("random", pms, [*vms, vm])
+            vms.append(vm)
+    return build_cluster("random", pms, vms)
 
 
 def random_cluster(rng, n_pms=3, n_vms=6, n_cells=2):

@@ -17,6 +17,8 @@ OBJECTIVES = (
     "0.7*cpu:4 + 0.3*memory:8",
     "0.5*cpu:4 + 0.5*cpu:8x2 + 0.25*empty",
     "balance",
+    "fill",
+    "fill + 0.5*cpu:4",
     "cpu:4 + 0.5*balance",
 )
 

@@ -7,6 +7,7 @@ for a double-NUMA VM, or none), and some of the host-level resources. Its varian
 Further axes: M VMs, N machines, S shapes (sizes of VMs), V variants and G anti-affinity groups.
 """
 
+from collections import Counter
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from functools import cached_property
@@ -18,6 +19,7 @@ import numpy as np
 
 from allocenv.core import Array, BoolArray, IntArray, LongArray
 from allocenv.problems.vm.placement_rules import Overload, PlacementRule
+from allocenv.problems.vm.workload import PodSize, Workload, amount_of, typical_sizes
 
 INT_MAX = 2**31 - 1
 MAX_VARIANTS = 512
@@ -134,6 +136,7 @@ class Cluster:
     format: str = field(default="", compare=False)  # the source file's format
     # Machine id -> the largest unconstrained VM that it accepts, in millicores. Defaults to all of its cores.
     largest_vm: Mapping[str, int] = field(default_factory=dict)
+    workload: Workload | None = field(default=None, compare=False)  # replaces its own pods in `typical_pods`
 
     # Used only by the planner
     overloads: tuple[Overload, ...] = field(default=(), compare=False)
@@ -208,6 +211,26 @@ class Cluster:
         return mask
 
     @cached_property
+    def typical_pods(self) -> Workload:
+        """The pods that `fill` makes room for: `workload`, or else the commonest of its running and pending pods."""
+        if self.workload is not None:
+            return self.workload
+
+        counts = Counter[PodSize]()
+        shapes, n_pods = np.unique(self.shape_of, return_counts=True)
+        for shape, count in zip(shapes.tolist(), n_pods.tolist(), strict=True):
+            counts[PodSize(int(self.shape_nodes[shape]), tuple(self.shape_demand[shape].tolist()))] += count
+        counts.update(self._size_of(entry.vm) for entry in self.waiting if not entry.reason)
+
+        resources = (self.cell_resources, self.host_resources)
+        return typical_sizes({size: count for size, count in counts.items() if amount_of(size, *resources) > 0})
+
+    def _size_of(self, vm: VM) -> PodSize:
+        per_cell = [vm.per_cell.get(resource, 0) for resource in self.cell_resources]
+        per_host = [vm.per_host.get(resource, 0) for resource in self.host_resources]
+        return PodSize(len(vm.cells) if any(per_cell) else 0, (*per_cell, *per_host))
+
+    @cached_property
     def vm_index(self) -> dict[str, int]:
         """The index of each VM, by its id."""
         return {vm_id: vm for vm, vm_id in enumerate(self.vm_ids)}
@@ -240,7 +263,7 @@ class Cluster:
         return {vm_id: self.pm_ids[pm] for vm_id, pm in zip(self.vm_ids, bin_of.tolist(), strict=True)}
 
     def subcluster(self, pms: IntArray | LongArray) -> "Cluster":
-        """Return these machines and their VMs as a cluster of their own, without waiting VMs."""
+        """Return these machines and their VMs as a cluster without waiting VMs. It keeps the same typical pods."""
         new_index = np.full(self.n_pms, -1, np.int32)
         new_index[pms] = np.arange(len(pms))
         vms = np.flatnonzero(new_index[self.bin_of] >= 0)
@@ -265,6 +288,7 @@ class Cluster:
             vm_types=tuple(self.vm_types[vm] for vm in vms) if self.vm_types else (),
             waiting=(),
             with_placeholders=None,
+            workload=self.typical_pods,
             overloads=(),
             hard_rules=(),
             spreads=(),

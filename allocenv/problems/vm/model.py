@@ -13,7 +13,8 @@ In terms of `core/resource_state.py`, a VM is an item and a machine is a bin. VM
 - `step` carries out an action and rewards the decrease in the objective, which `objective.py` defines. The objective is
   a sum over machines, so a step only recounts the two machines that it changes.
 
-Axes: B rows, M VMs, N machines, R resources, S shapes, V variants, T terms of the objective and L balanced resources.
+Axes: B rows, M VMs, N machines, R resources, S shapes, V variants, T terms of the objective, L balanced resources and
+Y sizes of typical pods.
 """
 
 from copy import deepcopy
@@ -35,6 +36,7 @@ from allocenv.problems.vm.constraints import (
     permits,
     recount_members,
 )
+from allocenv.problems.vm.fill import DEMAND, machine_fill, typical_table
 from allocenv.problems.vm.objective import (
     LOAD_SCALE,
     ON_HOST,
@@ -42,6 +44,7 @@ from allocenv.problems.vm.objective import (
     chunks_of,
     coefficients_from,
     loads_of,
+    machine_fills,
     objective_from_totals,
 )
 
@@ -62,6 +65,7 @@ class Dimensions(NamedTuple):
     groups_per_vm: int
     terms: int  # T
     loads: int  # L
+    typical: int = 0  # Y
 
 
 class State(NamedTuple):
@@ -84,12 +88,15 @@ class State(NamedTuple):
     chunk_value: Array  # [B, T]
     emptied_value: Array  # [B]
     load_value: Array  # [B, L]
+    typical: LongArray  # [B, Y, columns]  the table of typical pods; see `fill.py`
+    fill_value: Array  # [B]
     unit: Array  # [B]  the decrease in the objective that earns a reward of 1
 
     # Totals over the active machines, which every migration updates
     n_chunks: LongArray  # [B, T]  chunks that fit
     n_emptied: LongArray  # [B]  machines without a VM
     loads: LongArray  # [B, L]  see `objective.loads_of`
+    fill: LongArray  # [B]  see `fill.py`
     n_room: IntArray  # [B, S]  placements with room for one more VM of the shape
     objective: Array  # [B]
 
@@ -98,6 +105,8 @@ class State(NamedTuple):
     n_moves: IntArray  # [B]  migrations so far
     n_illegal: IntArray  # [B]  illegal actions so far
     changed: BoolArray  # [B, N]  machines that have changed since the last observation, which clears this
+
+    trial_free: LongArray  # [B, R]  scratch space for the free resources of one machine
 
 
 # Starting an episode
@@ -141,22 +150,30 @@ def allocate_state(n_rows: int, dims: Dimensions) -> State:
         chunk_value=np.zeros((n_rows, dims.terms)),
         emptied_value=np.zeros(n_rows),
         load_value=np.zeros((n_rows, dims.loads)),
+        typical=np.zeros((n_rows, dims.typical, DEMAND + dims.resources), np.int64),
+        fill_value=np.zeros(n_rows),
         unit=np.zeros(n_rows),
         n_chunks=np.zeros((n_rows, dims.terms), np.int64),
         n_emptied=np.zeros(n_rows, np.int64),
         loads=np.zeros((n_rows, dims.loads), np.int64),
+        fill=np.zeros(n_rows, np.int64),
         n_room=np.zeros((n_rows, dims.shapes), np.int32),
         objective=np.zeros(n_rows),
         steps_left=np.zeros(n_rows, np.int32),
         n_moves=np.zeros(n_rows, np.int32),
         n_illegal=np.zeros(n_rows, np.int32),
         changed=np.zeros((n_rows, dims.pms), np.bool_),
+        trial_free=np.zeros((n_rows, dims.resources), np.int64),
     )
 
 
 def reset_row(state: State, rules: Rules, row: int, cluster: Cluster, max_moves: int) -> None:
     """Start an episode of at most `max_moves` steps on the cluster."""
     load_cluster(state, row, cluster)
+    if rules.fill_weight:
+        typical = typical_table(cluster)
+        state.typical[row] = 0
+        state.typical[row, : typical.shape[0], : typical.shape[1]] = typical
     _recount_totals(state, rules, row)
 
     state.start_objective[row] = state.objective[row]
@@ -207,20 +224,24 @@ def _recount_totals(state: State, rules: Rules, row: int) -> None:
     used = alloc.used[row, :, :n_pms][:, active]
     free = capacity - used
 
-    coefficients = coefficients_from(rules, capacity, free)
+    typical = state.typical[row]
+    coefficients = coefficients_from(rules, capacity, free, typical)
     state.base[row] = coefficients.base
     state.chunk_value[row] = coefficients.chunk_value
     state.emptied_value[row] = coefficients.emptied_value
     state.load_value[row] = coefficients.load_value
+    state.fill_value[row] = coefficients.fill_value
     state.unit[row] = coefficients.unit
 
     n_chunks = chunks_of(rules, free).sum(axis=1)
     n_emptied = int((alloc.n_held[row, :n_pms][active] == 0).sum())
     loads = loads_of(rules, capacity, used).sum(axis=1)
+    fill = int(machine_fills(rules, typical, free).sum())
     state.n_chunks[row] = n_chunks
     state.n_emptied[row] = n_emptied
     state.loads[row] = loads
-    state.objective[row] = objective_from_totals(coefficients, n_chunks, n_emptied, loads)
+    state.fill[row] = fill
+    state.objective[row] = objective_from_totals(coefficients, n_chunks, n_emptied, loads, fill)
 
     variant_exists = np.arange(alloc.demand.shape[2]) < alloc.n_variants[row, :, None]  # [S, V]
     n_machines_with_room = room_mask(alloc.demand[row], free).sum(axis=2)  # [S, V]
@@ -383,6 +404,8 @@ def _add_to_totals(rules: Rules, state: State, row: int, pm: int, sign: int) -> 
         state.loads[row, i] += sign * machine_load(rules, alloc, row, i, pm, ANY_SHAPE, NO_VARIANT, NO_VARIANT)
     if alloc.n_held[row, pm] == 0:
         state.n_emptied[row] += sign
+    if rules.fill_weight:
+        state.fill[row] += sign * fill_after(rules, state, row, pm, ANY_SHAPE, NO_VARIANT, NO_VARIANT)
 
     for shape in range(state.n_room.shape[1]):
         for variant in range(alloc.n_variants[row, shape]):
@@ -394,6 +417,7 @@ def _add_to_totals(rules: Rules, state: State, row: int, pm: int, sign: int) -> 
 def _update_objective(state: State, row: int) -> None:
     """Compute the objective from the totals, rounding exactly as `objective.objective_from_totals` does."""
     objective = state.base[row] - state.emptied_value[row] * state.n_emptied[row]
+    objective -= state.fill_value[row] * state.fill[row]
     for i in range(state.loads.shape[1]):
         objective += state.load_value[row, i] * state.loads[row, i]
     for term in range(state.n_chunks.shape[1]):
@@ -425,6 +449,8 @@ def machine_value(rules: Rules, state: State, row: int, pm: int, shape: int, lea
         value += state.chunk_value[row, term] * count_chunks(rules, alloc, row, term, pm, shape, leaving, arriving)
     for i in range(rules.load_rows.shape[0]):
         value -= state.load_value[row, i] * machine_load(rules, alloc, row, i, pm, shape, leaving, arriving)
+    if rules.fill_weight:
+        value += state.fill_value[row] * fill_after(rules, state, row, pm, shape, leaving, arriving)
 
     n_held = alloc.n_held[row, pm]
     if arriving >= 0:
@@ -486,6 +512,20 @@ def machine_load(
     return np.int64(LOAD_SCALE * used * used / capacity) if capacity > 0 else np.int64(0)
 
 
+@inlined
+def fill_after(rules: Rules, state: State, row: int, pm: int, shape: int, leaving: int, arriving: int) -> int:
+    """Return the machine's fill. The change is described as for `machine_value`."""
+    alloc = state.alloc
+    free = state.trial_free[row]
+    for resource in range(free.size):
+        free[resource] = alloc.capacity[row, resource, pm] - alloc.used[row, resource, pm]
+        if leaving >= 0:
+            free[resource] += alloc.demand[row, shape, leaving, resource]
+        if arriving >= 0:
+            free[resource] -= alloc.demand[row, shape, arriving, resource]
+    return machine_fill(state.typical[row], free, rules.n_cells, rules.n_cell_resources)
+
+
 # Invariants
 
 
@@ -506,6 +546,7 @@ def check(rules: Rules, state: State, row: int) -> None:
         "n_chunks": (state.n_chunks, rebuilt.n_chunks),
         "n_emptied": (state.n_emptied, rebuilt.n_emptied),
         "loads": (state.loads, rebuilt.loads),
+        "fill": (state.fill, rebuilt.fill),
         "objective": (state.objective, rebuilt.objective),
         "used": (state.alloc.used, rebuilt.alloc.used),
     }

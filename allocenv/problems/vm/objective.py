@@ -1,8 +1,11 @@
-"""The objectives of VM rescheduling: fragment rates, emptied machines, balanced load, and mixtures of them.
+"""The objectives of VM rescheduling: fragment rates, stranded GPUs, emptied machines, balance, and their mixtures.
 
 The X-core fragment rate is the fraction of free cores that no X-core VM can use: `FR_X = 1 - X * chunks / free`, where
 `chunks` counts the X-core VMs that would still fit (Ding et al., VMR2L, EuroSys 2025, section 3). Migrations keep
 `free` constant, so a lower rate means more chunks.
+
+`fill` is the same rate for chunks of several resources: the fraction of free GPUs that the cluster's typical pods
+cannot fill, because they also need cores and memory (`fill.py`).
 
 The imbalance is the variance of the machines' utilisation, weighted by capacity and averaged over cores and memory. An
 imbalance of 0.01 is a standard deviation of 10 %, the measure of VMware DRS and of OpenStack Watcher's workload
@@ -23,11 +26,13 @@ import numpy as np
 
 from allocenv.core import Array, IntArray, LongArray
 from allocenv.problems.vm.cluster import INT_MAX, Cluster
-from allocenv.problems.vm.units import MEASURED_CPU, UNITS
+from allocenv.problems.vm.fill import N_PODS, NO_PODS, fills_of, typical_table
+from allocenv.problems.vm.units import MEASURED_CPU, UNITS, is_gpu
+from allocenv.problems.vm.workload import fill_scale
 from allocenv.utils.errors import UserError, one_line
 
 MAX_WEIGHT = 1e6
-DEFAULT_CHUNK = 16.0  # scales the observation if the objective has no chunks
+DEFAULT_CHUNK = 16.0  # in cores; the scale of an objective without chunks
 ON_HOST = 0  # the cell count of a term whose resource is host-level
 
 BALANCED_RESOURCES = ("cpu", "memory")
@@ -39,7 +44,7 @@ PLACEHOLDER_RESOURCE = "place of a waiting VM worth "
 
 _SUMMAND = re.compile(
     r"(?:(?P<weight>\d*\.?\d+)\s*\*\s*)?"
-    r"(?:(?P<name>empty|balance)|(?P<resource>[a-zA-Z][\w./-]*):(?P<chunk>\d*\.?\d+)(?:x(?P<nodes>\d))?)"
+    r"(?:(?P<name>empty|balance|fill)|(?P<resource>[a-zA-Z][\w./-]*):(?P<chunk>\d*\.?\d+)(?:x(?P<nodes>\d))?)"
 )
 
 
@@ -66,16 +71,17 @@ class ChunkTerm:
 
 @dataclass(frozen=True)
 class Objective:
-    """A weighted sum to minimise: fragment rates, minus the fraction of emptied machines, plus the imbalance."""
+    """A weighted sum to minimise: fragment rates, stranded GPUs and imbalance, minus the share of empty machines."""
 
     terms: tuple[ChunkTerm, ...]  # in descending order of weight
     empty: float = 0.0  # the weight of emptied machines
     balance: float = 0.0  # the weight of the imbalance
+    fill: float = 0.0  # the weight of stranded GPUs
     pending: bool = False  # place waiting VMs by priority; this excludes the other fields
 
     @classmethod
     def parse(cls, text: str) -> "Objective":
-        """Parse `cpu:16`, `cpu:64x2` (double-NUMA), `empty`, `balance`, `pending` or `0.7*cpu:16 + 0.3*memory:64`.
+        """Parse `cpu:16`, `cpu:64x2` (two NUMA nodes), `fill`, `empty`, `balance`, `pending` or `0.7*cpu:16 + empty`.
 
         Raises:
             UserError: the text has another form, or a number in it is out of range.
@@ -84,12 +90,12 @@ class Objective:
             return cls((), pending=True)
 
         terms = []
-        weights = {"empty": 0.0, "balance": 0.0}
+        weights = {"empty": 0.0, "balance": 0.0, "fill": 0.0}
         for summand in text.split("+"):
             match = _SUMMAND.fullmatch(summand.strip())
             if match is None:
                 raise UserError(
-                    f"Expected an objective such as 'cpu:16', 'cpu:64x2', 'empty', 'balance', 'pending' or "
+                    f"Expected an objective such as 'cpu:16', 'cpu:64x2', 'fill', 'empty', 'balance', 'pending' or "
                     f"'0.7*cpu:16 + 0.3*memory:64', got {one_line(text)!r}."
                 )
 
@@ -103,19 +109,21 @@ class Objective:
                 terms.append(_parse_term(match, weight))
 
         terms.sort(key=lambda term: -term.weight)
-        return cls(tuple(terms), empty=weights["empty"], balance=weights["balance"])
+        return cls(tuple(terms), empty=weights["empty"], balance=weights["balance"], fill=weights["fill"])
 
     @property
     def description(self) -> str:
         """The kind of objective in words, without sizes and weights. Agents carry over between those of one kind."""
         if self.pending:
             return "weighted share of pending VMs"
-        if len(self.terms) + bool(self.empty) + bool(self.balance) != 1:
+        if len(self.terms) + bool(self.empty) + bool(self.balance) + bool(self.fill) != 1:
             return "weighted sum of objectives"
         if self.empty:
             return "minus the share of empty machines"
         if self.balance:
             return "imbalance"
+        if self.fill:
+            return "stranded share"
         return "fragment rate" if self.terms[0].nodes == 1 else "double-NUMA fragment rate"
 
     def __str__(self) -> str:
@@ -123,6 +131,8 @@ class Objective:
             return "pending"
 
         summands = [str(term) for term in self.terms]
+        if self.fill:
+            summands.append(_weighted_text(self.fill, "fill"))
         if self.empty:
             summands.append(_weighted_text(self.empty, "empty"))
         if self.balance:
@@ -157,6 +167,9 @@ class Rules(NamedTuple):
     empty_weight: float
     load_rows: IntArray  # [L, cells]  the rows of each balanced resource, padded with -1
     load_weight: float  # the weight of the imbalance in each of these resources
+    fill_weight: float
+    fill_scale: LongArray  # [R]  what one stored unit of each row counts; see `workload.fill_scale`
+    fill_unit: int  # the amount that counts like one chunk in gains: one GPU, or DEFAULT_CHUNK cores
     goal: float  # an episode ends once the objective is this low; -inf for never
     move_price: float  # the reward lost per move and unit of the VM's cost, in chunks
 
@@ -171,8 +184,8 @@ def compile_rules(
 ) -> Rules:
     """Convert an objective to the integer units of clusters with these cells and resources.
 
-    The first term also sets the scale of the observation. So an objective without terms (`empty`, `balance`) gets one
-    of weight 0, for DEFAULT_CHUNK units of the first resource.
+    The first term also sets the scale of the observation. So an objective without terms gets one of weight 0: one GPU
+    for `fill` if there are GPUs, and otherwise DEFAULT_CHUNK units of the first resource.
 
     Raises:
         UserError: the machines lack a resource that the objective needs, or a chunk is too small or too large.
@@ -180,8 +193,16 @@ def compile_rules(
     if objective.pending:
         objective = Objective(_pending_terms(host_resources))
 
-    first_resource = (cell_resources + host_resources)[0]
-    terms = objective.terms or (ChunkTerm(first_resource, DEFAULT_CHUNK, weight=0.0),)
+    resource_names = cell_resources + host_resources
+    gpus = [resource for resource in resource_names if is_gpu(resource)]
+    if objective.fill and gpus:
+        default_term = ChunkTerm(gpus[0], 1.0, weight=0.0)
+        fill_unit = UNITS["gpu"]
+    else:
+        default_term = ChunkTerm(resource_names[0], DEFAULT_CHUNK, weight=0.0)
+        fill_unit = round(DEFAULT_CHUNK * UNITS.get(resource_names[0], 1))
+
+    terms = objective.terms or (default_term,)
     compiled_terms = [_compile_term(term, n_cells, cell_resources, host_resources) for term in terms]
     resources, chunks, nodes = zip(*compiled_terms, strict=True)
 
@@ -197,6 +218,9 @@ def compile_rules(
         empty_weight=float(objective.empty),
         load_rows=np.array(load_rows, np.int32).reshape(len(load_rows), max(n_cells, 1)),
         load_weight=objective.balance / max(len(load_rows), 1),
+        fill_weight=float(objective.fill),
+        fill_scale=np.array(fill_scale(cell_resources * n_cells + host_resources), np.int64),
+        fill_unit=fill_unit,
         goal=-np.inf if goal is None else float(goal),
         move_price=float(move_price),
     )
@@ -275,29 +299,35 @@ def resource_of(cluster: Cluster, rules: Rules, term: int) -> str:
 
 
 class Coefficients(NamedTuple):
-    """The objective of one cluster as a linear function of its chunks, emptied machines and loads.
+    """The objective of one cluster as a linear function of its chunks, emptied machines, loads and fill.
 
     The fields after `unit` are in *gains*, the scale of rewards and searches: objective decreases divided by `unit`.
     """
 
-    base: float  # the objective without any chunk, emptied machine or load
+    base: float  # the objective without any chunk, emptied machine, load or fill
     chunk_value: Array  # [T]  the objective's decrease per chunk
     emptied_value: float  # the objective's decrease per emptied active machine
     load_value: Array  # [L]  the objective's increase per unit of load; see `loads_of`
-    unit: float  # the largest value of a chunk, an emptied machine or a typical balancing move
+    typical: LongArray  # the table of typical pods (`fill.py`), without rows if the objective does not include `fill`
+    fill_value: float  # the objective's decrease per unit of fill
+    unit: float  # the largest value of a chunk, a usable GPU, an emptied machine or a typical balancing move
     chunk_gain: Array  # [T]  the gain per chunk
     emptied_gain: float  # the gain per emptied active machine
     load_loss: Array  # [L]  the loss per unit of load
+    fill_gain: float  # the gain per unit of fill
     move_price: float  # the loss per move and unit of the VM's cost
 
 
 def coefficients_of(cluster: Cluster, rules: Rules) -> Coefficients:
     """Return the objective's coefficients. Migrations do not change them, because they preserve the free totals."""
     capacity = cluster.capacity[:, cluster.active]
-    return coefficients_from(rules, capacity, capacity - cluster.used[:, cluster.active])
+    typical = typical_table(cluster) if rules.fill_weight else NO_PODS
+    return coefficients_from(rules, capacity, capacity - cluster.used[:, cluster.active], typical)
 
 
-def coefficients_from(rules: Rules, capacity: IntArray | LongArray, free: IntArray | LongArray) -> Coefficients:
+def coefficients_from(
+    rules: Rules, capacity: IntArray | LongArray, free: IntArray | LongArray, typical: LongArray
+) -> Coefficients:
     """Return the objective's coefficients, given the capacity and the free resources of the active machines, [R, n]."""
     n_machines = max(free.shape[1], 1)
     emptied_value = rules.empty_weight / n_machines
@@ -319,18 +349,29 @@ def coefficients_from(rules: Rules, capacity: IntArray | LongArray, free: IntArr
             base -= rules.load_weight * mean_utilisation**2
             load_value[i] = rules.load_weight / (LOAD_SCALE * total_capacity)
 
+    n_typical = int(typical[:, N_PODS].sum())
+    free_to_fill = int(rules.fill_scale @ free.sum(axis=1, dtype=np.int64)) if n_typical else 0
+    fill_value = 0.0
+    if free_to_fill > 0:
+        base += rules.fill_weight
+        fill_value = rules.fill_weight / (n_typical * free_to_fill)
+
+    usable_gpu_value = fill_value * n_typical * rules.fill_unit
     balancing_value = TYPICAL_MOVE * rules.load_weight * len(load_value) / n_machines
-    unit = max([emptied_value, *chunk_value.tolist(), balancing_value]) or 1.0
+    unit = max([emptied_value, *chunk_value.tolist(), usable_gpu_value, balancing_value]) or 1.0
 
     return Coefficients(
         base=base,
         chunk_value=chunk_value,
         emptied_value=emptied_value,
         load_value=load_value,
+        typical=typical,
+        fill_value=fill_value,
         unit=unit,
         chunk_gain=chunk_value / unit,
         emptied_gain=emptied_value / unit,
         load_loss=load_value / unit,
+        fill_gain=fill_value / unit,
         move_price=rules.move_price,
     )
 
@@ -370,8 +411,13 @@ def loads_of(rules: Rules, capacity: IntArray | LongArray, used: IntArray | Long
     return loads
 
 
+def machine_fills(rules: Rules, typical: LongArray, free: IntArray | LongArray) -> LongArray:
+    """Return the fill of each machine, [n], given the table of typical pods and the free resources, [R, n]."""
+    return fills_of(typical, free, rules.n_cells, rules.n_cell_resources)
+
+
 def machine_gains(coefficients: Coefficients, n_chunks: LongArray, n_held: IntArray | LongArray) -> Array:
-    """Return the gain of each machine, [n], given its chunks [T, n] and its number of VMs [n]. Loads are ignored."""
+    """Return the gain of each machine, [n], given its chunks [T, n] and its VM count [n], without load and fill."""
     gains: Array = coefficients.chunk_gain @ n_chunks + coefficients.emptied_gain * (n_held == 0)
     return gains
 
@@ -390,17 +436,21 @@ def objective_of(
     capacity = cluster.capacity[:, cluster.active]
     n_held = np.bincount(bin_of, minlength=cluster.n_pms)[cluster.active]
 
+    coefficients = coefficients_of(cluster, rules)
     return objective_from_totals(
-        coefficients_of(cluster, rules),
+        coefficients,
         n_chunks=chunks_of(rules, capacity - used).sum(axis=1),
         n_emptied=int((n_held == 0).sum()),
         loads=loads_of(rules, capacity, used).sum(axis=1),
+        fill=int(machine_fills(rules, coefficients.typical, capacity - used).sum()),
     )
 
 
-def objective_from_totals(coefficients: Coefficients, n_chunks: LongArray, n_emptied: int, loads: LongArray) -> float:
-    """Return the objective, given the totals of chunks [T], emptied machines and loads [L] over the active machines."""
-    objective = coefficients.base - coefficients.emptied_value * n_emptied
+def objective_from_totals(
+    coefficients: Coefficients, n_chunks: LongArray, n_emptied: int, loads: LongArray, fill: int
+) -> float:
+    """Return the objective, given the totals of chunks [T], emptied machines, loads [L] and fill."""
+    objective = coefficients.base - coefficients.emptied_value * n_emptied - coefficients.fill_value * fill
     for value, load in zip(coefficients.load_value.tolist(), loads.tolist(), strict=True):
         objective += value * load
     for value, count in zip(coefficients.chunk_value.tolist(), n_chunks.tolist(), strict=True):

@@ -13,7 +13,15 @@ from allocenv.core import BoolArray, IntArray, LongArray, resource_state
 from allocenv.jit import interpreted
 from allocenv.problems.vm import constraints, model
 from allocenv.problems.vm.cluster import Cluster
-from allocenv.problems.vm.objective import Rules, chunks_of, coefficients_of, loads_of, objective_from_totals, term_rows
+from allocenv.problems.vm.objective import (
+    Rules,
+    chunks_of,
+    coefficients_of,
+    loads_of,
+    machine_fills,
+    objective_from_totals,
+    term_rows,
+)
 from allocenv.problems.vm.text import cells_text
 from allocenv.problems.vm.units import amount_text
 
@@ -67,15 +75,19 @@ class Placement:
         self.free: LongArray = alloc.capacity[0].astype(np.int64) - alloc.used[0]  # [R, N]
         self.chunks = chunks_of(rules, self.free)  # [T, N]
         self._loads = loads_of(rules, alloc.capacity[0], alloc.used[0])  # [L, N]
+        self.fills = machine_fills(rules, self.coefficients.typical, self.free)  # [N]
 
         # Totals over the active machines
         self._total_chunks = self.chunks[:, cluster.active].sum(axis=1)
         self._total_loads = self._loads[:, cluster.active].sum(axis=1)
+        self._total_fill = int(self.fills[cluster.active].sum())
         self._n_emptied = int((self.n_held[cluster.active] == 0).sum())
 
     def objective(self) -> float:
         """Return the current objective."""
-        return objective_from_totals(self.coefficients, self._total_chunks, self._n_emptied, self._total_loads)
+        return objective_from_totals(
+            self.coefficients, self._total_chunks, self._n_emptied, self._total_loads, self._total_fill
+        )
 
     def obstacle(self, vm: int, pm: int, variant: int) -> Obstacle | None:
         """Return why the VM may not move to the machine as `variant`, or None if it may."""
@@ -211,7 +223,7 @@ class Placement:
             self._n_emptied -= 1
 
     def _refresh(self, pms: list[int]) -> None:
-        """Update the free resources, chunks and loads of these machines, and their totals."""
+        """Update the free resources, chunks, loads and fills of these machines, and their totals."""
         active = self.cluster.active[pms]
         capacity = self.state.alloc.capacity[0][:, pms]
         used = self.state.alloc.used[0][:, pms]
@@ -226,6 +238,11 @@ class Placement:
             loads = loads_of(self.rules, capacity, used)
             self._total_loads += ((loads - self._loads[:, pms]) * active).sum(axis=1)
             self._loads[:, pms] = loads
+
+        if self.rules.fill_weight:
+            fills = machine_fills(self.rules, self.coefficients.typical, free)
+            self._total_fill += int((fills - self.fills[pms]) @ active)
+            self.fills[pms] = fills
 
 
 def place_text(cluster: Cluster, pm: int, cells: tuple[int, ...]) -> str:

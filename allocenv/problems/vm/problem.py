@@ -30,6 +30,7 @@ from allocenv.problems.vm.observation_pending import PendingCache, PendingObserv
 from allocenv.problems.vm.observer import Observer
 from allocenv.problems.vm.pending import waiting_mask
 from allocenv.problems.vm.placement import Placement
+from allocenv.problems.vm.workload import MAX_TYPICAL_SIZES
 from allocenv.utils.errors import UserError
 
 if TYPE_CHECKING:
@@ -41,6 +42,7 @@ MAX_PMS = 100_000  # in a synthetic cluster
 # Move prices for `planning_problem`
 TIE_BREAK_PRICE = 0.5  # the total price of all moves, in units of the cheapest chunk; below 1 so it only breaks ties
 MIN_BALANCING_GAIN = 0.1  # the gain that justifies a balancing move, relative to `objective.TYPICAL_MOVE`
+MIN_FILL_GAIN = 0.02  # the gain that justifies a move for `fill`, in GPUs
 
 
 class Episode(NamedTuple):
@@ -75,7 +77,7 @@ class VM(Problem[Episode, Cluster]):
             snapshots), a snapshot file or a folder of them, or a `Source`. For the objective `pending`: `calibrated`
             (synthetic clusters with pending pods), a single snapshot, or a `Source`.
         n_pms: the number of machines of a synthetic cluster; for `varied`, the largest number.
-        objective: what to minimise, such as `cpu:16`; see `objective.py`.
+        objective: what to minimise, such as `cpu:16` or, for GPUs, `fill`; see `objective.py`.
         max_moves: the maximum number of migrations per episode.
         goal: the value of the objective at which the episode ends early.
         move_price: the reward lost per migration and unit of the VM's cost, in chunks.
@@ -142,7 +144,11 @@ class VM(Problem[Episode, Cluster]):
     @cached_property
     def dims(self) -> model.Dimensions:
         """The dimensions of a state that can hold any cluster of the source."""
-        return self.clusters.max_dims._replace(terms=len(self.rules.term_resource), loads=len(self.rules.load_rows))
+        return self.clusters.max_dims._replace(
+            terms=len(self.rules.term_resource),
+            loads=len(self.rules.load_rows),
+            typical=MAX_TYPICAL_SIZES if self.rules.fill_weight else 0,
+        )
 
     @cached_property
     def observer(self) -> Observer[Any]:
@@ -295,6 +301,8 @@ def planning_problem(cluster: Cluster, objective: str, max_moves: int, goal: flo
 
     if objective == "balance":  # a little less imbalance is not worth a migration
         return replace(problem, move_price=MIN_BALANCING_GAIN / float(costs.mean()))
+    if objective == "fill":  # nor is a sliver of a GPU
+        return replace(problem, move_price=MIN_FILL_GAIN / float(costs.mean()))
 
     coefficients = coefficients_of(cluster, problem.rules)
     gains = (*coefficients.chunk_gain.tolist(), coefficients.emptied_gain, 1.0)

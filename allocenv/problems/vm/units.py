@@ -12,6 +12,11 @@ _BYTES_PER_MIB = 2**20
 _EXACT_RESOURCE = re.compile(r"(?P<name>.+) in steps of (?P<step>\d+) bytes")
 
 
+def is_gpu(resource: str) -> bool:
+    """Return whether the resource counts GPUs: `gpu`, or a vendor's name for them such as `nvidia.com/gpu`."""
+    return resource.lower().rpartition("/")[2] in ("gpu", "gpus")
+
+
 def exact_resource_name(resource: str, step: int) -> str:
     """Return the name of a resource that counts another one in steps of `step` bytes.
 

@@ -36,7 +36,7 @@ def prepare_for_objective(snapshot: Cluster, objective: str) -> Cluster:
             spreads=snapshot.spreads,
             tightened=snapshot.tightened,
         )
-    if parsed_objective.empty and not parsed_objective.terms:
+    if parsed_objective.empty and not parsed_objective.terms and not parsed_objective.fill:
         return close_machines(snapshot)
     return snapshot
 

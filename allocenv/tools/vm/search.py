@@ -182,9 +182,7 @@ def _can_shorten_exactly(cluster: Cluster, problem: VM) -> bool:
         return False  # the portfolio's exact solver finds the cheapest moves at once
 
     priced_rules = problem.rules._replace(move_price=1.0)  # so that VMs of different cost count as different kinds
-    return (
-        problem.goal is None and not priced_rules.load_weight and is_small(cluster, priced_rules, MAX_SHORTENING_PLACES)
-    )
+    return problem.goal is None and is_small(cluster, priced_rules, MAX_SHORTENING_PLACES)
 
 
 def _cheapest_equivalent(

@@ -1,6 +1,7 @@
 """The fixed evaluation sets of clusters. Training uses seeds from 1,000 up, and never these sets."""
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import replace
 from functools import partial
 from typing import NamedTuple
 
@@ -50,7 +51,8 @@ def _openb_sample(rng: np.random.Generator) -> Cluster:
     """Return random GPU machines of the OpenB cluster, with their pods."""
     snapshot = openb_snapshot()
     gpu_machines = np.flatnonzero(snapshot.capacity[snapshot.row_of("gpu")] > 0)
-    return snapshot.subcluster(np.sort(rng.choice(gpu_machines, OPENB_N_PMS, replace=False)))
+    sample = snapshot.subcluster(np.sort(rng.choice(gpu_machines, OPENB_N_PMS, replace=False)))
+    return replace(sample, workload=None)  # it knows only its own pods
 
 
 _odd_cluster = partial(family_cluster, ODD, N_PMS)

@@ -9,12 +9,14 @@ import numpy as np
 
 from allocenv.core import IntArray, LongArray
 from allocenv.problems.vm.cluster import Cluster
+from allocenv.problems.vm.fill import AMOUNT, DEMAND, N_CELLS, N_PODS
 from allocenv.problems.vm.objective import (
     LOAD_SCALE,
     Rules,
     chunks_of,
     coefficients_of,
     loads_of,
+    machine_fills,
     objective_of,
     term_rows,
 )
@@ -45,6 +47,9 @@ def lower_bound(cluster: Cluster, rules: Rules, max_moves: int) -> float:
 
     for i, load in enumerate(loads_of(rules, capacity, used).sum(axis=1).tolist()):
         bound -= coefficients.load_value[i] * max(load - _min_load(cluster, rules.load_rows[i], max_moves), 0)
+
+    if coefficients.fill_value:
+        bound -= coefficients.fill_value * _max_fill_gained(cluster, rules, coefficients.typical, max_moves)
 
     if rules.empty_weight:
         bound -= coefficients.emptied_value * _max_emptied(cluster, max_moves)
@@ -115,6 +120,30 @@ def _min_load(cluster: Cluster, load_rows: IntArray, max_moves: int) -> float:
     return LOAD_SCALE * best_bound - len(capacity)  # the load of each machine is rounded down
 
 
+def _max_fill_gained(cluster: Cluster, rules: Rules, typical: LongArray, max_moves: int) -> int:
+    """Return an upper bound on the fill that the moves can add: the smaller of two.
+
+    An arrival never raises a machine's fill. So at most `max_moves` machines gain, and none more than if all its
+    movable VMs left. Nor do more pods fit than if all free resources lay on one machine.
+    """
+    free = (cluster.capacity - cluster.used)[:, cluster.active]
+    fills = machine_fills(rules, typical, free)
+
+    vms = np.flatnonzero(cluster.can_move)
+    released = np.zeros_like(cluster.used)
+    np.add.at(released.T, cluster.bin_of[vms], cluster.demand[cluster.shape_of[vms], cluster.variant_of[vms]])
+    gains = machine_fills(rules, typical, free + released[:, cluster.active]) - fills
+    gain_of_sources = np.sort(gains)[::-1][:max_moves].sum()
+
+    total_free = _pool_cells(cluster, free).sum(axis=1)
+    total_demand = typical[:, DEMAND:].copy()
+    total_demand[:, : rules.n_cell_resources] *= typical[:, N_CELLS, None]
+    n_if_pooled = np.where(total_demand > 0, total_free // np.maximum(total_demand, 1), total_free.max()).min(axis=1)
+    gain_if_pooled = n_if_pooled @ (typical[:, N_PODS] * typical[:, AMOUNT]) - fills.sum()
+
+    return int(min(gain_of_sources, gain_if_pooled))
+
+
 def _max_emptied(cluster: Cluster, max_moves: int) -> int:
     """Return an upper bound on the machines that can be emptied, given the moves and the total free resources."""
     n_held = np.bincount(cluster.bin_of, minlength=cluster.n_pms)
@@ -136,7 +165,7 @@ def _max_emptied(cluster: Cluster, max_moves: int) -> int:
 
 def _pool_cells(cluster: Cluster, amounts: IntArray | LongArray) -> LongArray:
     """Sum amounts [R, N] over the cells of each machine, since VMs may change cells. The result is [C + P, N]."""
-    by_cell = amounts[: cluster.n_cell_rows].reshape(-1, len(cluster.cell_resources), cluster.n_pms)
+    by_cell = amounts[: cluster.n_cell_rows].reshape(cluster.n_cells, len(cluster.cell_resources), amounts.shape[1])
     return np.vstack([by_cell.sum(axis=0, dtype=np.int64), amounts[cluster.n_cell_rows :]])
 
 

@@ -75,11 +75,11 @@ def solve_exact(
         workers: the number of CP-SAT threads.
 
     Raises:
-        ValueError: the objective includes the balance; `max_moves` is negative; or `start` displaces too many VMs,
-            moves one that may not move, or exceeds a capacity.
+        ValueError: the objective includes `balance` or `fill`; `max_moves` is negative; or `start` displaces too
+            many VMs, moves one that may not move, or exceeds a capacity.
     """
-    if rules.load_weight:
-        raise UserError("Expected an objective without `balance`, which has no exact solver.")
+    if rules.load_weight or rules.fill_weight:
+        raise UserError("Expected an objective without `balance` and `fill`, which have no exact solver.")
     if max_moves < 0:
         raise ValueError(f"Expected max_moves >= 0, got {max_moves}.")
 

@@ -16,6 +16,7 @@ from allocenv.core import Array, BoolArray, IntArray, LongArray
 from allocenv.core.resource_state import NO_ITEM, links_of
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.constraints import Constraints, constraints_of
+from allocenv.problems.vm.fill import DEMAND
 from allocenv.problems.vm.objective import Rules, coefficients_of, term_rows
 from allocenv.utils.errors import UserError
 
@@ -75,6 +76,11 @@ class Layout(NamedTuple):
     load_rows: IntArray  # [L, cells]  see `Rules`
     load_loss: Array  # [L]  the loss per unit of load
     emptied_value: float
+    typical: LongArray  # the table of typical pods; see `fill.py`
+    fill_value: float  # the value of one unit of fill
+    n_cells: int
+    n_cell_resources: int
+    trial_free: LongArray  # [R]  scratch space for the free resources of one machine
 
     unit: float
     base: float
@@ -87,7 +93,7 @@ def build_layout(cluster: Cluster, rules: Rules) -> Layout:
         UserError: a resource of the objective comes in more than MAX_TABLE_SIZE distinct amounts.
     """
     coefficients = coefficients_of(cluster, rules)
-    divisors = _common_divisors(cluster, rules)
+    divisors = _common_divisors(cluster, rules, coefficients.typical)
     capacity = np.ascontiguousarray((cluster.capacity // divisors[:, None]).T, np.int32)
     free = np.ascontiguousarray(((cluster.capacity - cluster.used) // divisors[:, None]).T, np.int32)
 
@@ -120,6 +126,11 @@ def build_layout(cluster: Cluster, rules: Rules) -> Layout:
         load_rows=rules.load_rows,
         load_loss=coefficients.load_loss,
         emptied_value=coefficients.emptied_gain,
+        typical=_divide_typical(cluster, coefficients.typical, divisors),
+        fill_value=coefficients.fill_gain,
+        n_cells=rules.n_cells,
+        n_cell_resources=rules.n_cell_resources,
+        trial_free=np.zeros(len(divisors), np.int64),
         unit=coefficients.unit,
         base=coefficients.base,
     )
@@ -129,6 +140,7 @@ def copy_layout(layout: Layout) -> Layout:
     """Return a layout that can change independently. The constant arrays are shared."""
     return layout._replace(
         free=layout.free.copy(),
+        trial_free=layout.trial_free.copy(),
         vms=layout.vms.copy(),
         pms=layout.pms.copy(),
         constraints=layout.constraints._replace(group_count=layout.constraints.group_count.copy()),
@@ -169,13 +181,16 @@ def _dense_labels(values: Array) -> LongArray:
     return np.unique(values, return_inverse=True)[1].astype(np.int64)
 
 
-def _common_divisors(cluster: Cluster, rules: Rules) -> LongArray:
-    """Return the greatest common divisor of all demands and chunks of each resource, [R]."""
+def _common_divisors(cluster: Cluster, rules: Rules, typical: LongArray) -> LongArray:
+    """Return the greatest common divisor of all demands, chunks and typical pods of each resource, [R]."""
     demands = cluster.demand.reshape(-1, len(cluster.capacity)).astype(np.int64)
     divisors: LongArray = np.gcd.reduce(demands, axis=0)
     for term, chunk in enumerate(rules.term_chunk.tolist()):
         rows = term_rows(rules, term)
         divisors[rows] = np.gcd(divisors[rows], chunk)
+    if len(typical):
+        rows = _demand_rows(cluster)
+        divisors[rows] = np.gcd(divisors[rows], np.gcd.reduce(typical[:, DEMAND:], axis=0))
 
     by_cell = divisors[: cluster.n_cell_rows].reshape(rules.n_cells, rules.n_cell_resources)
     by_cell[:] = np.gcd.reduce(by_cell, axis=0)  # all cells share their tables
@@ -183,6 +198,19 @@ def _common_divisors(cluster: Cluster, rules: Rules) -> LongArray:
     divisors[divisors == 0] = 1
     divisors[rules.load_rows[rules.load_rows >= 0]] = 1  # loads are rounded in the environment's units
     return divisors
+
+
+def _divide_typical(cluster: Cluster, typical: LongArray, divisors: LongArray) -> LongArray:
+    """Return the table of typical pods with its demands in the layout's units."""
+    divided = typical.copy()
+    if len(typical):
+        divided[:, DEMAND:] //= divisors[_demand_rows(cluster)]
+    return divided
+
+
+def _demand_rows(cluster: Cluster) -> list[int]:
+    """Return the rows of the first cell and the host-level ones, which match the columns of a typical demand."""
+    return [*range(len(cluster.cell_resources)), *range(cluster.n_cell_rows, len(cluster.capacity))]
 
 
 def _assign_tables(rules: Rules, terms: LongArray, n_resources: int) -> LongArray:

@@ -12,6 +12,7 @@ from allocenv.core import Array, IntArray, LongArray
 from allocenv.core.resource_state import has_room_in
 from allocenv.jit import inlined, kernel, merged
 from allocenv.problems.vm.constraints import count_member, permits
+from allocenv.problems.vm.fill import machine_fill
 from allocenv.problems.vm.model import ANY_SHAPE, NO_VARIANT
 from allocenv.problems.vm.objective import LOAD_SCALE
 from allocenv.problems.vm.solvers.layout import (
@@ -103,6 +104,8 @@ def _machine_value(layout: Layout, pm: int) -> float:
         value += layout.pair_value[term] * _count_pair_chunks(layout, term, pm, ANY_SHAPE, NO_VARIANT, NO_VARIANT)
     for i in range(layout.load_loss.size):
         value -= layout.load_loss[i] * _machine_load(layout, i, pm, ANY_SHAPE, NO_VARIANT, NO_VARIANT)
+    if layout.fill_value:
+        value += layout.fill_value * _fill_after(layout, pm, ANY_SHAPE, NO_VARIANT, NO_VARIANT)
     return value
 
 
@@ -147,6 +150,19 @@ def _machine_load(layout: Layout, index: int, pm: int, shape: int, leaving: int,
     return np.int64(LOAD_SCALE * used * used / capacity) if capacity > 0 else np.int64(0)
 
 
+@kernel
+def _fill_after(layout: Layout, pm: int, shape: int, leaving: int, arriving: int) -> int:
+    """Return the machine's fill after the change."""
+    free = layout.trial_free
+    for resource in range(free.size):
+        free[resource] = layout.free[pm, resource]
+        if leaving >= 0:
+            free[resource] += layout.demand[shape, leaving, resource]
+        if arriving >= 0:
+            free[resource] -= layout.demand[shape, arriving, resource]
+    return machine_fill(layout.typical, free, layout.n_cells, layout.n_cell_resources)
+
+
 # Gains
 
 
@@ -178,7 +194,9 @@ def machine_gain(layout: Layout, pm: int, shape: int, leaving: int, arriving: in
 def is_tabular(layout: Layout) -> bool:
     """Return whether the tables cover the whole objective."""
     has_pair_terms: bool = layout.pair_terms.shape[0] > 0
-    return not has_pair_terms and layout.emptied_value == 0.0 and layout.load_loss.size == 0
+    return (
+        not has_pair_terms and layout.emptied_value == 0.0 and layout.load_loss.size == 0 and layout.fill_value == 0.0
+    )
 
 
 @kernel
@@ -212,7 +230,7 @@ def table_gain(
 
 @kernel
 def computed_gain(layout: Layout, pm: int, shape: int, leaving: int, arriving: int) -> float:
-    """Return the rest of `machine_gain`: chunks that take two cells, loads and emptied machines."""
+    """Return the rest of `machine_gain`: chunks that take two cells, loads, fill and emptied machines."""
     gain = 0.0
     for term in range(layout.pair_terms.shape[0]):
         chunks_before = _count_pair_chunks(layout, term, pm, shape, NO_VARIANT, NO_VARIANT)
@@ -223,6 +241,10 @@ def computed_gain(layout: Layout, pm: int, shape: int, leaving: int, arriving: i
         load_before = _machine_load(layout, i, pm, shape, NO_VARIANT, NO_VARIANT)
         load_after = _machine_load(layout, i, pm, shape, leaving, arriving)
         gain += layout.load_loss[i] * (load_before - load_after)
+
+    if layout.fill_value:
+        fill_before = _fill_after(layout, pm, shape, NO_VARIANT, NO_VARIANT)
+        gain += layout.fill_value * (_fill_after(layout, pm, shape, leaving, arriving) - fill_before)
 
     if arriving < 0 and layout.pms[pm, N_HELD] == 1:
         gain += layout.emptied_value

@@ -183,7 +183,9 @@ SINGLE_NODE_SOLVERS = SOLVERS | {"nearest_chunk": SolverSpec(NearestChunk().solv
 # Emptying machines requires tight packing, which the chunk-oriented annealer is bad at.
 EMPTYING_SOLVERS = SOLVERS | {"annealing": SolverSpec(as_solver("annealing", _emptying), "anytime")}
 
-BALANCING_SOLVERS = {name: SOLVERS[name] for name in ("greedy", "annealing")}
+# The exact models, and POP with them, are linear in the chunks of single resources. A load is a square, and a fill is a
+# minimum over resources for each of dozens of pod sizes. VMR2L's two rules rank VMs by the remainders of chunks.
+SEARCH_SOLVERS = {name: SOLVERS[name] for name in ("greedy", "annealing")}
 
 # The general solvers do not make room for waiting VMs. Ejection runs first, so no plan is worse than ejection's.
 PENDING_SOLVERS = {name: spec._replace(role="none") for name, spec in SOLVERS.items()} | {
@@ -197,8 +199,8 @@ def solvers_for(problem: VM) -> dict[str, SolverSpec]:
     """Return the solvers that suit the problem's objective."""
     if problem.places_vms:
         return PENDING_SOLVERS
-    if problem.rules.load_weight:
-        return BALANCING_SOLVERS
+    if problem.rules.load_weight or problem.rules.fill_weight:
+        return SEARCH_SOLVERS
     if _only_frees_single_nodes(problem):
         return SINGLE_NODE_SOLVERS
     if _only_empties(problem) and problem.goal is None:
@@ -221,7 +223,8 @@ def expert(problem: VM, cluster: Cluster, max_steps: int, rng: np.random.Generat
 
 def _only_empties(problem: VM) -> bool:
     """Return whether the objective counts nothing but emptied machines."""
-    return not problem.rules.term_weight.any() and not problem.rules.load_weight
+    rules = problem.rules
+    return not rules.term_weight.any() and not rules.load_weight and not rules.fill_weight
 
 
 def _only_frees_single_nodes(problem: VM) -> bool:

@@ -23,6 +23,8 @@ OBJECTIVES = (
     "cpu:8 + 0.5*cpu:12 + 0.2*disk:3 + 0.1*empty",
     "cpu:20x2 + cpu:8 + empty",
     "balance",
+    "fill",
+    "0.5*fill + cpu:8",
     "cpu:16 + 0.5*balance",
 )
 
