@@ -51,6 +51,7 @@ MIN_BATCH = 250
 TARGET_N_BATCHES = 200  # used when `max_trials` is given
 TRIALS_PER_SECOND = 2e7  # an estimate, used to choose the number of cycles
 COUNTED_TRIALS_PER_SECOND = 1.1e7  # under the counted clock; as measured on clusters of 280 machines
+TRIALS_PER_TYPICAL_SIZE = 0.5  # with `fill`, each size of typical pods makes a trial this much longer
 MIN_SEARCH_FRACTION = 0.8  # the search gets at least this fraction of the time limit
 
 
@@ -125,7 +126,8 @@ def _run_cycles(
 ) -> None:
     """Anneal in cycles that each restart from the best plan, until a limit is hit or the goal is met."""
     start_time = perf_counter()
-    expected_trials = (deadline - start_time) * TRIALS_PER_SECOND if max_trials is None else max_trials
+    trial_cost = 1 + TRIALS_PER_TYPICAL_SIZE * len(layout.typical)
+    expected_trials = (deadline - start_time) * TRIALS_PER_SECOND / trial_cost if max_trials is None else max_trials
     n_cycles = _count_cycles(expected_trials, n_vms=len(state.candidates))
 
     cycle = 0
@@ -136,7 +138,7 @@ def _run_cycles(
     previous_progress = 0.0
 
     while len(state.candidates) and layout.base - layout.unit * state.value[BEST] > goal:
-        now = perf_counter(batch_size / COUNTED_TRIALS_PER_SECOND)
+        now = perf_counter(trial_cost * batch_size / COUNTED_TRIALS_PER_SECOND)
         progress = (now - start_time) / (deadline - start_time) if max_trials is None else n_trials / max_trials
         if now >= deadline or progress >= 1 or stop():
             break

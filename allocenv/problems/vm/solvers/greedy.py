@@ -164,7 +164,7 @@ def _best_move(layout: Layout, gains: Gains, profiles: Profiles) -> tuple[float,
     for vm in range(layout.vms.shape[0]):
         # Skip VMs that cannot beat the best move so far.
         profile = profiles.profile_of[vm]
-        upper_bound = max(gains.leave[vm] + gains.max_enter[profile], gains.switch[vm]) + layout.price[vm]
+        upper_bound = max(gains.leave[vm] + gains.max_enter[profile], gains.switch[vm]) + abs(layout.price[vm])
         if upper_bound <= best[0] or not layout.movable[vm]:
             continue
 
@@ -172,8 +172,8 @@ def _best_move(layout: Layout, gains: Gains, profiles: Profiles) -> tuple[float,
         displaced = is_displaced(layout.vms, vm)
         price = 0.0 if displaced else layout.price[vm]
 
-        # Other cells of the same machine
-        net_gain = gains.switch[vm] - price
+        # Other cells of the same machine. A negative price is a subsidy for leaving it; see `ruin_recreate.py`.
+        net_gain = gains.switch[vm] - max(price, 0.0)
         if net_gain > best[0] and is_permitted(layout, vm, source):
             best = (net_gain, vm, source, gains.switch_variant[vm])
 

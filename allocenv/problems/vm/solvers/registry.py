@@ -25,6 +25,7 @@ from allocenv.problems.vm.solvers.nearest_chunk import NearestChunk
 from allocenv.problems.vm.solvers.ordering import order_moves
 from allocenv.problems.vm.solvers.reachable import REACHABLE_TIME_FRACTION, search_reachable
 from allocenv.problems.vm.solvers.room import make_room
+from allocenv.problems.vm.solvers.ruin_recreate import ruin_and_recreate
 from allocenv.problems.vm.solvers.savings import disruption_of, maximise_savings
 
 # The attempt to prove that no more waiting VMs can be placed
@@ -63,6 +64,12 @@ def _annealing(problem: VM, cluster: Cluster, options: SolverOptions) -> IntArra
     start = target_of(problem, cluster, options.start)
     seed = options.draw_seed()
     return anneal(cluster, problem.rules, problem.max_moves, options.seconds, seed, start, stop=options.stop).moves
+
+
+def _ruin_recreate(problem: VM, cluster: Cluster, options: SolverOptions) -> IntArray:
+    start = None if options.start is None else moves_of(problem, options.start.actions)
+    rng = np.random.default_rng(options.draw_seed())
+    return ruin_and_recreate(cluster, problem.rules, problem.max_moves, options.seconds, rng, start, options.stop)
 
 
 def _emptying(problem: VM, cluster: Cluster, options: SolverOptions) -> IntArray:
@@ -183,9 +190,15 @@ SINGLE_NODE_SOLVERS = SOLVERS | {"nearest_chunk": SolverSpec(NearestChunk().solv
 # Emptying machines requires tight packing, which the chunk-oriented annealer is bad at.
 EMPTYING_SOLVERS = SOLVERS | {"annealing": SolverSpec(as_solver("annealing", _emptying), "anytime")}
 
-# The exact models, and POP with them, are linear in the chunks of single resources. A load is a square, and a fill is a
-# minimum over resources for each of dozens of pod sizes. VMR2L's two rules rank VMs by the remainders of chunks.
-SEARCH_SOLVERS = {name: SOLVERS[name] for name in ("greedy", "annealing")}
+BALANCING_SOLVERS = {name: SOLVERS[name] for name in ("greedy", "annealing")}
+
+# The exact models, and POP with them, count chunks of single resources, and VMR2L's two rules rank VMs by the
+# remainders of such chunks. Annealing is only for comparison: no order of moves may reach its placements.
+FILL_SOLVERS = {
+    "greedy": SOLVERS["greedy"],
+    "annealing": SOLVERS["annealing"]._replace(role="none"),
+    "ruin_recreate": SolverSpec(as_solver("ruin_recreate", _ruin_recreate), "anytime"),
+}
 
 # The general solvers do not make room for waiting VMs. Ejection runs first, so no plan is worse than ejection's.
 PENDING_SOLVERS = {name: spec._replace(role="none") for name, spec in SOLVERS.items()} | {
@@ -199,8 +212,10 @@ def solvers_for(problem: VM) -> dict[str, SolverSpec]:
     """Return the solvers that suit the problem's objective."""
     if problem.places_vms:
         return PENDING_SOLVERS
-    if problem.rules.load_weight or problem.rules.fill_weight:
-        return SEARCH_SOLVERS
+    if problem.rules.fill_weight:
+        return FILL_SOLVERS
+    if problem.rules.load_weight:
+        return BALANCING_SOLVERS
     if _only_frees_single_nodes(problem):
         return SINGLE_NODE_SOLVERS
     if _only_empties(problem) and problem.goal is None:

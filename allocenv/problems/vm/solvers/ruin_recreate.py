@@ -1,0 +1,182 @@
+"""Ruin and recreate (Schrimpf et al., J. Comput. Phys. 2000) on sequences of legal moves: the search for `fill`.
+
+In a full GPU cluster no single move gains anything. One pod has to make room for another, or several have to leave
+before a typical pod fits. Greedy search stops there, and annealing finds placements that no order of moves can reach.
+
+Each round drops some moves of the current plan and spends the freed budget greedily. Random *subsidies* let it start
+with moves that gain nothing. Those that have led to no gain are then pruned, and the result is kept unless it is worse.
+"""
+
+from collections.abc import Callable
+from operator import attrgetter
+from typing import NamedTuple
+
+import numpy as np
+
+from allocenv.core import Array, IntArray, LongArray
+from allocenv.core.clock import perf_counter
+from allocenv.core.solver import never
+from allocenv.jit import kernel
+from allocenv.problems.vm.cluster import Cluster
+from allocenv.problems.vm.fill import N_PODS
+from allocenv.problems.vm.objective import Rules, coefficients_of, machine_fills
+from allocenv.problems.vm.solvers.greedy import greedy_moves
+from allocenv.problems.vm.solvers.layout import Layout, build_layout, copy_layout
+from allocenv.problems.vm.solvers.moves import (
+    EPSILON,
+    MOVE_VM,
+    N_MOVE_COLUMNS,
+    apply_move,
+    is_legal,
+    move_gain,
+    read_move,
+    total_value,
+)
+
+# Amounts are in GPUs, and were tuned on other clusters than the benchmark's.
+MIN_SUBSIDY = 0.001
+MAX_SUBSIDY = 0.3
+MIN_MOVE_PRICE = 1e-6  # of two plans with the same gain, the shorter one is better
+MAX_RUINED_FRACTION = 0.25  # of the moves
+SUBSIDISE_ALL_PROB = 0.3  # otherwise, only the VMs of a few machines are subsidised
+MOVES_PER_SUBSIDISED_PM = 10  # at most one machine is subsidised for this many unused moves
+
+# The work that the counted clock charges for a round
+SECONDS_PER_ROUND = 1e-3
+SECONDS_PER_PAIR = 6e-7  # for each pair of a machine and a shape
+
+
+class _Plan(NamedTuple):
+    moves: LongArray  # [n, 3]  legal in this order
+    gains: Array  # [n]  without the price
+    score: float  # the total gain up to the goal, minus the price of the moves
+
+
+def ruin_and_recreate(
+    cluster: Cluster,
+    rules: Rules,
+    max_moves: int,
+    seconds: float,
+    rng: np.random.Generator,
+    start: IntArray | None = None,
+    stop: Callable[[], bool] = never,
+) -> IntArray:
+    """Return the best legal moves (VM, machine, variant) that the search finds, [n, 3].
+
+    Args:
+        cluster: the initial cluster.
+        rules: an objective that includes `fill`.
+        max_moves: the maximum number of moves.
+        seconds: the time limit.
+        rng: the source of all random choices.
+        start: at most `max_moves` legal moves to start from. The result is at least as good.
+        stop: ends the search early once it returns True.
+    """
+    deadline = perf_counter() + seconds
+    search = _Search(cluster, rules, max_moves, deadline, rng)
+    round_seconds = SECONDS_PER_ROUND + SECONDS_PER_PAIR * cluster.n_pms * len(cluster.shape_nodes)
+
+    # A large cluster may get only this round. It is best if subsidies just break ties.
+    no_plan = search.evaluate(np.zeros((0, N_MOVE_COLUMNS)))
+    plan = search.recreate(no_plan, subsidies=MIN_SUBSIDY * rng.random(cluster.n_vms))
+    if start is not None:
+        plan = max(search.evaluate(start), plan, key=attrgetter("score"))
+
+    while perf_counter(round_seconds) < deadline and cluster.can_move.any() and not stop():
+        ruined = search.ruin(plan)
+        candidate = search.recreate(ruined, search.draw_subsidies(ruined))
+        plan = max(candidate, plan, key=attrgetter("score"))
+    return plan.moves.astype(np.int32)
+
+
+class _Search:
+    """The steps of `ruin_and_recreate`."""
+
+    def __init__(
+        self, cluster: Cluster, rules: Rules, max_moves: int, deadline: float, rng: np.random.Generator
+    ) -> None:
+        self.cluster = cluster
+        self.goal = rules.goal
+        self.max_moves = max_moves
+        self.deadline = deadline
+        self.rng = rng
+
+        self.home = build_layout(cluster, rules)
+        self.price = np.maximum(self.home.price, MIN_MOVE_PRICE)
+        self.gain_at_goal = (self.home.base - rules.goal) / self.home.unit - total_value(self.home)[0]
+
+        demand = cluster.demand[cluster.shape_of, cluster.variant_of]
+        capacity = np.maximum(cluster.capacity.T[cluster.bin_of], 1)
+        self.size = (demand / capacity).sum(axis=1)  # [M]  relative to its machine
+        self.stranded = _stranded_amounts(cluster, rules)
+
+    def evaluate(self, moves: Array) -> _Plan:
+        """Return the plan of those moves that are legal when their turn comes, up to the step at which it is best."""
+        moves = moves.astype(np.int64)
+        gains = np.empty(len(moves))
+        _make_legal_moves(copy_layout(self.home), moves, gains)
+        moves = moves[np.isfinite(gains)]
+        gains = gains[np.isfinite(gains)]
+
+        scores = np.minimum(gains.cumsum(), self.gain_at_goal) - self.price[moves[:, MOVE_VM]].cumsum()
+        scores = np.append(min(0.0, self.gain_at_goal), scores)
+        n_moves = int(scores.argmax())
+        return _Plan(moves[:n_moves], gains[:n_moves], float(scores[n_moves]))
+
+    def ruin(self, plan: _Plan) -> _Plan:
+        """Drop the moves off a few random machines, and those that depend on them."""
+        sources = self.cluster.bin_of[plan.moves[:, MOVE_VM]]
+        min_ruined = 1 if len(sources) == self.max_moves else 0
+        n_ruined = self.rng.integers(min_ruined, int(MAX_RUINED_FRACTION * len(sources)) + 2)
+        is_ruined = np.isin(sources, self.rng.permutation(sources)[:n_ruined])
+        return self.evaluate(plan.moves[~is_ruined])
+
+    def recreate(self, plan: _Plan, subsidies: Array) -> _Plan:
+        """Spend the rest of the budget greedily, with a subsidy [M] in place of the price for the VMs that have one."""
+        layout = copy_layout(self.home)._replace(price=np.where(subsidies > 0, -subsidies, self.home.price))
+        new_moves = greedy_moves(layout, self.max_moves - len(plan.moves), self.goal, plan.moves)
+        return self._prune(self.evaluate(np.vstack([plan.moves, new_moves])))
+
+    def _prune(self, plan: _Plan) -> _Plan:
+        """Drop the moves that are not worth their price, and on which no gain depends. The last is tried first."""
+        is_doubtful = plan.gains < self.price[plan.moves[:, MOVE_VM]]
+        for index in np.flatnonzero(is_doubtful)[::-1]:
+            if index < len(plan.moves) and perf_counter() < self.deadline:
+                candidate = self.evaluate(np.delete(plan.moves, index, axis=0))
+                if candidate.score > plan.score + EPSILON:
+                    plan = candidate
+        return plan
+
+    def draw_subsidies(self, plan: _Plan) -> Array:
+        """Return a subsidy for each VM, [M]: for all of them, or for those of a few machines with stranded GPUs."""
+        scale = MIN_SUBSIDY * (MAX_SUBSIDY / MIN_SUBSIDY) ** self.rng.random()
+        subsidies = scale * self.rng.random(self.cluster.n_vms)
+        if self.rng.random() < SUBSIDISE_ALL_PROB or not self.stranded.any():
+            return subsidies
+
+        n_unused = self.max_moves - len(plan.moves)
+        n_pms = self.rng.integers(1, n_unused // MOVES_PER_SUBSIDISED_PM + 2)
+        pms = self.rng.choice(self.cluster.n_pms, n_pms, p=self.stranded / self.stranded.sum())
+        is_subsidised = np.isin(self.cluster.bin_of, pms)
+        weights = self.size * is_subsidised  # large VMs leave first
+        return (subsidies + scale) / 2 * weights / max(weights.max(), EPSILON)
+
+
+def _stranded_amounts(cluster: Cluster, rules: Rules) -> Array:
+    """Return what typical pods cannot fill of each machine with a movable VM, [N], in the unit of `fill`."""
+    typical = coefficients_of(cluster, rules).typical
+    free = cluster.capacity - cluster.used
+    stranded = typical[:, N_PODS].sum() * (rules.fill_scale @ free) - machine_fills(rules, typical, free)
+    has_movable_vm = np.isin(np.arange(cluster.n_pms), cluster.bin_of[cluster.can_move])
+    return np.where(has_movable_vm, stranded, 0.0)
+
+
+@kernel
+def _make_legal_moves(layout: Layout, moves: LongArray, gains: Array) -> None:
+    """Make the moves [n, 3] that are legal when their turn comes. Write their gains [n], or -inf for the others."""
+    for i in range(moves.shape[0]):
+        vm, pm, variant = read_move(moves, i)
+        gains[i] = -np.inf
+        if is_legal(layout, vm, pm, variant):
+            gains[i] = move_gain(layout, vm, pm, variant)
+            apply_move(layout, vm, pm, variant)
