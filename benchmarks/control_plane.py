@@ -186,8 +186,11 @@ def control_plane(folder: Path) -> Iterator[ControlPlane]:
 
 
 def workload(name: str, replicas: int, cpu: str, kind: str = "Deployment", memory: str = "64Mi", **spec: Any) -> Json:
-    """Return a Deployment, StatefulSet or DaemonSet with the label app=name; `spec` holds fields of its pods."""
-    resources = {"requests": {"cpu": cpu, "memory": memory}}
+    """Return a Deployment, StatefulSet or DaemonSet with the label app=name; `spec` holds fields of its pods.
+
+    It may also hold the container's `ports`, and its `limits`, through which it asks for GPUs.
+    """
+    resources = {"requests": {"cpu": cpu, "memory": memory}, "limits": spec.pop("limits", {})}
     container = {"name": "main", "image": "none", "resources": resources, "ports": spec.pop("ports", [])}
     template = {"metadata": {"labels": {"app": name}}, "spec": {"containers": [container], **spec}}
     workload_spec = {"replicas": replicas, "selector": {"matchLabels": {"app": name}}, "template": template}

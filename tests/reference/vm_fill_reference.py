@@ -1,4 +1,4 @@
-"""The objective `fill` by its definition: pods of each typical size are placed one at a time until none fits."""
+"""The objective `fill` and FGD's measure by their definitions. For `fill`, pods are placed one at a time."""
 
 from collections import Counter
 
@@ -68,3 +68,23 @@ def stranded_share(cluster, free_by_machine):
     """Return the objective, given the free amounts of each active machine."""
     value = gpu_value(cluster, free_by_machine)
     return 1 - value * sum(usable_gpus(cluster, free) for free in free_by_machine) if value else 0.0
+
+
+def fgd_fragments(cluster):
+    """Return FGD's measure for machines whose cells are GPUs, after `NodeGpuShareFragAmount` in the authors' code."""
+    sizes = [(int(cluster.shape_nodes[shape]), *cluster.shape_demand[shape, :2].tolist()) for shape in cluster.shape_of]
+    counts = Counter(sizes)  # by (GPUs, milli-GPUs on each, millicores)
+
+    typical = Counter()
+    for size in sorted(counts, key=lambda size: (-counts[size], size)):
+        if typical.total() < 0.95 * counts.total():
+            typical[size] = counts[size]
+
+    fragments = 0.0
+    for free in (cluster.capacity - cluster.used).T.tolist():
+        free_gpus = free[: cluster.n_cells]
+        for (n_gpus, per_gpu, cpu), count in typical.items():
+            too_small = [amount for amount in free_gpus if amount < per_gpu]
+            fits = 0 < n_gpus <= len(free_gpus) - len(too_small) and cpu <= free[cluster.row_of("cpu")]
+            fragments += count / typical.total() * sum(too_small if fits else free_gpus) / 1000
+    return fragments

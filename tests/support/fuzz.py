@@ -55,6 +55,7 @@ OBJECTIVES = [
     "memory:64",
     "empty",
     "gpu:1",
+    "fill",
     "pods:10",
     "0.7*cpu:16 + 0.3*memory:64",
     "0.5*cpu:2 + 0.5*gpu:0.5 + 0.25*empty",

@@ -39,9 +39,9 @@ def plan_command(
     objective: Annotated[
         str | None,
         typer.Option(
-            help="pending (schedule pending pods or VMs), empty (free whole machines), balance (even out the load), or "
-            "a fragment rate to minimise: cpu:16, cpu:64x2, 0.7*cpu:16 + 0.3*memory:64, ... (default: one that this "
-            "cluster can improve)."
+            help="pending (schedule pending pods or VMs), empty (free whole machines), balance (even out the load), "
+            "fill (make stranded GPUs usable), or a fragment rate to minimise: cpu:16, cpu:64x2, 0.7*cpu:16 + "
+            "0.3*memory:64, ... (default: one that this cluster can improve)."
         ),
     ] = None,
     goal: Annotated[

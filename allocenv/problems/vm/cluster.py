@@ -216,14 +216,17 @@ class Cluster:
         if self.workload is not None:
             return self.workload
 
-        counts = Counter[PodSize]()
-        shapes, n_pods = np.unique(self.shape_of, return_counts=True)
-        for shape, count in zip(shapes.tolist(), n_pods.tolist(), strict=True):
-            counts[PodSize(int(self.shape_nodes[shape]), tuple(self.shape_demand[shape].tolist()))] += count
-        counts.update(self._size_of(entry.vm) for entry in self.waiting if not entry.reason)
-
+        counts = self.count_sizes()
         resources = (self.cell_resources, self.host_resources)
         return typical_sizes({size: count for size, count in counts.items() if amount_of(size, *resources) > 0})
+
+    def count_sizes(self) -> Counter[PodSize]:
+        """Return how many VMs there are of each size. Waiting VMs count, unless no room would let them run."""
+        counts = Counter(self._size_of(entry.vm) for entry in self.waiting if not entry.reason)
+        shapes, n_vms = np.unique(self.shape_of, return_counts=True)
+        for shape, count in zip(shapes.tolist(), n_vms.tolist(), strict=True):
+            counts[PodSize(int(self.shape_nodes[shape]), tuple(self.shape_demand[shape].tolist()))] += count
+        return counts
 
     def _size_of(self, vm: VM) -> PodSize:
         per_cell = [vm.per_cell.get(resource, 0) for resource in self.cell_resources]

@@ -13,7 +13,7 @@ import numpy as np
 from allocenv.core import IntArray, LongArray
 from allocenv.jit import kernel, merged
 from allocenv.problems.vm.cluster import INT_MAX, Cluster
-from allocenv.problems.vm.workload import amount_of
+from allocenv.problems.vm.workload import Workload, amount_of
 
 # The columns of a table of Y typical sizes. It may end in rows and columns of zeros.
 N_PODS = 0  # the pods that the size stands for
@@ -26,14 +26,14 @@ NO_PODS = np.zeros((0, DEMAND), np.int64)  # the table of an objective without `
 PMS_PER_BLOCK = 1024  # limits the memory that NumPy needs
 
 
-def typical_table(cluster: Cluster) -> LongArray:
-    """Return the cluster's typical pods as a table, [Y, DEMAND + C + P]."""
+def typical_table(cluster: Cluster, workload: Workload | None = None) -> LongArray:
+    """Return the cluster's typical pods, or the given ones, as a table, [Y, DEMAND + C + P]."""
     cell_resources = cluster.cell_resources
     host_resources = cluster.host_resources
 
     rows = []
     previous_cells = None
-    for size, n_pods in cluster.typical_pods:
+    for size, n_pods in cluster.typical_pods if workload is None else workload:
         cells = (size.n_cells, size.demand[: len(cell_resources)])
         amount = amount_of(size, cell_resources, host_resources)
         rows.append([n_pods, amount, cells == previous_cells, size.n_cells, *size.demand])

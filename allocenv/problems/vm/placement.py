@@ -75,18 +75,18 @@ class Placement:
         self.free: LongArray = alloc.capacity[0].astype(np.int64) - alloc.used[0]  # [R, N]
         self.chunks = chunks_of(rules, self.free)  # [T, N]
         self._loads = loads_of(rules, alloc.capacity[0], alloc.used[0])  # [L, N]
-        self.fills = machine_fills(rules, self.coefficients.typical, self.free)  # [N]
+        self._fills = machine_fills(rules, self.coefficients.typical, self.free)  # [N]
 
         # Totals over the active machines
         self._total_chunks = self.chunks[:, cluster.active].sum(axis=1)
         self._total_loads = self._loads[:, cluster.active].sum(axis=1)
-        self._total_fill = int(self.fills[cluster.active].sum())
+        self.total_fill = int(self._fills[cluster.active].sum())
         self._n_emptied = int((self.n_held[cluster.active] == 0).sum())
 
     def objective(self) -> float:
         """Return the current objective."""
         return objective_from_totals(
-            self.coefficients, self._total_chunks, self._n_emptied, self._total_loads, self._total_fill
+            self.coefficients, self._total_chunks, self._n_emptied, self._total_loads, self.total_fill
         )
 
     def obstacle(self, vm: int, pm: int, variant: int) -> Obstacle | None:
@@ -241,8 +241,8 @@ class Placement:
 
         if self.rules.fill_weight:
             fills = machine_fills(self.rules, self.coefficients.typical, free)
-            self._total_fill += int((fills - self.fills[pms]) @ active)
-            self.fills[pms] = fills
+            self.total_fill += int((fills - self._fills[pms]) @ active)
+            self._fills[pms] = fills
 
 
 def place_text(cluster: Cluster, pm: int, cells: tuple[int, ...]) -> str:

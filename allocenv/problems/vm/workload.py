@@ -27,22 +27,27 @@ class PodSize(NamedTuple):
 Workload: TypeAlias = tuple[tuple[PodSize, int], ...]
 
 
-def typical_sizes(counts: Mapping[PodSize, int]) -> Workload:
-    """Return the commonest sizes that cover COVERAGE of the pods, given the number of pods of each size.
+def commonest_sizes(counts: Mapping[PodSize, int]) -> Workload:
+    """Return the commonest sizes that cover COVERAGE of the pods, given the number of pods of each size."""
+    n_uncovered = COVERAGE * sum(counts.values())
 
-    If that takes more than MAX_TYPICAL_SIZES, as when an autoscaler sets every pod's requests, no size is common. An
-    evenly spaced sample of the pods, ordered by size, is then returned instead.
-    """
-    n_to_cover = COVERAGE * sum(counts.values())
-
-    typical: dict[PodSize, int] = {}
+    commonest = []
     for size in sorted(counts, key=lambda size: (-counts[size], size)):
-        if sum(typical.values()) >= n_to_cover:
+        if n_uncovered <= 0:
             break
-        if len(typical) == MAX_TYPICAL_SIZES:
-            return _even_sample(counts)
-        typical[size] = counts[size]
-    return tuple(sorted(typical.items()))
+        commonest.append((size, counts[size]))
+        n_uncovered -= counts[size]
+    return tuple(sorted(commonest))
+
+
+def typical_sizes(counts: Mapping[PodSize, int]) -> Workload:
+    """Return at most MAX_TYPICAL_SIZES sizes that stand for the pods, given the number of pods of each size.
+
+    These are the `commonest_sizes`. If there are too many of those, as when an autoscaler sets every pod's requests, no
+    size is common. An evenly spaced sample of the pods, ordered by size, is then returned instead.
+    """
+    commonest = commonest_sizes(counts)
+    return commonest if len(commonest) <= MAX_TYPICAL_SIZES else _even_sample(counts)
 
 
 def _even_sample(counts: Mapping[PodSize, int]) -> Workload:

@@ -22,6 +22,7 @@ from allocenv.problems.vm.text import cells_text, singular
 from allocenv.tools.vm.assembly import make_plan
 from allocenv.tools.vm.document import REPAIR_PREFIX, Move, Pending, Plan
 from allocenv.tools.vm.drain import remaining_vms
+from allocenv.tools.vm.gpus import gpu_change
 from allocenv.tools.vm.planner import plan_snapshot
 from allocenv.tools.vm.repair import with_real_limits
 from allocenv.tools.vm.scenarios import close_machines, evacuate, prepare_for_objective
@@ -110,6 +111,7 @@ def check_plan(plan: Plan, snapshot: Cluster, seconds: float = 0.0) -> tuple[lis
         allow=plan.allow,
         room=plan.room,
         avoid=plan.avoid,
+        gpus=gpu_change(snapshot, replay.cluster, transfers, plan.drain),
     )
     return checks, remainder
 

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from math import inf
 
 from allocenv.problems.vm.cluster import Overcommit
+from allocenv.problems.vm.stranding import FreeGPUs
 
 # KubeVirt's defaults: concurrent migrations in the cluster, and out of one node.
 WAVE_CAP = 5
@@ -54,6 +55,14 @@ class Violation:
 
 
 @dataclass(frozen=True)
+class GPUChange:
+    """The free GPUs of the machines that take new VMs, before and after a plan."""
+
+    before: FreeGPUs
+    after: FreeGPUs
+
+
+@dataclass(frozen=True)
 class Plan:
     """Ordered moves, each legal when its turn comes, and their effect on the objective."""
 
@@ -79,6 +88,7 @@ class Plan:
     avoid: tuple[str, ...] = ()  # the machines excluded as targets
     violations: tuple[Violation, ...] = ()
     tightened: tuple[str, ...] = ()  # planning constraints that are stricter than the cluster's own rules
+    gpus: GPUChange | None = None  # None if the cluster has no GPUs, or if stranded ones cannot be told
 
     @property
     def before(self) -> float:

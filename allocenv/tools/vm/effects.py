@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from allocenv.core import LongArray
+from allocenv.problems.vm.fill import N_PODS
 from allocenv.problems.vm.objective import Rules, chunks_of, term_rows
 from allocenv.problems.vm.placement import Placement
 
@@ -33,6 +34,7 @@ class MoveEffect:
     variant: int
     gain: float  # decrease of the objective
     chunk_changes: tuple[ChunkChange, ...]
+    filled_gain: float  # the increase in what typical pods can fill, in the unit of `workload.fill_scale`
     empties_source: bool
     demand: LongArray  # resources taken on the target
     released: LongArray  # resources freed on the source
@@ -51,6 +53,8 @@ def apply_move(placement: Placement, vm: int, target: int, variant: int) -> Move
     released = placement.demand(vm, int(placement.variant_of[vm]))
     free_before = {pm: placement.free[:, pm].copy() for pm in (source, target)}
     objective_before = placement.objective()
+    fill_before = placement.total_fill
+    n_typical = max(int(placement.coefficients.typical[:, N_PODS].sum()), 1)
 
     placement.move(vm, target, variant)
 
@@ -62,6 +66,7 @@ def apply_move(placement: Placement, vm: int, target: int, variant: int) -> Move
         variant=variant,
         gain=objective_before - placement.objective(),
         chunk_changes=tuple(_chunk_changes(placement, free_before)),
+        filled_gain=(placement.total_fill - fill_before) / n_typical,
         empties_source=source != target and placement.n_held[source] == 0,
         demand=placement.demand(vm, variant),
         released=released,

@@ -22,6 +22,7 @@ The JSON document, version 1:
 | `breaks` | preferences (soft rules) that hold now and not after the plan, with the VMs concerned |
 | `violations` | rules that are broken now: `description`, `vms`, and whether the plan has them `repaired` |
 | `tightened` | planning constraints that are stricter than the cluster's own rules; with any, there is no `bound` |
+| `gpus` | GPUs `before` and `after`: `free`, `stranded`, and `fragmented` by FGD's measure; null: none, or unknown |
 | `overcommit`, `allow` | the vCPU ratio (per cluster if inferred) and `--allow` switches used to read the snapshot |
 | `known` | all pods of each controller whose pods move, by which `check vm` recognises their replacements |
 | `checksum` | a checksum of the other fields, to detect damage; delete it if you edit the plan |
@@ -44,9 +45,10 @@ from allocenv.problems.vm.readers.fields import Field
 from allocenv.problems.vm.readers.overcommit import MAX_RATIO
 from allocenv.problems.vm.readers.parsing import read_json
 from allocenv.problems.vm.readers.pinning import ALLOW_SWITCHES
+from allocenv.problems.vm.stranding import FreeGPUs
 from allocenv.problems.vm.text import cells_text
 from allocenv.problems.vm.units import amount_text
-from allocenv.tools.vm.document import Move, Pending, Plan, Violation
+from allocenv.tools.vm.document import GPUChange, Move, Pending, Plan, Violation
 from allocenv.tools.vm.export import STYLES, commands_file_name
 from allocenv.utils.checksums import read_verified, with_checksum
 from allocenv.utils.errors import InputError, UserError, one_line
@@ -140,6 +142,7 @@ def read_plan(path: str | Path) -> Plan:
         avoid=_parse_names(document, "avoid"),
         violations=tuple(_parse_violation(entry) for entry in document.elements("violations")),
         tightened=_parse_names(document, "tightened"),
+        gpus=_parse_gpus(document.find("gpus")),
     )
 
     # The checksum comes last, since an error that names a field is more helpful.
@@ -212,6 +215,16 @@ def _parse_overcommit(ratio: Field | None) -> Overcommit:
     if isinstance(ratio.value, dict):  # inferred for each cluster of hosts
         return {cluster: value.real(1, INT_MAX) for cluster, value in ratio.members().items()}
     return ratio.real(1, MAX_RATIO)
+
+
+def _parse_gpus(gpus: Field | None) -> GPUChange | None:
+    if gpus is None:
+        return None
+    return GPUChange(_parse_free_gpus(gpus.require("before")), _parse_free_gpus(gpus.require("after")))
+
+
+def _parse_free_gpus(entry: Field) -> FreeGPUs:
+    return FreeGPUs(*(entry.require(key).real(0, MAX_AMOUNT) for key in ("free", "stranded", "fragmented")))
 
 
 def _parse_switch(entry: Field) -> str:

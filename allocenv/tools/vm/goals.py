@@ -8,6 +8,7 @@ from allocenv.problems.vm.solvers.annealing import anneal
 from allocenv.problems.vm.solvers.drain import drain
 from allocenv.problems.vm.solvers.greedy import greedy
 from allocenv.problems.vm.units import UNITS, amount_text
+from allocenv.tools.vm.gpus import fill_obstacle
 from allocenv.tools.vm.scenarios import prepare_for_objective
 from allocenv.tools.vm.transfers import MIN_GAIN, rules_for
 from allocenv.utils.errors import UserError
@@ -70,6 +71,12 @@ def validate_chunks(cluster: Cluster, objective: str, rules: Rules) -> None:
                 f"--objective: expected a chunk that fits on a machine, got {term.resource}:{term.chunk:g}; "
                 f"the largest has {amount_text(term.resource, largest)}. Try {suggest_chunk(cluster)} or empty."
             )
+
+
+def validate_fill(snapshot: Cluster, rules: Rules) -> None:
+    """Raise UserError if the objective includes `fill`, and that has no meaning for the cluster."""
+    if rules.fill_weight and (obstacle := fill_obstacle(snapshot)):
+        raise UserError(f"--objective fill does not apply to this cluster: {obstacle}.")
 
 
 def goal_value(cluster: Cluster, objective: str, goal: float) -> float:

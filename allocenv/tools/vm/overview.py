@@ -1,8 +1,9 @@
-"""Pictures of plans that are too large to show each move: free chunks, or how full the machines are."""
+"""Pictures of plans that are too large to show each move: free chunks, stranded GPUs, or how full the machines are."""
 
 from collections.abc import Sequence
 
 import numpy as np
+from matplotlib.axes import Axes
 from matplotlib.figure import Figure
 
 from allocenv.core import Array, LongArray
@@ -10,8 +11,10 @@ from allocenv.problems.vm.cluster import VM, Cluster
 from allocenv.problems.vm.fragmentation import count_moved, view_of_clusters
 from allocenv.problems.vm.objective import ChunkTerm, Objective, Rules
 from allocenv.problems.vm.render import render_figure
+from allocenv.problems.vm.stranding import has_gpus, stranded_gpus
 from allocenv.problems.vm.text import count_of
 from allocenv.problems.vm.units import UNITS
+from allocenv.tools.vm.gpus import gpu_count
 from allocenv.tools.vm.picture import is_bookkeeping_resource
 from allocenv.tools.vm.transfers import Transfer, rules_for, touched_machines
 from allocenv.utils.plotting import DPI
@@ -22,7 +25,7 @@ AFTER_COLOUR = "#a63603"
 
 
 def draw_overview(cluster: Cluster, rules: Rules, transfers: Sequence[Transfer]) -> Figure:
-    """Draw a plan: the free chunks before and after it if its objective has chunks, else how full the machines are.
+    """Draw a plan: stranded GPUs or free chunks before and after it if its objective counts them, else utilisation.
 
     If VMs are pending, the chunk is the size of the one with the highest priority. For a large cluster, chunks are only
     drawn for the machines involved in the first moves.
@@ -32,6 +35,8 @@ def draw_overview(cluster: Cluster, rules: Rules, transfers: Sequence[Transfer])
         rules = rules_for(cluster, Objective((_dominant_chunk(cluster, most_urgent.vm),)))
         transfers = [(vm, pm, variant) for vm, pm, variant in transfers if vm < cluster.n_vms]  # running VMs only
 
+    if rules.fill_weight and has_gpus(cluster):
+        return draw_stranded_gpus(cluster, cluster.after_moves(transfers))
     if not rules.term_weight.any():
         return draw_utilisation(cluster, cluster.after_moves(transfers))
 
@@ -47,33 +52,59 @@ def draw_overview(cluster: Cluster, rules: Rules, transfers: Sequence[Transfer])
 
 def draw_utilisation(before: Cluster, after: Cluster) -> Figure:
     """Draw how full the machines are before and after the migrations, fullest first."""
-    figure = Figure(figsize=(11, 4.2), dpi=DPI)
-    axes = figure.subplots(gridspec_kw={"left": 0.055, "right": 0.98, "bottom": 0.13, "top": 0.9})
-
-    edges = np.arange(before.n_pms + 1)
     n_before = len(np.unique(before.bin_of))
     n_after = len(np.unique(after.bin_of))
-    before_label = f"before: {n_before} machines in use"
-    after_label = f"after: {n_after} machines in use"
-    axes.fill_between(edges, _percent_used(before), step="post", color=BEFORE_COLOUR, linewidth=0, label=before_label)
-    axes.plot(edges, _percent_used(after), drawstyle="steps-post", color=AFTER_COLOUR, linewidth=1.5, label=after_label)
+    moves = count_of(count_moved(before, after), "move")
+    figure, axes = _new_figure(f"{n_before} → {n_after} machines in use, {moves}")
 
-    axes.set_xlim(0, before.n_pms)
+    labels = (f"before: {n_before} machines in use", f"after: {n_after} machines in use")
+    _draw_sorted(axes, _percent_used(before), _percent_used(after), labels)
     axes.set_ylim(0, 100)
     axes.set_xlabel("machines, the fullest first", fontsize=9)
     axes.set_ylabel("% used of the scarcest resource", fontsize=9)
-    axes.spines[["top", "right"]].set_visible(False)
     axes.legend(framealpha=1, fontsize=9, loc="lower left")
-
-    moves = count_of(count_moved(before, after), "move")
-    figure.suptitle(f"{n_before} → {n_after} machines in use, {moves}", fontsize=13, weight="bold")
     return figure
 
 
+def draw_stranded_gpus(before: Cluster, after: Cluster) -> Figure:
+    """Draw the stranded GPUs of the machines before and after the migrations, most first."""
+    stranded_before = stranded_gpus(before, (before.capacity - before.used)[:, before.active])
+    stranded_after = stranded_gpus(after, (after.capacity - after.used)[:, after.active])
+    totals = f"{gpu_count(stranded_before.sum())} → {gpu_count(stranded_after.sum())}"
+    figure, axes = _new_figure(f"{totals} stranded GPUs, {count_of(count_moved(before, after), 'move')}")
+
+    is_drawn = (stranded_before > 0) | (stranded_after > 0)
+    _draw_sorted(axes, stranded_before[is_drawn], stranded_after[is_drawn], labels=("before", "after"))
+    axes.set_ylim(bottom=0)
+    axes.set_xlabel("machines with stranded GPUs, those with the most first", fontsize=9)
+    axes.set_ylabel("free GPUs that typical pods cannot fill", fontsize=9)
+    axes.legend(framealpha=1, fontsize=9, loc="upper right")
+    return figure
+
+
+def _new_figure(title: str) -> tuple[Figure, Axes]:
+    figure = Figure(figsize=(11, 4.2), dpi=DPI)
+    figure.suptitle(title, fontsize=13, weight="bold")
+    axes = figure.subplots(gridspec_kw={"left": 0.055, "right": 0.98, "bottom": 0.13, "top": 0.9})
+    axes.spines[["top", "right"]].set_visible(False)
+    return figure, axes
+
+
+def _draw_sorted(axes: Axes, before: Array, after: Array, labels: tuple[str, str]) -> None:
+    """Draw one value per machine in descending order: as an area before the plan, and as a line after it."""
+    edges = np.arange(len(before) + 1)
+    steps_before = np.append(np.sort(before)[::-1], 0)  # the zero ends the last step
+    steps_after = np.append(np.sort(after)[::-1], 0)
+
+    axes.fill_between(edges, steps_before, step="post", color=BEFORE_COLOUR, linewidth=0, label=labels[0])
+    axes.plot(edges, steps_after, drawstyle="steps-post", color=AFTER_COLOUR, linewidth=1.5, label=labels[1])
+    axes.set_xlim(0, max(len(before), 1))
+
+
 def _percent_used(cluster: Cluster) -> Array:
-    """Return the use of each machine's scarcest resource in descending order, and a zero that ends the last step."""
-    utilisation = (cluster.used / np.maximum(cluster.capacity, 1)).max(axis=0)
-    return 100 * np.append(np.sort(utilisation)[::-1], 0)
+    """Return the use of each machine's scarcest resource, [N]."""
+    percent: Array = 100 * (cluster.used / np.maximum(cluster.capacity, 1)).max(axis=0)
+    return percent
 
 
 def _machines_to_draw(cluster: Cluster, transfers: Sequence[Transfer]) -> LongArray:

@@ -92,6 +92,7 @@ def plan_vm(
     from allocenv.tools.vm.outputs import write_outputs
     from allocenv.tools.vm.planner import plan_snapshot
     from allocenv.tools.vm.result import VMPlan
+    from allocenv.tools.vm.suggestion import suggest_fill
     from allocenv.tools.vm.summary import agent_line
 
     search_seconds = max(seconds - reading_seconds, MIN_SEARCH_FRACTION * seconds)
@@ -121,8 +122,10 @@ def plan_vm(
 
     seconds_left = seconds - (perf_counter() - start_time)
     probe_seconds = min(max(seconds_left, MIN_PROBE_FRACTION * seconds), MAX_PROBE_SECONDS)
-    limit = limiting_option(planned, partial(plan_fn, seconds=probe_seconds), max_moves, worth)
-    planned = planned._replace(document=replace(planned.document, allow=allow), limit=limit)
+    replan = partial(plan_fn, seconds=probe_seconds)
+    limit = limiting_option(planned, replan, max_moves, worth)
+    suggestion = suggest_fill(planned, replan, max_moves)
+    planned = planned._replace(document=replace(planned.document, allow=allow), limit=limit, suggestion=suggestion)
 
     files = [] if folder is None else write_outputs(planned, folder, export)
     warnings = []

@@ -23,7 +23,8 @@ from allocenv.tools.vm.assembly import make_plan
 from allocenv.tools.vm.consolidation import empty_by_price, empty_by_size, machine_sizes
 from allocenv.tools.vm.document import DRAIN_PREFIX, HOST_CAP, WAVE_CAP, Pending, Plan
 from allocenv.tools.vm.drain import remaining_vms, search_drain
-from allocenv.tools.vm.goals import default_objective, goal_value, validate_chunks
+from allocenv.tools.vm.goals import default_objective, goal_value, validate_chunks, validate_fill
+from allocenv.tools.vm.gpus import gpu_change
 from allocenv.tools.vm.phrases import vm_noun
 from allocenv.tools.vm.preferences import retarget_for_preferences
 from allocenv.tools.vm.repair import Repair, after_repairs, find_repairs, with_real_limits
@@ -58,6 +59,7 @@ class SnapshotPlan(NamedTuple):
     snapshot: Cluster  # the input snapshot, plus the VMs to make room for
     savings: SavingsPlan | None = None  # set if machines have prices or differ in size
     limit: str = ""  # a sentence about the option that is in the way of a better plan; see `limiting_option`
+    suggestion: str = ""  # a sentence about what the objective `fill` would achieve; see `suggest_fill`
 
 
 def plan_snapshot(
@@ -119,6 +121,7 @@ def plan_snapshot(
     # If no migration can help any pending VM, there are no placeholders for the objective to count.
     is_hopeless = objective == "pending" and bool(snapshot.waiting) and snapshot.with_placeholders is None
     problem = planning_problem(cluster, "empty" if is_hopeless else objective, max_moves, goal)
+    validate_fill(snapshot, problem.rules)
     validate_chunks(cluster, problem.objective, problem.rules)
 
     repair_seconds = max(REPAIR_TIME_FRACTION * seconds, MIN_REPAIR_SECONDS)
@@ -154,6 +157,7 @@ def plan_snapshot(
         repair_reasons={repair.vm: repair.reason for repair in all_repairs},
     )
     document = replace(document, room=tuple(room), avoid=tuple(avoid), tightened=tightened_rules)
+    document = replace(document, gpus=gpu_change(snapshot, cluster, transfers, drain_pms))
     document = _with_unmet_requests(document, snapshot, attempt, drain_pms, result.proven, max_moves)
     return SnapshotPlan(document, result, problem, cluster, transfers, snapshot, outcome.savings)
 

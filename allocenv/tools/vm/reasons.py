@@ -7,8 +7,9 @@ from allocenv.core.resource_state import room_mask
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.objective import Rules, resource_of
 from allocenv.problems.vm.pending import is_placeholder
+from allocenv.problems.vm.stranding import has_gpus
 from allocenv.problems.vm.text import count_of
-from allocenv.problems.vm.units import amount_text
+from allocenv.problems.vm.units import UNITS, amount_text
 from allocenv.tools.vm.document import DRAIN_PREFIX
 from allocenv.tools.vm.effects import WHOLE_MACHINE, ChunkChange, MoveEffect
 
@@ -58,12 +59,15 @@ class _Explainer:
         self.chunk_moves = defaultdict[tuple[int, int], list[int]](list)  # by machine and cell
         self.arriving_moves = defaultdict[int, list[int]](list)  # by machine
         self.emptying_moves = defaultdict[int, list[int]](list)  # by machine
+        self.filling_moves = defaultdict[int, list[int]](list)  # by machine
         for position, effect in enumerate(effects):
             for change in effect.chunk_gains:
                 self.chunk_moves[change.pm, change.cell].append(position)
             self.arriving_moves[effect.target].append(position)
             if effect.empties_source:
                 self.emptying_moves[effect.source].append(position)
+            if effect.filled_gain > 0:
+                self.filling_moves[effect.source].append(position)
 
     def explain(self, position: int) -> str:
         """Describe the move's own gain if it has one, else the later move that it enables, else any side effect."""
@@ -73,6 +77,8 @@ class _Explainer:
             return f"empties {source}"
         if effect.chunk_gains and effect.gain > 0:
             return self._describe_chunk_gains(effect)
+        if effect.filled_gain > 0 and effect.gain > 0:
+            return f"makes {self._describe_filled(effect)} usable on {source}"
 
         if reason := self._explain_later_gain(position) or self._explain_later_arrival(position):
             return reason
@@ -86,13 +92,17 @@ class _Explainer:
         return "changes nothing that the objective counts"
 
     def _explain_later_gain(self, position: int) -> str:
-        """Name a later move that completes a chunk where this one frees room, or that empties its source."""
+        """Name a later move that gains where this one frees room, or that empties its source."""
         effect = self.effects[position]
         cells = (*effect.source_cells, WHOLE_MACHINE)
         completing_moves = [other for cell in cells for other in self.chunk_moves[effect.source, cell]]
         if later := _later_than(position, completing_moves):
             change = next(change for change in self.effects[later[0]].chunk_gains if change.pm == effect.source)
             return f"a step towards {self._describe_chunks(change)} (move {later[0] + 1})"
+
+        if later := _later_than(position, self.filling_moves[effect.source]):
+            amount = self._describe_filled(self.effects[later[0]])
+            return f"a step towards {amount} on {self.cluster.pm_ids[effect.source]} (move {later[0] + 1})"
 
         if self.rules.empty_weight and (later := _later_than(position, self.emptying_moves[effect.source])):
             return f"helps to empty {self.cluster.pm_ids[effect.source]} (move {later[0] + 1})"
@@ -116,6 +126,15 @@ class _Explainer:
             if is_placeholder(cluster, arrival.source):
                 return f"lets {cluster.vm_ids[arrival.vm]} run on {source}"
         return ""
+
+    def _describe_filled(self, effect: MoveEffect) -> str:
+        """Format what a move adds to the amount that typical pods can fill, such as `2.5 more GPUs`."""
+        if has_gpus(self.cluster):
+            number = f"{effect.filled_gain / UNITS['gpu']:.3g}"
+            return f"{number} more {'GPU' if number == '1' else 'GPUs'}"
+
+        number, unit = _number_and_unit(self.cluster.row_names[0], round(effect.filled_gain))
+        return f"{number} more {unit}"
 
     def _describe_chunk_gains(self, effect: MoveEffect) -> str:
         first, *others = effect.chunk_gains

@@ -10,6 +10,7 @@ from allocenv.core.solver import Solution
 from allocenv.problems.vm.solvers.actions import actions_of
 from allocenv.tools.vm import report, summary
 from allocenv.tools.vm.document import Plan
+from allocenv.tools.vm.gpus import gpu_lines
 from allocenv.tools.vm.outputs import reported_cluster
 from allocenv.tools.vm.planner import SnapshotPlan
 from allocenv.utils.console import print_lines, printed_text, written_lines
@@ -56,12 +57,11 @@ class VMPlan:
         if self.show_table and document.moves:
             console.print(report.plan_table(document))
 
-        lines = report.remarks(document)
+        lines = [*report.remarks(document), *gpu_lines(document, self.planned.snapshot)]
         if goal_message := summary.missed_goal_text(self.planned):
             lines.append(goal_message)
         lines.append(summary.summary_line(self.planned))
-        if self.planned.limit:
-            lines.append(self.planned.limit)
+        lines += [advice for advice in (self.planned.limit, self.planned.suggestion) if advice]
         print_lines(console, [*lines, *written_lines(self.files)])
 
     def __str__(self) -> str:

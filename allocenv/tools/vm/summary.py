@@ -77,6 +77,8 @@ def _objective_outcome(planned: SnapshotPlan) -> str:
         return f"no move found: {_unchanged_state(planned)}"
     if planned.limit:
         return f"No gain within the limits: {_unchanged_state(planned)}"
+    if planned.suggestion:
+        return f"No gain for this objective: {_unchanged_state(planned)}"
     return f"Nothing to be gained: {_unchanged_state(planned)}"
 
 

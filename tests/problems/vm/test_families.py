@@ -119,7 +119,7 @@ def test_openb_samples_are_gpu_machines_with_fragments():
     assert (cluster.capacity[cluster.row_of("gpu")] > 0).all()
     assert (cluster.used <= cluster.capacity).all()
 
-    (row,) = allocenv.evaluate("vm", instances="openb", against="nearest_chunk", limit=1).rows
+    (row,) = allocenv.evaluate("vm", instances="openb", objective="gpu:1", against="nearest_chunk", limit=1).rows
     assert row.objective < row.start
 
 

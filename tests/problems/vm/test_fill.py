@@ -1,8 +1,9 @@
-"""The objective `fill`: the typical pods, the value of a machine, the searches and the bound."""
+"""The objective `fill`: the typical pods, the value of a machine, FGD's measure, the searches and the bound."""
 
 import numpy as np
 import pytest
 
+from allocenv.core.clock import counted
 from allocenv.problems.vm.builder import build_cluster
 from allocenv.problems.vm.cluster import PM, VM, Waiting
 from allocenv.problems.vm.fill import N_PODS, fills_of, machine_fill, typical_table
@@ -12,6 +13,8 @@ from allocenv.problems.vm.placement import Placement
 from allocenv.problems.vm.solvers.annealing import anneal
 from allocenv.problems.vm.solvers.bounds import lower_bound
 from allocenv.problems.vm.solvers.greedy import greedy
+from allocenv.problems.vm.solvers.ruin_recreate import ruin_and_recreate
+from allocenv.problems.vm.stranding import measure_gpus
 from allocenv.problems.vm.workload import MAX_TYPICAL_SIZES, PodSize, typical_sizes
 from tests.reference import vm_fill_reference
 from tests.reference import vm_reference as reference
@@ -89,6 +92,22 @@ def test_the_kernel_and_numpy_match_the_reference_on_any_free_amounts():
             assert usable_gpus == pytest.approx(vm_fill_reference.usable_gpus(cluster, amounts.tolist()))
 
 
+def test_fgds_measure_matches_the_reference():
+    rng = np.random.default_rng(2)
+    for _ in range(10):
+        cluster = random_gpu_cluster(rng)
+        assert measure_gpus(cluster).fragmented == pytest.approx(vm_fill_reference.fgd_fragments(cluster))
+
+
+def search(cluster, rules, max_moves, start=None, seconds=0.1):
+    with counted():
+        return ruin_and_recreate(cluster, rules, max_moves, seconds, np.random.default_rng(0), start)
+
+
+def value_after(cluster, rules, moves):
+    return reference.objective(cluster, rules, reference.replay(cluster, moves))
+
+
 def test_the_searches_lie_between_the_start_and_the_optimum_which_is_never_below_the_bound():
     rng = np.random.default_rng(1)
     n_improved = 0
@@ -100,16 +119,49 @@ def test_the_searches_lie_between_the_start_and_the_optimum_which_is_never_below
         optimum = reference.lowest_value(cluster, rules, reference.after_displacing(cluster, max_moves))
         bound = lower_bound(cluster, rules, max_moves)
 
-        for plan in (greedy(cluster, rules, max_moves), anneal(cluster, rules, max_moves, 60.0, seed, max_trials=2000)):
+        greedy_plan = greedy(cluster, rules, max_moves)
+        for plan in (greedy_plan, anneal(cluster, rules, max_moves, 60.0, seed, max_trials=2000)):
             placement = Placement(cluster, rules)
             for move in plan.moves.tolist():
                 placement.move(*move)
-            value = reference.objective(cluster, rules, reference.replay(cluster, plan.moves))
-            assert plan.objective == pytest.approx(value) == placement.objective()
-            assert bound - 1e-9 <= optimum <= value + 1e-9 <= fill_of(cluster) + 2e-9
+            assert plan.objective == pytest.approx(value_after(cluster, rules, plan.moves)) == placement.objective()
+            assert bound - 1e-9 <= optimum <= plan.objective + 1e-9 <= fill_of(cluster) + 2e-9
 
-        n_improved += value < fill_of(cluster) - 1e-9
+        moves = search(cluster, rules, max_moves, start=greedy_plan.moves)
+        assert len(moves) <= max_moves
+        assert optimum <= value_after(cluster, rules, moves) + 1e-9 <= greedy_plan.objective + 2e-9
+
+        n_improved += greedy_plan.objective < fill_of(cluster) - 1e-9
         n_tight += optimum <= bound + 1e-9
 
     assert n_improved >= 6
     assert n_tight >= 1
+
+
+@pytest.fixture
+def crowded_gpus():
+    """Five small pods have to leave a GPU node before a typical pod fits. Many others could move to no purpose."""
+    nodes = [node("busy"), node("idle-1", 1), node("idle-2", 1), *(node(f"cpu-{i}", 0) for i in range(4))]
+    pods = [pod(f"train-{gpu}", "busy", (gpu,), cores=16, gib=1) for gpu in range(4)]
+    pods += [pod(f"web-{i}", f"idle-{1 + i % 2}", cores=3, gib=1) for i in range(42)]
+    pods += [pod(f"other-{i}", f"cpu-{i % 4}", cores=1, gib=1) for i in range(60)]
+    return build_cluster("test", nodes, pods)
+
+
+def test_ruin_and_recreate_makes_the_moves_that_gain_only_together_and_no_others(crowded_gpus):
+    rules = rules_of(crowded_gpus, "fill")
+    assert len(greedy(crowded_gpus, rules, max_moves=14).moves) == 0
+
+    moves = search(crowded_gpus, rules, max_moves=14)
+
+    assert len(moves) == 10
+    assert value_after(crowded_gpus, rules, moves) == 0
+
+
+def test_ruin_and_recreate_stops_at_the_goal(crowded_gpus):
+    rules = rules_of(crowded_gpus, "fill", goal=0.5)
+
+    moves = search(crowded_gpus, rules, max_moves=14)
+
+    assert len(moves) == 5
+    assert value_after(crowded_gpus, rules, moves) == 0.5

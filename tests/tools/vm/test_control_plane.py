@@ -79,6 +79,26 @@ def test_a_pending_pod_runs_after_the_script_which_can_be_run_again(plane):
     assert [verdict.done for verdict in verdicts] == [True]
 
 
+def test_new_pods_get_the_gpus_that_a_plan_for_fill_has_made_usable(plane):
+    """This is the cluster of `stranded_gpus.json`, as Kubernetes' own scheduler fills it."""
+    gpus = {"nvidia.com/gpu": "4"}
+    plane.create(node("g3", "64", "512Gi", extra=gpus), workload("serve", 1, "48", memory="256Gi", limits=gpus))
+    plane.create(*(node(name, "64", "512Gi", extra=gpus) for name in ("g1", "g2")))
+    plane.create(workload("etl", 2, "60", memory="64Gi"))
+    plane.create(node("c1", "64", "256Gi"), node("c2", "64", "256Gi"))
+    assert nodes_of(plane, "etl") == ["g1", "g2"]
+
+    plan, script = plan_and_export(plane, objective="fill")
+    process = plane.run(script)
+
+    assert (len(plan.moves), plan.gpus.before.stranded, plan.gpus.after.stranded) == (2, 8, 0)
+    assert process.returncode == 0, process.stderr
+    assert nodes_of(plane, "etl") == ["c1", "c2"]
+
+    plane.create(workload("new", 2, "48", memory="256Gi", limits=gpus))
+    assert nodes_of(plane, "new") == ["g1", "g2"]
+
+
 def test_a_replica_may_take_the_room_in_place_of_the_planned_pod(plane):
     """No taint holds back pods that tolerate them all, so the scheduler decides which of the twins runs."""
     plane.create(node("a"), node("b"), workload("web", 2, "1500m"))

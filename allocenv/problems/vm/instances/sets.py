@@ -81,7 +81,7 @@ INSTANCE_SETS = {
         "10 samples of 200 nodes of Alibaba's OpenB cluster, with real pods that share GPUs",
         _seeded(_openb_sample, TEST_SEED),
         range(10),
-        params={"objective": "gpu:1"},
+        params={"objective": "fill"},
     ),
     "pending": InstanceSet(
         "20 synthetic clusters of 4 to 32 machines with pending pods",
