@@ -1,0 +1,165 @@
+"""Measure how many more GPUs new pods get after a plan, and write the tables of the VM problem's README.
+
+    python -m benchmarks.admitted_gpus [--rerun]
+
+New pods ask for as many GPUs as are free, and a best-fit scheduler places those that fit. The same pods arrive at the
+cluster with and without the plan. The tables come from results/admitted_gpus.json. With `--rerun`, that is computed
+again first, which needs `allocenv data get openb` and about three CPU minutes.
+"""
+
+import argparse
+import json
+from collections.abc import Callable
+
+import numpy as np
+
+from allocenv.agents.portfolio import default_portfolio
+from allocenv.core import LongArray
+from allocenv.core.clock import counted
+from allocenv.core.solver import SolverOptions
+from allocenv.evaluation.statistics import margin_of_error
+from allocenv.problems.vm.cluster import Cluster, Move
+from allocenv.problems.vm.problem import VM
+from allocenv.problems.vm.solvers.actions import moves_of
+from allocenv.problems.vm.stranding import measure_gpus
+from allocenv.tools.vm.planner import plan_snapshot
+from allocenv.tools.vm.transfers import replay_transfers
+from allocenv.utils.io import write_atomically
+from benchmarks.gpu_trace import CPU, MEMORY, admitted_gpus, churned_cluster, draw_pods, gpus_of, trace_pods
+from benchmarks.headline import ROOT, STORED
+from benchmarks.tables import replace_table
+
+PAGE = ROOT / "allocenv" / "problems" / "vm" / "README.md"
+RESULTS = STORED / "admitted_gpus.json"
+
+N_CLUSTERS = 10
+N_ARRIVALS = 10  # sequences of new pods per cluster and mix
+MAX_MOVES = 50
+SECONDS = 1.0  # in counted time
+
+#: (objective, method)
+PLANS = (("gpu:1", "planner"), ("fill", "greedy"), ("fill", "annealing"), ("fill", "planner"))
+COMPARED_PLANS = ("gpu:1 planner", "fill planner")  # for the other mixes
+
+SAME_MIX = "as in the trace"
+
+#: For each mix, which pods of the trace it has, by the GPUs that they ask for, and a factor for their cores and memory.
+MIXES: dict[str, tuple[Callable[[np.ndarray], np.ndarray], float]] = {
+    SAME_MIX: (lambda gpus: gpus > 0, 1.0),
+    "only parts of a GPU": (lambda gpus: (gpus > 0) & (gpus < 1), 1.0),
+    "only one whole GPU": (lambda gpus: gpus == 1, 1.0),
+    "only several GPUs": (lambda gpus: gpus > 1, 1.0),
+    "half the cores and memory": (lambda gpus: gpus > 0, 0.5),
+    "twice the cores and memory": (lambda gpus: gpus > 0, 2.0),
+}
+
+Record = dict[str, float]  # the measures of one cluster after one plan
+Results = dict[str, dict[str, list[Record]]]  # by set and plan
+NO_PLAN = "none"
+
+
+def clusters_of(set_name: str) -> list[Cluster]:
+    if set_name == "churn":
+        return [churned_cluster(index) for index in range(N_CLUSTERS)]
+    return [cluster for _, cluster in VM().instance_set(set_name)]
+
+
+def make_moves(cluster: Cluster, objective: str, method: str) -> list[Move]:
+    """Return the moves of one solver, or for `planner` those of `allocenv plan vm`. They are checked to be legal."""
+    problem = VM.on(cluster, objective=objective, max_moves=MAX_MOVES)
+    with counted():
+        if method == "planner":
+            moves = plan_snapshot(cluster, objective, MAX_MOVES, SECONDS).moves
+        else:
+            options = SolverOptions(SECONDS, np.random.default_rng(0))
+            solution = default_portfolio(problem)[method].solver(problem, cluster, options)
+            moves = moves_of(problem, solution.actions).tolist()
+
+    assert len(moves) <= MAX_MOVES
+    assert replay_transfers(cluster, problem.rules, moves) is not None
+    return moves
+
+
+def new_pods(mix: str, total_gpus: float, rng: np.random.Generator) -> LongArray:
+    """Return pods of a mix that ask for about this many GPUs, [n, 4]."""
+    is_included, factor = MIXES[mix]
+    sizes, counts = trace_pods()
+    pods = draw_pods(sizes, counts * is_included(gpus_of(sizes)), total_gpus, rng)
+    pods[:, [CPU, MEMORY]] = factor * pods[:, [CPU, MEMORY]]
+    return pods
+
+
+def measure(cluster: Cluster, index: int, moves: list[Move]) -> Record:
+    """Return the free, stranded and fragmented GPUs after the moves, and the GPUs that each mix of new pods gets."""
+    after = cluster.after_moves(moves)
+    record = vars(measure_gpus(after)) | {"moves": len(moves)}
+    for mix in MIXES:
+        arrivals = [new_pods(mix, record["free"], np.random.default_rng([index, i])) for i in range(N_ARRIVALS)]
+        record[mix] = float(np.mean([admitted_gpus(after, pods) for pods in arrivals]))
+    return {name: round(value, 3) for name, value in record.items()}
+
+
+def run() -> Results:
+    results: Results = {}
+    for set_name in ("openb", "churn"):
+        clusters = list(enumerate(clusters_of(set_name)))
+        results[set_name] = {NO_PLAN: [measure(cluster, index, []) for index, cluster in clusters]}
+        for objective, method in PLANS:
+            records = [measure(cluster, index, make_moves(cluster, objective, method)) for index, cluster in clusters]
+            results[set_name][f"{objective} {method}"] = records
+    return results
+
+
+def tables(results: Results) -> dict[str, str]:
+    """Return the two tables by the names of their marks."""
+    return {"admitted_gpus": _plans_table(results), "admitted_gpus_mixes": _mixes_table(results)}
+
+
+def _plans_table(results: Results) -> str:
+    rows = [["clusters", "objective", "method", "moves", "stranded", "FGD's measure", "more GPUs for new pods"]]
+    for set_name, by_plan in results.items():
+        for plan, records in by_plan.items():
+            objective, _, method = plan.partition(" ")
+            names = ["no plan", ""] if plan == NO_PLAN else [f"`{objective}`", method]
+            means = [
+                f"{np.mean([record[key] for record in records]):.1f}" for key in ("moves", "stranded", "fragmented")
+            ]
+            gain = "" if plan == NO_PLAN else _gain(by_plan, plan, SAME_MIX)
+            rows.append([f"`{set_name}`", *names, *means, gain])
+    return _markdown(rows, n_text_columns=3)
+
+
+def _mixes_table(results: Results) -> str:
+    columns = [(set_name, plan) for set_name in results for plan in COMPARED_PLANS]
+    rows = [["new pods", *(f"`{set_name}`, `{plan.partition(' ')[0]}`" for set_name, plan in columns)]]
+    rows += [[mix, *(_gain(results[set_name], plan, mix) for set_name, plan in columns)] for mix in MIXES]
+    return _markdown(rows, n_text_columns=1)
+
+
+def _gain(by_plan: dict[str, list[Record]], plan: str, mix: str) -> str:
+    gains = np.array([after[mix] - before[mix] for before, after in zip(by_plan[NO_PLAN], by_plan[plan], strict=True)])
+    return f"{gains.mean():+.1f} ± {margin_of_error(gains):.1f}"
+
+
+def _markdown(rows: list[list[str]], n_text_columns: int) -> str:
+    alignment = ["---"] * n_text_columns + ["---:"] * (len(rows[0]) - n_text_columns)
+    return "".join(f"| {' | '.join(row)} |\n" for row in [rows[0], alignment, *rows[1:]])
+
+
+def read_stored() -> Results:
+    return json.loads(RESULTS.read_text())
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--rerun", action="store_true", help="compute the results again first")
+    if parser.parse_args().rerun:
+        write_atomically(RESULTS, json.dumps(run()) + "\n")
+
+    for name, table in tables(read_stored()).items():
+        replace_table(PAGE, name, table)
+        print(table)
+
+
+if __name__ == "__main__":
+    main()
