@@ -38,7 +38,7 @@ MAX_MOVES = 50
 SECONDS = 1.0  # in counted time
 
 #: (objective, method)
-PLANS = (("gpu:1", "planner"), ("fill", "greedy"), ("fill", "annealing"), ("fill", "planner"))
+PLANS = (("gpu:1", "planner"), ("fill", "greedy"), ("fill", "planner"))
 COMPARED_PLANS = ("gpu:1 planner", "fill planner")  # for the other mixes
 
 SAME_MIX = "as in the trace"

@@ -24,12 +24,14 @@ from allocenv.problems.vm.problem import VM
 SETS = ("t1", "test", "medium", "large", "odd", "pods", "pods_large", "openb")
 SOLVERS = ("greedy", "nearest_chunk", "annealing", "exact")
 SECONDS = 1.0
+CHUNK_PARAMS = {"openb": {"objective": "gpu:1"}}  # `admitted_gpus.py` measures its own objective, `fill`
 
 
 def evaluate_set(name: str, agents: list[allocenv.Agent], with_solvers: bool) -> list[Row]:
     """Return one row for each method, training run and cluster of the set."""
     instances = list(VM().instance_set(name))
-    problem = VM(**spec_of(VM).params_for(name)).for_instances([cluster for _, cluster in instances])
+    params = {**spec_of(VM).params_for(name), **CHUNK_PARAMS.get(name, {})}
+    problem = VM(**params).for_instances([cluster for _, cluster in instances])
 
     methods = {"agent": Method([episode_solver(agent) for agent in agents])}
 

@@ -10,6 +10,8 @@ import pytest
 from allocenv.cli.app import app
 from allocenv.evaluation.result_files import read_results
 from allocenv.evaluation.tables import markdown_table
+from benchmarks import admitted_gpus
+from benchmarks.gpu_trace import churned_cluster
 from benchmarks.headline import ROOT, STORED, headline
 from benchmarks.storage_tables import TABLES as STORAGE_TABLES
 from benchmarks.tables import replace_table, stored_arguments, table_names
@@ -66,6 +68,7 @@ def test_every_table_has_its_results():
         *table_names(),
         *(f"storage_{name}" for name in STORAGE_TABLES),
         *tiny_grpo.tables(read_runs(STORED_RUNS)),
+        *admitted_gpus.tables(admitted_gpus.read_stored()),
         "voting_folds",
     } == set(marked_names)
     assert "vm-instances" in marked_names
@@ -120,3 +123,16 @@ def test_the_example_of_the_front_page_beats_greedy():
 def test_the_tables_of_the_tiny_model_are_what_its_stored_runs_give():
     for name, table in tiny_grpo.tables(read_runs(STORED_RUNS)).items():
         assert table_on_page(name) == table
+
+
+def test_the_tables_of_admitted_gpus_are_what_their_stored_results_give():
+    for name, table in admitted_gpus.tables(admitted_gpus.read_stored()).items():
+        assert table_on_page(name) == table
+
+
+@pytest.mark.data
+def test_a_sample_of_the_admitted_gpus_can_be_recomputed():
+    cluster = churned_cluster(0)
+    record = admitted_gpus.measure(cluster, 0, admitted_gpus.make_moves(cluster, "fill", "greedy"))
+
+    assert record == pytest.approx(admitted_gpus.read_stored()["churn"]["fill greedy"][0])

@@ -78,7 +78,7 @@ class _Explainer:
         if effect.chunk_gains and effect.gain > 0:
             return self._describe_chunk_gains(effect)
         if effect.filled_gain > 0 and effect.gain > 0:
-            return f"makes {self._describe_filled(effect)} usable on {source}"
+            return f"makes {self._describe_filled(effect)} usable"
 
         if reason := self._explain_later_gain(position) or self._explain_later_arrival(position):
             return reason
@@ -130,7 +130,7 @@ class _Explainer:
     def _describe_filled(self, effect: MoveEffect) -> str:
         """Format what a move adds to the amount that typical pods can fill, such as `2.5 more GPUs`."""
         if has_gpus(self.cluster):
-            number = f"{effect.filled_gain / UNITS['gpu']:.3g}"
+            number = f"{round(effect.filled_gain / UNITS['gpu'], 2):g}"
             return f"{number} more {'GPU' if number == '1' else 'GPUs'}"
 
         number, unit = _number_and_unit(self.cluster.row_names[0], round(effect.filled_gain))

@@ -34,7 +34,7 @@ def test_fill_moves_the_pods_that_take_the_cores_of_idle_gpus(tmp_path):
     moves = plan.document.moves
     assert sorted(move.vm for move in moves) == ["shop/etl-1", "shop/etl-2"]
     assert sorted(move.to_pm for move in moves) == ["c1", "c2"]
-    assert [move.reason for move in moves] == [f"makes 4 more GPUs usable on {move.from_pm}" for move in moves]
+    assert [move.reason for move in moves] == ["makes 4 more GPUs usable"] * 2
     assert "8 of 8 free ones before the plan, 0 after it" in str(plan)
     assert "Try --objective fill" not in str(plan)
 

@@ -88,7 +88,11 @@ def anneal(
     layout = copy_layout(home)
     state = _initial_state(layout, max_moves, seed)
 
-    bin_of, variant_of = start or _greedy_placement(home, max_moves, rules.goal)
+    greedy_result = None
+    if start is None:
+        greedy_result = _greedy_result(home, max_moves, rules.goal)
+        start = greedy_result.bin_of, greedy_result.variant_of
+    bin_of, variant_of = start
     start_moves = required_moves(layout, bin_of, variant_of)
     if len(start_moves) > max_moves:
         raise ValueError(f"Expected a start with at most {max_moves} displaced VMs, got {len(start_moves)}.")
@@ -105,13 +109,22 @@ def anneal(
     target_layout = copy_layout(home)
     greedy_moves(target_layout, max_moves - len(best_moves), rules.goal, best_moves)
     moves, reached_layout = order_on_layout(home, target_layout.vms[:, BIN], target_layout.vms[:, VARIANT], max_moves)
-    return result_of(reached_layout, moves)
+    result = result_of(reached_layout, moves)
+
+    # In a full cluster, the moves to the best placement may block each other, so that few of them are left.
+    if greedy_result is not None and _is_worse(result, greedy_result):
+        return greedy_result
+    return result
 
 
-def _greedy_placement(home: Layout, max_moves: int, goal: float) -> tuple[LongArray, LongArray]:
+def _greedy_result(home: Layout, max_moves: int, goal: float) -> SearchResult:
     layout = copy_layout(home)
-    greedy_moves(layout, max_moves, goal)
-    return layout.vms[:, BIN], layout.vms[:, VARIANT]
+    moves = greedy_moves(layout, max_moves, goal)
+    return result_of(layout, moves)
+
+
+def _is_worse(result: SearchResult, other: SearchResult) -> bool:
+    return result.objective + result.price > other.objective + other.price + EPSILON
 
 
 def _run_cycles(
