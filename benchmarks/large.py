@@ -1,20 +1,58 @@
-"""Wall time and gap of `allocenv plan vm --seconds 5 --max-moves 500` on large clusters, reading and writing included.
+"""Time, memory and quality on large clusters. Run it on an idle machine.
 
-python -m benchmarks.large [SHARE]     (of 10,000 machines with 68,000 VMs, and of 5,000 nodes with 50,000 pods)
+    python -m benchmarks.large                (1,000 to 50,000 machines; writes the VM page's table and picture)
+    python -m benchmarks.large --kubernetes   (prints the plan for a file with 5,000 nodes and 50,000 pods)
+
+Each measurement has a process of its own, which inherits the loaded kernels.
 """
 
+import argparse
 import json
+import multiprocessing
+import os
 import random
 import resource
-import subprocess
-import sys
 import tempfile
 import time
+from collections.abc import Callable, Mapping
+from concurrent.futures import ProcessPoolExecutor
+from functools import partial
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple, TypeVar
 
+import numpy as np
+
+import allocenv
+from allocenv.agents.pretrained.solvers import pretrained_solvers
+from allocenv.core.charts import COLOURS, add_legend, panels
+from allocenv.core.clock import FOREVER
+from allocenv.core.solver import SolverOptions
+from allocenv.problems.vm.cluster import Cluster
+from allocenv.problems.vm.instances.calibrated import calibrated_cluster
+from allocenv.problems.vm.problem import VM
+from allocenv.problems.vm.readers.bytedance import write_bytedance
+from allocenv.problems.vm.solvers.divide_and_conquer import Divided
+from allocenv.utils.io import write_atomically
+from allocenv.utils.plotting import to_png
+from benchmarks.headline import ROOT, STORED
+from benchmarks.tables import page_of, replace_table
+
+T = TypeVar("T")
+
+RESULTS = STORED / "large_clusters.json"
+PICTURE = ROOT / "docs" / "pictures" / "large_clusters.png"
+SIZES = (1_000, 3_000, 10_000, 50_000)
+MAX_UNDIVIDED_SIZE = 10_000  # 50,000 machines would take a quarter of an hour
+PMS_PER_MOVE = 5
+PMS_PER_SECOND = 2_000  # the planner's time limit, which is the default of 5 s at 10,000 machines
+N_CORES = os.cpu_count() or 1
+
+UNDIVIDED = "agent, undivided"
+DIVIDED = "agent, divided once"
+PLANNER = "plan vm"
+
+# The Kubernetes cluster
 Json = dict[str, Any]
-ALLOCENV = (sys.executable, "-m", "allocenv")
 ZONE = "topology.kubernetes.io/zone"
 INSTANCE_TYPES = (("m6i.2xlarge", 8, 32), ("m6i.4xlarge", 16, 64), ("c6i.4xlarge", 16, 32), ("r6i.2xlarge", 8, 64))
 DAEMONS = ("aws-node", "kube-proxy", "node-exporter")
@@ -22,6 +60,9 @@ REPLICAS = (1, 2, 2, 3, 3, 4, 6, 10, 20, 60)
 APP_PODS_PER_NODE = 7
 DAEMON_MILLICORES = 50
 DAEMON_MIB = 64
+
+
+# A Kubernetes cluster
 
 
 def node(rng: random.Random, index: int) -> Json:
@@ -184,37 +225,176 @@ def kubernetes(n_nodes: int, seed: int = 0) -> Json:
     return {"apiVersion": "v1", "kind": "List", "items": items}
 
 
-def children_cpu_seconds() -> float:
-    usage = resource.getrusage(resource.RUSAGE_CHILDREN)
-    return usage.ru_utime + usage.ru_stime
+# Measuring
 
 
-def time_plan(snapshot: Path) -> None:
-    """Run `plan vm` in a process of its own, and print its times and its report."""
-    options = ["--seconds", "5", "--max-moves", "500", "--no-table", "--out", snapshot.with_name("plan")]
+class Measurement(NamedTuple):
+    """One run of one method."""
+
+    objective: float
+    wall_seconds: float
+    cpu_seconds: float  # of all its processes
+    megabytes: float  # the peak of the largest one
+
+
+Measurements = Mapping[str, Mapping[int, Measurement]]  # by method and number of machines
+
+
+def in_new_process(function: Callable[..., T], *arguments: Any) -> T:
+    with ProcessPoolExecutor(1, multiprocessing.get_context("fork")) as pool:
+        return pool.submit(function, *arguments).result()
+
+
+def measure(run: Callable[[], float]) -> Measurement:
+    """Measure a function that returns an objective."""
     start_time = time.perf_counter()
-    start_cpu = children_cpu_seconds()
-    process = subprocess.run([*ALLOCENV, "plan", "vm", "--input", snapshot, *options], capture_output=True, text=True)
+    start_cpu = sum(os.times()[:4])
+    objective = run()
     wall_seconds = time.perf_counter() - start_time
-    cpu_seconds = children_cpu_seconds() - start_cpu
+    cpu_seconds = sum(os.times()[:4]) - start_cpu
 
-    assert process.returncode in (0, 3), process.stderr  # 3: some pods stay pending
-    print(f"{snapshot.name}, {snapshot.stat().st_size / 1e6:.0f} MB: {wall_seconds:.1f} s, of CPU {cpu_seconds:.1f} s")
-    print(process.stdout + process.stderr, flush=True)
+    kibibytes = max(resource.getrusage(who).ru_maxrss for who in (resource.RUSAGE_SELF, resource.RUSAGE_CHILDREN))
+    return Measurement(objective, wall_seconds, cpu_seconds, kibibytes * 1024 / 1e6)
 
 
-def main(share: float) -> None:
+def cluster_of(n_pms: int) -> Cluster:
+    return calibrated_cluster(n_pms, np.random.default_rng(n_pms))
+
+
+def measure_agent(n_pms: int, is_divided: bool) -> Measurement:
+    """Measure the pretrained agent without a time limit."""
+    cluster = cluster_of(n_pms)
+    problem = VM.on(cluster, max_moves=n_pms // PMS_PER_MOVE)
+    agent = pretrained_solvers(problem)["two_stage_pruned"].solver
+    solver = Divided(agent, max_rounds=1) if is_divided else agent
+
+    options = SolverOptions(FOREVER, np.random.default_rng(0), workers=N_CORES)
+    return measure(lambda: solver(problem, cluster, options).objective)
+
+
+def write_snapshot(n_pms: int, snapshot: Path) -> None:
+    write_atomically(snapshot, write_bytedance(cluster_of(n_pms)))
+
+
+def measure_planner(n_pms: int, snapshot: Path, seconds: float) -> Measurement:
+    """Measure `plan vm` from reading the snapshot to writing the plan."""
+    options = {"max_moves": n_pms // PMS_PER_MOVE, "seconds": seconds, "out": snapshot.with_name("plan")}
+    return measure(lambda: allocenv.plan("vm", snapshot, **options).document.after)
+
+
+def measure_all(folder: Path) -> Measurements:
+    snapshot = folder / "cluster.json"
+    write_snapshot(SIZES[0], snapshot)
+    measure_planner(SIZES[0], snapshot, seconds=3.0)  # loads the modules and kernels
+
+    measurements: dict[str, dict[int, Measurement]] = {UNDIVIDED: {}, DIVIDED: {}, PLANNER: {}}
+    for n_pms in SIZES:
+        in_new_process(write_snapshot, n_pms, snapshot)
+        runs = {
+            UNDIVIDED: partial(measure_agent, n_pms, is_divided=False),
+            DIVIDED: partial(measure_agent, n_pms, is_divided=True),
+            PLANNER: partial(measure_planner, n_pms, snapshot, n_pms / PMS_PER_SECOND),
+        }
+        for method, run in runs.items():
+            if method != UNDIVIDED or n_pms <= MAX_UNDIVIDED_SIZE:
+                measurements[method][n_pms] = in_new_process(run)
+                print(f"{n_pms} machines, {method}: {measurements[method][n_pms]}", flush=True)
+    return measurements
+
+
+# Reporting
+
+
+def store(measurements: Measurements) -> None:
+    rows = [[method, n_pms, *run] for method, by_size in measurements.items() for n_pms, run in by_size.items()]
+    write_atomically(
+        RESULTS,
+        json.dumps({"cores": N_CORES, "columns": ["method", "machines", *Measurement._fields], "rows": rows}) + "\n",
+    )
+
+
+def read_stored() -> tuple[Measurements, int]:
+    """Return the stored measurements, and the number of cores that they had."""
+    stored = json.loads(RESULTS.read_text())
+
+    measurements: dict[str, dict[int, Measurement]] = {}
+    for method, n_pms, *figures in stored["rows"]:
+        measurements.setdefault(method, {})[n_pms] = Measurement(*figures)
+    return measurements, stored["cores"]
+
+
+def exponent(by_size: Mapping[int, Measurement], field: str) -> float:
+    """Return the power of the number of machines with which a figure grows from the first size to the last."""
+    first, *_, last = by_size
+    return float(np.log(getattr(by_size[last], field) / getattr(by_size[first], field)) / np.log(last / first))
+
+
+def table(measurements: Measurements, n_cores: int) -> str:
+    lines = [
+        "| machines | method | fragment rate | wall time (s) | CPU time (s) | memory (MB) |",
+        "| ---: | --- | ---: | ---: | ---: | ---: |",
+    ]
+    for n_pms in SIZES:
+        for method, by_size in measurements.items():
+            if run := by_size.get(n_pms):
+                figures = f"{run.objective:.4f} | {run.wall_seconds:.1f} | {run.cpu_seconds:.1f} | {run.megabytes:.0f}"
+                lines.append(f"| {n_pms:,} | {method} | {figures} |")
+
+    growth = "; ".join(
+        f"{method}: n^{exponent(by_size, 'wall_seconds'):.2f} (n^{exponent(by_size, 'cpu_seconds'):.2f})"
+        for method, by_size in measurements.items()
+    )
+    caption = f"`python -m benchmarks.large`; {n_cores} cores. Growth of wall time (and CPU time): {growth}."
+    return "\n".join([*lines, "", caption, ""])
+
+
+def draw(measurements: Measurements) -> None:
+    title = f"Synthetic clusters with one move for every {PMS_PER_MOVE} machines, on {N_CORES} cores"
+    figure, (time_chart, memory_chart) = panels(title, 2)
+
+    for (method, by_size), colour in zip(measurements.items(), COLOURS, strict=False):
+        _, wall_seconds, cpu_seconds, megabytes = np.transpose(list(by_size.values()))
+        time_chart.plot(list(by_size), wall_seconds, color=colour, marker="o")
+        time_chart.plot(list(by_size), cpu_seconds, color=colour, linestyle=":")
+        memory_chart.plot(list(by_size), megabytes, color=colour, marker="o", label=method)
+
+    for axes in (time_chart, memory_chart):
+        axes.set(xscale="log", xlabel="machines")
+        axes.set_xticks(SIZES, [f"{n_pms:,}" for n_pms in SIZES])
+    time_chart.set(title="wall time (solid) and CPU time (dotted)", yscale="log", ylabel="seconds")
+    time_chart.yaxis.set_major_formatter("{x:g}")
+    memory_chart.set(title="peak memory of the largest process", ylabel="MB", ylim=(0, None))
+    add_legend(memory_chart)
+    write_atomically(PICTURE, to_png(figure))
+
+
+def plan_for_kubernetes(folder: Path) -> None:
+    snapshot = folder / "pods.json"
+    write_atomically(snapshot, json.dumps(kubernetes(5_000), indent=4))  # as kubectl writes it
+
+    def plan() -> float:
+        result = allocenv.plan("vm", snapshot, max_moves=500, out=folder / "plan", table=False)
+        print(result)
+        return result.document.after
+
+    run = measure(plan)
+    print(f"{snapshot.stat().st_size / 1e6:.0f} MB: {run.wall_seconds:.1f} s, of CPU {run.cpu_seconds:.1f} s")
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--kubernetes", action="store_true", help="plan for a large Kubernetes cluster instead")
+    arguments = parser.parse_args()
+
     with tempfile.TemporaryDirectory() as folder:
-        vms = Path(folder) / "vms.json"
-        n_machines = int(10_000 * share)
-        subprocess.run([*ALLOCENV, "data", "generate", "vm", "--machines", str(n_machines), "--out", vms], check=True)
-
-        pods = Path(folder) / "pods.json"
-        pods.write_text(json.dumps(kubernetes(int(5_000 * share)), indent=4))  # as kubectl writes it
-
-        time_plan(vms)
-        time_plan(pods)
+        if arguments.kubernetes:
+            plan_for_kubernetes(Path(folder))
+        else:
+            measurements = measure_all(Path(folder))
+            store(measurements)
+            replace_table(page_of("large_clusters"), "large_clusters", table(measurements, N_CORES))
+            draw(measurements)
 
 
 if __name__ == "__main__":
-    main(float(sys.argv[1]) if len(sys.argv) > 1 else 1.0)
+    main()

@@ -10,7 +10,7 @@ import pytest
 from allocenv.cli.app import app
 from allocenv.evaluation.result_files import read_results
 from allocenv.evaluation.tables import markdown_table
-from benchmarks import admitted_gpus
+from benchmarks import admitted_gpus, large
 from benchmarks.gpu_trace import churned_cluster
 from benchmarks.headline import ROOT, STORED, headline
 from benchmarks.storage_tables import TABLES as STORAGE_TABLES
@@ -69,9 +69,14 @@ def test_every_table_has_its_results():
         *(f"storage_{name}" for name in STORAGE_TABLES),
         *tiny_grpo.tables(read_runs(STORED_RUNS)),
         *admitted_gpus.tables(admitted_gpus.read_stored()),
+        "large_clusters",
         "voting_folds",
     } == set(marked_names)
     assert "vm-instances" in marked_names
+
+
+def test_the_table_of_large_clusters_is_what_its_results_give():
+    assert table_on_page("large_clusters") == large.table(*large.read_stored())
 
 
 @pytest.mark.parametrize("name", table_names())

@@ -101,7 +101,7 @@ def divide_if_large(problem: VM, solvers: Mapping[str, SolverSpec]) -> dict[str,
     """Return the planner's portfolio, in which agents and rules work on parts if the cluster is large.
 
     They then run before the searches, agents first, and may take all the time: on such a cluster, a search is too slow
-    to make up for an unfinished episode. Greedy rules and searches still see the whole cluster.
+    to make up for an unfinished episode. The other solvers still see the whole cluster.
     """
     if count_parts(problem.dims.pms, problem.max_moves) < MIN_PARTS:
         return dict(solvers)
@@ -122,7 +122,7 @@ def divide_if_large(problem: VM, solvers: Mapping[str, SolverSpec]) -> dict[str,
 class _Job(NamedTuple):
     """The task of planning for one part."""
 
-    index: int
+    label: int  # of the part
     part: Part
     start: IntArray  # [n, 3]  its moves so far
     max_moves: int
@@ -148,7 +148,7 @@ class _Failure(NamedTuple):
         return error
 
 
-#: By the index of a part: its new moves [n, 3], or why it has none. Parts for which there was no time are missing.
+#: By the label of a part: its new moves [n, 3], or why it has none. Parts for which there was no time are missing.
 _Outcomes = dict[int, IntArray | _Failure]
 
 
@@ -211,9 +211,9 @@ class _Rounds:
         moves = self.plan.moves
         indices = indices_by_label(part_of[moves[:, 1]], self.divider.n_parts)
         return [
-            _Job(index, part, moves[indices[index]], int(budgets[index]), self.options.draw_seed())
-            for index, part in enumerate(self.divider.parts(part_of))
-            if budgets[index] > 0
+            _Job(label, part, moves[indices[label]], int(budgets[label]), self.options.draw_seed())
+            for label, part in enumerate(self.divider.parts(part_of))
+            if budgets[label] > 0
         ]
 
     # Conquering
@@ -243,7 +243,7 @@ class _Rounds:
         try:
             return worker.result()
         except ChildProcessError as error:
-            return {job.index: _Failure(str(error), "") for job in jobs}
+            return {job.label: _Failure(str(error), "") for job in jobs}
 
     def _solve_in_turn(self, jobs: Sequence[_Job]) -> _Outcomes:
         outcomes: _Outcomes = {}
@@ -252,9 +252,9 @@ class _Rounds:
             if seconds <= 0 or self.options.stop():
                 break
             try:
-                outcomes[job.index] = self._solve(job, seconds)
+                outcomes[job.label] = self._solve(job, seconds)
             except Exception as error:  # one failing part does not end the round
-                outcomes[job.index] = _Failure.of(error)
+                outcomes[job.label] = _Failure.of(error)
         return outcomes
 
     def _solve(self, job: _Job, seconds: float) -> IntArray:
@@ -275,7 +275,7 @@ class _Rounds:
 
     def _successes(self, outcomes: _Outcomes) -> IntArray:
         """Return the moves of all parts in their order, [n, 3], and report the failures."""
-        in_order = [outcomes[index] for index in sorted(outcomes)]
+        in_order = [outcomes[label] for label in sorted(outcomes)]
         plans = [outcome for outcome in in_order if not isinstance(outcome, _Failure)]
         failures = [outcome for outcome in in_order if isinstance(outcome, _Failure)]
         self.has_succeeded |= bool(plans)
