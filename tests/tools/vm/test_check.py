@@ -26,6 +26,7 @@ from allocenv.tools.vm.check import (
     check_plan,
 )
 from allocenv.tools.vm.document import Plan
+from allocenv.tools.vm.gpus import gpu_change
 from allocenv.tools.vm.transfers import drop_useless
 from allocenv.utils.errors import InputError
 from tests.reference import vm_reference as reference
@@ -37,7 +38,8 @@ def rules_for(cluster: Cluster, text: str = "cpu:16") -> Rules:
 
 
 def plan_of(cluster: Cluster, moves: list[tuple[int, int, int]], text: str = "cpu:16") -> Plan:
-    return make_plan(cluster, rules_for(cluster, text), text, moves)
+    plan = make_plan(cluster, rules_for(cluster, text), text, moves)
+    return replace(plan, gpus=gpu_change(cluster, cluster, moves, drain=()))
 
 
 PMS = [PM(name, ({"cpu": 32000},) * 2, rack="r") for name in "abc"]
