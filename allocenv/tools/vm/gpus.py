@@ -31,7 +31,7 @@ def gpu_change(
     open_machines = np.flatnonzero(snapshot.active & ~np.isin(snapshot.pm_ids, list(drain)))
 
     final = cluster.after_moves(transfers)
-    free_after = (final.capacity - final.used)[np.ix_(rows, open_machines)]
+    free_after = (final.capacity - final.used)[rows][:, open_machines]
     return GPUChange(before=measure_gpus(snapshot), after=measure_gpus(snapshot, free_after))
 
 

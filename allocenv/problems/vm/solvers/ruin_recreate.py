@@ -150,7 +150,7 @@ class _Search:
     def draw_subsidies(self, plan: _Plan) -> Array:
         """Return a subsidy for each VM, [M]: for all of them, or for those of a few machines with stranded GPUs."""
         scale = MIN_SUBSIDY * (MAX_SUBSIDY / MIN_SUBSIDY) ** self.rng.random()
-        subsidies = scale * self.rng.random(self.cluster.n_vms)
+        subsidies: Array = scale * self.rng.random(self.cluster.n_vms)
         if self.rng.random() < SUBSIDISE_ALL_PROB or not self.stranded.any():
             return subsidies
 
@@ -159,7 +159,8 @@ class _Search:
         pms = self.rng.choice(self.cluster.n_pms, n_pms, p=self.stranded / self.stranded.sum())
         is_subsidised = np.isin(self.cluster.bin_of, pms)
         weights = self.size * is_subsidised  # large VMs leave first
-        return (subsidies + scale) / 2 * weights / max(weights.max(), EPSILON)
+        weighted: Array = (subsidies + scale) / 2 * weights / max(weights.max(), EPSILON)
+        return weighted
 
 
 def _stranded_amounts(cluster: Cluster, rules: Rules) -> Array:
