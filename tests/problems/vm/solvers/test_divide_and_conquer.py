@@ -217,7 +217,7 @@ def test_the_planner_divides_a_large_cluster_and_ends_near_the_undivided_agent(m
     result = run_portfolio(problem, cluster, {"agent": agent}, seconds=5.0)
 
     assert isinstance(agent.solver, Divided)
-    assert result.solution.objective <= 1.01 * undivided.objective
+    assert result.solution.objective <= 1.01 * undivided.objective < 0.6 * result.start
 
 
 # Workers and failures
