@@ -363,7 +363,8 @@ def draw(measurements: Measurements) -> None:
         axes.set_xticks(SIZES, [f"{n_pms:,}" for n_pms in SIZES])
     time_chart.set(title="wall time (solid) and CPU time (dotted)", yscale="log", ylabel="seconds")
     time_chart.yaxis.set_major_formatter("{x:g}")
-    memory_chart.set(title="peak memory of the largest process", ylabel="MB", ylim=(0, 1.1 * memory_chart.get_ylim()[1]))
+    memory_chart.set(title="peak memory of the largest process", ylabel="MB")
+    memory_chart.set_ylim(0, 1.1 * memory_chart.get_ylim()[1])
     add_legend(memory_chart)
     write_atomically(PICTURE, to_png(figure))
 

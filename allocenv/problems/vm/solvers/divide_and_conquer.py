@@ -114,7 +114,8 @@ def divide_if_large(problem: VM, solvers: Mapping[str, SolverSpec]) -> dict[str,
         portfolio[name] = solvers[name]._replace(solver=Divided(solvers[name].solver), role="quick")
 
     # For `empty`, `balance` and `cpu:64x2`, annealing gains no more on parts. Pending VMs may need any machine.
-    if problem.minimises == "fragment rate":
+    anneals = "annealing" in solvers and solvers["annealing"].role == "anytime"
+    if anneals and problem.minimises == "fragment rate":
         portfolio["annealing_divided"] = SolverSpec(Divided(solvers["annealing"].solver, SEARCH_PART_SECONDS), "start")
     return portfolio
 
