@@ -51,6 +51,7 @@ MIN_BATCH = 250
 TARGET_N_BATCHES = 200  # used when `max_trials` is given
 TRIALS_PER_SECOND = 2e7  # an estimate, used to choose the number of cycles
 COUNTED_TRIALS_PER_SECOND = 1.1e7  # under the counted clock; as measured on clusters of 280 machines
+TRIALS_PER_TYPICAL_SIZE = 0.5  # with `fill`, each size of typical pods makes a trial this much longer
 MIN_SEARCH_FRACTION = 0.8  # the search gets at least this fraction of the time limit
 
 
@@ -87,7 +88,11 @@ def anneal(
     layout = copy_layout(home)
     state = _initial_state(layout, max_moves, seed)
 
-    bin_of, variant_of = start or _greedy_placement(home, max_moves, rules.goal)
+    greedy_result = None
+    if start is None:
+        greedy_result = _greedy_result(home, max_moves, rules.goal)
+        start = greedy_result.bin_of, greedy_result.variant_of
+    bin_of, variant_of = start
     start_moves = required_moves(layout, bin_of, variant_of)
     if len(start_moves) > max_moves:
         raise ValueError(f"Expected a start with at most {max_moves} displaced VMs, got {len(start_moves)}.")
@@ -104,13 +109,22 @@ def anneal(
     target_layout = copy_layout(home)
     greedy_moves(target_layout, max_moves - len(best_moves), rules.goal, best_moves)
     moves, reached_layout = order_on_layout(home, target_layout.vms[:, BIN], target_layout.vms[:, VARIANT], max_moves)
-    return result_of(reached_layout, moves)
+    result = result_of(reached_layout, moves)
+
+    # In a full cluster, the moves to the best placement may block each other, so that few of them are left.
+    if greedy_result is not None and _is_worse(result, greedy_result):
+        return greedy_result
+    return result
 
 
-def _greedy_placement(home: Layout, max_moves: int, goal: float) -> tuple[LongArray, LongArray]:
+def _greedy_result(home: Layout, max_moves: int, goal: float) -> SearchResult:
     layout = copy_layout(home)
-    greedy_moves(layout, max_moves, goal)
-    return layout.vms[:, BIN], layout.vms[:, VARIANT]
+    moves = greedy_moves(layout, max_moves, goal)
+    return result_of(layout, moves)
+
+
+def _is_worse(result: SearchResult, other: SearchResult) -> bool:
+    return result.objective + result.price > other.objective + other.price + EPSILON
 
 
 def _run_cycles(
@@ -125,7 +139,8 @@ def _run_cycles(
 ) -> None:
     """Anneal in cycles that each restart from the best plan, until a limit is hit or the goal is met."""
     start_time = perf_counter()
-    expected_trials = (deadline - start_time) * TRIALS_PER_SECOND if max_trials is None else max_trials
+    trial_cost = 1 + TRIALS_PER_TYPICAL_SIZE * len(layout.typical)
+    expected_trials = (deadline - start_time) * TRIALS_PER_SECOND / trial_cost if max_trials is None else max_trials
     n_cycles = _count_cycles(expected_trials, n_vms=len(state.candidates))
 
     cycle = 0
@@ -136,7 +151,7 @@ def _run_cycles(
     previous_progress = 0.0
 
     while len(state.candidates) and layout.base - layout.unit * state.value[BEST] > goal:
-        now = perf_counter(batch_size / COUNTED_TRIALS_PER_SECOND)
+        now = perf_counter(trial_cost * batch_size / COUNTED_TRIALS_PER_SECOND)
         progress = (now - start_time) / (deadline - start_time) if max_trials is None else n_trials / max_trials
         if now >= deadline or progress >= 1 or stop():
             break
