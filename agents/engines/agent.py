@@ -154,6 +154,9 @@ def validate_distribution(config: RunConfig, n_runners: int, n_learners: int) ->
             "which trains with `engine='local'`."
         )
 
+    if getattr(config.agent_params, "ppo_variants", ()):
+        raise ArgumentError("`engine='ray'`: expected no agent_params.ppo_variants, which train with `engine='local'`.")
+
     n_envs = config.train.n_envs
     if n_envs % n_runners != 0:
         raise ArgumentError(f"`env_runners`: expected a divisor of train.n_envs, {n_envs}, got {n_runners}.")

@@ -54,6 +54,8 @@ class TwoStageParams(PPOParams):
         sequence_length: how many consecutive steps stay together in PPO's minibatches. If an action changes only a few
             bins, longer sequences are much faster to learn from; see `grouping.py`.
         sampling_temperature: the softmax temperature at which the trained agent samples episodes to keep the best.
+        ppo_variants: overrides of [params], each defining a further problem for the same network. After each rollout
+            and update on the problem itself, each of them gets one too. Step counts and validation leave them out.
         imitation_variants: overrides of [params], each defining a kind of instance to imitate on. They are used in
             rotation. If there are none, imitation uses the problem itself.
 
@@ -75,6 +77,7 @@ class TwoStageParams(PPOParams):
     macro_credit: bool = True
     sequence_length: Size = 1
     sampling_temperature: Annotated[float, Meta(gt=0)] = 1.0
+    ppo_variants: tuple[dict[str, Any], ...] = ()
     imitation_rounds: Annotated[int, Meta(ge=0)] = 0
     imitation_rows: Size = 32
     imitation_epochs: Size = 1
@@ -169,15 +172,26 @@ class TwoStageAgent(OnPolicyAgent):
             expected = f"0: {self.config.problem} has no `snapshot` from which its expert could continue"
             raise self._config_error("imitation_rollin_prob", f"{expected} (see `Problem.has_snapshot`)")
 
-        problems = [self._variant(changes) for changes in params.imitation_variants] or [self.problem]
-        return Imitator(self.network, problems, params.imitation, self.config.seed)
+        problems = [self._variant(changes, "imitation_variants") for changes in params.imitation_variants]
+        return Imitator(self.network, problems or [self.problem], params.imitation, self.config.seed)
+
+    @cached_property
+    def variant_agents(self) -> tuple["TwoStageAgent", ...]:
+        """An agent for each of `ppo_variants`, with its own environments and optimiser, and this agent's network."""
+        params = self.config.agent_params
+        config = replace(self.config, agent_params=replace(params, ppo_variants=()))
+        silent_logger = Logger(folder=None, output_formats=[])
+        return tuple(
+            TwoStageAgent(config, self._variant(changes, "ppo_variants"), silent_logger, self.network)
+            for changes in params.ppo_variants
+        )
 
     def _config_error(self, key: str, expected: str) -> ConfigError:
         return ConfigError(self.config.name, f"agent_params.{key}", getattr(self.config.agent_params, key), expected)
 
-    def _variant(self, changes: dict[str, Any]) -> Problem:
+    def _variant(self, changes: dict[str, Any], setting: str) -> Problem:
         """Return a copy of the problem with changed parameters. Raises ConfigError if they are invalid."""
-        key = "agent_params.imitation_variants"
+        key = f"agent_params.{setting}"
         checked_changes = read_problem_params(changes, type(self.problem), self.config.name, key)
         try:
             variant: Problem = replace(self.problem, **checked_changes)  # type: ignore[type-var]
@@ -213,6 +227,11 @@ class TwoStageAgent(OnPolicyAgent):
 
         buffer = {"rollout_buffer_class": buffer_class, "rollout_buffer_kwargs": buffer_kwargs}
         return super().algorithm_kwargs() | buffer
+
+    def run_iteration(self) -> None:
+        super().run_iteration()
+        for agent in self.variant_agents:
+            agent.run_iteration()
 
     def collect_rollout(self) -> None:
         buffer = self.model.rollout_buffer
@@ -255,9 +274,17 @@ class TwoStageAgent(OnPolicyAgent):
 
     def state_dict(self) -> dict[str, Any]:
         imitation = {"optimizer": self.imitator.optimizer.state_dict(), "done": self.imitator.rounds_done}
-        return super().state_dict() | {"imitation": imitation}
+        variants = [agent.state_dict() for agent in self.variant_agents]
+        return super().state_dict() | {"imitation": imitation, "variants": variants}
 
     def load_state_dict(self, saved: dict[str, Any]) -> None:
         super().load_state_dict(saved)
         self.imitator.optimizer.load_state_dict(saved["imitation"]["optimizer"])
         self.imitator.rounds_done = saved["imitation"]["done"]
+        for agent, agent_state in zip(self.variant_agents, saved["variants"], strict=True):
+            agent.load_state_dict(agent_state)
+
+    def close(self) -> None:
+        super().close()
+        for agent in vars(self).get("variant_agents", ()):
+            agent.close()

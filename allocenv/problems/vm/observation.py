@@ -1,17 +1,19 @@
 """What an agent observes: features of VMs (slots), machines (bins), the whole cluster (context) and placements.
 
-Amounts are measured in chunks of the objective's first term, or as fractions of a capacity, so that trained weights
-carry over to other chunk sizes, machines and cluster sizes. Two quantities recur:
+The features are the same for every objective. They are of two sorts:
 
-- The *remainder* of a cell is its free amount modulo a chunk. No chunk can use it.
-- The *distance* of a cell is the smallest number of VMs that must leave it to complete one more chunk.
+- *Gains* say what moves would earn, now or soon: the price, bundle, offer and room made of `look_ahead.py`. A gain is
+  shown as its signed square root, which keeps the small gain per move of a long bundle visible.
+- *Amounts* describe the main resource, such as cores or GPUs, in chunks or as shares of a capacity. So trained weights
+  carry over to other chunk sizes, machines and cluster sizes. The *remainder* of a cell is its free amount modulo a
+  chunk, which no chunk can use. Of the other resources, only the scarcest is shown.
 
 **To add a feature**, append a line to its table below and assign that column in the matching `_describe_*` function.
 The sizes, spaces and reference page follow from the tables. Pretrained weights only fit the current columns.
 
-The features of VMs and machines are cached, and recomputed only for machines that have changed since the last
-observation. So they may depend only on the VM's own machine. The exception is `_describe_fits`, which runs in every
-step; its features should change rarely, because networks encode a machine again whenever one of them does. Code that
+The amounts of VMs and machines are cached, and recomputed only for machines that have changed since the last
+observation. So they may depend only on the VM's own machine. `_describe_gains` and `_describe_fits` run after every
+move; their features should change rarely, because networks encode a machine again whenever one of them does. Code that
 never observes, such as a search that replays its plan, pays nothing.
 """
 
@@ -20,41 +22,58 @@ from typing import NamedTuple
 
 import numpy as np
 
-from allocenv.core import FeatureNames, FloatArray, IntArray, Observation
+from allocenv.core import BoolArray, FeatureNames, FloatArray, IntArray, Observation, Sizes
+from allocenv.core.arrays import named_arrays
 from allocenv.core.observation import FeatureTable
 from allocenv.core.resource_state import NO_ITEM, ResourceState
 from allocenv.jit import inlined, kernel, merged
 from allocenv.problems.vm.cluster import Cluster
-from allocenv.problems.vm.model import ANY_SHAPE, NO_VARIANT, Dimensions, State, has_legal_move, is_legal, machine_value
+from allocenv.problems.vm.look_ahead import (
+    MAX_BUNDLE_SIZE,
+    TOLERANCE,
+    Outlook,
+    allocate_outlook,
+    has_migrated,
+    reset_outlook,
+    shares_cell,
+    update_outlook,
+    value_after,
+)
+from allocenv.problems.vm.model import NO_VARIANT, Dimensions, State, has_legal_move, is_legal
 from allocenv.problems.vm.objective import ON_HOST, Rules
-from allocenv.problems.vm.observer import Observer
 
-MAX_DISTANCE = 8  # stands for this distance or more, including "never"
-MAX_GAIN = 2.0  # in chunks; larger gains and losses are clipped
+MAX_GAIN = 2.0  # in units of reward; larger gains and losses are clipped, and an impossible move counts as this loss
 N_BUCKETS = 8  # in the remainder histogram
 NO_CELL = -1
-NO_BUCKET = -1
 NO_REMAINDER = -1
 
-# Written by `_describe_vm` and `_describe_vm_cells`
+# Written by `_describe_vm`
 SLOT_FEATURES = FeatureTable()
 VM_SIZE = SLOT_FEATURES.add("its demand on one cell, in chunks (up to 4), / 4")
 VM_SIZE_MODULO_CHUNK = SLOT_FEATURES.add("that demand modulo a chunk")
+VM_SHARE = SLOT_FEATURES.add("that demand as a share of its cell")
+VM_OTHER_SHARE = SLOT_FEATURES.add("the largest share that it takes of another resource")
 VM_SPANS_CELLS = SLOT_FEATURES.add("it takes two or more cells")
 VM_REMAINDER = SLOT_FEATURES.add("the remainder of its cell")
 VM_OTHER_REMAINDER = SLOT_FEATURES.add("the remainder of its second cell, or the largest of the other cells")
-VM_LEAVE_GAIN = SLOT_FEATURES.add("chunks gained on its machine if it leaves, / 2")
 VM_REMAINDER_AFTER = SLOT_FEATURES.add("the remainder of its cell once it has left")
-VM_DISTANCE = SLOT_FEATURES.add("the distance of its cell once it has left, / 8 (1: never)")
 VM_CELL_FREE = SLOT_FEATURES.add("the free share of its cell")
-VM_SECOND_FRACTION = SLOT_FEATURES.add("the share of its cell's second resource that it takes")
 VM_HAS_MIGRATED = SLOT_FEATURES.add("it has migrated in this episode")
-VM_PRICE = SLOT_FEATURES.add("the price of migrating it, in chunks, / 2")
+VM_MOVE_COST = SLOT_FEATURES.add("the reward lost by migrating it")
 IS_STOP_SLOT = SLOT_FEATURES.add("this is the stop slot")
 
-# Written by `_describe_fits`. They ignore other resources and constraints, and are 0 for VMs of whole chunks.
-VM_FITS_REMAINDER = SLOT_FEATURES.add("another cell's remainder can take its demand modulo a chunk")
-VM_FILLS_REMAINDER = SLOT_FEATURES.add("another cell's remainder is exactly that large")
+# Written by `_describe_gains`
+VM_LEAVE_GAIN = SLOT_FEATURES.add("the gain on its machine if it leaves")
+VM_PRICE = SLOT_FEATURES.add("its price: the gain of its arrival on the best other machine")
+VM_MOVE_GAIN = SLOT_FEATURES.add("the gain of its best move, which may be to other cells of its machine")
+VM_BUNDLE_GAIN = SLOT_FEATURES.add("the gain per move of its best bundle: it leaves, and then others of its machine")
+VM_BUNDLE_SIZE = SLOT_FEATURES.add(f"the number of VMs in that bundle / {MAX_BUNDLE_SIZE}")
+VM_OFFER = SLOT_FEATURES.add("its offer: the gain per move of its best bundle if arrivals cost nothing")
+VM_ROOM_GAIN = SLOT_FEATURES.add("the gain if it moves and another VM then takes its place (0: none)")
+VM_BLOCKER_GAIN = SLOT_FEATURES.add("the same if that VM only makes room for a third one")
+
+# Written by `_describe_fits`. It ignores other resources and constraints, and is 0 for VMs of whole chunks.
+VM_FILLS_REMAINDER = SLOT_FEATURES.add("another cell's remainder is exactly its demand modulo a chunk")
 
 # Written by `_describe_machine`
 BIN_FEATURES = FeatureTable()
@@ -63,9 +82,8 @@ PM_MAX_REMAINDER = BIN_FEATURES.add("the largest remainder")
 PM_MEAN_REMAINDER = BIN_FEATURES.add("the mean remainder")
 PM_FREE = BIN_FEATURES.add("its free share")
 PM_FREE_CHUNKS = BIN_FEATURES.add("its free chunks, as a share of those in its capacity")
+PM_OTHER_FREE = BIN_FEATURES.add("the smallest free share of another resource")
 PM_N_VMS = BIN_FEATURES.add("its number of VMs / 16 (up to 2)")
-PM_DISTANCE = BIN_FEATURES.add("the smallest distance of its cells, / 8 (1: never)")
-PM_SECOND_FREE = BIN_FEATURES.add("the free share of the second resource")
 PM_IS_ACTIVE = BIN_FEATURES.add("it is active")
 PM_IS_EMPTY = BIN_FEATURES.add("it is empty")
 
@@ -73,8 +91,8 @@ PM_IS_EMPTY = BIN_FEATURES.add("it is empty")
 CONTEXT_FEATURES = FeatureTable()
 STEPS_LEFT = CONTEXT_FEATURES.add("steps left / 50 (up to 2), / 2")
 STEPS_LEFT_PER_PM = CONTEXT_FEATURES.add("steps left per machine (up to 2), / 2")
-OBJECTIVE = CONTEXT_FEATURES.add("the objective")
-IMPROVEMENT = CONTEXT_FEATURES.add("its decrease since the start")
+OBJECTIVE = CONTEXT_FEATURES.add("the objective (from -1 to 1)")
+IMPROVEMENT = CONTEXT_FEATURES.add("its decrease since the start (from -1 to 1)")
 CHUNK_FRACTION = CONTEXT_FEATURES.add("a chunk as a share of a cell's mean capacity (up to 4), / 4")
 CLUSTER_FREE = CONTEXT_FEATURES.add("the free share of the cluster")
 CLUSTER_SIZE = CONTEXT_FEATURES.add("log2 of the number of machines, / 10")
@@ -83,197 +101,194 @@ HISTOGRAM = CONTEXT_FEATURES.add(
     *(f"the share of cells with a remainder in [{i}/{N_BUCKETS}, {i + 1}/{N_BUCKETS})" for i in range(N_BUCKETS))
 )
 
-# Written by `placement_features` and `_describe_target`
+# Written by `_describe_placements`
 PLACEMENT_FEATURES = FeatureTable()
-TARGET_GAIN = PLACEMENT_FEATURES.add("chunks gained on the target machine, / 2")
-TOTAL_GAIN = PLACEMENT_FEATURES.add("chunks gained in total, / 2")
+TARGET_GAIN = PLACEMENT_FEATURES.add("the gain of the arrival")
+TOTAL_GAIN = PLACEMENT_FEATURES.add("the gain of the whole move")
+TARGET_IS_SOURCE = PLACEMENT_FEATURES.add("the VM stays on its machine")
+TARGET_IS_EMPTY = PLACEMENT_FEATURES.add("the machine is empty")
+
+# Written by `_describe_rivals`
+TARGET_BUNDLE_GAIN = PLACEMENT_FEATURES.add("the best gain per move of a bundle that starts on the target cell")
+TARGET_OFFER = PLACEMENT_FEATURES.add("the best offer of a VM on the target cell")
+TARGET_RIVAL_GAIN = PLACEMENT_FEATURES.add("the best gain of a VM of another kind that arrives on the machine instead")
+
+# Written by `_describe_target`
 TARGET_REMAINDER = PLACEMENT_FEATURES.add("the remainder of the target cell before the move")
 TARGET_REMAINDER_AFTER = PLACEMENT_FEATURES.add("its remainder after the move")
 TARGET_FITS_EXACTLY = PLACEMENT_FEATURES.add("that remainder is zero")
-TARGET_IS_SOURCE = PLACEMENT_FEATURES.add("the VM stays on its machine")
 TARGET_FREE_AFTER = PLACEMENT_FEATURES.add("the free share of the target cell after the move")
 TARGET_OTHER_REMAINDER = PLACEMENT_FEATURES.add("the largest remainder of the machine's other cells")
-TARGET_DISTANCE = PLACEMENT_FEATURES.add("the distance of the target cell, / 8 (1: never)")
-TARGET_IS_EMPTY = PLACEMENT_FEATURES.add("the machine is empty")
-TARGET_SECOND_FREE_AFTER = PLACEMENT_FEATURES.add("the free share of the target cell's second resource after the move")
+TARGET_PM_FREE_AFTER = PLACEMENT_FEATURES.add("the free share of the machine after the move")
+TARGET_OTHER_FREE_AFTER = PLACEMENT_FEATURES.add("the smallest free share of another resource that the VM takes")
+
+FEATURE_NAMES = FeatureNames(
+    slots=SLOT_FEATURES.descriptions,
+    bins=BIN_FEATURES.descriptions,
+    context=CONTEXT_FEATURES.descriptions,
+    placements=PLACEMENT_FEATURES.descriptions,
+)
 
 
 class Scale(NamedTuple):
-    """The two resources that features measure: the first objective term's, and a second one that may be limiting.
-
-    On cell k they are the rows `resource + k * stride` and `second_resource + k * second_stride` of the capacity.
-    """
+    """The main resource, which amounts measure. On cell k, it is the row `resource + k * stride` of the capacity."""
 
     chunk: int  # what a chunk takes from one cell
     n_cells: int  # per machine; 1 for a host-level resource
     resource: int
     stride: int
-    second_resource: int
-    second_stride: int
-
-
-def scale_of(rules: Rules, n_resources: int) -> Scale:
-    """Return the scale of an objective. The second resource is the cell's next one, or another host-level one."""
-    resource = int(rules.term_resource[0])
-    stride = rules.n_cell_resources
-    n_cell_rows = rules.n_cells * stride
-    on_host = rules.term_nodes[0] == ON_HOST
-
-    second_resource = resource
-    second_stride = stride
-    if not on_host and stride > 1:
-        second_resource = (resource + 1) % stride
-    elif n_resources > n_cell_rows:
-        is_first_on_host = resource == n_cell_rows
-        second_resource = min(n_cell_rows + is_first_on_host, n_resources - 1)
-        second_stride = 0
-
-    return Scale(
-        chunk=int(rules.term_chunk[0]),
-        n_cells=1 if on_host else rules.n_cells,
-        resource=resource,
-        stride=stride,
-        second_resource=second_resource,
-        second_stride=second_stride,
-    )
 
 
 class FeatureCache(NamedTuple):
-    """The features of VMs and machines, and values per cell from which other features are computed."""
+    """The features of VMs and machines, and the values from which they are computed."""
 
     slots: FloatArray  # [B, M + 1, F]
     bins: FloatArray  # [B, N, G]
-    distance: IntArray  # [B, K, N]
-    bucket: IntArray  # [B, K, N]  the remainder's bucket in the histogram, or NO_BUCKET if the cell does not count
     remainder: IntArray  # [B, K, N]  or NO_REMAINDER if the cell does not count
-    n_fits: IntArray  # [B, S]  the cells whose remainder can take a VM of the shape, modulo a chunk
-    n_exact_fits: IntArray  # [B, S]  those whose remainder it fills exactly
+    n_exact_fits: IntArray  # [B, S]  the cells whose remainder a VM of the shape fills exactly, modulo a chunk
+    outlook: Outlook
 
 
-class ChunkObserver(Observer[FeatureCache]):
-    """The observation for all objectives except `pending`."""
-
-    feature_names = FeatureNames(
-        slots=SLOT_FEATURES.descriptions,
-        bins=BIN_FEATURES.descriptions,
-        context=CONTEXT_FEATURES.descriptions,
-        placements=PLACEMENT_FEATURES.descriptions,
+def scale_of(rules: Rules) -> Scale:
+    """Return the scale of the objective's first term."""
+    return Scale(
+        chunk=int(rules.term_chunk[0]),
+        n_cells=1 if rules.term_nodes[0] == ON_HOST else rules.n_cells,
+        resource=int(rules.term_resource[0]),
+        stride=max(rules.n_cell_resources, 1),
     )
 
-    def __init__(self, rules: Rules, dims: Dimensions) -> None:
-        super().__init__(rules, dims)
-        self.scale = scale_of(rules, dims.resources)
 
-    def allocate_cache(self, n_rows: int) -> FeatureCache:
-        slots = np.zeros((n_rows, self.dims.vms + 1, len(SLOT_FEATURES)), np.float32)
-        slots[:, -1, IS_STOP_SLOT] = 1.0
-
-        per_cell = (n_rows, max(self.rules.n_cells, 1), self.dims.pms)
-        return FeatureCache(
-            slots=slots,
-            bins=np.zeros((n_rows, self.dims.pms, len(BIN_FEATURES)), np.float32),
-            distance=np.zeros(per_cell, np.int32),
-            bucket=np.full(per_cell, NO_BUCKET, np.int32),
-            remainder=np.full(per_cell, NO_REMAINDER, np.int32),
-            n_fits=np.zeros((n_rows, self.dims.shapes), np.int32),
-            n_exact_fits=np.zeros((n_rows, self.dims.shapes), np.int32),
-        )
-
-    def reset_row(self, cache: FeatureCache, row: int, cluster: Cluster | None = None) -> None:
-        cache.slots[row, :-1] = 0.0  # the stop slot never changes
-        cache.bins[row] = 0.0
-
-    def observe(self, state: State, cache: FeatureCache, out: Observation, lo: int, hi: int) -> None:
-        observe(self.rules, self.scale, state, cache, out, lo, hi)
-        out.slots[lo:hi] = cache.slots[lo:hi]
-        out.bins[lo:hi] = cache.bins[lo:hi]
-
-    def placement_features(
-        self, state: State, cache: FeatureCache, slots: IntArray, out: FloatArray, lo: int, hi: int
-    ) -> None:
-        placement_features(self.rules, self.scale, state, cache, slots, out, lo, hi)
-
-    def check(self, state: State, cache: FeatureCache, row: int) -> None:
-        self.observe(state, cache, Observation.zeros(row + 1, self.sizes), row, row + 1)
-
-        state_copy, rebuilt = deepcopy((state, cache))
-        self.reset_row(rebuilt, row)
-        state_copy.changed[row] = True
-        self.observe(state_copy, rebuilt, Observation.zeros(row + 1, self.sizes), row, row + 1)
-
-        for name, actual, expected in zip(FeatureCache._fields, cache, rebuilt, strict=True):
-            if not np.array_equal(actual[row], expected[row]):
-                raise ValueError(f"Row {row}: the cached features `{name}` differ from their recomputed values.")
+def sizes_of(dims: Dimensions) -> Sizes:
+    """Return the sizes of an observation. There is one slot per VM, followed by the stop slot."""
+    return Sizes(
+        slots=dims.vms + 1,
+        bins=dims.pms,
+        variants=dims.variants,
+        slot_features=len(SLOT_FEATURES),
+        bin_features=len(BIN_FEATURES),
+        context=len(CONTEXT_FEATURES),
+        placement_features=len(PLACEMENT_FEATURES),
+    )
 
 
-@kernel
+def allocate_cache(n_rows: int, dims: Dimensions, scale: Scale) -> FeatureCache:
+    """Return a cache with room for `n_rows` episodes."""
+    slots = np.zeros((n_rows, dims.vms + 1, len(SLOT_FEATURES)), np.float32)
+    slots[:, -1, IS_STOP_SLOT] = 1.0
+
+    return FeatureCache(
+        slots=slots,
+        bins=np.zeros((n_rows, dims.pms, len(BIN_FEATURES)), np.float32),
+        remainder=np.full((n_rows, scale.n_cells, dims.pms), NO_REMAINDER, np.int32),
+        n_exact_fits=np.zeros((n_rows, dims.shapes), np.int32),
+        outlook=allocate_outlook(n_rows, dims),
+    )
+
+
+def reset_cache(cache: FeatureCache, row: int, cluster: Cluster) -> None:
+    """Prepare one row of the cache for an episode on the cluster."""
+    cache.slots[row, :-1] = 0.0  # the stop slot never changes
+    cache.bins[row] = 0.0
+    reset_outlook(cache.outlook, row, cluster)
+
+
 def observe(rules: Rules, scale: Scale, state: State, cache: FeatureCache, out: Observation, lo: int, hi: int) -> None:
-    """Update the cache, and write all of the observation except `slots` and `bins`, which the caller copies."""
-    stop_slot = state.movable.shape[1]
+    """Write the observation of the rows `lo` to `hi - 1` into `out`, which starts as `Observation.zeros`."""
+    _observe(rules, scale, state, cache, out, lo, hi)
+    out.slots[lo:hi] = cache.slots[lo:hi]
+    out.bins[lo:hi] = cache.bins[lo:hi]
 
-    for row in range(lo, hi):
-        _refresh_cache(rules, scale, state, cache, row)
-        _describe_fits(scale, state, cache, row)
-        _describe_cluster(rules, scale, state, cache.bucket, row, out.context[row])
 
-        for vm in range(state.alloc.n_items[row]):
-            out.slot_mask[row, vm] = has_legal_move(state, row, vm)
-            out.slot_bin[row, vm] = state.alloc.bin_of[row, vm]
-        out.slot_mask[row, stop_slot] = True
+def placement_features(
+    rules: Rules, scale: Scale, state: State, cache: FeatureCache, slots: IntArray, out: FloatArray, lo: int, hi: int
+) -> None:
+    """Write the features of each legal placement of the chosen slots [B] into `out`, [B, N * V, P]."""
+    if state.changed[lo:hi].any():
+        _refresh_cache(rules, scale, state, cache, lo, hi)
+    _describe_placements(rules, scale, state, cache.outlook, slots, out, lo, hi)
+
+
+def check(rules: Rules, scale: Scale, state: State, cache: FeatureCache, row: int) -> None:
+    """Raise ValueError if the row's cached features differ from those computed from scratch."""
+    _refresh_cache(rules, scale, state, cache, row, row + 1)
+
+    state_copy, rebuilt = deepcopy((state, cache))
+    state_copy.changed[row] = True
+    _refresh_cache(rules, scale, state_copy, rebuilt, row, row + 1)
+
+    for (name, actual), (_, expected) in zip(named_arrays(cache), named_arrays(rebuilt), strict=True):
+        is_scratch = name in ("outlook.partners", "outlook.saved_used")
+        if not is_scratch and not np.array_equal(actual[row], expected[row]):
+            raise ValueError(f"Row {row}: the cached `{name}` differs from its recomputed value.")
+
+
+def _refresh_cache(rules: Rules, scale: Scale, state: State, cache: FeatureCache, lo: int, hi: int) -> None:
+    """Observe for the sake of the cache. A kernel of its own would take seconds to compile."""
+    n_rows, n_vms = state.movable.shape
+    unused = Observation.zeros(n_rows, Sizes(n_vms + 1, 0, 0, 0, 0, len(CONTEXT_FEATURES)))
+    _observe(rules, scale, state, cache, unused, lo, hi)
 
 
 @kernel
-def _refresh_cache(rules: Rules, scale: Scale, state: State, cache: FeatureCache, row: int) -> None:
-    """Recompute the features of the machines that have changed, and of their VMs."""
+def _observe(rules: Rules, scale: Scale, state: State, cache: FeatureCache, out: Observation, lo: int, hi: int) -> None:
+    """Update the cache, and write all of the observation except `slots` and `bins`."""
+    for row in range(lo, hi):
+        update_outlook(rules, state, cache.outlook, row)
+        _describe_changed(scale, rules.move_price, state, cache.slots, cache.bins, cache.remainder, row)
+        _describe_gains(cache.outlook, row, cache.slots[row, : state.alloc.n_items[row]])
+        _describe_fits(
+            scale, state.alloc, state.active, cache.remainder, cache.n_exact_fits[row], row, cache.slots[row]
+        )
+        _describe_cluster(scale, rules.goal, state, cache.remainder, row, out.context[row])
+        _describe_slots(state, row, out.slot_mask[row], out.slot_bin[row])
+
+
+@inlined
+def _describe_changed(
+    scale: Scale, move_price: float, state: State, slots: FloatArray, bins: FloatArray, remainders: IntArray, row: int
+) -> None:
+    """Write the amounts of the machines that have changed and of their VMs, and mark them as unchanged."""
     alloc = state.alloc
 
     for pm in range(alloc.n_bins[row]):
         if not state.changed[row, pm]:
             continue
         state.changed[row, pm] = False
+        _describe_machine(scale, alloc, row, pm, state.active[row, pm], remainders[row, :, pm], bins[row, pm])
 
-        for cell in range(scale.n_cells):
-            cache.distance[row, cell, pm] = _distance_to_chunk(scale, state, row, pm, cell, NO_ITEM)
-        _describe_machine(scale, state, cache, row, pm, cache.bins[row, pm])
-
-        pm_value = machine_value(rules, state, row, pm, ANY_SHAPE, NO_VARIANT, NO_VARIANT)
         vm = alloc.first_held[row, pm]
         while vm != NO_ITEM:
-            _describe_vm(rules, scale, state, row, vm, pm_value, cache.slots[row, vm])
+            _describe_vm(scale, alloc, row, vm, slots[row, vm])
+            slots[row, vm, VM_HAS_MIGRATED] = has_migrated(state, row, vm)
+            slots[row, vm, VM_MOVE_COST] = _scale_gain(move_price * state.cost[row, vm])
             vm = alloc.next_held[row, vm]
+
+
+@inlined
+def _describe_slots(state: State, row: int, slot_mask: BoolArray, slot_bin: IntArray) -> None:
+    for vm in range(state.alloc.n_items[row]):
+        slot_mask[vm] = has_legal_move(state, row, vm)
+        slot_bin[vm] = state.alloc.bin_of[row, vm]
+    slot_mask[-1] = True  # the stop slot
 
 
 # VMs
 
 
-@merged
-def _describe_vm(
-    rules: Rules, scale: Scale, state: State, row: int, vm: int, pm_value: float, features: FloatArray
-) -> None:
-    """Write the features of a VM, [F]. `pm_value` is the current `machine_value` of its machine."""
-    pm = state.alloc.bin_of[row, vm]
-    shape = state.alloc.shape_of[row, vm]
-    variant = state.alloc.variant_of[row, vm]
+@inlined
+def _describe_vm(scale: Scale, alloc: ResourceState, row: int, vm: int, features: FloatArray) -> None:
+    """Write the amounts of a VM, [F]. "Its cell" is the first of those that it occupies."""
+    chunk = scale.chunk
+    pm = alloc.bin_of[row, vm]
+    demand = alloc.demand[row, alloc.shape_of[row, vm], alloc.variant_of[row, vm]]
 
     for column in range(features.size):
         features[column] = 0.0
-    _describe_vm_cells(scale, state, row, vm, features)
-
-    if state.active[row, pm]:
-        leave_gain = machine_value(rules, state, row, pm, shape, variant, NO_VARIANT) - pm_value
-        features[VM_LEAVE_GAIN] = _scale_gain(leave_gain / state.unit[row])
-    features[VM_HAS_MIGRATED] = state.home_bin[row, vm] != pm or state.home_variant[row, vm] != variant
-    features[VM_PRICE] = min(rules.move_price * state.cost[row, vm], MAX_GAIN) / MAX_GAIN
-
-
-@inlined
-def _describe_vm_cells(scale: Scale, state: State, row: int, vm: int, features: FloatArray) -> None:
-    """Write the features of a VM that depend on the cells it occupies. "Its cell" is the first of them."""
-    alloc = state.alloc
-    chunk = scale.chunk
-    pm = alloc.bin_of[row, vm]
-    shape = alloc.shape_of[row, vm]
-    variant = alloc.variant_of[row, vm]
+    for resource in range(demand.size):
+        if not _is_main(scale, resource):
+            share = demand[resource] / max(alloc.capacity[row, resource, pm], 1)
+            features[VM_OTHER_SHARE] = max(features[VM_OTHER_SHARE], share)
 
     first_cell = NO_CELL
     spans_cells = False
@@ -281,125 +296,130 @@ def _describe_vm_cells(scale: Scale, state: State, row: int, vm: int, features: 
     for cell in range(scale.n_cells):
         resource = scale.resource + cell * scale.stride
         remainder = max(_free(alloc, row, resource, pm), 0) % chunk
-        if alloc.demand[row, shape, variant, resource] > 0:
+        if demand[resource] > 0:
             if first_cell == NO_CELL:
                 first_cell = cell
             elif not spans_cells:
                 spans_cells = True
                 other_remainder = remainder
-        elif not spans_cells and alloc.capacity[row, resource, pm] > 0:
+        elif not spans_cells:
             other_remainder = max(other_remainder, remainder)
 
-    if first_cell == NO_CELL:  # it takes none of the resource, so moving it never completes a chunk
-        features[VM_DISTANCE] = 1.0
+    features[VM_OTHER_REMAINDER] = other_remainder / chunk
+    if first_cell == NO_CELL:  # it takes none of the main resource
         return
 
     resource = scale.resource + first_cell * scale.stride
-    size = alloc.demand[row, shape, variant, resource]
+    size = demand[resource]
     free = _free(alloc, row, resource, pm)
     remainder = max(free, 0) % chunk
 
     features[VM_SIZE] = min(size / chunk, 4.0) / 4.0
     features[VM_SIZE_MODULO_CHUNK] = (size % chunk) / chunk
+    features[VM_SHARE] = size / alloc.capacity[row, resource, pm]
     features[VM_SPANS_CELLS] = spans_cells
     features[VM_REMAINDER] = remainder / chunk
-    features[VM_OTHER_REMAINDER] = other_remainder / chunk
     features[VM_REMAINDER_AFTER] = ((remainder + size) % chunk) / chunk
-    features[VM_DISTANCE] = _distance_to_chunk(scale, state, row, pm, first_cell, vm) / MAX_DISTANCE
     features[VM_CELL_FREE] = free / alloc.capacity[row, resource, pm]
 
-    second = scale.second_resource + first_cell * scale.second_stride
-    features[VM_SECOND_FRACTION] = alloc.demand[row, shape, variant, second] / max(alloc.capacity[row, second, pm], 1)
+
+@inlined
+def _describe_gains(outlook: Outlook, row: int, slots: FloatArray) -> None:
+    """Write the gains of all VMs, [M, F]."""
+    for vm in range(len(slots)):
+        gain_elsewhere = outlook.leave_gain[row, vm] + outlook.price[row, vm]
+        room_made = outlook.room_made[row, vm]
+        room_for_blocker = outlook.room_for_blocker[row, vm]
+
+        slots[vm, VM_LEAVE_GAIN] = _scale_gain(outlook.leave_gain[row, vm])
+        slots[vm, VM_PRICE] = _scale_gain(outlook.price[row, vm])
+        slots[vm, VM_MOVE_GAIN] = _scale_gain(max(gain_elsewhere, outlook.switch_gain[row, vm]))
+        slots[vm, VM_BUNDLE_GAIN] = _scale_gain(outlook.bundle_gain[row, vm])
+        slots[vm, VM_BUNDLE_SIZE] = outlook.bundle_size[row, vm] / MAX_BUNDLE_SIZE
+        slots[vm, VM_OFFER] = _scale_gain(outlook.offer[row, vm])
+        slots[vm, VM_ROOM_GAIN] = _scale_gain(max(gain_elsewhere + room_made, 0.0) * (room_made > 0))
+        slots[vm, VM_BLOCKER_GAIN] = _scale_gain(max(gain_elsewhere + room_for_blocker, 0.0) * (room_for_blocker > 0))
 
 
-@merged
-def _describe_fits(scale: Scale, state: State, cache: FeatureCache, row: int) -> None:
-    """Write whether each VM would find a target on which it breaks no chunk.
-
-    An agent chooses the VM before it sees the targets. Without these features, it often picks one that fits nowhere.
-    """
-    alloc = state.alloc
-
-    for shape in range(cache.n_fits.shape[1]):
+@inlined
+def _describe_fits(
+    scale: Scale,
+    alloc: ResourceState,
+    active: BoolArray,
+    remainders: IntArray,
+    n_exact_fits: IntArray,
+    row: int,
+    slots: FloatArray,
+) -> None:
+    """Write whether each VM would fill a remainder exactly, [M, F]. An agent chooses a VM before it sees targets."""
+    for shape in range(len(n_exact_fits)):
         size = alloc.demand[row, shape, 0, scale.resource] % scale.chunk
-        n_fits = 0
-        n_exact_fits = 0
+        n_cells = 0
         if size > 0:
             for cell in range(scale.n_cells):
                 for pm in range(alloc.n_bins[row]):
-                    n_fits += cache.remainder[row, cell, pm] >= size
-                    n_exact_fits += cache.remainder[row, cell, pm] == size
-        cache.n_fits[row, shape] = n_fits
-        cache.n_exact_fits[row, shape] = n_exact_fits
+                    n_cells += remainders[row, cell, pm] == size
+        n_exact_fits[shape] = n_cells
 
     # The counts include the VM's own cell, if its machine is active.
     for vm in range(alloc.n_items[row]):
-        shape = alloc.shape_of[row, vm]
-        features = cache.slots[row, vm]
-        is_counted = state.active[row, alloc.bin_of[row, vm]]
-        fits_own_cell = is_counted & (features[VM_REMAINDER] >= features[VM_SIZE_MODULO_CHUNK])
-        fills_own_cell = is_counted & (features[VM_REMAINDER] == features[VM_SIZE_MODULO_CHUNK])
-
-        features[VM_FITS_REMAINDER] = cache.n_fits[row, shape] > fits_own_cell
-        features[VM_FILLS_REMAINDER] = cache.n_exact_fits[row, shape] > fills_own_cell
+        is_counted = active[row, alloc.bin_of[row, vm]]
+        fills_own_cell = is_counted & (slots[vm, VM_REMAINDER] == slots[vm, VM_SIZE_MODULO_CHUNK])
+        slots[vm, VM_FILLS_REMAINDER] = n_exact_fits[alloc.shape_of[row, vm]] > fills_own_cell
 
 
 # Machines
 
 
 @inlined
-def _describe_machine(scale: Scale, state: State, cache: FeatureCache, row: int, pm: int, features: FloatArray) -> None:
-    """Write the features of a machine, [G], and the remainders and histogram buckets of its cells."""
-    alloc = state.alloc
+def _describe_machine(
+    scale: Scale, alloc: ResourceState, row: int, pm: int, is_active: bool, remainders: IntArray, features: FloatArray
+) -> None:
+    """Write the features of a machine, [G], and the remainders of its cells, [K]."""
     chunk = scale.chunk
 
     n_cells = 0
     min_remainder = chunk
     max_remainder = 0
     total_remainder = 0
-    min_distance = MAX_DISTANCE
     total_capacity = total_free = 0
     capacity_chunks = free_chunks = 0
-    second_capacity = second_free = 0
 
     for cell in range(scale.n_cells):
         resource = scale.resource + cell * scale.stride
         capacity = alloc.capacity[row, resource, pm]
-        cache.bucket[row, cell, pm] = NO_BUCKET
-        cache.remainder[row, cell, pm] = NO_REMAINDER
+        remainders[cell] = NO_REMAINDER
         if capacity == 0:  # the machine lacks this cell
             continue
 
         free = capacity - alloc.used[row, resource, pm]
         remainder = max(free, 0) % chunk
-        if state.active[row, pm]:
-            cache.bucket[row, cell, pm] = remainder * N_BUCKETS // chunk
-            cache.remainder[row, cell, pm] = remainder
+        if is_active:
+            remainders[cell] = remainder
 
         n_cells += 1
         min_remainder = min(min_remainder, remainder)
         max_remainder = max(max_remainder, remainder)
         total_remainder += remainder
-        min_distance = min(min_distance, cache.distance[row, cell, pm])
 
         total_capacity += capacity
         total_free += free
         capacity_chunks += capacity // chunk
         free_chunks += free // chunk
 
-        second = scale.second_resource + cell * scale.second_stride
-        second_capacity += alloc.capacity[row, second, pm]
-        second_free += _free(alloc, row, second, pm)
+    other_free = 1.0
+    for resource in range(alloc.used.shape[1]):
+        if alloc.capacity[row, resource, pm] > 0 and not _is_main(scale, resource):
+            other_free = min(other_free, _free(alloc, row, resource, pm) / alloc.capacity[row, resource, pm])
 
     features[PM_MIN_REMAINDER] = min_remainder / chunk if n_cells > 0 else 0.0
     features[PM_MAX_REMAINDER] = max_remainder / chunk
     features[PM_MEAN_REMAINDER] = total_remainder / (chunk * max(n_cells, 1))
     features[PM_FREE] = total_free / max(total_capacity, 1)
     features[PM_FREE_CHUNKS] = free_chunks / max(capacity_chunks, 1)
+    features[PM_OTHER_FREE] = other_free
     features[PM_N_VMS] = min(alloc.n_held[row, pm] / 16.0, 2.0)
-    features[PM_DISTANCE] = min_distance / MAX_DISTANCE
-    features[PM_SECOND_FREE] = second_free / max(second_capacity, 1)
-    features[PM_IS_ACTIVE] = state.active[row, pm]
+    features[PM_IS_ACTIVE] = is_active
     features[PM_IS_EMPTY] = alloc.n_held[row, pm] == 0
 
 
@@ -408,7 +428,7 @@ def _describe_machine(scale: Scale, state: State, cache: FeatureCache, row: int,
 
 @inlined
 def _describe_cluster(
-    rules: Rules, scale: Scale, state: State, buckets: IntArray, row: int, features: FloatArray
+    scale: Scale, goal: float, state: State, remainders: IntArray, row: int, features: FloatArray
 ) -> None:
     """Write the context, [C]."""
     alloc = state.alloc
@@ -417,9 +437,9 @@ def _describe_cluster(
 
     features[STEPS_LEFT] = min(state.steps_left[row] / 50.0, 2.0) / 2.0
     features[STEPS_LEFT_PER_PM] = min(state.steps_left[row] / max(n_pms, 1), 2.0) / 2.0
-    features[OBJECTIVE] = objective
-    features[IMPROVEMENT] = state.start_objective[row] - objective
-    features[GAP_TO_GOAL] = max(objective - rules.goal, 0.0) if np.isfinite(rules.goal) else 0.0
+    features[OBJECTIVE] = min(max(objective, -1.0), 1.0)
+    features[IMPROVEMENT] = min(max(state.start_objective[row] - objective, -1.0), 1.0)
+    features[GAP_TO_GOAL] = max(objective - goal, 0.0) if np.isfinite(goal) else 0.0
     features[CLUSTER_SIZE] = np.log2(max(n_pms, 1)) / 10.0
 
     # The other features sum over the cells of the active machines.
@@ -430,12 +450,12 @@ def _describe_cluster(
     for cell in range(scale.n_cells):
         resource = scale.resource + cell * scale.stride
         for pm in range(n_pms):
-            bucket = buckets[row, cell, pm]
-            if bucket >= 0:
+            remainder = remainders[row, cell, pm]
+            if remainder != NO_REMAINDER:
                 n_cells += 1
                 total_capacity += alloc.capacity[row, resource, pm]
                 total_free += _free(alloc, row, resource, pm)
-                features[HISTOGRAM + bucket] += 1.0
+                features[HISTOGRAM + remainder * N_BUCKETS // scale.chunk] += 1.0
 
     features[CHUNK_FRACTION] = min(scale.chunk * max(n_cells, 1) / max(total_capacity, 1), 4.0) / 4.0
     features[CLUSTER_FREE] = total_free / max(total_capacity, 1)
@@ -447,10 +467,9 @@ def _describe_cluster(
 
 
 @kernel
-def placement_features(
-    rules: Rules, scale: Scale, state: State, cache: FeatureCache, slots: IntArray, out: FloatArray, lo: int, hi: int
+def _describe_placements(
+    rules: Rules, scale: Scale, state: State, outlook: Outlook, slots: IntArray, out: FloatArray, lo: int, hi: int
 ) -> None:
-    """Write the features of each legal placement of the chosen slots [B] into `out`, [B, N * V, P]."""
     alloc = state.alloc
     max_variants = alloc.demand.shape[2]
 
@@ -458,134 +477,109 @@ def placement_features(
         vm = slots[row]
         if vm < 0 or vm >= alloc.n_items[row]:
             continue
-        _refresh_cache(rules, scale, state, cache, row)
-
-        # The gain of leaving the source is the same for every target.
         shape = alloc.shape_of[row, vm]
-        source = alloc.bin_of[row, vm]
-        source_variant = alloc.variant_of[row, vm]
-        source_value = machine_value(rules, state, row, source, shape, NO_VARIANT, NO_VARIANT)
-        leave_gain = machine_value(rules, state, row, source, shape, source_variant, NO_VARIANT) - source_value
 
         for pm in range(alloc.n_bins[row]):
+            is_source = pm == alloc.bin_of[row, vm]
+            leaving = alloc.variant_of[row, vm] if is_source else NO_VARIANT
+
             for variant in range(alloc.n_variants[row, shape]):
                 if not is_legal(state, row, vm, pm, variant):
                     continue
-
-                # The gain of the whole move
-                leaving = source_variant if pm == source else NO_VARIANT
-                value_after = machine_value(rules, state, row, pm, shape, leaving, variant)
-                if pm == source:
-                    gain = value_after - source_value
-                else:
-                    value_before = machine_value(rules, state, row, pm, shape, NO_VARIANT, NO_VARIANT)
-                    gain = leave_gain + value_after - value_before
+                gain = value_after(rules, state, row, pm, shape, leaving, variant) - outlook.value[row, pm]
+                total_gain = gain if is_source else gain + outlook.leave_gain[row, vm]
 
                 features = out[row, pm * max_variants + variant]
-                features[TARGET_GAIN] = _scale_gain((gain - leave_gain) / state.unit[row])
-                features[TOTAL_GAIN] = _scale_gain(gain / state.unit[row])
-                _describe_target(scale, alloc, cache.distance, row, vm, pm, variant, features)
+                features[TARGET_GAIN] = _scale_gain(total_gain - outlook.leave_gain[row, vm])
+                features[TOTAL_GAIN] = _scale_gain(total_gain)
+                features[TARGET_IS_SOURCE] = is_source
+                features[TARGET_IS_EMPTY] = alloc.n_held[row, pm] == 0
+                _describe_rivals(rules, state, outlook, row, vm, pm, variant, features)
+                _describe_target(scale, alloc, row, vm, pm, variant, features)
+
+
+@inlined
+def _describe_rivals(
+    rules: Rules, state: State, outlook: Outlook, row: int, vm: int, pm: int, variant: int, features: FloatArray
+) -> None:
+    """Write the gains of other VMs that a placement may spoil, [P]. Those that have migrated do not count."""
+    alloc = state.alloc
+    shape = alloc.shape_of[row, vm]
+
+    bundle_gain = 0.0
+    offer = 0.0
+    other = alloc.first_held[row, pm]
+    while other != NO_ITEM:
+        if (
+            other != vm
+            and not has_migrated(state, row, other)
+            and shares_cell(rules, alloc, row, other, shape, variant)
+        ):
+            bundle_gain = max(bundle_gain, outlook.bundle_gain[row, other])
+            offer = max(offer, outlook.offer[row, other])
+        other = alloc.next_held[row, other]
+
+    rival_gain = 0.0
+    for kind in range(outlook.n_kinds[row]):
+        if kind != outlook.kind_of[row, vm]:
+            rival_gain = max(rival_gain, outlook.best_offer[row, kind] + outlook.arrival_gain[row, kind, pm])
+
+    features[TARGET_BUNDLE_GAIN] = _scale_gain(bundle_gain)
+    features[TARGET_OFFER] = _scale_gain(offer)
+    features[TARGET_RIVAL_GAIN] = _scale_gain(rival_gain)
 
 
 @inlined
 def _describe_target(
-    scale: Scale,
-    alloc: ResourceState,
-    distance: IntArray,
-    row: int,
-    vm: int,
-    pm: int,
-    variant: int,
-    features: FloatArray,
+    scale: Scale, alloc: ResourceState, row: int, vm: int, pm: int, variant: int, features: FloatArray
 ) -> None:
-    """Write the features of a placement, [P], except its gains. The target cell is the first that the VM would take."""
+    """Write the amounts of a placement, [P]. The target cell is the first that the VM would take."""
     chunk = scale.chunk
     shape = alloc.shape_of[row, vm]
-    source_variant = alloc.variant_of[row, vm]
     is_source = alloc.bin_of[row, vm] == pm
 
-    target_cell = NO_CELL
+    has_target_cell = False
     other_remainder = 0
-    for cell in range(scale.n_cells):
-        resource = scale.resource + cell * scale.stride
-        if alloc.demand[row, shape, variant, resource] > 0:
-            if target_cell == NO_CELL:
-                target_cell = cell
-        elif alloc.capacity[row, resource, pm] > 0:
-            other_remainder = max(other_remainder, max(_free(alloc, row, resource, pm), 0) % chunk)
+    total_capacity = total_free_after = 0
+    other_free_after = 1.0
 
-    features[TARGET_IS_SOURCE] = is_source
-    features[TARGET_IS_EMPTY] = alloc.n_held[row, pm] == 0
+    for resource in range(alloc.used.shape[1]):
+        capacity = alloc.capacity[row, resource, pm]
+        demand = alloc.demand[row, shape, variant, resource]
+        free = _free(alloc, row, resource, pm)
+        if is_source:  # the VM first gives back what it takes now
+            free += alloc.demand[row, shape, alloc.variant_of[row, vm], resource]
+        free_after = free - demand
+
+        if not _is_main(scale, resource):
+            if demand > 0:
+                other_free_after = min(other_free_after, free_after / capacity)
+            continue
+
+        total_capacity += capacity
+        total_free_after += free_after
+        if demand == 0:
+            other_remainder = max(other_remainder, max(free, 0) % chunk)
+        elif not has_target_cell:
+            has_target_cell = True
+            features[TARGET_REMAINDER] = (free % chunk) / chunk
+            features[TARGET_REMAINDER_AFTER] = (free_after % chunk) / chunk
+            features[TARGET_FITS_EXACTLY] = free_after % chunk == 0
+            features[TARGET_FREE_AFTER] = free_after / capacity
+
     features[TARGET_OTHER_REMAINDER] = other_remainder / chunk
-    if target_cell == NO_CELL:
-        return
-
-    resource = scale.resource + target_cell * scale.stride
-    second = scale.second_resource + target_cell * scale.second_stride
-    free = _free(alloc, row, resource, pm)
-    second_free = _free(alloc, row, second, pm)
-    if is_source:  # the VM first gives back what it takes now
-        free += alloc.demand[row, shape, source_variant, resource]
-        second_free += alloc.demand[row, shape, source_variant, second]
-    free_after = free - alloc.demand[row, shape, variant, resource]
-    second_free_after = second_free - alloc.demand[row, shape, variant, second]
-
-    features[TARGET_REMAINDER] = (free % chunk) / chunk
-    features[TARGET_REMAINDER_AFTER] = (free_after % chunk) / chunk
-    features[TARGET_FITS_EXACTLY] = free_after % chunk == 0
-    features[TARGET_FREE_AFTER] = free_after / alloc.capacity[row, resource, pm]
-    features[TARGET_DISTANCE] = distance[row, target_cell, pm] / MAX_DISTANCE
-    features[TARGET_SECOND_FREE_AFTER] = second_free_after / max(alloc.capacity[row, second, pm], 1)
+    features[TARGET_PM_FREE_AFTER] = total_free_after / max(total_capacity, 1)
+    features[TARGET_OTHER_FREE_AFTER] = other_free_after
 
 
 # Helpers
 
 
-@kernel
-def _distance_to_chunk(scale: Scale, state: State, row: int, pm: int, cell: int, departed_vm: int) -> int:
-    """Return how many movable VMs must leave the cell to complete one more chunk, up to MAX_DISTANCE.
-
-    Only a VM's size modulo a chunk helps, so VMs leave in descending order of that. `departed_vm` (or NO_ITEM) is
-    treated as having left already.
-    """
-    alloc = state.alloc
-    chunk = scale.chunk
-    resource = scale.resource + cell * scale.stride
-
-    # The free capacity beyond the last whole chunk
-    remainder = max(_free(alloc, row, resource, pm), 0) % chunk
-    if departed_vm != NO_ITEM:
-        remainder += _demand(alloc, row, departed_vm, resource) % chunk
-        if remainder >= chunk:
-            remainder -= chunk
-
-    # A kernel cannot allocate a sorted list, so each pass finds the successor of the VM that left last.
-    last_size = chunk
-    last_vm = NO_ITEM
-    for n_departures in range(1, MAX_DISTANCE):
-        next_size = 0
-        next_vm = NO_ITEM
-
-        vm = alloc.first_held[row, pm]
-        while vm != NO_ITEM:
-            if vm != departed_vm and state.movable[row, vm]:
-                size = _demand(alloc, row, vm, resource) % chunk
-                follows_last = size < last_size or (size == last_size and vm > last_vm)
-                if follows_last and (size > next_size or (size == next_size and vm < next_vm)):
-                    next_size = size
-                    next_vm = vm
-            vm = alloc.next_held[row, vm]
-
-        # Let that VM leave, and check whether the chunk is complete.
-        if next_vm == NO_ITEM:
-            break
-        remainder += next_size
-        if remainder >= chunk:
-            return n_departures
-        last_size = next_size
-        last_vm = next_vm
-
-    return MAX_DISTANCE
+@merged
+def _is_main(scale: Scale, resource: int) -> bool:
+    """Return whether a row of the capacity holds the main resource."""
+    offset = resource - scale.resource
+    return (offset >= 0) & (offset < scale.n_cells * scale.stride) & (offset % scale.stride == 0)
 
 
 @merged
@@ -594,13 +588,9 @@ def _free(alloc: ResourceState, row: int, resource: int, pm: int) -> int:
     return free
 
 
-@merged
-def _demand(alloc: ResourceState, row: int, vm: int, resource: int) -> int:
-    demand: int = alloc.demand[row, alloc.shape_of[row, vm], alloc.variant_of[row, vm], resource]
-    return demand
-
-
-@merged
-def _scale_gain(chunks: float) -> float:
-    """Map a gain in chunks to [-1, 1]."""
-    return min(max(chunks, -MAX_GAIN), MAX_GAIN) / MAX_GAIN
+@inlined
+def _scale_gain(gain: float) -> float:
+    """Return the signed square root of a gain."""
+    size = min(abs(gain), MAX_GAIN)
+    scaled: float = np.copysign(np.sqrt(size), gain) if size > TOLERANCE else 0.0
+    return scaled

@@ -20,14 +20,11 @@ from allocenv.core import (
     resource_state,
 )
 from allocenv.core.instance_sets import SAMPLED_SETS, TEST
-from allocenv.problems.vm import model, render
+from allocenv.problems.vm import model, observation, render
 from allocenv.problems.vm.cluster import MAX_COST, Cluster
 from allocenv.problems.vm.instances.sets import named_set
 from allocenv.problems.vm.instances.sources import FixedSource, Source, find_source
 from allocenv.problems.vm.objective import Objective, Rules, coefficients_of, compile_rules
-from allocenv.problems.vm.observation import ChunkObserver, FeatureCache
-from allocenv.problems.vm.observation_pending import PendingCache, PendingObserver
-from allocenv.problems.vm.observer import Observer
 from allocenv.problems.vm.pending import waiting_mask
 from allocenv.problems.vm.placement import Placement
 from allocenv.problems.vm.workload import MAX_TYPICAL_SIZES
@@ -46,10 +43,10 @@ MIN_FILL_GAIN = 0.02  # the gain that justifies a move for `fill`, in GPUs
 
 
 class Episode(NamedTuple):
-    """The state of B episodes, and what the observer keeps between their observations."""
+    """The state of B episodes, and what is kept between their observations."""
 
     model: model.State
-    obs_cache: FeatureCache | PendingCache
+    obs_cache: observation.FeatureCache
 
 
 @dataclass(frozen=True)
@@ -59,10 +56,10 @@ class VM(Problem[Episode, Cluster]):
     Action: (VM, machine * variants + variant): the VM migrates to that machine and NUMA node. The last slot with
         placement 0 stops the episode. An illegal migration does nothing, uses up a step and is penalised.
 
-    Observation: slots are VMs, bins are machines, and a cell is a NUMA node. Amounts are in chunks of the objective's
-        first term (16 cores by default) or shares of a capacity. The remainder of a cell is its free amount modulo a
-        chunk, and its distance is the smallest number of VMs that must leave it to complete one more chunk. The
-        objective `pending` has other features: see `problem.feature_names`.
+    Observation: slots are VMs, bins are machines, and a cell is a NUMA node or a GPU. Gains are in units of reward,
+        shown as signed square roots. Amounts are in chunks of the objective's first term (16 cores by default) or
+        shares of a capacity. The remainder of a cell is its free amount modulo a chunk. A bundle is a VM and up to
+        four others of its machine that leave one after another. The features are the same for every objective.
 
     Rewards: the chunks gained (1 for a chunk of the objective's most valuable term), minus `move_price` times the VM's
         cost.
@@ -151,15 +148,15 @@ class VM(Problem[Episode, Cluster]):
         )
 
     @cached_property
-    def observer(self) -> Observer[Any]:
-        """The observer that suits the objective."""
-        if self.places_vms:
-            return PendingObserver(self.rules, self.dims)
-        return ChunkObserver(self.rules, self.dims)
+    def scale(self) -> observation.Scale:
+        """The resource and the chunk in which the observation measures amounts."""
+        if self.places_vms:  # its terms count placeholders, and not a real resource
+            return replace(self, source=self.clusters, objective="empty").scale
+        return observation.scale_of(self.rules)
 
     @cached_property
     def sizes(self) -> Sizes:
-        return self.observer.sizes
+        return observation.sizes_of(self.dims)
 
     @property
     def max_steps(self) -> int:
@@ -191,11 +188,13 @@ class VM(Problem[Episode, Cluster]):
     # Dynamics
 
     def allocate_state(self, n_rows: int) -> Episode:
-        return Episode(model.allocate_state(n_rows, self.dims), self.observer.allocate_cache(n_rows))
+        return Episode(
+            model.allocate_state(n_rows, self.dims), observation.allocate_cache(n_rows, self.dims, self.scale)
+        )
 
     def reset_row(self, state: Episode, row: int, instance: Cluster) -> None:
         model.reset_row(state.model, self.rules, row, instance, self.max_moves)
-        self.observer.reset_row(state.obs_cache, row, instance)
+        observation.reset_cache(state.obs_cache, row, instance)
 
     def step(self, state: Episode, actions: IntArray, out: Outcome, lo: int, hi: int) -> None:
         model.step(self.rules, state.model, actions, out, lo, hi)
@@ -209,7 +208,7 @@ class VM(Problem[Episode, Cluster]):
     def check(self, state: Episode, row: int) -> None:
         resource_state.check(state.model.alloc, row)
         model.check(self.rules, state.model, row)
-        self.observer.check(state.model, state.obs_cache, row)
+        observation.check(self.rules, self.scale, state.model, state.obs_cache, row)
 
     # What agents see
 
@@ -219,13 +218,13 @@ class VM(Problem[Episode, Cluster]):
 
     @property
     def feature_names(self) -> FeatureNames:
-        return self.observer.feature_names
+        return observation.FEATURE_NAMES
 
     def observe(self, state: Episode, out: Observation, lo: int, hi: int) -> None:
-        self.observer.observe(state.model, state.obs_cache, out, lo, hi)
+        observation.observe(self.rules, self.scale, state.model, state.obs_cache, out, lo, hi)
 
     def placement_features(self, state: Episode, slots: IntArray, out: FloatArray, lo: int, hi: int) -> None:
-        self.observer.placement_features(state.model, state.obs_cache, slots, out, lo, hi)
+        observation.placement_features(self.rules, self.scale, state.model, state.obs_cache, slots, out, lo, hi)
 
     # Results
 

@@ -5,13 +5,13 @@ from allocenv.core.report import Baselines, Report
 from allocenv.core.spec import ProblemSpec
 from allocenv.problems.vm.instances.sets import INSTANCE_SETS, VERSION
 from allocenv.problems.vm.problem import VM
-from allocenv.problems.vm.solvers.nearest_chunk import NearestChunk
+from allocenv.problems.vm.solvers.look_ahead import LookAhead
 from allocenv.problems.vm.solvers.registry import expert, solvers_for
 
 
 def baselines(problem: VM) -> Baselines:
     """Return the main baselines. The planner combines annealing and the exact solver, so neither does better."""
-    rule = "ejection" if problem.places_vms else "nearest_chunk"
+    rule = "ejection" if problem.places_vms else "look_ahead"
     return Baselines(naive="greedy", rule=rule, search="planner", pretrained="two_stage")
 
 
@@ -23,5 +23,5 @@ SPEC = ProblemSpec(
     instance_set_params={name: instances.params for name, instances in INSTANCE_SETS.items()},
     instance_set_version=VERSION,
     report=Report(baselines=baselines),
-    observation_rules={"nearest_chunk": NearestChunk()},
+    observation_rules={"look_ahead": LookAhead()},
 )

@@ -58,6 +58,8 @@ ODD = Family(node_sizes=((48, 384), (64, 512), (96, 768)), vm_cores=(1, 3, 5, 6,
 #: Small pods with anti-affinity, on Kubernetes nodes that reserve a quarter of a core
 PODS = Family(node_sizes=((15.75, 60), (31.75, 120)), vm_cores=(0.25, 0.5, 0.75, 1, 1.5, 2, 3), n_groups=40)
 
+FAMILIES = {"odd": ODD, "pods": PODS}
+
 
 def family_cluster(family: Family, n_pms: int, rng: np.random.Generator, n_cells: int | None = None) -> Cluster:
     """Generate a cluster of the family.

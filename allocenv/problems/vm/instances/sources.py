@@ -10,7 +10,8 @@ import numpy as np
 
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.instances.calibrated import CALIBRATIONS, calibrated_cluster, churned_cluster
-from allocenv.problems.vm.instances.families import VariedSource
+from allocenv.problems.vm.instances.families import FAMILIES, VariedSource, family_cluster
+from allocenv.problems.vm.instances.gpu_clusters import GpuSource
 from allocenv.problems.vm.instances.overfull import OverfullSource
 from allocenv.problems.vm.model import Dimensions, dimensions_of
 from allocenv.problems.vm.readers.detection import detect_format
@@ -93,7 +94,8 @@ def find_source(name: str, n_pms: int, places_vms: bool = False) -> Source:
     """Return the source with this name.
 
     Args:
-        name: a key of `CALIBRATIONS`, `varied`, `t1`, a real snapshot, or the path of a snapshot or a folder of them.
+        name: a key of `CALIBRATIONS` or `FAMILIES`, `varied`, `gpus`, `gridlocked`, `t1`, a real snapshot, or the path
+            of a snapshot or a folder of them.
         n_pms: the number of machines in a synthetic cluster.
         places_vms: whether the clusters should have waiting VMs, for the `pending` objective.
 
@@ -108,6 +110,11 @@ def find_source(name: str, n_pms: int, places_vms: bool = False) -> Source:
         return GeneratedSource(generate(np.random.default_rng(0)), generate)
     if name == "varied":
         return VariedSource(n_pms)
+    if name in FAMILIES:
+        generate = partial(family_cluster, FAMILIES[name], n_pms)
+        return GeneratedSource(generate(np.random.default_rng(0)), generate)
+    if name in ("gpus", "gridlocked"):
+        return GpuSource(n_pms, gridlocked=name == "gridlocked")
     if name == "t1":
         medium = real_snapshot("medium")
         return GeneratedSource(medium, partial(_churn_for_training, medium))
@@ -116,7 +123,7 @@ def find_source(name: str, n_pms: int, places_vms: bool = False) -> Source:
     if Path(name).exists():
         return _read_source(Path(name))
 
-    names = ", ".join([*CALIBRATIONS, "varied", "t1", *REAL_SNAPSHOTS])
+    names = ", ".join([*CALIBRATIONS, "varied", *FAMILIES, "gpus", "gridlocked", "t1", *REAL_SNAPSHOTS])
     raise UserError(f"{name}: there is no such file, nor a built-in source ({names}).")
 
 

@@ -21,7 +21,7 @@ from allocenv.problems.vm.solvers.drain import drain
 from allocenv.problems.vm.solvers.ejection import eject
 from allocenv.problems.vm.solvers.exact import TOLERANCE, solve_exact
 from allocenv.problems.vm.solvers.greedy import greedy
-from allocenv.problems.vm.solvers.nearest_chunk import NearestChunk
+from allocenv.problems.vm.solvers.look_ahead import LookAhead
 from allocenv.problems.vm.solvers.ordering import order_moves
 from allocenv.problems.vm.solvers.reachable import REACHABLE_TIME_FRACTION, search_reachable
 from allocenv.problems.vm.solvers.room import make_room
@@ -177,8 +177,8 @@ SOLVERS = {
     "pop": _baseline_spec("pop", pop),
 }
 
-# On clusters of many small VMs, `nearest_chunk` is better after milliseconds than annealing after seconds.
-SINGLE_NODE_SOLVERS = SOLVERS | {"nearest_chunk": SolverSpec(NearestChunk().solve, "start")}
+# On clusters of many small VMs, `look_ahead` is better after milliseconds than annealing after seconds.
+SINGLE_NODE_SOLVERS = SOLVERS | {"look_ahead": SolverSpec(LookAhead().solve, "start")}
 
 # Emptying machines requires tight packing, which the chunk-oriented annealer is bad at.
 EMPTYING_SOLVERS = SOLVERS | {"annealing": SolverSpec(as_solver("annealing", _emptying), "anytime")}

@@ -1,0 +1,119 @@
+"""The rule `look_ahead`: move the VM that gains most within a few moves, or that makes room for one that does.
+
+`greedy` only makes moves with an immediate gain. This rule also makes moves that set up a later gain, using only the
+agent's observation, so it is the baseline for agents to beat.
+"""
+
+from dataclasses import dataclass
+
+import numpy as np
+
+from allocenv.core import FloatArray, Instance, IntArray, Problem
+from allocenv.core.batch import Batch
+from allocenv.core.clock import perf_counter
+from allocenv.core.replay import best_solution
+from allocenv.core.rollout import rollout
+from allocenv.core.solver import Solution, SolverOptions
+from allocenv.problems.vm import observation as columns
+
+PRIORITY = 100.0  # a weight that outranks all tuned ones
+
+# The cost of one step, as charged to the counted clock
+SECONDS_PER_STEP = 1e-4
+SECONDS_PER_SLOT = 1e-7
+
+
+@dataclass(frozen=True)
+class LookAhead:
+    """A policy that scores the VMs, then the targets of the best VM. It moves no VM twice.
+
+    A VM scores the gain per move of its bundle, and a target twice the gain of the move. The weights add to these. The
+    defaults are the best over all validation sets: `python -m benchmarks.tune_rules vm`.
+
+    Args:
+        move_weight: preference for VMs that gain at once.
+        room_weight: preference for VMs that make room for another one.
+        blocker_weight: preference for VMs that make room for a blocker.
+        offer_weight: preference for VMs that would gain if the rest of their bundle found room.
+        size_weight: preference for small VMs, which fit into more gaps.
+        fill_weight: preference for VMs that fill a remainder exactly.
+        remainder_weight: preference for cells that the VM fills tightly.
+        machine_weight: preference for full machines.
+        other_weight: preference for targets on which the VM uses up another resource.
+        spoil_weight: preference for cells that are not about to gain themselves.
+        rival_weight: preference for machines that no other VM needs.
+        stay_weight: preference for leaving the machine, which makes room on it.
+    """
+
+    move_weight: float = 0.3
+    room_weight: float = 0.7
+    blocker_weight: float = 0.3
+    offer_weight: float = 0.1
+    size_weight: float = 0.3
+    fill_weight: float = 0.02
+    remainder_weight: float = 0.5
+    machine_weight: float = 0.1
+    other_weight: float = 0.1
+    spoil_weight: float = 0.3
+    rival_weight: float = 0.1
+    stay_weight: float = 0.1
+
+    def __call__(self, batch: Batch) -> IntArray:
+        """Return one action per row, [B, 2]."""
+        obs = batch.observe()
+        vm_scores = self.score_slots(obs.slots)
+        vms = np.where(obs.slot_mask, vm_scores, -np.inf).argmax(axis=1).astype(np.int32)
+
+        # Few placements are legal where VMs have many variants, so only those are scored.
+        is_legal = batch.placement_mask(vms)
+        rows, _ = legal = np.nonzero(is_legal)
+        target_scores = np.full(is_legal.shape, -np.inf, np.float32)
+        target_scores[legal] = self.score_placements(obs.slots[rows, vms[rows]], batch.placement_features(vms)[legal])
+
+        return np.stack([vms, target_scores.argmax(axis=1)], axis=1, dtype=np.int32)
+
+    def score_slots(self, slots: FloatArray) -> FloatArray:
+        """Return the score of each VM, [B, S]."""
+        bundle_gain = slots[..., columns.VM_BUNDLE_GAIN]
+        room_gain = slots[..., columns.VM_ROOM_GAIN]
+        scores: FloatArray = (
+            np.maximum(
+                bundle_gain, self.room_weight * room_gain + self.blocker_weight * slots[..., columns.VM_BLOCKER_GAIN]
+            )
+            + self.move_weight * slots[..., columns.VM_MOVE_GAIN]
+            + self.offer_weight * slots[..., columns.VM_OFFER]
+            - self.size_weight * slots[..., columns.VM_SIZE]
+            + self.fill_weight * slots[..., columns.VM_FILLS_REMAINDER]
+        )
+
+        # The rule stops once only VMs are left that have migrated, or whose move loses for nothing.
+        only_loses = (bundle_gain < 0) & (room_gain == 0)
+        scores -= PRIORITY * (only_loses + slots[..., columns.VM_HAS_MIGRATED])
+        scores -= PRIORITY / 2 * slots[..., columns.IS_STOP_SLOT]
+        return scores
+
+    def score_placements(self, slot: FloatArray, placements: FloatArray) -> FloatArray:
+        """Return the score of each target of the chosen VM, [B, N * V]."""
+        scores: FloatArray = (
+            2 * placements[..., columns.TOTAL_GAIN]
+            - self.remainder_weight * placements[..., columns.TARGET_REMAINDER_AFTER]
+            - self.machine_weight * placements[..., columns.TARGET_PM_FREE_AFTER]
+            - self.other_weight * placements[..., columns.TARGET_OTHER_FREE_AFTER]
+            - self.spoil_weight * placements[..., columns.TARGET_BUNDLE_GAIN]
+            - self.rival_weight * placements[..., columns.TARGET_RIVAL_GAIN]
+            - self.stay_weight * placements[..., columns.TARGET_IS_SOURCE]
+        )
+        return scores
+
+    def solve(self, problem: Problem, instance: Instance, options: SolverOptions) -> Solution:
+        """Follow the rule for one episode or until the time is up, and drop trailing moves that do not pay off."""
+        start_time = perf_counter()
+        step_seconds = SECONDS_PER_STEP + SECONDS_PER_SLOT * problem.sizes.slots
+
+        def should_stop() -> bool:
+            return options.stop() or perf_counter(step_seconds) - start_time > options.seconds
+
+        (episode,) = rollout(problem, [instance], self, stop=should_stop)
+        returns = np.cumsum([0.0, *episode.rewards])
+        best_prefix = episode.actions[: returns.argmax()]
+        return best_solution(problem, instance, best_prefix, "look_ahead", start_time, options.start)
