@@ -56,6 +56,7 @@ class TwoStageParams(PPOParams):
         sampling_temperature: the softmax temperature at which the trained agent samples episodes to keep the best.
         ppo_variants: overrides of [params], each defining a further problem for the same network. After each rollout
             and update on the problem itself, each of them gets one too. Step counts and validation leave them out.
+        ppo_variants_start: the fraction of PPO's steps that is spent on the problem alone, before the variants join.
         imitation_variants: overrides of [params], each defining a kind of instance to imitate on. They are used in
             rotation. If there are none, imitation uses the problem itself.
 
@@ -78,6 +79,7 @@ class TwoStageParams(PPOParams):
     sequence_length: Size = 1
     sampling_temperature: Annotated[float, Meta(gt=0)] = 1.0
     ppo_variants: tuple[dict[str, Any], ...] = ()
+    ppo_variants_start: UnitInterval = 0.0
     imitation_rounds: Annotated[int, Meta(ge=0)] = 0
     imitation_rows: Size = 32
     imitation_epochs: Size = 1
@@ -230,8 +232,14 @@ class TwoStageAgent(OnPolicyAgent):
 
     def run_iteration(self) -> None:
         super().run_iteration()
+
+        progress_remaining = self.model._current_progress_remaining
+        if 1 - progress_remaining < self.config.agent_params.ppo_variants_start:
+            return
         for agent in self.variant_agents:
-            agent.run_iteration()
+            agent.collect_rollout()
+            agent.model._current_progress_remaining = progress_remaining  # for the learning rate
+            agent.model.train()
 
     def collect_rollout(self) -> None:
         buffer = self.model.rollout_buffer

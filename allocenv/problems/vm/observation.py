@@ -12,9 +12,9 @@ The features are the same for every objective. They are of two sorts:
 The sizes, spaces and reference page follow from the tables. Pretrained weights only fit the current columns.
 
 The amounts of VMs and machines are cached, and recomputed only for machines that have changed since the last
-observation. So they may depend only on the VM's own machine. `_describe_gains` and `_describe_fits` run after every
-move; their features should change rarely, because networks encode a machine again whenever one of them does. Code that
-never observes, such as a search that replays its plan, pays nothing.
+observation. So they may depend only on the VM's own machine. The other features of VMs are written in every step.
+They should change rarely, because networks encode a machine again whenever one of them does. Code that never observes,
+such as a search that replays its plan, pays almost nothing.
 """
 
 from copy import deepcopy
@@ -43,11 +43,12 @@ from allocenv.problems.vm.model import NO_VARIANT, Dimensions, State, has_legal_
 from allocenv.problems.vm.objective import ON_HOST, Rules
 
 MAX_GAIN = 2.0  # in units of reward; larger gains and losses are clipped, and an impossible move counts as this loss
+SCARCE_CHUNKS_PER_STEP = 1.25
 N_BUCKETS = 8  # in the remainder histogram
 NO_CELL = -1
 NO_REMAINDER = -1
 
-# Written by `_describe_vm`
+# Written by `_describe_vm` and `_describe_changed`
 SLOT_FEATURES = FeatureTable()
 VM_SIZE = SLOT_FEATURES.add("its demand on one cell, in chunks (up to 4), / 4")
 VM_SIZE_MODULO_CHUNK = SLOT_FEATURES.add("that demand modulo a chunk")
@@ -74,6 +75,11 @@ VM_BLOCKER_GAIN = SLOT_FEATURES.add("the same if that VM only makes room for a t
 
 # Written by `_describe_fits`. It ignores other resources and constraints, and is 0 for VMs of whole chunks.
 VM_FILLS_REMAINDER = SLOT_FEATURES.add("another cell's remainder is exactly its demand modulo a chunk")
+
+# Written by `_describe_scarcity`. If the remainders run out before the steps do, a large VM wastes the room on targets.
+VM_SCARCE_SIZE = SLOT_FEATURES.add(
+    f"its demand modulo a chunk if all remainders make under {SCARCE_CHUNKS_PER_STEP} chunks per step left, else 0"
+)
 
 # Written by `_describe_machine`
 BIN_FEATURES = FeatureTable()
@@ -190,6 +196,7 @@ def reset_cache(cache: FeatureCache, row: int, cluster: Cluster) -> None:
     """Prepare one row of the cache for an episode on the cluster."""
     cache.slots[row, :-1] = 0.0  # the stop slot never changes
     cache.bins[row] = 0.0
+    cache.remainder[row] = NO_REMAINDER
     reset_outlook(cache.outlook, row, cluster)
 
 
@@ -240,6 +247,7 @@ def _observe(rules: Rules, scale: Scale, state: State, cache: FeatureCache, out:
         _describe_fits(
             scale, state.alloc, state.active, cache.remainder, cache.n_exact_fits[row], row, cache.slots[row]
         )
+        _describe_scarcity(scale, cache.remainder[row], state.steps_left[row], cache.slots[row])
         _describe_cluster(scale, rules.goal, state, cache.remainder, row, out.context[row])
         _describe_slots(state, row, out.slot_mask[row], out.slot_bin[row])
 
@@ -366,6 +374,18 @@ def _describe_fits(
         is_counted = active[row, alloc.bin_of[row, vm]]
         fills_own_cell = is_counted & (slots[vm, VM_REMAINDER] == slots[vm, VM_SIZE_MODULO_CHUNK])
         slots[vm, VM_FILLS_REMAINDER] = n_exact_fits[alloc.shape_of[row, vm]] > fills_own_cell
+
+
+@inlined
+def _describe_scarcity(scale: Scale, remainders: IntArray, steps_left: int, slots: FloatArray) -> None:
+    """Write the sizes of all VMs once more if the remainders, [K, N], are scarce."""
+    total_remainder = 0
+    for remainder in remainders.flat:
+        total_remainder += max(remainder, 0)
+
+    is_scarce = total_remainder < SCARCE_CHUNKS_PER_STEP * scale.chunk * steps_left
+    for vm in range(len(slots)):
+        slots[vm, VM_SCARCE_SIZE] = slots[vm, VM_SIZE_MODULO_CHUNK] * is_scarce
 
 
 # Machines

@@ -15,10 +15,8 @@ from allocenv.core.resource_state import UNPLACED
 from allocenv.jit import kernel
 from allocenv.problems.vm.cluster import NO_GROUP, Cluster
 from allocenv.problems.vm.instances.calibrated import (
-    CALIBRATIONS,
     CHUNK_CORES,
     PMS_PER_RACK,
-    calibrated_cluster,
     numbered_ids,
 )
 from allocenv.problems.vm.model import Dimensions
@@ -190,10 +188,9 @@ DEPARTURE_PROBS = (0.08, 0.35)
 PINNED_PROBS = (0.0, 0.0, 0.0, 0.2)
 
 MAX_NODES = 2
-CALIBRATED_PROB = 0.45  # the probability that a varied cluster has ByteDance's sizes
 
-# The number of machines, as a fraction of `n_pms`. Most clusters with ByteDance's sizes are large, so that the moves
-# run out first. Most others are small, so that the room on the targets runs out first. Agents need to learn both cases.
+# The number of machines, as a fraction of `n_pms`. In large clusters the moves run out first, and in small ones the
+# room on the targets. Agents need to learn both cases.
 MIN_PMS_FRACTION = 0.1
 TYPICAL_PMS_FRACTION = 0.2
 
@@ -232,7 +229,7 @@ def random_family(rng: np.random.Generator) -> Family:
 
 @dataclass(frozen=True)
 class VariedSource:
-    """A source of clusters of up to `n_pms` machines, each with ByteDance's sizes or from a new random family."""
+    """A source of clusters of up to `n_pms` machines, each from a new random family."""
 
     n_pms: int
 
@@ -256,13 +253,8 @@ class VariedSource:
         )
 
     def sample_instance(self, rng: np.random.Generator) -> Cluster:
-        if rng.random() < CALIBRATED_PROB:
-            calibration = list(CALIBRATIONS.values())[rng.integers(len(CALIBRATIONS))]
-            n_pms = int(np.ceil(self.n_pms * rng.triangular(MIN_PMS_FRACTION, 1.0, 1.0)))
-            cluster = calibrated_cluster(n_pms, rng, calibration._replace(tolerance=np.inf))
-        else:
-            n_pms = int(np.ceil(self.n_pms * rng.triangular(MIN_PMS_FRACTION, TYPICAL_PMS_FRACTION, 1.0)))
-            cluster = family_cluster(random_family(rng), n_pms, rng, MAX_NODES)
+        n_pms = int(np.ceil(self.n_pms * rng.triangular(MIN_PMS_FRACTION, TYPICAL_PMS_FRACTION, 1.0)))
+        cluster = family_cluster(random_family(rng), n_pms, rng, MAX_NODES)
 
         # Keep as many machines as there is room for their VMs.
         n_vms_so_far = np.bincount(cluster.bin_of, minlength=n_pms).cumsum()
