@@ -217,14 +217,17 @@ class Cluster:
         if self.workload is not None:
             return self.workload
 
-        counts = Counter[PodSize]()
-        shapes, n_pods = np.unique(self.shape_of, return_counts=True)
-        for shape, count in zip(shapes.tolist(), n_pods.tolist(), strict=True):
-            counts[PodSize(int(self.shape_nodes[shape]), tuple(self.shape_demand[shape].tolist()))] += count
-        counts.update(self._size_of(entry.vm) for entry in self.waiting if not entry.reason)
-
+        counts = self.count_sizes()
         resources = (self.cell_resources, self.host_resources)
         return typical_sizes({size: count for size, count in counts.items() if amount_of(size, *resources) > 0})
+
+    def count_sizes(self) -> Counter[PodSize]:
+        """Return how many VMs there are of each size. Waiting VMs count, unless no room would let them run."""
+        counts = Counter(self._size_of(entry.vm) for entry in self.waiting if not entry.reason)
+        shapes, n_vms = np.unique(self.shape_of, return_counts=True)
+        for shape, count in zip(shapes.tolist(), n_vms.tolist(), strict=True):
+            counts[PodSize(int(self.shape_nodes[shape]), tuple(self.shape_demand[shape].tolist()))] += count
+        return counts
 
     def _size_of(self, vm: VM) -> PodSize:
         per_cell = [vm.per_cell.get(resource, 0) for resource in self.cell_resources]
@@ -263,11 +266,12 @@ class Cluster:
         """Return a placement [M] as VM id -> machine id."""
         return {vm_id: self.pm_ids[pm] for vm_id, pm in zip(self.vm_ids, bin_of.tolist(), strict=True)}
 
-    def subcluster(self, pms: IntArray | LongArray) -> "Cluster":
+    def subcluster(self, pms: IntArray | LongArray, vms: LongArray | None = None) -> "Cluster":
         """Return these machines and their VMs as a cluster without waiting VMs. It keeps the same typical pods."""
         new_index = np.full(self.n_pms, -1, np.int32)
         new_index[pms] = np.arange(len(pms))
-        vms = np.flatnonzero(new_index[self.bin_of] >= 0)
+        if vms is None:  # a caller with many parts finds the VMs of all in one pass
+            vms = np.flatnonzero(new_index[self.bin_of] >= 0)
         _, rack_of = np.unique(self.rack_of[pms], return_inverse=True)
 
         return replace(
