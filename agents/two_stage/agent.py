@@ -15,7 +15,7 @@ from stable_baselines3 import PPO
 from stable_baselines3.common.logger import Logger
 
 from allocenv.agents.acting import Agent
-from allocenv.agents.base import Phase
+from allocenv.agents.base import Phase, is_due
 from allocenv.agents.config import ConfigError, RunConfig
 from allocenv.agents.config.bounds import Coefficient, LearningRate, Size, Threshold, UnitInterval
 from allocenv.agents.config.problem_params import read_problem_params
@@ -54,9 +54,10 @@ class TwoStageParams(PPOParams):
         sequence_length: how many consecutive steps stay together in PPO's minibatches. If an action changes only a few
             bins, longer sequences are much faster to learn from; see `grouping.py`.
         sampling_temperature: the softmax temperature at which the trained agent samples episodes to keep the best.
-        ppo_variants: overrides of [params], each defining a further problem for the same network. After each rollout
-            and update on the problem itself, each of them gets one too. Step counts and validation leave them out.
+        ppo_variants: overrides of [params], each defining a further problem on which the same network learns by PPO,
+            one rollout at a time. Step counts, curves and validation cover only the problem itself.
         ppo_variants_start: the fraction of PPO's steps that is spent on the problem alone, before the variants join.
+        ppo_variants_every: the steps on the problem between two turns of the variants; at least one rollout.
         imitation_variants: overrides of [params], each defining a kind of instance to imitate on. They are used in
             rotation. If there are none, imitation uses the problem itself.
 
@@ -80,6 +81,7 @@ class TwoStageParams(PPOParams):
     sampling_temperature: Annotated[float, Meta(gt=0)] = 1.0
     ppo_variants: tuple[dict[str, Any], ...] = ()
     ppo_variants_start: UnitInterval = 0.0
+    ppo_variants_every: Annotated[int, Meta(ge=1)] = 1
     imitation_rounds: Annotated[int, Meta(ge=0)] = 0
     imitation_rows: Size = 32
     imitation_epochs: Size = 1
@@ -231,11 +233,15 @@ class TwoStageAgent(OnPolicyAgent):
         return super().algorithm_kwargs() | buffer
 
     def run_iteration(self) -> None:
+        previous_step = self.model.num_timesteps
         super().run_iteration()
 
+        params = self.config.agent_params
         progress_remaining = self.model._current_progress_remaining
-        if 1 - progress_remaining < self.config.agent_params.ppo_variants_start:
+        has_started = 1 - progress_remaining >= params.ppo_variants_start
+        if not has_started or not is_due(previous_step, self.model.num_timesteps, params.ppo_variants_every):
             return
+
         for agent in self.variant_agents:
             agent.collect_rollout()
             agent.model._current_progress_remaining = progress_remaining  # for the learning rate
