@@ -1,20 +1,21 @@
-"""Tune the baseline rules by grid search on the validation instances, and print the best settings.
+"""Tune the baseline rules by search on the validation instances, and print the best settings.
 
-python -m benchmarks.tune_rules vm        # nearest_chunk; needs the real data
+python -m benchmarks.tune_rules vm        # look_ahead
 python -m benchmarks.tune_rules storage   # frequency
 python -m benchmarks.tune_rules idle      # idle_migration; needs the real data
 python -m benchmarks.tune_rules task      # tuned_patience, for whole teams
 """
 
 import argparse
-from functools import cache, partial
+from functools import cache
 from itertools import product, starmap
 from statistics import fmean, geometric_mean
 
+import numpy as np
+from cmaes import CMA
+
 from allocenv.core.instance_sets import sample_set
-from allocenv.core.replay import replay
 from allocenv.core.rollout import rollout
-from allocenv.problems.registry import spec_of
 from allocenv.problems.storage.instances.sets import synthetic_traces
 from allocenv.problems.storage.problem import Storage
 from allocenv.problems.storage.simulator.idle import IdleSettings, with_room_to_read_ahead
@@ -25,9 +26,11 @@ from allocenv.problems.task.instances.sets import TUNING_SEED
 from allocenv.problems.task.problem import Task
 from allocenv.problems.task.solvers.tuned_patience import TunedPatience
 from allocenv.problems.vm.problem import VM
-from allocenv.problems.vm.solvers.nearest_chunk import NearestChunk
+from allocenv.problems.vm.solvers.look_ahead import LookAhead
 
 N_SHOWN = 5
+VM_START = (0.3, 0.7, 0.3, 0.1, 0.3, 0.02, 0.5, 0.1, 0.1, 0.3, 0.1, 0.1)  # a guess at the weights of `LookAhead`
+VM_GENERATIONS = 10
 
 
 def print_best(title, grid, objective):
@@ -38,26 +41,27 @@ def print_best(title, grid, objective):
 
 
 def tune_vm():
-    """Tune one setting for all kinds of clusters, as there is one pretrained agent for them."""
-    varied = VM(source="varied", n_pms=150, max_moves=20)
-    validation_sets = {"varied": (varied, varied.validation_instances(64))}  # as in configs/vm/varied.toml
-    for name in ("t1_validation", "odd_validation", "pods_validation"):
-        clusters = [cluster for _, cluster in VM().instance_set(name)]
-        validation_sets[name] = (VM(**spec_of(VM).params_for(name)).for_instances(clusters), clusters)
+    """Tune one setting for all kinds of clusters by CMA-ES. As for the pretrained agent, they are all synthetic."""
+    problems = {
+        VM(source="calibrated", n_pms=80, max_moves=16): 16,  # the number of clusters
+        VM(source="odd", n_pms=40, max_moves=20): 12,
+        VM(source="pods", n_pms=40, max_moves=20, objective="cpu:4"): 8,
+        VM(source="gridlocked", n_pms=60, max_moves=16, objective="gpu:1"): 24,
+    }
+    clusters = {problem: problem.validation_instances(n_clusters) for problem, n_clusters in problems.items()}
 
-    @cache
-    def fragment_rate(name, rule):
-        problem, clusters = validation_sets[name]
-        plans = [episode.actions for episode in rollout(problem, clusters, rule)]
-        return fmean(replay(problem, cluster, plan).costs.min() for cluster, plan in zip(clusters, plans, strict=True))
+    def fragment_rates(weights):
+        episodes = [rollout(problem, clusters[problem], LookAhead(*weights)) for problem in problems]
+        return [fmean(episode.cost for episode in of_one_set) for of_one_set in episodes]
 
-    grid = product((0.1, 0.3, 1.0), (0.0, 0.1, 1.0), (0.0, 0.05, 0.2), (0.0, 0.3), (1.0,))
-    rules = list(starmap(NearestChunk, grid))
-    for name in validation_sets:
-        print_best(f"fragment rate on {name}", rules, partial(fragment_rate, name))
-    print_best(
-        "geometric mean", rules, lambda rule: geometric_mean(fragment_rate(name, rule) for name in validation_sets)
-    )
+    search = CMA(np.array(VM_START), sigma=0.1, seed=0)
+    print(f"fragment rates at the start: {np.round(fragment_rates(VM_START), 4)}")
+    for _ in range(VM_GENERATIONS):
+        candidates = [search.ask() for _ in range(search.population_size)]
+        search.tell([(weights, fmean(fragment_rates(weights))) for weights in candidates])
+
+    best = search.mean.round(2).tolist()
+    print(f"at the end: {np.round(fragment_rates(best), 4)}\n  {LookAhead(*best)}")
 
 
 def tune_storage():

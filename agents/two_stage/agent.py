@@ -54,8 +54,9 @@ class TwoStageParams(PPOParams):
         sequence_length: how many consecutive steps stay together in PPO's minibatches. If an action changes only a few
             bins, longer sequences are much faster to learn from; see `grouping.py`.
         sampling_temperature: the softmax temperature at which the trained agent samples episodes to keep the best.
-        ppo_variants: overrides of [params], each defining a further problem on which the same network learns by PPO,
-            one rollout at a time. Step counts, curves and validation cover only the problem itself.
+        ppo_variants: changes to this config, such as `{ params.n_pms = 9, agent_params.gamma = 0.8 }`. The same network
+            also learns by PPO with each of them, one rollout at a time. Step counts, curves and validation cover only
+            the config itself, whose learning rate decay they follow.
         ppo_variants_start: the fraction of PPO's steps that is spent on the problem alone, before the variants join.
         ppo_variants_every: the steps on the problem between two turns of the variants; at least one rollout.
         imitation_variants: overrides of [params], each defining a kind of instance to imitate on. They are used in
@@ -176,26 +177,34 @@ class TwoStageAgent(OnPolicyAgent):
             expected = f"0: {self.config.problem} has no `snapshot` from which its expert could continue"
             raise self._config_error("imitation_rollin_prob", f"{expected} (see `Problem.has_snapshot`)")
 
-        problems = [self._variant(changes, "imitation_variants") for changes in params.imitation_variants]
-        return Imitator(self.network, problems or [self.problem], params.imitation, self.config.seed)
+        problems = [self._variant(changes) for changes in params.imitation_variants] or [self.problem]
+        return Imitator(self.network, problems, params.imitation, self.config.seed)
 
     @cached_property
     def variant_agents(self) -> tuple["TwoStageAgent", ...]:
         """An agent for each of `ppo_variants`, with its own environments and optimiser, and this agent's network."""
-        params = self.config.agent_params
-        config = replace(self.config, agent_params=replace(params, ppo_variants=()))
-        silent_logger = Logger(folder=None, output_formats=[])
-        return tuple(
-            TwoStageAgent(config, self._variant(changes, "ppo_variants"), silent_logger, self.network)
-            for changes in params.ppo_variants
-        )
+        tables = self.config.to_dict()
+        tables["agent_params"]["ppo_variants"] = ()
+
+        agents = []
+        for changes in self.config.agent_params.ppo_variants:
+            try:
+                config = RunConfig.load(tables, changes)
+                problem = config.make_problem()
+            except UserError as error:
+                raise self._config_error("ppo_variants", f"changes to this config ({error})") from error
+
+            if config.agent != self.config.agent or Widths.of(problem.sizes) != self.network.widths:
+                raise self._config_error("ppo_variants", "this agent, and as many features as with [params]")
+            agents.append(TwoStageAgent(config, problem, Logger(folder=None, output_formats=[]), self.network))
+        return tuple(agents)
 
     def _config_error(self, key: str, expected: str) -> ConfigError:
         return ConfigError(self.config.name, f"agent_params.{key}", getattr(self.config.agent_params, key), expected)
 
-    def _variant(self, changes: dict[str, Any], setting: str) -> Problem:
+    def _variant(self, changes: dict[str, Any]) -> Problem:
         """Return a copy of the problem with changed parameters. Raises ConfigError if they are invalid."""
-        key = f"agent_params.{setting}"
+        key = "agent_params.imitation_variants"
         checked_changes = read_problem_params(changes, type(self.problem), self.config.name, key)
         try:
             variant: Problem = replace(self.problem, **checked_changes)  # type: ignore[type-var]

@@ -12,8 +12,8 @@ results to agents. All gains are in units of reward, such as chunks.
   gain now. In a full cluster, nearly all progress begins with such a move.
 - A *blocker* is a VM that would make room, but first needs room itself.
 
-These are estimates. They respect capacities and permitted machines, but not anti-affinity, and the VMs of a bundle may
-count on the same target. Only the first MAX_KINDS kinds of VMs have a price.
+These are estimates. They respect capacities and permitted machines, but anti-affinity only on a VM's best target, and
+the VMs of a bundle may count on the same target. Only the first MAX_KINDS kinds of VMs have a price.
 
 Axes: B rows, M VMs, N machines, R resources and K kinds. VMs of one *kind* have the same shape and permitted machines.
 """
@@ -26,6 +26,7 @@ from allocenv.core import Array, BoolArray, IntArray
 from allocenv.core.resource_state import NO_ITEM, ResourceState, fits, has_room
 from allocenv.jit import inlined, kernel
 from allocenv.problems.vm.cluster import Cluster
+from allocenv.problems.vm.constraints import Constraints, permits
 from allocenv.problems.vm.model import ANY_SHAPE, NO_VARIANT, Dimensions, State, machine_value
 from allocenv.problems.vm.objective import Rules
 from allocenv.problems.vm.pending import waiting_mask
@@ -132,7 +133,7 @@ def update_outlook(rules: Rules, state: State, outlook: Outlook, row: int) -> No
     for pm in range(alloc.n_bins[row]):
         if state.changed[row, pm]:
             _examine_machine(rules, state, outlook, row, pm)
-    _update_prices(alloc, outlook, row)
+    _update_prices(alloc, state.constraints, outlook, row)
 
     for pm in range(alloc.n_bins[row]):
         if state.changed[row, pm] or outlook.is_repriced[row, pm]:
@@ -232,7 +233,7 @@ def _best_switch(rules: Rules, state: State, row: int, vm: int) -> float:
 
 
 @inlined
-def _update_prices(alloc: ResourceState, outlook: Outlook, row: int) -> None:
+def _update_prices(alloc: ResourceState, constraints: Constraints, outlook: Outlook, row: int) -> None:
     """Update the price of every VM, and mark the machines on which one has changed."""
     _clear_leaders(outlook, row)
     for kind in range(outlook.n_kinds[row]):
@@ -242,7 +243,12 @@ def _update_prices(alloc: ResourceState, outlook: Outlook, row: int) -> None:
     for vm in range(alloc.n_items[row]):
         pm = alloc.bin_of[row, vm]
         kind = outlook.kind_of[row, vm]
-        price = IMPOSSIBLE if kind == NO_KIND else _best_elsewhere(outlook, row, kind, pm)
+        price = IMPOSSIBLE
+        if kind != NO_KIND and outlook.leading_pm[row, kind] != NO_PM:
+            best_pm = outlook.leading_pm[row, kind]
+            is_permitted = permits(constraints, row, vm, pm, best_pm)
+            price = _best_elsewhere(outlook, row, kind, pm if is_permitted else best_pm)
+
         if price != outlook.price[row, vm]:
             outlook.price[row, vm] = price
             outlook.is_repriced[row, pm] = True

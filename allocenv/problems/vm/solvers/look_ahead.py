@@ -8,15 +8,20 @@ from dataclasses import dataclass
 
 import numpy as np
 
-from allocenv.core import FloatArray, Instance, IntArray, Problem
+from allocenv.core import Array, FloatArray, Instance, IntArray, Problem
 from allocenv.core.batch import Batch
 from allocenv.core.clock import perf_counter
 from allocenv.core.replay import best_solution
 from allocenv.core.rollout import rollout
 from allocenv.core.solver import Solution, SolverOptions
 from allocenv.problems.vm import observation as columns
+from allocenv.problems.vm.cluster import Cluster
+from allocenv.problems.vm.problem import VM
+from allocenv.problems.vm.solvers.actions import actions_of, moves_of
 
 PRIORITY = 100.0  # a weight that outranks all tuned ones
+
+MAX_BONUS = 0.5  # for `Completion`
 
 # The cost of one step, as charged to the counted clock
 SECONDS_PER_STEP = 1e-4
@@ -58,10 +63,10 @@ class LookAhead:
     rival_weight: float = 0.1
     stay_weight: float = 0.1
 
-    def __call__(self, batch: Batch) -> IntArray:
-        """Return one action per row, [B, 2]."""
+    def __call__(self, batch: Batch, bonus: Array | float = 0.0) -> IntArray:
+        """Return one action per row, [B, 2]. A `bonus` for each slot, [S], is added to its score."""
         obs = batch.observe()
-        vm_scores = self.score_slots(obs.slots)
+        vm_scores = self.score_slots(obs.slots) + bonus
         vms = np.where(obs.slot_mask, vm_scores, -np.inf).argmax(axis=1).astype(np.int32)
 
         # Few placements are legal where VMs have many variants, so only those are scored.
@@ -108,7 +113,7 @@ class LookAhead:
     def solve(self, problem: Problem, instance: Instance, options: SolverOptions) -> Solution:
         """Follow the rule for one episode or until the time is up, and drop trailing moves that do not pay off."""
         start_time = perf_counter()
-        step_seconds = SECONDS_PER_STEP + SECONDS_PER_SLOT * problem.sizes.slots
+        step_seconds = _step_seconds(problem)
 
         def should_stop() -> bool:
             return options.stop() or perf_counter(step_seconds) - start_time > options.seconds
@@ -117,3 +122,38 @@ class LookAhead:
         returns = np.cumsum([0.0, *episode.rewards])
         best_prefix = episode.actions[: returns.argmax()]
         return best_solution(problem, instance, best_prefix, "look_ahead", start_time, options.start)
+
+
+class Completion:
+    """Spends the rest of a plan's budget by the rule, with a random bonus for each VM so that the results differ."""
+
+    def __init__(self, problem: VM, cluster: Cluster, rng: np.random.Generator) -> None:
+        self.problem = problem
+        self.rng = rng
+
+        # After the first observation, looking ahead only has to examine the machines that a plan changes.
+        self.batch = Batch(problem, 1)
+        self.batch.load([cluster])
+        self.batch.observe()
+        self.start = self.batch.state_dict()
+
+    def __call__(self, moves: Array) -> IntArray:
+        """Return the moves [m, 3] that follow these legal ones, [n, 3]."""
+        problem = self.problem
+        self.batch.load_state_dict(self.start)
+        for action in actions_of(problem, moves):
+            self.batch.step(action[None])
+
+        rule = LookAhead()
+        bonus = MAX_BONUS * self.rng.random() * self.rng.random(problem.sizes.slots)
+        actions = []
+        for _ in range(problem.max_moves - len(moves)):
+            perf_counter(_step_seconds(problem))
+            actions.append(rule(self.batch, bonus))
+            if self.batch.step(actions[-1]).terminated[0]:
+                break
+        return moves_of(problem, np.array(actions, np.int32).reshape(-1, 2))
+
+
+def _step_seconds(problem: Problem) -> float:
+    return SECONDS_PER_STEP + SECONDS_PER_SLOT * problem.sizes.slots

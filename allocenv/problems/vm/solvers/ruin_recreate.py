@@ -60,17 +60,19 @@ def ruin_and_recreate(
     rng: np.random.Generator,
     start: IntArray | None = None,
     stop: Callable[[], bool] = never,
+    complete: Callable[[Array], IntArray] | None = None,
 ) -> IntArray:
     """Return the best legal moves (VM, machine, variant) that the search finds, [n, 3].
 
     Args:
         cluster: the initial cluster.
-        rules: an objective that includes `fill`.
+        rules: the objective.
         max_moves: the maximum number of moves.
         seconds: the time limit.
         rng: the source of all random choices.
         start: at most `max_moves` legal moves to start from. The result is at least as good.
         stop: ends the search early once it returns True.
+        complete: returns the moves that follow a ruined plan's, in place of greedy search with subsidies.
     """
     deadline = perf_counter() + seconds
     search = _Search(cluster, rules, max_moves, deadline, rng)
@@ -84,7 +86,10 @@ def ruin_and_recreate(
 
     while perf_counter(round_seconds) < deadline and cluster.can_move.any() and not stop():
         ruined = search.ruin(plan)
-        candidate = search.recreate(ruined, search.draw_subsidies(ruined))
+        if complete is None:
+            candidate = search.recreate(ruined, search.draw_subsidies(ruined))
+        else:
+            candidate = search.extend(ruined, complete(ruined.moves))
         plan = max(candidate, plan, key=attrgetter("score"))
     return plan.moves.astype(np.int32)
 
@@ -135,6 +140,10 @@ class _Search:
         """Spend the rest of the budget greedily, with a subsidy [M] in place of the price for the VMs that have one."""
         layout = copy_layout(self.home)._replace(price=np.where(subsidies > 0, -subsidies, self.home.price))
         new_moves = greedy_moves(layout, self.max_moves - len(plan.moves), self.goal, plan.moves)
+        return self.extend(plan, new_moves)
+
+    def extend(self, plan: _Plan, new_moves: IntArray) -> _Plan:
+        """Return the plan followed by the moves, without those that have led to no gain."""
         return self._prune(self.evaluate(np.vstack([plan.moves, new_moves])))
 
     def _prune(self, plan: _Plan) -> _Plan:
