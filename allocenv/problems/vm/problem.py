@@ -69,11 +69,12 @@ class VM(Problem[Episode, Cluster]):
     End: terminated by the stop action, once the objective reaches `goal`, or after `max_moves` steps.
 
     Args:
-        source: `calibrated`, `roomy` or `crowded` (synthetic clusters with ByteDance's sizes), `varied` (synthetic
-            clusters with new sizes and constraints every time), `t1` (churned real clusters), `medium` or `large` (real
+        source: `calibrated`, `roomy` or `crowded` (synthetic clusters with ByteDance's sizes), `odd` or `pods`
+            (like these sets), `varied` (new sizes and constraints every time), `gpus` or `gridlocked` (synthetic GPU
+            clusters, for the objectives `gpu:1` and `fill`), `t1` (churned real clusters), `medium` or `large` (real
             snapshots), a snapshot file or a folder of them, or a `Source`. For the objective `pending`: `calibrated`
             (synthetic clusters with pending pods), a single snapshot, or a `Source`.
-        n_pms: the number of machines of a synthetic cluster; for `varied`, the largest number.
+        n_pms: the number of machines of a synthetic cluster; the largest number where it varies.
         objective: what to minimise, such as `cpu:16` or, for GPUs, `fill`; see `objective.py`.
         max_moves: the maximum number of migrations per episode.
         goal: the value of the objective at which the episode ends early.

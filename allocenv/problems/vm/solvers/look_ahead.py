@@ -24,16 +24,16 @@ PRIORITY = 100.0  # a weight that outranks all tuned ones
 MAX_BONUS = 0.5  # for `Completion`
 
 # The cost of one step, as charged to the counted clock
-SECONDS_PER_STEP = 1e-4
-SECONDS_PER_SLOT = 1e-7
+SECONDS_PER_STEP = 2e-4
+SECONDS_PER_SLOT = 1.5e-7
 
 
 @dataclass(frozen=True)
 class LookAhead:
     """A policy that scores the VMs, then the targets of the best VM. It moves no VM twice.
 
-    A VM scores the gain per move of its bundle, and a target twice the gain of the move. The weights add to these. The
-    defaults are the best over all validation sets: `python -m benchmarks.tune_rules vm`.
+    A VM scores the gain per move of its bundle, or the weighted room that it makes if that is more. A target scores
+    twice the gain of the move. The other weights add to these; `python -m benchmarks.tune_rules vm` tunes them all.
 
     Args:
         move_weight: preference for VMs that gain at once.

@@ -21,7 +21,7 @@ from allocenv.problems.vm.solvers.drain import drain
 from allocenv.problems.vm.solvers.ejection import eject
 from allocenv.problems.vm.solvers.exact import TOLERANCE, solve_exact
 from allocenv.problems.vm.solvers.greedy import greedy
-from allocenv.problems.vm.solvers.look_ahead import LookAhead
+from allocenv.problems.vm.solvers.look_ahead import Completion, LookAhead
 from allocenv.problems.vm.solvers.ordering import order_moves
 from allocenv.problems.vm.solvers.reachable import REACHABLE_TIME_FRACTION, search_reachable
 from allocenv.problems.vm.solvers.room import make_room
@@ -70,6 +70,15 @@ def _ruin_recreate(problem: VM, cluster: Cluster, options: SolverOptions) -> Int
     start = None if options.start is None else moves_of(problem, options.start.actions)
     rng = np.random.default_rng(options.draw_seed())
     return ruin_and_recreate(cluster, problem.rules, problem.max_moves, options.seconds, rng, start, options.stop)
+
+
+def _ruin_and_look_ahead(problem: VM, cluster: Cluster, options: SolverOptions) -> IntArray:
+    start = None if options.start is None else moves_of(problem, options.start.actions)
+    rng = np.random.default_rng(options.draw_seed())
+    complete = Completion(problem, cluster, rng)
+    return ruin_and_recreate(
+        cluster, problem.rules, problem.max_moves, options.seconds, rng, start, options.stop, complete
+    )
 
 
 def _emptying(problem: VM, cluster: Cluster, options: SolverOptions) -> IntArray:
@@ -187,6 +196,12 @@ SOLVERS = {
 # On clusters of many small VMs, `look_ahead` is better after milliseconds than annealing after seconds.
 SINGLE_NODE_SOLVERS = SOLVERS | {"look_ahead": SolverSpec(LookAhead().solve, "start")}
 
+# In a gridlocked GPU cluster, a pod fits only once another has made room. Annealing rarely finds such chains.
+GPU_SOLVERS = SINGLE_NODE_SOLVERS | {
+    "annealing": SOLVERS["annealing"]._replace(role="none"),
+    "ruin_recreate": SolverSpec(as_solver("ruin_recreate", _ruin_and_look_ahead), "anytime"),
+}
+
 # Emptying machines requires tight packing, which the chunk-oriented annealer is bad at.
 EMPTYING_SOLVERS = SOLVERS | {"annealing": SolverSpec(as_solver("annealing", _emptying), "anytime")}
 
@@ -196,6 +211,7 @@ BALANCING_SOLVERS = {name: SOLVERS[name] for name in ("greedy", "annealing")}
 # remainders of such chunks. Annealing is only for comparison: no order of moves may reach its placements.
 FILL_SOLVERS = {
     "greedy": SOLVERS["greedy"],
+    "look_ahead": SINGLE_NODE_SOLVERS["look_ahead"]._replace(role="none"),
     "annealing": SOLVERS["annealing"]._replace(role="none"),
     "ruin_recreate": SolverSpec(as_solver("ruin_recreate", _ruin_recreate), "anytime"),
 }
@@ -217,7 +233,7 @@ def solvers_for(problem: VM) -> dict[str, SolverSpec]:
     if problem.rules.load_weight:
         return BALANCING_SOLVERS
     if _only_frees_single_nodes(problem):
-        return SINGLE_NODE_SOLVERS
+        return GPU_SOLVERS if problem.clusters.example.cell_resources == ("gpu",) else SINGLE_NODE_SOLVERS
     if _only_empties(problem) and problem.goal is None:
         return EMPTYING_SOLVERS
     return SOLVERS

@@ -1,10 +1,11 @@
-"""Ruin and recreate (Schrimpf et al., J. Comput. Phys. 2000) on sequences of legal moves: the search for `fill`.
+"""Ruin and recreate (Schrimpf et al., J. Comput. Phys. 2000) on sequences of legal moves: the search for GPUs.
 
 In a full GPU cluster, often no single move is worth its price. One pod has to make room for another, or several have to
 leave before a typical pod fits. Greedy search stops there, and annealing finds placements that no moves can reach.
 
 Each round drops some moves of the current plan and spends the freed budget greedily. Random *subsidies* let it start
 with moves that gain nothing. Those that have led to no gain are then pruned, and the result is kept unless it is worse.
+For whole GPUs, which take longer chains than `fill`, the rule `look_ahead` spends the budget instead.
 """
 
 from collections.abc import Callable
