@@ -113,7 +113,7 @@ def load(source: object) -> Agent:
     The source is one of:
 
     - the name of a pretrained agent, such as `"vm_two_stage"` (`allocenv list` shows them);
-    - the name of a rule that needs only the observation, such as `"nearest_chunk"`;
+    - the name of a rule that needs only the observation, such as `"look_ahead"`;
     - a run folder, for its best checkpoint; or `RUN/checkpoints/last`, or `RUN/checkpoints/step-N`;
     - a .safetensors file written by `allocenv export weights`;
     - a Stable-Baselines3 model, or its .zip file;

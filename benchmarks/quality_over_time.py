@@ -11,10 +11,10 @@ from allocenv.utils.plotting import to_png
 from benchmarks.headline import ROOT, STORED
 
 PICTURE = ROOT / "docs" / "pictures" / "quality_over_time.png"
-TITLES = {"vm-instances": "easy: T1, real VMs", "vm-pods": "hard: pods, with anti-affinity"}
+TITLES = {"vm-instances": "easy: T1, simulated from a real cluster", "vm-pods": "hard: pods, with anti-affinity"}
 METHODS = {  # name -> label and marker
     "greedy": ("rule: greedy", "v"),
-    "nearest_chunk": ("rule: nearest_chunk", "^"),
+    "look_ahead": ("rule: look_ahead", "^"),
     "two_stage": ("agent, one episode", "*"),
     "annealing": ("search: annealing", "s"),
     "exact": ("exact solver", "D"),

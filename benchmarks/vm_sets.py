@@ -1,8 +1,8 @@
-"""Compare trained VM agents with the rules, search and the planner on every set of fragmented clusters.
+"""Compare trained VM agents with the rules and the planner on every set of fragmented clusters.
 
     python -m benchmarks.vm_sets RUN... [--sets t1,odd] [--agent-only]
 
-Each run plays one greedy episode per cluster, and the solvers get one counted second. All sets take about five minutes.
+Each run plays one greedy episode per cluster, and the solvers get one counted second. All sets take about two minutes.
 """
 
 import argparse
@@ -22,7 +22,7 @@ from allocenv.problems.registry import spec_of
 from allocenv.problems.vm.problem import VM
 
 SETS = ("t1", "test", "medium", "large", "odd", "pods", "pods_large", "openb")
-SOLVERS = ("greedy", "nearest_chunk", "annealing", "exact")
+SOLVERS = ("greedy", "look_ahead")
 SECONDS = 1.0
 CHUNK_PARAMS = {"openb": {"objective": "gpu:1"}}  # `admitted_gpus.py` measures its own objective, `fill`
 

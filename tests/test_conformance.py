@@ -340,7 +340,7 @@ def test_an_exact_solver_says_when_it_has_run_out_of_time():
     assert "out of time" not in str(unhurried)
 
 
-@pytest.mark.parametrize(("name", "rule"), [("vm", "nearest_chunk"), ("storage", "admission")])
+@pytest.mark.parametrize(("name", "rule"), [("vm", "look_ahead"), ("storage", "admission")])
 def test_a_rule_that_needs_only_the_observation_loads_as_an_agent(name, rule):
     params = {"vm": {"n_pms": 10, "max_moves": 4}, "storage": {"max_requests": 2_000}}[name]
     results = allocenv.evaluate(name, {"loaded": rule}, against=[rule], limit=2, **params)
@@ -352,7 +352,7 @@ def test_a_rule_that_needs_only_the_observation_loads_as_an_agent(name, rule):
 def test_a_rule_refuses_the_observations_of_another_problem():
     obs, _ = allocenv.make("voting").reset(seed=0)
     with pytest.raises(ValueError, match="It is a rule for vm"):
-        allocenv.load("nearest_chunk").predict(obs)
+        allocenv.load("look_ahead").predict(obs)
 
 
 def test_evaluating_rules_loads_no_torch():

@@ -24,8 +24,8 @@ PROBLEM_PAGES = "\n".join(page.read_text() for page in sorted(ROOT.glob("allocen
 #: For each table, options that reduce its command to one instance, one seed and a few cheap methods. `random` is
 #: not among them: its draws depend on the sizes of the arrays, which depend on the other instances.
 SAMPLE_OPTIONS = {
-    "vm-instances": "--limit 1 --against greedy,nearest_chunk,vector_packing",
-    "vm-pods": "--limit 1 --against greedy,nearest_chunk,two_stage",
+    "vm-instances": "--limit 1 --against greedy,look_ahead,vector_packing",
+    "vm-pods": "--limit 1 --against greedy,look_ahead,two_stage",
     "storage-instances": "--limit 1 --against slow_only,lru,frequency",
     "task-instances": "--limit 1 --against linear_cma,tuned_patience,greedy",
     "task-instances-teams": "--limit 1 --against linear_cma,tuned_patience,greedy",

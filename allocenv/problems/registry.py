@@ -36,7 +36,7 @@ REGISTRY = {
     "vm": BuiltInProblem(
         class_path="allocenv.problems.vm.problem:VM",
         spec_path="allocenv.problems.vm.spec:SPEC",
-        env_name="VMRescheduling-v1",
+        env_name="VMRescheduling-v2",
         config="vm/two_stage",
     ),
     "storage": BuiltInProblem(

@@ -23,9 +23,9 @@ def first_problem(set_name, **params):
 
 @pytest.mark.parametrize("set_name", ["odd", "pods"])
 def test_one_episode_of_the_pretrained_agent_beats_the_rules(set_name):
-    results = allocenv.evaluate("vm", instances=set_name, against="two_stage,nearest_chunk,greedy", limit=8)
+    results = allocenv.evaluate("vm", instances=set_name, against="two_stage,look_ahead,greedy", limit=8)
     objectives = results.to_pandas().objective
-    assert objectives["two_stage"] < 0.9 * objectives["nearest_chunk"] < objectives["greedy"]
+    assert objectives["two_stage"] < 0.9 * objectives["look_ahead"] < objectives["greedy"]
 
 
 def test_the_planner_is_no_worse_than_its_starts_where_the_exact_model_is_too_large():
@@ -37,7 +37,7 @@ def test_the_planner_is_no_worse_than_its_starts_where_the_exact_model_is_too_la
         alone = {name: portfolio[name].solver(problem, cluster, options) for name in portfolio if name != "annealing"}
         result = run_portfolio(problem, cluster, portfolio, seconds=0.5)
 
-    assert result.solution.objective <= min(alone["two_stage_pruned"].objective, alone["nearest_chunk"].objective)
+    assert result.solution.objective <= min(alone["two_stage_pruned"].objective, alone["look_ahead"].objective)
     assert result.solution.objective < 0.5 * alone["greedy"].objective
     assert alone["exact"].bound == -np.inf
     assert result.seconds > 0.45  # the time that the exact solver left went to the search

@@ -13,6 +13,7 @@ from allocenv.core.solver import SolverOptions
 from allocenv.heuristics import GENERAL_SOLVERS
 from allocenv.problems.registry import PROBLEMS, make_problem, spec_of
 from allocenv.problems.task.problem import Task
+from allocenv.problems.vm import observation
 
 SINGLE_PROBLEM_CARDS = {name: card for name, card in model_cards().items() if "offer" in card}
 N_INSTANCES = 4
@@ -52,9 +53,11 @@ def test_weights_for_another_preset_are_not_available():
     assert pretrained_solvers(Task("material")).keys().isdisjoint({"preassign", "preassign_sampled"})
 
 
-def test_weights_for_other_features_are_not_available():
+def test_weights_for_other_features_are_not_available(monkeypatch):
     assert pretrained_solvers(make_problem("vm"))
-    assert not pretrained_solvers(make_problem("vm", objective="pending"))
+
+    monkeypatch.setattr(observation.SLOT_FEATURES, "descriptions", (*observation.SLOT_FEATURES.descriptions, "new"))
+    assert not pretrained_solvers(make_problem("vm"))
 
 
 def test_a_pretrained_agent_brings_its_own_actions_and_observations():

@@ -99,7 +99,7 @@ def test_every_problem_has_reproducible_baselines(name):
 @pytest.mark.parametrize(
     ("name", "params", "rule"),
     [
-        ("vm", {"n_pms": 10, "max_moves": 4}, "nearest_chunk"),
+        ("vm", {"n_pms": 10, "max_moves": 4}, "look_ahead"),
         ("storage", {"mode": "admission", "source": "rsrch_0"}, "frequency"),
     ],
 )

@@ -9,7 +9,7 @@ from allocenv.heuristics import random_legal
 from allocenv.problems.registry import spec_of
 from allocenv.problems.vm.cluster import broken_groups
 from allocenv.problems.vm.instances.families import ODD, PODS, Family, VariedSource, family_cluster, random_family
-from allocenv.problems.vm.observation import VM_FILLS_REMAINDER, VM_FITS_REMAINDER, scale_of
+from allocenv.problems.vm.observation import VM_FILLS_REMAINDER
 from allocenv.problems.vm.problem import VM
 from allocenv.utils.hashing import fingerprint
 
@@ -18,15 +18,15 @@ def varied_clusters(n_pms, n_clusters):
     return [VariedSource(n_pms).sample_instance(np.random.default_rng(seed)) for seed in range(n_clusters)]
 
 
-def fits_and_fills(cluster, vm, chunk=16_000):
-    """Return whether another cell's remainder is at least, and is exactly, the VM's cores modulo a chunk."""
+def fills_remainder(cluster, vm, chunk=16_000):
+    """Return whether another cell's remainder is exactly the VM's cores modulo a chunk."""
     size = cluster.shape_demand[cluster.shape_of[vm], 0] % chunk
     own_cell = (cluster.cells_of(vm, cluster.variant_of[vm])[0], cluster.bin_of[vm])
     cpu_rows = [cluster.row_of("cpu", cell) for cell in range(cluster.n_cells)]
 
     all_remainders = (cluster.capacity - cluster.used)[cpu_rows] % chunk
     remainders = [remainder for cell, remainder in np.ndenumerate(all_remainders) if cell != own_cell]
-    return [size > 0 and max(remainders, default=0) >= size, size > 0 and size in remainders]
+    return size > 0 and size in remainders
 
 
 @pytest.mark.parametrize("n_pms", [1, 7, 60])
@@ -47,7 +47,7 @@ def test_varied_clusters_keep_their_capacities_and_groups_and_fit_the_state(n_pm
         problem.check(batch.state, row)
 
 
-def test_the_fit_features_match_a_count_over_all_other_cells():
+def test_the_fit_feature_matches_a_count_over_all_other_cells():
     problem = VM(source="varied", n_pms=6, max_moves=4)
     clusters = varied_clusters(problem.n_pms, 12)
     batch = Batch(problem, len(clusters))
@@ -55,11 +55,11 @@ def test_the_fit_features_match_a_count_over_all_other_cells():
     policy = random_legal(np.random.default_rng(0))
 
     for _ in range(problem.max_moves):
-        features = batch.observe().slots[:, :, [VM_FITS_REMAINDER, VM_FILLS_REMAINDER]]
+        features = batch.observe().slots[:, :, VM_FILLS_REMAINDER]
         for row, start in enumerate(clusters):
             cluster = problem.snapshot(start, batch.state, row)
             assert features[row, : cluster.n_vms].tolist() == [
-                fits_and_fills(cluster, vm) for vm in range(cluster.n_vms)
+                fills_remainder(cluster, vm) for vm in range(cluster.n_vms)
             ]
         batch.step(policy(batch))
 
@@ -119,12 +119,25 @@ def test_openb_samples_are_gpu_machines_with_fragments():
     assert (cluster.capacity[cluster.row_of("gpu")] > 0).all()
     assert (cluster.used <= cluster.capacity).all()
 
-    (row,) = allocenv.evaluate("vm", instances="openb", objective="gpu:1", against="nearest_chunk", limit=1).rows
+    (row,) = allocenv.evaluate("vm", instances="openb", objective="gpu:1", against="look_ahead", limit=1).rows
     assert row.objective < row.start
 
 
-@pytest.mark.data
-def test_memory_is_the_second_resource_when_cores_belong_to_the_whole_machine():
-    _, cluster = next(VM().instance_set("openb"))
-    problem = VM.on(cluster, objective="cpu:16")
-    assert scale_of(problem.rules, problem.dims.resources).second_resource == cluster.row_of("memory")
+@pytest.mark.parametrize("source", ["gpus", "gridlocked"])
+@pytest.mark.parametrize("n_pms", [1, 30])
+def test_gpu_clusters_keep_their_capacities_and_fit_the_state(source, n_pms):
+    problem = VM(source, n_pms, objective="gpu:1")
+    clusters = problem.validation_instances(4)
+
+    Batch(problem, len(clusters)).load(clusters)
+    assert all((cluster.used <= cluster.capacity).all() for cluster in clusters)
+
+
+def test_in_gridlocked_clusters_most_gains_need_a_look_ahead():
+    options = {"source": "gridlocked", "n_pms": 40, "max_moves": 12, "objective": "gpu:1"}
+    rows = allocenv.evaluate("vm", against="greedy,look_ahead", **options).rows
+
+    gain = {
+        name: sum(row.start - row.objective for row in rows if row.method == name) for name in ("greedy", "look_ahead")
+    }
+    assert gain["look_ahead"] > 2 * gain["greedy"] > 0

@@ -1,8 +1,9 @@
-"""The baseline rule `nearest_chunk`."""
+"""The baseline rule `look_ahead`."""
 
 import numpy as np
 import pytest
 
+from allocenv.core.clock import counted
 from allocenv.core.replay import replay
 from allocenv.core.solver import SolverOptions
 from allocenv.problems.registry import solvers_of
@@ -19,7 +20,7 @@ def play(problem, name, seed):
 @pytest.mark.parametrize("objective", ["cpu:16", "cpu:32"])
 def test_it_beats_greedy_by_legal_moves(objective):
     problem = VM(n_pms=40, max_moves=10, objective=objective)
-    plans = [play(problem, "nearest_chunk", seed) for seed in range(5)]
+    plans = [play(problem, "look_ahead", seed) for seed in range(5)]
     greedy_plans = [play(problem, "greedy", seed) for seed in range(5)]
 
     assert not any(plan.refused for plan in plans)
@@ -27,10 +28,27 @@ def test_it_beats_greedy_by_legal_moves(objective):
 
 
 def test_its_plan_ends_with_the_last_move_that_pays():
-    assert play(VM(n_pms=6, max_moves=60), "nearest_chunk", 0).rewards[-1] > 0
-    assert len(play(VM(n_pms=6, move_price=10.0), "nearest_chunk", 0).rewards) == 0
+    assert play(VM(n_pms=6, max_moves=60), "look_ahead", 0).rewards[-1] > 0
+    assert len(play(VM(n_pms=6, move_price=10.0), "look_ahead", 0).rewards) == 0
 
 
 @pytest.mark.parametrize("objective", ["empty", "balance", "pending", "cpu:64x2", "cpu:16+empty", "cpu:16+balance"])
 def test_it_is_not_offered_for_objectives_that_it_ignores(objective):
-    assert "nearest_chunk" not in solvers_of(VM(n_pms=6, objective=objective))
+    assert "look_ahead" not in solvers_of(VM(n_pms=6, objective=objective))
+
+
+def test_ruin_and_recreate_improves_its_plans_for_gpus():
+    problem = VM("gridlocked", n_pms=40, max_moves=12, objective="gpu:1")
+    solvers = solvers_of(problem)
+    rng = np.random.default_rng(0)
+
+    improvements = []
+    for cluster in problem.validation_instances(5):
+        start = solvers["look_ahead"].solver(problem, cluster, SolverOptions(np.inf, rng))
+        with counted():
+            solution = solvers["ruin_recreate"].solver(problem, cluster, SolverOptions(0.1, rng, start))
+
+        assert not replay(problem, cluster, solution.actions).refused
+        improvements.append(start.objective - solution.objective)
+    assert min(improvements) >= 0
+    assert max(improvements) > 0
