@@ -15,7 +15,7 @@ from stable_baselines3 import PPO
 from stable_baselines3.common.logger import Logger
 
 from allocenv.agents.acting import Agent
-from allocenv.agents.base import Phase
+from allocenv.agents.base import Phase, is_due
 from allocenv.agents.config import ConfigError, RunConfig
 from allocenv.agents.config.bounds import Coefficient, LearningRate, Size, Threshold, UnitInterval
 from allocenv.agents.config.problem_params import read_problem_params
@@ -54,6 +54,11 @@ class TwoStageParams(PPOParams):
         sequence_length: how many consecutive steps stay together in PPO's minibatches. If an action changes only a few
             bins, longer sequences are much faster to learn from; see `grouping.py`.
         sampling_temperature: the softmax temperature at which the trained agent samples episodes to keep the best.
+        ppo_variants: changes to this config, such as `{ params.n_pms = 9, agent_params.gamma = 0.8 }`. The same network
+            also learns by PPO with each of them, one rollout at a time. Step counts, curves and validation cover only
+            the config itself, whose learning rate decay they follow.
+        ppo_variants_start: the fraction of PPO's steps that is spent on the problem alone, before the variants join.
+        ppo_variants_every: the steps on the problem between two turns of the variants; at least one rollout.
         imitation_variants: overrides of [params], each defining a kind of instance to imitate on. They are used in
             rotation. If there are none, imitation uses the problem itself.
 
@@ -75,6 +80,9 @@ class TwoStageParams(PPOParams):
     macro_credit: bool = True
     sequence_length: Size = 1
     sampling_temperature: Annotated[float, Meta(gt=0)] = 1.0
+    ppo_variants: tuple[dict[str, Any], ...] = ()
+    ppo_variants_start: UnitInterval = 0.0
+    ppo_variants_every: Annotated[int, Meta(ge=1)] = 1
     imitation_rounds: Annotated[int, Meta(ge=0)] = 0
     imitation_rows: Size = 32
     imitation_epochs: Size = 1
@@ -172,6 +180,25 @@ class TwoStageAgent(OnPolicyAgent):
         problems = [self._variant(changes) for changes in params.imitation_variants] or [self.problem]
         return Imitator(self.network, problems, params.imitation, self.config.seed)
 
+    @cached_property
+    def variant_agents(self) -> tuple["TwoStageAgent", ...]:
+        """An agent for each of `ppo_variants`, with its own environments and optimiser, and this agent's network."""
+        tables = self.config.to_dict()
+        tables["agent_params"]["ppo_variants"] = ()
+
+        agents = []
+        for changes in self.config.agent_params.ppo_variants:
+            try:
+                config = RunConfig.load(tables, changes)
+                problem = config.make_problem()
+            except UserError as error:
+                raise self._config_error("ppo_variants", f"changes to this config ({error})") from error
+
+            if config.agent != self.config.agent or Widths.of(problem.sizes) != self.network.widths:
+                raise self._config_error("ppo_variants", "this agent, and as many features as with [params]")
+            agents.append(TwoStageAgent(config, problem, Logger(folder=None, output_formats=[]), self.network))
+        return tuple(agents)
+
     def _config_error(self, key: str, expected: str) -> ConfigError:
         return ConfigError(self.config.name, f"agent_params.{key}", getattr(self.config.agent_params, key), expected)
 
@@ -214,6 +241,21 @@ class TwoStageAgent(OnPolicyAgent):
         buffer = {"rollout_buffer_class": buffer_class, "rollout_buffer_kwargs": buffer_kwargs}
         return super().algorithm_kwargs() | buffer
 
+    def run_iteration(self) -> None:
+        previous_step = self.model.num_timesteps
+        super().run_iteration()
+
+        params = self.config.agent_params
+        progress_remaining = self.model._current_progress_remaining
+        has_started = 1 - progress_remaining >= params.ppo_variants_start
+        if not has_started or not is_due(previous_step, self.model.num_timesteps, params.ppo_variants_every):
+            return
+
+        for agent in self.variant_agents:
+            agent.collect_rollout()
+            agent.model._current_progress_remaining = progress_remaining  # for the learning rate
+            agent.model.train()
+
     def collect_rollout(self) -> None:
         buffer = self.model.rollout_buffer
         if isinstance(self.env, GroupVecEnv) and isinstance(buffer, GroupBuffer):
@@ -255,9 +297,17 @@ class TwoStageAgent(OnPolicyAgent):
 
     def state_dict(self) -> dict[str, Any]:
         imitation = {"optimizer": self.imitator.optimizer.state_dict(), "done": self.imitator.rounds_done}
-        return super().state_dict() | {"imitation": imitation}
+        variants = [agent.state_dict() for agent in self.variant_agents]
+        return super().state_dict() | {"imitation": imitation, "variants": variants}
 
     def load_state_dict(self, saved: dict[str, Any]) -> None:
         super().load_state_dict(saved)
         self.imitator.optimizer.load_state_dict(saved["imitation"]["optimizer"])
         self.imitator.rounds_done = saved["imitation"]["done"]
+        for agent, agent_state in zip(self.variant_agents, saved["variants"], strict=True):
+            agent.load_state_dict(agent_state)
+
+    def close(self) -> None:
+        super().close()
+        for agent in vars(self).get("variant_agents", ()):
+            agent.close()

@@ -1,10 +1,11 @@
-"""Ruin and recreate (Schrimpf et al., J. Comput. Phys. 2000) on sequences of legal moves: the search for `fill`.
+"""Ruin and recreate (Schrimpf et al., J. Comput. Phys. 2000) on sequences of legal moves: the search for GPUs.
 
 In a full GPU cluster, often no single move is worth its price. One pod has to make room for another, or several have to
 leave before a typical pod fits. Greedy search stops there, and annealing finds placements that no moves can reach.
 
 Each round drops some moves of the current plan and spends the freed budget greedily. Random *subsidies* let it start
 with moves that gain nothing. Those that have led to no gain are then pruned, and the result is kept unless it is worse.
+For whole GPUs, which take longer chains than `fill`, the rule `look_ahead` spends the budget instead.
 """
 
 from collections.abc import Callable
@@ -60,17 +61,19 @@ def ruin_and_recreate(
     rng: np.random.Generator,
     start: IntArray | None = None,
     stop: Callable[[], bool] = never,
+    complete: Callable[[Array], IntArray] | None = None,
 ) -> IntArray:
     """Return the best legal moves (VM, machine, variant) that the search finds, [n, 3].
 
     Args:
         cluster: the initial cluster.
-        rules: an objective that includes `fill`.
+        rules: the objective.
         max_moves: the maximum number of moves.
         seconds: the time limit.
         rng: the source of all random choices.
         start: at most `max_moves` legal moves to start from. The result is at least as good.
         stop: ends the search early once it returns True.
+        complete: returns the moves that follow a ruined plan's, in place of greedy search with subsidies.
     """
     deadline = perf_counter() + seconds
     search = _Search(cluster, rules, max_moves, deadline, rng)
@@ -84,7 +87,10 @@ def ruin_and_recreate(
 
     while perf_counter(round_seconds) < deadline and cluster.can_move.any() and not stop():
         ruined = search.ruin(plan)
-        candidate = search.recreate(ruined, search.draw_subsidies(ruined))
+        if complete is None:
+            candidate = search.recreate(ruined, search.draw_subsidies(ruined))
+        else:
+            candidate = search.extend(ruined, complete(ruined.moves))
         plan = max(candidate, plan, key=attrgetter("score"))
     return plan.moves.astype(np.int32)
 
@@ -135,6 +141,10 @@ class _Search:
         """Spend the rest of the budget greedily, with a subsidy [M] in place of the price for the VMs that have one."""
         layout = copy_layout(self.home)._replace(price=np.where(subsidies > 0, -subsidies, self.home.price))
         new_moves = greedy_moves(layout, self.max_moves - len(plan.moves), self.goal, plan.moves)
+        return self.extend(plan, new_moves)
+
+    def extend(self, plan: _Plan, new_moves: IntArray) -> _Plan:
+        """Return the plan followed by the moves, without those that have led to no gain."""
         return self._prune(self.evaluate(np.vstack([plan.moves, new_moves])))
 
     def _prune(self, plan: _Plan) -> _Plan:
