@@ -6,7 +6,6 @@ python -m benchmarks.tune_rules task      # tuned_patience, for whole teams
 """
 
 import argparse
-from functools import cache
 from itertools import product, starmap
 from statistics import fmean, geometric_mean
 

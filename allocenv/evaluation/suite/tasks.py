@@ -10,10 +10,47 @@ from allocenv.utils.spelling import parse_names
 VERSION = 1  # incremented whenever a task, its environment or its anchors change
 QUICK_FRACTION = 0.02  # of each budget, in a smoke test
 
+_PLACEMENT = {"mode": "admission", "devices": "H,L_SSD"}
+_MIGRATION = {"mode": "migration", "devices": "H,L_SSD"}
+_REAL_TRACES = {"source": "P2,P3,hplajw,financial1", "max_requests": 20_000}
 _SMALL_POOLS = {"prompts": 64, "offered": 24}
 _FEW_SAMPLES = {"questions": 16, "budget": 3.0, "max_samples": 12}
 
 TASKS = (
+    Task(
+        name="storage-placement",
+        description="choose the device for each request",
+        problem="storage",
+        params={**_PLACEMENT, "source": "workstation", "reward": "hindsight", "episode": 5_000, "warm": 8_000},
+        decisions=80_000,
+        naive="slow_only",
+        rule="heat",
+        ceiling="oracle_admission",
+        test_sets={
+            SYNTHETIC: TestSet(24, _PLACEMENT, "workstations"),
+            REAL: TestSet(4, _PLACEMENT | _REAL_TRACES, "test", origin="the starts of four real block traces"),
+        },
+    ),
+    Task(
+        name="storage-migration",
+        description="choose the data to fetch while the devices are idle",
+        problem="storage",
+        params={**_MIGRATION, "source": "workstation", "episode": 1_000, "warm": 4_000},
+        decisions=320_000,
+        naive="no_prefetch",
+        rule="heat",
+        ceiling="oracle_prefetch",
+        test_sets={
+            SYNTHETIC: TestSet(24, _MIGRATION, "workstations"),
+            REAL: TestSet(
+                4,
+                _MIGRATION | _REAL_TRACES | {"assumed_interval_ms": 5},
+                "test",
+                origin="the same traces; two have no clock, so a request every 5 ms is assumed",
+            ),
+        },
+        configs={"two_stage": "storage/migration", "maskable_ppo": "storage/migration_maskable_ppo"},
+    ),
     Task(
         name="task",
         description="send teams to tasks whose value decays, or wait",
