@@ -26,8 +26,7 @@ from allocenv.tools.vm.planner import plan_snapshot
 from allocenv.tools.vm.transfers import replay_transfers
 from allocenv.utils.io import write_atomically
 from benchmarks.gpu_trace import CPU, MEMORY, admitted_gpus, churned_cluster, draw_pods, gpus_of, trace_pods
-from benchmarks.headline import ROOT, STORED
-from benchmarks.tables import replace_table
+from benchmarks.pages import ROOT, STORED, replace_table
 
 PAGE = ROOT / "allocenv" / "problems" / "vm" / "README.md"
 RESULTS = STORED / "admitted_gpus.json"

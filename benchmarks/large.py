@@ -34,8 +34,7 @@ from allocenv.problems.vm.readers.bytedance import write_bytedance
 from allocenv.problems.vm.solvers.divide_and_conquer import Divided
 from allocenv.utils.io import write_atomically
 from allocenv.utils.plotting import to_png
-from benchmarks.headline import ROOT, STORED
-from benchmarks.tables import page_of, replace_table
+from benchmarks.pages import ROOT, STORED, page_of, replace_table
 
 T = TypeVar("T")
 

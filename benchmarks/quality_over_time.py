@@ -8,7 +8,7 @@ from allocenv.evaluation.result_files import read_results
 from allocenv.evaluation.results import Results
 from allocenv.utils.io import write_atomically
 from allocenv.utils.plotting import to_png
-from benchmarks.headline import ROOT, STORED
+from benchmarks.pages import ROOT, STORED
 
 PICTURE = ROOT / "docs" / "pictures" / "quality_over_time.png"
 TITLES = {"vm-instances": "easy: T1, simulated from a real cluster", "vm-pods": "hard: pods, with anti-affinity"}

@@ -21,8 +21,7 @@ from allocenv.problems.storage.problem import Storage
 from allocenv.problems.storage.solvers.registry import replay_policy
 from allocenv.tools.storage.export.exporter import choose_header
 from allocenv.utils.provenance import machine
-from benchmarks.headline import ROOT
-from benchmarks.tables import replace_table
+from benchmarks.pages import ROOT, replace_table
 
 PAGE = ROOT / "allocenv" / "problems" / "storage" / "README.md"
 SEEDS = (0, 1, 2)

@@ -35,8 +35,7 @@ from allocenv.problems.voting.solvers import rules
 from allocenv.problems.voting.solvers.network import NetworkFitness
 from allocenv.problems.voting.solvers.replay import Replay
 from allocenv.utils.provenance import machine
-from benchmarks.headline import ROOT
-from benchmarks.tables import replace_table
+from benchmarks.pages import ROOT, replace_table
 
 #: The other models are Qwen3, or fine-tuned from Qwen2.5 or QwQ, so they all count as one family.
 FAMILY_GROUPS = {"EXAONE-Deep-32B": 1, "Phi-4-reasoning": 2, "gpt-oss-20b": 2}

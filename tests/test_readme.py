@@ -10,11 +10,11 @@ import pytest
 from allocenv.cli.app import app
 from allocenv.evaluation.result_files import read_results
 from allocenv.evaluation.tables import markdown_table
-from benchmarks import admitted_gpus, large
+from benchmarks import admitted_gpus, large, leaderboard
 from benchmarks.gpu_trace import churned_cluster
-from benchmarks.headline import ROOT, STORED, headline
+from benchmarks.pages import ROOT, STORED, replace_table
 from benchmarks.storage_tables import TABLES as STORAGE_TABLES
-from benchmarks.tables import replace_table, stored_arguments, table_names
+from benchmarks.tables import stored_arguments, table_names
 from benchmarks.tiny_grpo import report as tiny_grpo
 from benchmarks.tiny_grpo.run import STORED_RUNS, read_runs
 
@@ -110,8 +110,9 @@ def test_a_table_replaces_only_the_text_between_its_marks(tmp_path):
         replace_table(page, "task", "new\n")
 
 
-def test_the_table_of_the_front_page_is_what_the_results_give():
-    assert headline() in FRONT_PAGE
+def test_the_tables_of_the_benchmark_are_what_the_leaderboard_gives():
+    for (page, name), table in leaderboard.tables().items():
+        assert f"<!-- {name}:start -->\n{table}<!-- {name}:end -->" in page.read_text()
 
 
 @pytest.mark.slow

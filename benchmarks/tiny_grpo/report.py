@@ -16,8 +16,7 @@ from allocenv.evaluation.statistics import margin_of_error
 from allocenv.problems.budget.value import DEFAULT_REPEAT_DISCOUNT, DEFAULT_SATURATION, first_value, freshness
 from allocenv.utils.io import write_atomically
 from allocenv.utils.plotting import to_png
-from benchmarks.headline import ROOT
-from benchmarks.tables import replace_table
+from benchmarks.pages import ROOT, replace_table
 from benchmarks.tiny_grpo.arithmetic import KINDS
 from benchmarks.tiny_grpo.grpo import ONE_EPOCH, POOL, ROLLOUTS_PER_STEP, Outcome, Run
 from benchmarks.tiny_grpo.run import FIRST_TUNING_SEED, STORED_RUNS, read_runs

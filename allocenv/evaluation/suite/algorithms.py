@@ -267,8 +267,12 @@ def validate_configs(algorithms: Sequence[Algorithm], tasks: Sequence[Task], ove
 
     for algorithm in config_algorithms:
         for task in tasks:
-            if algorithm.config(task, seed=0).agent == "generalist":
-                raise ArgumentError("The generalist learns all problems at once. Train it, and pass it under `agents`.")
+            config = algorithm.config(task, seed=0)
+            if config.agent == "generalist" or getattr(config.agent_params, "ppo_variants", ()):
+                raise ArgumentError(
+                    f"{algorithm.source} learns several problems at once, so it cannot keep to the budget of one. "
+                    "Train it, and pass it under `agents`."
+                )
 
 
 def _decisions_per_step(config: RunConfig) -> float:

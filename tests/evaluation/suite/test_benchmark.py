@@ -218,7 +218,7 @@ def test_the_leaderboard_is_shown_without_any_training(cli):
     [
         ([], "holds no results yet"),
         (["two_stag"], "did you mean `two_stage`"),
-        (["generalist"], "learns all problems at once"),
+        (["generalist"], "learns several problems at once"),
         (["mine.py"], "such as mine:train"),
         (["random", "--tasks", "vms"], "--tasks"),
         (["random", "random"], "Two algorithms are called random"),
