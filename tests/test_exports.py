@@ -40,7 +40,7 @@ def test_the_import_loads_no_learning_framework_and_no_plotting():
 
 
 def test_the_allocator_works_without_the_large_dependencies():
-    """The README's light installation has only numba, NumPy and three small packages."""
+    """The light installation of docs/allocator.md has only numba, NumPy and three small packages."""
     blocked = ["gymnasium", "torch", "stable_baselines3", "sb3_contrib", "tensorboard", "optuna", "scipy", "pandas"]
     blocked += ["ortools", "google", "rich", "typer", "tqdm", "matplotlib", "safetensors", "fsspec", "msgspec"]
     output = run_python(f"""

@@ -178,7 +178,7 @@ def _draw_histogram(axes: "Axes", view: FragmentationView) -> None:
 
     axes.set_xticks(x, view.bin_labels()[1:], fontsize=8)
     axes.tick_params(axis="y", labelsize=8)
-    axes.set_xlabel(f"left over of a cell, up to so many {_units_name(view)}", fontsize=9)
+    axes.set_xlabel(f"free {_units_name(view)} that no chunk can use", fontsize=9)
     axes.set_ylabel(view.cells_name, fontsize=9)
     axes.spines[["top", "right"]].set_visible(False)
     axes.legend(frameon=False, fontsize=9)

@@ -16,8 +16,8 @@ N_TECHNICIANS = 100
 # name -> description, for `allocenv list missions`
 INSTANCE_SETS = SAMPLED_SETS | {
     "technicians": f"{N_TECHNICIANS} generated working days with time windows, shifts and precedences; needs no data",
-    "dcmrta": "34 published missions of 20 identical robots and 50 tasks, with published results",
-    "heteromrta": "34 published missions of 15 robots with five skills and 20 tasks, with published results",
+    "dcmrta": "34 of 50 published missions of 20 identical robots and 50 tasks, with published results",
+    "heteromrta": "34 of 50 published missions of 15 robots with five skills and 20 tasks, with published results",
 }
 
 
