@@ -1,6 +1,6 @@
 """Compare trained VM agents with the rules and the planner on every set of fragmented clusters.
 
-    python -m benchmarks.vm_sets RUN... [--sets t1,odd] [--agent-only]
+    python -m benchmarks.vm_sets RUN... [--sets t1,odd] [--no-planner]
 
 Each run plays one greedy episode per cluster, and the solvers get one counted second. All sets take about two minutes.
 """
@@ -27,7 +27,7 @@ SECONDS = 1.0
 CHUNK_PARAMS = {"openb": {"objective": "gpu:1"}}  # `admitted_gpus.py` measures its own objective, `fill`
 
 
-def evaluate_set(name: str, agents: list[allocenv.Agent], with_solvers: bool) -> list[Row]:
+def evaluate_set(name: str, agents: list[allocenv.Agent], with_planner: bool) -> list[Row]:
     """Return one row for each method, training run and cluster of the set."""
     instances = list(VM().instance_set(name))
     params = {**spec_of(VM).params_for(name), **CHUNK_PARAMS.get(name, {})}
@@ -35,10 +35,11 @@ def evaluate_set(name: str, agents: list[allocenv.Agent], with_solvers: bool) ->
 
     methods = {"agent": Method([episode_solver(agent) for agent in agents])}
 
-    if with_solvers:
-        portfolio = default_portfolio(problem)
-        solvers = {solver: portfolio[solver].solver for solver in SOLVERS} | {"planner": as_solver(portfolio)}
-        methods |= {solver: Method([solve], limit=SECONDS) for solver, solve in solvers.items()}
+    portfolio = default_portfolio(problem)
+    solvers = {solver: portfolio[solver].solver for solver in SOLVERS}
+    if with_planner:
+        solvers["planner"] = as_solver(portfolio)
+    methods |= {solver: Method([solve], limit=SECONDS) for solver, solve in solvers.items()}
 
     rows = run_benchmark(problem, instances, methods)
     assert all(row.legal for row in rows)
@@ -72,12 +73,12 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("runs", nargs="+", type=Path, metavar="RUN", help="seeds of one config, or a pretrained name")
     parser.add_argument("--sets", default=",".join(SETS), help="comma-separated instance sets")
-    parser.add_argument("--agent-only", action="store_true", help="leave out the solvers")
+    parser.add_argument("--no-planner", action="store_true", help="leave out the planner, which takes most of the time")
     arguments = parser.parse_args()
 
     agents = [allocenv.load(str(run)) for run in arguments.runs]
     for position, name in enumerate(arguments.sets.split(",")):
-        cells = format_cells(evaluate_set(name, agents, with_solvers=not arguments.agent_only))
+        cells = format_cells(evaluate_set(name, agents, with_planner=not arguments.no_planner))
         if position == 0:
             print(f"| set | {' | '.join(cells)} |\n| --- |{' ---: |' * len(cells)}")
 
