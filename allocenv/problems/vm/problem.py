@@ -71,7 +71,7 @@ class VM(Problem[Episode, Cluster]):
     Args:
         source: `calibrated`, `roomy` or `crowded` (synthetic clusters with ByteDance's sizes), `odd` or `pods`
             (like these sets), `varied` (new sizes and constraints every time), `gpus` or `gridlocked` (synthetic GPU
-            clusters, for the objectives `gpu:1` and `fill`), `t1` (a real cluster after simulated churn), `medium` or `large` (real
+            clusters, for the objectives `gpu:1` and `fill`), `t1` (simulated churn), `medium` or `large` (real
             snapshots), a snapshot file or a folder of them, or a `Source`. For the objective `pending`: `calibrated`
             (synthetic clusters with pending pods), a single snapshot, or a `Source`.
         n_pms: the number of machines of a synthetic cluster; the largest number where it varies.
