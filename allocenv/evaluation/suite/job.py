@@ -12,7 +12,7 @@ import numpy as np
 import torch
 from stable_baselines3.common.utils import set_random_seed
 
-from allocenv.agents.acting import Agent
+from allocenv.agents.acting import Agent, ObservationPolicy
 from allocenv.agents.solvers import episode_solver
 from allocenv.core import Instance, Problem
 from allocenv.core.rollout import rollout
@@ -131,8 +131,10 @@ def _mean_objective(agent: Agent, problem: Problem, instances: Sequence[Instance
 
 
 def _validate_no_leakage(agent: Agent, problem: Problem, instances: Sequence[Instance]) -> None:
-    solve = with_time_limit(episode_solver(agent), math.inf)
-    warnings = leakage_warnings(problem, instances, {"agent": solve})
+    warnings = {}
+    if not isinstance(agent.policy(problem), ObservationPolicy):  # which gives an agent nothing but observations
+        solve = with_time_limit(episode_solver(agent), math.inf)
+        warnings = leakage_warnings(problem, instances, {"agent": solve})
     if agent.was_trained_on(problem, instances):
         warnings["agent"] = TRAINED_ON_THESE
 

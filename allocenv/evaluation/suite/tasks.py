@@ -10,6 +10,9 @@ from allocenv.utils.spelling import parse_names
 VERSION = 1  # incremented whenever a task, its environment or its anchors change
 QUICK_FRACTION = 0.02  # of each budget, in a smoke test
 
+_VARIED_VMS = {"source": "varied", "n_pms": 40, "max_moves": 10}
+_SMALL_PODS = {"source": "pods", "objective": "cpu:4", "n_pms": 24, "max_moves": 12}
+_GPUS = {"source": "gridlocked", "objective": "gpu:1"}
 _PLACEMENT = {"mode": "admission", "devices": "H,L_SSD"}
 _MIGRATION = {"mode": "migration", "devices": "H,L_SSD"}
 _REAL_TRACES = {"source": "P2,P3,hplajw,financial1", "max_requests": 20_000}
@@ -17,6 +20,47 @@ _SMALL_POOLS = {"prompts": 64, "offered": 24}
 _FEW_SAMPLES = {"questions": 16, "budget": 3.0, "max_samples": 12}
 
 TASKS = (
+    Task(
+        name="vm-chunks",
+        description="make room for 16-core VMs, with new VM sizes in every cluster",
+        problem="vm",
+        params=_VARIED_VMS,
+        decisions=25_600,
+        naive="greedy",
+        rule="look_ahead",
+        ceiling="planner",
+        test_sets={
+            SYNTHETIC: TestSet(200, _VARIED_VMS),
+            REAL: TestSet(20, instances="t1", origin="T1: simulated changes to one real snapshot from ByteDance"),
+        },
+    ),
+    Task(
+        name="vm-pods",
+        description="make room for 4-core pods among many small ones",
+        problem="vm",
+        params=_SMALL_PODS,
+        decisions=25_600,
+        naive="greedy",
+        rule="look_ahead",
+        ceiling="planner",
+        test_sets={SYNTHETIC: TestSet(100, _SMALL_PODS)},
+    ),
+    Task(
+        name="vm-gpus",
+        description="free whole GPUs in a cluster that is short of cores",
+        problem="vm",
+        params={**_GPUS, "n_pms": 60, "max_moves": 16},
+        decisions=25_600,
+        naive="greedy",
+        rule="look_ahead",
+        ceiling="planner",
+        test_sets={
+            SYNTHETIC: TestSet(128, {**_GPUS, "n_pms": 100, "max_moves": 40}),
+            REAL: TestSet(
+                10, {"objective": "gpu:1"}, "openb", origin="Alibaba's OpenB: real nodes and pods, placed by us"
+            ),
+        },
+    ),
     Task(
         name="storage-placement",
         description="choose the device for each request",
@@ -41,10 +85,10 @@ TASKS = (
         rule="heat",
         ceiling="oracle_prefetch",
         test_sets={
-            SYNTHETIC: TestSet(24, _MIGRATION, "workstations"),
+            SYNTHETIC: TestSet(24, _MIGRATION | {"max_requests": 3_000}, "workstations"),
             REAL: TestSet(
                 4,
-                _MIGRATION | _REAL_TRACES | {"assumed_interval_ms": 5},
+                _MIGRATION | _REAL_TRACES | {"max_requests": 8_000, "assumed_interval_ms": 5},
                 "test",
                 origin="the same traces; two have no clock, so a request every 5 ms is assumed",
             ),
