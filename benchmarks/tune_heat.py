@@ -21,8 +21,9 @@ MAX_REQUESTS = 40_000  # of each first half
 STEPS = (0.6, 0.4, 0.25)  # of each sweep: a term grows by this much, and any other setting by this fraction
 
 TERMS = ("read_margin", "write_margin", "bias", "behind_bias", "successor_bias", "rank_bias")
+# Large bursts are too rare to tune their reserve on. A search halves it, and the next burst overflows.
 FIXED = {
-    "migration": ("max_run_pages",),
+    "migration": ("max_run_pages", "burst_reserve"),
     "admission": ("max_run_pages", "queue_weight", "wear_weight", "min_reserve", "burst_reserve"),  # without effect
 }
 

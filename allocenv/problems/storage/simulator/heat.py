@@ -104,7 +104,7 @@ BACKGROUND_SETTINGS = HeatSettings(
     neighbour_age_ratio=0.52,
     max_run_pages=16,
     min_reserve=0.0312,
-    burst_reserve=0.16,
+    burst_reserve=0.32,
 )
 
 
