@@ -25,6 +25,7 @@ SAMPLE_OPTIONS = {
     "vm-instances": "--limit 1 --against greedy,nearest_chunk,vector_packing",
     "vm-pods": "--limit 1 --against greedy,nearest_chunk,two_stage",
     "storage-instances": "--limit 1 --against slow_only,lru,frequency",
+    "storage-workstations": "--limit 1 --against no_prefetch,heat,migration",
     "task-instances": "--limit 1 --against linear_cma,tuned_patience,greedy",
     "task-instances-teams": "--limit 1 --against linear_cma,tuned_patience,greedy",
     "task-preassign": "--limit 1 --against preassign,greedy --reference greedy",
