@@ -36,7 +36,7 @@ class FrozenSetNetwork(NamedTuple):
     @classmethod
     def of(cls, extractor: SetExtractor) -> "FrozenSetNetwork":
         """Return a copy of an extractor's current weights."""
-        return cls(
+        arrays = [
             *_matrices(extractor.of_slot),
             *_matrices(extractor.of_bin),
             *_matrices(extractor.of_all),
@@ -46,7 +46,8 @@ class FrozenSetNetwork(NamedTuple):
             *_matrices(extractor.of_placement),
             np.stack(_matrices(extractor.placement_score.first)),
             _matrices(extractor.placement_score.last)[0].ravel(),
-        )
+        ]
+        return cls._make(arrays)
 
     def fits(self, sizes: Sizes) -> bool:
         """Return whether the weights suit observations of these sizes. The kernel does not check that."""

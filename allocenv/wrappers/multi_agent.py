@@ -21,7 +21,7 @@ PLACEMENT = "placement"
 MIGRATION = "migration"
 
 # The hindsight reward of a prefetch would tell the placement agent nothing.
-FIXED_PARAMS = {"mode": "migration", "reward": "latency"}
+FIXED_PARAMS: dict[str, Any] = {"mode": "migration", "reward": "latency"}
 
 
 class MultiAgentEnv(AECEnv):  # type: ignore[misc]

@@ -62,7 +62,7 @@ def test_agents_of_both_modes_share_a_table_on_the_users_file(trace_file, tmp_pa
 
 def agent_with_random_weights(config, **params):
     """Return an agent whose choices depend on all of its layers, unlike those of an untrained one."""
-    overrides = {"params.source": "workstation", "train.n_envs": 1}
+    overrides = {"params.source": "workstation", "train.n_envs": 1, "agent_params.batch_size": 128}
     overrides |= {f"params.{name}": value for name, value in params.items()}
     agent = untrained_agent(RunConfig.load(config, overrides | {"params.max_requests": 200}))
 

@@ -35,7 +35,7 @@ class EpisodeParams(NamedTuple):
 class Progress(NamedTuple):
     """The progress of B episodes through their windows."""
 
-    setup_index: Annotated[LongArray, "B"]  # an index into `Storage.setups`
+    setup_index: Annotated[LongArray, "B"]  # an index for `Storage.setup`
     reward: Annotated[LongArray, "B"]  # an index into `reward.REWARDS`
     begin: Annotated[LongArray, "B"]  # the window's first request
     end: Annotated[LongArray, "B"]  # one past its last request

@@ -216,10 +216,12 @@ class Storage(Problem[Episode, Window]):
             return self.source
         return FirstHalves(groups, self.episode, self.warm, len(self.systems))
 
-    @cached_property
-    def setups(self) -> tuple[Setup, ...]:
-        """Each trace of `windows` on each of the `systems`."""
-        return tuple(self._set_up(trace, system) for trace in self.windows.traces for system in self.systems)
+    def setup(self, index: int) -> Setup:
+        """Return one of the traces of `windows` on one of the `systems`. It is computed on first use."""
+        if index not in self._setups:
+            trace_index, system_index = divmod(index, len(self.systems))
+            self._setups[index] = self._set_up(self._simulated_traces[trace_index], self.systems[system_index])
+        return self._setups[index]
 
     # Sizes and features
 
@@ -284,7 +286,7 @@ class Storage(Problem[Episode, Window]):
     # Dynamics
 
     def allocate_state(self, n_rows: int) -> Episode:
-        return self._allocate(n_rows, max(setup.trace.n_pages for setup in self.setups))
+        return self._allocate(n_rows, max(trace.n_pages for trace in self._simulated_traces))
 
     def reset_row(self, state: Episode, row: int, instance: Window) -> None:
         if instance.saved is None:
@@ -331,7 +333,7 @@ class Storage(Problem[Episode, Window]):
         # One call steps consecutive rows with the same setup.
         for setup_index, group in itertools.groupby(range(lo, hi), key=state.progress.setup_index.item):
             rows = list(group)
-            trace, _, rules, params, tables = self.setups[setup_index]
+            trace, _, rules, params, tables = self.setup(setup_index)
             self._step_kernel(trace.requests, rules, params, tables, state, actions, out, rows[0], rows[-1] + 1)
 
     def steps_left(self, state: Episode, row: int) -> int:
@@ -359,7 +361,7 @@ class Storage(Problem[Episode, Window]):
 
     def setup_of(self, state: Episode, row: int) -> Setup:
         """Return the trace and the system of a row."""
-        return self.setups[state.progress.setup_index.item(row)]
+        return self.setup(state.progress.setup_index.item(row))
 
     # Playing a compiled network
 
@@ -370,7 +372,7 @@ class Storage(Problem[Episode, Window]):
 
     def play_compiled(self, window: Window, network: CompiledNetwork) -> Rollout:
         """Play an episode in which only two kernels take turns: the network's, and the step."""
-        trace, _, rules, params, tables = self.setups[self._setup_index(window)]
+        trace, _, rules, params, tables = self.setup(self._setup_index(window))
         state = self._allocate(n_rows=1, n_pages=trace.n_pages)
         self.reset_row(state, 0, window)
 
@@ -439,9 +441,21 @@ class Storage(Problem[Episode, Window]):
     # Helpers
 
     @cached_property
+    def _setups(self) -> dict[int, Setup]:
+        return {}
+
+    @cached_property
+    def _simulated_traces(self) -> list[Trace]:
+        """The traces of `windows`, with room to prefetch if the mode needs that."""
+        traces = self.windows.traces
+        for trace in traces:
+            self.system.rules(trace)  # a trace without a clock fails before any work is done on it
+        return [with_room_to_prefetch(trace) if self.mode == "migration" else trace for trace in traces]
+
+    @cached_property
     def _step_kernel(self) -> StepKernel:
         """The mode's compiled step. `direct` needs only the types of the arguments."""
-        trace, _, rules, params, tables = self.setups[0]
+        trace, _, rules, params, tables = self.setup(0)
         example_state = self._allocate(n_rows=1, n_pages=1)
         actions = np.zeros((1, 2), np.int32)
         arguments = (trace.requests, rules, params, tables, example_state, actions, Outcome.zeros(1), 0, 1)
@@ -471,10 +485,6 @@ class Storage(Problem[Episode, Window]):
         return traces.index(window.trace) * len(self.systems) + window.system
 
     def _set_up(self, trace: Trace, system: System) -> Setup:
-        system.rules(trace)  # a trace without a clock fails before any work is done on it
-        if self.mode == "migration":
-            trace = with_room_to_prefetch(trace)
-
         rules = system.rules(trace)
         params = EpisodeParams(
             slow_read_us=float(system.devices[-1].random_read_us),

@@ -74,7 +74,7 @@ def assert_same_observation(obs, twin, slot, device):
 def test_episodes_match_the_reference(devices, seed):
     rng = np.random.default_rng(seed)
     batch = start(trace_with_repeats(48, rng), devices=devices, shares=(0.3,) * devices.count(","))
-    trace, system, rules, params, tables = batch.problem.setups[0]
+    trace, system, rules, params, tables = batch.problem.setup(0)
     stop = batch.problem.noop_action
 
     twin = SlowMigration(slow_twin(trace, system), tables.settings, rules.wear_us)
@@ -164,7 +164,7 @@ def test_observations_do_not_change_with_the_future():
 
     first, second = batches
     policy = random_legal(np.random.default_rng(0))
-    assert first.problem.setups[0].trace.n_pages != second.problem.setups[0].trace.n_pages
+    assert first.problem.setup(0).trace.n_pages != second.problem.setup(0).trace.n_pages
 
     while first.state.model.next_request[0] <= window.future_from:
         np.testing.assert_equal(first.state.obs, second.state.obs)

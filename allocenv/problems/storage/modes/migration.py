@@ -51,7 +51,7 @@ class Tables(NamedTuple):
     history: History
     settings: HeatSettings
     features: RequestFeatures
-    index: AccessIndex  # only the reward `hindsight` reads it
+    accesses: AccessIndex  # only the reward `hindsight` reads it
 
 
 def tables_of(trace: Trace, rules: Rules) -> Tables:
