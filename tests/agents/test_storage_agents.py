@@ -60,31 +60,35 @@ def test_agents_of_both_modes_share_a_table_on_the_users_file(trace_file, tmp_pa
     assert "moves background, open loop" in results.note
 
 
-def agent_with_random_weights(config, **params):
-    """Return an agent whose choices depend on all of its layers, unlike those of an untrained one."""
-    overrides = {"params.source": "workstation", "train.n_envs": 1, "agent_params.batch_size": 128}
-    overrides |= {f"params.{name}": value for name, value in params.items()}
-    agent = untrained_agent(RunConfig.load(config, overrides | {"params.max_requests": 200}))
-
-    generator = torch.Generator().manual_seed(0)
-    agent.load_weights({name: 0.4 * torch.randn(w.shape, generator=generator) for name, w in agent.weights().items()})
-    return agent
+def draw_weights(agent, seed):
+    generator = torch.Generator().manual_seed(seed)
+    shapes = {name: tensor.shape for name, tensor in agent.weights().items()}
+    agent.load_weights({name: 0.4 * torch.randn(shape, generator=generator) for name, shape in shapes.items()})
 
 
 @pytest.mark.parametrize("config", ["two_stage", "ppo", "migration", "migration_maskable_ppo"])
-def test_a_compiled_network_plays_the_episode_that_its_predict_does(config):
-    agent = agent_with_random_weights(f"storage/{config}", devices="H,M,L_SSD", shares=[0.3, 0.3], guard=False)
+def test_a_compiled_network_plays_the_episode_that_its_predict_does(config, trace_file):
+    params = {"source": trace_file, "max_requests": 200, "devices": "H,M,L_SSD", "shares": [0.3, 0.3], "guard": False}
+    overrides = {f"params.{name}": value for name, value in params.items()}
+    agent = untrained_agent(RunConfig.load(f"storage/{config}", overrides | PPO_SETTINGS))
     problem = agent.problem
     (window,) = problem.validation_instances(1)
 
-    (compiled,) = rollout(problem, [window], agent.policy())
+    # Most random networks always take the same action, which would prove little.
+    for seed in range(100):
+        draw_weights(agent, seed)
+        (compiled,) = rollout(problem, [window], agent.policy())
+        if len(np.unique(compiled.actions, axis=0)) > 2:
+            break
+    else:
+        pytest.fail("No network takes three different actions.")
+
     (stepped,) = rollout(problem, [window], lambda batch: ObservationPolicy(agent.actor())(batch))
 
     assert compiled.measurement is not None
     assert stepped.measurement is None
     np.testing.assert_array_equal(compiled.actions, stepped.actions)
     assert compiled.metrics == stepped.metrics
-    assert len(np.unique(compiled.actions, axis=0)) > 1
 
 
 def test_other_agents_play_all_replays_in_one_batch(monkeypatch):
