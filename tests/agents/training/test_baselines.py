@@ -100,7 +100,7 @@ def test_every_problem_has_reproducible_baselines(name):
     ("name", "params", "rule"),
     [
         ("vm", {"n_pms": 10, "max_moves": 4}, "nearest_chunk"),
-        ("storage", {"mode": "admission", "source": "rsrch_0"}, "frequency"),
+        ("storage", {"mode": "admission", "source": "rsrch_0"}, "heat"),
     ],
 )
 def test_only_the_strongest_rule_is_a_baseline(name, params, rule):
