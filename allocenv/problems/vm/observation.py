@@ -380,8 +380,9 @@ def _describe_fits(
 def _describe_scarcity(scale: Scale, remainders: IntArray, steps_left: int, slots: FloatArray) -> None:
     """Write the sizes of all VMs once more if the remainders, [K, N], are scarce."""
     total_remainder = 0
-    for remainder in remainders.flat:
-        total_remainder += max(remainder, 0)
+    for cell in range(remainders.shape[0]):
+        for pm in range(remainders.shape[1]):
+            total_remainder += max(remainders[cell, pm], 0)
 
     is_scarce = total_remainder < SCARCE_CHUNKS_PER_STEP * scale.chunk * steps_left
     for vm in range(len(slots)):
