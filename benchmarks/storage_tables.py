@@ -134,7 +134,7 @@ def header_table(runs):
         rows.append([name, export.policy, f"{latency:.1f}", f"{baseline:.1f}", f"{ratios[-1]:.3f}", *sizes])
 
     rows.append(["geometric mean", "", "", "", f"{geometric_mean(ratios):.3f}", "", "", ""])
-    return rows, "H,M, moves charged; the header is chosen on the first half; lru_p05: the mean of 3 seeds"
+    return rows, "real traces; H,M, moves charged; the header is chosen on the first half; lru_p05: the mean of 3 seeds"
 
 
 TABLES = {"accountings": accountings_table, "idle": idle_table, "header": header_table}

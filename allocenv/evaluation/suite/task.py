@@ -10,7 +10,7 @@ from allocenv.evaluation.setting import choose_setting
 from allocenv.problems.registry import make_problem
 from allocenv.utils.hashing import fingerprint
 
-# The two tracks. Training is the same for both, and never sees real data.
+# The two tracks. Training is the same for both, and sees only synthetic data.
 SYNTHETIC = "synthetic"
 REAL = "real"
 
