@@ -18,7 +18,7 @@ import torch
 from gymnasium import spaces
 from stable_baselines3.common.torch_layers import BaseFeaturesExtractor
 from torch import Tensor, nn
-from torch.nn.functional import embedding_bag, linear, pad
+from torch.nn.functional import linear, pad
 
 from allocenv.agents.equal_rows import distinct_rows
 from allocenv.agents.shapes import validate_indices
@@ -27,6 +27,7 @@ from allocenv.wrappers.spaces import PLACEMENT, SLOT
 
 FORBIDDEN = -1e8  # the score of an illegal action
 DEFAULT_WIDTH = 32
+MAX_MODE = 2  # of `torch.embedding_bag`
 
 
 class EmbeddedSet(NamedTuple):
@@ -196,11 +197,17 @@ def _embed(mlp: nn.Module, features: Tensor) -> EmbeddedSet:
     rows, entry = distinct_rows(features)
     table = mlp(rows)
 
-    # Padding points to an extra entry, which `embedding_bag` skips. It never builds a tensor [B, n, W].
-    padding = len(table)
-    is_present = (rows != 0).any(dim=1)
-    bags = torch.where(is_present[entry], entry, padding)
+    # Padding points to an extra entry of zeros. Embeddings are not negative, so it never wins the maximum.
+    is_present = (rows != 0).any(dim=1)[entry]  # [B, n]
+    members = torch.where(is_present, entry, len(table)).flatten()
     padded_table = pad(table, (0, 0, 0, 1))
 
-    pooled = [embedding_bag(bags, padded_table, mode=mode, padding_idx=padding) for mode in ("mean", "max")]
-    return EmbeddedSet(table, entry, torch.cat(pooled, dim=1))
+    sums = padded_table.index_select(0, members).unflatten(0, entry.shape).sum(dim=1)
+    mean = sums / is_present.sum(dim=1, keepdim=True).clamp(min=1)
+
+    # `embedding_bag` is the fastest way to find the maxima, but lacks the second derivative that TRPO needs.
+    offsets = torch.arange(0, len(members), entry.shape[1], device=members.device)
+    *_, winners = torch.embedding_bag(padded_table.detach(), members, offsets, mode=MAX_MODE)  # [B, W]
+    maximum = padded_table.gather(0, winners)
+
+    return EmbeddedSet(table, entry, torch.cat([mean, maximum], dim=1))

@@ -18,7 +18,10 @@ from tests.support.paths import DATA
 from tests.support.training import SMALL_PARAMS
 
 PRETRAINED_AGENTS_AND_PROBLEMS = [
-    (name, problem) for name, card in model_cards().items() for problem in card.get("adapters", [card["problem"]])
+    (name, problem)
+    for name, card in model_cards().items()
+    for problem in card.get("adapters", [card["problem"]])
+    if problem in allocenv.PROBLEMS  # and not the adapter for a second mode
 ]
 SHORTER_EPISODES = {"storage": {"episode": 300}, "budget": {"prompts": 16}}
 

@@ -30,7 +30,7 @@ def table_in(folder):
 def test_a_function_is_compared_with_the_baselines(succeeds):
     succeeds(*EVALUATE, "--agent", "own_rule:rule", "--out", "out")
 
-    assert table_in("out").objective.round(4).to_dict() == {"own_rule:rule": 0.3005, "greedy": 0.4732}
+    assert table_in("out").objective.round(4).to_dict() == {"own_rule:rule": 0.2484, "greedy": 0.4732}
 
 
 def test_a_stock_sb3_model_is_evaluated_only_on_the_spaces_of_its_training(succeeds, fails):

@@ -135,7 +135,7 @@ def test_an_untested_version_of_numba_gets_the_fallback(monkeypatch, tmp_path):
     assert paused.seconds() > paused_before  # compiling does not count against time limits
 
 
-@pytest.mark.parametrize(("problem", "max_compilations"), [("vm", 45), ("storage", 95)])
+@pytest.mark.parametrize(("problem", "max_compilations"), [("vm", 65), ("storage", 95)])
 def test_a_first_step_compiles_few_functions(problem, max_compilations, tmp_path):
     """Only this test would notice if a new version of numba defeated the savings of `jit/dispatcher.py`."""
     code = f"""

@@ -159,7 +159,11 @@ def test_sampling_from_only_the_best_choice_is_greedy_in_every_row(problem, netw
 
     actions = sampling_policy(network, slot_choices=1, placement_choices=1)(batch)
 
-    assert (actions == actions[0]).all()
+    # Equal VMs and equal targets tie, so any of them may be chosen.
+    rows = np.arange(batch.n)
+    slots, placements = actions.T
+    for features in (batch.observe().slots[rows, slots], batch.placement_features(slots)[rows, placements]):
+        assert (features == features[0]).all()
 
 
 @pytest.mark.parametrize("samples", [False, True])

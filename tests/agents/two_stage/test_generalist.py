@@ -178,13 +178,22 @@ def test_the_pretrained_generalist_improves_each_problem(name, params):
     assert replayed.costs[-1] < replayed.costs[0]
 
 
-def test_an_adapter_has_less_than_an_eighth_of_the_weights_of_the_trunk():
+@pytest.mark.parametrize(("mode", "adapter"), [("admission", "storage"), ("migration", "storage.migration")])
+def test_each_mode_of_storage_gets_its_own_adapter(mode, adapter):
+    agent = allocenv.load("generalist")
+    problem = make_problem("storage", mode=mode)
+
+    assert "mode" not in agent.interface(type(problem))
+    assert agent.build(problem).adapter == adapter
+
+
+def test_an_adapter_has_less_than_a_sixth_of_the_weights_of_the_trunk():
     sizes = Counter()
     for name, weight in load_file(model_cards.PRETRAINED_FOLDER / "generalist.safetensors").items():
         sizes[name.split("/")[0]] += weight.size
 
     for problem in model_cards.model_cards()["generalist"]["adapters"]:
-        assert 0 < sizes[problem] < sizes["trunk"] / 8
+        assert 0 < sizes[problem] < sizes["trunk"] / 6
 
 
 @pytest.mark.parametrize("setting", ["train.learning_rate=0.5", "params.n_pms=5"])

@@ -67,7 +67,8 @@ def test_a_legal_slot_is_represented_by_the_first_legal_one_that_equals_it(obs):
         assert representatives.tolist() == [EMPTY if key is None else legal_keys.index(key) for key in legal_keys]
 
 
-def test_a_migration_in_a_large_cluster_adds_at_most_two_trees():
+def test_a_migration_in_a_large_cluster_leaves_most_trees_as_they_were():
+    """It changes two machines, and the prices of some VMs elsewhere."""
     batch = Batch(VM(n_pms=200), 1)
     batch.reset()
     before = batch.observe()
@@ -75,7 +76,7 @@ def test_a_migration_in_a_large_cluster_adds_at_most_two_trees():
     both_steps = Observation._make(map(np.concatenate, zip(before, batch.observe(), strict=True)))
 
     n_new_trees = len(groups_of(both_steps).first_bin) - len(groups_of(before).first_bin)
-    assert 1 <= n_new_trees <= 2
+    assert 1 <= n_new_trees <= 200 // 5
 
 
 def test_a_slot_in_a_bin_that_does_not_exist_is_refused():
