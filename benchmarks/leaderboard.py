@@ -22,10 +22,10 @@ from benchmarks.pages import ROOT, replace_table
 
 SEEDS_BY_ALGORITHM = {
     "two_stage": 3,
-    "benchmark/one_setting": 2,
-    "maskable_ppo": 2,
-    "allocenv.examples.single_file_ppo:train": 2,
-    "random": 2,
+    "benchmark/one_setting": 1,
+    "maskable_ppo": 1,
+    "allocenv.examples.single_file_ppo:train": 1,
+    "random": 1,
 }
 TRAINED_AGENTS = ["generalist"]
 

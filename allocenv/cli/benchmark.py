@@ -52,7 +52,7 @@ def benchmark_command(
 
     A score of 0 is the naive method of a task, and 1 its best rule. The tables and the plot cover every algorithm in
     the folder --out, so you can add one at a time. After an interruption, the same command goes on with the missing
-    runs. The exit status is 1 if a run has failed.
+    runs. The exit status is 1 if a run of the named algorithms has failed.
     """
     from allocenv.evaluation.suite.tables import print_results, tasks_grid
     from allocenv.evaluation.suite.tasks import VERSION, choose_tasks
@@ -63,10 +63,12 @@ def benchmark_command(
         console.print(summary_table(f"allocenv benchmark v{VERSION}", *tasks_grid(choose_tasks(tasks))))
         return
 
+    named_algorithms = _by_name(algorithms or [])
+    named_agents = _by_name(agent or [])
     try:
         results = allocenv.benchmark(
-            _by_name(algorithms or []),
-            agents=_by_name(agent or []),
+            named_algorithms,
+            agents=named_agents,
             tasks=tasks,
             seeds=seeds,
             seed=seed,
@@ -86,14 +88,15 @@ def benchmark_command(
         raise typer.Exit(EXIT_INTERRUPTED) from None
 
     # One traceback for each algorithm: a bug is mostly the same on every task.
-    tracebacks = {record.algorithm: record.traceback for record in results.failures if record.traceback}
+    failures = [record for record in results.failures if record.algorithm in named_algorithms | named_agents]
+    tracebacks = {record.algorithm: record.traceback for record in failures if record.traceback}
     for traceback in tracebacks.values():
         typer.echo(traceback, err=True)
 
     print_results(results, console)
     folder = out / "quick" if quick else out
     typer.echo(f"Written in {folder}: the plot scores.png, table.md, results.json, and scores.npz for rliable.")
-    if results.failures:
+    if failures:
         raise typer.Exit(1)
 
 
