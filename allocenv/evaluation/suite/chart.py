@@ -19,6 +19,7 @@ from allocenv.utils.escaping import chart_text
 # Random play can score -30, which would squeeze all else into a line. Scores beyond these are drawn at the edge.
 LOWEST_SCORE = -0.5
 HIGHEST_SCORE = 2.0
+MARGIN = 0.08
 N_THRESHOLDS = 251
 ROW_SPREAD = 0.6  # the share of a task's row over which the algorithms are spread
 
@@ -58,7 +59,10 @@ def _plot_tasks(axes: Axes, results: BenchmarkResults, track: str, styles: Style
 
     ceilings = np.array([stored_anchors()[task.name][track].ceiling for task in tasks])
     rows = np.arange(len(tasks))
-    axes.vlines(np.minimum(ceilings, HIGHEST_SCORE), rows - 0.35, rows + 0.35, color="black", label="search or oracle")
+    is_shown = ceilings <= HIGHEST_SCORE
+    axes.vlines(ceilings[is_shown], rows[is_shown] - 0.35, rows[is_shown] + 0.35, "black", label="search or oracle")
+    for row in rows[~is_shown]:
+        axes.text(HIGHEST_SCORE + MARGIN, row + 0.3, f"{ceilings[row]:.1f} →", ha="right", fontsize=8)
 
     for row in rows[::2]:
         axes.axhspan(row - 0.5, row + 0.5, color="#f3f3f3", zorder=0)
@@ -107,7 +111,7 @@ def _draw_scale(axes: Axes) -> None:
     for anchor in (0, 1):
         axes.axvline(anchor, color=GREY, linestyle=":", linewidth=1, zorder=1)
 
-    axes.set_xlim(LOWEST_SCORE - 0.08, HIGHEST_SCORE + 0.08)
+    axes.set_xlim(LOWEST_SCORE - MARGIN, HIGHEST_SCORE + MARGIN)
     axes.spines[["top", "right"]].set_visible(False)
     axes.tick_params(labelsize=9)
     axes.xaxis.label.set_fontsize(9)

@@ -17,7 +17,7 @@ from allocenv.utils.console import print_lines, summary_table
 from allocenv.utils.escaping import markdown_text
 
 NO_VALUE = "–"
-MAX_HEADER_WIDTH = 72  # of the algorithms' columns in one terminal table; further ones get another
+MAX_HEADER_WIDTH = 64  # of the algorithms' columns in one terminal table; further ones get another
 MIN_COLUMN_WIDTH = 6
 COLUMN_GAP = 3
 
