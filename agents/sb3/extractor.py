@@ -12,7 +12,7 @@ actions to score.
 """
 
 import warnings
-from typing import NamedTuple
+from typing import NamedTuple, cast
 
 import torch
 from gymnasium import spaces
@@ -157,8 +157,9 @@ class SetExtractor(BaseFeaturesExtractor):
 
         # A placement's embedding is the sum of those of its features, its bin and its variant. The layer is linear, so
         # it is applied to each of the three before they are repeated.
-        feature_weight = placement_layer.weight @ self.of_placement.weight  # [W, P]
-        bin_terms = linear(bins.table, placement_layer.weight)  # [K, W]
+        layer_weight = cast(nn.Linear, placement_layer).weight
+        feature_weight = layer_weight @ self.of_placement.weight  # [W, P]
+        bin_terms = linear(bins.table, layer_weight)  # [K, W]
         variant_terms = placement_layer(self.of_variant.weight + self.of_placement.bias)  # [V, W]
         shared_terms = slot_layer(chosen_slot) + summary_layer(summary)  # [B, W]
 
@@ -202,7 +203,7 @@ def _embed(mlp: nn.Module, features: Tensor) -> EmbeddedSet:
     members = torch.where(is_present, entry, len(table)).flatten()
     padded_table = pad(table, (0, 0, 0, 1))
 
-    sums = padded_table.index_select(0, members).unflatten(0, entry.shape).sum(dim=1)
+    sums = padded_table.index_select(0, members).view(*entry.shape, -1).sum(dim=1)
     mean = sums / is_present.sum(dim=1, keepdim=True).clamp(min=1)
 
     # `embedding_bag` is the fastest way to find the maxima, but lacks the second derivative that TRPO needs.

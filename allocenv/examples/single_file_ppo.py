@@ -129,7 +129,7 @@ def train(task: allocenv.TrainingTask, seed: int) -> allocenv.Agent:
         for _ in range(UPDATE_EPOCHS):
             for indices in torch.randperm(NUM_ENVS * NUM_STEPS).split(MINIBATCH_SIZE):
                 optimizer.zero_grad()
-                ppo_loss(network, rollout, indices).backward()  # type: ignore[no-untyped-call]
+                ppo_loss(network, rollout, indices).backward()
                 nn.utils.clip_grad_norm_(network.parameters(), MAX_GRAD_NORM)
                 optimizer.step()
 
@@ -143,7 +143,7 @@ class RewardScaler:
         self.statistics = RunningMeanStd(epsilon=1e-12)
 
     def __call__(self, rewards: Tensor) -> Tensor:
-        self.statistics.update(rewards.flatten().numpy())  # type: ignore[no-untyped-call]
+        self.statistics.update(rewards.flatten().numpy())
         return rewards / float(np.sqrt(self.statistics.var) + 1e-8)
 
 

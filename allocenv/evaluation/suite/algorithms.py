@@ -268,7 +268,7 @@ def validate_configs(algorithms: Sequence[Algorithm], tasks: Sequence[Task], ove
     for algorithm in config_algorithms:
         for task in tasks:
             config = algorithm.config(task, seed=0)
-            if config.agent == "generalist" or getattr(config.agent_params, "ppo_variants", ()):
+            if config.agent == "generalist" or getattr(config.agent_params, "ppo_variants", None):
                 raise ArgumentError(
                     f"{algorithm.source} learns several problems at once, so it cannot keep to the budget of one. "
                     "Train it, and pass it under `agents`."
