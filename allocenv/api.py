@@ -290,7 +290,11 @@ def benchmark(
             tracks=(SYNTHETIC, REAL) if real else (SYNTHETIC,),
             out=folder.resolve(),
         )
-        run_suite(job, range(seed, seed + (1 if quick else seeds)), engine_options, resume)
+        if reference and not (leaderboard or reference in job.algorithms or (folder / reference).is_dir()):
+            raise ArgumentError(f"`reference`: expected one of these algorithms or of {folder}; got {reference!r}.")
+
+        run_seeds = range(seed, seed + (1 if quick else seeds))
+        run_suite(job, run_seeds, engine_options, resume, all_tasks=choose_tasks("all", quick))
 
     results = collect_results(folder, chosen_tasks, quick, leaderboard, real, reference)
     write_results(results, folder)

@@ -96,6 +96,10 @@ def benchmark_command(
     print_results(results, console)
     folder = out / "quick" if quick else out
     typer.echo(f"Written in {folder}: the plot scores.png, table.md, results.json, and scores.npz for rliable.")
+    if tasks != "all":
+        typer.echo(
+            "These cover only --tasks. Without that option and without algorithms, the whole folder is reported."
+        )
     if failures:
         raise typer.Exit(1)
 

@@ -179,6 +179,11 @@ class TrainedAgents(Algorithm):
     def key(self, task: Task, seed: int) -> str | None:
         return None  # testing an agent again costs little
 
+    def validate_exists(self) -> None:
+        """Raise UserError if the source is the same for all runs, and cannot be loaded."""
+        if not isinstance(self.source, str | os.PathLike) or "{" not in os.fspath(self.source):
+            load(self.source)
+
     def _load(self, task: Task, seed: int) -> Agent:
         if not isinstance(self.source, str | os.PathLike):
             return load(self.source)
@@ -263,7 +268,9 @@ def validate_configs(algorithms: Sequence[Algorithm], tasks: Sequence[Task], ove
     """Raise UserError for a mistake in any config, before an hour of training would come to it."""
     config_algorithms = [algorithm for algorithm in algorithms if isinstance(algorithm, ConfigAlgorithm)]
     if overrides and not config_algorithms:
-        raise UserError(f"{min(overrides)}: only agents and configs have settings to override, and none was given.")
+        raise UserError(
+            f"{min(overrides)}: only agents and configs have settings. For a training function, edit its file."
+        )
 
     for algorithm in config_algorithms:
         for task in tasks:
@@ -296,7 +303,7 @@ def _validate_overrides(overrides: Mapping[str, Any]) -> None:
 
 
 def _validate_config_exists(name: str) -> None:
-    if name.endswith(".py"):
+    if name.endswith(".py") or Path(f"{name}.py").is_file():
         raise UserError(f"{name}: expected module:function, such as {Path(name).stem}:train.")
 
     try:

@@ -9,6 +9,7 @@ from matplotlib.axes import Axes
 from matplotlib.figure import Figure
 
 from allocenv.core.charts import GREY
+from allocenv.evaluation.baselines import RANDOM
 from allocenv.evaluation.charts import COLOURS, MARKERS
 from allocenv.evaluation.suite.aggregates import score_profile
 from allocenv.evaluation.suite.anchors import stored_anchors
@@ -16,8 +17,9 @@ from allocenv.evaluation.suite.results import BenchmarkResults
 from allocenv.evaluation.suite.tables import title
 from allocenv.utils.escaping import chart_text
 
-# Random play can score -30, which would squeeze all else into a line. Scores beyond these are drawn at the edge.
-LOWEST_SCORE = -0.5
+# The axis reaches as low as the learners' scores, within these limits. Random play can score -30, which would squeeze
+# all else into a line, so it is drawn at the edge.
+LOWEST_SCORE_LIMITS = (-8.0, -0.5)
 HIGHEST_SCORE = 2.0
 MARGIN = 0.08
 N_THRESHOLDS = 251
@@ -36,11 +38,14 @@ def plot_results(results: BenchmarkResults, track: str) -> Figure:
     charts = figure.subplot_mosaic([["tasks", "means"], ["tasks", "profiles"]])
     figure.suptitle(f"{title(results, track)}: 0 is the naive method, and 1 the best rule", fontsize=11)
 
+    learners = [record for record in results.records if record.algorithm_key != RANDOM]
+    worst_score = min((record.scores.get(track, 0.0) for record in learners), default=0.0)
+    for axes in charts.values():
+        _draw_scale(axes, lowest_score=float(np.clip(worst_score - MARGIN, *LOWEST_SCORE_LIMITS)))
+
     _plot_tasks(charts["tasks"], results, track, styles)
     _plot_means(charts["means"], results, track, styles)
     _plot_profiles(charts["profiles"], results, track, styles)
-    for axes in charts.values():
-        _draw_scale(axes)
 
     figure.legend(loc="outside lower center", ncols=4, frameon=False, fontsize=9)
     return figure
@@ -60,7 +65,9 @@ def _plot_tasks(axes: Axes, results: BenchmarkResults, track: str, styles: Style
     ceilings = np.array([stored_anchors()[task.name][track].ceiling for task in tasks])
     rows = np.arange(len(tasks))
     is_shown = ceilings <= HIGHEST_SCORE
-    axes.vlines(ceilings[is_shown], rows[is_shown] - 0.35, rows[is_shown] + 0.35, "black", label="search or oracle")
+    axes.vlines(
+        ceilings[is_shown], rows[is_shown] - 0.35, rows[is_shown] + 0.35, "black", label="ceiling: search or an oracle"
+    )
     for row in rows[~is_shown]:
         axes.text(HIGHEST_SCORE + MARGIN, row + 0.3, f"{ceilings[row]:.1f} →", ha="right", fontsize=8)
 
@@ -68,7 +75,7 @@ def _plot_tasks(axes: Axes, results: BenchmarkResults, track: str, styles: Style
         axes.axhspan(row - 0.5, row + 0.5, color="#f3f3f3", zorder=0)
     axes.set_yticks(rows, [task.name for task in tasks])
     axes.set_ylim(len(tasks) - 0.5, -0.5)
-    axes.set_xlabel("score, with the range of the seeds (hollow: beyond the axis)")
+    axes.set_xlabel("score (line: range of the seeds; hollow: beyond the axis)")
 
 
 def _plot_means(axes: Axes, results: BenchmarkResults, track: str, styles: Styles) -> None:
@@ -77,16 +84,16 @@ def _plot_means(axes: Axes, results: BenchmarkResults, track: str, styles: Style
         mean, low, high = results.iqm(algorithm, track)
         _draw_range(axes, row, mean, low, high, styles[algorithm])
 
-        x = np.clip(high, LOWEST_SCORE, HIGHEST_SCORE)
+        x = np.clip(high, *_score_range(axes))
         axes.annotate(f"{mean:.2f}", (x, row), xytext=(7, 0), textcoords="offset points", va="center", fontsize=9)
 
     axes.set_yticks(range(len(algorithms)), [chart_text(algorithm) for algorithm in algorithms])
     axes.set_ylim(max(len(algorithms), 1) - 0.5, -0.5)
-    axes.set_xlabel("interquartile mean over all tasks, with its 95 % interval")
+    axes.set_title("interquartile mean (line: 95 % interval over seeds)", fontsize=9)
 
 
 def _plot_profiles(axes: Axes, results: BenchmarkResults, track: str, styles: Styles) -> None:
-    thresholds = np.linspace(LOWEST_SCORE, HIGHEST_SCORE, N_THRESHOLDS)
+    thresholds = np.linspace(*_score_range(axes), N_THRESHOLDS)
     for algorithm, scores in results.scores(track).items():
         fractions, low, high = score_profile(scores, thresholds)
         colour = styles[algorithm]["color"]
@@ -94,24 +101,29 @@ def _plot_profiles(axes: Axes, results: BenchmarkResults, track: str, styles: St
         axes.fill_between(thresholds, 100 * low, 100 * high, color=colour, alpha=0.15, linewidth=0)
 
     axes.set_ylim(-3, 103)
+    axes.set_title("performance profile", fontsize=9)
     axes.set_xlabel("score")
     axes.set_ylabel("% of the runs that\nscore higher")
 
 
 def _draw_range(axes: Axes, row: float, mean: float, low: float, high: float, style: Mapping[str, Any]) -> None:
-    shown_mean, shown_low, shown_high = np.clip([mean, low, high], LOWEST_SCORE, HIGHEST_SCORE)
+    shown_mean, shown_low, shown_high = np.clip([mean, low, high], *_score_range(axes))
     face_colour = style["color"] if shown_mean == mean else "white"
 
     axes.plot([shown_low, shown_high], [row, row], color=style["color"], linewidth=1.2)
     axes.plot(shown_mean, row, markersize=5, markerfacecolor=face_colour, **style)
 
 
-def _draw_scale(axes: Axes) -> None:
-    """Mark the two anchors."""
+def _score_range(axes: Axes) -> tuple[float, float]:
+    return axes.get_xlim()[0] + MARGIN, HIGHEST_SCORE
+
+
+def _draw_scale(axes: Axes, lowest_score: float) -> None:
+    """Set the range of the scores, and mark the two anchors."""
     for anchor in (0, 1):
         axes.axvline(anchor, color=GREY, linestyle=":", linewidth=1, zorder=1)
 
-    axes.set_xlim(LOWEST_SCORE - MARGIN, HIGHEST_SCORE + MARGIN)
+    axes.set_xlim(lowest_score - MARGIN, HIGHEST_SCORE + MARGIN)
     axes.spines[["top", "right"]].set_visible(False)
     axes.tick_params(labelsize=9)
     axes.xaxis.label.set_fontsize(9)

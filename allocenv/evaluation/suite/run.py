@@ -40,12 +40,19 @@ def name_algorithms(
             raise UserError(f"Two algorithms are called {name}. Give one of them a name, as in mine=ALGORITHM.")
         named[name] = algorithm
 
+    for algorithm in named.values():
+        if isinstance(algorithm, TrainedAgents):
+            algorithm.validate_exists()
     validate_configs(list(named.values()), tasks, overrides)
     return named
 
 
-def run_suite(job: SuiteJob, seeds: Sequence[int], engine: EngineOptions, resume: bool) -> None:
+def run_suite(
+    job: SuiteJob, seeds: Sequence[int], engine: EngineOptions, resume: bool, all_tasks: Sequence[Task]
+) -> None:
     """Carry out those runs of the job that its folder does not hold yet, and store each as soon as it ends.
+
+    The stored runs on `all_tasks` of the suite must be from the same code, since a later report would pool them.
 
     Raises:
         UserError: the folder holds results of one of these names from other code or settings, or data is missing.
@@ -55,7 +62,7 @@ def run_suite(job: SuiteJob, seeds: Sequence[int], engine: EngineOptions, resume
 
     if REAL in job.tracks:
         _validate_real_data(job.tasks)
-    finished_runs = _finished_runs(job, resume, log)
+    finished_runs = _finished_runs(job, all_tasks, resume, log)
 
     # Seed by seed, so that a benchmark that is stopped early has whole seeds.
     all_runs = [
@@ -72,7 +79,7 @@ def run_suite(job: SuiteJob, seeds: Sequence[int], engine: EngineOptions, resume
         return
 
     n_runs = len(waiting)
-    log(f"{n_runs} runs to do. The first on each problem compiles its environment, which can take a minute.")
+    log(f"Runs to do: {n_runs}. Each trains and then tests. The first on a problem also compiles its environment.")
     with progress_bar(console) as show_progress, engine.pool(job) as pool:
         show_progress(_describe(waiting[0]), 0.0)
 
@@ -106,8 +113,9 @@ def _validate_real_data(tasks: Mapping[str, Task]) -> None:
             replace(task.test_sets[REAL], size=1).load(task.problem)
 
 
-def _finished_runs(job: SuiteJob, resume: bool, log: Callable[[str], None]) -> set[Run]:
+def _finished_runs(job: SuiteJob, all_tasks: Sequence[Task], resume: bool, log: Callable[[str], None]) -> set[Run]:
     """Return the runs that need not be repeated, and delete the records that cannot be told apart from stale ones."""
+    tasks = {task.name: task for task in all_tasks}
     finished_runs = set()
     stale_files = []
 
@@ -123,12 +131,15 @@ def _finished_runs(job: SuiteJob, resume: bool, log: Callable[[str], None]) -> s
             stale_files.append(file)
             continue
 
-        task = job.tasks.get(record.task)
+        task = tasks.get(record.task)
         if task is None:
             continue
 
         key = algorithm.key(task, record.seed)
         is_same = (record.algorithm_key, record.task_key) == (key, task.key)
+        if is_same and task.name not in job.tasks:
+            continue
+
         if not resume or not record.scores or (is_same and key is None):
             stale_files.append(file)
         elif not is_same:
@@ -155,5 +166,7 @@ def _outcome(record: Record) -> str:
     if record.cpu_seconds is not None:
         parts.append(f"trained in {record.cpu_seconds:.0f} CPU s")
 
-    parts += [f"FAILED ({stage}): {message}" for stage, message in record.errors.items()]
+    parts += [
+        f"FAILED{' on real data' if stage == REAL else ''}: {message}" for stage, message in record.errors.items()
+    ]
     return ", ".join(parts)

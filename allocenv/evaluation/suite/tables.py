@@ -102,6 +102,8 @@ def notes(results: BenchmarkResults) -> list[str]:
     """Return the explanation of the tables, and a line for everything that makes a score less than it seems."""
     lines = [
         "On each task, the naive method scores 0 and the best rule 1. The ceiling is search or an oracle.",
+        "The interquartile mean is that of the middle half of all scores. P(beats X) is the chance of a",
+        "higher score than X on a random task, however small the lead.",
         "Intervals are over seeds, and need at least two. CPU minutes are the training time of one seed.",
     ]
     if results.is_quick:
@@ -113,13 +115,15 @@ def notes(results: BenchmarkResults) -> list[str]:
             lines.append(f"* {algorithm} took more decisions than the budget allows, on {tasks}.")
 
         records = [record for record in results.records if record.algorithm == algorithm and record.scores]
-        if any(record.cpu_seconds is None for record in records) and algorithm.rpartition("_")[2] != RANDOM:
+        if any(record.cpu_seconds is None for record in records) and records[0].algorithm_key != RANDOM:
             lines.append(f"{algorithm} came trained, so it was not held to the budget.")
         elif any(record.cpu_seconds is not None and record.decisions is None for record in records):
             lines.append(f"{algorithm} did not use the task's environments, so its decisions were not counted.")
 
         if algorithm not in results.scores():
-            lines.append(f"{algorithm} is not ranked, because it lacks a score on some of these tasks.")
+            lines.append(
+                f"{algorithm} is not ranked, because it lacks a score on some tasks. Delete its folder to hide it."
+            )
 
     return lines + _failure_lines(results)
 
@@ -155,7 +159,7 @@ def _task_cell(results: BenchmarkResults, algorithm: str, task: Task, track: str
         return "failed"
 
     scores = list(results.task_scores(algorithm, task.name, track).values())
-    return f"{np.mean(scores):.2f}" if scores else NO_VALUE
+    return f"{round(float(np.mean(scores)), 2) + 0.0:.2f}" if scores else NO_VALUE  # adding 0 turns -0.0 into 0.0
 
 
 def _interval_text(interval: Interval, n_seeds: int) -> str:

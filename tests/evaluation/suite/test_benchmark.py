@@ -100,6 +100,17 @@ def test_results_of_changed_code_are_never_mixed_with_the_old(cli):
 
 
 @pytest.mark.usefixtures("small_test_sets")
+def test_replacing_the_results_of_one_task_removes_those_of_the_old_code_on_others(cli):
+    Path("replaced.py").write_text(FIRST_LEGAL)
+    cli("benchmark", "replaced:train", "--tasks", "voting", "--quick")
+    Path("replaced.py").write_text(FIRST_LEGAL + "# changed")
+
+    assert cli("benchmark", "replaced:train", *ONE_TASK)[0] == 2
+    assert cli("benchmark", "replaced:train", *ONE_TASK, "--no-resume")[0] == 0
+    assert [file.parent.name for file in record_files(Path("benchmark/quick"))] == ["budget"]
+
+
+@pytest.mark.usefixtures("small_test_sets")
 def test_a_function_whose_code_cannot_be_identified_runs_again():
     seeds_trained = []
 
@@ -221,6 +232,8 @@ def test_the_leaderboard_is_shown_without_any_training(cli):
         (["generalist"], "learns several problems at once"),
         (["mine.py"], "such as mine:train"),
         (["random", "--tasks", "vms"], "--tasks"),
+        (["--agent", "nope.zip"], "there is no such file"),
+        (["random", "--reference", "typo"], "--reference"),
         (["random", "random"], "Two algorithms are called random"),
         (["../up=random"], "expected a name"),
         (["os:getcwd"], "expected a training function with the arguments (task, seed)"),
