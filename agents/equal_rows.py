@@ -11,7 +11,7 @@ from numpy.typing import NDArray
 from torch import Tensor
 
 from allocenv.core import LongArray
-from allocenv.jit import kernel, merged
+from allocenv.jit import kernel
 
 Hashes: TypeAlias = NDArray[np.uint64]
 Words: TypeAlias = NDArray[np.uint32]
@@ -81,7 +81,7 @@ def _label_hashes(hashes: Hashes, table: NDArray[np.int32], labels: LongArray, f
     return n_distinct
 
 
-@merged
+@kernel
 def mix(value: np.uint64) -> np.uint64:
     """Scramble the bits of a value. No two values give the same result."""
     product = value * MULTIPLIER

@@ -14,7 +14,7 @@ from allocenv.agents.layers import ONE, ZERO, add, dot, linear, relu
 from allocenv.agents.sb3.extractor import SetExtractor
 from allocenv.core import FloatArray, Sizes
 from allocenv.core.compiled import Chooser, LiveObservation
-from allocenv.jit import direct, kernel, merged
+from allocenv.jit import direct, kernel
 
 
 class FrozenSetNetwork(NamedTuple):
@@ -134,7 +134,7 @@ def _embed_and_pool(
         pooled[j] /= max(n_present, ONE)
 
 
-@merged
+@kernel
 def _best_slot(network: FrozenSetNetwork, buffers: _Buffers, live: LiveObservation) -> int:
     summary, hidden, shared, term, _ = buffers.vectors
     linear(shared, summary, network.slot_head[2])
@@ -155,7 +155,7 @@ def _best_slot(network: FrozenSetNetwork, buffers: _Buffers, live: LiveObservati
     return best_slot
 
 
-@merged
+@kernel
 def _best_placement(network: FrozenSetNetwork, buffers: _Buffers, live: LiveObservation, slot: int) -> int:
     summary, hidden, shared, term, embedding = buffers.vectors
     n_variants = len(network.variants)

@@ -12,7 +12,7 @@ import numpy as np
 from allocenv.agents.layers import ONE, ZERO, add, dot, linear, relu
 from allocenv.agents.two_stage.fused_weights import FusedWeights
 from allocenv.core import BoolArray, FloatArray, IntArray, Observation
-from allocenv.jit import kernel, merged
+from allocenv.jit import kernel
 
 CLIP = 8.0  # attention scores are clipped before exp, which avoids searching for the maximum
 FORBIDDEN = -1e9  # the logit of masked options
@@ -152,7 +152,7 @@ def _encode_trees(weights: FusedWeights, encoding: Encoding, obs: Observation, r
     _update_slots(weights, encoding, obs, row)
 
 
-@merged
+@kernel
 def _embed_bins(weights: FusedWeights, encoding: Encoding, obs: Observation, row: int) -> None:
     width = encoding.scratch.shape[1]
     for bin_index in range(obs.bins.shape[1]):
@@ -168,7 +168,7 @@ def _embed_bins(weights: FusedWeights, encoding: Encoding, obs: Observation, row
                 encoding.is_real_bin[row, bin_index] |= obs.bins[row, bin_index, j] != 0
 
 
-@merged
+@kernel
 def _embed_and_pool_slots(weights: FusedWeights, encoding: Encoding, obs: Observation, row: int) -> None:
     """Embed each stale slot, and add it to its bin's sum with its attention weight."""
     width = encoding.scratch.shape[1]
@@ -189,7 +189,7 @@ def _embed_and_pool_slots(weights: FusedWeights, encoding: Encoding, obs: Observ
                 scratch[2 * width] += attention
 
 
-@merged
+@kernel
 def _update_bins(weights: FusedWeights, encoding: Encoding, row: int) -> None:
     hidden = encoding.scratch[1]
     width = len(hidden)
@@ -213,7 +213,7 @@ def _update_bins(weights: FusedWeights, encoding: Encoding, row: int) -> None:
             linear(encoding.bins[row, bin_index], scratch[: 2 * width], weights.bin_out)
 
 
-@merged
+@kernel
 def _update_slots(weights: FusedWeights, encoding: Encoding, obs: Observation, row: int) -> None:
     hidden = encoding.scratch[1]
     width = len(hidden)
@@ -254,7 +254,7 @@ def _summarise_bins(out: FloatArray, bins: FloatArray, is_real_bin: BoolArray, c
     add(out[(n_queries + 1) * width :], context, ONE)
 
 
-@merged
+@kernel
 def _attend(out: FloatArray, bins: FloatArray, is_real_bin: BoolArray, score_column: int) -> None:
     """Add the softmax-weighted mean of the bin encodings to `out` [D], which must be zeroed."""
     max_score = np.float32(FORBIDDEN)

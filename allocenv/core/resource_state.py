@@ -12,7 +12,7 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.core.types import Array, BoolArray, IntArray, LongArray
-from allocenv.jit import inlined, kernel
+from allocenv.jit import kernel
 
 UNPLACED = -1  # sentinel for a bin or variant index
 NO_ITEM = -1  # sentinel for an item index
@@ -70,7 +70,7 @@ def empty_resource_state(n: int, items: int, bins: int, resources: int, shapes: 
 # Capacity checks
 
 
-@inlined
+@kernel
 def has_room(state: ResourceState, row: int, shape: int, dest: int, variant: int) -> bool:
     """Return whether the bin `dest` has room for one more item of the shape, held as `variant`."""
     if variant >= state.n_variants[row, shape]:
@@ -83,7 +83,7 @@ def has_room(state: ResourceState, row: int, shape: int, dest: int, variant: int
     return True
 
 
-@inlined
+@kernel
 def fits(state: ResourceState, row: int, item: int, dest: int, variant: int) -> bool:
     """Return whether the bin `dest` has room for the item, treating the item's own current usage as free."""
     shape = state.shape_of[row, item]
@@ -134,7 +134,7 @@ def room_mask(demand: IntArray | LongArray, free: IntArray | LongArray) -> BoolA
 # Placing and moving items
 
 
-@inlined
+@kernel
 def place(state: ResourceState, row: int, item: int, dest: int, variant: int) -> None:
     """Put an unplaced item into the bin `dest`. The caller must have checked `fits`."""
     shape = state.shape_of[row, item]
@@ -147,7 +147,7 @@ def place(state: ResourceState, row: int, item: int, dest: int, variant: int) ->
     state.n_held[row, dest] += 1
 
 
-@inlined
+@kernel
 def remove(state: ResourceState, row: int, item: int) -> None:
     """Take a placed item out of its bin."""
     source = state.bin_of[row, item]
@@ -164,14 +164,14 @@ def remove(state: ResourceState, row: int, item: int) -> None:
     state.n_held[row, source] -= 1
 
 
-@inlined
+@kernel
 def move(state: ResourceState, row: int, item: int, dest: int, variant: int) -> None:
     """Move an item to another bin, or to another variant in the same bin."""
     remove(state, row, item)
     place(state, row, item, dest, variant)
 
 
-@inlined
+@kernel
 def move_run(state: ResourceState, row: int, front: int, back: int, count: int, dest: int) -> None:
     """Move `count` consecutive list entries, from `front` to `back`, to the front of the bin `dest`.
 
@@ -200,7 +200,7 @@ def move_run(state: ResourceState, row: int, front: int, back: int, count: int, 
 # List order
 
 
-@inlined
+@kernel
 def touch(state: ResourceState, row: int, first: int, count: int) -> None:
     """Move the placed items `first` to `first + count - 1`, one after another, to the front of their bins' lists.
 
@@ -216,7 +216,7 @@ def touch(state: ResourceState, row: int, first: int, count: int) -> None:
         item = front + 1
 
 
-@inlined
+@kernel
 def touch_last(state: ResourceState, row: int, item: int) -> None:
     """Move a placed item to the back of its bin's list."""
     bin_index = state.bin_of[row, item]
@@ -229,7 +229,7 @@ def touch_last(state: ResourceState, row: int, item: int) -> None:
         state.last_held[row, bin_index] = item
 
 
-@inlined
+@kernel
 def run_front(state: ResourceState, row: int, item: int, end: int) -> int:
     """Follow `item`, `item + 1`, ... (below `end`) while each is directly ahead of the last; return the frontmost."""
     while item + 1 < end and state.next_held[row, item + 1] == item:
@@ -237,7 +237,7 @@ def run_front(state: ResourceState, row: int, item: int, end: int) -> int:
     return item
 
 
-@inlined
+@kernel
 def _link_run(state: ResourceState, row: int, front: int, back: int, bin_index: int) -> None:
     """Insert linked items, from `front` to `back`, at the front of a bin's list."""
     head = state.first_held[row, bin_index]
@@ -251,7 +251,7 @@ def _link_run(state: ResourceState, row: int, front: int, back: int, bin_index: 
     state.first_held[row, bin_index] = front
 
 
-@inlined
+@kernel
 def _unlink_run(state: ResourceState, row: int, front: int, back: int, bin_index: int) -> None:
     """Remove linked items, from `front` to `back`, from a bin's list."""
     before = state.prev_held[row, front]

@@ -5,7 +5,7 @@ from typing import TypeAlias
 import numpy as np
 from numpy.typing import NDArray
 
-from allocenv.jit.decorators import inlined, kernel, merged
+from allocenv.jit.decorators import kernel
 
 KernelRng: TypeAlias = NDArray[np.uint64]  # [1]
 
@@ -33,13 +33,13 @@ def next_bits(rng: KernelRng) -> int:
     return np.int64(scrambled >> np.uint64(1))  # type: ignore[return-value]
 
 
-@merged
+@kernel
 def uniform(rng: KernelRng) -> float:
     """Return a number in [0, 1), from the highest 53 of 63 random bits."""
     return (next_bits(rng) >> 10) * UNIFORM_STEP
 
 
-@inlined
+@kernel
 def standard_normal(rng: KernelRng) -> float:
     """Return a sample of the standard normal distribution (Box and Muller 1958)."""
     radius_uniform = uniform(rng) + UNIFORM_STEP  # above 0, for the logarithm

@@ -12,7 +12,7 @@ import numpy as np
 
 from allocenv.core import Array, FloatArray, IntArray
 from allocenv.core.arrays import allocate_arrays
-from allocenv.jit import inlined, kernel
+from allocenv.jit import kernel
 
 # The learner changes, so old outcomes are discounted: a prompt's at each visit, a source's at each of its new prompts.
 PROMPT_DISCOUNT = 0.85
@@ -103,7 +103,7 @@ def record_group(beliefs: Beliefs, row: int, prompt: int, n_correct: float, n_ro
         recent_rewards[age] = recent_rewards[age - n_rollouts] if age >= n_rollouts else n_correct / n_rollouts
 
 
-@inlined
+@kernel
 def _add_to_source(beliefs: Beliefs, row: int, source: int, n_correct: float, n_rollouts: int, tokens: float) -> None:
     sums = beliefs.source_sums[row, source]
     for column in range(N_SOURCE_SUMS):
@@ -155,6 +155,6 @@ def estimate(beliefs: Beliefs, row: int, prompt: int) -> Estimate:
     )
 
 
-@inlined
+@kernel
 def _shrunk_mean(total: float, count: float, prior_mean: float, prior_weight: float) -> float:
     return (total + prior_weight * prior_mean) / (count + prior_weight)

@@ -22,7 +22,7 @@ from allocenv.core import Array, IntArray, LongArray, Outcome
 from allocenv.core.arrays import allocate_arrays, copy_padded, named_arrays
 from allocenv.core.problem import ILLEGAL_REWARD
 from allocenv.core.resource_state import UNPLACED, ResourceState, check_links, clear, empty_resource_state, place
-from allocenv.jit import inlined, kernel
+from allocenv.jit import kernel
 from allocenv.jit.random import uniform
 from allocenv.problems.budget.beliefs import Beliefs, allocate_beliefs, estimate, record_group, reset_beliefs
 from allocenv.problems.budget.instances.pool import CORRECT, MAX_SEED, N_LENGTHS, N_STAGES, WRONG, Instance, Pool
@@ -152,13 +152,13 @@ def copy_row(state: State, row: int) -> dict[str, Array]:
 # Legal actions
 
 
-@inlined
+@kernel
 def is_over(state: State, row: int) -> bool:
     """Return whether the episode has ended."""
     return bool(state.update[row] >= state.n_updates[row] or state.steps_left[row] <= 0)
 
 
-@inlined
+@kernel
 def is_legal(state: State, row: int, slot: int, placement: int) -> bool:
     """Return whether the action stops, or gives a group to an offered prompt that has none yet."""
     alloc = state.alloc
@@ -199,13 +199,13 @@ def step(rules: Rules, state: State, actions: IntArray, out: Outcome, lo: int, h
         out.truncated[row] = not out.terminated[row] and state.steps_left[row] <= 0
 
 
-@inlined
+@kernel
 def current_stage(state: State, row: int) -> int:
     """Return the stage of training, which determines the success rates."""
     return int(state.update[row] * N_STAGES // state.n_updates[row])
 
 
-@inlined
+@kernel
 def _act(rules: Rules, state: State, row: int, slot: int, placement: int) -> float:
     """Apply a legal action, and return its reward."""
     alloc = state.alloc
@@ -229,7 +229,7 @@ def _act(rules: Rules, state: State, row: int, slot: int, placement: int) -> flo
     return reward
 
 
-@inlined
+@kernel
 def _sample_group(rules: Rules, state: State, row: int, slot: int, n_rollouts: int) -> float:
     """Generate the rollouts of a group, and return its value."""
     prompt = state.offered[row, slot]
@@ -255,7 +255,7 @@ def _sample_group(rules: Rules, state: State, row: int, slot: int, n_rollouts: i
     return value
 
 
-@inlined
+@kernel
 def _add_to_totals(totals: Array, value: float, n_correct: int, n_rollouts: int) -> None:
     totals[VALUE] += value
     totals[GROUPS] += 1
@@ -266,7 +266,7 @@ def _add_to_totals(totals: Array, value: float, n_correct: int, n_rollouts: int)
         totals[MIXED_ROLLOUTS] += n_rollouts
 
 
-@inlined
+@kernel
 def _pay_up_to(state: State, row: int, tokens: int) -> float:
     """Return the price of those of the budget's first `tokens` that have not been paid for, and count them as paid."""
     unpaid = max(min(tokens, state.budget[row]) - state.paid[row], 0)
@@ -279,13 +279,13 @@ def _pay_up_to(state: State, row: int, tokens: int) -> float:
     return float(state.first_price[row] / wear * unpaid * mean_share)
 
 
-@inlined
+@kernel
 def _tokens_received(state: State, row: int) -> int:
     """Return the part of the budget that belongs to the updates so far, including the current one."""
     return int(state.budget[row] * (state.update[row] + 1) // state.n_updates[row])
 
 
-@inlined
+@kernel
 def _reveal_outcomes(state: State, row: int) -> None:
     for slot in range(state.alloc.n_items[row]):
         if state.alloc.bin_of[row, slot] != UNPLACED:

@@ -10,7 +10,7 @@ import math
 
 from allocenv.core import BoolArray, FeatureNames, FloatArray, IntArray, Observation
 from allocenv.core.observation import FeatureTable
-from allocenv.jit import inlined, kernel
+from allocenv.jit import kernel
 from allocenv.problems.budget.beliefs import Beliefs, estimate, mean_length
 from allocenv.problems.budget.model import TOKENS, UPDATE, Rules, State, is_legal, is_over
 from allocenv.problems.budget.value import GRPO_GROUP, MIN_GROUP, expected_first_value, freshness
@@ -120,7 +120,7 @@ def placement_features(rules: Rules, state: State, slots: IntArray, out: FloatAr
             _describe_group_sizes(rules, state.beliefs, row, state.offered[row, slots[row]], out[row])
 
 
-@inlined
+@kernel
 def _describe_group_sizes(rules: Rules, beliefs: Beliefs, row: int, prompt: int, out: FloatArray) -> None:
     expected = estimate(beliefs, row, prompt)
     pair_value = expected_first_value(rules.saturation, expected.alpha, expected.beta, MIN_GROUP)
@@ -134,7 +134,7 @@ def _describe_group_sizes(rules: Rules, beliefs: Beliefs, row: int, prompt: int,
         out[placement, GROUP_EFFICIENCY] = _clipped_log(value / n_rollouts / (pair_value / MIN_GROUP))
 
 
-@inlined
+@kernel
 def _clipped_log(ratio: float) -> float:
     if ratio <= 0.0:
         return -MAX_LOGARITHM

@@ -16,7 +16,7 @@ import math
 import numpy as np
 
 from allocenv.core import Array
-from allocenv.jit import inlined, interpreted, kernel
+from allocenv.jit import interpreted, kernel
 
 MIN_GROUP = 2  # a single rollout has nothing to be compared with
 GRPO_GROUP = 8  # the usual group size, in which budgets are measured
@@ -25,14 +25,14 @@ DEFAULT_SATURATION = 4.0
 DEFAULT_REPEAT_DISCOUNT = 0.25
 
 
-@inlined
+@kernel
 def first_value(saturation: float, n_correct: float, n_rollouts: int) -> float:
     """Return the value of a group whose prompt has had no mixed group before."""
     spread = n_correct * (n_rollouts - n_correct) / n_rollouts
     return spread / (1.0 + saturation * spread)
 
 
-@inlined
+@kernel
 def freshness(repeat_discount: float, n_mixed: float) -> float:
     """Return the share of its first value that a group has after `n_mixed` mixed groups of the same prompt."""
     return 1.0 / (1.0 + repeat_discount * n_mixed)

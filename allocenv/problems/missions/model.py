@@ -18,7 +18,7 @@ import numpy as np
 from allocenv.core import BoolArray, IntArray, Outcome
 from allocenv.core.problem import ILLEGAL_REWARD
 from allocenv.core.resource_state import clear, move, place
-from allocenv.jit import inlined, kernel, merged
+from allocenv.jit import kernel
 from allocenv.jit.indices import as_index
 from allocenv.problems.missions.routing.dispatch import Fleet, Layout, build_team, earliest_team
 from allocenv.problems.missions.routing.model import NO_TASK
@@ -40,7 +40,7 @@ LIKELY_TRAVEL = 0.6
 # Proposing teams
 
 
-@merged
+@kernel
 def _layout(state: State, row: int) -> Layout:
     """Return views of one row's mission."""
     mission = state.mission
@@ -56,7 +56,7 @@ def _layout(state: State, row: int) -> Layout:
     )
 
 
-@merged
+@kernel
 def _fleet(state: State, row: int) -> Fleet:
     """Return views of one row's entities. The lengths of `free_at` and `lacking` exclude the padding."""
     return Fleet(
@@ -98,7 +98,7 @@ def update_proposals(state: State, row: int) -> None:
         proposals.slack[row, task] = slack
 
 
-@inlined
+@kernel
 def measure_team(
     state: State, row: int, task: int, is_member: BoolArray, start: float
 ) -> tuple[int, float, float, float, float]:
@@ -140,7 +140,7 @@ def propose_teams(state: State, row: int, task: int) -> None:
             scratch.team_start[row, team] = start
 
 
-@inlined
+@kernel
 def team_cost(state: State, row: int, task: int, team: int) -> float:
     """Return a proposed team's start time, plus its price and travel as the objective weighs them; inf if masked."""
     mission = state.mission
@@ -155,7 +155,7 @@ def team_cost(state: State, row: int, task: int, team: int) -> float:
     return cost
 
 
-@merged
+@kernel
 def _repeats_earlier_team(state: State, row: int, team: int) -> bool:
     members = state.scratch.team_members
     for earlier in range(team):
@@ -170,19 +170,19 @@ def _repeats_earlier_team(state: State, row: int, team: int) -> bool:
 # Legal actions
 
 
-@inlined
+@kernel
 def is_served(state: State, row: int, task: int) -> bool:
     """Return whether the task is part of the schedule."""
     return bool(state.schedule.task_end[row, task] < np.inf)
 
 
-@inlined
+@kernel
 def is_ready(state: State, row: int, task: int) -> bool:
     """Return whether the task exists and can be served next."""
     return bool(0 <= task < state.mission.n_tasks[row] and state.proposals.start[row, task] < np.inf)
 
 
-@inlined
+@kernel
 def is_blocked(state: State, row: int, task: int) -> bool:
     """Return whether the task waits for a predecessor that has not been served."""
     for index in range(state.mission.predecessors.shape[2]):
@@ -192,7 +192,7 @@ def is_blocked(state: State, row: int, task: int) -> bool:
     return False
 
 
-@merged
+@kernel
 def _is_legal(state: State, row: int, task: int, team: int) -> bool:
     """Return whether the action is legal. `propose_teams` must have been called for the task.
 
@@ -340,7 +340,7 @@ def end_of_day(state: State, row: int) -> tuple[float, float]:
     return makespan, travel_home
 
 
-@merged
+@kernel
 def _weighted_end(state: State, row: int, makespan: float) -> float:
     """Return the latest end of the tasks with an urgency of at least u, averaged over u. The last is the makespan."""
     mission = state.mission
@@ -357,7 +357,7 @@ def _weighted_end(state: State, row: int, makespan: float) -> float:
     return weighted_end
 
 
-@inlined
+@kernel
 def expected_end(state: State, row: int) -> float:
     """Return when the fleet would finish if it shared the remaining work and its likely travel evenly."""
     mission = state.mission
@@ -373,7 +373,7 @@ def expected_end(state: State, row: int) -> float:
     return mean_time
 
 
-@merged
+@kernel
 def _forecast(state: State, row: int) -> float:
     """Return a forecast of the final objective.
 

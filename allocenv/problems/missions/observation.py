@@ -15,7 +15,7 @@ import numpy as np
 from allocenv.core import BoolArray, FeatureNames, FloatArray, IntArray, Observation
 from allocenv.core.observation import FeatureTable
 from allocenv.core.resource_state import NO_ITEM
-from allocenv.jit import inlined, kernel, merged
+from allocenv.jit import kernel
 from allocenv.jit.indices import as_index
 from allocenv.problems.missions.model import (
     EARLIEST,
@@ -114,7 +114,7 @@ TRAVEL_WEIGHT = _context.add("weight of the mean travel time per entity in the o
 FEATURE_NAMES = FeatureNames(_task.descriptions, _fleet.descriptions, _context.descriptions, _placement.descriptions)
 
 
-@inlined
+@kernel
 def squash(value: float) -> float:
     """Map any number, even an infinite one, into [-SQUASH_LIMIT, SQUASH_LIMIT]. Small numbers change little."""
     if value == np.inf:
@@ -122,20 +122,20 @@ def squash(value: float) -> float:
     return value / (1.0 + abs(value) / SQUASH_LIMIT)
 
 
-@inlined
+@kernel
 def time_unit(state: State, row: int) -> float:
     """Return the time that is observed as 1."""
     unit: float = TIME_UNIT * state.mission.task_time[row]
     return unit
 
 
-@inlined
+@kernel
 def tightness(slack: float) -> float:
     """Map a slack, in time units, from [0, inf] to [1, 0]."""
     return 1.0 / (1.0 + slack / LONG_TIME)
 
 
-@inlined
+@kernel
 def value_at_risk(state: State, row: int, task: int, size: int, travel: float, slack: float) -> float:
     """Return the task's value per time that it takes a team, times the tightness of its deadline."""
     unit = time_unit(state, row)
@@ -207,7 +207,7 @@ def placement_features(state: State, tasks: IntArray, out: FloatArray, lo: int, 
             features[TEAM_KIND + team] = 1.0
 
 
-@inlined
+@kernel
 def _describe_team(
     state: State, row: int, task: int, is_member: BoolArray, start: float, mission_end: float, features: FloatArray
 ) -> None:
@@ -247,7 +247,7 @@ def _describe_team(
     _describe_origins(state, row, is_member, features)
 
 
-@inlined
+@kernel
 def _describe_origins(state: State, row: int, is_member: BoolArray, features: FloatArray) -> None:
     """Write how many groups of entities a team, [M], merges, and how much of them it leaves behind."""
     alloc = state.alloc
@@ -273,7 +273,7 @@ def _describe_origins(state: State, row: int, is_member: BoolArray, features: Fl
     features[LEFT_BEHIND] = squash(n_left_behind / TYPICAL_TEAM)
 
 
-@inlined
+@kernel
 def _describe_others(
     state: State, row: int, task: int, is_member: BoolArray, size: int, task_end: float, features: FloatArray
 ) -> None:
@@ -304,7 +304,7 @@ def _describe_others(
     features[NEAREST_SUBSTITUTE] = squash(nearest_substitute)
 
 
-@inlined
+@kernel
 def _has_needed_skill(state: State, row: int, entity: int, task: int) -> bool:
     has_skill = False
     for skill in range(state.mission.n_skills[row]):
@@ -312,7 +312,7 @@ def _has_needed_skill(state: State, row: int, entity: int, task: int) -> bool:
     return has_skill
 
 
-@inlined
+@kernel
 def _waste(state: State, row: int, task: int) -> float:
     """Return the mean waiting and travel time of a ready task's earliest team, plus a part of its start time."""
     proposals = state.proposals
@@ -321,7 +321,7 @@ def _waste(state: State, row: int, task: int) -> float:
     return waste
 
 
-@merged
+@kernel
 def _update_uses(state: State, row: int) -> float:
     """Write the uses of each entity to `scratch`, and return the longest work of a task that is ready."""
     scratch = state.scratch
@@ -352,7 +352,7 @@ def _update_uses(state: State, row: int) -> float:
     return longest_work
 
 
-@merged
+@kernel
 def _describe_other_uses(state: State, row: int, task: int, longest_work: float, features: FloatArray) -> None:
     """Write how a ready task compares with the others that its earliest team's members could serve instead."""
     scratch = state.scratch
@@ -374,7 +374,7 @@ def _describe_other_uses(state: State, row: int, task: int, longest_work: float,
         features[RELATIVE_WORK] = state.mission.duration[row, task] / longest_work
 
 
-@merged
+@kernel
 def _update_skill_loads(state: State, row: int) -> float:
     """Write `scratch.skill_load`, and return its maximum."""
     mission = state.mission
@@ -396,7 +396,7 @@ def _update_skill_loads(state: State, row: int) -> float:
     return max_load
 
 
-@merged
+@kernel
 def _describe_task(state: State, row: int, task: int, max_load: float, features: FloatArray) -> None:
     """Write the features that depend neither on a team nor on where the other tasks are."""
     mission = state.mission
@@ -411,7 +411,7 @@ def _describe_task(state: State, row: int, task: int, max_load: float, features:
             features[SKILL_LOAD] = max(features[SKILL_LOAD], state.scratch.skill_load[row, skill] / max_load)
 
 
-@merged
+@kernel
 def _describe_surroundings(state: State, row: int, task: int, features: FloatArray) -> None:
     """Write how far the team would have to travel to its next task, and how well it would suit that task."""
     proposals = state.proposals
@@ -447,7 +447,7 @@ def _describe_surroundings(state: State, row: int, task: int, features: FloatArr
     features[DEMAND_NEARBY] = squash(demand_nearby / 5.0)
 
 
-@merged
+@kernel
 def _describe_fleet(state: State, row: int, features: FloatArray) -> None:
     """Write when the entities become free."""
     n_entities = state.mission.n_entities[row]
@@ -469,7 +469,7 @@ def _describe_fleet(state: State, row: int, features: FloatArray) -> None:
     features[IDLE_FRACTION] = n_idle / n_entities
 
 
-@merged
+@kernel
 def _describe_mission(state: State, row: int, mission_end: float, context: FloatArray) -> None:
     """Write the progress, the size and the objective of the mission. `mission_end` is the expected end."""
     mission = state.mission

@@ -3,7 +3,7 @@
 import numpy as np
 
 from allocenv.core import BoolArray, IntArray, Outcome
-from allocenv.jit import inlined, kernel
+from allocenv.jit import kernel
 from allocenv.problems.storage.episode import Episode, EpisodeParams, Progress
 from allocenv.problems.storage.instances.sets import Window
 from allocenv.problems.storage.reward import illegal_reward
@@ -47,7 +47,7 @@ def open_window(
         episode.guard.period_end[row] = window.measure_from
 
 
-@inlined
+@kernel
 def begin_step(
     params: EpisodeParams, state: State, progress: Progress, legal: BoolArray, row: int, actions: IntArray, out: Outcome
 ) -> bool:
@@ -70,7 +70,7 @@ def begin_step(
     return False
 
 
-@inlined
+@kernel
 def end_step(state: State, progress: Progress, row: int, out: Outcome) -> None:
     """End the episode if it has run out of steps or of requests."""
     if state.next_request[row] >= progress.end[row]:

@@ -8,7 +8,7 @@ import math
 from allocenv.core import FloatArray
 from allocenv.core.observation import FeatureTable
 from allocenv.core.resource_state import NO_ITEM
-from allocenv.jit import inlined, kernel
+from allocenv.jit import kernel
 from allocenv.problems.storage.episode import EpisodeParams, Progress
 from allocenv.problems.storage.simulator.devices import READ, WRITE
 from allocenv.problems.storage.simulator.state import NEVER, State, current_time
@@ -60,26 +60,26 @@ def write_device_features(
         features[LRU_AGE] = 1.0 if lru_access == NEVER else _encode_age(request - lru_access)
 
 
-@inlined
+@kernel
 def squash(value: float, unit: float) -> float:
     """Return value / (|value| + unit), which is between -1 and 1."""
     return value / (abs(value) + unit)
 
 
-@inlined
+@kernel
 def encode_log(value: float) -> float:
     """Return log2(value) / 16, at most 1."""
     return min(math.log2(value) / LOG2_SCALE, 1.0)
 
 
-@inlined
+@kernel
 def encode_recency(state: State, row: int, page: int, max_age: float) -> float:
     """Return r / (r + `max_age`) for the r requests since a page was last used, or 1 if it never was."""
     last_access = state.last_access[row, page]
     return 1.0 if last_access == NEVER else squash(state.next_request[row] - last_access, max_age)
 
 
-@inlined
+@kernel
 def _encode_age(n_requests: int) -> float:
     level = int(LEVELS_PER_OCTAVE * math.log2(1.0 + n_requests))
     return min(level, AGE_LEVELS - 1) / (AGE_LEVELS - 1)

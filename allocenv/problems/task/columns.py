@@ -2,7 +2,7 @@
 
 import numpy as np
 
-from allocenv.jit import inlined
+from allocenv.jit import kernel
 
 TIME_UNIT = 0.1  # observed times are in tenths of the horizon
 
@@ -23,25 +23,25 @@ class Columns:
         return len(self.descriptions) - 1
 
 
-@inlined
+@kernel
 def clip(value: float, low: float, high: float) -> float:
     """Return the value limited to [low, high]."""
     return min(max(value, low), high)
 
 
-@inlined
+@kernel
 def to_unit(value: float, limit: float) -> float:
     """Map [0, limit] to [0, 1], and clip values outside."""
     return min(max(value, 0.0), limit) / limit
 
 
-@inlined
+@kernel
 def to_signed_unit(value: float, limit: float) -> float:
     """Map [-limit, limit] to [-1, 1], and clip values outside."""
     return min(max(value, -limit), limit) / limit
 
 
-@inlined
+@kernel
 def unit_ratio(numerator: float, denominator: float) -> float:
     """Return the ratio clipped to [0, 1]; 0 unless both numbers are finite and the denominator is positive."""
     if not np.isfinite(numerator) or not np.isfinite(denominator) or denominator <= 0.0:
@@ -49,7 +49,7 @@ def unit_ratio(numerator: float, denominator: float) -> float:
     return min(max(numerator / denominator, 0.0), 1.0)
 
 
-@inlined
+@kernel
 def log_ratio(numerator: float, denominator: float, limit: float) -> float:
     """Return log2 of the ratio, mapped from [-limit, limit] to [-1, 1]."""
     if numerator <= 0.0:

@@ -19,7 +19,7 @@ import numpy as np
 from allocenv.core import IntArray, Outcome
 from allocenv.core.problem import ILLEGAL_REWARD
 from allocenv.core.resource_state import NO_ITEM, UNPLACED, place, remove
-from allocenv.jit import inlined, kernel, merged
+from allocenv.jit import kernel
 from allocenv.jit.indices import as_index
 from allocenv.problems.task.mission import NO_OWNER
 from allocenv.problems.task.rules import CHEBYSHEV, MANHATTAN, NO_TRAVEL, Rules
@@ -28,7 +28,7 @@ from allocenv.problems.task.state import CLOSED, EMPTY, EPSILON, NO_TASK, OPEN, 
 # Travel, cost and value
 
 
-@inlined
+@kernel
 def distance(metric: int, dx: float, dy: float) -> float:
     """Return the length of the vector (dx, dy) under the metric."""
     if metric == NO_TRAVEL:
@@ -40,7 +40,7 @@ def distance(metric: int, dx: float, dy: float) -> float:
     return float(np.sqrt(dx * dx + dy * dy))
 
 
-@inlined
+@kernel
 def travel_time(rules: Rules, state: State, row: int, entity: int, slot: int) -> float:
     """Return how long the entity takes to reach the slot's task."""
     dx = state.slot_xy[row, slot, 0] - state.xy[row, entity, 0]
@@ -48,7 +48,7 @@ def travel_time(rules: Rules, state: State, row: int, entity: int, slot: int) ->
     return distance(rules.metric, dx, dy) / rules.speed
 
 
-@inlined
+@kernel
 def service_cost(state: State, row: int, entity: int, slot: int) -> float:
     """Return the cost of adding the entity to the slot's team."""
     fixed_cost: float = state.cost[row, entity]
@@ -62,14 +62,14 @@ def service_cost(state: State, row: int, entity: int, slot: int) -> float:
     return fixed_cost + transport_cost
 
 
-@merged
+@kernel
 def decay_time(state: State, row: int, slot: int, start: float, end: float) -> float:
     """Return how much of the interval from `start` to `end` falls after the task's grace period."""
     decay_start: float = state.decay_start[row, slot]
     return max(0.0, end - decay_start) - max(0.0, start - decay_start)
 
 
-@merged
+@kernel
 def value_at(rules: Rules, state: State, row: int, slot: int, time: float) -> float:
     """Return the value of the slot's task if it is finished at this future time."""
     value: float = state.slot_value[row, slot]
@@ -82,7 +82,7 @@ def value_at(rules: Rules, state: State, row: int, slot: int, time: float) -> fl
 # Legal actions
 
 
-@merged
+@kernel
 def is_free(state: State, row: int, entity: int) -> bool:
     """Return whether the entity exists, is in no team and owns no open task."""
     if entity < 0 or entity >= state.n_entities[row]:
@@ -90,7 +90,7 @@ def is_free(state: State, row: int, entity: int) -> bool:
     return bool(state.alloc.bin_of[row, entity] == UNPLACED and state.n_owned_tasks[row, entity] == 0)
 
 
-@merged
+@kernel
 def contributes(state: State, row: int, entity: int, slot: int) -> bool:
     """Return whether the slot is open and the entity has an ability that its team still lacks."""
     if state.phase[row, slot] != OPEN:
@@ -103,7 +103,7 @@ def contributes(state: State, row: int, entity: int, slot: int) -> bool:
     return False
 
 
-@inlined
+@kernel
 def is_covered(state: State, row: int, slot: int) -> bool:
     """Return whether the entities committed to the slot cover the need of its task."""
     for k in range(state.n_abilities[row]):
@@ -132,7 +132,7 @@ def is_legal(state: State, row: int, entity: int, placement: int) -> bool:
 # Task life cycle
 
 
-@merged
+@kernel
 def open_task(rules: Rules, state: State, row: int, slot: int) -> None:
     """Put the next task of the list into the slot, at its full value and need."""
     task = state.next_task[row]
@@ -158,7 +158,7 @@ def open_task(rules: Rules, state: State, row: int, slot: int) -> None:
         invalidate_free_covers(state, row)
 
 
-@merged
+@kernel
 def commit(rules: Rules, state: State, row: int, entity: int, slot: int) -> None:
     """Add the entity to the slot's team, and close the slot if that completes the team."""
     state.team_cost[row, slot] += service_cost(state, row, entity, slot)
@@ -183,7 +183,7 @@ def close(rules: Rules, state: State, row: int, slot: int) -> None:
     invalidate_free_covers(state, row)
 
 
-@merged
+@kernel
 def complete(rules: Rules, state: State, row: int, slot: int) -> None:
     """Finish the slot's task: release its team and empty the slot. The caller records the earnings."""
     while state.alloc.first_held[row, slot] != NO_ITEM:
@@ -205,7 +205,7 @@ def complete(rules: Rules, state: State, row: int, slot: int) -> None:
     invalidate_free_covers(state, row)
 
 
-@merged
+@kernel
 def release(rules: Rules, state: State, row: int, entity: int, slot: int) -> None:
     """Remove the entity from the slot's team. If entities travel, move it to the task's position."""
     remove(state.alloc, row, entity)
@@ -219,7 +219,7 @@ def release(rules: Rules, state: State, row: int, entity: int, slot: int) -> Non
                 state.fleet_cover[row, other] = STALE
 
 
-@merged
+@kernel
 def invalidate_free_covers(state: State, row: int) -> None:
     """Discard the cached cover costs that depend on which entities are free."""
     for slot in range(state.n_slots[row]):
@@ -255,7 +255,7 @@ def next_event(rules: Rules, state: State, row: int) -> float:
     return max(time, now)
 
 
-@merged
+@kernel
 def _next_multiple(time: float, interval: float) -> float:
     """Return the first multiple of the interval after this time."""
     n_passed: float = np.floor(time / interval + EPSILON)
@@ -289,7 +289,7 @@ def advance(rules: Rules, state: State, row: int) -> None:
     state.is_over[row] = all_done or now >= rules.horizon - EPSILON
 
 
-@merged
+@kernel
 def _decay(rules: Rules, state: State, row: int, slot: int, since: float) -> None:
     """Decay the slot's value, and its need if `rules.decay_needs` is set, for the time elapsed since `since`."""
     duration = decay_time(state, row, slot, since, state.now[row])
@@ -304,7 +304,7 @@ def _decay(rules: Rules, state: State, row: int, slot: int, since: float) -> Non
             set_need(state, row, slot, k, state.slot_need[row, slot, k] * factor)
 
 
-@merged
+@kernel
 def set_need(state: State, row: int, slot: int, k: int, need: float) -> None:
     """Set the slot's need for ability k. Abilities are integers, so the team's target is the need rounded up."""
     state.slot_need[row, slot, k] = need
@@ -313,7 +313,7 @@ def set_need(state: State, row: int, slot: int, k: int, need: float) -> None:
     state.free_cover[row, slot] = STALE
 
 
-@merged
+@kernel
 def _refill_slots(rules: Rules, state: State, row: int) -> None:
     """Fill the empty slots with tasks that have arrived, if a refill is due."""
     now = state.now[row]
@@ -343,7 +343,7 @@ def step(rules: Rules, state: State, actions: IntArray, out: Outcome, lo: int, h
             write_reward(rules, state, row, net_before, out)
 
 
-@merged
+@kernel
 def apply_action(rules: Rules, state: State, row: int, entity: int, placement: int, out: Outcome) -> bool:
     """Apply an instantaneous action. Return True for the wait action, in which case the caller must advance time."""
     state.steps_left[row] -= 1
@@ -367,7 +367,7 @@ def apply_action(rules: Rules, state: State, row: int, entity: int, placement: i
     return False
 
 
-@merged
+@kernel
 def _disband(state: State, row: int, slot: int) -> None:
     """Dissolve a forming team. Its members stay where they are."""
     while state.alloc.first_held[row, slot] != NO_ITEM:
@@ -375,7 +375,7 @@ def _disband(state: State, row: int, slot: int) -> None:
     state.team_cost[row, slot] = 0.0
 
 
-@merged
+@kernel
 def write_reward(rules: Rules, state: State, row: int, net_before: float, out: Outcome) -> None:
     """Write the reward for the time that has just passed, and whether the episode is over."""
     reward = state.net_value[row] - net_before

@@ -12,7 +12,7 @@ from typing import Annotated, NamedTuple
 from allocenv.core import Array, BoolArray, FloatArray, IntArray, Outcome
 from allocenv.core.arrays import allocate_arrays
 from allocenv.core.problem import ILLEGAL_REWARD
-from allocenv.jit import kernel, merged
+from allocenv.jit import kernel
 from allocenv.jit.indices import as_index
 from allocenv.problems.task.forecast import forecast
 from allocenv.problems.task.model import advance, commit, value_at
@@ -123,7 +123,7 @@ def step(
         out.truncated[row] = state.steps_left[row] <= 0
 
 
-@merged
+@kernel
 def _send_team(rules: Rules, state: State, scratch: Scratch, row: int, slot: int) -> float:
     """Commit the team that is proposed for the slot, and return the net value that it will earn."""
     for entity in range(state.n_entities[row]):

@@ -8,7 +8,7 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.core import BoolArray, IntArray
-from allocenv.jit import inlined, merged
+from allocenv.jit import kernel
 from allocenv.problems.vm.cluster import NO_GROUP, Cluster
 
 # The scopes of an anti-affinity group. A domain is one host or one rack.
@@ -92,7 +92,7 @@ def recount_members(constraints: Constraints, row: int, bin_of: IntArray) -> Non
     np.add.at(constraints.group_count[row].reshape(-1), flat_indices, np.int32(1))
 
 
-@inlined
+@kernel
 def permits(constraints: Constraints, row: int, vm: int, source: int, pm: int) -> bool:
     """Return whether the VM, which is on the machine `source` or UNPLACED, may run on `pm` if there is room.
 
@@ -108,7 +108,7 @@ def permits(constraints: Constraints, row: int, vm: int, source: int, pm: int) -
     return permitted
 
 
-@inlined
+@kernel
 def count_other_members(constraints: Constraints, row: int, group: int, source: int, pm: int) -> int:
     """Return the number of the group's members in the domain of `pm`, not counting one that is on `source`."""
     scope = constraints.group_scope[row, group]
@@ -118,7 +118,7 @@ def count_other_members(constraints: Constraints, row: int, group: int, source: 
     return n_others
 
 
-@merged
+@kernel
 def is_unconstrained(constraints: Constraints, row: int, vm: int) -> bool:
     """Return whether the VM may run on every active machine, wherever the other VMs are."""
     if constraints.class_of[row, vm] != 0:
@@ -127,7 +127,7 @@ def is_unconstrained(constraints: Constraints, row: int, vm: int) -> bool:
     return has_no_group
 
 
-@inlined
+@kernel
 def count_member(constraints: Constraints, row: int, vm: int, pm: int, sign: int) -> None:
     """Add the VM to the counts of its groups at the machine (`sign` 1), or subtract it (`sign` -1)."""
     for i in range(constraints.group_of.shape[2]):

@@ -11,7 +11,7 @@ Node selectors, taints and affinities of future pods are not considered.
 import numpy as np
 
 from allocenv.core import IntArray, LongArray
-from allocenv.jit import kernel, merged
+from allocenv.jit import kernel
 from allocenv.problems.vm.cluster import INT_MAX, Cluster
 from allocenv.problems.vm.workload import Workload, amount_of
 
@@ -71,7 +71,7 @@ def machine_fill(typical: LongArray, free: LongArray, n_cells: int, n_cell_resou
     return fill
 
 
-@merged
+@kernel
 def _count_on_cells(typical: LongArray, size: int, free: LongArray, n_cells: int, n_cell_resources: int) -> int:
     """Return how many pods of a typical size the cells can hold; INT_MAX if it takes none.
 
@@ -98,7 +98,7 @@ def _count_on_cells(typical: LongArray, size: int, free: LongArray, n_cells: int
     return n_pods
 
 
-@merged
+@kernel
 def _limit(count: int, demand: int, free: int) -> int:
     """Return how many of `count` equal demands the free amount covers. Most calls need no division, which is slow."""
     if demand == 0 or count * demand <= free:

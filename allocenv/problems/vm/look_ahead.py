@@ -24,7 +24,7 @@ import numpy as np
 
 from allocenv.core import Array, BoolArray, IntArray
 from allocenv.core.resource_state import NO_ITEM, ResourceState, fits, has_room
-from allocenv.jit import inlined, kernel
+from allocenv.jit import kernel
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.constraints import Constraints, permits
 from allocenv.problems.vm.model import ANY_SHAPE, NO_VARIANT, Dimensions, State, machine_value
@@ -122,7 +122,7 @@ def reset_outlook(outlook: Outlook, row: int, cluster: Cluster) -> None:
     outlook.n_kinds[row] = len(kept_labels)
 
 
-@inlined
+@kernel
 def update_outlook(rules: Rules, state: State, outlook: Outlook, row: int) -> None:
     """Bring the row up to date after the machines in `state.changed` have changed.
 
@@ -141,7 +141,7 @@ def update_outlook(rules: Rules, state: State, outlook: Outlook, row: int) -> No
     _update_room_made(state, outlook, row)
 
 
-@inlined
+@kernel
 def has_migrated(state: State, row: int, vm: int) -> bool:
     """Return whether the VM is away from where it started."""
     is_on_other_pm = state.alloc.bin_of[row, vm] != state.home_bin[row, vm]
@@ -149,7 +149,7 @@ def has_migrated(state: State, row: int, vm: int) -> bool:
     return is_away
 
 
-@inlined
+@kernel
 def shares_cell(rules: Rules, alloc: ResourceState, row: int, vm: int, shape: int, variant: int) -> bool:
     """Return whether the VM takes a cell that a VM of the shape would take as `variant` on the same machine."""
     own_shape = alloc.shape_of[row, vm]
@@ -164,7 +164,7 @@ def shares_cell(rules: Rules, alloc: ResourceState, row: int, vm: int, shape: in
 # Single moves
 
 
-@inlined
+@kernel
 def value_after(rules: Rules, state: State, row: int, pm: int, shape: int, leaving: int, arriving: int) -> float:
     """Return `machine_value` in units of reward."""
     value = machine_value(rules, state, row, pm, shape, leaving, arriving) / state.unit[row]
@@ -172,7 +172,7 @@ def value_after(rules: Rules, state: State, row: int, pm: int, shape: int, leavi
     return rounded_value
 
 
-@inlined
+@kernel
 def _examine_machine(rules: Rules, state: State, outlook: Outlook, row: int, pm: int) -> None:
     """Update the gains of arrivals on the machine, and those of its VMs' single moves."""
     alloc = state.alloc
@@ -216,7 +216,7 @@ def _find_arrival_gains(rules: Rules, state: State, outlook: Outlook, row: int, 
     return value
 
 
-@inlined
+@kernel
 def _best_switch(rules: Rules, state: State, row: int, vm: int) -> float:
     """Return the highest value of the VM's machine with the VM on other cells, or IMPOSSIBLE."""
     alloc = state.alloc
@@ -232,7 +232,7 @@ def _best_switch(rules: Rules, state: State, row: int, vm: int) -> float:
     return best_value
 
 
-@inlined
+@kernel
 def _update_prices(alloc: ResourceState, constraints: Constraints, outlook: Outlook, row: int) -> None:
     """Update the price of every VM, and mark the machines on which one has changed."""
     _clear_leaders(outlook, row)
@@ -257,7 +257,7 @@ def _update_prices(alloc: ResourceState, constraints: Constraints, outlook: Outl
 # Bundles
 
 
-@inlined
+@kernel
 def _update_bundles(rules: Rules, state: State, outlook: Outlook, row: int, pm: int) -> None:
     """Update the bundles of the machine's VMs, and their offers if the machine itself has changed."""
     outlook.is_repriced[row, pm] = False
@@ -274,7 +274,7 @@ def _update_bundles(rules: Rules, state: State, outlook: Outlook, row: int, pm: 
         vm = state.alloc.next_held[row, vm]
 
 
-@inlined
+@kernel
 def _list_partners(rules: Rules, state: State, outlook: Outlook, row: int, pm: int) -> int:
     """Write the machine's VMs that have yet to migrate into `partners`, largest first, and return their number."""
     alloc = state.alloc
@@ -296,7 +296,7 @@ def _list_partners(rules: Rules, state: State, outlook: Outlook, row: int, pm: i
     return n_partners
 
 
-@inlined
+@kernel
 def _sort_key(alloc: ResourceState, kind_of: IntArray, resource: int, row: int, vm: int) -> int:
     """Return a number that grows with the VM's size, and is equal only for interchangeable VMs of one machine."""
     size = np.int64(alloc.demand[row, alloc.shape_of[row, vm], 0, resource])
@@ -362,14 +362,14 @@ def _best_bundle(
     return best_gain, best_size
 
 
-@inlined
+@kernel
 def _price_of_leaving_cell(outlook: Outlook, row: int, vm: int) -> float:
     """Return the VM's price if other cells of its own machine count as targets too."""
     price: float = max(outlook.price[row, vm], outlook.switch_gain[row, vm] - outlook.leave_gain[row, vm])
     return price
 
 
-@inlined
+@kernel
 def _release(alloc: ResourceState, row: int, vm: int, sign: int) -> None:
     """Give the VM's resources back to its machine (`sign` 1), or undo that (`sign` -1). It stays in the list."""
     pm = alloc.bin_of[row, vm]
@@ -384,7 +384,7 @@ def _release(alloc: ResourceState, row: int, vm: int, sign: int) -> None:
 # Making room
 
 
-@inlined
+@kernel
 def _update_room_made(state: State, outlook: Outlook, row: int) -> None:
     """Update `best_offer`, `room_made` and `room_for_blocker`."""
     alloc = state.alloc
@@ -411,7 +411,7 @@ def _update_room_made(state: State, outlook: Outlook, row: int) -> None:
         _fill_vacancies(alloc, outlook, row, out)
 
 
-@inlined
+@kernel
 def _fill_vacancies(alloc: ResourceState, outlook: Outlook, row: int, out: Array) -> None:
     """Write the best gain of a VM of another machine in each VM's vacancy, or 0. The leaders hold the VMs' bids."""
     for vm in range(alloc.n_items[row]):
@@ -430,7 +430,7 @@ def _fill_vacancies(alloc: ResourceState, outlook: Outlook, row: int, out: Array
 # The best value of each kind on any machine but one
 
 
-@inlined
+@kernel
 def _clear_leaders(outlook: Outlook, row: int) -> None:
     for kind in range(outlook.n_kinds[row]):
         outlook.leaders[row, kind, 0] = IMPOSSIBLE
@@ -438,7 +438,7 @@ def _clear_leaders(outlook: Outlook, row: int) -> None:
         outlook.leading_pm[row, kind] = NO_PM
 
 
-@inlined
+@kernel
 def _enter_leaders(outlook: Outlook, row: int, kind: int, pm: int, value: float) -> None:
     best = outlook.leaders[row, kind, 0]
     if pm != outlook.leading_pm[row, kind]:
@@ -448,7 +448,7 @@ def _enter_leaders(outlook: Outlook, row: int, kind: int, pm: int, value: float)
         outlook.leading_pm[row, kind] = pm
 
 
-@inlined
+@kernel
 def _best_elsewhere(outlook: Outlook, row: int, kind: int, pm: int) -> float:
     value: float = outlook.leaders[row, kind, int(pm == outlook.leading_pm[row, kind])]
     return value

@@ -25,7 +25,7 @@ import numpy as np
 from allocenv.core import Array, BoolArray, FloatArray, IntArray, LongArray, Outcome
 from allocenv.core.problem import ILLEGAL_REWARD
 from allocenv.core.resource_state import ResourceState, empty_resource_state, fits, has_room, move, place_all, room_mask
-from allocenv.jit import inlined, kernel, merged
+from allocenv.jit import kernel
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.constraints import (
     Constraints,
@@ -251,7 +251,7 @@ def _recount_totals(state: State, rules: Rules, row: int) -> None:
 # Which migrations are legal
 
 
-@inlined
+@kernel
 def is_legal(state: State, row: int, vm: int, pm: int, variant: int) -> bool:
     """Return whether the VM may migrate to the machine as `variant`. Staying in place is not a migration."""
     if not state.movable[row, vm]:
@@ -263,7 +263,7 @@ def is_legal(state: State, row: int, vm: int, pm: int, variant: int) -> bool:
     return fits(state.alloc, row, vm, pm, variant) and permits(state.constraints, row, vm, source, pm)
 
 
-@inlined
+@kernel
 def has_legal_move(state: State, row: int, vm: int) -> bool:
     """Return whether the VM has any legal migration."""
     if not state.movable[row, vm]:
@@ -413,7 +413,7 @@ def _add_to_totals(rules: Rules, state: State, row: int, pm: int, sign: int) -> 
                 state.n_room[row, shape] += sign
 
 
-@merged
+@kernel
 def _update_objective(state: State, row: int) -> None:
     """Compute the objective from the totals, rounding exactly as `objective.objective_from_totals` does."""
     objective = state.base[row] - state.emptied_value[row] * state.n_emptied[row]
@@ -462,7 +462,7 @@ def machine_value(rules: Rules, state: State, row: int, pm: int, shape: int, lea
     return value
 
 
-@inlined
+@kernel
 def count_chunks(
     rules: Rules, alloc: ResourceState, row: int, term: int, pm: int, shape: int, leaving: int, arriving: int
 ) -> int:
@@ -490,7 +490,7 @@ def count_chunks(
     return total
 
 
-@inlined
+@kernel
 def machine_load(
     rules: Rules, alloc: ResourceState, row: int, index: int, pm: int, shape: int, leaving: int, arriving: int
 ) -> np.int64:
@@ -512,7 +512,7 @@ def machine_load(
     return np.int64(LOAD_SCALE * used * used / capacity) if capacity > 0 else np.int64(0)
 
 
-@inlined
+@kernel
 def fill_after(rules: Rules, state: State, row: int, pm: int, shape: int, leaving: int, arriving: int) -> int:
     """Return the machine's fill. The change is described as for `machine_value`."""
     alloc = state.alloc

@@ -26,7 +26,7 @@ from allocenv.core import BoolArray, FeatureNames, FloatArray, IntArray, Observa
 from allocenv.core.arrays import named_arrays
 from allocenv.core.observation import FeatureTable
 from allocenv.core.resource_state import NO_ITEM, ResourceState
-from allocenv.jit import inlined, kernel, merged
+from allocenv.jit import kernel
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.look_ahead import (
     MAX_BUNDLE_SIZE,
@@ -252,7 +252,7 @@ def _observe(rules: Rules, scale: Scale, state: State, cache: FeatureCache, out:
         _describe_slots(state, row, out.slot_mask[row], out.slot_bin[row])
 
 
-@inlined
+@kernel
 def _describe_changed(
     scale: Scale, move_price: float, state: State, slots: FloatArray, bins: FloatArray, remainders: IntArray, row: int
 ) -> None:
@@ -273,7 +273,7 @@ def _describe_changed(
             vm = alloc.next_held[row, vm]
 
 
-@inlined
+@kernel
 def _describe_slots(state: State, row: int, slot_mask: BoolArray, slot_bin: IntArray) -> None:
     for vm in range(state.alloc.n_items[row]):
         slot_mask[vm] = has_legal_move(state, row, vm)
@@ -284,7 +284,7 @@ def _describe_slots(state: State, row: int, slot_mask: BoolArray, slot_bin: IntA
 # VMs
 
 
-@inlined
+@kernel
 def _describe_vm(scale: Scale, alloc: ResourceState, row: int, vm: int, features: FloatArray) -> None:
     """Write the amounts of a VM, [F]. "Its cell" is the first of those that it occupies."""
     chunk = scale.chunk
@@ -331,7 +331,7 @@ def _describe_vm(scale: Scale, alloc: ResourceState, row: int, vm: int, features
     features[VM_CELL_FREE] = free / alloc.capacity[row, resource, pm]
 
 
-@inlined
+@kernel
 def _describe_gains(outlook: Outlook, row: int, slots: FloatArray) -> None:
     """Write the gains of all VMs, [M, F]."""
     for vm in range(len(slots)):
@@ -349,7 +349,7 @@ def _describe_gains(outlook: Outlook, row: int, slots: FloatArray) -> None:
         slots[vm, VM_BLOCKER_GAIN] = _scale_gain(max(gain_elsewhere + room_for_blocker, 0.0) * (room_for_blocker > 0))
 
 
-@inlined
+@kernel
 def _describe_fits(
     scale: Scale,
     alloc: ResourceState,
@@ -376,7 +376,7 @@ def _describe_fits(
         slots[vm, VM_FILLS_REMAINDER] = n_exact_fits[alloc.shape_of[row, vm]] > fills_own_cell
 
 
-@inlined
+@kernel
 def _describe_scarcity(scale: Scale, remainders: IntArray, steps_left: int, slots: FloatArray) -> None:
     """Write the sizes of all VMs once more if the remainders, [K, N], are scarce."""
     total_remainder = 0
@@ -392,7 +392,7 @@ def _describe_scarcity(scale: Scale, remainders: IntArray, steps_left: int, slot
 # Machines
 
 
-@inlined
+@kernel
 def _describe_machine(
     scale: Scale, alloc: ResourceState, row: int, pm: int, is_active: bool, remainders: IntArray, features: FloatArray
 ) -> None:
@@ -447,7 +447,7 @@ def _describe_machine(
 # The cluster
 
 
-@inlined
+@kernel
 def _describe_cluster(
     scale: Scale, goal: float, state: State, remainders: IntArray, row: int, features: FloatArray
 ) -> None:
@@ -519,7 +519,7 @@ def _describe_placements(
                 _describe_target(scale, alloc, row, vm, pm, variant, features)
 
 
-@inlined
+@kernel
 def _describe_rivals(
     rules: Rules, state: State, outlook: Outlook, row: int, vm: int, pm: int, variant: int, features: FloatArray
 ) -> None:
@@ -550,7 +550,7 @@ def _describe_rivals(
     features[TARGET_RIVAL_GAIN] = _scale_gain(rival_gain)
 
 
-@inlined
+@kernel
 def _describe_target(
     scale: Scale, alloc: ResourceState, row: int, vm: int, pm: int, variant: int, features: FloatArray
 ) -> None:
@@ -596,20 +596,20 @@ def _describe_target(
 # Helpers
 
 
-@merged
+@kernel
 def _is_main(scale: Scale, resource: int) -> bool:
     """Return whether a row of the capacity holds the main resource."""
     offset = resource - scale.resource
     return (offset >= 0) & (offset < scale.n_cells * scale.stride) & (offset % scale.stride == 0)
 
 
-@merged
+@kernel
 def _free(alloc: ResourceState, row: int, resource: int, pm: int) -> int:
     free: int = alloc.capacity[row, resource, pm] - alloc.used[row, resource, pm]
     return free
 
 
-@inlined
+@kernel
 def _scale_gain(gain: float) -> float:
     """Return the signed square root of a gain."""
     size = min(abs(gain), MAX_GAIN)

@@ -16,7 +16,7 @@ import numpy as np
 from allocenv.core.arrays import allocate_arrays
 from allocenv.core.clock import perf_counter
 from allocenv.core.solver import never
-from allocenv.jit import kernel, merged
+from allocenv.jit import kernel
 from allocenv.jit.indices import as_index
 from allocenv.jit.random import make_rng
 from allocenv.problems.missions.routing.data import ProblemData, problem_data
@@ -278,7 +278,7 @@ def _iterate(
                 best.objectives[i] = current.objectives[i]
 
 
-@merged
+@kernel
 def _pool_unserved(data: ProblemData, solution: Solution, take_all: bool) -> int:
     """Put unserved tasks into the pool in order of value, starting at a random rank. Return the pool's size."""
     n_tasks = solution.order.size
@@ -294,7 +294,7 @@ def _pool_unserved(data: ProblemData, solution: Solution, take_all: bool) -> int
     return pool_size
 
 
-@merged
+@kernel
 def _sort_pool(data: ProblemData, solution: Solution, pool_size: int, order: int) -> None:
     for i in range(pool_size):  # insertion sort
         task = solution.pool[i]
@@ -308,7 +308,7 @@ def _sort_pool(data: ProblemData, solution: Solution, pool_size: int, order: int
         solution.pool[j] = task
 
 
-@merged
+@kernel
 def _sort_key(data: ProblemData, task: int, order: int, noise: float) -> float:
     """Return the task's key in this order; the lowest is inserted first. `noise` is from 0 to 1."""
     noise_factor = 0.8 + 0.4 * noise
@@ -326,7 +326,7 @@ def _sort_key(data: ProblemData, task: int, order: int, noise: float) -> float:
     return key
 
 
-@merged
+@kernel
 def _accepts(data: ProblemData, solution: Solution, current: Snapshot, temperature: Temperature) -> bool:
     """Write the solution's objectives, and return whether it replaces the current schedule (Metropolis rule)."""
     evaluate(data, solution, solution.objectives)

@@ -9,7 +9,7 @@ import numpy as np
 
 from allocenv.core import Array, BoolArray, IntArray, LongArray
 from allocenv.core.resource_state import NO_ITEM
-from allocenv.jit import inlined, kernel, merged
+from allocenv.jit import kernel
 from allocenv.jit.indices import as_index
 from allocenv.problems.missions.routing.data import entity_prices
 from allocenv.problems.missions.routing.model import NO_TASK, Routing, with_tolerance
@@ -75,7 +75,7 @@ def make_fleet(layout: Layout, free_at: Array) -> Fleet:
     )
 
 
-@merged
+@kernel
 def earliest_team(layout: Layout, fleet: Fleet, task: int) -> float:
     """Write the team that can start the task first to `fleet.is_member`. Return its start, or inf if none can."""
     return build_team(layout, fleet, task, 0.0, 0.0)
@@ -128,7 +128,7 @@ def build_team(layout: Layout, fleet: Fleet, task: int, travel_weight: float, pr
     return max(release, _drop_redundant(layout, fleet))
 
 
-@inlined
+@kernel
 def _is_incomplete(fleet: Fleet) -> bool:
     for k in range(fleet.lacking.size):  # noqa: SIM110  kernels cannot use generators
         if fleet.lacking[k] > 0:
@@ -136,7 +136,7 @@ def _is_incomplete(fleet: Fleet) -> bool:
     return False
 
 
-@inlined
+@kernel
 def _first_useful_entity(layout: Layout, fleet: Fleet) -> int:
     """Return the non-member of lowest rank that has a missing skill, or NO_ITEM."""
     first = as_index(NO_ITEM)
@@ -151,21 +151,21 @@ def _first_useful_entity(layout: Layout, fleet: Fleet) -> int:
     return first
 
 
-@inlined
+@kernel
 def _add_member(layout: Layout, fleet: Fleet, entity: int) -> None:
     fleet.is_member[entity] = True
     for k in range(fleet.lacking.size):
         fleet.lacking[k] -= layout.ability[entity, k]
 
 
-@inlined
+@kernel
 def _remove_member(layout: Layout, fleet: Fleet, entity: int) -> None:
     fleet.is_member[entity] = False
     for k in range(fleet.lacking.size):
         fleet.lacking[k] += layout.ability[entity, k]
 
 
-@inlined
+@kernel
 def _drop_redundant(layout: Layout, fleet: Fleet) -> float:
     """Drop redundant members, highest index first, and return when the last remaining member is ready."""
     last_ready = 0.0

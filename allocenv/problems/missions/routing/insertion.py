@@ -4,7 +4,7 @@ from typing import NamedTuple
 
 import numpy as np
 
-from allocenv.jit import kernel, merged
+from allocenv.jit import kernel
 from allocenv.jit.indices import as_index
 from allocenv.problems.missions.routing.data import ProblemData
 from allocenv.problems.missions.routing.draws import uniform
@@ -41,7 +41,7 @@ def insert_pool(data: ProblemData, solution: Solution, pool_size: int, params: I
             return
 
 
-@merged
+@kernel
 def lacks_predecessor(data: ProblemData, solution: Solution, task: int) -> bool:
     """Return whether a task that has to end before this one is left out."""
     for i in range(data.predecessors.shape[1]):
@@ -80,7 +80,7 @@ def _insert(data: ProblemData, solution: Solution, task: int, params: InsertionP
     return True
 
 
-@merged
+@kernel
 def _best_for_one_entity(
     data: ProblemData, solution: Solution, task: int, release: float, first_position: int, params: InsertionParams
 ) -> int:
@@ -137,7 +137,7 @@ def _best_for_one_entity(
     return position
 
 
-@merged
+@kernel
 def _best_for_team(
     data: ProblemData, solution: Solution, task: int, release: float, first_position: int, params: InsertionParams
 ) -> int:
@@ -178,7 +178,7 @@ def _best_for_team(
     return best_position
 
 
-@merged
+@kernel
 def _sample_candidates(data: ProblemData, solution: Solution, task: int, blink_rate: float) -> int:
     """Write the task's candidates, a few of them skipped at random, and return their number. Reset `insert_at`."""
     skip_rate = 0.0 if data.travel_weight == 0.0 else CANDIDATE_BLINK_FACTOR * blink_rate
@@ -191,7 +191,7 @@ def _sample_candidates(data: ProblemData, solution: Solution, task: int, blink_r
     return n_candidates
 
 
-@merged
+@kernel
 def _write_team(solution: Solution, task: int, n_candidates: int) -> None:
     """Make the members that `select_team` has chosen the task's team."""
     team_size = 0

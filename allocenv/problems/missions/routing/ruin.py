@@ -4,7 +4,7 @@ String removal: Christiaens and Vanden Berghe, "Slack induction by string remova
 Transportation Science, 2020.
 """
 
-from allocenv.jit import kernel, merged
+from allocenv.jit import kernel
 from allocenv.jit.random import next_bits
 from allocenv.problems.missions.routing.data import ProblemData
 from allocenv.problems.missions.routing.draws import random_index, uniform
@@ -56,7 +56,7 @@ def ruin(data: ProblemData, solution: Solution, pool_size: int) -> int:
     return _close_gaps(data, solution, pool_size)
 
 
-@merged
+@kernel
 def _remove_strings(
     data: ProblemData, solution: Solution, pool_size: int, seed_task: int, n_strings: int, max_length: float
 ) -> int:
@@ -90,7 +90,7 @@ def _remove_strings(
     return pool_size
 
 
-@merged
+@kernel
 def _close_gaps(data: ProblemData, solution: Solution, pool_size: int) -> int:
     """Delete the removed tasks and their dependants from the order. Return the pool's size."""
     n_kept = 0
@@ -109,7 +109,7 @@ def _close_gaps(data: ProblemData, solution: Solution, pool_size: int) -> int:
     return pool_size
 
 
-@merged
+@kernel
 def _move_to_pool(solution: Solution, pool_size: int, task: int) -> int:
     """Mark the task as left out and add it to the pool, unless it is left out already. Return the pool's size."""
     if solution.position[task] == LEFT_OUT:

@@ -14,7 +14,7 @@ from typing import Annotated, NamedTuple
 import numpy as np
 
 from allocenv.core import Array, BoolArray, LongArray
-from allocenv.jit import kernel, merged
+from allocenv.jit import kernel
 from allocenv.problems.missions.routing.data import ProblemData
 from allocenv.problems.missions.routing.model import NO_TASK, TOLERANCE, Precedence, Schedule, topological_order
 
@@ -108,7 +108,7 @@ def update_times(data: ProblemData, solution: Solution) -> None:
     solution.effort[0] += 3 * solution.n_served[0] + solution.free_at.size
 
 
-@merged
+@kernel
 def _forward_pass(data: ProblemData, solution: Solution) -> None:
     """Write the routes, and the earliest start of each served task."""
     n_tasks = solution.order.size
@@ -141,7 +141,7 @@ def _forward_pass(data: ProblemData, solution: Solution) -> None:
             solution.free_at[solution.team[task, j]] = start + data.duration[task]
 
 
-@merged
+@kernel
 def _backward_pass(data: ProblemData, solution: Solution) -> None:
     """Write the latest start and the tail of each served task, and the makespan."""
     solution.makespan[0] = 0.0

@@ -7,7 +7,7 @@ times, start limits and costs. The team is left in `Solution.is_member`.
 import numpy as np
 
 from allocenv.core.resource_state import NO_ITEM
-from allocenv.jit import inlined, kernel, merged
+from allocenv.jit import kernel
 from allocenv.jit.indices import as_index
 from allocenv.jit.random import next_bits
 from allocenv.problems.missions.routing.data import ProblemData
@@ -50,7 +50,7 @@ def select_team(
     return _insertion_cost(data, solution, task, release, n_candidates, delay_weight)
 
 
-@merged
+@kernel
 def _sort_by_arrival(solution: Solution, n_candidates: int) -> None:
     for i in range(1, n_candidates):  # insertion sort, since the previous position has left them nearly sorted
         entity = solution.candidates[i]
@@ -61,7 +61,7 @@ def _sort_by_arrival(solution: Solution, n_candidates: int) -> None:
         solution.candidates[j] = entity
 
 
-@merged
+@kernel
 def _cover_earliest(
     data: ProblemData, solution: Solution, task: int, release: float, n_candidates: int
 ) -> tuple[float, float, int]:
@@ -106,7 +106,7 @@ def _cover_earliest(
     return start, start_limit, n_considered
 
 
-@merged
+@kernel
 def _drop_redundant(data: ProblemData, solution: Solution, task: int, n_candidates: int) -> None:
     """Drop redundant members, most expensive first."""
     while True:
@@ -132,7 +132,7 @@ def _drop_redundant(data: ProblemData, solution: Solution, task: int, n_candidat
         _remove_member(data, solution, redundant)
 
 
-@merged
+@kernel
 def _insertion_cost(
     data: ProblemData, solution: Solution, task: int, release: float, n_candidates: int, delay_weight: float
 ) -> float:
@@ -159,7 +159,7 @@ def _insertion_cost(
     return cost
 
 
-@inlined
+@kernel
 def _add_member(data: ProblemData, solution: Solution, entity: int) -> int:
     """Add the entity to the team, and return the number of newly covered skills."""
     solution.is_member[entity] = True
@@ -171,7 +171,7 @@ def _add_member(data: ProblemData, solution: Solution, entity: int) -> int:
     return n_covered
 
 
-@inlined
+@kernel
 def _remove_member(data: ProblemData, solution: Solution, entity: int) -> int:
     """Remove the entity from the team, and return the number of skills that are no longer covered."""
     solution.is_member[entity] = False

@@ -11,7 +11,7 @@ import numpy as np
 
 from allocenv.core import Array, IntArray
 from allocenv.core.batch import Batch
-from allocenv.jit import inlined, kernel
+from allocenv.jit import kernel
 from allocenv.jit.indices import as_index
 from allocenv.jit.random import KernelRng, make_rng, standard_normal
 from allocenv.problems.missions.model import (
@@ -117,7 +117,7 @@ def _best_team(state: State, row: int, task: int) -> int:
     return best_team
 
 
-@inlined
+@kernel
 def _score(state: State, row: int, task: int, weights: Array) -> float:
     mission = state.mission
     proposals = state.proposals

@@ -11,7 +11,7 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.core import Array, BoolArray, LongArray
-from allocenv.jit import kernel, merged
+from allocenv.jit import kernel
 from allocenv.problems.storage.instances.workloads import PRESETS, Workload
 from allocenv.problems.storage.simulator.trace import PAGE_BYTES, Trace
 from allocenv.utils.errors import UserError
@@ -182,14 +182,14 @@ def _choose_extents(
         request_extents[request] = extent
 
 
-@merged
+@kernel
 def _zipf_rank(quantile: float, n_ranks: int, power: float) -> int:
     """Return the rank, from 0, at a quantile of a Zipf distribution with the exponent 1 - `power`."""
     rank = int((1 + quantile * ((n_ranks + 1.0) ** power - 1)) ** (1 / power)) - 1
     return min(rank, n_ranks - 1)
 
 
-@merged
+@kernel
 def _is_sequential(extents: _Extents, previous: int, extent: int) -> bool:
     """Return whether an extent begins at the last page of the previous one, or at the page after that."""
     distance: int = extents.begin[extent] - extents.begin[previous] - extents.size[previous]

@@ -6,7 +6,7 @@ pages. Requests that leave no choice are served without a step.
 
 from allocenv.core import FeatureNames, FloatArray, IntArray, LongArray, Outcome
 from allocenv.core.observation import NO_BIN, FeatureTable
-from allocenv.jit import inlined, kernel, merged
+from allocenv.jit import kernel
 from allocenv.problems.storage.dynamics import begin_step, end_step, record_request
 from allocenv.problems.storage.episode import REQUEST_SLOT, Episode, EpisodeParams, Progress
 from allocenv.problems.storage.modes.mode import Mode
@@ -99,7 +99,7 @@ def step(
         observe(requests, rules, params, episode, row)
 
 
-@merged
+@kernel
 def _serve_until_choice(
     requests: Requests,
     rules: Rules,
@@ -136,7 +136,7 @@ def serve_on(
     return serve_guarded(requests, rules, state, guard, row, target, n_extra_evictions)
 
 
-@inlined
+@kernel
 def is_legal(requests: Requests, rules: Rules, state: State, guard: Guard, row: int, device: int) -> bool:
     """Return whether the next request may be admitted to the device."""
     return can_admit(requests, rules, state, row, device) and allows_admission(
@@ -188,7 +188,7 @@ def observe(requests: Requests, rules: Rules, params: EpisodeParams, episode: Ep
             obs.placements[row, REQUEST_SLOT, device, IS_MIDDLE] = 1.0
 
 
-@inlined
+@kernel
 def _write_estimate(estimate: Estimate, out: FloatArray) -> None:
     out[GAIN] = relative_gain(estimate)
     out[USES] = squash(estimate.n_uses, 1.0)
@@ -196,7 +196,7 @@ def _write_estimate(estimate: Estimate, out: FloatArray) -> None:
     out[LOST_SAVINGS] = squash(estimate.lost_savings_us, estimate.saved_per_use_us)
 
 
-@merged
+@kernel
 def _write_request(requests: Requests, rules: Rules, state: State, row: int, n_missing: int, out: FloatArray) -> None:
     request = state.next_request[row]
     first_page = requests.first_page[request]
@@ -212,7 +212,7 @@ def _write_request(requests: Requests, rules: Rules, state: State, row: int, n_m
     out[CONSTANT] = 1.0
 
 
-@merged
+@kernel
 def _write_context(params: EpisodeParams, state: State, progress: Progress, row: int, out: FloatArray) -> None:
     window_end = progress.end[row]
     out[REQUESTS_LEFT] = (window_end - state.next_request[row]) / (window_end - progress.begin[row])

@@ -11,7 +11,7 @@ import numpy as np
 
 from allocenv.core import IntArray, Outcome
 from allocenv.core.observation import NO_BIN
-from allocenv.jit import kernel, merged
+from allocenv.jit import kernel
 from allocenv.problems.storage.dynamics import begin_step, end_step, record_request
 from allocenv.problems.storage.episode import AWAITED, BY_HEAT, Episode, EpisodeParams
 from allocenv.problems.storage.modes.migration_features import (
@@ -118,7 +118,7 @@ def step(
         observe(requests, rules, params, history, settings, features, episode, row)
 
 
-@merged
+@kernel
 def _serve_until_choice(
     requests: Requests,
     rules: Rules,
@@ -149,7 +149,7 @@ def _serve_until_choice(
         record_request(params, state, progress, guard, row)
 
 
-@merged
+@kernel
 def _has_choice(requests: Requests, rules: Rules, episode: Episode, row: int) -> bool:
     """Return whether a candidate can be promoted now. Only the time between two requests of the window counts."""
     state, progress, _, guard, _, _, candidates = episode

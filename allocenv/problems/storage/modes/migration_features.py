@@ -13,7 +13,7 @@ import numpy as np
 
 from allocenv.core import Array, FeatureNames, FloatArray
 from allocenv.core.observation import NO_BIN, FeatureTable
-from allocenv.jit import inlined, kernel, merged
+from allocenv.jit import kernel
 from allocenv.problems.storage.episode import Episode, EpisodeParams
 from allocenv.problems.storage.observation import DEVICE_FEATURES, squash, write_device_features
 from allocenv.problems.storage.simulator.costs import access_us, page_saving_us
@@ -224,7 +224,7 @@ def observe(
                 out[column] = 2.0 * out[column] - 1.0
 
 
-@merged
+@kernel
 def _write_position(
     requests: Requests, history: History, candidates: Candidates, row: int, slot: int, read: int, out: FloatArray
 ) -> None:
@@ -242,7 +242,7 @@ def _write_position(
         out[REPEATS] = _log_scale(history.n_repeats[read, rank], MAX_COUNT)
 
 
-@merged
+@kernel
 def _write_past_uses(
     requests: Requests,
     history: History,
@@ -280,17 +280,17 @@ def _write_past_uses(
             out[CAME_AFTER if lag > 0 else CAME_BEFORE] = 1.0 - _log_scale(abs(lag), MAX_REQUESTS)
 
 
-@inlined
+@kernel
 def _log_scale(value: float, maximum: float) -> float:
     return min(math.log(1.0 + value) / math.log(1.0 + maximum), 1.0)
 
 
-@inlined
+@kernel
 def _encode_requests(earlier: int, later: int) -> float:
     return 1.0 if earlier == NEVER else _log_scale(later - earlier, MAX_REQUESTS)
 
 
-@inlined
+@kernel
 def _encode_turnovers(clock: Array, earlier: int, later: int) -> float:
     if earlier == NEVER:
         return 1.0

@@ -6,7 +6,7 @@ Throughout this module, `text` is a byte array that ends with a newline, and a f
 from typing import NamedTuple
 
 from allocenv.core import Array, LongArray
-from allocenv.jit import inlined, kernel
+from allocenv.jit import kernel
 
 # Characters
 TAB = ord("\t")
@@ -136,7 +136,7 @@ def parse_lines(
     return n_requests, n_non_requests, n_invalid
 
 
-@inlined
+@kernel
 def _parse_line(
     text: Array, position: int, line_format: LineFormat, values: LongArray, request: int, date_parts: LongArray
 ) -> tuple[int, int, int, int]:
@@ -218,7 +218,7 @@ def _parse_line(
 # Splitting a line
 
 
-@inlined
+@kernel
 def _next_field(text: Array, position: int, separator: int) -> tuple[int, int, int]:
     """Return the start and end of the field at `position`, stripped of spaces and quotes, and the position after it."""
     while text[position] == SPACE or text[position] == TAB or text[position] == CARRIAGE_RETURN:
@@ -241,14 +241,14 @@ def _next_field(text: Array, position: int, separator: int) -> tuple[int, int, i
     return begin, end, position
 
 
-@inlined
+@kernel
 def _end_of_line(text: Array, position: int) -> int:
     while text[position] != NEWLINE:
         position += 1
     return position
 
 
-@inlined
+@kernel
 def _count_words(text: Array, position: int) -> int:
     n_expected_words = 0
     while text[position] != NEWLINE:
@@ -257,7 +257,7 @@ def _count_words(text: Array, position: int) -> int:
     return n_expected_words
 
 
-@inlined
+@kernel
 def _equals(text: Array, begin: int, end: int, value: Array) -> bool:
     if end - begin != len(value):
         return False
@@ -268,7 +268,7 @@ def _equals(text: Array, begin: int, end: int, value: Array) -> bool:
     return n_equal == len(value)
 
 
-@inlined
+@kernel
 def _is_digit(character: int) -> bool:
     return ZERO <= character <= NINE
 
@@ -276,7 +276,7 @@ def _is_digit(character: int) -> bool:
 # Parsing a field
 
 
-@inlined
+@kernel
 def _parse_operation(text: Array, begin: int, end: int, codes: LongArray, operations: LongArray) -> tuple[int, int]:
     """Return the operation that a field names, and the field's status."""
     code = 0
@@ -295,7 +295,7 @@ def _parse_operation(text: Array, begin: int, end: int, codes: LongArray, operat
     return operation, OK
 
 
-@inlined
+@kernel
 def _extend_hash(value: int, text: Array, begin: int, end: int) -> int:
     for position in range(begin, end):
         value = (value ^ text[position]) * FNV_PRIME
@@ -350,7 +350,7 @@ def parse_number(text: Array, begin: int, end: int, scale: int) -> tuple[int, in
     return (-value if is_negative else value), OK
 
 
-@inlined
+@kernel
 def _parse_exponent(text: Array, begin: int, end: int) -> tuple[int, int]:
     is_negative = begin < end and text[begin] == MINUS
     has_sign = is_negative or (begin < end and text[begin] == PLUS)
@@ -397,7 +397,7 @@ def parse_date(text: Array, begin: int, end: int, date_type: int, parts: LongArr
     return seconds * 1_000_000_000 + parts[NANOSECOND], OK
 
 
-@inlined
+@kernel
 def _split_date(text: Array, position: int, end: int, parts: LongArray) -> tuple[int, int]:
     """Write the numbers of a date into `parts`; return the index of the last one, and the position after it."""
     parts[:] = 0
@@ -426,7 +426,7 @@ def _split_date(text: Array, position: int, end: int, parts: LongArray) -> tuple
     return part, position
 
 
-@inlined
+@kernel
 def _days_since_1970(year: int, month: int, day: int) -> int:
     # Years are counted from March, so that a leap day is the last day of its year.
     year -= month <= 2

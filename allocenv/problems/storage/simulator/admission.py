@@ -11,7 +11,7 @@ import numpy as np
 
 from allocenv.core import LongArray
 from allocenv.core.resource_state import NO_ITEM, touch_last
-from allocenv.jit import inlined, kernel, merged
+from allocenv.jit import kernel
 from allocenv.problems.storage.simulator.costs import access_us, eviction_us, saving_us, wear_us
 from allocenv.problems.storage.simulator.devices import READ, WRITE
 from allocenv.problems.storage.simulator.moves import first_large_enough
@@ -38,7 +38,7 @@ class Estimate(NamedTuple):
     gain_us: float  # what all uses save, including the request itself if it is a write
 
 
-@inlined
+@kernel
 def can_admit(requests: Requests, rules: Rules, state: State, row: int, device: int) -> bool:
     """Return whether the device can take the next request, which has pages on slower devices and none on faster."""
     request = state.next_request[row]
@@ -54,7 +54,7 @@ def can_admit(requests: Requests, rules: Rules, state: State, row: int, device: 
     return target == device and n_on_slower > 0 and n_on_faster == 0
 
 
-@inlined
+@kernel
 def continues_previous(requests: Requests, request: int) -> bool:
     """Return whether a request begins at the address where the one before it ended."""
     if request == 0:
@@ -94,14 +94,14 @@ def estimate_admission(
     return Estimate(n_uses, saved_us, moves_us, lost_savings_us, n_missing, gain_us)
 
 
-@inlined
+@kernel
 def relative_gain(estimate: Estimate) -> float:
     """Return (gain - cost) / (gain + cost), which is between -1 and 1."""
     cost_us = estimate.moves_us + estimate.lost_savings_us
     return (estimate.gain_us - cost_us) / max(estimate.gain_us + cost_us, 1e-9)
 
 
-@merged
+@kernel
 def _eviction_costs(
     requests: Requests, rules: Rules, state: State, counts: ReuseCounts, row: int, device: int, n_pages: int
 ) -> tuple[float, float]:
@@ -207,7 +207,7 @@ def _eviction_run(
     return begin, end, lost_savings_us
 
 
-@inlined
+@kernel
 def _may_evict(requests: Requests, state: State, counts: ReuseCounts, row: int, page: int) -> bool:
     """Return whether a page is on the fastest device, not chosen for eviction yet, and not in the next request."""
     request = state.next_request[row]
@@ -219,7 +219,7 @@ def _may_evict(requests: Requests, state: State, counts: ReuseCounts, row: int, 
     )
 
 
-@inlined
+@kernel
 def _value_if_kept(counts: ReuseCounts, row: int, page: int, saved_per_use_us: float) -> float:
     """Return the time that a page at the eviction age would save if it stayed."""
     access_class = counts.access_class[row, page]

@@ -3,12 +3,12 @@
 They assume idle devices and a mean seek, unlike the times that the simulation charges. `op` is READ or WRITE.
 """
 
-from allocenv.jit import inlined
+from allocenv.jit import kernel
 from allocenv.problems.storage.simulator.devices import MEAN_SQRT_DISTANCE, READ, WRITE
 from allocenv.problems.storage.simulator.system import Rules
 
 
-@inlined
+@kernel
 def access_us(rules: Rules, device: int, op: int, n_pages: float, is_sequential: bool) -> float:
     """Return the time of one I/O. A sequential one needs no seek."""
     timing = rules.timing
@@ -21,26 +21,26 @@ def access_us(rules: Rules, device: int, op: int, n_pages: float, is_sequential:
     return time_us
 
 
-@inlined
+@kernel
 def saving_us(rules: Rules, device: int, op: int, n_pages: int, is_sequential: bool) -> float:
     """Return the time that a request saves on the device, compared with the slowest one."""
     slowest = rules.capacity.size - 1
     return access_us(rules, slowest, op, n_pages, is_sequential) - access_us(rules, device, op, n_pages, is_sequential)
 
 
-@inlined
+@kernel
 def page_saving_us(rules: Rules, source: int, device: int, n_pages: int) -> float:
     """Return the time per page that a read of `n_pages` saves if they are on the device instead of on `source`."""
     return (access_us(rules, source, READ, n_pages, False) - access_us(rules, device, READ, n_pages, False)) / n_pages
 
 
-@inlined
+@kernel
 def eviction_us(rules: Rules, device: int, n_pages: float) -> float:
     """Return the time to move a run of adjacent pages to the next slower device."""
     return access_us(rules, device, READ, n_pages, False) + access_us(rules, device + 1, WRITE, n_pages, False)
 
 
-@inlined
+@kernel
 def wear_us(rules: Rules, device: int, n_pages: int) -> float:
     """Return the price of writing pages to the device. Only the fastest device has one."""
     return rules.wear_us * n_pages if device == 0 else 0.0

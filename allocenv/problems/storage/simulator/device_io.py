@@ -7,7 +7,7 @@ pages; its `op` is READ or WRITE. Times are in microseconds.
 import numpy as np
 
 from allocenv.core import Array, LongArray
-from allocenv.jit import inlined, kernel, merged
+from allocenv.jit import kernel
 from allocenv.jit.random import standard_normal
 from allocenv.problems.storage.simulator.devices import MEAN_SQRT_DISTANCE, READ, WRITE, Timing
 from allocenv.problems.storage.simulator.state import State
@@ -17,7 +17,7 @@ from allocenv.problems.storage.simulator.trace import Requests
 # Service times
 
 
-@inlined
+@kernel
 def service_us(rules: Rules, state: State, row: int, device: int, op: int, address: int, n_pages: int) -> float:
     """Return the time of one I/O on an idle device, and update the device's head position and busy time."""
     timing = rules.timing
@@ -57,7 +57,7 @@ def _add_seek_and_noise(
     return duration
 
 
-@inlined
+@kernel
 def seek_us(timing: Timing, span: float, device: int, head: int, address: int) -> float:
     """Return the time for a disk's head to reach an address, including the rotational delay; 0 for flash."""
     if timing.full_seek_us[device] <= 0.0 or head == address:
@@ -79,7 +79,7 @@ def _lognormal_factor(noise: Array, row: int, sigma: float) -> float:
     return factor
 
 
-@merged
+@kernel
 def random_write_us(timing: Timing, device: int) -> float:
     """Return the mean time to write one page at a random address."""
     track_us = timing.track_us[device]
@@ -91,7 +91,7 @@ def random_write_us(timing: Timing, device: int) -> float:
 # The I/Os of a request
 
 
-@inlined
+@kernel
 def queue_request_io(
     requests: Requests, rules: Rules, state: State, row: int, device: int, op: int, first_page: int, n_pages: int
 ) -> float:
@@ -105,7 +105,7 @@ def queue_request_io(
     return finish
 
 
-@inlined
+@kernel
 def access_in_place(
     requests: Requests, rules: Rules, state: State, row: int, first_page: int, n_pages: int, op: int
 ) -> float:
@@ -126,7 +126,7 @@ def access_in_place(
     return finish
 
 
-@inlined
+@kernel
 def write_to_targets(
     requests: Requests, rules: Rules, state: State, row: int, targets: Array, first_page: int, n_pages: int
 ) -> float:
@@ -146,7 +146,7 @@ def write_to_targets(
 # The I/Os of page moves
 
 
-@inlined
+@kernel
 def queue_move_io(
     requests: Requests,
     rules: Rules,

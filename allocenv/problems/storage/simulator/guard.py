@@ -16,7 +16,7 @@ from typing import Annotated, NamedTuple
 
 from allocenv.core import Array, LongArray
 from allocenv.core.arrays import allocate_arrays
-from allocenv.jit import inlined, kernel, merged
+from allocenv.jit import kernel
 from allocenv.problems.storage.simulator.admission import MAX_RUN_PAGES
 from allocenv.problems.storage.simulator.device_io import seek_us
 from allocenv.problems.storage.simulator.devices import READ, WRITE
@@ -89,7 +89,7 @@ def serve_guarded(
     return serve_on_tiers(requests, rules, state, row, target, n_extra_evictions)
 
 
-@inlined
+@kernel
 def _headroom_us(rules: Rules, state: State, guard: Guard, row: int, limit: float) -> float:
     """Return how much more latency the policy may add before it is certain to stay within the limit no longer."""
     first_page_us = rules.timing.first_page_us
@@ -109,7 +109,7 @@ def _headroom_us(rules: Rules, state: State, guard: Guard, row: int, limit: floa
     return headroom_us
 
 
-@merged
+@kernel
 def _advance_baseline(requests: Requests, rules: Rules, state: State, guard: Guard, row: int) -> None:
     """Serve the next request in the baseline."""
     timing = rules.timing
@@ -133,7 +133,7 @@ def _advance_baseline(requests: Requests, rules: Rules, state: State, guard: Gua
 # Worst cases
 
 
-@inlined
+@kernel
 def _worst_io_us(rules: Rules, device: int, n_pages: int) -> float:
     """Return the longest time of one I/O: a read or a write, after a seek across the whole trace."""
     timing = rules.timing
@@ -145,7 +145,7 @@ def _worst_io_us(rules: Rules, device: int, n_pages: int) -> float:
     return worst_us
 
 
-@inlined
+@kernel
 def _worst_request_us(requests: Requests, rules: Rules, state: State, row: int) -> float:
     """Return the longest time that the next request can take in place, plus one I/O to bring a disk's head back."""
     bin_of = state.alloc.bin_of
@@ -162,7 +162,7 @@ def _worst_request_us(requests: Requests, rules: Rules, state: State, row: int) 
     return worst_us
 
 
-@merged
+@kernel
 def _worst_admission_us(rules: Rules, state: State, row: int, target: int, n_pages: int) -> float:
     """Return the longest time to move pages to the target: every page needs its own I/Os, on every full device."""
     worst_us = n_pages * _worst_io_us(rules, target, 1)

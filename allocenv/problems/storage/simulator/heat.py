@@ -19,7 +19,7 @@ from typing import Annotated, NamedTuple
 
 from allocenv.core import Array
 from allocenv.core.resource_state import NO_ITEM, touch
-from allocenv.jit import inlined, kernel, merged
+from allocenv.jit import kernel
 from allocenv.jit.indices import as_index
 from allocenv.problems.storage.simulator.admission import can_admit
 from allocenv.problems.storage.simulator.costs import access_us, eviction_us, page_saving_us, wear_us
@@ -123,13 +123,13 @@ def tuned_settings(rules: Rules) -> HeatSettings:
 # Values and prices
 
 
-@inlined
+@kernel
 def was_prefetched(state: State, row: int, page: int) -> bool:
     """Return whether a page has come to the fastest device since its last use."""
     return bool(state.alloc.bin_of[row, page] == 0 and state.last_move[row, page] > state.last_access[row, page])
 
 
-@inlined
+@kernel
 def expected_uses(history: History, settings: HeatSettings, last_access: int, now: int) -> float:
     """Return how often the pages of the request `last_access` are expected to be read after the request `now`."""
     n_uses = 0.0
@@ -140,7 +140,7 @@ def expected_uses(history: History, settings: HeatSettings, last_access: int, no
     return n_uses * (1.0 - write_share + write_share * settings.written_weight)
 
 
-@inlined
+@kernel
 def room_price_us(rules: Rules, settings: HeatSettings, prices: Prices, row: int, device: int, is_free: bool) -> float:
     """Return the price of room for one page, which `is_free` now or has to be made by an eviction."""
     victim_us: float = settings.victim_weight * prices.victim_us[row, device]
@@ -152,7 +152,7 @@ def room_price_us(rules: Rules, settings: HeatSettings, prices: Prices, row: int
     return rules.open_loop * victim_us + settings.later_eviction_weight * move_us
 
 
-@inlined
+@kernel
 def free_pages(rules: Rules, state: State, row: int, device: int) -> int:
     """Return the number of pages that the device has room for."""
     n_pages: int = rules.capacity[device] - state.alloc.used[row, 0, device]
@@ -210,7 +210,7 @@ def choose_target(
     return best_target
 
 
-@inlined
+@kernel
 def _wait_us(requests: Requests, rules: Rules, state: State, row: int, device: int) -> float:
     """Return how long the next request would wait in the device's queue."""
     arrival = next_arrival(requests, rules, state, row) if rules.open_loop else state.finish_time[row]
@@ -218,7 +218,7 @@ def _wait_us(requests: Requests, rules: Rules, state: State, row: int, device: i
     return wait_us
 
 
-@merged
+@kernel
 def _later_gain_us(
     requests: Requests,
     rules: Rules,
@@ -338,7 +338,7 @@ def _coldest_run(
     return best_begin, best_end
 
 
-@merged
+@kernel
 def _worth_us(
     requests: Requests,
     rules: Rules,

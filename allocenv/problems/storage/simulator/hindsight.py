@@ -14,7 +14,7 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.core import IntArray, LongArray
-from allocenv.jit import inlined, kernel, merged
+from allocenv.jit import kernel
 from allocenv.problems.storage.simulator.costs import access_us, page_saving_us, wear_us
 from allocenv.problems.storage.simulator.devices import READ, WRITE
 from allocenv.problems.storage.simulator.heat import PREFETCH_LIFETIME, HeatSettings, Prices, room_price_us
@@ -52,7 +52,7 @@ def index_accesses(trace: Trace) -> AccessIndex:
     return AccessIndex(np.append(0, np.cumsum(n_accesses)), request_of_access[np.argsort(pages, kind="stable")])
 
 
-@inlined
+@kernel
 def prefetch_cost_us(
     rules: Rules, settings: HeatSettings, prices: Prices, row: int, device: int, n_pages: int
 ) -> float:
@@ -101,7 +101,7 @@ def prefetch_gain_us(
     return gain_us
 
 
-@merged
+@kernel
 def _saving_us(
     requests: Requests,
     rules: Rules,
@@ -130,7 +130,7 @@ def _saving_us(
     return saving_us
 
 
-@inlined
+@kernel
 def _first_access_from(index: AccessIndex, page: int, request: int) -> int:
     """Return the position in the index of a page's first access at or after a request, by bisection."""
     low: int = index.begin[page]
@@ -144,7 +144,7 @@ def _first_access_from(index: AccessIndex, page: int, request: int) -> int:
     return low
 
 
-@merged
+@kernel
 def _delay_us(
     requests: Requests,
     rules: Rules,

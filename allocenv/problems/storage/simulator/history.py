@@ -17,7 +17,7 @@ import numpy as np
 
 from allocenv.core import Array, FloatArray, IntArray
 from allocenv.core.arrays import allocate_arrays
-from allocenv.jit import inlined, kernel, merged
+from allocenv.jit import kernel
 from allocenv.problems.storage.simulator.devices import idle_latency_us
 from allocenv.problems.storage.simulator.state import NEVER
 from allocenv.problems.storage.simulator.system import Rules
@@ -72,7 +72,7 @@ def history_of(requests: Requests, rules: Rules) -> History:
     return history
 
 
-@inlined
+@kernel
 def heat_at(history: History, last_access: int, now: int, index: int) -> float:
     """Return an access count, at the request `now`, of the pages that the request `last_access` was the last to use."""
     if last_access == NEVER:
@@ -108,7 +108,7 @@ def _record_requests(requests: Requests, history: History, pages: _Pages, next_r
         _record_accesses(requests, history, pages, request)
 
 
-@merged
+@kernel
 def _record_streak(requests: Requests, history: History, pages: _Pages, request: int) -> None:
     page = requests.first_page[request]
     if page > 0 and requests.address[page - 1] == requests.address[page] - 1:
@@ -118,7 +118,7 @@ def _record_streak(requests: Requests, history: History, pages: _Pages, request:
             history.streak[request] = history.streak[before] + 1
 
 
-@merged
+@kernel
 def _record_successors(requests: Requests, history: History, pages: _Pages, next_read: IntArray, request: int) -> None:
     first_page = requests.first_page
     last_time = pages.last_read[first_page[request]]
@@ -136,7 +136,7 @@ def _record_successors(requests: Requests, history: History, pages: _Pages, next
             history.n_repeats[request, rank] = history.n_repeats[last_time, rank] + 1
 
 
-@merged
+@kernel
 def _record_accesses(requests: Requests, history: History, pages: _Pages, request: int) -> None:
     first_page = requests.first_page[request]
     n_pages = requests.n_pages[request]

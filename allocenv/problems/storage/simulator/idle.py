@@ -6,13 +6,13 @@ that arrives during a move waits for it.
 Source: Golding et al., "Idleness is not sloth", USENIX 1995.
 """
 
-from allocenv.jit import inlined
+from allocenv.jit import kernel
 from allocenv.problems.storage.simulator.state import State
 from allocenv.problems.storage.simulator.system import Rules
 from allocenv.problems.storage.simulator.trace import Requests
 
 
-@inlined
+@kernel
 def next_arrival(requests: Requests, rules: Rules, state: State, row: int) -> float:
     """Return the time at which the next request arrives. After the last request, there is no idle time to use."""
     request = min(state.next_request[row], requests.time.size - 1)
@@ -20,7 +20,7 @@ def next_arrival(requests: Requests, rules: Rules, state: State, row: int) -> fl
     return arrival
 
 
-@inlined
+@kernel
 def idle_from(state: State, row: int) -> float:
     """Return the time from which all devices are idle."""
     time = 0.0

@@ -5,7 +5,7 @@ import math
 import numpy as np
 
 from allocenv.core import Array, IntArray, LongArray
-from allocenv.jit import inlined
+from allocenv.jit import kernel
 from allocenv.problems.storage.simulator.state import State
 from allocenv.problems.storage.simulator.system import Rules
 from allocenv.problems.storage.simulator.trace import Trace
@@ -18,7 +18,7 @@ LEVELS_PER_OCTAVE = 32
 N_LEVELS = 32 * LEVELS_PER_OCTAVE
 
 
-@inlined
+@kernel
 def latency_level(latency_us: float) -> int:
     """Return the level of the histogram that counts this latency."""
     return min(int(LEVELS_PER_OCTAVE * math.log2(1.0 + latency_us)), N_LEVELS - 1)

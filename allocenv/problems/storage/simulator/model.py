@@ -19,7 +19,7 @@ Source: Sibyl (ISCA 2022, sections 2 and 5), for placement and eviction. How mov
 
 from allocenv.core import Array, IntArray
 from allocenv.core.resource_state import touch, touch_last
-from allocenv.jit import inlined, kernel, merged
+from allocenv.jit import kernel
 from allocenv.problems.storage.simulator.device_io import (
     access_in_place,
     copy_run,
@@ -49,7 +49,7 @@ STAY = -1  # a special target: every page stays on its device
 # Serving requests
 
 
-@merged
+@kernel
 def serve(requests: Requests, rules: Rules, state: State, row: int, target: int, n_extra_evictions: int = 0) -> float:
     """Serve the row's next request, on tiers or on a cache, and return its latency. See `serve_on_tiers`."""
     if rules.is_cache:
@@ -57,7 +57,7 @@ def serve(requests: Requests, rules: Rules, state: State, row: int, target: int,
     return serve_on_tiers(requests, rules, state, row, target, n_extra_evictions)
 
 
-@inlined
+@kernel
 def serve_on_tiers(
     requests: Requests, rules: Rules, state: State, row: int, target: int, n_extra_evictions: int
 ) -> float:
@@ -189,7 +189,7 @@ def read_through(requests: Requests, rules: Rules, state: State, row: int) -> fl
     return _finish_request(rules, state, row, request, n_pages, READ, finish, 0.0)
 
 
-@inlined
+@kernel
 def serve_by_page(
     requests: Requests, rules: Rules, state: State, row: int, targets: Array, victims: Array, n_victims: int
 ) -> float:
@@ -273,7 +273,7 @@ def migrate(requests: Requests, rules: Rules, state: State, row: int, page: int,
 # The steps that every request goes through
 
 
-@inlined
+@kernel
 def _begin_request(requests: Requests, rules: Rules, state: State, row: int, request: int) -> None:
     """Set the clock to the request's arrival."""
     time = requests.time
@@ -286,7 +286,7 @@ def _begin_request(requests: Requests, rules: Rules, state: State, row: int, req
     clock[row] = time[request] * us_per_tick if rules.open_loop else finish_time[row]
 
 
-@inlined
+@kernel
 def _record_access(state: State, row: int, first_page: int, n_pages: int, request: int) -> None:
     """Count the request's access to its pages, and make them the most recently used ones."""
     accesses = state.accesses
@@ -305,7 +305,7 @@ def _record_access(state: State, row: int, first_page: int, n_pages: int, reques
     fast_pages[row] += n_on_fastest
 
 
-@merged
+@kernel
 def _count_missing(bin_of: IntArray, row: int, first_page: int, n_pages: int, target: int) -> int:
     """Return how many of the pages are not on the target; 0 for STAY."""
     n_missing = 0
@@ -314,7 +314,7 @@ def _count_missing(bin_of: IntArray, row: int, first_page: int, n_pages: int, ta
     return n_missing
 
 
-@inlined
+@kernel
 def _finish_request(
     rules: Rules, state: State, row: int, request: int, n_pages: int, op: int, finish: float, move_us: float
 ) -> float:

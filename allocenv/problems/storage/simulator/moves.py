@@ -6,7 +6,7 @@ return their total service time in microseconds.
 
 from allocenv.core import Array, IntArray, LongArray
 from allocenv.core.resource_state import move_run, run_front
-from allocenv.jit import inlined, kernel, merged
+from allocenv.jit import kernel
 from allocenv.problems.storage.simulator.device_io import copy_run, queue_move_io
 from allocenv.problems.storage.simulator.devices import READ, WRITE
 from allocenv.problems.storage.simulator.state import State
@@ -18,7 +18,7 @@ CACHE = 0
 BACKING = 1
 
 
-@inlined
+@kernel
 def first_large_enough(capacity: LongArray, device: int, n_pages: int) -> int:
     """Return the first device, from `device` down, that can hold `n_pages` pages. The slowest holds any number."""
     while device < capacity.size - 1 and n_pages > capacity[device]:
@@ -26,7 +26,7 @@ def first_large_enough(capacity: LongArray, device: int, n_pages: int) -> int:
     return device
 
 
-@inlined
+@kernel
 def count_elsewhere(bin_of: IntArray, row: int, first_page: int, n_pages: int, device: int) -> int:
     """Return how many of the pages are not on the device."""
     count = 0
@@ -35,7 +35,7 @@ def count_elsewhere(bin_of: IntArray, row: int, first_page: int, n_pages: int, d
     return count
 
 
-@inlined
+@kernel
 def relocate(state: State, row: int, front: int, back: int, n_pages: int, dest: int, request: int) -> None:
     """Record that pages moved to `dest` during `request`. This takes no time.
 
@@ -58,7 +58,7 @@ def relocate(state: State, row: int, front: int, back: int, n_pages: int, dest: 
 # Moving a request's pages to their target
 
 
-@inlined
+@kernel
 def move_to_target(
     requests: Requests,
     rules: Rules,
@@ -91,7 +91,7 @@ def move_to_target(
     return move_us
 
 
-@inlined
+@kernel
 def _next_page_on(bin_of: IntArray, row: int, page: int, end_page: int, device: int) -> int:
     """Return the first page from `page` on that is on the device, or `end_page` if there is none before it."""
     while page < end_page and bin_of[row, page] != device:
@@ -99,7 +99,7 @@ def _next_page_on(bin_of: IntArray, row: int, page: int, end_page: int, device: 
     return page
 
 
-@inlined
+@kernel
 def _relocate_range(state: State, row: int, page: int, end_page: int, dest: int, request: int) -> None:
     """Relocate the pages from `page` to `end_page - 1`, none of which is on `dest`."""
     while page < end_page:
@@ -108,7 +108,7 @@ def _relocate_range(state: State, row: int, page: int, end_page: int, dest: int,
         page = front + 1
 
 
-@inlined
+@kernel
 def move_by_page(
     requests: Requests,
     rules: Rules,
@@ -183,7 +183,7 @@ def make_room(
     return eviction_us
 
 
-@inlined
+@kernel
 def _evict_lru(
     requests: Requests, rules: Rules, state: State, row: int, source: int, dest: int, n_pages: int, start: float
 ) -> float:
@@ -217,7 +217,7 @@ def _evict_lru(
 # Eviction from a cache
 
 
-@merged
+@kernel
 def make_room_in_cache(requests: Requests, rules: Rules, state: State, row: int, n_pages: int, start: float) -> float:
     """Drop the least recently used pages from the cache until `n_pages` more fit. Dirty pages are written back."""
     n_free = rules.capacity[CACHE] - state.alloc.used[row, 0, CACHE]
@@ -246,7 +246,7 @@ def make_room_in_cache(requests: Requests, rules: Rules, state: State, row: int,
     return write_back_us
 
 
-@merged
+@kernel
 def drop_from_cache(state: State, row: int, page: int, request: int) -> None:
     """Discard the cached copy of a page during `request`. This takes no time."""
     move_run(state.alloc, row, page, page, 1, BACKING)

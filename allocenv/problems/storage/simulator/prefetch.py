@@ -16,7 +16,7 @@ from typing import Annotated, NamedTuple
 import numpy as np
 
 from allocenv.core import IntArray, LongArray
-from allocenv.jit import inlined, kernel
+from allocenv.jit import kernel
 from allocenv.problems.storage.simulator.device_io import copy_run
 from allocenv.problems.storage.simulator.guard import Guard, allows_idle_moves
 from allocenv.problems.storage.simulator.heat import free_pages, was_prefetched
@@ -97,21 +97,21 @@ def list_candidates(requests: Requests, history: History, state: State, candidat
             candidates.n_pages[row, FIRST_SUCCESSOR + rank] = min(requests.n_pages[successor], MAX_AHEAD_PAGES)
 
 
-@inlined
+@kernel
 def withdraw_candidates(candidates: Candidates, row: int) -> None:
     """End the offer of the last request."""
     for candidate in range(N_CANDIDATES):
         candidates.n_pages[row, candidate] = 0
 
 
-@inlined
+@kernel
 def may_prefetch(requests: Requests, rules: Rules, state: State, guard: Guard, row: int) -> bool:
     """Return whether the devices are idle, and the guard allows moves."""
     is_idle = idle_from(state, row) < next_arrival(requests, rules, state, row)
     return is_idle and allows_idle_moves(rules, state, guard, row)
 
 
-@inlined
+@kernel
 def pages_to_promote(rules: Rules, state: State, candidates: Candidates, row: int, candidate: int, device: int) -> int:
     """Return how many of a candidate's pages are on slower devices than this one; 0 if they would not fit on it."""
     first_page = candidates.first_page[row, candidate]
@@ -122,7 +122,7 @@ def pages_to_promote(rules: Rules, state: State, candidates: Candidates, row: in
     return count if count <= free_pages(rules, state, row, device) else 0
 
 
-@inlined
+@kernel
 def source_of(bin_of: IntArray, candidates: Candidates, row: int, candidate: int) -> int:
     """Return the slowest device that holds one of a candidate's pages."""
     first_page = candidates.first_page[row, candidate]

@@ -11,7 +11,7 @@ from typing import Annotated, NamedTuple
 from allocenv.core import Array, IntArray, LongArray
 from allocenv.core.arrays import allocate_arrays
 from allocenv.core.resource_state import NO_ITEM
-from allocenv.jit import inlined
+from allocenv.jit import kernel
 from allocenv.problems.storage.simulator.devices import READ, WRITE
 from allocenv.problems.storage.simulator.state import NEVER, State
 from allocenv.problems.storage.simulator.system import Rules
@@ -58,7 +58,7 @@ def reset_reuse_counts(counts: ReuseCounts, row: int) -> None:
     counts.late_reuse_credit[row] = 0
 
 
-@inlined
+@kernel
 def eviction_age(rules: Rules, state: State, row: int) -> float:
     """Return the number of requests for which an unused page survives on the fastest device when that is full."""
     lru_page = state.alloc.last_held[row, 0]
@@ -70,7 +70,7 @@ def eviction_age(rules: Rules, state: State, row: int) -> float:
     return age_when_full
 
 
-@inlined
+@kernel
 def record_accesses(requests: Requests, state: State, counts: ReuseCounts, row: int, max_age: float) -> None:
     """Update the reuse statistics for the next request. A second call for the same request does nothing.
 
@@ -125,7 +125,7 @@ def record_accesses(requests: Requests, state: State, counts: ReuseCounts, row: 
                 counter[row, new_class] *= 0.5
 
 
-@inlined
+@kernel
 def expected_uses(requests: Requests, state: State, counts: ReuseCounts, row: int, device: int) -> float:
     """Return how often each page of the next request is expected to be used before it would leave the device.
 
@@ -147,7 +147,7 @@ def expected_uses(requests: Requests, state: State, counts: ReuseCounts, row: in
     return mean_uses
 
 
-@inlined
+@kernel
 def _classify(n_earlier: int, age: int, max_age: float, op: int, n_pages: int) -> int:
     """Return the class of an access to a page with `n_earlier` accesses, the last of them `age` requests ago."""
     count_bin = min(int(math.log2(1.0 + n_earlier)), N_COUNT_BINS - 1)

@@ -10,7 +10,7 @@ import numpy as np
 from allocenv.core import Array, BoolArray, IntArray, LongArray
 from allocenv.core.arrays import allocate_arrays
 from allocenv.core.resource_state import ResourceState, empty_resource_state, fill_one_bin
-from allocenv.jit import interpreted, merged
+from allocenv.jit import interpreted, kernel
 from allocenv.jit.random import make_rng
 from allocenv.problems.storage.simulator.system import Rules
 
@@ -100,7 +100,7 @@ def reset_clocks(state: State, row: int) -> None:
     interpreted(reset_totals)(state, row)
 
 
-@merged
+@kernel
 def reset_totals(state: State, row: int) -> None:
     """Reset the totals, so that a measurement can begin. Pages, clocks and wear are kept."""
     state.busy_us[row, :] = 0
@@ -118,7 +118,7 @@ def reset_totals(state: State, row: int) -> None:
     state.n_demoted[row] = 0
 
 
-@merged
+@kernel
 def current_time(rules: Rules, state: State, row: int) -> float:
     """Return the simulated time between two requests.
 

@@ -6,11 +6,11 @@ has been lined up, or has moved since the last request, is not chosen again unti
 
 from allocenv.core import LongArray
 from allocenv.core.resource_state import touch_last
-from allocenv.jit import inlined, kernel
+from allocenv.jit import kernel
 from allocenv.problems.storage.simulator.state import State
 
 
-@inlined
+@kernel
 def may_evict(state: State, row: int, device: int, page: int, spared: tuple[int, int]) -> bool:
     """Return whether a page of the device can become a victim. The pages in the range `spared` cannot."""
     is_spared = spared[0] <= page < spared[1]
@@ -18,7 +18,7 @@ def may_evict(state: State, row: int, device: int, page: int, spared: tuple[int,
     return bool(state.alloc.bin_of[row, page] == device and not has_just_moved and not is_spared)
 
 
-@inlined
+@kernel
 def _age(state: State, row: int, page: int) -> int:
     """Return the number of requests since a page was last used or moved."""
     age: int = state.next_request[row] - max(state.last_access[row, page], state.last_move[row, page])
@@ -48,7 +48,7 @@ def run_around(
     return begin, end
 
 
-@inlined
+@kernel
 def line_up(state: State, row: int, begin: int, end: int) -> None:
     """Make the pages from `begin` to `end - 1` the next ones to be evicted. The caller must then evict them."""
     for page in range(end - 1, begin - 1, -1):

@@ -11,7 +11,7 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.core import Array, IntArray, LongArray
-from allocenv.jit import inlined, kernel
+from allocenv.jit import kernel
 from allocenv.problems.storage.simulator.model import STAY, serve_by_page
 from allocenv.problems.storage.simulator.moves import first_large_enough
 from allocenv.problems.storage.simulator.simulation import Simulation, measure
@@ -163,7 +163,7 @@ def _replay(
         latencies[i] = serve_by_page(requests, rules, state, row, oracle.targets, oracle.victims, n_victims)
 
 
-@inlined
+@kernel
 def _update_keys(future: Future, heap: PageHeap, first_page: int, n_pages: int, first_access: int) -> None:
     """Set the keys of a request's pages: `key // M` is the next request that uses the page; the rest breaks ties."""
     total_pages = len(heap.key)

@@ -3,7 +3,7 @@
 import numpy as np
 
 from allocenv.core import Array, LongArray
-from allocenv.jit import inlined
+from allocenv.jit import kernel
 from allocenv.problems.storage.simulator.state import NEVER, State
 from allocenv.problems.storage.simulator.system import Rules
 from allocenv.problems.storage.simulator.trace import Requests
@@ -30,7 +30,7 @@ def harmonia_bin_counts(n_devices: int) -> LongArray:
     return np.array([2, N_SIZE_BINS, N_COUNT_BINS, N_COUNT_BINS, N_FREE_BINS, n_devices, N_COUNT_BINS], np.int64)
 
 
-@inlined
+@kernel
 def size_bin(n_pages: int) -> int:
     """Return the bin of a request's size: 0 for one page, 1 from two, 2 from four, up to 7 from 128."""
     octave = 0
@@ -40,7 +40,7 @@ def size_bin(n_pages: int) -> int:
     return octave
 
 
-@inlined
+@kernel
 def count_bin(count: int) -> int:
     """Return the bin of a count or an interval: the value itself below 8, then four bins per power of two, up to 63."""
     octave = 0
@@ -50,7 +50,7 @@ def count_bin(count: int) -> int:
     return min(4 * octave + count, N_COUNT_BINS - 1)
 
 
-@inlined
+@kernel
 def interval_bin(request: int, earlier_request: int) -> int:
     """Return the bin of the interval between two requests; the last bin if the earlier one is NEVER."""
     if earlier_request == NEVER:
@@ -58,7 +58,7 @@ def interval_bin(request: int, earlier_request: int) -> int:
     return count_bin(request - earlier_request)
 
 
-@inlined
+@kernel
 def free_fraction_bin(rules: Rules, state: State, row: int, device: int) -> int:
     """Return the device's free fraction in eighths, rounded down and capped at 7."""
     n_free = rules.capacity[device] - state.alloc.used[row, 0, device]
@@ -66,7 +66,7 @@ def free_fraction_bin(rules: Rules, state: State, row: int, device: int) -> int:
     return min(eighths, N_FREE_BINS - 1)
 
 
-@inlined
+@kernel
 def observe_for_sibyl(requests: Requests, rules: Rules, state: State, row: int, out: Array) -> None:
     """Write Sibyl's features of the next request into `out`, [F]."""
     request = state.next_request[row]
@@ -82,7 +82,7 @@ def observe_for_sibyl(requests: Requests, rules: Rules, state: State, row: int, 
     out[4 + slowest] = state.alloc.bin_of[row, page]
 
 
-@inlined
+@kernel
 def observe_for_harmonia(
     rules: Rules, state: State, row: int, page: int, is_write: int, request_size_bin: int, out: Array
 ) -> None:

@@ -11,7 +11,7 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.core import Array
-from allocenv.jit import inlined, kernel
+from allocenv.jit import kernel
 from allocenv.jit.random import KernelRng
 from allocenv.problems.storage.solvers.mlp import Network, adam_step, backward, fast_exp, first_output
 from allocenv.problems.storage.solvers.q_learning import QNetwork, forward_acting, forward_training
@@ -34,7 +34,7 @@ class Distributions(NamedTuple):
         return cls(np.zeros(N_ATOMS), np.zeros(N_ATOMS), np.zeros(N_ATOMS), np.zeros(N_ATOMS))
 
 
-@inlined
+@kernel
 def expected_return(activations: Array, begin: int, scratch: Array) -> float:
     """Return the expected return, as a fraction of `max_return`, of the action whose logits start at `begin`."""
     logits = activations[begin : begin + N_ATOMS]
@@ -49,7 +49,7 @@ def expected_return(activations: Array, begin: int, scratch: Array) -> float:
     return weighted_total / (total * (N_ATOMS - 1))
 
 
-@inlined
+@kernel
 def greedy_c51_action(network: Network, scratch: Array) -> int:
     """Return the action with the highest expected return in the last forward pass. Ties go to the faster device."""
     outputs_begin = first_output(network)
@@ -65,7 +65,7 @@ def greedy_c51_action(network: Network, scratch: Array) -> int:
     return best_action
 
 
-@inlined
+@kernel
 def _softmax(activations: Array, begin: int, out: Array) -> None:
     """Write the softmax of the logits that start at `begin`. They stay far below the limit of `fast_exp`."""
     logits = activations[begin : begin + N_ATOMS]

@@ -11,7 +11,7 @@ import numpy as np
 
 from allocenv.core import Array, LongArray
 from allocenv.core.resource_state import NO_ITEM
-from allocenv.jit import inlined, kernel
+from allocenv.jit import kernel
 from allocenv.jit.indices import as_index
 from allocenv.problems.storage.simulator.admission import MAX_RUN_PAGES, can_admit
 from allocenv.problems.storage.simulator.model import STAY, serve_on_tiers
@@ -66,12 +66,12 @@ class FrequencyReplayer:
         _replay(requests, simulation.rules, simulation.state, self.settings, self._counts, latencies)
 
 
-@inlined
+@kernel
 def _count_of(counts: Counts, page: int) -> float:
     return float(counts.value[page] * 0.5 ** (counts.clock[0] - counts.updated[page]))
 
 
-@inlined
+@kernel
 def _count_requests(requests: Requests, counts: Counts, end: int, half_life: float) -> None:
     """Bring the counts up to date with the requests before `end`; `half_life` is in page accesses."""
     for request in range(counts.next_request[0], end):

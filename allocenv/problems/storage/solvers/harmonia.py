@@ -21,7 +21,7 @@ import numpy as np
 from allocenv.core import Array, IntArray, LongArray
 from allocenv.core.arrays import allocate_arrays
 from allocenv.core.resource_state import NO_ITEM
-from allocenv.jit import inlined, kernel
+from allocenv.jit import kernel
 from allocenv.jit.random import KernelRng, make_rng, next_bits, uniform
 from allocenv.problems.storage.simulator.devices import READ
 from allocenv.problems.storage.simulator.idle import idle_from, next_arrival
@@ -224,7 +224,7 @@ def _replay(requests: Requests, rules: Rules, state: State, row: int, agents: Ha
             _move_queued_pages(requests, rules, state, row, migration)
 
 
-@inlined
+@kernel
 def _epsilon_greedy(q_net: QNetwork, obs: Array, epsilon: float, n_devices: int, rng: KernelRng) -> int:
     if uniform(rng) < epsilon:
         return next_bits(rng) % n_devices
@@ -233,7 +233,7 @@ def _epsilon_greedy(q_net: QNetwork, obs: Array, epsilon: float, n_devices: int,
     return greedy_action(q_net.network)
 
 
-@inlined
+@kernel
 def _record_request(requests: Requests, state: State, row: int, agent: MigrationAgent, request_size_bin: int) -> None:
     """Record the next request's size and type for its pages, and queue those that are not on the fastest device."""
     request = state.next_request[row]
@@ -289,21 +289,21 @@ def _move_queued_pages(requests: Requests, rules: Rules, state: State, row: int,
     agent.total_latency[0] += state.finish_time[row] - finish_before
 
 
-@inlined
+@kernel
 def _interval(request: int, earlier_request: int) -> float:
     if earlier_request == NEVER:
         return request + 1.0
     return max(request - earlier_request, 1.0)
 
 
-@inlined
+@kernel
 def _observe_candidate(rules: Rules, state: State, row: int, agent: MigrationAgent, page: int, out: Array) -> None:
     is_write = agent.last_request[page] >> SIZE_BITS
     request_size_bin = agent.last_request[page] & ((1 << SIZE_BITS) - 1)
     observe_for_harmonia(rules, state, row, page, is_write, request_size_bin, out)
 
 
-@inlined
+@kernel
 def _reward_batch(rules: Rules, state: State, row: int, agent: MigrationAgent) -> None:
     """Store a transition for each candidate in the last batch, rewarded by the latency of subsequent requests."""
     if agent.n_requests[0] == 0:
@@ -317,7 +317,7 @@ def _reward_batch(rules: Rules, state: State, row: int, agent: MigrationAgent) -
         set_next_obs(agent.buffer, agent.next_obs)
 
 
-@inlined
+@kernel
 def _add_cold_candidates(rules: Rules, state: State, row: int, agent: MigrationAgent) -> None:
     """Add the least recently used pages of every device but the last."""
     n_upper_devices = rules.capacity.size - 1
@@ -332,7 +332,7 @@ def _add_cold_candidates(rules: Rules, state: State, row: int, agent: MigrationA
                 page = state.alloc.prev_held[row, page]
 
 
-@inlined
+@kernel
 def _add_hot_candidates(state: State, row: int, agent: MigrationAgent) -> None:
     """Add the queued pages that are still on slower devices, most often accessed first. Ties go to the latest."""
     candidates = agent.candidates
@@ -358,7 +358,7 @@ def _add_hot_candidates(state: State, row: int, agent: MigrationAgent) -> None:
         candidates[position] = page
 
 
-@inlined
+@kernel
 def _is_candidate(agent: MigrationAgent, page: int) -> bool:
     is_candidate = False
     for i in range(agent.n_candidates[0]):

@@ -14,7 +14,7 @@ import numpy as np
 from allocenv.core import Array, IntArray
 from allocenv.core.arrays import allocate_arrays
 from allocenv.core.batch import Batch
-from allocenv.jit import kernel, merged
+from allocenv.jit import kernel
 from allocenv.jit.random import KernelRng, next_bits
 from allocenv.problems.storage.modes.migration_features import STOP_SLOT
 from allocenv.problems.storage.problem import Storage
@@ -236,7 +236,7 @@ def _choose_by_rule(
     return best_slot, best_device
 
 
-@merged
+@kernel
 def _log_odds(
     requests: Requests,
     history: History,
@@ -267,7 +267,7 @@ def _log_odds(
     return log_odds + settings.heat_weight * math.log2(1.0 + 4.0 * heat)
 
 
-@merged
+@kernel
 def _choose_in_hindsight(
     requests: Requests,
     rules: Rules,
@@ -296,7 +296,7 @@ def _choose_in_hindsight(
     return best_slot, best_device
 
 
-@merged
+@kernel
 def _choose_at_random(rules: Rules, state: State, candidates: Candidates, rng: KernelRng) -> tuple[int, int]:
     """Sample a legal slot and one of its legal devices, each from a reservoir of one."""
     chosen_slot = STOP_SLOT

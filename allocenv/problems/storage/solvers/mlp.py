@@ -11,7 +11,7 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.core import Array, LongArray
-from allocenv.jit import inlined, kernel, merged
+from allocenv.jit import kernel
 
 # Adam's default hyperparameters (Kingma and Ba 2015).
 ADAM_BETA1 = 0.9
@@ -69,7 +69,7 @@ def glorot_weights(sizes: LongArray, rng: np.random.Generator) -> Array:
     return np.concatenate(parts)
 
 
-@inlined
+@kernel
 def fast_exp(x: float) -> float:
     """Return e**x to 11 digits, with x clipped to ±690. Unlike `math.exp`, it can be vectorised in a loop."""
     # e**x = 2**n * e**r, where n is a whole number and |r| <= ln(2) / 2.
@@ -86,7 +86,7 @@ def fast_exp(x: float) -> float:
     return float(np.int64(bits).view(np.float64) * exp_r)
 
 
-@inlined
+@kernel
 def swish(preactivations: Array, activations: Array, begin: int, n_units: int) -> None:
     """Apply z * sigmoid(z) (Ramachandran et al. 2017) to `n_units` units, starting at `begin`."""
     z = preactivations[begin : begin + n_units]
@@ -95,7 +95,7 @@ def swish(preactivations: Array, activations: Array, begin: int, n_units: int) -
         out[k] = z[k] / (1.0 + fast_exp(-z[k]))
 
 
-@inlined
+@kernel
 def _affine(weights: Array, inputs: Array, out: Array) -> None:
     """Compute the preactivations of one layer from its own weights and inputs."""
     n_in = inputs.size
@@ -112,7 +112,7 @@ def _affine(weights: Array, inputs: Array, out: Array) -> None:
             out[k] += value * matrix_row[k]
 
 
-@inlined
+@kernel
 def forward_from(sizes: LongArray, weights: Array, preactivations: Array, activations: Array, first_layer: int) -> None:
     """Run the layers from `first_layer` onwards. That layer's inputs must already be in `activations`."""
     last_layer = sizes.size - 2
@@ -143,7 +143,7 @@ def forward(sizes: LongArray, weights: Array, preactivations: Array, activations
     forward_from(sizes, weights, preactivations, activations, 0)
 
 
-@merged
+@kernel
 def first_output(network: Network) -> int:
     """Return the index of the first output in the per-unit arrays."""
     n_outputs: int = network.sizes[network.sizes.size - 1]

@@ -4,7 +4,7 @@ from typing import Annotated, NamedTuple
 
 from allocenv.core import IntArray, LongArray
 from allocenv.core.arrays import allocate_arrays
-from allocenv.jit import inlined, kernel
+from allocenv.jit import kernel
 
 NOT_IN_HEAP = -1
 
@@ -45,7 +45,7 @@ def remove(heap: PageHeap, page: int) -> None:
         _sift_down(heap, heap.position[last_page], last_page)
 
 
-@inlined
+@kernel
 def increase_key(heap: PageHeap, page: int, key: int) -> None:
     """Set a page's key. If the page is in the heap, the key must not decrease."""
     heap.key[page] = key
@@ -53,7 +53,7 @@ def increase_key(heap: PageHeap, page: int, key: int) -> None:
         _sift_up(heap, heap.position[page], page)
 
 
-@inlined
+@kernel
 def _sift_up(heap: PageHeap, position: int, page: int) -> None:
     """Put a page at this position, or above it."""
     while position > 0:
@@ -70,7 +70,7 @@ def _sift_up(heap: PageHeap, position: int, page: int) -> None:
     heap.position[page] = position
 
 
-@inlined
+@kernel
 def _sift_down(heap: PageHeap, position: int, page: int) -> None:
     """Put a page at this position, or below it."""
     size = heap.size[0]

@@ -12,7 +12,7 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.core import Array, LongArray
-from allocenv.jit import inlined, kernel
+from allocenv.jit import kernel
 from allocenv.jit.random import KernelRng
 from allocenv.problems.storage.solvers.mlp import (
     Network,
@@ -85,7 +85,7 @@ def update_acting_weights(q_net: QNetwork) -> None:
                 q_net.table[table_row, k] = bias + value * weights[feature * n_units + k]
 
 
-@inlined
+@kernel
 def forward_acting(q_net: QNetwork, obs: Array) -> None:
     """Run the acting weights on binned features, [F]. The outputs are at the end of the network's activations."""
     network = q_net.network
@@ -105,7 +105,7 @@ def forward_acting(q_net: QNetwork, obs: Array) -> None:
     forward_from(network.sizes, network.acting_weights, network.preactivations, network.activations, 1)
 
 
-@inlined
+@kernel
 def forward_training(q_net: QNetwork, obs: Array) -> None:
     """Run the training weights on binned features, [F], after scaling them to [0, 1]."""
     network = q_net.network
@@ -117,7 +117,7 @@ def forward_training(q_net: QNetwork, obs: Array) -> None:
     forward_from(network.sizes, network.training_weights, network.preactivations, network.activations, 0)
 
 
-@inlined
+@kernel
 def greedy_action(network: Network) -> int:
     """Return the action with the highest output of the last forward pass. Ties go to the faster device."""
     q_values = network.activations[first_output(network) :]

@@ -6,7 +6,7 @@ import numpy as np
 
 from allocenv.core import Array, LongArray
 from allocenv.core.arrays import allocate_arrays
-from allocenv.jit import inlined
+from allocenv.jit import kernel
 from allocenv.jit.random import KernelRng, next_bits
 
 MIN_TRANSITIONS = 2  # the minimum needed for sampling, since the newest transition is incomplete
@@ -27,7 +27,7 @@ def empty_buffer(capacity: int, n_features: int) -> ReplayBuffer:
     return allocate_arrays(ReplayBuffer, R=capacity, F=n_features)
 
 
-@inlined
+@kernel
 def add_transition(buffer: ReplayBuffer, obs: Array, action: int, reward: float) -> None:
     """Store a transition in place of the oldest one. `set_next_obs` completes it."""
     index = buffer.n_added[0] % buffer.action.size
@@ -38,7 +38,7 @@ def add_transition(buffer: ReplayBuffer, obs: Array, action: int, reward: float)
     buffer.n_added[0] += 1
 
 
-@inlined
+@kernel
 def set_next_obs(buffer: ReplayBuffer, obs: Array) -> None:
     """Store the next observation of the newest transition, if there is one."""
     if buffer.n_added[0] > 0:
@@ -47,7 +47,7 @@ def set_next_obs(buffer: ReplayBuffer, obs: Array) -> None:
             buffer.next_obs[newest, k] = obs[k]
 
 
-@inlined
+@kernel
 def sample_transition(buffer: ReplayBuffer, rng: KernelRng) -> int:
     """Return the index of a random transition other than the newest. The buffer must hold MIN_TRANSITIONS."""
     capacity = buffer.action.size

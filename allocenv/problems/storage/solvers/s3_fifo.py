@@ -16,7 +16,7 @@ import numpy as np
 from allocenv.core import Array, IntArray, LongArray
 from allocenv.core.arrays import allocate_arrays
 from allocenv.core.resource_state import NO_ITEM
-from allocenv.jit import inlined, kernel
+from allocenv.jit import kernel
 from allocenv.problems.storage.simulator.model import STAY, serve_by_page
 from allocenv.problems.storage.simulator.moves import first_large_enough
 from allocenv.problems.storage.simulator.simulation import Simulation
@@ -129,7 +129,7 @@ def access(queues: Queues, page: int) -> int:
     return victim
 
 
-@inlined
+@kernel
 def _evict(queues: Queues) -> int:
     """Choose a page to evict, remove it from its queue and return it."""
     # The oldest page of the small queue becomes a ghost, unless it has earned a place in the main queue.
@@ -154,7 +154,7 @@ def _evict(queues: Queues) -> int:
     return page
 
 
-@inlined
+@kernel
 def _pop_oldest(queues: Queues, queue: int) -> int:
     page: int = queues.newer[len(queues.queue_of) + queue]
     _remove(queues, page)

@@ -16,7 +16,7 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.core import Array
-from allocenv.jit import inlined, kernel
+from allocenv.jit import kernel
 from allocenv.jit.random import KernelRng, make_rng, next_bits, uniform
 from allocenv.problems.storage.simulator.devices import READ
 from allocenv.problems.storage.simulator.model import serve
@@ -137,7 +137,7 @@ def _replay(
         add_transition(agent.buffer, obs, device, _last_reward(rules, state, row, gamma))
 
 
-@inlined
+@kernel
 def _last_reward(rules: Rules, state: State, row: int, gamma: float) -> float:
     """Return the scaled reward of the request that was just served."""
     reward: float = 1.0 / state.last_latency[row]

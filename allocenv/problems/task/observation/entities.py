@@ -16,7 +16,7 @@ import numpy as np
 
 from allocenv.core import FeatureNames, FloatArray, Observation
 from allocenv.core.resource_state import UNPLACED
-from allocenv.jit import inlined, kernel, merged
+from allocenv.jit import kernel
 from allocenv.jit.indices import as_index
 from allocenv.problems.task.columns import TIME_UNIT, Columns, log_ratio, to_signed_unit, to_unit, unit_ratio
 from allocenv.problems.task.model import next_event, service_cost, travel_time
@@ -130,7 +130,7 @@ def observe(rules: Rules, state: State, lp: Workspace, out: Observation, lo: int
 # Entities
 
 
-@inlined
+@kernel
 def _total_ability(state: State, row: int, entity: int) -> float:
     total = 0.0
     for k in range(state.n_abilities[row]):
@@ -138,7 +138,7 @@ def _total_ability(state: State, row: int, entity: int) -> float:
     return total
 
 
-@merged
+@kernel
 def _describe_status(rules: Rules, state: State, row: int, entity: int, features: FloatArray) -> None:
     """Write whether the entity is free, and if not, why and for how long."""
     time_unit = TIME_UNIT * rules.horizon
@@ -155,7 +155,7 @@ def _describe_status(rules: Rules, state: State, row: int, entity: int, features
         features[IN_OPEN_TEAM] = 1.0
 
 
-@merged
+@kernel
 def _describe_abilities(
     state: State, row: int, entity: int, mean_cost: float, mean_ability: float, features: FloatArray
 ) -> None:
@@ -176,7 +176,7 @@ def _describe_abilities(
         features[SPECIALISATION] = max_ability / ability
 
 
-@merged
+@kernel
 def _describe_opportunities(rules: Rules, state: State, row: int, entity: int, features: FloatArray) -> None:
     """Write what the entity could do for the open tasks. This reads the feature IS_FREE."""
     features[MAX_VALUE_PER_COST] = -1.0
@@ -213,7 +213,7 @@ def _describe_opportunities(rules: Rules, state: State, row: int, entity: int, f
 # Task slots
 
 
-@merged
+@kernel
 def _describe_task(rules: Rules, state: State, row: int, slot: int, features: FloatArray) -> None:
     """Write the features that open and closed slots have in common."""
     task = state.slot_task[row, slot]
@@ -238,7 +238,7 @@ def _describe_task(rules: Rules, state: State, row: int, slot: int, features: Fl
         features[IS_OPEN] = 1.0
 
 
-@merged
+@kernel
 def _describe_supply(
     rules: Rules, state: State, row: int, slot: int, entity_features: FloatArray, features: FloatArray
 ) -> None:
@@ -273,7 +273,7 @@ def _describe_supply(
         features[SCARCITY] = max(features[SCARCITY], scarcity)
 
 
-@merged
+@kernel
 def _describe_covers(state: State, lp: Workspace, row: int, slot: int, features: FloatArray) -> None:
     """Write the cover costs of an open task."""
     value = state.slot_value[row, slot]
@@ -289,7 +289,7 @@ def _describe_covers(state: State, lp: Workspace, row: int, slot: int, features:
 # The mission
 
 
-@merged
+@kernel
 def _describe_mission(rules: Rules, state: State, row: int, out: Observation) -> None:
     """Write the context. This reads the features of the entities and the task slots."""
     n_free = 0

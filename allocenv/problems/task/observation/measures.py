@@ -1,13 +1,13 @@
 """Need and cost measures used by the entity, task and placement features."""
 
-from allocenv.jit import inlined, merged
+from allocenv.jit import kernel
 from allocenv.problems.task.columns import to_unit
 from allocenv.problems.task.state import State
 
 LARGE_TEAM_SIZE = 16.0  # the team size at which the size feature saturates
 
 
-@merged
+@kernel
 def contribution(state: State, row: int, entity: int, slot: int) -> float:
     """Return the fraction of the slot's unmet need that the entity covers, averaged over the missing abilities."""
     total = 0.0
@@ -20,7 +20,7 @@ def contribution(state: State, row: int, entity: int, slot: int) -> float:
     return total / n_lacking if n_lacking > 0 else 0.0
 
 
-@inlined
+@kernel
 def unmet_fraction(state: State, row: int, slot: int) -> float:
     """Return the unmet fraction of the slot's need, averaged over the needed abilities."""
     total = 0.0
@@ -33,7 +33,7 @@ def unmet_fraction(state: State, row: int, slot: int) -> float:
     return total / n_needed if n_needed > 0 else 0.0
 
 
-@inlined
+@kernel
 def cost_per_value(cost: float, value: float) -> float:
     """Return cost / value, mapped from [0, 2] to [0, 1]; 1 if the value is 0."""
     return to_unit(cost / value, 2.0) if value > 0.0 else 1.0

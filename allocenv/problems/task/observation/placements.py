@@ -4,7 +4,7 @@ import numpy as np
 
 from allocenv.core import BoolArray, FloatArray, IntArray
 from allocenv.core.resource_state import NO_ITEM
-from allocenv.jit import inlined, kernel, merged
+from allocenv.jit import kernel
 from allocenv.jit.indices import as_index
 from allocenv.problems.task.columns import TIME_UNIT, Columns, log_ratio, to_signed_unit, to_unit, unit_ratio
 from allocenv.problems.task.model import is_legal, next_event, service_cost, travel_time, value_at
@@ -74,7 +74,7 @@ def placement_features(
                 _describe_joining(rules, state, lp, row, entity, placement, features)
 
 
-@merged
+@kernel
 def _describe_task(state: State, lp: Workspace, row: int, slot: int, features: FloatArray) -> None:
     """Write the features that do not depend on the entity."""
     features[LACKING] = unmet_fraction(state, row, slot)
@@ -87,7 +87,7 @@ def _describe_task(state: State, lp: Workspace, row: int, slot: int, features: F
     features[COVER_RATIO] = unit_ratio(fleet_cover, free_cover)
 
 
-@inlined
+@kernel
 def _describe_joining(
     rules: Rules, state: State, lp: Workspace, row: int, entity: int, slot: int, features: FloatArray
 ) -> None:
@@ -112,7 +112,7 @@ def _describe_joining(
     features[EFFICIENCY] = log_ratio(covered_fraction * fleet_cover, cost, 4.0) if np.isfinite(fleet_cover) else 1.0
 
 
-@merged
+@kernel
 def _describe_contribution(state: State, row: int, entity: int, slot: int, features: FloatArray) -> None:
     """Write how well the entity's abilities match what the slot's team lacks."""
     useful_ability = 0.0
@@ -133,7 +133,7 @@ def _describe_contribution(state: State, row: int, entity: int, slot: int, featu
     features[COMPLETES] = completes
 
 
-@merged
+@kernel
 def _finish_time(rules: Rules, state: State, row: int, slot: int, new_arrival: float) -> float:
     """Return when the slot's task would be done if a member that arrives at `new_arrival` completed its team."""
     last_arrival = new_arrival

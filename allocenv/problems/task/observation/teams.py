@@ -9,7 +9,7 @@ import numpy as np
 
 from allocenv.core import FeatureNames, FloatArray, Observation
 from allocenv.core.resource_state import UNPLACED
-from allocenv.jit import kernel, merged
+from allocenv.jit import kernel
 from allocenv.jit.indices import as_index
 from allocenv.problems.task.columns import TIME_UNIT, Columns, clip
 from allocenv.problems.task.model import distance, service_cost, travel_time
@@ -75,7 +75,7 @@ def observe(
         out.context[row, TIME_TO_REFILL] = 2.0 * min(time_to_refill / (TIME_UNIT * rules.horizon), 1.0)
 
 
-@merged
+@kernel
 def _describe_team(
     state: State, scratch: Scratch, proposals: Proposals, row: int, slot: int, features: FloatArray
 ) -> None:
@@ -97,7 +97,7 @@ def _describe_team(
     features[TEAM_OVERLAP] = min(shared_cost / max(team_cost, EPSILON), 4.0)
 
 
-@merged
+@kernel
 def _describe_task(rules: Rules, state: State, scratch: Scratch, row: int, slot: int, features: FloatArray) -> None:
     time_unit = TIME_UNIT * rules.horizon
     grace_left = (state.decay_start[row, slot] - state.now[row]) / time_unit
@@ -131,7 +131,7 @@ def _describe_task(rules: Rules, state: State, scratch: Scratch, row: int, slot:
     features[TRAVEL_TO_CLOSED] = min(travel_to_closed, 3.0)
 
 
-@merged
+@kernel
 def _cover_arrival(rules: Rules, state: State, scratch: Scratch, row: int, slot: int) -> float:
     """Return the entities' mean time to reach the slot's task, weighted by their savings for that task."""
     total_saving = 0.0
@@ -149,7 +149,7 @@ def _cover_arrival(rules: Rules, state: State, scratch: Scratch, row: int, slot:
     return weighted_time / max(total_saving, EPSILON)
 
 
-@merged
+@kernel
 def _travel_between(rules: Rules, state: State, row: int, from_slot: int, to_slot: int) -> float:
     dx = state.slot_xy[row, to_slot, 0] - state.slot_xy[row, from_slot, 0]
     dy = state.slot_xy[row, to_slot, 1] - state.slot_xy[row, from_slot, 1]

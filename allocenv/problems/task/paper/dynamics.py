@@ -20,7 +20,7 @@ import numpy as np
 
 from allocenv.core import Array, BoolArray, IntArray
 from allocenv.core.arrays import allocate_arrays
-from allocenv.jit import kernel, merged
+from allocenv.jit import kernel
 from allocenv.problems.task.mission import NO_OWNER
 from allocenv.problems.task.paper.published import MONEY, POWER, Constants, X, Y
 from allocenv.problems.task.state import NO_SLOT, NO_TASK
@@ -157,7 +157,7 @@ def _work(constants: Constants, paper: PaperState, row: int, entity: int) -> Non
                 return
 
 
-@merged
+@kernel
 def _is_supplied(constants: Constants, paper: PaperState, row: int, slot: int) -> bool:
     """Return whether the entities that work for the slot meet all its needs."""
     end = POWER + 1 if constants.is_electric else paper.demand.shape[2]
@@ -191,7 +191,7 @@ def _clear_slot(constants: Constants, paper: PaperState, row: int, slot: int) ->
     paper.task[row, slot] = NO_TASK
 
 
-@merged
+@kernel
 def _refill(constants: Constants, paper: PaperState, row: int) -> None:
     for slot in range(paper.task.shape[1]):
         if paper.task[row, slot] != NO_TASK:

@@ -8,7 +8,7 @@ import numpy as np
 
 from allocenv.core import BoolArray, IntArray
 from allocenv.core.batch import Batch
-from allocenv.jit import kernel, merged
+from allocenv.jit import kernel
 from allocenv.problems.task.model import contributes, is_free
 from allocenv.problems.task.problem import Task
 from allocenv.problems.task.state import NO_SLOT, OPEN, State
@@ -34,7 +34,7 @@ def _next_actions(state: State, scratch: Scratch, actions: IntArray) -> None:
         next_action(state, scratch, actions, row)
 
 
-@merged
+@kernel
 def next_action(state: State, scratch: Scratch, actions: IntArray, row: int) -> None:
     """Write the row's next action, and remove it from the plan.
 

@@ -13,7 +13,7 @@ import numpy as np
 
 from allocenv.core import Array, IntArray, LongArray
 from allocenv.core.batch import Batch
-from allocenv.jit import kernel, merged
+from allocenv.jit import kernel
 from allocenv.jit.indices import as_index
 from allocenv.jit.random import KernelRng, make_rng, next_bits
 from allocenv.problems.task.problem import Task
@@ -170,7 +170,7 @@ def _evolve(data: _RoundData, genes: LongArray, fitness: Array, rng: KernelRng, 
                 children[child, next_bits(rng) % n_entities] = new_task
 
 
-@merged
+@kernel
 def _fitness(data: _RoundData, assignment: LongArray) -> float:
     """Return the net value of the complete, profitable teams, minus a penalty for the other teams."""
     n_tasks, n_abilities = data.need.shape
@@ -197,7 +197,7 @@ def _fitness(data: _RoundData, assignment: LongArray) -> float:
     return fitness
 
 
-@merged
+@kernel
 def _tournament(fitness: Array, bits: int) -> int:
     """Return the fittest of three individuals, chosen by the random bits."""
     winner: int = (bits & CONTESTANT_MASK) % fitness.size

@@ -17,7 +17,7 @@ from allocenv.core import Array, IntArray
 from allocenv.core.batch import Batch
 from allocenv.core.instance_sets import sample_set
 from allocenv.core.rollout import rollout
-from allocenv.jit import inlined, kernel, merged
+from allocenv.jit import kernel
 from allocenv.jit.indices import as_index
 from allocenv.problems.task.instances.sets import TUNING_SEED
 from allocenv.problems.task.mission import Mission
@@ -210,7 +210,7 @@ def _plan_round(
                 scores[slot] = _build_and_score(rules, state, lp, scratch, params, seeds, row, slot, travel_price)
 
 
-@merged
+@kernel
 def _teams_overlap(state: State, scratch: Scratch, row: int, first_slot: int, second_slot: int) -> bool:
     for entity in range(state.n_entities[row]):
         if scratch.team[row, first_slot, entity] and scratch.team[row, second_slot, entity]:
@@ -256,7 +256,7 @@ def _build_and_score(
     return _score_team(rules, state, lp, scratch, params, row, slot, travel_price)
 
 
-@merged
+@kernel
 def _score_team(
     rules: Rules,
     state: State,
@@ -303,7 +303,7 @@ def _score_team(
     return -float(slot)  # IN_ORDER
 
 
-@inlined
+@kernel
 def _splitmix(seed: np.uint64, index: int) -> np.uint64:
     """Return the 64 random bits at this index of the seed's sequence (splitmix64; Steele et al., OOPSLA 2014)."""
     z = seed + np.uint64(index + 1) * np.uint64(0x9E3779B97F4A7C15)

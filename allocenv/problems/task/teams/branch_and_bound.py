@@ -10,7 +10,7 @@ Source: Pisinger, "An expanding-core algorithm for the exact 0-1 knapsack proble
 
 import numpy as np
 
-from allocenv.jit import kernel, merged
+from allocenv.jit import kernel
 from allocenv.problems.task.teams.simplex import TOLERANCE, Workspace
 
 MAX_NODES = 2000
@@ -59,7 +59,7 @@ def find_cheaper_team(lp: Workspace, row: int, n_entities: int, n_abilities: int
     return has_team
 
 
-@merged
+@kernel
 def _start_search(lp: Workspace, row: int, n_entities: int, n_abilities: int, max_gap: float) -> int:
     """Make the relaxation, rounded down, the current team (`lp.at_upper`). Set up the core and return its size."""
     for k in range(n_abilities):
@@ -93,7 +93,7 @@ def _start_search(lp: Workspace, row: int, n_entities: int, n_abilities: int, ma
     return core_size
 
 
-@merged
+@kernel
 def _evaluate_node(
     lp: Workspace, row: int, n_entities: int, n_abilities: int, n_undecided: int, flip_cost: float
 ) -> tuple[float, float]:
@@ -111,7 +111,7 @@ def _evaluate_node(
     return gap, lower_bound
 
 
-@merged
+@kernel
 def _flip(lp: Workspace, row: int, n_abilities: int, entity: int) -> float:
     """Add the entity to the current team or remove it, and return its absolute reduced cost."""
     lp.at_upper[row, entity] = not lp.at_upper[row, entity]

@@ -5,7 +5,7 @@ The functions read `is_free` and `price` from the scratch arrays, and write the 
 
 import numpy as np
 
-from allocenv.jit import inlined, kernel
+from allocenv.jit import kernel
 from allocenv.jit.indices import as_index
 from allocenv.problems.task.model import travel_time
 from allocenv.problems.task.rules import Rules
@@ -106,7 +106,7 @@ def build_nearby_team(
     return has_team
 
 
-@inlined
+@kernel
 def refill_time(rules: Rules, time: float) -> float:
     """Return when a slot that becomes empty at this time is refilled."""
     if rules.refill_interval <= 0.0:

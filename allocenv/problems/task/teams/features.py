@@ -8,7 +8,7 @@ import numpy as np
 
 from allocenv.core import Array
 from allocenv.core.resource_state import UNPLACED
-from allocenv.jit import kernel, merged
+from allocenv.jit import kernel
 from allocenv.jit.indices import as_index
 from allocenv.problems.task.columns import TIME_UNIT, Columns, clip
 from allocenv.problems.task.model import service_cost, travel_time, value_at
@@ -147,7 +147,7 @@ def write_team_features(rules: Rules, state: State, scratch: Scratch, row: int, 
     return True
 
 
-@merged
+@kernel
 def _summarise_team(
     rules: Rules, state: State, scratch: Scratch, row: int, slot: int
 ) -> tuple[float, float, float, float]:
@@ -171,7 +171,7 @@ def _summarise_team(
     return cost, opportunity_cost, max_travel, total_travel / max(n_members, 1)
 
 
-@merged
+@kernel
 def _write_supply_features(state: State, scratch: Scratch, row: int, slot: int, time_unit: float) -> None:
     """Write the features that describe what the fleet can offer the slot's task, now and soon."""
     features = scratch.features[row]
@@ -209,7 +209,7 @@ def _write_supply_features(state: State, scratch: Scratch, row: int, slot: int, 
     features[SCARCITY] = min(scarcity, 2.0)
 
 
-@merged
+@kernel
 def _write_products(features: Array) -> None:
     """Write the products of features, which let a linear score adapt to the situation."""
     features[EXCESS_X_TIME_LEFT] = features[EXCESS] * features[TIME_LEFT]

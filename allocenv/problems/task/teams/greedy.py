@@ -8,7 +8,7 @@ heuristics for integer programming with nonnegative data", 1982.
 """
 
 from allocenv.core.resource_state import NO_ITEM
-from allocenv.jit import merged
+from allocenv.jit import kernel
 from allocenv.jit.indices import as_index
 from allocenv.problems.task.state import State
 from allocenv.problems.task.teams.scratch import Scratch
@@ -16,7 +16,7 @@ from allocenv.problems.task.teams.scratch import Scratch
 NO_TEAM = -1  # returned instead of a team size if no team exists
 
 
-@merged
+@kernel
 def greedy_cover(state: State, scratch: Scratch, row: int, slot: int) -> int:
     """Complete the slot's team with the entities that add the most value per unit of price.
 
@@ -38,7 +38,7 @@ def greedy_cover(state: State, scratch: Scratch, row: int, slot: int) -> int:
     return n_members
 
 
-@merged
+@kernel
 def drop_redundant(state: State, scratch: Scratch, row: int, slot: int, n_members: int) -> None:
     """Drop any redundant members that `greedy_cover` added, most expensive first."""
     for position in range(n_members):
@@ -49,7 +49,7 @@ def drop_redundant(state: State, scratch: Scratch, row: int, slot: int, n_member
                 scratch.team_ability[row, k] -= state.alloc.demand[row, member, 0, k]
 
 
-@merged
+@kernel
 def _covers_need(state: State, scratch: Scratch, row: int, slot: int, excluded_member: int) -> bool:
     """Return whether the team being built covers the slot's need, ignoring `excluded_member` (may be NO_ITEM)."""
     for k in range(state.n_abilities[row]):
@@ -61,7 +61,7 @@ def _covers_need(state: State, scratch: Scratch, row: int, slot: int, excluded_m
     return True
 
 
-@merged
+@kernel
 def _best_addition(state: State, scratch: Scratch, row: int, slot: int) -> int:
     """Return the free entity that adds the most needed ability value per unit of price, or NO_ITEM."""
     best_entity = as_index(NO_ITEM)
@@ -82,7 +82,7 @@ def _best_addition(state: State, scratch: Scratch, row: int, slot: int) -> int:
     return best_entity
 
 
-@merged
+@kernel
 def _add_member(state: State, scratch: Scratch, row: int, slot: int, n_members: int, entity: int) -> None:
     """Add the entity to the team, and keep `members` sorted by decreasing price."""
     position = n_members

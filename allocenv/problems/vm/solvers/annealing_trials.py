@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 from allocenv.core import Array, IntArray, LongArray
 from allocenv.core.resource_state import NO_ITEM, has_room_in
-from allocenv.jit import kernel, merged
+from allocenv.jit import kernel
 from allocenv.jit.random import KernelRng, next_bits
 from allocenv.problems.vm.model import NO_VARIANT
 from allocenv.problems.vm.solvers.layout import ACTIVE, BIN, HOME_BIN, HOME_VARIANT, KIND, SHAPE, VARIANT, Layout
@@ -184,7 +184,7 @@ def run_trials(
     return total_displaced / n_trials
 
 
-@merged
+@kernel
 def _min_increase(state: AnnealingState, source: int, pm: int, displaced: bool, goes_home: bool) -> int:
     """Return a lower bound on a move's change in the number of displaced VMs. It is exact if there are no twins."""
     if state.n_displaced_from[pm] == 0:  # the target is no VM's home
@@ -197,7 +197,7 @@ def _min_increase(state: AnnealingState, source: int, pm: int, displaced: bool, 
     return -1
 
 
-@merged
+@kernel
 def _guide_gain(
     layout: Layout, state: AnnealingState, shape: int, source: int, source_variant: int, pm: int, variant: int
 ) -> float:
@@ -223,7 +223,7 @@ def _lookup_gain(
     return gain
 
 
-@merged
+@kernel
 def _computed_move_gain(layout: Layout, shape: int, source: int, source_variant: int, pm: int, variant: int) -> float:
     """Return the part of a move's gain that no table covers."""
     if pm == source:
@@ -234,7 +234,7 @@ def _computed_move_gain(layout: Layout, shape: int, source: int, source_variant:
     return leave + enter
 
 
-@merged
+@kernel
 def _move_if_accepted(
     layout: Layout,
     state: AnnealingState,

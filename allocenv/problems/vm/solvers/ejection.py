@@ -12,7 +12,7 @@ import numpy as np
 from allocenv.core import Array, IntArray, LongArray
 from allocenv.core.clock import perf_counter
 from allocenv.core.resource_state import NO_ITEM
-from allocenv.jit import inlined, kernel, merged
+from allocenv.jit import kernel
 from allocenv.problems.vm.cluster import Cluster, Move
 from allocenv.problems.vm.model import NO_VARIANT
 from allocenv.problems.vm.objective import Rules
@@ -173,7 +173,7 @@ def _find_chain(layout: Layout, scratch: Scratch, vm: int, max_moves: int) -> in
     return best_length
 
 
-@merged
+@kernel
 def _list_candidates(layout: Layout, scratch: Scratch, pm: int) -> int:
     """List the machine's movable VMs that have not moved yet, and return their number."""
     n_candidates = 0
@@ -186,7 +186,7 @@ def _list_candidates(layout: Layout, scratch: Scratch, pm: int) -> int:
     return n_candidates
 
 
-@merged
+@kernel
 def _next_combination(choice: LongArray, n_chosen: int, n_total: int) -> bool:
     """Advance a choice of `n_chosen` out of `n_total` in lexicographic order. Return False if it was the last."""
     i = n_chosen - 1
@@ -201,14 +201,14 @@ def _next_combination(choice: LongArray, n_chosen: int, n_total: int) -> bool:
     return True
 
 
-@merged
+@kernel
 def _keep_chain(scratch: Scratch, length: int) -> None:
     for i in range(length):
         for column in range(N_MOVE_COLUMNS):
             scratch.best_chain[i, column] = scratch.chain[i, column]
 
 
-@inlined
+@kernel
 def _has_room_without(layout: Layout, vm: int, pm: int, victims: LongArray, n_victims: int) -> bool:
     """Return whether the machine has room for the VM once the first `n_victims` of `victims` have left it."""
     shape = layout.vms[vm, SHAPE]
@@ -307,7 +307,7 @@ def _eject_for_victim(layout: Layout, scratch: Scratch, victim: int, pm: int, wa
     return _move_pair(layout, scratch, victim, best_vm, pm, best_is_swap, position)
 
 
-@inlined
+@kernel
 def _move_pair(
     layout: Layout, scratch: Scratch, victim: int, other: int, pm: int, is_swap: bool, position: int
 ) -> float:

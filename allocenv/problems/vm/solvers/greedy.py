@@ -10,7 +10,7 @@ import numpy as np
 
 from allocenv.core import Array, BoolArray, IntArray, LongArray
 from allocenv.core.resource_state import NO_ITEM, UNPLACED, has_room_in
-from allocenv.jit import inlined, kernel, merged
+from allocenv.jit import kernel
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.constraints import RACK, permits
 from allocenv.problems.vm.model import NO_VARIANT
@@ -195,7 +195,7 @@ def _best_move(layout: Layout, gains: Gains, profiles: Profiles) -> tuple[float,
     return best
 
 
-@merged
+@kernel
 def _bound_enter_gains(layout: Layout, gains: Gains, profiles: Profiles) -> None:
     """Update `max_enter`."""
     for profile in range(profiles.example_vm.size):
@@ -208,7 +208,7 @@ def _bound_enter_gains(layout: Layout, gains: Gains, profiles: Profiles) -> None
             gains.max_enter[profile] = gains.enter[shape, gains.best_pm[profile]]
 
 
-@merged
+@kernel
 def _best_target(layout: Layout, gains: Gains, profiles: Profiles, vm: int, price: float) -> int:
     """Return the best other machine for the VM, or NO_PM. Machines that gain nothing net of `price` may be ignored."""
     profile = profiles.profile_of[vm]
@@ -308,7 +308,7 @@ def _update_best_pms(
             gains.second_pm[profile] = pm
 
 
-@merged
+@kernel
 def _share_group(layout: Layout, vm: int, other_vm: int) -> bool:
     group_of = layout.constraints.group_of
     shared = False
@@ -318,7 +318,7 @@ def _share_group(layout: Layout, vm: int, other_vm: int) -> bool:
     return shared
 
 
-@inlined
+@kernel
 def _is_better(gains: Gains, shape: int, pm: int, other_pm: int) -> bool:
     """Return whether entering `pm` gains more than entering `other_pm`. The lower index wins a tie."""
     if other_pm == NO_PM:

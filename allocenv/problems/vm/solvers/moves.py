@@ -10,7 +10,7 @@ import numpy as np
 
 from allocenv.core import Array, IntArray, LongArray
 from allocenv.core.resource_state import has_room_in
-from allocenv.jit import inlined, kernel, merged
+from allocenv.jit import kernel
 from allocenv.problems.vm.constraints import count_member, permits
 from allocenv.problems.vm.fill import machine_fill
 from allocenv.problems.vm.model import ANY_SHAPE, NO_VARIANT
@@ -190,7 +190,7 @@ def machine_gain(layout: Layout, pm: int, shape: int, leaving: int, arriving: in
     return gain
 
 
-@inlined
+@kernel
 def is_tabular(layout: Layout) -> bool:
     """Return whether the tables cover the whole objective."""
     has_pair_terms: bool = layout.pair_terms.shape[0] > 0
@@ -277,7 +277,7 @@ def is_permitted(layout: Layout, vm: int, pm: int) -> bool:
     return permits(layout.constraints, 0, vm, layout.vms[vm, BIN], pm)
 
 
-@inlined
+@kernel
 def is_displaced(vms: LongArray, vm: int) -> bool:
     """Return whether the VM is away from its home, given `Layout.vms`."""
     displaced: bool = vms[vm, BIN] != vms[vm, HOME_BIN] or vms[vm, VARIANT] != vms[vm, HOME_VARIANT]
@@ -327,7 +327,7 @@ def relocate(layout: Layout, vm: int, pm: int, variant: int) -> None:
         layout.pms[pm, N_HELD] += 1
 
 
-@merged
+@kernel
 def write_move(moves: IntArray | LongArray, index: int, vm: int, pm: int, variant: int) -> None:
     """Store a move in an array of moves."""
     moves[index, MOVE_VM] = vm
@@ -335,13 +335,13 @@ def write_move(moves: IntArray | LongArray, index: int, vm: int, pm: int, varian
     moves[index, MOVE_VARIANT] = variant
 
 
-@merged
+@kernel
 def read_move(moves: LongArray, index: int) -> tuple[int, int, int]:
     """Return the VM, machine and variant of a move in an array of moves."""
     return moves[index, MOVE_VM], moves[index, MOVE_PM], moves[index, MOVE_VARIANT]
 
 
-@inlined
+@kernel
 def relocate_and_log(layout: Layout, log: LongArray, index: int, vm: int, pm: int, variant: int) -> None:
     """Relocate the VM, and store the move in `log`, [n, N_LOG_COLUMNS], for `undo_move`."""
     write_move(log, index, vm, pm, variant)
@@ -350,7 +350,7 @@ def relocate_and_log(layout: Layout, log: LongArray, index: int, vm: int, pm: in
     relocate(layout, vm, pm, variant)
 
 
-@merged
+@kernel
 def undo_move(layout: Layout, log: LongArray, index: int) -> None:
     """Undo a move of `relocate_and_log`."""
     relocate(layout, log[index, MOVE_VM], log[index, MOVE_SOURCE], log[index, MOVE_SOURCE_VARIANT])

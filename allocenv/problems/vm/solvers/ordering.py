@@ -14,7 +14,7 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.core import BoolArray, IntArray, LongArray
-from allocenv.jit import inlined, kernel
+from allocenv.jit import kernel
 from allocenv.jit.random import KernelRng, make_rng, next_bits
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.model import NO_VARIANT
@@ -226,7 +226,7 @@ def _best_run_gain(layout: Layout, queue: MoveQueue, index: int) -> float:
     return best_mean
 
 
-@inlined
+@kernel
 def _try_move(layout: Layout, queue: MoveQueue, index: int, position: int) -> float:
     """Make a move as part of a trial run, note how to undo it, and return its gain."""
     vm, pm, variant = read_move(queue.moves, index)

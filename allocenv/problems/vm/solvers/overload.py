@@ -7,7 +7,7 @@ legal moves reaches it, possibly with detours that park a VM on a third machine.
 from typing import NamedTuple
 
 from allocenv.core import Array, BoolArray, LongArray
-from allocenv.jit import inlined, kernel, merged
+from allocenv.jit import kernel
 from allocenv.jit.random import KernelRng, next_bits
 from allocenv.problems.vm.solvers.layout import BIN, HOME_BIN, HOME_VARIANT, SHAPE, VARIANT, Layout
 from allocenv.problems.vm.solvers.moves import (
@@ -157,13 +157,13 @@ def anneal_overload(
             _record_if_reachable(layout, start, subproblem)
 
 
-@merged
+@kernel
 def _may_be_best(subproblem: Subproblem) -> bool:
     is_cheaper: bool = subproblem.cost[CURRENT] < subproblem.cost[BEST] - EPSILON
     return is_cheaper and subproblem.n_overloaded[0] == 0
 
 
-@merged
+@kernel
 def _choose_vm(layout: Layout, subproblem: Subproblem, bits: int) -> int:
     """Return a random movable VM. Half of the trials prefer one on an overloaded machine."""
     n_movable = subproblem.movable_vms.size
@@ -181,7 +181,7 @@ def _choose_vm(layout: Layout, subproblem: Subproblem, bits: int) -> int:
     return vm
 
 
-@merged
+@kernel
 def _try_relocation(
     layout: Layout, subproblem: Subproblem, vm: int, bits: int, move_penalty: float, accept_threshold: float
 ) -> bool:
@@ -218,7 +218,7 @@ def _try_relocation(
     return True
 
 
-@merged
+@kernel
 def _try_swap(
     layout: Layout, subproblem: Subproblem, vm: int, bits: int, move_penalty: float, accept_threshold: float
 ) -> bool:
@@ -259,7 +259,7 @@ def _try_swap(
     return True
 
 
-@inlined
+@kernel
 def _overload_after(
     layout: Layout, subproblem: Subproblem, pm: int, leaving: tuple[int, int], entering: tuple[int, int]
 ) -> float:
@@ -280,7 +280,7 @@ def _overload_after(
     return overload
 
 
-@inlined
+@kernel
 def _extra_cost(layout: Layout, subproblem: Subproblem, vm: int, pm: int, variant: int) -> float:
     """Return the change in the total move cost if the VM moves to this place."""
     extra_cost = 0.0
@@ -291,7 +291,7 @@ def _extra_cost(layout: Layout, subproblem: Subproblem, vm: int, pm: int, varian
     return extra_cost
 
 
-@merged
+@kernel
 def _set_overload(subproblem: Subproblem, pm: int, overload: float) -> None:
     if subproblem.overload[pm] > 0.0:
         subproblem.n_overloaded[0] -= 1
@@ -338,7 +338,7 @@ def _record_if_reachable(layout: Layout, start: Layout, subproblem: Subproblem) 
         undo_move(start, subproblem.log, i)
 
 
-@merged
+@kernel
 def _make_legal_moves(layout: Layout, start: Layout, subproblem: Subproblem, n_queued: int, position: int) -> int:
     """Go through the queue once, moving each VM on `start` to its place in `layout` if that is legal.
 
@@ -381,7 +381,7 @@ def _make_detour(layout: Layout, start: Layout, subproblem: Subproblem, n_queued
     return False
 
 
-@merged
+@kernel
 def _store_best(layout: Layout, subproblem: Subproblem, n_moves: int, cost: float) -> None:
     subproblem.cost[BEST] = cost
     subproblem.n_best_moves[0] = n_moves

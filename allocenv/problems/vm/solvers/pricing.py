@@ -10,7 +10,7 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.core import Array, LongArray
-from allocenv.jit import kernel, merged
+from allocenv.jit import kernel
 from allocenv.problems.vm.solvers.lattice import BOTH_CELLS, CELL0, CELL1, IMPOSSIBLE, N_PARTS, Lattice
 
 
@@ -115,7 +115,7 @@ def _find_frontier(knapsacks: _Knapsacks, part: int) -> None:
     knapsacks.frontier_size[part] = size
 
 
-@merged
+@kernel
 def _best_combination(lattice: Lattice, knapsacks: _Knapsacks, pm_type: int) -> tuple[float, tuple[int, int, int]]:
     """Return the largest total value of one change from each part's frontier, and their offsets, by part."""
     gains = lattice.gain_tables[lattice.table_of[pm_type]]

@@ -11,7 +11,7 @@ import numpy as np
 
 from allocenv.core import Array, IntArray, LongArray
 from allocenv.core.clock import perf_counter
-from allocenv.jit import inlined, kernel, merged
+from allocenv.jit import kernel
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.objective import Rules
 from allocenv.problems.vm.pending import waiting_mask
@@ -202,7 +202,7 @@ def _expand_states(layout: Layout, tree: SearchTree, end: int) -> None:
         tree.counters[N_EXPANDED] = state + 1
 
 
-@merged
+@kernel
 def _load_state(layout: Layout, tree: SearchTree, state: int) -> np.uint64:
     """Load a state into the layout and `pm_hash`, and return its key."""
     for vm_index in range(tree.movable_vms.size):
@@ -219,7 +219,7 @@ def _load_state(layout: Layout, tree: SearchTree, state: int) -> np.uint64:
     return key
 
 
-@merged
+@kernel
 def _add_successor(layout: Layout, tree: SearchTree, state: int, vm_index: int, pm_index: int) -> None:
     """Add the state that one move reaches from the layout's `state`, and evaluate it."""
     successor = tree.counters[N_STATES]
@@ -294,7 +294,7 @@ def _admit_waiting(layout: Layout, tree: SearchTree, state: int) -> None:
             level += 1
 
 
-@inlined
+@kernel
 def _mix(bits: np.uint64) -> np.uint64:
     """Scramble a number with the finaliser of splitmix64."""
     bits ^= bits >> np.uint64(30)
@@ -304,7 +304,7 @@ def _mix(bits: np.uint64) -> np.uint64:
     return bits ^ (bits >> np.uint64(31))
 
 
-@inlined
+@kernel
 def _insert_key(table: Array, key: np.uint64) -> bool:
     """Add the key to a hash table with linear probing, and return whether it is new."""
     slot = np.int64(key % np.uint64(table.size))

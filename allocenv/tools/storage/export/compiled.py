@@ -17,7 +17,7 @@ import numpy as np
 
 from allocenv.core import Array, LongArray
 from allocenv.core.resource_state import touch_last
-from allocenv.jit import kernel, merged
+from allocenv.jit import kernel
 from allocenv.problems.storage.simulator.model import STAY, serve_on_tiers
 from allocenv.problems.storage.simulator.moves import count_elsewhere
 from allocenv.problems.storage.simulator.simulation import Simulation
@@ -166,7 +166,7 @@ def _replay(
         latencies[i] = serve_on_tiers(requests, rules, state, row, target, n_extra_evictions)
 
 
-@merged
+@kernel
 def _line_up_victims(
     rules: Rules,
     state: State,

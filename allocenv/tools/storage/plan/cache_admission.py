@@ -8,7 +8,7 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.core import Array, IntArray, LongArray
-from allocenv.jit import inlined, kernel
+from allocenv.jit import kernel
 from allocenv.problems.storage.simulator.devices import READ, WRITE
 from allocenv.problems.storage.simulator.model import STAY, serve
 from allocenv.problems.storage.simulator.moves import CACHE
@@ -115,7 +115,7 @@ def _replay(
         latencies[i] = serve(requests, rules, state, row, target)
 
 
-@inlined
+@kernel
 def _admits(
     requests: Requests,
     rules: Rules,
@@ -155,7 +155,7 @@ def _admits(
     return has_enough_hits or n_cached > 0
 
 
-@inlined
+@kernel
 def _count_hits(hit_counts: HitCounts, first_page: int, n_pages: int, min_hits: int) -> bool:
     """Count a hit for each page, and return whether all of them were remembered and now have `min_hits`."""
     hits, ring_index, ring, next_index = hit_counts
@@ -174,7 +174,7 @@ def _count_hits(hit_counts: HitCounts, first_page: int, n_pages: int, min_hits: 
     return has_enough_hits
 
 
-@inlined
+@kernel
 def _is_cut_off(requests: Requests, request: int, rule: AdmissionRule, streams: Streams, is_full: bool) -> bool:
     """Add the request to its sequential stream, and return whether that stream bypasses the cache."""
     first_page = requests.first_page[request]
@@ -202,7 +202,7 @@ def _is_cut_off(requests: Requests, request: int, rule: AdmissionRule, streams: 
     return continues_stream and length >= rule.cutoff and (is_full or not rule.when_full)
 
 
-@inlined
+@kernel
 def _find_stream(requests: Requests, streams: Streams, first_page: int, op: int) -> int:
     """Return the stream that ends just before the page, or EMPTY."""
     if first_page == 0 or requests.address[first_page - 1] + 1 != requests.address[first_page]:
@@ -213,7 +213,7 @@ def _find_stream(requests: Requests, streams: Streams, first_page: int, op: int)
     return stream if streams.key[stream] == key else EMPTY
 
 
-@inlined
+@kernel
 def _mark_newest(streams: Streams, stream: int) -> None:
     newer = streams.newer
     older = streams.older
