@@ -14,9 +14,10 @@ from allocenv.agents.layers import ONE, ZERO, add, dot, linear, relu
 from allocenv.agents.sb3.extractor import SetExtractor
 from allocenv.core import FloatArray, Sizes
 from allocenv.core.compiled import Chooser, LiveObservation
-from allocenv.jit import direct, kernel
+from allocenv.jit import by_address, direct, kernel
 
 
+@by_address
 class FrozenSetNetwork(NamedTuple):
     """The weights of a `SetExtractor`. Linear layers are matrices [inputs + 1, outputs] whose last row is the bias."""
 
@@ -68,6 +69,7 @@ class FrozenSetNetwork(NamedTuple):
         return partial(direct(_choose, self, buffers, live), self, buffers, live)
 
 
+@by_address
 class _Buffers(NamedTuple):
     slots: FloatArray  # [S, W]  the embeddings
     bins: FloatArray  # [N, W]

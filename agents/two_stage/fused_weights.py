@@ -12,8 +12,10 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.core import Array, FloatArray
+from allocenv.jit import by_address
 
 
+@by_address
 class FusedWeights(NamedTuple):
     """Linear layers as matrices [inputs + 1, outputs] whose last row is the bias."""
 

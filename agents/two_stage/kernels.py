@@ -12,13 +12,14 @@ import numpy as np
 from allocenv.agents.layers import ONE, ZERO, add, dot, linear, relu
 from allocenv.agents.two_stage.fused_weights import FusedWeights
 from allocenv.core import BoolArray, FloatArray, IntArray, Observation
-from allocenv.jit import kernel
+from allocenv.jit import by_address, kernel
 
 CLIP = 8.0  # attention scores are clipped before exp, which avoids searching for the maximum
 FORBIDDEN = -1e9  # the logit of masked options
 NEGLIGIBLE = 1e-12  # smaller attention weights are skipped, because subnormal numbers are slow
 
 
+@by_address
 class Encoding(NamedTuple):
     """The cached activations for a batch's last observation, and scratch space."""
 

@@ -12,12 +12,13 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.core.types import Array, BoolArray, IntArray, LongArray
-from allocenv.jit import kernel
+from allocenv.jit import by_address, kernel
 
 UNPLACED = -1  # sentinel for a bin or variant index
 NO_ITEM = -1  # sentinel for an item index
 
 
+@by_address
 class ResourceState(NamedTuple):
     """The resource state of B episodes. Item placements must only be changed through this module's functions.
 

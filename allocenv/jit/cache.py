@@ -21,6 +21,7 @@ from numba.core.caching import _Cache
 from numba.core.codegen import Codegen
 from numba.core.compiler import CompileResult
 from numba.core.dispatcher import Dispatcher
+from numba.core.runtime import rtsys
 from numba.core.typing import Signature
 
 from allocenv.jit.cache_key import entry_key, source_digest
@@ -56,7 +57,6 @@ class KernelCache(_Cache):  # type: ignore[misc]
 
         In that case the entry stays locked until `release_locks`, and other processes wait instead of compiling it too.
         """
-        target.refresh()
         path = self._entry_path(signature, target.codegen())
         compiled = _load_entry(path, target)
         if compiled is not None:
@@ -129,6 +129,9 @@ def _load_entry(path: Path, target: BaseContext) -> CompileResult | None:
 
     with suppress(OSError):  # the folder may be read-only
         os.utime(path)
+
+    # Numba's own cache prepares the whole compiler here, in half a second. Machine code needs only the runtime.
+    rtsys.initialize(target)
     return CompileResult._rebuild(target, *pickle.loads(payload))
 
 

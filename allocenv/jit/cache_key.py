@@ -21,12 +21,13 @@ from numba.core import config
 from numba.core.codegen import Codegen
 from numba.core.dispatcher import Dispatcher
 
+from allocenv.jit.tuples import TupleAddress
 from allocenv.utils.hashing import checksum
 
 DIGEST_BYTES = 16
 
 # These files decide how kernels are compiled and stored.
-_COMPILER_SOURCES = [Path(__file__).with_name(name) for name in ("dispatcher.py", "cache.py", "cache_key.py")]
+_COMPILER_SOURCES = [Path(__file__).with_name(f"{name}.py") for name in ("dispatcher", "tuples", "cache", "cache_key")]
 _VERSIONS = [checksum(path) for path in _COMPILER_SOURCES], numba.__version__, np.__version__, sys.version_info[:2]
 
 
@@ -116,7 +117,8 @@ def _describe_type(numba_type: types.Type) -> object:
 
     elements = [_describe_type(element) for element in numba_type]
     if isinstance(numba_type, types.BaseNamedTuple):
-        return _qualified_name(numba_type.instance_class), numba_type.fields, elements
+        is_address = isinstance(numba_type, TupleAddress)  # a kernel that builds the same tuple passes it by value
+        return _qualified_name(numba_type.instance_class), is_address, numba_type.fields, elements
     return elements
 
 

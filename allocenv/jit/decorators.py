@@ -1,8 +1,8 @@
 """Decorators for compiled kernels.
 
 Kernels are serial over rows `lo..hi` and release the GIL; threads belong to `core/batch.py`. Kernels never
-allocate: without numba's reference counting (`_nrt=False`) it costs nothing to pass a NamedTuple of arrays to a
-helper; with it, one pair of atomic operations per array and call (ten times slower, measured on VM resets).
+allocate: without numba's reference counting (`_nrt=False`) it costs nothing to take an array from a state or to pass it
+to a helper; with it, a pair of atomic operations each time (ten times slower, measured on VM resets).
 Division follows NumPy (`error_model="numpy"`), which omits Python's check for zero (half the time of a VM reset);
 code that may divide by zero must guard against it.
 Hence: no array expressions and no slice-to-slice copies inside a kernel, only scalars and loops.
@@ -32,17 +32,11 @@ def kernel(function: F) -> F:
 
 
 def inlined(function: F) -> F:
-    """Compile a small helper that is inlined into its callers."""
-    return _compiled(function, _nrt=False, error_model="numpy", forceinline=True)
+    """Compile a helper that is always inlined into its callers.
 
-
-def merged(function: F) -> F:
-    """Compile a helper with few statements, or with one caller, as part of each kernel that calls it.
-
-    Numba copies the statements into the caller before type inference. A separate function would be compiled on its own
-    and again with each caller.
+    LLVM inlines small kernels by itself, and forcing it costs compile time. Use this only where it measurably helps.
     """
-    return _compiled(function, _nrt=False, error_model="numpy", forceinline=True, inline="always")
+    return _compiled(function, _nrt=False, error_model="numpy", forceinline=True)
 
 
 def interpreted(function: F) -> F:

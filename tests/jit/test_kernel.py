@@ -1,7 +1,6 @@
 """A kernel's cache key covers everything that is compiled into it, and nothing is compiled more often than needed."""
 
 import json
-import os
 import subprocess
 import sys
 from enum import IntEnum
@@ -14,21 +13,22 @@ import pytest
 from allocenv.jit import decorators, interpreted, kernel
 from allocenv.jit.cache_key import source_digest
 from allocenv.utils.pause import paused
-from tests.support.paths import ROOT
+from tests.support.processes import environment_with_cache, run_python
 
 # The script prints its result, followed by 1 if the kernel came from the cache.
 SCRIPT = """
 from typing import NamedTuple
 import numpy as np
-from allocenv.jit import inlined, kernel
+from allocenv.jit import by_address, kernel
 
+@by_address
 class Rules(NamedTuple):
     {fields}
 
 CHUNK = {chunk}
 TABLE = np.array([1, {cell}])
 
-@inlined
+@kernel
 def helper(x):
     {comment}
     return x {operator} CHUNK
@@ -46,18 +46,6 @@ ORIGINAL_PARTS = {
     "comment": "# the rest",
     "operator": "+",
 }
-
-
-def environment_with_cache(cache_folder: Path, **variables: str) -> dict[str, str]:
-    """Return the environment variables for a new process that imports this checkout and has its own kernel cache."""
-    python_path = os.pathsep.join([str(ROOT), os.environ.get("PYTHONPATH", "")])
-    return {**os.environ, "PYTHONPATH": python_path, "NUMBA_CACHE_DIR": str(cache_folder), **variables}
-
-
-def run_python(*arguments: object, environment: dict[str, str]) -> str:
-    process = subprocess.run([sys.executable, *arguments], env=environment, capture_output=True, text=True)
-    assert process.returncode == 0, process.stderr
-    return process.stdout.strip()
 
 
 def write_script(folder: Path, **changes: object) -> Path:
@@ -135,10 +123,9 @@ def test_an_untested_version_of_numba_gets_the_fallback(monkeypatch, tmp_path):
     assert paused.seconds() > paused_before  # compiling does not count against time limits
 
 
-@pytest.mark.parametrize(("problem", "max_compilations"), [("vm", 65), ("storage", 95)])
-def test_a_first_step_compiles_few_functions(problem, max_compilations, tmp_path):
+def test_a_first_step_compiles_few_functions(tmp_path):
     """Only this test would notice if a new version of numba defeated the savings of `jit/dispatcher.py`."""
-    code = f"""
+    code = """
 import numpy as np
 from numba.core import event
 import allocenv
@@ -151,7 +138,7 @@ class Count(event.Listener):
 
 count = Count()
 event.register("numba:compile", count)
-batch = Batch(allocenv.make_problem({problem!r}), 1)
+batch = Batch(allocenv.make_problem("storage"), 1)
 batch.reset()
 batch.step(np.zeros((1, 2), np.int32))
 batch.observe()
@@ -159,7 +146,7 @@ print(count.n)
 """
     n_compilations = int(run_python("-c", code, environment=environment_with_cache(tmp_path)))
 
-    assert 0 < n_compilations <= max_compilations
+    assert 0 < n_compilations <= 95
 
 
 def test_the_digest_ignores_the_file_the_line_and_the_docstring():

@@ -12,7 +12,7 @@ import numpy as np
 
 from allocenv.core import Array, FloatArray, IntArray
 from allocenv.core.arrays import allocate_arrays
-from allocenv.jit import kernel
+from allocenv.jit import by_address, kernel
 
 # The learner changes, so old outcomes are discounted: a prompt's at each visit, a source's at each of its new prompts.
 PROMPT_DISCOUNT = 0.85
@@ -39,6 +39,7 @@ SOURCE_LENGTH_WEIGHT = 0.3
 MAX_VARIANCE_SHARE = 0.8  # of rate (1 - rate); at 1, the prior would claim that all prompts are equally hard
 
 
+@by_address
 class Beliefs(NamedTuple):
     """The outcomes that B trainers have seen."""
 

@@ -22,7 +22,7 @@ from allocenv.core import Array, IntArray, LongArray, Outcome
 from allocenv.core.arrays import allocate_arrays, copy_padded, named_arrays
 from allocenv.core.problem import ILLEGAL_REWARD
 from allocenv.core.resource_state import UNPLACED, ResourceState, check_links, clear, empty_resource_state, place
-from allocenv.jit import kernel
+from allocenv.jit import by_address, kernel
 from allocenv.jit.random import uniform
 from allocenv.problems.budget.beliefs import Beliefs, allocate_beliefs, estimate, record_group, reset_beliefs
 from allocenv.problems.budget.instances.pool import CORRECT, MAX_SEED, N_LENGTHS, N_STAGES, WRONG, Instance, Pool
@@ -54,6 +54,7 @@ class Rules(NamedTuple):
     repeat_discount: float
 
 
+@by_address
 class State(NamedTuple):
     """The state of B episodes with P prompts, of which S are on offer. Only this module writes to it."""
 

@@ -11,6 +11,7 @@ import numpy as np
 from allocenv.core import Array, BoolArray, IntArray, LongArray
 from allocenv.core.arrays import allocate_arrays, copy_padded
 from allocenv.core.resource_state import ResourceState, empty_resource_state
+from allocenv.jit import by_address
 from allocenv.problems.missions.instance import MissionInstance, Shape
 from allocenv.problems.missions.routing.data import objective_weights
 from allocenv.problems.missions.routing.dispatch import make_layout
@@ -21,6 +22,7 @@ MAX_TRAVEL_BYTES = 4e9  # every row has its own travel matrix, which dominates t
 LOST_TASK_REWARD = 0.25  # what losing a task of mean value costs in a mission with deadlines; see `_reward_unit`
 
 
+@by_address
 class MissionArrays(NamedTuple):
     """The missions, which do not change during an episode."""
 
@@ -58,6 +60,7 @@ class MissionArrays(NamedTuple):
     has_deadlines: Annotated[BoolArray, "B"]
 
 
+@by_address
 class ScheduleArrays(NamedTuple):
     """The schedules so far."""
 
@@ -77,6 +80,7 @@ class ScheduleArrays(NamedTuple):
     has_ended: Annotated[BoolArray, "B"]  # a step has reported the end of the episode
 
 
+@by_address
 class Proposals(NamedTuple):
     """The earliest team for each task that has not been served."""
 
@@ -91,6 +95,7 @@ class Proposals(NamedTuple):
     slack: Annotated[Array, "B T"]  # how much later the team could start
 
 
+@by_address
 class Scratch(NamedTuple):
     """Working memory, which holds no state between calls."""
 
@@ -113,6 +118,7 @@ class Scratch(NamedTuple):
     second_least_waste: Annotated[Array, "B M"]
 
 
+@by_address
 class State(NamedTuple):
     """The state of B episodes."""
 

@@ -8,6 +8,7 @@ from typing import Annotated, NamedTuple
 import numpy as np
 
 from allocenv.core import Array, BoolArray, FloatArray, IntArray, LongArray
+from allocenv.jit import by_address
 from allocenv.problems.storage.simulator.devices import idle_latency_us
 from allocenv.problems.storage.simulator.guard import Guard
 from allocenv.problems.storage.simulator.heat import Prices
@@ -24,6 +25,7 @@ BY_HEAT = -2  # the rule `heat` places all requests
 AWAITED = -3  # a placement agent has yet to choose
 
 
+@by_address
 class EpisodeParams(NamedTuple):
     """The environment's parameters for one trace, for kernels."""
 
@@ -32,6 +34,7 @@ class EpisodeParams(NamedTuple):
     fast_only_us: Array  # [T]  the same for a fastest device of unlimited capacity
 
 
+@by_address
 class Progress(NamedTuple):
     """The progress of B episodes through their windows."""
 
@@ -54,6 +57,7 @@ class Progress(NamedTuple):
     latency_counts: Annotated[IntArray, "B LEVELS"]  # a histogram of its latencies; see `metrics.latency_level`
 
 
+@by_address
 class ObservationBuffers(NamedTuple):
     """The agent's observation, rewritten by every step. The first five fields match `Observation`."""
 
@@ -66,6 +70,7 @@ class ObservationBuffers(NamedTuple):
     placements: Annotated[FloatArray, "B S D P"]  # its placement features
 
 
+@by_address
 class Episode(NamedTuple):
     """The state of B episodes."""
 

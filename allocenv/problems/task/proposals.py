@@ -12,7 +12,7 @@ from typing import Annotated, NamedTuple
 from allocenv.core import Array, BoolArray, FloatArray, IntArray, Outcome
 from allocenv.core.arrays import allocate_arrays
 from allocenv.core.problem import ILLEGAL_REWARD
-from allocenv.jit import kernel
+from allocenv.jit import by_address, kernel
 from allocenv.jit.indices import as_index
 from allocenv.problems.task.forecast import forecast
 from allocenv.problems.task.model import advance, commit, value_at
@@ -25,6 +25,7 @@ from allocenv.problems.task.teams.scratch import Scratch
 from allocenv.problems.task.teams.simplex import Workspace
 
 
+@by_address
 class Proposals(NamedTuple):
     """The proposed teams of B rows. Their members are in `Scratch.team`."""
 

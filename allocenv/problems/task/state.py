@@ -10,6 +10,7 @@ import numpy as np
 from allocenv.core import Array, BoolArray, IntArray, LongArray
 from allocenv.core.arrays import allocate_arrays
 from allocenv.core.resource_state import ResourceState, clear, empty_resource_state
+from allocenv.jit import by_address
 from allocenv.problems.task.mission import NO_OWNER, Mission, find_impossible_tasks
 from allocenv.problems.task.rules import Rules
 
@@ -34,6 +35,7 @@ class Shape(NamedTuple):
     abilities: int  # K
 
 
+@by_address
 class State(NamedTuple):
     """The state of B running missions. Only this package writes to it."""
 

@@ -8,7 +8,7 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.core import BoolArray, IntArray
-from allocenv.jit import kernel
+from allocenv.jit import by_address, kernel
 from allocenv.problems.vm.cluster import NO_GROUP, Cluster
 
 # The scopes of an anti-affinity group. A domain is one host or one rack.
@@ -16,6 +16,7 @@ HOST = 0
 RACK = 1
 
 
+@by_address
 class Constraints(NamedTuple):
     """The constraints of B clusters, each with M VMs, N machines and G anti-affinity groups."""
 

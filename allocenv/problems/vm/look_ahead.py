@@ -24,7 +24,7 @@ import numpy as np
 
 from allocenv.core import Array, BoolArray, IntArray
 from allocenv.core.resource_state import NO_ITEM, ResourceState, fits, has_room
-from allocenv.jit import kernel
+from allocenv.jit import by_address, kernel
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.constraints import Constraints, permits
 from allocenv.problems.vm.model import ANY_SHAPE, NO_VARIANT, Dimensions, State, machine_value
@@ -45,6 +45,7 @@ NO_KIND = -1
 NO_PM = -1
 
 
+@by_address
 class Outlook(NamedTuple):
     """The gains that lie ahead in B episodes."""
 

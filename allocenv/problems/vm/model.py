@@ -25,7 +25,7 @@ import numpy as np
 from allocenv.core import Array, BoolArray, FloatArray, IntArray, LongArray, Outcome
 from allocenv.core.problem import ILLEGAL_REWARD
 from allocenv.core.resource_state import ResourceState, empty_resource_state, fits, has_room, move, place_all, room_mask
-from allocenv.jit import kernel
+from allocenv.jit import by_address, kernel
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.constraints import (
     Constraints,
@@ -68,6 +68,7 @@ class Dimensions(NamedTuple):
     typical: int = 0  # Y
 
 
+@by_address
 class State(NamedTuple):
     """The state of B episodes."""
 

@@ -25,6 +25,7 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.core import Array, IntArray, LongArray
+from allocenv.jit import by_address
 from allocenv.problems.vm.cluster import INT_MAX, Cluster
 from allocenv.problems.vm.fill import N_PODS, NO_PODS, fills_of, typical_table
 from allocenv.problems.vm.units import MEASURED_CPU, UNITS, is_gpu
@@ -155,6 +156,7 @@ def _weighted_text(weight: float, text: str) -> str:
 # The objective in a cluster's units
 
 
+@by_address
 class Rules(NamedTuple):
     """An objective with T terms and L balanced resources, in the integer units of a cluster, for the kernels."""
 

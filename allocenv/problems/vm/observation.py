@@ -26,7 +26,7 @@ from allocenv.core import BoolArray, FeatureNames, FloatArray, IntArray, Observa
 from allocenv.core.arrays import named_arrays
 from allocenv.core.observation import FeatureTable
 from allocenv.core.resource_state import NO_ITEM, ResourceState
-from allocenv.jit import kernel
+from allocenv.jit import by_address, kernel
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.look_ahead import (
     MAX_BUNDLE_SIZE,
@@ -145,6 +145,7 @@ class Scale(NamedTuple):
     stride: int
 
 
+@by_address
 class FeatureCache(NamedTuple):
     """The features of VMs and machines, and the values from which they are computed."""
 

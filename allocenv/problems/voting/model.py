@@ -17,7 +17,7 @@ from allocenv.core import Array, BoolArray, IntArray, LongArray
 from allocenv.core.arrays import allocate_arrays, copy_padded
 from allocenv.core.problem import ILLEGAL_REWARD, Outcome
 from allocenv.core.resource_state import ResourceState, clear, empty_resource_state, place
-from allocenv.jit import kernel
+from allocenv.jit import by_address, kernel
 from allocenv.problems.voting.samples import Questions
 from allocenv.problems.voting.selection import Selection, submission_history
 from allocenv.problems.voting.tally import Tally, tally_after, tally_history, value_after
@@ -31,6 +31,7 @@ N_RESOURCES = 2
 MAX_BUDGET = int(np.iinfo(np.int32).max)  # tokens; the resource state counts in 32 bits
 
 
+@by_address
 class State(NamedTuple):
     """The state of B batches of questions."""
 

@@ -10,10 +10,12 @@ import numpy as np
 
 from allocenv.core import Array, BoolArray, FloatArray, IntArray, LongArray
 from allocenv.core.arrays import copy_padded
+from allocenv.jit import by_address
 
 NO_ANSWER = -1  # the answer of a sample that was cut off, or from which no answer could be extracted
 
 
+@by_address
 class Samples(NamedTuple):
     """The samples of Q questions, in the order in which they are drawn."""
 

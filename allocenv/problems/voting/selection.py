@@ -14,7 +14,7 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.core import Array, BoolArray, IntArray
-from allocenv.jit import kernel
+from allocenv.jit import by_address, kernel
 from allocenv.problems.voting.samples import NO_ANSWER, Samples
 from allocenv.problems.voting.tally import first_occurrence
 
@@ -34,6 +34,7 @@ class Selection(NamedTuple):
     min_frequency: float = DEFAULT_MIN_FREQUENCY  # alpha of `best_of_majority`
 
 
+@by_address
 class Submissions(NamedTuple):
     """The outcome of a selection. Column n describes the first n samples of each question."""
 
@@ -41,6 +42,7 @@ class Submissions(NamedTuple):
     solved: BoolArray  # [Q, M + 1]  a submitted answer is correct
 
 
+@by_address
 class _Totals(NamedTuple):
     """Scratch space for the answers to one question, indexed by `first_occurrence`. All arrays are [M]."""
 

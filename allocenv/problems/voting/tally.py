@@ -6,12 +6,13 @@ import numpy as np
 
 from allocenv.core import Array, FloatArray, IntArray
 from allocenv.core.arrays import allocate_arrays
-from allocenv.jit import kernel
+from allocenv.jit import by_address, kernel
 from allocenv.problems.voting.samples import NO_ANSWER, Samples
 
 MAX_SAMPLES = 1000  # per question; with more, `log_upset_probability` could overflow
 
 
+@by_address
 class Tally(NamedTuple):
     """Statistics of questions, as arrays of one common shape.
 

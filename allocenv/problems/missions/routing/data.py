@@ -6,6 +6,7 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.core import Array, BoolArray, LongArray
+from allocenv.jit import by_address
 from allocenv.problems.missions.routing.model import Routing, with_tolerance
 
 MAX_NEIGHBOURS = 100
@@ -29,6 +30,7 @@ class ObjectiveWeights(NamedTuple):
     travel_weight: float  # the weight of each unit of travel time
 
 
+@by_address
 class ProblemData(NamedTuple):
     """The read-only arrays of a search."""
 

@@ -9,12 +9,13 @@ import numpy as np
 
 from allocenv.core import Array, BoolArray, IntArray, LongArray
 from allocenv.core.resource_state import NO_ITEM
-from allocenv.jit import kernel
+from allocenv.jit import by_address, kernel
 from allocenv.jit.indices import as_index
 from allocenv.problems.missions.routing.data import entity_prices
 from allocenv.problems.missions.routing.model import NO_TASK, Routing, with_tolerance
 
 
+@by_address
 class Layout(NamedTuple):
     """A routing problem in the form that these kernels take."""
 
@@ -28,6 +29,7 @@ class Layout(NamedTuple):
     predecessors: LongArray  # [T, A]  padded with NO_TASK
 
 
+@by_address
 class Fleet(NamedTuple):
     """The state after the tasks that have been served so far."""
 

@@ -14,13 +14,14 @@ from typing import Annotated, NamedTuple
 import numpy as np
 
 from allocenv.core import Array, BoolArray, LongArray
-from allocenv.jit import kernel
+from allocenv.jit import by_address, kernel
 from allocenv.problems.missions.routing.data import ProblemData
 from allocenv.problems.missions.routing.model import NO_TASK, TOLERANCE, Precedence, Schedule, topological_order
 
 LEFT_OUT = -1  # the position of an unserved task
 
 
+@by_address
 class Solution(NamedTuple):
     """A schedule that is being changed, with the search's scratch arrays. Scalars are arrays of length 1."""
 
@@ -63,6 +64,7 @@ class Solution(NamedTuple):
     rng: Annotated[Array, "1", np.uint64]
 
 
+@by_address
 class Snapshot(NamedTuple):
     """The fields that define a `Solution`, and its objectives."""
 

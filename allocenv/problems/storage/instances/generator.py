@@ -11,7 +11,7 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.core import Array, BoolArray, LongArray
-from allocenv.jit import kernel
+from allocenv.jit import by_address, kernel
 from allocenv.problems.storage.instances.workloads import PRESETS, Workload
 from allocenv.problems.storage.simulator.trace import PAGE_BYTES, Trace
 from allocenv.utils.errors import UserError
@@ -26,6 +26,7 @@ SCRAMBLING_PRIME = 7919  # `u * prime % 1` is a second, nearly independent unifo
 NO_EXTENT = -1
 
 
+@by_address
 class _Extents(NamedTuple):
     """The E extents of a volume."""
 

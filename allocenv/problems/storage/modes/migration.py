@@ -11,7 +11,7 @@ import numpy as np
 
 from allocenv.core import IntArray, Outcome
 from allocenv.core.observation import NO_BIN
-from allocenv.jit import kernel
+from allocenv.jit import by_address, kernel
 from allocenv.problems.storage.dynamics import begin_step, end_step, record_request
 from allocenv.problems.storage.episode import AWAITED, BY_HEAT, Episode, EpisodeParams
 from allocenv.problems.storage.modes.migration_features import (
@@ -45,6 +45,7 @@ from allocenv.problems.storage.simulator.system import Rules
 from allocenv.problems.storage.simulator.trace import Requests, Trace
 
 
+@by_address
 class Tables(NamedTuple):
     """All that is computed in advance for a trace."""
 

@@ -13,7 +13,7 @@ import numpy as np
 
 from allocenv.core import Array, FeatureNames, FloatArray
 from allocenv.core.observation import NO_BIN, FeatureTable
-from allocenv.jit import kernel
+from allocenv.jit import by_address, kernel
 from allocenv.problems.storage.episode import Episode, EpisodeParams
 from allocenv.problems.storage.observation import DEVICE_FEATURES, squash, write_device_features
 from allocenv.problems.storage.simulator.costs import access_us, page_saving_us
@@ -108,6 +108,7 @@ MAX_TURNOVERS = 64.0
 MIN_TURNOVERS = 1 / 64  # the resolution of their scale
 
 
+@by_address
 class RequestFeatures(NamedTuple):
     """The features that depend only on the trace up to each request."""
 

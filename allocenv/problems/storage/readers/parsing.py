@@ -6,7 +6,7 @@ Throughout this module, `text` is a byte array that ends with a newline, and a f
 from typing import NamedTuple
 
 from allocenv.core import Array, LongArray
-from allocenv.jit import kernel
+from allocenv.jit import by_address, kernel
 
 # Characters
 TAB = ord("\t")
@@ -58,6 +58,7 @@ FNV_PRIME = 1099511628211
 UNIT_SEPARATOR = 31  # hashed after each name
 
 
+@by_address
 class LineFormat(NamedTuple):
     """The format of a line with K columns and C operation codes, in the form that kernels take."""
 

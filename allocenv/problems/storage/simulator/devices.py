@@ -9,6 +9,7 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.core import Array
+from allocenv.jit import by_address
 from allocenv.problems.storage.simulator.trace import Requests
 from allocenv.utils.errors import InputError, UserError
 from allocenv.utils.io import read_text, write_atomically
@@ -91,6 +92,7 @@ DEVICES = {
 }
 
 
+@by_address
 class Timing(NamedTuple):
     """The latencies of D devices as arrays, for kernels. The fastest device comes first."""
 

@@ -16,7 +16,7 @@ from typing import Annotated, NamedTuple
 
 from allocenv.core import Array, LongArray
 from allocenv.core.arrays import allocate_arrays
-from allocenv.jit import kernel
+from allocenv.jit import by_address, kernel
 from allocenv.problems.storage.simulator.admission import MAX_RUN_PAGES
 from allocenv.problems.storage.simulator.device_io import seek_us
 from allocenv.problems.storage.simulator.devices import READ, WRITE
@@ -33,6 +33,7 @@ PASS_THROUGH_LIMIT = 0.019
 UNGUARDED = 0  # the `period_end` of a row without a guard
 
 
+@by_address
 class Guard(NamedTuple):
     """The accounts of B systems. The latency that they are compared with is `State.latency`."""
 

@@ -19,7 +19,7 @@ from typing import Annotated, NamedTuple
 
 from allocenv.core import Array
 from allocenv.core.resource_state import NO_ITEM, touch
-from allocenv.jit import kernel
+from allocenv.jit import by_address, kernel
 from allocenv.jit.indices import as_index
 from allocenv.problems.storage.simulator.admission import can_admit
 from allocenv.problems.storage.simulator.costs import access_us, eviction_us, page_saving_us, wear_us
@@ -48,6 +48,7 @@ TYPICAL_READ_PAGES = 4  # assumed for pages that have never been used
 NO_PAGES = (0, 0)
 
 
+@by_address
 class HeatSettings(NamedTuple):
     """The settings of placement and demotion by heat."""
 
@@ -108,6 +109,7 @@ BACKGROUND_SETTINGS = HeatSettings(
 )
 
 
+@by_address
 class Prices(NamedTuple):
     """Moving averages over the recent victims of each device, per page. They start at 0."""
 

@@ -14,7 +14,7 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.core import IntArray, LongArray
-from allocenv.jit import kernel
+from allocenv.jit import by_address, kernel
 from allocenv.problems.storage.simulator.costs import access_us, page_saving_us, wear_us
 from allocenv.problems.storage.simulator.devices import READ, WRITE
 from allocenv.problems.storage.simulator.heat import PREFETCH_LIFETIME, HeatSettings, Prices, room_price_us
@@ -37,6 +37,7 @@ ROOM_WEIGHT = 3.0
 MAX_DELAYED_REQUESTS = 16  # in a longer queue, placement sends requests elsewhere
 
 
+@by_address
 class AccessIndex(NamedTuple):
     """The requests that touch each page of a trace."""
 

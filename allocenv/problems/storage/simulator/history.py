@@ -17,7 +17,7 @@ import numpy as np
 
 from allocenv.core import Array, FloatArray, IntArray
 from allocenv.core.arrays import allocate_arrays
-from allocenv.jit import kernel
+from allocenv.jit import by_address, kernel
 from allocenv.problems.storage.simulator.devices import idle_latency_us
 from allocenv.problems.storage.simulator.state import NEVER
 from allocenv.problems.storage.simulator.system import Rules
@@ -29,6 +29,7 @@ SEQUENTIAL_WINDOW = 64  # a request is sequential if the page before it was used
 WRITE_SHARE_STEP = 0.4  # the weight of the latest access in a page's share of writes
 
 
+@by_address
 class History(NamedTuple):
     """The knowledge at each request of a trace, including that request. Page statistics are means over its pages."""
 
@@ -42,6 +43,7 @@ class History(NamedTuple):
     burst_pages: Annotated[IntArray, "T"]  # the most written pages so far that would have queued on the slowest device
 
 
+@by_address
 class _Pages(NamedTuple):
     """The statistics of each page as of its last access."""
 

@@ -16,7 +16,7 @@ from typing import Annotated, NamedTuple
 import numpy as np
 
 from allocenv.core import IntArray, LongArray
-from allocenv.jit import kernel
+from allocenv.jit import by_address, kernel
 from allocenv.problems.storage.simulator.device_io import copy_run
 from allocenv.problems.storage.simulator.guard import Guard, allows_idle_moves
 from allocenv.problems.storage.simulator.heat import free_pages, was_prefetched
@@ -40,6 +40,7 @@ FIRST_SUCCESSOR = BEHIND + 1
 N_CANDIDATES = FIRST_SUCCESSOR + N_SUCCESSORS
 
 
+@by_address
 class Candidates(NamedTuple):
     """The extents that the last request offers. Their pages have consecutive addresses."""
 

@@ -11,7 +11,7 @@ from typing import Annotated, NamedTuple
 from allocenv.core import Array, IntArray, LongArray
 from allocenv.core.arrays import allocate_arrays
 from allocenv.core.resource_state import NO_ITEM
-from allocenv.jit import kernel
+from allocenv.jit import by_address, kernel
 from allocenv.problems.storage.simulator.devices import READ, WRITE
 from allocenv.problems.storage.simulator.state import NEVER, State
 from allocenv.problems.storage.simulator.system import Rules
@@ -29,6 +29,7 @@ MAX_ACCESSES = 20_000.0  # above this, a class's counts are halved, so that olde
 EMPTY_DEVICE_AGE = 1e9  # requests; nothing is evicted from an empty device
 
 
+@by_address
 class ReuseCounts(NamedTuple):
     """Counts of the uses that follow an access, for B systems with M pages and C classes of accesses."""
 

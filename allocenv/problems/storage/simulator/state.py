@@ -10,13 +10,14 @@ import numpy as np
 from allocenv.core import Array, BoolArray, IntArray, LongArray
 from allocenv.core.arrays import allocate_arrays
 from allocenv.core.resource_state import ResourceState, empty_resource_state, fill_one_bin
-from allocenv.jit import interpreted, kernel
+from allocenv.jit import by_address, interpreted, kernel
 from allocenv.jit.random import make_rng
 from allocenv.problems.storage.simulator.system import Rules
 
 NEVER = -1  # a request index for something that has not happened yet
 
 
+@by_address
 class State(NamedTuple):
     """The state of B storage systems that replay a trace. Policies change it through the kernels of `model.py`."""
 

@@ -8,6 +8,7 @@ from typing import Any, NamedTuple
 import numpy as np
 
 from allocenv.core import LongArray
+from allocenv.jit import by_address
 from allocenv.problems.storage.simulator.devices import Device, Timing, find_devices, validate_device_count
 from allocenv.problems.storage.simulator.trace import PAGE_BYTES, Trace
 from allocenv.utils.errors import UserError
@@ -40,6 +41,7 @@ BYTES_PER_UNIT = {
 }
 
 
+@by_address
 class Rules(NamedTuple):
     """The rules of a system for one trace, for kernels. Times are in microseconds."""
 

@@ -12,12 +12,14 @@ import numpy as np
 
 from allocenv.core import Array, BoolArray, IntArray, LongArray
 from allocenv.core.immutable import Immutable
+from allocenv.jit import by_address
 from allocenv.utils.errors import UserError
 
 PAGE_BYTES = 4096
 MAX_INT64 = 2**63 - 1
 
 
+@by_address
 class Requests(NamedTuple):
     """The arrays of a trace, for kernels. All episodes share them, so they are read-only and not part of the state."""
 

@@ -11,7 +11,7 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.core import Array, IntArray, LongArray
-from allocenv.jit import kernel
+from allocenv.jit import by_address, kernel
 from allocenv.problems.storage.simulator.model import STAY, serve_by_page
 from allocenv.problems.storage.simulator.moves import first_large_enough
 from allocenv.problems.storage.simulator.simulation import Simulation, measure
@@ -28,6 +28,7 @@ ANY_DISTANCE = 2**62
 MAX_COUNTED_USES = 127  # fits in an int8
 
 
+@by_address
 class Future(NamedTuple):
     """Look-ahead tables for a trace with T requests and P page accesses."""
 
@@ -37,6 +38,7 @@ class Future(NamedTuple):
     max_request_pages: int
 
 
+@by_address
 class BeladyState(NamedTuple):
     """The oracle's state during a simulation. L is the length of the longest request."""
 

@@ -11,7 +11,7 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.core import Array
-from allocenv.jit import kernel
+from allocenv.jit import by_address, kernel
 from allocenv.jit.random import KernelRng
 from allocenv.problems.storage.solvers.mlp import Network, adam_step, backward, fast_exp, first_output
 from allocenv.problems.storage.solvers.q_learning import QNetwork, forward_acting, forward_training
@@ -21,6 +21,7 @@ N_ATOMS = 51
 MIN_PROBABILITY = 1e-30  # keeps the logarithm finite
 
 
+@by_address
 class Distributions(NamedTuple):
     """Buffers for distributions over the atoms."""
 

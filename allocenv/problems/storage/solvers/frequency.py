@@ -11,7 +11,7 @@ import numpy as np
 
 from allocenv.core import Array, LongArray
 from allocenv.core.resource_state import NO_ITEM
-from allocenv.jit import kernel
+from allocenv.jit import by_address, kernel
 from allocenv.jit.indices import as_index
 from allocenv.problems.storage.simulator.admission import MAX_RUN_PAGES, can_admit
 from allocenv.problems.storage.simulator.model import STAY, serve_on_tiers
@@ -38,6 +38,7 @@ class Settings(NamedTuple):
 TUNED_SETTINGS = Settings(half_life=8.0, margin=3.0, threshold=2.5)
 
 
+@by_address
 class Counts(NamedTuple):
     """Decaying access counts of M pages."""
 

@@ -21,7 +21,7 @@ import numpy as np
 from allocenv.core import Array, IntArray, LongArray
 from allocenv.core.arrays import allocate_arrays
 from allocenv.core.resource_state import NO_ITEM
-from allocenv.jit import kernel
+from allocenv.jit import by_address, kernel
 from allocenv.jit.random import KernelRng, make_rng, next_bits, uniform
 from allocenv.problems.storage.simulator.devices import READ
 from allocenv.problems.storage.simulator.idle import idle_from, next_arrival
@@ -60,6 +60,7 @@ MOVE_PENALTY = 1.0  # in units of the best reward; divided by the page's access 
 SIZE_BITS = 3  # `last_request` holds the size bin in its lowest bits, and the write flag above them
 
 
+@by_address
 class PlacementAgent(NamedTuple):
     """The state of the placement agent."""
 
@@ -70,6 +71,7 @@ class PlacementAgent(NamedTuple):
     obs: Array  # [F] uint8  the current request's features
 
 
+@by_address
 class MigrationAgent(NamedTuple):
     """The state of the migration agent, with the batch of up to X candidates that awaits its reward."""
 
@@ -93,6 +95,7 @@ class MigrationAgent(NamedTuple):
     next_obs: Annotated[Array, "F", np.uint8]  # scratch space
 
 
+@by_address
 class HarmoniaState(NamedTuple):
     """The complete state of both agents."""
 

@@ -11,7 +11,7 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.core import Array, LongArray
-from allocenv.jit import kernel
+from allocenv.jit import by_address, kernel
 
 # Adam's default hyperparameters (Kingma and Ba 2015).
 ADAM_BETA1 = 0.9
@@ -26,6 +26,7 @@ EXPONENT_BIAS = 1023  # the IEEE 754 bias for float64
 MANTISSA_BITS = 52
 
 
+@by_address
 class Network(NamedTuple):
     """An MLP with two sets of W weights, and buffers for its U units."""
 

@@ -4,11 +4,12 @@ from typing import Annotated, NamedTuple
 
 from allocenv.core import IntArray, LongArray
 from allocenv.core.arrays import allocate_arrays
-from allocenv.jit import kernel
+from allocenv.jit import by_address, kernel
 
 NOT_IN_HEAP = -1
 
 
+@by_address
 class PageHeap(NamedTuple):
     """A heap of up to C out of M pages. `pages[0]` has the largest key."""
 

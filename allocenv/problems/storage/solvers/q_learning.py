@@ -12,7 +12,7 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.core import Array, LongArray
-from allocenv.jit import kernel
+from allocenv.jit import by_address, kernel
 from allocenv.jit.random import KernelRng
 from allocenv.problems.storage.solvers.mlp import (
     Network,
@@ -40,6 +40,7 @@ class Hyperparameters:
     gradient_steps: int = 8  # gradient steps per round
 
 
+@by_address
 class QNetwork(NamedTuple):
     """A network on F binned features, with H units in its first hidden layer.
 

@@ -6,12 +6,13 @@ import numpy as np
 
 from allocenv.core import Array, LongArray
 from allocenv.core.arrays import allocate_arrays
-from allocenv.jit import kernel
+from allocenv.jit import by_address, kernel
 from allocenv.jit.random import KernelRng, next_bits
 
 MIN_TRANSITIONS = 2  # the minimum needed for sampling, since the newest transition is incomplete
 
 
+@by_address
 class ReplayBuffer(NamedTuple):
     """A ring buffer of the last R transitions. The next observation of the newest one is not known yet."""
 

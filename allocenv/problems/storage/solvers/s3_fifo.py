@@ -16,7 +16,7 @@ import numpy as np
 from allocenv.core import Array, IntArray, LongArray
 from allocenv.core.arrays import allocate_arrays
 from allocenv.core.resource_state import NO_ITEM
-from allocenv.jit import kernel
+from allocenv.jit import by_address, kernel
 from allocenv.problems.storage.simulator.model import STAY, serve_by_page
 from allocenv.problems.storage.simulator.moves import first_large_enough
 from allocenv.problems.storage.simulator.simulation import Simulation
@@ -31,6 +31,7 @@ MAX_HITS = 3  # the paper uses a two-bit counter
 HITS_TO_MAIN = 2
 
 
+@by_address
 class Queues(NamedTuple):
     """Q queues of M pages. Each is a doubly linked ring through a sentinel, whose index is M + queue."""
 

@@ -16,7 +16,7 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.core import Array
-from allocenv.jit import kernel
+from allocenv.jit import by_address, kernel
 from allocenv.jit.random import KernelRng, make_rng, next_bits, uniform
 from allocenv.problems.storage.simulator.devices import READ
 from allocenv.problems.storage.simulator.model import serve
@@ -41,6 +41,7 @@ EVICTION_PENALTY = 0.001  # subtracted from the reward for each microsecond of e
 MAX_RETURN = 1.0
 
 
+@by_address
 class SibylState(NamedTuple):
     """The complete state of the agent."""
 

@@ -20,7 +20,7 @@ import numpy as np
 
 from allocenv.core import Array, BoolArray, IntArray
 from allocenv.core.arrays import allocate_arrays
-from allocenv.jit import kernel
+from allocenv.jit import by_address, kernel
 from allocenv.problems.task.mission import NO_OWNER
 from allocenv.problems.task.paper.published import MONEY, POWER, Constants, X, Y
 from allocenv.problems.task.state import NO_SLOT, NO_TASK
@@ -29,6 +29,7 @@ REFILL_INTERVAL = 5  # steps
 ELECTRIC_REFILL_STOP = 2  # if this slot is empty, neither it nor any later slot is refilled
 
 
+@by_address
 class PaperState(NamedTuple):
     """The state of B published environments. Axes: M entities, T slots, C columns of `Constants.tasks`."""
 

@@ -11,6 +11,7 @@ from typing import Any, NamedTuple
 import numpy as np
 
 from allocenv.core import Array, IntArray
+from allocenv.jit import by_address
 from allocenv.problems.task.mission import NO_OWNER, Mission, build_mission
 from allocenv.utils.io import read_text
 from allocenv.utils.paths import data_file
@@ -26,6 +27,7 @@ Y = 3
 MATERIAL_POSITION = slice(4, 6)  # columns in the data file, after the cost or value and three abilities
 
 
+@by_address
 class Constants(NamedTuple):
     """The constants of a published environment. Read-only."""
 

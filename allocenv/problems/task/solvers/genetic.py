@@ -13,7 +13,7 @@ import numpy as np
 
 from allocenv.core import Array, IntArray, LongArray
 from allocenv.core.batch import Batch
-from allocenv.jit import kernel
+from allocenv.jit import by_address, kernel
 from allocenv.jit.indices import as_index
 from allocenv.jit.random import KernelRng, make_rng, next_bits
 from allocenv.problems.task.problem import Task
@@ -60,6 +60,7 @@ class GeneticPolicy:
         return self._tracker.actions()
 
 
+@by_address
 class _RoundData(NamedTuple):
     """One round. An extra last task stands for "idle"."""
 

@@ -17,7 +17,7 @@ from allocenv.core import Array, IntArray
 from allocenv.core.batch import Batch
 from allocenv.core.instance_sets import sample_set
 from allocenv.core.rollout import rollout
-from allocenv.jit import kernel
+from allocenv.jit import by_address, kernel
 from allocenv.jit.indices import as_index
 from allocenv.problems.task.instances.sets import TUNING_SEED
 from allocenv.problems.task.mission import Mission
@@ -70,6 +70,7 @@ RULES: dict[str, Rule] = {
 }
 
 
+@by_address
 class RuleParams(NamedTuple):
     """A `Rule` in the form that kernels take. The arrays let a search try different parameters in each of B rows."""
 

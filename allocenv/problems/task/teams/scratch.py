@@ -4,11 +4,13 @@ from typing import Annotated, NamedTuple
 
 from allocenv.core import Array, BoolArray, IntArray, LongArray
 from allocenv.core.arrays import allocate_arrays
+from allocenv.jit import by_address
 from allocenv.problems.task.state import NO_SLOT, NO_TASK, Shape
 
 NO_PLAN = -1  # marks a row without a plan in `expected_steps`
 
 
+@by_address
 class Scratch(NamedTuple):
     """The teams of the current round in each of B rows. A round is the set of decisions between two waits."""
 

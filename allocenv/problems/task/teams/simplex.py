@@ -15,7 +15,7 @@ import numpy as np
 
 from allocenv.core import Array, BoolArray, LongArray
 from allocenv.core.arrays import allocate_arrays
-from allocenv.jit import kernel
+from allocenv.jit import by_address, kernel
 from allocenv.jit.indices import as_index
 
 TOLERANCE = 1e-9
@@ -24,6 +24,7 @@ MAX_PIVOTS = 1000
 NO_INDEX = -1  # no variable, or no position in the basis
 
 
+@by_address
 class Workspace(NamedTuple):
     """One covering problem for each of B rows, with scratch arrays, so that the kernels allocate nothing."""
 

@@ -12,7 +12,7 @@ import numpy as np
 from allocenv.core import Array, IntArray, LongArray
 from allocenv.core.clock import perf_counter
 from allocenv.core.resource_state import NO_ITEM
-from allocenv.jit import kernel
+from allocenv.jit import by_address, kernel
 from allocenv.problems.vm.cluster import Cluster, Move
 from allocenv.problems.vm.model import NO_VARIANT
 from allocenv.problems.vm.objective import Rules
@@ -51,6 +51,7 @@ WEIGHT_NOISE = 1.5
 SIZE_NOISE = 0.3
 
 
+@by_address
 class Scratch(NamedTuple):
     """The working arrays of the search for one waiting VM."""
 

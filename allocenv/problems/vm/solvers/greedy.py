@@ -10,7 +10,7 @@ import numpy as np
 
 from allocenv.core import Array, BoolArray, IntArray, LongArray
 from allocenv.core.resource_state import NO_ITEM, UNPLACED, has_room_in
-from allocenv.jit import kernel
+from allocenv.jit import by_address, kernel
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.constraints import RACK, permits
 from allocenv.problems.vm.model import NO_VARIANT
@@ -47,6 +47,7 @@ from allocenv.problems.vm.solvers.moves import (
 )
 
 
+@by_address
 class Profiles(NamedTuple):
     """The P profiles of the VMs; see `layout.PROFILE`."""
 
@@ -55,6 +56,7 @@ class Profiles(NamedTuple):
     in_rack_group: BoolArray  # [P]  the permitted machines then depend on the rack that the VM is leaving
 
 
+@by_address
 class Gains(NamedTuple):
     """The cached gains of entering, leaving and switching cells, excluding move prices."""
 

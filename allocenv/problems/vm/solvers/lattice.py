@@ -15,6 +15,7 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.core import Array, BoolArray, LongArray
+from allocenv.jit import by_address
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.objective import ON_HOST, Coefficients, Rules, chunks_of, machine_gains
 from allocenv.problems.vm.solvers.kinds import FIXED, Kinds
@@ -31,6 +32,7 @@ N_PARTS = 3
 NO_PART = -1
 
 
+@by_address
 class Lattice(NamedTuple):
     """The T types of machines, and the Q kinds of VMs in levels. Machines of one type are interchangeable."""
 

@@ -14,6 +14,7 @@ import numpy as np
 
 from allocenv.core import Array, BoolArray, IntArray, LongArray
 from allocenv.core.resource_state import NO_ITEM, links_of
+from allocenv.jit import by_address
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.constraints import Constraints, constraints_of
 from allocenv.problems.vm.fill import DEMAND
@@ -48,6 +49,7 @@ PAIR_N_CELLS = 3
 N_PAIR_COLUMNS = 4
 
 
+@by_address
 class Layout(NamedTuple):
     """A cluster, an objective and the current placement.
 

@@ -14,7 +14,7 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.core import BoolArray, IntArray, LongArray
-from allocenv.jit import kernel
+from allocenv.jit import by_address, kernel
 from allocenv.jit.random import KernelRng, make_rng, next_bits
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.model import NO_VARIANT
@@ -39,6 +39,7 @@ NOISE_LEVELS = 2**16
 NO_MOVE = -1
 
 
+@by_address
 class MoveQueue(NamedTuple):
     """The n moves that are to be ordered."""
 

@@ -7,7 +7,7 @@ legal moves reaches it, possibly with detours that park a VM on a third machine.
 from typing import NamedTuple
 
 from allocenv.core import Array, BoolArray, LongArray
-from allocenv.jit import kernel
+from allocenv.jit import by_address, kernel
 from allocenv.jit.random import KernelRng, next_bits
 from allocenv.problems.vm.solvers.layout import BIN, HOME_BIN, HOME_VARIANT, SHAPE, VARIANT, Layout
 from allocenv.problems.vm.solvers.moves import (
@@ -44,6 +44,7 @@ N_PROBES = 8  # the number of VMs inspected when looking for one on an overloade
 NO_CHANGE = (-1, 0)  # the (shape, variant) that means no VM leaves, or no VM enters
 
 
+@by_address
 class Subproblem(NamedTuple):
     """The n machines and m VMs that one annealing run works on, and the best plan found for them."""
 

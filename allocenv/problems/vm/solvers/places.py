@@ -10,7 +10,7 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.core import IntArray, LongArray
-from allocenv.jit import kernel
+from allocenv.jit import by_address, kernel
 from allocenv.problems.vm.cluster import INT_MAX, Cluster
 from allocenv.problems.vm.solvers.layout import ACTIVE, Layout
 
@@ -19,6 +19,7 @@ N_BUCKETS = 2**BUCKET_BITS
 NO_RESOURCE = -1
 
 
+@by_address
 class PlaceIndex(NamedTuple):
     """The places of F families, in ascending order of their buckets. `update_places` keeps it up to date."""
 

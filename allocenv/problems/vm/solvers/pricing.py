@@ -10,10 +10,11 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.core import Array, LongArray
-from allocenv.jit import kernel
+from allocenv.jit import by_address, kernel
 from allocenv.problems.vm.solvers.lattice import BOTH_CELLS, CELL0, CELL1, IMPOSSIBLE, N_PARTS, Lattice
 
 
+@by_address
 class _Knapsacks(NamedTuple):
     """The prices, and the working arrays for one machine."""
 

@@ -11,7 +11,7 @@ import numpy as np
 
 from allocenv.core import Array, IntArray, LongArray
 from allocenv.core.clock import perf_counter
-from allocenv.jit import kernel
+from allocenv.jit import by_address, kernel
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.objective import Rules
 from allocenv.problems.vm.pending import waiting_mask
@@ -42,6 +42,7 @@ class ReachableResult(NamedTuple):
     proven: bool  # no reachable placement is better
 
 
+@by_address
 class SearchTree(NamedTuple):
     """The states found so far, in ascending order of their number of moves."""
 

@@ -8,7 +8,7 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.core import Array, IntArray, LongArray
-from allocenv.jit import kernel
+from allocenv.jit import by_address, kernel
 from allocenv.problems.storage.simulator.devices import READ, WRITE
 from allocenv.problems.storage.simulator.model import STAY, serve
 from allocenv.problems.storage.simulator.moves import CACHE
@@ -37,6 +37,7 @@ class AdmissionRule(NamedTuple):
     when_full: bool = False  # Open CAS: the cut-off applies only while the cache is full
 
 
+@by_address
 class HitCounts(NamedTuple):
     """Open CAS's counts for `nhit`. It remembers twice as many pages as the cache holds, in a ring buffer."""
 
@@ -46,6 +47,7 @@ class HitCounts(NamedTuple):
     next_index: LongArray  # [1]  the entry to overwrite next
 
 
+@by_address
 class Streams(NamedTuple):
     """The most recent sequential streams. A stream's key is `2 * page + op`, with its last page."""
 
