@@ -8,18 +8,16 @@ from rich.table import Table
 from allocenv.agents.config import configs_for_problem
 from allocenv.agents.model_cards import model_cards
 from allocenv.agents.registry import AGENTS
-from allocenv.agents.rules import rule_problems
 from allocenv.problems.registry import PROBLEMS, REGISTRY, solvers_of, spec_of
 from allocenv.utils.console import report_console
 from allocenv.wrappers.page import environment_page
 
 
 def print_overview() -> None:
-    """Print the problems, agents, pretrained weights and configs."""
+    """Print the problems, agents, pretrained weights and configs. This imports no problem."""
     table = Table("problem", "Gymnasium id", "description", title="Problems")
     for name, entry in REGISTRY.items():
-        first_paragraph, _, _ = (getdoc(PROBLEMS[name]) or "").partition("\n\n")
-        table.add_row(name, f"allocenv/{entry.env_name}", first_paragraph.replace("\n", " "))
+        table.add_row(name, f"allocenv/{entry.env_name}", entry.summary)
 
     config_names = [config for problem_name in REGISTRY for config in configs_for_problem(problem_name)]
 
@@ -27,7 +25,6 @@ def print_overview() -> None:
     console.print(table)
     console.print(f"Agents: {', '.join(AGENTS)}")
     console.print(f"Pretrained weights: {', '.join(model_cards()) or 'none'}")
-    console.print(f"Rules that load as agents: {', '.join(rule_problems())}")
     console.print(f"Configs: {', '.join(config_names)}")
     console.print("More: allocenv list PROBLEM; allocenv train CONFIG")
 
@@ -45,6 +42,8 @@ def print_problem(name: str) -> None:
     console = report_console()
     console.print(page, soft_wrap=True, highlight=False)
     console.print(f"Solvers: {', '.join(solvers)}")
+    if spec.observation_rules:
+        console.print(f"Rules that load as agents: {', '.join(spec.observation_rules)}")
     console.print(f"Configs: {', '.join(configs) or 'none'}")
     console.print(_description_table("Instance sets", spec.instance_sets))
     for title, descriptions in spec.catalogue.items():

@@ -93,12 +93,12 @@ def _bootstrap(
     values: Values, statistic: Callable[..., Array], method: Literal["BCa", "percentile"], seed: int
 ) -> Interval:
     """Return `statistic(values, axis=...)` of all values, [instances] or [instances, seeds], with its interval."""
-    from scipy.stats import bootstrap  # takes half a second to import
-
     sample = np.asarray(values, np.float64)
     estimate = float(statistic(sample.reshape(-1), axis=-1))
     if len(sample) < 2 or not np.isfinite(sample).all() or np.ptp(sample) == 0:
         return Interval(estimate, estimate, estimate)
+
+    from scipy.stats import bootstrap  # takes half a second to import
 
     # Each seed is one of SciPy's paired samples, so an instance is always resampled with all of its seeds.
     samples_by_seed = tuple(sample.reshape(len(sample), -1).T)
