@@ -12,7 +12,7 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.core.types import Array, BoolArray, IntArray, LongArray
-from allocenv.jit import by_address, kernel
+from allocenv.jit import by_address, inlined, kernel
 
 UNPLACED = -1  # sentinel for a bin or variant index
 NO_ITEM = -1  # sentinel for an item index
@@ -71,7 +71,7 @@ def empty_resource_state(n: int, items: int, bins: int, resources: int, shapes: 
 # Capacity checks
 
 
-@kernel
+@inlined
 def has_room(state: ResourceState, row: int, shape: int, dest: int, variant: int) -> bool:
     """Return whether the bin `dest` has room for one more item of the shape, held as `variant`."""
     if variant >= state.n_variants[row, shape]:
@@ -84,7 +84,7 @@ def has_room(state: ResourceState, row: int, shape: int, dest: int, variant: int
     return True
 
 
-@kernel
+@inlined
 def fits(state: ResourceState, row: int, item: int, dest: int, variant: int) -> bool:
     """Return whether the bin `dest` has room for the item, treating the item's own current usage as free."""
     shape = state.shape_of[row, item]
@@ -201,7 +201,7 @@ def move_run(state: ResourceState, row: int, front: int, back: int, count: int, 
 # List order
 
 
-@kernel
+@inlined
 def touch(state: ResourceState, row: int, first: int, count: int) -> None:
     """Move the placed items `first` to `first + count - 1`, one after another, to the front of their bins' lists.
 

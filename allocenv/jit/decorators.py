@@ -28,7 +28,8 @@ NEWEST_TESTED_NUMBA = (0, 68)
 
 def kernel(function: F) -> F:
     """Compile a kernel, cached on disk."""
-    return _compiled(function, _nrt=False, error_model="numpy")
+    # Unless it is set, numba takes `forceinline` from whichever caller is compiled first.
+    return _compiled(function, _nrt=False, error_model="numpy", forceinline=False)
 
 
 def inlined(function: F) -> F:

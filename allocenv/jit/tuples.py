@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from hashlib import blake2b
 from typing import Any, TypeVar
 
-from llvmlite import ir
+from llvmlite import binding, ir
 from numba import types
 from numba.core.imputils import impl_ret_borrowed
 from numba.extending import (
@@ -67,6 +67,18 @@ class _TupleAddressModel(models.PrimitiveModel):  # type: ignore[misc]
     def __init__(self, data_models: Any, address_type: TupleAddress) -> None:
         super().__init__(data_models, address_type, address_type.struct_type(data_models).as_pointer())
 
+    def from_argument(self, builder: ir.IRBuilder, address: ir.Value) -> ir.Value:
+        """Tell LLVM that the struct can always be read, and that nothing changes it during the call.
+
+        It can then read a field once before a loop, and keep it in a register.
+        """
+        if isinstance(address, ir.Argument):
+            target = binding.create_target_data(builder.module.data_layout)
+            address.attributes.dereferenceable = self.be_type.pointee.get_abi_size(target)
+            address.attributes.align = self.be_type.pointee.get_abi_alignment(target)
+            address.attributes.update({"noalias", "readonly"})  # `add` does not know the second
+        return address
+
 
 def _type_of(value: tuple[Any, ...], context: Any) -> types.Type | None:
     """Return the numba type of a value of a decorated class."""
@@ -109,7 +121,7 @@ def _unbox(address_type: TupleAddress, python_tuple: ir.Value, unboxer: Any) -> 
     is_error = ir.IntType(1)(0)
     for _, native in natives:
         is_error = builder.or_(is_error, native.is_error)
-    return NativeValue(_after_all_stores(builder, address), is_error=is_error, cleanup=release)
+    return NativeValue(address, is_error=is_error, cleanup=release)
 
 
 def _leaves(
@@ -125,16 +137,6 @@ def _leaves(
             yield from _leaves(field_type, python_field, pointer, unboxer)
         else:
             yield field_type, python_field, pointer
-
-
-def _after_all_stores(builder: ir.IRBuilder, address: ir.Value) -> ir.Value:
-    """Return the address through an empty instruction that LLVM cannot see through.
-
-    Kernels read the struct as if it had never been written. If one is inlined into the code that fills the struct, LLVM
-    could otherwise read the fields first, or drop the stores.
-    """
-    signature = ir.FunctionType(address.type, [address.type])
-    return builder.asm(signature, "", "=r,0,~{memory}", [address], side_effect=True)
 
 
 @box(TupleAddress)
@@ -172,10 +174,7 @@ def _field(
     if isinstance(field_type, TupleAddress):
         return pointer
 
-    # Writing to an array never changes the struct, so LLVM may keep a field in a register throughout a loop.
-    value = builder.load(pointer)
-    value.set_metadata("invariant.load", builder.module.add_metadata([]))
-    return impl_ret_borrowed(context, builder, field_type, value)
+    return impl_ret_borrowed(context, builder, field_type, builder.load(pointer))
 
 
 def _member(builder: ir.IRBuilder, address: ir.Value, position: int) -> ir.Value:

@@ -8,7 +8,7 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.core import BoolArray, IntArray
-from allocenv.jit import by_address, kernel
+from allocenv.jit import by_address, inlined, kernel
 from allocenv.problems.vm.cluster import NO_GROUP, Cluster
 
 # The scopes of an anti-affinity group. A domain is one host or one rack.
@@ -93,7 +93,7 @@ def recount_members(constraints: Constraints, row: int, bin_of: IntArray) -> Non
     np.add.at(constraints.group_count[row].reshape(-1), flat_indices, np.int32(1))
 
 
-@kernel
+@inlined
 def permits(constraints: Constraints, row: int, vm: int, source: int, pm: int) -> bool:
     """Return whether the VM, which is on the machine `source` or UNPLACED, may run on `pm` if there is room.
 

@@ -24,7 +24,7 @@ import numpy as np
 
 from allocenv.core import Array, BoolArray, IntArray
 from allocenv.core.resource_state import NO_ITEM, ResourceState, fits, has_room
-from allocenv.jit import by_address, kernel
+from allocenv.jit import by_address, inlined, kernel
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.constraints import Constraints, permits
 from allocenv.problems.vm.model import ANY_SHAPE, NO_VARIANT, Dimensions, State, machine_value
@@ -142,7 +142,7 @@ def update_outlook(rules: Rules, state: State, outlook: Outlook, row: int) -> No
     _update_room_made(state, outlook, row)
 
 
-@kernel
+@inlined
 def has_migrated(state: State, row: int, vm: int) -> bool:
     """Return whether the VM is away from where it started."""
     is_on_other_pm = state.alloc.bin_of[row, vm] != state.home_bin[row, vm]
@@ -150,7 +150,7 @@ def has_migrated(state: State, row: int, vm: int) -> bool:
     return is_away
 
 
-@kernel
+@inlined
 def shares_cell(rules: Rules, alloc: ResourceState, row: int, vm: int, shape: int, variant: int) -> bool:
     """Return whether the VM takes a cell that a VM of the shape would take as `variant` on the same machine."""
     own_shape = alloc.shape_of[row, vm]
@@ -165,7 +165,7 @@ def shares_cell(rules: Rules, alloc: ResourceState, row: int, vm: int, shape: in
 # Single moves
 
 
-@kernel
+@inlined
 def value_after(rules: Rules, state: State, row: int, pm: int, shape: int, leaving: int, arriving: int) -> float:
     """Return `machine_value` in units of reward."""
     value = machine_value(rules, state, row, pm, shape, leaving, arriving) / state.unit[row]
@@ -191,7 +191,7 @@ def _examine_machine(rules: Rules, state: State, outlook: Outlook, row: int, pm:
         vm = alloc.next_held[row, vm]
 
 
-@kernel
+@inlined
 def _find_arrival_gains(rules: Rules, state: State, outlook: Outlook, row: int, pm: int, out: Array) -> float:
     """Write the gain of an arrival on the machine for as many kinds as `out` holds, and return the machine's value."""
     alloc = state.alloc
@@ -363,14 +363,14 @@ def _best_bundle(
     return best_gain, best_size
 
 
-@kernel
+@inlined
 def _price_of_leaving_cell(outlook: Outlook, row: int, vm: int) -> float:
     """Return the VM's price if other cells of its own machine count as targets too."""
     price: float = max(outlook.price[row, vm], outlook.switch_gain[row, vm] - outlook.leave_gain[row, vm])
     return price
 
 
-@kernel
+@inlined
 def _release(alloc: ResourceState, row: int, vm: int, sign: int) -> None:
     """Give the VM's resources back to its machine (`sign` 1), or undo that (`sign` -1). It stays in the list."""
     pm = alloc.bin_of[row, vm]

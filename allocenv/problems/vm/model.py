@@ -25,7 +25,7 @@ import numpy as np
 from allocenv.core import Array, BoolArray, FloatArray, IntArray, LongArray, Outcome
 from allocenv.core.problem import ILLEGAL_REWARD
 from allocenv.core.resource_state import ResourceState, empty_resource_state, fits, has_room, move, place_all, room_mask
-from allocenv.jit import by_address, kernel
+from allocenv.jit import by_address, inlined, kernel
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.constraints import (
     Constraints,
@@ -252,7 +252,7 @@ def _recount_totals(state: State, rules: Rules, row: int) -> None:
 # Which migrations are legal
 
 
-@kernel
+@inlined
 def is_legal(state: State, row: int, vm: int, pm: int, variant: int) -> bool:
     """Return whether the VM may migrate to the machine as `variant`. Staying in place is not a migration."""
     if not state.movable[row, vm]:
@@ -264,7 +264,7 @@ def is_legal(state: State, row: int, vm: int, pm: int, variant: int) -> bool:
     return fits(state.alloc, row, vm, pm, variant) and permits(state.constraints, row, vm, source, pm)
 
 
-@kernel
+@inlined
 def has_legal_move(state: State, row: int, vm: int) -> bool:
     """Return whether the VM has any legal migration."""
     if not state.movable[row, vm]:
@@ -430,7 +430,7 @@ def _update_objective(state: State, row: int) -> None:
 # is how observations tell an agent what a move would gain.
 
 
-@kernel
+@inlined
 def machine_value(rules: Rules, state: State, row: int, pm: int, shape: int, leaving: int, arriving: int) -> float:
     """Return how much an active machine would lower the objective after a hypothetical departure and arrival.
 
@@ -463,7 +463,7 @@ def machine_value(rules: Rules, state: State, row: int, pm: int, shape: int, lea
     return value
 
 
-@kernel
+@inlined
 def count_chunks(
     rules: Rules, alloc: ResourceState, row: int, term: int, pm: int, shape: int, leaving: int, arriving: int
 ) -> int:

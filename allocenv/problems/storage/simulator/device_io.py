@@ -7,7 +7,7 @@ pages; its `op` is READ or WRITE. Times are in microseconds.
 import numpy as np
 
 from allocenv.core import Array, LongArray
-from allocenv.jit import kernel
+from allocenv.jit import inlined, kernel
 from allocenv.jit.random import standard_normal
 from allocenv.problems.storage.simulator.devices import MEAN_SQRT_DISTANCE, READ, WRITE, Timing
 from allocenv.problems.storage.simulator.state import State
@@ -17,7 +17,7 @@ from allocenv.problems.storage.simulator.trace import Requests
 # Service times
 
 
-@kernel
+@inlined
 def service_us(rules: Rules, state: State, row: int, device: int, op: int, address: int, n_pages: int) -> float:
     """Return the time of one I/O on an idle device, and update the device's head position and busy time."""
     timing = rules.timing

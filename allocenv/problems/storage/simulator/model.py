@@ -10,16 +10,13 @@ Devices are numbered from the fastest (0) to the slowest, and times are in micro
 A cache works differently: see `serve_cached`. The state is defined in `state.py`, I/O times in `device_io.py`, and
 evictions in `moves.py`.
 
-Many kernels begin by assigning state arrays to local variables. Otherwise numba would copy the whole state at every
-access, and optimising those copies away dominates the compile time.
-
 Source: Sibyl (ISCA 2022, sections 2 and 5), for placement and eviction. How moves are charged is a separate rule here
 (`system.ACCOUNTING_DESCRIPTIONS`), because policy rankings depend on it.
 """
 
 from allocenv.core import Array, IntArray
 from allocenv.core.resource_state import touch, touch_last
-from allocenv.jit import kernel
+from allocenv.jit import inlined, kernel
 from allocenv.problems.storage.simulator.device_io import (
     access_in_place,
     copy_run,
@@ -286,7 +283,7 @@ def _begin_request(requests: Requests, rules: Rules, state: State, row: int, req
     clock[row] = time[request] * us_per_tick if rules.open_loop else finish_time[row]
 
 
-@kernel
+@inlined
 def _record_access(state: State, row: int, first_page: int, n_pages: int, request: int) -> None:
     """Count the request's access to its pages, and make them the most recently used ones."""
     accesses = state.accesses

@@ -6,7 +6,7 @@ return their total service time in microseconds.
 
 from allocenv.core import Array, IntArray, LongArray
 from allocenv.core.resource_state import move_run, run_front
-from allocenv.jit import kernel
+from allocenv.jit import inlined, kernel
 from allocenv.problems.storage.simulator.device_io import copy_run, queue_move_io
 from allocenv.problems.storage.simulator.devices import READ, WRITE
 from allocenv.problems.storage.simulator.state import State
@@ -35,7 +35,7 @@ def count_elsewhere(bin_of: IntArray, row: int, first_page: int, n_pages: int, d
     return count
 
 
-@kernel
+@inlined
 def relocate(state: State, row: int, front: int, back: int, n_pages: int, dest: int, request: int) -> None:
     """Record that pages moved to `dest` during `request`. This takes no time.
 

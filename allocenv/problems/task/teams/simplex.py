@@ -15,7 +15,7 @@ import numpy as np
 
 from allocenv.core import Array, BoolArray, LongArray
 from allocenv.core.arrays import allocate_arrays
-from allocenv.jit import by_address, kernel
+from allocenv.jit import by_address, inlined, kernel
 from allocenv.jit.indices import as_index
 
 TOLERANCE = 1e-9
@@ -109,7 +109,7 @@ def solve_relaxation(lp: Workspace, row: int, n_entities: int, n_abilities: int)
     return total_cost
 
 
-@kernel
+@inlined
 def _ratio_test(lp: Workspace, row: int, n_entities: int, n_abilities: int, leaving: int, bound: float) -> int:
     """Write the pivot row, and return the variable that enters by the dual ratio test, or NO_INDEX.
 
