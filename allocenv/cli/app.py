@@ -9,6 +9,7 @@ import typer
 
 from allocenv.cli.benchmark import benchmark_command
 from allocenv.cli.compare import compare_command
+from allocenv.cli.compile import compile_command
 from allocenv.cli.data import data_command, get_command
 from allocenv.cli.export import export_example, export_weights
 from allocenv.cli.groups import PlanGroup, ProblemGroup
@@ -72,6 +73,7 @@ app.command("tune")(tune_command)
 app.command("compare")(compare_command)
 app.command("list")(list_command)
 app.command("vote")(vote_command)
+app.command("compile")(compile_command)
 
 _add_group(app, "evaluate", "Compare agents and solvers on the same data, with confidence intervals.")
 

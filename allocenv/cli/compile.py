@@ -1,0 +1,114 @@
+"""`allocenv compile`: fills the cache of kernels by running small versions of the usual commands."""
+
+import contextlib
+import io
+import logging
+import multiprocessing
+import os
+import tempfile
+from functools import partial
+from typing import Annotated, Any
+
+import typer
+
+from allocenv.problems.registry import REGISTRY
+from allocenv.utils.errors import UserError
+from allocenv.utils.paths import cache_folder
+from allocenv.utils.spelling import did_you_mean
+
+_ALL_METHODS = "--against all --limit 1 --seconds 0.05"
+_ONE_UPDATE = "--no-progress --set train.total_steps=1 --set train.n_eval_episodes=1 --set train.figures=false"
+_SMALL_CLUSTER = "--set n_pms=12 --set max_moves=4"
+_THEN = " && "
+
+#: The jobs of each problem. A job is one or more commands, which run in an empty folder.
+JOBS = {
+    "vm": (
+        f"evaluate vm {_ALL_METHODS} {_SMALL_CLUSTER} && train vm/two_stage {_ONE_UPDATE}",
+        "data generate vm --out cluster.json --machines 12"
+        " && plan vm --input cluster.json --seconds 1"
+        " && plan vm --input cluster.json --seconds 1 --objective empty"
+        " && plan vm --input cluster.json --seconds 1 --drain pm_1",
+    ),
+    "storage": (
+        f"evaluate storage {_ALL_METHODS} --set max_requests=500 && train storage/two_stage {_ONE_UPDATE}",
+        f"evaluate storage {_ALL_METHODS} --set max_requests=500 --set mode=migration",
+        "data generate storage --out trace.csv --requests 2000 && plan storage --input trace.csv",
+    ),
+    "task": (f"evaluate task {_ALL_METHODS} && train task/two_stage {_ONE_UPDATE}",),
+    "missions": (
+        f"evaluate missions {_ALL_METHODS} && train missions/two_stage {_ONE_UPDATE}",
+        "data generate missions --out mission.json && plan missions --input mission.json --seconds 1",
+    ),
+    "budget": (
+        f"evaluate budget {_ALL_METHODS} --set prompts=64 && train budget/two_stage {_ONE_UPDATE}",
+        "data generate budget --out log.csv --prompts 64 && plan budget --input log.csv",
+    ),
+    "voting": (f"evaluate voting {_ALL_METHODS} && train voting/two_stage {_ONE_UPDATE}",),
+}
+
+
+def compile_command(
+    context: typer.Context,
+    problems: Annotated[list[str] | None, typer.Argument(help="The problems to compile (default: all).")] = None,
+    processes: Annotated[int | None, typer.Option(min=1, help="Parallel processes (default: all cores).")] = None,
+) -> None:
+    """Compile the environments, solvers and networks now, so that later commands start at once.
+
+    This is never required: every command compiles what it needs. It is for container images, clusters and CI. The
+    machine code fits this kind of processor, and is stored in the user's cache folder or in $NUMBA_CACHE_DIR.
+    """
+    from allocenv.utils.console import progress_bar, report_console
+    from allocenv.utils.pool import local_pool, run_tasks
+
+    names = list(dict.fromkeys(problems or REGISTRY))
+    for name in names:
+        if name not in JOBS:
+            raise UserError(f"Expected a problem, one of {', '.join(JOBS)}; got {name!r}{did_you_mean(name, JOBS)}.")
+    _validate_cache_folder()
+
+    jobs = [job for name in names for job in JOBS[name]]
+    n_processes = min(processes or _usable_cores(), len(jobs))
+    console = report_console()
+    console.print(f"Compiling {', '.join(names)} on {n_processes} of this machine's cores.")
+
+    run_job = partial(_run_job, context.find_root().command)
+    with local_pool(run_job, n_processes) as pool, progress_bar(console) as show_progress:
+        waiting_jobs = set(jobs)
+        for finished_jobs in run_tasks(pool, jobs, max_chunk_size=1):
+            waiting_jobs -= finished_jobs.keys()
+            unfinished = [name for name in names if waiting_jobs.intersection(JOBS[name])]
+            show_progress(f"compiling {', '.join(unfinished)}", 1 - len(waiting_jobs) / len(jobs))
+
+    console.print(f"Compiled into {cache_folder()}.", soft_wrap=True, highlight=False)
+
+
+def _validate_cache_folder() -> None:
+    """Raise UserError if the work would be lost."""
+    folder = cache_folder()
+    with contextlib.suppress(OSError):
+        folder.mkdir(parents=True, exist_ok=True)
+    if not (folder.is_dir() and os.access(folder, os.W_OK)):
+        raise UserError(f"{folder}: expected a folder that can be written. Set NUMBA_CACHE_DIR to one.")
+
+
+def _usable_cores() -> int:
+    if "fork" not in multiprocessing.get_all_start_methods():
+        return 1
+    if hasattr(os, "sched_getaffinity"):  # a container may have fewer than the machine
+        return len(os.sched_getaffinity(0))
+    return os.cpu_count() or 1
+
+
+def _run_job(root_command: Any, job: str) -> None:
+    """Run a job's commands in a temporary folder, and discard what they print."""
+    working_folder = os.getcwd()
+    with tempfile.TemporaryDirectory() as folder, contextlib.redirect_stdout(io.StringIO()):
+        os.chdir(folder)
+        logging.disable(logging.WARNING)  # such as that one update has not improved the agent
+        try:
+            for command in job.split(_THEN):
+                root_command.main(command.split(), standalone_mode=False)
+        finally:
+            logging.disable(logging.NOTSET)
+            os.chdir(working_folder)
