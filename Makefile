@@ -3,35 +3,48 @@ PYTHON ?= python3
 VENV := .venv
 BIN := $(VENV)/bin
 LOWEST := .venv-lowest
+LIBRARY_MARK := $(VENV)/.installed-library
 MARK := $(VENV)/.installed
 CONSTRAINTS ?= -c constraints.txt
+
+# Byte-compiling every file of torch, SciPy and Ray would double the installation. Python compiles those that it imports.
+INSTALL = $(BIN)/python -m pip install --quiet --disable-pip-version-check --no-compile $(CONSTRAINTS)
+unexport PYTHONDONTWRITEBYTECODE
+
+PYTEST_OPTIONS := -q -n 2 --dist loadgroup
+PYTEST = PATH="$$PATH:$(CURDIR)/$(VENV)/kubernetes/bin" $(BIN)/python -m pytest $(PYTEST_OPTIONS)
 
 # Real data beside the repository, if there is any and nothing else is set; otherwise the user's data folder.
 export ALLOCENV_DATA ?= $(realpath ../shared/data)
 
-.PHONY: setup kubernetes server trl demo test lowest kernels check constraints bench readme notebooks docs clean
+.PHONY: setup kubernetes server trl demo test test-all lowest kernels check constraints bench readme notebooks docs clean
 .DEFAULT_GOAL := help
 
 help:  ## what there is
-	@grep -hE '^[a-z]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*##/:/'
+	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*##/:/'
 
 setup: $(MARK)  ## create .venv and install the pinned versions
 
 $(MARK): constraints.txt pyproject.toml setup.py
 	$(PYTHON) -m venv $(VENV)
-	$(BIN)/python -m pip install --quiet --disable-pip-version-check $(CONSTRAINTS) -e '.[dev]'
-	touch $(MARK)
+	$(INSTALL) -e '.[dev]'
+	touch $(MARK) $(LIBRARY_MARK)
 
-kubernetes: setup  ## install a control plane, on which `make test` then carries plans out; needs micromamba
+$(LIBRARY_MARK): constraints.txt pyproject.toml setup.py
+	$(PYTHON) -m venv $(VENV)
+	$(INSTALL) -e .
+	touch $(LIBRARY_MARK)
+
+kubernetes: setup  ## install a control plane, on which `make test-all` then carries plans out; needs micromamba
 	micromamba create --quiet --yes --prefix $(CURDIR)/$(VENV)/kubernetes -c conda-forge kubernetes-server=1.34 kubernetes-client=1.34 etcd
 
-server: setup  ## install `transformers serve`, against which `make test` then runs `allocenv vote`; its model has 270 MB
-	$(BIN)/python -m pip install --quiet --disable-pip-version-check $(CONSTRAINTS) -e '.[serve]'
+server: setup  ## install `transformers serve`, against which `make test-all` then runs `allocenv vote`; its model has 270 MB
+	$(INSTALL) -e '.[serve]'
 
-trl: setup  ## install TRL, in which `make test` then runs `Allocator`, with the model of `make server`
-	$(BIN)/python -m pip install --quiet --disable-pip-version-check $(CONSTRAINTS) -e '.[trl]'
+trl: setup  ## install TRL, in which `make test-all` then runs `Allocator`, with the model of `make server`
+	$(INSTALL) -e '.[trl]'
 
-demo: setup  ## train an agent from rewards, compare it with rules and the optimum, plan for a synthetic cluster
+demo: $(LIBRARY_MARK)  ## train an agent from rewards, compare it with rules and the optimum, plan for a synthetic cluster
 	$(BIN)/allocenv train vm/demo --out out/demo/runs --no-resume
 	$(BIN)/allocenv evaluate vm --agent out/demo/runs/vm/two_stage/demo --against greedy,look_ahead,annealing,exact \
 		--set n_pms=80 --set max_moves=16 --seconds 0.5 --limit 10 --out out/demo/evaluation
@@ -39,13 +52,18 @@ demo: setup  ## train an agent from rewards, compare it with rules and the optim
 	$(BIN)/allocenv plan vm --input out/demo/cluster.json --out out/demo/plan --no-table
 	$(BIN)/allocenv compare out/demo/evaluation out/demo/runs/vm/two_stage/demo --html out/demo/report.html
 
-test: setup  ## run the tests; ARGS='-m data' only those that need real data
-	PATH="$$PATH:$(CURDIR)/$(VENV)/kubernetes/bin" $(BIN)/python -m pytest -q -n 2 --dist loadgroup $(ARGS)
+test: setup  ## the fast tests, on every layer and every problem; ARGS='tests/problems/vm' for a part
+	$(PYTEST) -m 'not slow and not data' $(or $(ARGS),tests)
+	@echo 'Left out: long trainings and searches, Ray clusters, browsers, servers, the notebooks and real data.'
+	@echo '`make test-all` runs them too.'
+
+test-all: setup  ## all tests and the notebooks; ARGS='-m data' for only those that need real data
+	$(PYTEST) $(ARGS)
 
 lowest:  ## run the tests with the oldest versions that pyproject.toml allows, in an environment of their own; needs uv
 	uv venv --quiet --clear --python $(PYTHON) $(LOWEST)
 	uv pip install --quiet --python $(LOWEST) --resolution lowest-direct -r pyproject.toml --extra dev --extra parquet -e .
-	$(LOWEST)/bin/python -m pytest -q $(or $(ARGS),-n 2 --dist loadgroup)
+	$(LOWEST)/bin/python -m pytest $(PYTEST_OPTIONS) $(ARGS)
 
 kernels: setup  ## the dynamics tests with bounds checks, and a plan on the fallback for other versions of numba
 	NUMBA_BOUNDSCHECK=1 $(BIN)/python -m pytest -q tests/core/test_resource_state.py tests/problems/*/test_dynamics.py
@@ -73,7 +91,7 @@ notebooks: setup  ## execute the notebooks and store their outputs (five minutes
 	PATH="$(CURDIR)/$(BIN):$$PATH" $(BIN)/python docs/execute_notebooks.py notebooks/*.ipynb
 
 docs: setup  ## build the documentation site from READMEs, notebooks and docstrings into out/docs
-	$(BIN)/python -m pip install --quiet --disable-pip-version-check $(CONSTRAINTS) -e '.[docs]'
+	$(INSTALL) -e '.[docs]'
 	$(BIN)/python -m sphinx -W --keep-going -q -c docs . out/docs
 	cp out/docs/README.html out/docs/index.html
 

@@ -4,6 +4,7 @@ import math
 import os
 import sys
 from collections.abc import Generator
+from importlib import import_module
 
 import pytest
 from hypothesis import HealthCheck, settings
@@ -21,6 +22,26 @@ settings.load_profile(os.environ.get("HYPOTHESIS_PROFILE", "repeatable"))
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--fail-on-skip", action="store_true", help="fail if a test or a module is skipped")
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_collection_modifyitems(items: list[pytest.Item]) -> Generator[None, None, None]:
+    """Mark the notebooks as slow, and keep each file's tests in one process unless they name a group of their own.
+
+    Tests of one file share fixtures and kernels, so a second process would repeat the first or wait for it.
+    """
+    for item in items:
+        if item.path.suffix == ".ipynb":
+            item.add_marker(pytest.mark.slow)
+        if not item.get_closest_marker("xdist_group"):
+            item.add_marker(pytest.mark.xdist_group(f"{item.path.parent.name}.{item.path.stem}"))
+
+    yield
+
+    # xdist 3.8 appends the group to `_nodeid`, but pytest 9.2 has replaced that attribute by `_id`.
+    for item in items:
+        if hasattr(item, "_id") and hasattr(item, "_nodeid"):
+            item._id = import_module("_pytest.nodeid").coerce_node_id(item._nodeid)
 
 
 def pytest_sessionfinish(session: pytest.Session) -> None:

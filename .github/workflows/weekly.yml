@@ -26,7 +26,7 @@ jobs:
           make kubernetes server trl CONSTRAINTS=
           .venv/bin/pip install pyyaml torchrl
       - run: .venv/bin/allocenv data get
-      - run: make test ARGS="--fail-on-skip --ignore $VERL_TESTS"
+      - run: make test-all ARGS="--fail-on-skip --ignore $VERL_TESTS"
         env:
           VERL_TESTS: tests/tools/budget/trainers/test_verl.py
       - run: .ci/fallback vm
