@@ -7,13 +7,13 @@ from typing import Any
 from safetensors.numpy import load_file
 
 from allocenv.agents.model_cards import ModelCard, Requirements, model_cards, requirements_for, weights_file
-from allocenv.agents.two_stage import FrozenNetwork, GuidedSolver, TwoStagePolicy, TwoStageSolver
+from allocenv.agents.two_stage import FrozenNetwork, TwoStagePolicy, TwoStageSolver
 from allocenv.agents.two_stage.inference import TRUNK
 from allocenv.core import Instance, Problem
 from allocenv.core.interface import with_interface
 from allocenv.core.rollout import PolicySolver
 from allocenv.core.solver import Solution, Solver, SolverOptions, SolverSpec
-from allocenv.problems.registry import built_in, solvers_of
+from allocenv.problems.registry import built_in
 from allocenv.utils.errors import UserError
 
 PREASSIGN_TRIES = 16  # attempts per round in the row `preassign_sampled`
@@ -29,7 +29,7 @@ def pretrained_solvers(problem: Problem) -> dict[str, SolverSpec]:
 
         # The two-stage solvers keep the best of several plans. With a hidden future, that would be hindsight.
         if card["agent"] == "two_stage" and problem.fully_observable:
-            specs = _two_stage_solvers(name, card, problem)
+            specs = _two_stage_solvers(name, card)
         else:
             interface = _interface(problem, requirements)
             spec = SolverSpec(_LazySolver(name), role="none", learned=True, interface=interface)
@@ -112,13 +112,12 @@ def _unmet_params(problem: Problem, requirements: Requirements) -> dict[str, Any
     }
 
 
-def _two_stage_solvers(name: str, card: ModelCard, problem: Problem) -> dict[str, SolverSpec]:
+def _two_stage_solvers(name: str, card: ModelCard) -> dict[str, SolverSpec]:
     """Return the ways to plan with a two-stage network.
 
     - `two_stage` plays one episode with the most likely actions.
     - `two_stage_pruned` also does, but never moves an item twice and stops at its best step. It seeds the planner.
     - `two_stage_sampled` keeps the best of many episodes.
-    - `two_stage_guided` is the problem's own search, guided by the network.
     """
     network = load_two_stage_network(name)
     temperature = card["config"]["agent_params"].get("sampling_temperature", 1.0)
@@ -126,16 +125,11 @@ def _two_stage_solvers(name: str, card: ModelCard, problem: Problem) -> dict[str
     pruned = TwoStageSolver(network, trajectories=1, name="two_stage_pruned")
     sampled = TwoStageSolver(network, name="two_stage_sampled", temperature=temperature)
 
-    solvers = {
+    return {
         "two_stage": SolverSpec(one_episode, role="none", learned=True),
         "two_stage_pruned": SolverSpec(pruned, role="start", learned=True),
         "two_stage_sampled": SolverSpec(sampled, role="none", learned=True),
     }
-
-    searches = [spec.solver for spec in solvers_of(problem).values() if spec.role == "anytime"]
-    if searches:
-        solvers["two_stage_guided"] = SolverSpec(GuidedSolver(network, searches[0]), role="none", learned=True)
-    return solvers
 
 
 class _LazySolver:

@@ -5,6 +5,6 @@ The names exported here do not require torch. Training is in `agent.py`, and the
 
 from allocenv.agents.two_stage.decoding import TwoStagePolicy
 from allocenv.agents.two_stage.inference import FrozenNetwork
-from allocenv.agents.two_stage.solver import GuidedSolver, TwoStageSolver
+from allocenv.agents.two_stage.solver import TwoStageSolver
 
-__all__ = ["FrozenNetwork", "GuidedSolver", "TwoStagePolicy", "TwoStageSolver"]
+__all__ = ["FrozenNetwork", "TwoStagePolicy", "TwoStageSolver"]

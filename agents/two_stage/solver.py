@@ -1,4 +1,4 @@
-"""Planning with a two-stage network: take the best of many trajectories, or warm-start a search."""
+"""Planning with a two-stage network: take the best of many trajectories."""
 
 from collections.abc import Callable
 from functools import partial
@@ -10,7 +10,7 @@ from allocenv.agents.two_stage.decoding import Decodable, TwoStagePolicy
 from allocenv.core import Instance, IntArray, Problem
 from allocenv.core.batch import Batch
 from allocenv.core.clock import is_counted, perf_counter
-from allocenv.core.solver import Solution, Solver, SolverOptions
+from allocenv.core.solver import Solution, SolverOptions
 
 # The cost of one decoding step, as charged to the counted clock.
 SECONDS_PER_STEP = 4e-4
@@ -60,23 +60,6 @@ class TwoStageSolver:
         if options.start is not None and options.start.objective <= best.objective:
             return options.start
         return Solution(best.actions, best.objective, found_by=self.name, seconds=perf_counter() - start_time)
-
-
-class GuidedSolver:
-    """A search that starts from the network's greedy trajectory."""
-
-    def __init__(self, network: Decodable, search: Solver, name: str = "two_stage_guided") -> None:
-        self.greedy = TwoStageSolver(network, trajectories=1, name=name)
-        self.search = search
-
-    def __call__(self, problem: Problem, instance: Instance, options: SolverOptions) -> Solution:
-        start_time = perf_counter()
-        warm_start = self.greedy(problem, instance, options)
-
-        seconds_left = options.seconds - (perf_counter() - start_time)
-        if seconds_left <= 0:
-            return warm_start
-        return self.search(problem, instance, options._replace(seconds=seconds_left, start=warm_start))
 
 
 def best_trajectory(

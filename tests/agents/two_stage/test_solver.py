@@ -3,7 +3,7 @@
 import numpy as np
 import pytest
 
-from allocenv.agents.two_stage import GuidedSolver, TwoStagePolicy, TwoStageSolver
+from allocenv.agents.two_stage import TwoStagePolicy, TwoStageSolver
 from allocenv.agents.two_stage.solver import best_trajectory
 from allocenv.core.batch import Batch
 from allocenv.core.replay import replay
@@ -131,23 +131,3 @@ def test_the_solver_takes_no_further_step_once_it_is_stopped(problem, instance, 
 
     assert len(stepped_slots) == n_steps
     assert replay(problem, instance, solution.actions).costs[-1] == solution.objective
-
-
-def test_a_guided_search_starts_from_the_greedy_trajectory(problem, instance, network):
-    greedy = best_trajectory(network, problem, instance, n_rows=1, rng=None, stop=never)
-    warm_starts = []
-
-    def keep_the_warm_start(problem, instance, search_options):
-        warm_starts.append(search_options.start)
-        return search_options.start
-
-    solver = GuidedSolver(network, keep_the_warm_start)
-    solution = solver(problem, instance, options())
-
-    assert solution is warm_starts[0]
-    assert solution.objective == greedy.objective
-    assert np.array_equal(solution.actions, greedy.actions)
-
-    # Without any time, the search is not even started.
-    assert solver(problem, instance, options(seconds=1e-9)).objective >= greedy.objective
-    assert len(warm_starts) == 1
