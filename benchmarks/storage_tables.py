@@ -2,7 +2,6 @@
 
 python -m benchmarks.storage_tables accountings   # the papers' agents, with moves charged and in the background
 python -m benchmarks.storage_tables idle RUN...   # runs of storage/migration and the pretrained agent against the rule
-python -m benchmarks.storage_tables header        # the compiled C header on every trace with reuse
 """
 
 import argparse
@@ -19,7 +18,6 @@ from allocenv.problems.storage.instances.sets import excerpt_of, replay_of
 from allocenv.problems.storage.instances.sources import find_trace
 from allocenv.problems.storage.problem import Storage
 from allocenv.problems.storage.solvers.registry import replay_policy
-from allocenv.tools.storage.export.exporter import choose_header
 from allocenv.utils.provenance import machine
 from benchmarks.pages import ROOT, replace_table
 
@@ -34,7 +32,6 @@ IDLE_TRACES = {
 }
 IDLE_BASELINES = ("slow_only", "no_prefetch", "random", "oracle_prefetch")
 PRETRAINED = "storage_migration"
-TRACES_WITH_REUSE = ("cloudphysics", "w106", "financial1", "OLTP", "P2", "P3")
 
 
 def simulate(name, problem, window):
@@ -120,24 +117,7 @@ def idle_table(runs):
     )
 
 
-def header_table(runs):
-    rows = [["trace", "policy", "latency µs", "lru_p05", "ratio", "ns per request", "fixed bytes", "bytes per page"]]
-    ratios = []
-    for name in TRACES_WITH_REUSE:
-        trace = find_trace(name)
-        export = choose_header(Storage(), trace)
-        latency = export.second_half[export.policy]["mean_latency_us"]
-        baseline = mean_of(simulate("lru_p05", Storage(), replay_of(trace)), "mean_latency_us")
-        ratios.append(latency / baseline)
-
-        sizes = [f"{export.decision_ns:.0f}", f"{export.fixed_bytes:,}", str(export.page_bytes)]
-        rows.append([name, export.policy, f"{latency:.1f}", f"{baseline:.1f}", f"{ratios[-1]:.3f}", *sizes])
-
-    rows.append(["geometric mean", "", "", "", f"{geometric_mean(ratios):.3f}", "", "", ""])
-    return rows, "real traces; H,M, moves charged; the header is chosen on the first half; lru_p05: the mean of 3 seeds"
-
-
-TABLES = {"accountings": accountings_table, "idle": idle_table, "header": header_table}
+TABLES = {"accountings": accountings_table, "idle": idle_table}
 
 
 def main():

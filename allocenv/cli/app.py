@@ -81,7 +81,7 @@ plan.callback()(_end_search_on_interrupt)
 check = _add_group(app, "check", "Check whether a plan still holds on newer data.")
 check.callback()(_end_search_on_interrupt)
 
-export = _add_group(app, "export", "Export trained policies as weights or as C, or an example algorithm.")
+export = _add_group(app, "export", "Export the weights of a trained agent, or an example algorithm.")
 export.command("example")(export_example)
 export.command("weights")(export_weights)
 

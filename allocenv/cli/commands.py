@@ -1,4 +1,4 @@
-"""The commands that each problem adds to `evaluate`, `plan`, `check`, `export`, `data` and `data generate`.
+"""The commands that each problem adds to `evaluate`, `plan`, `check`, `data` and `data generate`.
 
 The table holds functions, so that a problem's module is imported only when one of its commands is needed.
 """
@@ -32,7 +32,6 @@ def _vm_commands() -> CommandsByGroup:
 def _storage_commands() -> CommandsByGroup:
     from allocenv.cli.problems.storage import (
         convert_command,
-        export_command,
         fit_device_command,
         generate_command,
         plan_command,
@@ -41,7 +40,6 @@ def _storage_commands() -> CommandsByGroup:
 
     return {
         "plan": {"storage": plan_command},
-        "export": {"storage": export_command},
         "generate": {"storage": generate_command},
         "data": {"fit-device": fit_device_command, "convert": convert_command, "statistics": statistics_command},
     }

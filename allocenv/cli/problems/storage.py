@@ -1,4 +1,4 @@
-"""Command-line definitions of `allocenv plan|export storage` and `allocenv data ...`.
+"""Command-line definitions of `allocenv plan storage` and `allocenv data ...`.
 
 The implementations are in `allocenv.tools.storage`. Each command imports its own, so that `--help` stays fast.
 """
@@ -38,13 +38,6 @@ Columns = Annotated[
 SkipBad = Annotated[bool, typer.Option("--skip-bad", help="Skip invalid lines or records, and report how many.")]
 Sort = Annotated[bool, typer.Option("--sort", help="Sort the requests by time.")]
 Limit = Annotated[int | None, typer.Option(min=1, help="Use only the first N requests.")]
-Fast = Annotated[
-    str | None,
-    typer.Option(
-        help="Capacity of the fastest device: a size such as 100GB or 64GiB, or a fraction of the data that the trace "
-        "touches, such as 0.1; with more than two devices, one for each but the last (default: as in the Sibyl paper)."
-    ),
-]
 Seed = Annotated[int, typer.Option(min=0, help="Random seed.")]
 
 
@@ -96,36 +89,6 @@ def plan_command(
             on_progress=show_progress,
         )
     plan.print_report(console)
-
-
-def export_command(
-    input: TraceName,
-    devices: Annotated[str, typer.Option(help="Comma-separated, fastest first, such as H,M or H,M,L_SSD.")] = "H,M",
-    fast: Fast = None,
-    wear_price: Annotated[float, typer.Option(help="Cost of writing to the fastest device, in µs per KiB.")] = 0.0,
-    out: Annotated[Path, typer.Option(help="Folder for NAME.h.")] = Path("out/export"),
-    name: Annotated[
-        str, typer.Option(help="File name, and prefix of every name in the C header; a C identifier.")
-    ] = "tier",
-    force: Annotated[bool, typer.Option("--force", help="Write the header even if it gains nothing.")] = False,
-    format: Format = None,
-    columns: Columns = None,
-    limit: Limit = None,
-    skip_bad: SkipBad = False,
-    sort: Sort = False,
-) -> None:
-    """Write the best policy for a trace as a C header: admission or frequency.
-
-    Each is compiled, and the trace is replayed through it. The first half chooses, and the second half is reported.
-    """
-    from allocenv.problems.storage.instances.sources import TraceOptions
-    from allocenv.problems.storage.problem import Storage
-    from allocenv.problems.storage.simulator.system import parse_capacities
-    from allocenv.tools.storage.export.exporter import run_export
-
-    problem = Storage(devices=devices, shares=parse_capacities(fast), wear_price=wear_price)
-    result = _read_trace(TraceOptions(input, format, limit, skip_bad, sort, columns))
-    run_export(problem, result.trace, out, name, force)
 
 
 def generate_command(

@@ -1,1 +1,1 @@
-"""Tools for hybrid storage: advice on cache settings, policies as C headers, and device models from measurements."""
+"""Tools for hybrid storage: advice on cache settings, and device models from measurements."""

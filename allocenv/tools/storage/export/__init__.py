@@ -1,1 +1,0 @@
-"""`allocenv export storage`: a placement policy as a C header. Start reading at `exporter.py`."""
