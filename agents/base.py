@@ -21,7 +21,7 @@ Weights: TypeAlias = Mapping[str, "Tensor"]
 
 @dataclass(frozen=True)
 class Phase:
-    """One phase of training, such as imitation or PPO. A checkpoint can be taken between any two of its iterations.
+    """One phase of training, such as PPO. A checkpoint can be taken between any two of its iterations.
 
     Args:
         name: the label shown in the progress bar.

@@ -119,7 +119,7 @@ def test_bad_input_stays_one_error_when_it_comes_from_another_process():
         ("train packing:Pakcing", "packing defines no Pakcing (did you mean `Packing`?)"),
         ("train voting/evolution --set agent_params.fitness.n_instances=x", "expected a whole number"),
         ("train packing.toml --out packing.py", "could not be written: a file is in the place of one of its folders"),
-        ("train vm --set agent_params.imitation_learning_rate=-1", "--set: agent_params.imitation_learning_rate"),
+        ("train vm --set agent_params.sampling_temperature=-1", "--set: agent_params.sampling_temperature"),
         ("data generate storage --out trace.csv --hours nan", "--hours: expected"),
         ("plan missions --input long_number.json", "long_number.json: content:"),
     ],

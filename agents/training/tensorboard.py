@@ -5,7 +5,7 @@ the objective first:
 
     eval           the objective on the validation instances
     eval_metrics   the other validation metrics
-    loss           the losses of phases that are not SB3's, such as imitation
+    loss           the losses of the agent `preassign`
     rollout        the results of training episodes
     solved         pictures of a solved instance
     time           the speed

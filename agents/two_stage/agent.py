@@ -1,11 +1,11 @@
-"""Training of the two-stage agent: Stable-Baselines3's PPO, optionally after imitation of an expert's plans.
+"""Training of the two-stage agent: Stable-Baselines3's PPO with a policy that chooses a slot and its placement.
 
 Source: Ding et al., "VMR2L", EuroSys 2025, section 4.
 """
 
 import inspect
 from collections.abc import Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Annotated, Any
 
@@ -17,19 +17,16 @@ from stable_baselines3.common.logger import Logger
 from allocenv.agents.acting import Agent
 from allocenv.agents.base import Phase, is_due
 from allocenv.agents.config import ConfigError, RunConfig
-from allocenv.agents.config.bounds import Coefficient, LearningRate, Size, Threshold, UnitInterval
-from allocenv.agents.config.problem_params import read_problem_params
+from allocenv.agents.config.bounds import Coefficient, Size, Threshold, UnitInterval
 from allocenv.agents.sb3.on_policy import OnPolicyAgent
 from allocenv.agents.sb3.params import PPOParams, Width
 from allocenv.agents.two_stage.base_network import BaseTwoStageNetwork, Widths, initialise_orthogonally
 from allocenv.agents.two_stage.decoding import TwoStageActor, TwoStagePolicy
 from allocenv.agents.two_stage.episode_groups import GroupBuffer, GroupVecEnv, collect_groups
-from allocenv.agents.two_stage.imitation import Imitation, Imitator
 from allocenv.agents.two_stage.network import DEFAULT_N_QUERIES, DEFAULT_WIDTH, TwoStageNetwork
 from allocenv.agents.two_stage.ppo import StepInputs, TwoStageActorCritic, TwoStageBuffer
 from allocenv.core import Problem
 from allocenv.core.rollout import Policy
-from allocenv.problems.registry import spec_of
 from allocenv.utils.errors import FieldError, UserError
 from allocenv.utils.imports import import_subclass, validate_arguments
 from allocenv.wrappers.sb3 import AllocVecEnv
@@ -37,7 +34,7 @@ from allocenv.wrappers.sb3 import AllocVecEnv
 
 @dataclass(frozen=True)
 class TwoStageParams(PPOParams):
-    """Network, imitation and PPO hyperparameters. The PPO ones use SB3's names.
+    """Network and PPO hyperparameters. The PPO ones use SB3's names.
 
     Args:
         n_queries: the number of learned queries that summarise the bins.
@@ -59,10 +56,6 @@ class TwoStageParams(PPOParams):
             the config itself, whose learning rate decay they follow.
         ppo_variants_start: the fraction of PPO's steps that is spent on the problem alone, before the variants join.
         ppo_variants_every: the steps on the problem between two turns of the variants; at least one rollout.
-        imitation_variants: overrides of [params], each defining a kind of instance to imitate on. They are used in
-            rotation. If there are none, imitation uses the problem itself.
-
-    The other `imitation_` settings are the fields of `Imitation`.
     """
 
     gamma: UnitInterval = 1.0  # episodes are short and their return is the objective
@@ -83,14 +76,6 @@ class TwoStageParams(PPOParams):
     ppo_variants: tuple[dict[str, Any], ...] = ()
     ppo_variants_start: UnitInterval = 0.0
     ppo_variants_every: Annotated[int, Meta(ge=1)] = 1
-    imitation_rounds: Annotated[int, Meta(ge=0)] = 0
-    imitation_rows: Size = 32
-    imitation_epochs: Size = 1
-    imitation_batch_size: Size = 32
-    imitation_rollin_prob: UnitInterval = 0.5
-    imitation_learning_rate: LearningRate = 1e-3
-    imitation_value_weight: float = 0.005
-    imitation_variants: tuple[dict[str, Any], ...] = ()
 
     def __post_init__(self) -> None:
         if self.critic:
@@ -100,19 +85,6 @@ class TwoStageParams(PPOParams):
 
         object.__setattr__(self, "gae_lambda", 1.0)
         object.__setattr__(self, "vf_coef", 0.0)
-
-    @property
-    def imitation(self) -> Imitation:
-        """The imitation settings."""
-        return Imitation(
-            rounds=self.imitation_rounds,
-            rows=self.imitation_rows,
-            epochs=self.imitation_epochs,
-            batch_size=self.imitation_batch_size,
-            rollin_prob=self.imitation_rollin_prob,
-            learning_rate=self.imitation_learning_rate,
-            value_weight=self.imitation_value_weight,
-        )
 
 
 class TwoStageAgent(OnPolicyAgent):
@@ -168,19 +140,6 @@ class TwoStageAgent(OnPolicyAgent):
         return StepInputs(self.env.batch)
 
     @cached_property
-    def imitator(self) -> Imitator:
-        """The trainer for the imitation phase. Raises ConfigError if the problem does not support imitation."""
-        params = self.config.agent_params
-        if params.imitation_rounds and spec_of(self.problem).expert is None:
-            raise self._config_error("imitation_rounds", f"0: {self.config.problem} has no `expert` to imitate")
-        if params.imitation_rounds and params.imitation_rollin_prob and not self.problem.has_snapshot:
-            expected = f"0: {self.config.problem} has no `snapshot` from which its expert could continue"
-            raise self._config_error("imitation_rollin_prob", f"{expected} (see `Problem.has_snapshot`)")
-
-        problems = [self._variant(changes) for changes in params.imitation_variants] or [self.problem]
-        return Imitator(self.network, problems, params.imitation, self.config.seed)
-
-    @cached_property
     def variant_agents(self) -> tuple["TwoStageAgent", ...]:
         """An agent for each of `ppo_variants`, with its own environments and optimiser, and this agent's network."""
         tables = self.config.to_dict()
@@ -201,20 +160,6 @@ class TwoStageAgent(OnPolicyAgent):
 
     def _config_error(self, key: str, expected: str) -> ConfigError:
         return ConfigError(self.config.name, f"agent_params.{key}", getattr(self.config.agent_params, key), expected)
-
-    def _variant(self, changes: dict[str, Any]) -> Problem:
-        """Return a copy of the problem with changed parameters. Raises ConfigError if they are invalid."""
-        key = "agent_params.imitation_variants"
-        checked_changes = read_problem_params(changes, type(self.problem), self.config.name, key)
-        try:
-            variant: Problem = replace(self.problem, **checked_changes)  # type: ignore[type-var]
-        except UserError as error:
-            expected = f"parameters of {self.config.problem} ({error})"
-            raise ConfigError(self.config.name, key, changes, expected) from error
-
-        if Widths.of(variant.sizes) != self.network.widths:
-            raise ConfigError(self.config.name, key, changes, "as many features as with [params]")
-        return variant
 
     def make_env(self) -> AllocVecEnv:
         train = self.config.train
@@ -269,18 +214,7 @@ class TwoStageAgent(OnPolicyAgent):
         if self.config.train.n_envs % params.group_size != 0:
             raise self._config_error("group_size", f"a divisor of train.n_envs, {self.config.train.n_envs}")
 
-        steps_per_round = params.imitation_rows * self.imitator.problems[0].max_steps  # an upper bound
-        total_steps = params.imitation_rounds * steps_per_round
-        if total_steps == 0:
-            return super().phases
-
-        imitation = Phase("imitation", self.imitate, lambda: self.imitator.rounds_done * steps_per_round, total_steps)
-        return (imitation, *super().phases)
-
-    def imitate(self) -> None:
-        """Run one round of imitation and record its curves."""
-        for name, value in self.imitator.run_round().items():
-            self.model.logger.record(f"loss/imitation_{name}", value)
+        return super().phases
 
     def policy(self) -> Policy:
         return TwoStagePolicy(self.network.for_decoding(), temperature=self.config.agent_params.sampling_temperature)
@@ -296,14 +230,11 @@ class TwoStageAgent(OnPolicyAgent):
         self.network.load_state_dict(weights)
 
     def state_dict(self) -> dict[str, Any]:
-        imitation = {"optimizer": self.imitator.optimizer.state_dict(), "done": self.imitator.rounds_done}
         variants = [agent.state_dict() for agent in self.variant_agents]
-        return super().state_dict() | {"imitation": imitation, "variants": variants}
+        return super().state_dict() | {"variants": variants}
 
     def load_state_dict(self, saved: dict[str, Any]) -> None:
         super().load_state_dict(saved)
-        self.imitator.optimizer.load_state_dict(saved["imitation"]["optimizer"])
-        self.imitator.rounds_done = saved["imitation"]["done"]
         for agent, agent_state in zip(self.variant_agents, saved["variants"], strict=True):
             agent.load_state_dict(agent_state)
 

@@ -1,7 +1,6 @@
 """One two-stage network for several problems: a problem-agnostic trunk, and a small adapter per problem.
 
-The trunk learns on all problems in turn: by imitation where a problem's config has a teacher, and otherwise by PPO. It
-is then frozen, and PPO improves the adapters that have only imitated, so that no problem gains at the cost of another.
+The trunk and the adapters learn by PPO on all problems in turn, each as its own config says.
 
 Source: Drakulic et al., "GOAL: A Generalist Combinatorial Optimization Agent Learner", arXiv 2406.15079.
 """
@@ -106,7 +105,6 @@ class GeneralistAgent(Trainable):
 
         self.problems = {name: member.make_problem() for name, member in self.configs.items()}
         self.trunk: dict[str, nn.Parameter] = {}
-        self.best_adapters: dict[str, dict[str, Any]] = {}  # problem -> its best adapter so far, with its score
         set_random_seed(config.seed)
         self.networks = {name: self._build_network(name) for name in self.configs}
 
@@ -157,36 +155,16 @@ class GeneralistAgent(Trainable):
 
     @property
     def phases(self) -> tuple[Phase, ...]:
-        first_phases = {}
-        adapter_phases = []
-        for name, member in self.members.items():
-            first_phases[name], *later_phases = member.phases
-            for ppo in later_phases:
-                adapt_fn = partial(self._adapt, name, ppo)
-                adapter_phases.append(Phase(f"PPO on {name}", adapt_fn, ppo.steps_done, ppo.total_steps))
-
-        steps_done = partial(total_steps_done, tuple(first_phases.values()))
-        total_steps = sum(phase.total_steps for phase in first_phases.values())
-        trunk_phase = Phase("all problems", partial(self._train_trunk, first_phases), steps_done, total_steps)
-        return (trunk_phase, *adapter_phases)
+        phases = {name: member.phases[0] for name, member in self.members.items()}
+        steps_done = partial(total_steps_done, tuple(phases.values()))
+        total_steps = sum(phase.total_steps for phase in phases.values())
+        return (Phase("all problems", partial(self._train_trunk, phases), steps_done, total_steps),)
 
     def _train_trunk(self, phases: Mapping[str, Phase]) -> None:
         """Run an iteration of the problem that is furthest behind."""
         problem = min(phases, key=lambda name: phases[name].steps_done() / phases[name].total_steps)
         if self._run_iteration(problem, phases[problem]):
             self._validate(problem)
-
-    def _adapt(self, problem: str, ppo: Phase) -> None:
-        """Run an iteration of PPO on a problem's adapter. At the end, keep the adapter with the best validation."""
-        for weight in self.trunk.values():
-            weight.requires_grad_(False)
-        if problem not in self.best_adapters:
-            self._keep_if_best(problem)
-
-        if self._run_iteration(problem, ppo):
-            self._keep_if_best(problem)
-        if ppo.is_finished:
-            self.networks[problem].load_state_dict(self.best_adapters[problem]["adapter"], strict=False)
 
     def _run_iteration(self, problem: str, phase: Phase) -> bool:
         """Run an iteration; return whether the problem's own config would validate now."""
@@ -201,13 +179,6 @@ class GeneralistAgent(Trainable):
         if problem != self.adapter:  # the training loop logs the main problem
             self.logger.record(f"eval/{problem}/{OBJECTIVE}", metrics[OBJECTIVE])
         return validation_score(metrics)
-
-    def _keep_if_best(self, problem: str) -> None:
-        score = self._validate(problem)
-        if problem not in self.best_adapters or score <= self.best_adapters[problem]["score"]:
-            weights = self.networks[problem].state_dict()
-            adapter = {name: weight.clone() for name, weight in weights.items() if name not in self.trunk}
-            self.best_adapters[problem] = {"score": score, "adapter": adapter}
 
     def metrics(self) -> dict[str, float]:
         return {}
@@ -232,10 +203,9 @@ class GeneralistAgent(Trainable):
 
     def state_dict(self) -> dict[str, Any]:
         members = {name: member.state_dict() for name, member in self.members.items()}
-        return {"weights": self.weights(), "members": members, "best": self.best_adapters}
+        return {"weights": self.weights(), "members": members}
 
     def load_state_dict(self, saved: dict[str, Any]) -> None:
-        self.best_adapters = saved["best"]
         for name, member in self.members.items():
             member.load_state_dict(saved["members"][name])
 

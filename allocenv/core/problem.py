@@ -59,8 +59,8 @@ class Problem(Immutable, ABC, Generic[StateT, InstanceT]):
     """An allocation problem: its instances, legal actions and their effects.
 
     A subclass is a frozen dataclass whose fields are the problem's parameters. It must define the abstract members,
-    plus either `act` and `is_over` or, for speed, `step`. Everything else is optional. Solvers and experts are
-    registered separately: see `ProblemSpec`.
+    plus either `act` and `is_over` or, for speed, `step`. Everything else is optional. Solvers are registered
+    separately: see `ProblemSpec`.
 
     The type parameters are the state, a NamedTuple of arrays [B, ...], and the instance.
     """
@@ -72,8 +72,6 @@ class Problem(Immutable, ABC, Generic[StateT, InstanceT]):
     fully_observable: ClassVar[bool] = False
     #: Whether different instances can share data, like windows of the same trace. See `overlap`.
     instances_share_data: ClassVar[bool] = False
-    #: Whether the problem defines `snapshot`.
-    has_snapshot: ClassVar[bool] = False
     #: The parameters that only `sample_instance` uses. They cannot be combined with a fixed instance set.
     sampling_params: ClassVar[tuple[str, ...]] = ()
     #: The parameters that change only how an agent observes and acts, and neither the instances nor the objective.
@@ -162,12 +160,6 @@ class Problem(Immutable, ABC, Generic[StateT, InstanceT]):
             out.terminated[row] = self.is_over(state, row)
             out.truncated[row] = not out.terminated[row] and steps[row] >= self.max_steps
 
-    def steps_left(self, state: StateT, row: int, /) -> int:
-        """Return the maximum number of steps left in the row's episode."""
-        if self.is_over(state, row):
-            return 0
-        return self.max_steps - int(self._step_counts(state)[row])
-
     @property
     def noop_action(self) -> tuple[int, int]:
         """The action that does nothing. With `may_stop`, it is how an agent waits or ends the episode."""
@@ -220,10 +212,6 @@ class Problem(Immutable, ABC, Generic[StateT, InstanceT]):
         """Return at most `n_instances` fixed instances, on which training selects its best checkpoint."""
         rngs = [np.random.default_rng([VALIDATION_SEED, index]) for index in range(n_instances)]
         return [self.sample_instance(rng) for rng in rngs]
-
-    def snapshot(self, instance: InstanceT, state: StateT, row: int, /) -> InstanceT:
-        """Return the current state of a row, which started on `instance`, as a new instance. See `has_snapshot`."""
-        raise self._not_defined("snapshot", "imitation")
 
     def resample_future(self, instance: InstanceT, rng: np.random.Generator) -> InstanceT | None:
         """Return an instance that starts the same but has a different hidden future, or None if that is not possible.

@@ -1,11 +1,11 @@
-"""`ProblemSpec` bundles a problem with its solvers, imitation expert and named instance sets.
+"""`ProblemSpec` bundles a problem with its solvers and named instance sets.
 
 These import the problem, so they cannot be attributes of the problem class.
 """
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
-from typing import Generic, NamedTuple, Protocol, TypeAlias
+from typing import Generic, NamedTuple, Protocol
 
 import numpy as np
 
@@ -14,10 +14,7 @@ from allocenv.core.instance_sets import SAMPLED_SETS
 from allocenv.core.report import Report
 from allocenv.core.rollout import Policy
 from allocenv.core.solver import SolverSpec
-from allocenv.core.types import Array, FloatArray, Instance, IntArray
-
-#: (problem, instance, max_steps, rng) -> the actions [n, 2] and rewards [n] of a good plan
-Expert: TypeAlias = Callable[[ProblemT, Instance, int, np.random.Generator], tuple[IntArray, FloatArray]]
+from allocenv.core.types import Array, FloatArray, Instance
 
 
 class FitnessFunction(Protocol):
@@ -87,8 +84,6 @@ class ProblemSpec(Generic[ProblemT]):
         problem: the problem class.
         solvers: a function that returns a problem's solvers by name, for evaluations and the planner.
         solver_requirements: the problem parameters that a solver needs, for those that `solvers` may leave out.
-        expert: the expert that the two-stage agent imitates. `expert(problem, instance, max_steps, rng)` returns the
-            actions [n, 2] and rewards [n] of a good plan. The same `rng` must give the same plan.
         fitness: builds the `evolution` agent's `FitnessFunction` from a problem and `agent_params.fitness`.
         online_learners: by agent name, what builds an `OnlineLearner` from a problem, a seed and hyperparameters.
         instance_sets: a description of each name that `Problem.instance_set` accepts.
@@ -103,7 +98,6 @@ class ProblemSpec(Generic[ProblemT]):
 
     problem: type[ProblemT]
     solvers: Callable[[ProblemT], Mapping[str, SolverSpec]] | None = None
-    expert: Expert[ProblemT] | None = None
     fitness: Callable[..., FitnessFunction] | None = None
     online_learners: Mapping[str, Callable[..., OnlineLearner]] = field(default_factory=dict)
     instance_sets: Mapping[str, str] = field(default_factory=SAMPLED_SETS.copy)

@@ -119,7 +119,7 @@ def make_problem(name: str, **params: Any) -> Problem:
 
 
 def register(spec: ProblemSpec[Any]) -> None:
-    """Attach solvers or an expert to a user-defined problem. Call this in the module that defines the class."""
+    """Attach solvers or instance sets to a user-defined problem. Call this in the module that defines the class."""
     _user_specs[spec.problem] = spec
 
 

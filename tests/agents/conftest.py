@@ -12,7 +12,7 @@ DQN_PARAMS = {"learning_starts": 8, "buffer_size": 64, "batch_size": 8, "steps_p
 AGENT_PARAMS = {
     "ppo": PPO_PARAMS,
     "maskable_ppo": PPO_PARAMS,
-    "two_stage": PPO_PARAMS | {"imitation_rounds": 3, "imitation_rows": 2, "imitation_epochs": 2},
+    "two_stage": PPO_PARAMS,
     "sb3_contrib:TRPO": {"n_steps": 8, "batch_size": 16, "width": 8},
     "sb3_contrib:RecurrentPPO": {"n_steps": 8, "batch_size": 16, "policy_kwargs": {"lstm_hidden_size": 4}},
     "stable_baselines3:A2C": {"n_steps": 8, "width": 8},

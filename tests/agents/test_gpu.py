@@ -8,13 +8,11 @@ from tests.support.fake_gpu import DEVICE, fake_gpu
 
 TRAIN = {"device": "auto", "n_envs": 2, "total_steps": 8, "n_eval_episodes": 1, "figures": False}
 PPO = {"n_steps": 4, "batch_size": 8, "n_epochs": 1}
-IMITATION = {"imitation_rounds": 1, "imitation_rows": 2}
 DQN = {"learning_starts": 4, "steps_per_iteration": 8, "buffer_size": 100}
 VM = {"n_pms": 4, "max_moves": 2}
 
 CONFIGS = {
     "two_stage": {"problem": "vm", "agent": "two_stage", "params": VM, "agent_params": PPO},
-    "imitation": {"problem": "vm", "agent": "two_stage", "params": VM, "agent_params": PPO | IMITATION},
     "truncation": {
         "problem": "storage",
         "agent": "two_stage",

@@ -30,8 +30,8 @@ def test_every_training_setting_is_explained():
     assert [field.name for field in fields(TrainConfig) if f"`{field.name}`" not in GUIDE] == []
 
 
-def test_a_custom_network_imitates_learns_and_acts_on_other_sizes():
-    agent_params = {"network": "my_network:Local", "imitation_rounds": 1, "imitation_rows": 2}
+def test_a_custom_network_learns_and_acts_on_other_sizes():
+    agent_params = {"network": "my_network:Local"}
     run = allocenv.train("small.toml", overrides=SHORT_TRAINING | {"agent_params": agent_params})
 
     initial_weights = allocenv.load(run / "checkpoints" / "step-0000000000").weights

@@ -8,7 +8,7 @@ import allocenv
 from allocenv.core import Problem
 from allocenv.core.batch import Batch
 from allocenv.heuristics import random_legal
-from allocenv.problems.registry import PROBLEMS, REGISTRY, spec_of
+from allocenv.problems.registry import PROBLEMS, REGISTRY
 from allocenv.wrappers.conversion import as_dict, copy_row
 from allocenv.wrappers.spaces import state_space
 
@@ -131,13 +131,11 @@ def test_the_noop_action_is_legal(problem):
 
 
 @every_problem
-def test_an_episode_ends_within_steps_left(problem):
+def test_an_episode_ends_within_max_steps(problem):
     batch = start(problem, n_rows=1)
-    steps_left = problem.steps_left(batch.state, 0)
-    assert steps_left <= problem.max_steps
 
     rng = np.random.default_rng(1)
-    for _ in range(steps_left):
+    for _ in range(problem.max_steps):
         batch.step(mixed_actions(batch, rng))
         if ended_rows(batch):
             break
@@ -223,24 +221,6 @@ def test_a_restored_batch_continues_exactly(problem):
     assert_arrays_equal(restored.observe(), original.observe())
 
 
-@every_problem
-def test_a_snapshot_resumes_with_the_same_assignment_and_cost(problem):
-    instance = problem.sample_instance(np.random.default_rng(3))
-    batch = start(problem, n_rows=1)
-    batch.load([instance])
-
-    policy = random_legal(np.random.default_rng(0))
-    for _ in range(5):
-        batch.step(policy(batch))
-    cost = batch.costs()[0]
-    assignment = batch.observe().slot_bin
-
-    batch.load([problem.snapshot(instance, batch.state, 0)])
-
-    assert batch.costs()[0] == pytest.approx(cost)
-    np.testing.assert_array_equal(batch.observe().slot_bin, assignment)
-
-
 # Observations and metrics
 
 
@@ -276,26 +256,3 @@ def test_metrics_are_python_floats(problem):
 
     assert metrics
     assert all(type(value) is float for value in metrics.values())
-
-
-# The expert
-
-
-@every_problem
-def test_the_experts_plan_is_repeatable_and_legal_and_earns_the_stated_rewards(problem):
-    max_steps = 5
-    expert = spec_of(problem).expert
-    instance = problem.sample_instance(np.random.default_rng(3))
-
-    plan, rewards = expert(problem, instance, max_steps, np.random.default_rng(0))
-    second_plan, _ = expert(problem, instance, max_steps, np.random.default_rng(0))
-
-    assert len(plan) <= max_steps
-    np.testing.assert_array_equal(plan, second_plan)
-
-    batch = start(problem, n_rows=1)
-    batch.load([instance])
-    for action, reward in zip(plan, rewards, strict=True):
-        outcome = batch.step(action[None])
-        assert not outcome.illegal[0]
-        assert outcome.rewards[0] == pytest.approx(reward, abs=1e-4)

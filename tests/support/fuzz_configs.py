@@ -20,7 +20,11 @@ _VALID: list[dict[str, Any]] = [
         "agent": "two_stage",
         "params": {"source": "crowded"},
         "train": {"eval_every": 10, "device": "cpu", "figures": False},
-        "agent_params": {"imitation_variants": [{}, {"n_pms": 3, "objective": "cpu:8"}], "width": 16, "gamma": 1.0},
+        "agent_params": {
+            "ppo_variants": [{}, {"params": {"n_pms": 3, "objective": "cpu:8"}}],
+            "width": 16,
+            "gamma": 1.0,
+        },
     },
 ]
 _JUNK: list[Any] = [

@@ -22,7 +22,7 @@ def make_instance(answers, budget, tokens=None, scores=None):
         samples = samples._replace(scores=stack_padded([np.array(each, np.float32) for each in scores]))
 
     n_questions = len(answers)
-    return Questions(samples, np.arange(n_questions), budget, samples.mean_tokens, np.zeros(n_questions, np.int32))
+    return Questions(samples, np.arange(n_questions), budget, samples.mean_tokens)
 
 
 @st.composite

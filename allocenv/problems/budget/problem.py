@@ -77,7 +77,6 @@ class Budget(Problem[State, Instance]):
     """
 
     may_stop = True
-    has_snapshot = True
     instances_share_data = True
     sampling_params = ("source",)
     interface_params = ("max_group",)
@@ -158,9 +157,6 @@ class Budget(Problem[State, Instance]):
         lowest, highest = self.passes_range
         return replace(self, prompts=n_prompts, passes=self.passes if most_passes <= highest else (lowest, most_passes))
 
-    def snapshot(self, instance: Instance, state: State, row: int) -> Instance:
-        return instance._replace(snapshot=model.copy_row(state, row))
-
     def resample_future(self, instance: Instance, rng: np.random.Generator) -> Instance:
         """Return the same state, but with the hidden rates and lengths shuffled among the prompts, and new rollouts."""
         state = self.for_instances([instance]).allocate_state(1)
@@ -170,7 +166,7 @@ class Budget(Problem[State, Instance]):
         for hidden in (state.rates, state.lengths):
             hidden[0, : len(order)] = hidden[0, order]
         model.seed_rollouts(state, 0, int(rng.integers(MAX_SEED)))
-        return self.snapshot(instance, state, 0)
+        return instance._replace(snapshot=model.copy_row(state, 0))
 
     def overlap(self, first: Instance, second: Instance) -> bool:
         """Return whether two instances have a prompt in common."""
@@ -199,9 +195,6 @@ class Budget(Problem[State, Instance]):
 
     def step(self, state: State, actions: IntArray, out: Outcome, lo: int, hi: int) -> None:
         model.step(self.rules, state, actions, out, lo, hi)
-
-    def steps_left(self, state: State, row: int) -> int:
-        return int(state.steps_left[row])
 
     @property
     def noop_action(self) -> tuple[int, int]:

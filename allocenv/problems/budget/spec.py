@@ -1,16 +1,15 @@
-"""The `ProblemSpec` of the rollout budget environment: its solvers, expert, instance sets and report."""
+"""The `ProblemSpec` of the rollout budget environment: its solvers, instance sets and report."""
 
 from allocenv.core.spec import ProblemSpec
 from allocenv.problems.budget.instances.sets import INSTANCE_SETS, VERSION
 from allocenv.problems.budget.problem import Budget
 from allocenv.problems.budget.report import REPORT
-from allocenv.problems.budget.solvers.registry import RULE_NAME, expert, solvers_for
+from allocenv.problems.budget.solvers.registry import RULE_NAME, solvers_for
 from allocenv.problems.budget.solvers.value_per_token import TUNED_RULE
 
 SPEC = ProblemSpec(
     Budget,
     solvers=solvers_for,
-    expert=expert,
     instance_sets=INSTANCE_SETS,
     instance_set_version=VERSION,
     report=REPORT,

@@ -26,13 +26,11 @@ class MissionInstance:
     Args:
         routing: its entities, tasks, constraints and objective, in the planner's model.
         name: its label in tables.
-        actions: the actions (task, team) that have been taken already, if this is a snapshot of an episode.
         published: the objectives that other authors report for it, by method.
     """
 
     routing: Routing
     name: str = field(default="mission", compare=False)
-    actions: tuple[tuple[int, int], ...] = ()
     published: Mapping[str, float] = field(default_factory=dict, compare=False)
 
     @property

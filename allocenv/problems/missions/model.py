@@ -218,7 +218,7 @@ def placement_mask(state: State, tasks: IntArray, out: BoolArray, lo: int, hi: i
 
 @kernel
 def restart(state: State, row: int) -> None:
-    """Start an episode on the mission that the row holds, and repeat the actions that are part of the instance."""
+    """Start an episode on the mission that the row holds."""
     mission = state.mission
     schedule = state.schedule
     n_tasks = mission.n_tasks[row]
@@ -238,15 +238,9 @@ def restart(state: State, row: int) -> None:
     schedule.n_served[row] = 0
     schedule.total_travel[row] = 0.0
     schedule.total_price[row] = 0.0
-    schedule.steps[row] = schedule.n_given[row]
+    schedule.steps[row] = 0
     schedule.has_ended[row] = False
     update_proposals(state, row)
-
-    for index in range(schedule.n_given[row]):
-        task = as_index(schedule.actions[row, index, 0])
-        team = as_index(schedule.actions[row, index, 1])
-        propose_teams(state, row, task)
-        serve(state, row, task, team, state.scratch.team_members[row, team], state.scratch.team_start[row, team])
     update_objective(state, row)
 
 

@@ -79,7 +79,6 @@ class Missions(Problem[State, MissionInstance]):
     """
 
     fully_observable = True
-    has_snapshot = True
     sampling_params = ("source", *GENERATOR_PARAMS, *FILE_PARAMS)
 
     minimises = "makespan plus penalties"
@@ -166,10 +165,6 @@ class Missions(Problem[State, MissionInstance]):
             return ((mission.name, mission) for mission in self.missions)
         return sample_set(TEST, self.sample_instance, HELD_OUT_SEED)
 
-    def snapshot(self, instance: MissionInstance, state: State, row: int) -> MissionInstance:
-        actions = state.schedule.actions[row, : state.schedule.n_served[row]]
-        return replace(instance, actions=tuple((task, team) for task, team in actions.tolist()))
-
     # Dynamics
 
     @cached_property
@@ -205,9 +200,6 @@ class Missions(Problem[State, MissionInstance]):
 
     def step(self, state: State, actions: IntArray, out: Outcome, lo: int, hi: int) -> None:
         model.step(state, actions, out, lo, hi)
-
-    def steps_left(self, state: State, row: int) -> int:
-        return 0 if state.schedule.has_ended[row] else self.max_steps - int(state.schedule.steps[row])
 
     def check(self, state: State, row: int) -> None:
         alloc = state.alloc

@@ -1,10 +1,10 @@
-"""The solvers, expert and instance sets of `missions`."""
+"""The solvers and instance sets of `missions`."""
 
 from allocenv.core.report import Baselines, Report
 from allocenv.core.spec import ProblemSpec
 from allocenv.problems.missions.instances.sets import INSTANCE_SETS, VERSION
 from allocenv.problems.missions.problem import Missions
-from allocenv.problems.missions.solvers.registry import expert, solvers_for
+from allocenv.problems.missions.solvers.registry import solvers_for
 from allocenv.problems.missions.solvers.training import LinearFitness
 
 BASELINES = Baselines(naive="earliest_start", rule="hardest_first", search="annealing", pretrained="two_stage")
@@ -12,7 +12,6 @@ BASELINES = Baselines(naive="earliest_start", rule="hardest_first", search="anne
 SPEC = ProblemSpec(
     Missions,
     solvers=solvers_for,
-    expert=expert,
     fitness=LinearFitness,
     instance_sets=INSTANCE_SETS,
     instance_set_version=VERSION,

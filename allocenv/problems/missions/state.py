@@ -63,7 +63,6 @@ class ScheduleArrays(NamedTuple):
 
     actions: Annotated[IntArray, "B T 2"]  # the legal actions so far, one for each served task
     n_served: Annotated[LongArray, "B"]
-    n_given: Annotated[LongArray, "B"]  # how many of them were part of the instance
     task_start: Annotated[Array, "B T"]  # inf if the task has not been served
     task_end: Annotated[Array, "B T"]  # inf if the task has not been served
     team: Annotated[BoolArray, "B T M"]
@@ -172,8 +171,6 @@ def load_mission(state: State, row: int, instance: MissionInstance) -> None:
     mission.has_deadlines[row] = np.isfinite(layout.latest_start).any()
     mission.reward_unit[row] = _reward_unit(mission, row)
 
-    state.schedule.n_given[row] = len(instance.actions)
-    copy_padded(state.schedule.actions[row], np.reshape(instance.actions, (-1, 2)))
     _load_resources(state.alloc, row, routing)
 
 

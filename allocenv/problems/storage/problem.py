@@ -1,7 +1,7 @@
 """Hybrid storage as a `Problem`: its parameters, and the methods that connect the other modules."""
 
 import itertools
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property, partial
 from typing import TYPE_CHECKING, Any, NamedTuple
@@ -9,12 +9,11 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 import numpy as np
 
 from allocenv.core import BoolArray, FeatureNames, FloatArray, IntArray, Observation, Outcome, Problem, Sizes
-from allocenv.core.arrays import allocate_arrays, named_arrays
+from allocenv.core.arrays import allocate_arrays
 from allocenv.core.compiled import CompiledNetwork, LiveObservation
 from allocenv.core.instance_sets import TEST, VALIDATION, unknown_set
 from allocenv.core.rollout import Rollout
 from allocenv.core.solver import Measurement
-from allocenv.core.types import Array
 from allocenv.jit import direct
 from allocenv.problems.storage.dynamics import open_window
 from allocenv.problems.storage.episode import (
@@ -131,7 +130,6 @@ class Storage(Problem[Episode, Window]):
 
     may_stop = True
     instances_share_data = True
-    has_snapshot = True
     sampling_params = ("source",)
     interface_params = ("mode",)
 
@@ -273,10 +271,6 @@ class Storage(Problem[Episode, Window]):
             self.system.rules(trace)  # fails now, rather than once for each method, if the trace has no clock
             yield trace.name, replay_of(trace)
 
-    def snapshot(self, instance: Window, state: Episode, row: int) -> Window:
-        saved_arrays = {name: array[row].copy() for name, array in named_arrays(state)}
-        return replace(instance, saved=saved_arrays)
-
     def resample_future(self, instance: Window, rng: np.random.Generator) -> Window:
         return with_other_future(instance, rng)
 
@@ -289,12 +283,8 @@ class Storage(Problem[Episode, Window]):
         return self._allocate(n_rows, max(trace.n_pages for trace in self._simulated_traces))
 
     def reset_row(self, state: Episode, row: int, instance: Window) -> None:
-        if instance.saved is None:
-            self.begin_episode(state, row, instance)
-            self.advance_to_first_choice(state, row)
-        else:
-            _load_row(state, row, instance.saved)
-            state.progress.setup_index[row] = self._setup_index(instance)
+        self.begin_episode(state, row, instance)
+        self.advance_to_first_choice(state, row)
 
     def begin_episode(self, state: Episode, row: int, window: Window) -> None:
         """Do the first part of `reset_row`: put the row before the window, without an observation."""
@@ -337,6 +327,7 @@ class Storage(Problem[Episode, Window]):
             self._step_kernel(trace.requests, rules, params, tables, state, actions, out, rows[0], rows[-1] + 1)
 
     def steps_left(self, state: Episode, row: int) -> int:
+        """Return the maximum number of steps left in the row's episode."""
         return int(state.progress.steps_left[row])
 
     def observe(self, state: Episode, out: Observation, lo: int, hi: int) -> None:
@@ -521,12 +512,3 @@ class Storage(Problem[Episode, Window]):
 def _pages_written(state: Episode, row: int) -> int:
     """Return the number of pages written to the fastest device since the measurement began."""
     return int(state.model.pages_written.item(row, 0) - state.progress.written_before.item(row))
-
-
-def _load_row(state: Episode, row: int, saved: Mapping[str, Array]) -> None:
-    """Copy a snapshot into a row. The page axes may differ in length, but the shorter one covers all pages in use."""
-    for name, array in named_arrays(state):
-        value = saved[name]
-        common_slices = tuple(slice(min(lengths)) for lengths in zip(array.shape[1:], value.shape, strict=True))
-        index: tuple[int | slice, ...] = (row, *common_slices)
-        array[index] = value[common_slices]

@@ -1,4 +1,4 @@
-"""The solvers, expert and instance sets of hybrid storage."""
+"""The solvers and instance sets of hybrid storage."""
 
 from allocenv.core.spec import ProblemSpec
 from allocenv.problems.storage.catalogue import CATALOGUE
@@ -7,13 +7,12 @@ from allocenv.problems.storage.problem import Storage
 from allocenv.problems.storage.report import REPORT
 from allocenv.problems.storage.solvers.admission_rule import AdmissionRule
 from allocenv.problems.storage.solvers.online import ONLINE_LEARNERS
-from allocenv.problems.storage.solvers.registry import OPEN_LOOP_POLICIES, expert, solvers_for
+from allocenv.problems.storage.solvers.registry import OPEN_LOOP_POLICIES, solvers_for
 
 SPEC = ProblemSpec(
     Storage,
     solvers=solvers_for,
     solver_requirements={name: {"loop": "open"} for name in OPEN_LOOP_POLICIES},
-    expert=expert,
     online_learners=ONLINE_LEARNERS,
     instance_sets=INSTANCE_SETS,
     instance_set_version=VERSION,

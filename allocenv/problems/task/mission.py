@@ -3,8 +3,7 @@
 Axes: M entities, Q tasks in the order of their arrival, K abilities.
 """
 
-from collections.abc import Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 
 import numpy as np
 from numpy.typing import ArrayLike
@@ -41,9 +40,6 @@ class Mission:
     owner: IntArray  # [Q]  the entity that cannot serve while the task is open, or NO_OWNER
     entity_names: tuple[str, ...] = ()
     task_names: tuple[str, ...] = ()
-    saved: Mapping[str, Array] | None = field(
-        default=None, repr=False
-    )  # state arrays, if this is a mid-episode snapshot
 
     @property
     def n_entities(self) -> int:

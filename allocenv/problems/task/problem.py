@@ -1,6 +1,6 @@
 """Task allocation as a `Problem`: its parameters, and the methods that connect the other modules of this package."""
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
 from typing import TYPE_CHECKING, Any, NamedTuple
@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 import numpy as np
 
 from allocenv.core import Array, BoolArray, FeatureNames, FloatArray, IntArray, Observation, Outcome, Problem, Sizes
-from allocenv.core.arrays import named_arrays
 from allocenv.core.instance_sets import (
     TEST,
     VALIDATION,
@@ -118,7 +117,6 @@ class Task(Problem[Episode, Mission]):
 
     may_stop = True
     minimises = "minus the net value earned"
-    has_snapshot = True
     sampling_params = ("source", "n_entities", "n_slots", "n_tasks", "n_abilities", "arrivals")
     interface_params = ("action", "observation")
 
@@ -243,9 +241,6 @@ class Task(Problem[Episode, Mission]):
         else:
             raise unknown_set(name, INSTANCE_SETS)
 
-    def snapshot(self, instance: Mission, state: Episode, row: int) -> Mission:
-        return replace(instance, saved={name: array[row].copy() for name, array in named_arrays(state)})
-
     def resample_future(self, instance: Mission, rng: np.random.Generator) -> Mission:
         return shuffle_future_tasks(instance, rng)
 
@@ -268,9 +263,7 @@ class Task(Problem[Episode, Mission]):
         if self._paper_constants is not None:
             paper_adapter.start_episode(self._paper_constants, rules, state.model, state.paper, row)
 
-        if instance.saved is not None:
-            _load_row(state, row, instance.saved)
-        elif self.sends_teams:
+        if self.sends_teams:
             state.teams.solved_task[row] = NO_TASK  # the cover costs belong to an earlier episode
             state.proposals.task_bound[row, : instance.n_tasks] = task_bounds(rules._replace(decay=1.0), instance)
             state.proposals.service_time[row] = service_time(rules, instance)
@@ -288,9 +281,6 @@ class Task(Problem[Episode, Mission]):
             paper_adapter.step(self._paper_constants, self.rules, state.model, state.paper, actions, out, lo, hi)
         else:
             model.step(self.rules, state.model, actions, out, lo, hi)
-
-    def steps_left(self, state: Episode, row: int) -> int:
-        return 0 if state.model.is_over[row] else int(state.model.steps_left[row])
 
     def check(self, state: Episode, row: int) -> None:
         invariants.check(state.model, state.lp, row)
@@ -413,12 +403,3 @@ class Task(Problem[Episode, Mission]):
 
         if isinstance(self.source, str) and self.source not in ("generated", "published"):
             raise UserError(f"Expected the source 'published' in mode 'paper', got {self.source!r}.")
-
-
-def _load_row(state: Episode, row: int, saved: Mapping[str, Array]) -> None:
-    """Copy a snapshot's arrays into a row. If the sizes differ, copy only the overlap."""
-    for name, array in named_arrays(state):
-        value = saved[name]
-        overlap = tuple(slice(min(lengths)) for lengths in zip(array.shape[1:], value.shape, strict=True))
-        destination = array[row, ...]  # a view, even for a scalar
-        destination[overlap] = value[overlap]

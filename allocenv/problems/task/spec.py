@@ -1,4 +1,4 @@
-"""The solvers, expert and instance sets of task allocation."""
+"""The solvers and instance sets of task allocation."""
 
 from collections.abc import Sequence
 
@@ -8,7 +8,6 @@ from allocenv.problems.task.bounds import upper_bound
 from allocenv.problems.task.instances.sets import INSTANCE_SETS, VERSION
 from allocenv.problems.task.mission import Mission
 from allocenv.problems.task.problem import Task
-from allocenv.problems.task.solvers.expert import expert
 from allocenv.problems.task.solvers.linear.training import TeamFitness
 from allocenv.problems.task.solvers.registry import SOLVER_REQUIREMENTS, solvers_for
 
@@ -28,7 +27,6 @@ SPEC = ProblemSpec(
     Task,
     solvers=solvers_for,
     solver_requirements=SOLVER_REQUIREMENTS,
-    expert=expert,
     fitness=TeamFitness,
     instance_sets=INSTANCE_SETS,
     instance_set_version=VERSION,

@@ -86,7 +86,6 @@ class VM(Problem[Episode, Cluster]):
 
     may_stop = True
     fully_observable = True
-    has_snapshot = True
     sampling_params = ("source", "n_pms")
 
     source: str | Source = "calibrated"
@@ -183,6 +182,7 @@ class VM(Problem[Episode, Cluster]):
         return super().instance_set(name)
 
     def snapshot(self, instance: Cluster, state: Episode, row: int) -> Cluster:
+        """Return the cluster as it is now, in a row that started on `instance`."""
         alloc = state.model.alloc
         return instance.with_placement(alloc.bin_of[row, : instance.n_vms], alloc.variant_of[row, : instance.n_vms])
 
@@ -202,9 +202,6 @@ class VM(Problem[Episode, Cluster]):
 
     def placement_mask(self, state: Episode, slots: IntArray, out: BoolArray, lo: int, hi: int) -> None:
         model.placement_mask(state.model, slots, out, lo, hi)
-
-    def steps_left(self, state: Episode, row: int) -> int:
-        return int(state.model.steps_left[row])
 
     def check(self, state: Episode, row: int) -> None:
         resource_state.check(state.model.alloc, row)

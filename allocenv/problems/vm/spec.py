@@ -1,4 +1,4 @@
-"""The problem spec for VM rescheduling: its solvers, expert and instance sets."""
+"""The problem spec for VM rescheduling: its solvers and instance sets."""
 
 from allocenv.core.instance_sets import SAMPLED_SETS
 from allocenv.core.report import Baselines, Report
@@ -7,7 +7,7 @@ from allocenv.problems.vm.instances.sets import INSTANCE_SETS, VERSION
 from allocenv.problems.vm.problem import VM
 from allocenv.problems.vm.solvers.divide_and_conquer import divide_if_large
 from allocenv.problems.vm.solvers.look_ahead import LookAhead
-from allocenv.problems.vm.solvers.registry import expert, solvers_for
+from allocenv.problems.vm.solvers.registry import solvers_for
 
 
 def baselines(problem: VM) -> Baselines:
@@ -20,7 +20,6 @@ SPEC = ProblemSpec(
     VM,
     solvers=solvers_for,
     adapt_portfolio=divide_if_large,
-    expert=expert,
     instance_sets=SAMPLED_SETS | {name: instances.description for name, instances in INSTANCE_SETS.items()},
     instance_set_params={name: instances.params for name, instances in INSTANCE_SETS.items()},
     instance_set_version=VERSION,

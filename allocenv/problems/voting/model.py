@@ -93,10 +93,7 @@ def reset_row(state: State, row: int, instance: Questions, selection: Selection)
     state.n_open[row] = len(samples.n_samples)
     state.stopped[row] = False
     state.steps[row] = 0
-
-    for question in np.repeat(np.arange(len(instance.n_drawn)), instance.n_drawn).tolist():
-        _place_next_sample(state, row, question)
-    state.spent[row] = instance.spent
+    state.spent[row] = 0
 
 
 def sample_tokens(state: State) -> IntArray:

@@ -72,7 +72,6 @@ class Voting(Problem[State, Questions]):
     """
 
     may_stop = True
-    has_snapshot = True
     instances_share_data = True
     sampling_params = ("source",)
 
@@ -177,14 +176,10 @@ class Voting(Problem[State, Questions]):
         n_questions, max_samples = np.max([instance.samples.answers.shape for instance in instances], axis=0).tolist()
         return replace(self, questions=n_questions, max_samples=max(max_samples, self.max_samples))
 
-    def snapshot(self, instance: Questions, state: State, row: int) -> Questions:
-        n_drawn = state.alloc.used[row, SAMPLES, : len(instance.n_drawn)].copy()
-        return instance._replace(n_drawn=n_drawn, spent=int(state.spent[row]))
-
     def resample_future(self, instance: Questions, rng: np.random.Generator) -> Questions:
-        """Return the same questions with their undrawn samples in another order."""
+        """Return the same questions with their samples in another order."""
         max_samples = instance.samples.answers.shape[1]
-        return instance._replace(samples=instance.samples.shuffled(rng, max_samples, n_fixed=instance.n_drawn))
+        return instance._replace(samples=instance.samples.shuffled(rng, max_samples))
 
     def overlap(self, first: Questions, second: Questions) -> bool:
         """Return whether two instances have a question in common, even if different models answer it."""

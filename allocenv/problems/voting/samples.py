@@ -32,19 +32,11 @@ class Samples(NamedTuple):
         """Return the samples of these questions."""
         return Samples._make(array[questions] for array in self)
 
-    def shuffled(self, rng: np.random.Generator, max_samples: int, n_fixed: IntArray | None = None) -> "Samples":
-        """Return at most `max_samples` samples of each question, drawn without replacement.
-
-        Args:
-            rng: the random generator.
-            max_samples: the limit per question.
-            n_fixed: the number of leading samples of each question that keep their places, [Q].
-        """
+    def shuffled(self, rng: np.random.Generator, max_samples: int) -> "Samples":
+        """Return at most `max_samples` samples of each question, drawn without replacement."""
         positions = np.arange(self.answers.shape[1])
         sort_keys = rng.random(self.answers.shape)
         sort_keys[positions >= self.n_samples[:, None]] = np.inf  # padding stays at the end
-        if n_fixed is not None:
-            sort_keys = np.where(positions < n_fixed[:, None], positions - len(positions), sort_keys)
 
         order = np.argsort(sort_keys, axis=1)[:, :max_samples]
         return Samples(
@@ -78,8 +70,6 @@ class Questions(NamedTuple):
     question_keys: LongArray  # [Q]  as in `Recording`
     budget: int  # tokens
     mean_tokens: float  # the tokens of a mean sample
-    n_drawn: IntArray  # [Q]  samples drawn so far
-    spent: int = 0  # tokens spent so far
 
 
 def draw_questions(
@@ -98,7 +88,6 @@ def draw_questions(
         question_keys=chosen.question_keys,
         budget=max(1, round(samples_per_question * n_chosen * mean_tokens)),
         mean_tokens=mean_tokens,
-        n_drawn=np.zeros(n_chosen, np.int32),
     )
 
 
@@ -122,8 +111,7 @@ def from_lists(answers: Sequence[Sequence[str | None]], tokens: Sequence[Sequenc
 def as_one_batch(recording: Recording) -> Questions:
     """Return an instance of all the recording's questions and samples, with a budget for all of them."""
     samples = recording.samples
-    n_drawn = np.zeros_like(samples.n_samples)
-    return Questions(samples, recording.question_keys, int(samples.tokens.sum()), samples.mean_tokens, n_drawn)
+    return Questions(samples, recording.question_keys, int(samples.tokens.sum()), samples.mean_tokens)
 
 
 def stack_padded(arrays: Sequence[Array]) -> Array:

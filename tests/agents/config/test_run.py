@@ -112,18 +112,18 @@ def test_a_file_that_is_not_toml_is_named(tmp_path):
         ("two_stage", "agent_params.n_queries=0", r"agent_params.n_queries: found 0, expected a whole number >= 1"),
         (
             "two_stage",
-            "agent_params.imitation_rollin_prob=2.0",
-            r"imitation_rollin_prob: found 2.0, expected a number <= 1",
+            "agent_params.ppo_variants_start=2.0",
+            r"ppo_variants_start: found 2.0, expected a number <= 1",
         ),
         (
             "two_stage",
-            "agent_params.imitation_variants=[3]",
-            r"agent_params.imitation_variants\[0\]: found 3, expected a table",
+            "agent_params.ppo_variants=[3]",
+            r"agent_params.ppo_variants\[0\]: found 3, expected a table",
         ),
         ("ppo", "train.device='abacus'", r"train\.device: found 'abacus', expected a device such as cpu"),
         ("evolution", "agent_params.min_step_size=5.0", r"agent_params\.min_step_size: found 5.0, expected at most"),
         ("preassign", "agent_params.replay_rounds=5", r"agent_params\.learning_starts: .*at most replay_rounds, 5"),
-        ("two_stage", "agent_params.imitation_rows=0", r"agent_params\.imitation_rows: found 0"),
+        ("two_stage", "agent_params.group_size=0", r"agent_params\.group_size: found 0"),
         ("ppo", "seed=-1", r"seed: found -1, expected a whole number from 0"),
         ("ppo", "params.source=3", r"params.source: found 3, expected a string"),
         ("ppo", "params.goal=inf", r"finite goal"),
@@ -137,10 +137,10 @@ def test_a_value_out_of_range_is_refused(tmp_path, agent, override, message):
         RunConfig.load(path, [override]).make_problem()
 
 
-def test_any_toml_value_in_an_imitation_variant_reads_back_equal(tmp_path):
+def test_any_toml_value_in_a_variant_reads_back_equal(tmp_path):
     path = tmp_path / "config.toml"
     path.write_text(
-        'problem = "vm"\nagent = "two_stage"\nagent_params = {imitation_variants = [{}, {"a b" = [1, 2024-01-02]}]}'
+        'problem = "vm"\nagent = "two_stage"\nagent_params = {ppo_variants = [{}, {"a b" = [1, 2024-01-02]}]}'
     )
     config = RunConfig.load(path)
     path.write_text(config.to_toml())

@@ -23,7 +23,6 @@ ray = pytest.importorskip("ray")
 pytestmark = [pytest.mark.slow, pytest.mark.xdist_group("ray"), pytest.mark.filterwarnings("default")]
 
 ITERATION_STEPS = 16  # two environments, eight steps each
-IMITATION_STEPS = 24  # three rounds of two episodes, four steps each
 
 
 @pytest.fixture
@@ -104,11 +103,11 @@ def test_a_run_moves_to_a_cluster_survives_two_faults_and_moves_back(cluster, ti
     assert faults.killed == ["runner", "node"]
     assert faults.batch_sizes == [ITERATION_STEPS] * 8
     assert result.finished
-    assert result.step == IMITATION_STEPS + 9 * ITERATION_STEPS
+    assert result.step == 9 * ITERATION_STEPS
     assert evaluated_steps == sorted(set(evaluated_steps))
 
     local_result = train(tiny("two_stage", total_steps=11 * ITERATION_STEPS), run, progress=False)
-    assert local_result.step == IMITATION_STEPS + 11 * ITERATION_STEPS
+    assert local_result.step == 11 * ITERATION_STEPS
 
     # The other commands read the run as if it had been trained locally.
     small_evaluation = ("--set", "n_pms=3", "--set", "max_moves=4", "--limit", 1, "--against", "greedy")

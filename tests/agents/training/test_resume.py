@@ -17,7 +17,6 @@ import os, pathlib, signal, sys, warnings
 warnings.simplefilter("error")
 from allocenv.agents.config import RunConfig
 from allocenv.agents.training.loop import train
-from allocenv.agents.two_stage.imitation import Imitator
 from allocenv.wrappers.sb3 import AllocVecEnv
 
 def kill_at(owner, name, count):
@@ -33,8 +32,6 @@ def kill_at(owner, name, count):
 moment, config, folder = sys.argv[1:]
 if moment == "in a rollout":
     kill_at(AllocVecEnv, "step_wait", 8 * 4 + 3)  # the third step of the fifth iteration
-elif moment == "in a round of imitation":
-    kill_at(Imitator, "_learn", 4)  # the second of the second round's two updates
 else:
     kill_at(pathlib.Path, "rename", 3)  # the third checkpoint is on the disk, but not yet under its name
 train(RunConfig.load(config), folder, progress=False)
@@ -66,7 +63,7 @@ def assert_same_training_state(first_run, second_run):
     [
         ("ppo", "in a rollout", 32, 64, "ppo"),
         ("ppo", "while a checkpoint is written", 32, 32, "ppo"),
-        ("two_stage", "in a round of imitation", 8, 8, "imitation"),
+        ("two_stage", "in a rollout", 32, 64, "two_stage"),
     ],
 )
 def test_a_run_resumes_exactly_after_sigkill(

@@ -93,20 +93,6 @@ def test_a_run_without_evaluations_shows_the_metrics_of_its_training_episodes(ti
     assert {"final/vm/return", "final/vm/objective"} <= metric_tags <= set(events.Tags()["scalars"])
 
 
-def test_imitation_and_ppo_share_one_axis_of_steps(tiny, tmp_path):
-    imitation_steps = [8, 16, 24]  # three rounds of two episodes, four steps each
-    ppo_steps = [40, 56]
-
-    train(tiny("two_stage", total_steps=32), tmp_path, progress=False)
-
-    events = read_events(tmp_path / "tensorboard")
-    for name in ("slot_loss", "placement_loss", "value_loss", "slot_agreement"):
-        assert steps(events, f"loss/vm/imitation_{name}") == imitation_steps
-    for name in PPO_LOSSES:
-        assert steps(events, f"train/vm/{name}") == ppo_steps
-    assert steps(events, "time/vm/steps_per_second") == imitation_steps + ppo_steps
-
-
 def test_events_after_the_last_checkpoint_are_dropped_on_resume(tiny, tmp_path, monkeypatch):
     config = tiny(checkpoint_every=32)
     run_iteration = PPOAgent.run_iteration

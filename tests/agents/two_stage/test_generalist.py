@@ -1,7 +1,6 @@
 """The generalist has one trunk for several problems, and a small adapter for each."""
 
 from collections import Counter
-from dataclasses import replace
 
 import numpy as np
 import pytest
@@ -36,8 +35,6 @@ SHORT_TRAINING = [
     "train.n_envs=2",
     "agent_params.n_steps=4",
     "agent_params.batch_size=8",
-    "agent_params.imitation_rounds=2",
-    "agent_params.imitation_rows=2",
 ]
 
 
@@ -64,47 +61,19 @@ def copy_of_weights(agent):
     return {name: weight.clone() for name, weight in agent.weights().items()}
 
 
-def parts_changed_by(agent, phase, n_iterations=1):
-    """Run a phase, and return the parts whose weights it changed: `trunk`, or the names of problems."""
+def parts_changed_by_an_iteration(agent):
+    """Run an iteration, and return the parts whose weights it changed: `trunk`, or the names of problems."""
     before = copy_of_weights(agent)
-    for _ in range(n_iterations):
-        phase.run_iteration()
+    agent.phases[0].run_iteration()
     return {name.split("/")[0] for name, weight in agent.weights().items() if not weight.equal(before[name])}
 
 
-def test_imitation_changes_the_trunk_and_ppo_only_its_own_adapter(config):
+def test_the_problems_take_turns_and_each_changes_the_trunk_and_its_own_adapter(config):
     agent = untrained_agent(config)
-    imitation, vm_ppo, task_ppo = agent.phases
 
     assert agent.networks["vm"].place_mix.weight is agent.networks["task"].place_mix.weight
-    assert parts_changed_by(agent, imitation, n_iterations=2) == {"trunk", "vm", "task"}
-    assert parts_changed_by(agent, vm_ppo) == {"vm"}
-    assert parts_changed_by(agent, task_ppo) == {"task"}
-
-
-def test_without_imitation_ppo_trains_the_trunk(config):
-    params = replace(config.agent_params, set=(*SHORT_TRAINING, "agent_params.imitation_rounds=0"))
-    agent = untrained_agent(replace(config, agent_params=params))
-    trunk_weight_before = agent.networks["task"].place_mix.weight.clone()
-
-    (phase,) = agent.phases
-    phase.run_iteration()
-
-    assert agent.members["vm"].model.num_timesteps > 0
-    assert not agent.networks["task"].place_mix.weight.equal(trunk_weight_before)
-
-
-def test_an_adapter_is_restored_if_ppo_made_it_worse(config, monkeypatch):
-    agent = untrained_agent(config)
-    objectives = iter([1.0, 2.0])  # before and after PPO
-    monkeypatch.setattr(agent, "_validate", lambda problem: next(objectives))
-    weights_before = copy_of_weights(agent)
-
-    vm_ppo = agent.phases[1]
-    while not vm_ppo.is_finished:
-        vm_ppo.run_iteration()
-
-    torch.testing.assert_close(agent.weights(), weights_before, rtol=0, atol=0)
+    assert parts_changed_by_an_iteration(agent) == {"trunk", "vm"}
+    assert parts_changed_by_an_iteration(agent) == {"trunk", "task"}
 
 
 def test_the_compiled_network_gives_the_logits_of_the_torch_one(config):
@@ -119,11 +88,11 @@ def test_the_compiled_network_gives_the_logits_of_the_torch_one(config):
     np.testing.assert_allclose(logits, expected.slot_logits().detach(), rtol=1e-5, atol=1e-6)
 
 
-def test_a_run_resumes_exactly_in_imitation_and_in_ppo(config, tmp_path):
+def test_a_run_resumes_exactly_after_the_turn_of_either_problem(config, tmp_path):
     validation = Validation(config.make_problem(), 2)
     uninterrupted = train(config, tmp_path / "uninterrupted", progress=False, evaluate_fn=validation)
 
-    for crash_step in (70, 150):
+    for crash_step in (8, 24):
 
         def crash(step, best, crash_step=crash_step):
             if step > crash_step:

@@ -7,7 +7,6 @@ import torch
 from allocenv.agents.two_stage import TwoStagePolicy
 from allocenv.agents.two_stage.base_network import Widths
 from allocenv.agents.two_stage.decoding import _mask_unlikely_stop, allowed_placements
-from allocenv.agents.two_stage.imitation import Imitation, Imitator
 from allocenv.agents.two_stage.kernels import FORBIDDEN
 from allocenv.agents.two_stage.network import TwoStageNetwork
 from allocenv.core.batch import Batch
@@ -57,22 +56,6 @@ def test_only_the_stop_slot_loses_placements(problem):
 
     assert np.array_equal(allowed[[0, 2]], legal[[0, 2]])
     assert np.flatnonzero(allowed[1]).tolist() == [wait_placement]
-
-
-def test_imitation_never_learns_to_disband_a_team(problem, network):
-    stop_slot, wait_placement = problem.noop_action
-    minibatches = []
-
-    class RecordingImitator(Imitator):
-        def _learn(self, examples):
-            minibatches.append(examples.actions)
-            return super()._learn(examples)
-
-    RecordingImitator(network, [problem], Imitation(rounds=1, rows=4)).run_round()
-
-    actions = np.concatenate(minibatches)
-    assert len(actions) > 20
-    assert (actions[actions[:, 0] == stop_slot, 1] == wait_placement).all()
 
 
 def test_a_stop_is_masked_unless_it_is_very_likely_or_the_only_choice():

@@ -5,15 +5,9 @@ from typing import NamedTuple
 
 import numpy as np
 import pytest
-from stable_baselines3.common.logger import Logger
 
-import allocenv
 from allocenv import Problem, Sizes
-from allocenv.agents.config import ConfigError, RunConfig
 from allocenv.agents.two_stage import TwoStageSolver
-from allocenv.agents.two_stage.agent import TwoStageAgent, TwoStageParams
-from allocenv.agents.two_stage.expert_episodes import ExpertEpisodes
-from allocenv.core.batch import Batch
 from allocenv.core.replay import replay
 from allocenv.core.solver import SolverOptions
 
@@ -29,13 +23,10 @@ class State(NamedTuple):
 
 @dataclass(frozen=True)
 class Makespan(Problem):
-    """Four jobs on two machines. The expert always follows `plan`."""
-
-    plan: tuple = ((1, 0), (2, 1), (3, 1), (0, 0))
-    context: int = 0
+    """Four jobs on two machines."""
 
     max_steps = 4
-    sizes = property(lambda self: Sizes(4, 2, 1, slot_features=1, bin_features=1, context=self.context))
+    sizes = Sizes(4, 2, 1, slot_features=1, bin_features=1, context=0)
 
     def sample_instance(self, rng):
         return JOBS
@@ -66,18 +57,6 @@ class Makespan(Problem):
         out.slot_mask[:] = state.jobs > 0
         out.bins[..., 0] = state.loads
 
-    def fixed_plan(self, instance, steps, rng):
-        return self.plan, [-1.0] * len(self.plan)
-
-
-allocenv.register(allocenv.ProblemSpec(Makespan, expert=Makespan.fixed_plan))
-
-
-def first_step(problem):
-    episodes = ExpertEpisodes(Batch(problem, 1), np.random.default_rng(0), 0.0)
-    episodes.next_actions(None)
-    return episodes
-
 
 @pytest.mark.parametrize("seconds", [1e-6, 0.1])
 def test_a_plan_finishes_the_episode(network_for, seconds):
@@ -96,27 +75,3 @@ def test_an_interrupted_plan_has_an_infinite_objective(network_for):
     solution = solver(Makespan(), JOBS, SolverOptions(1.0, np.random.default_rng(0), stop=lambda: True))
 
     assert solution.objective == np.inf
-
-
-def test_only_the_experts_next_job_is_acceptable():
-    assert first_step(Makespan()).acceptable().tolist() == [[False, True, False, False]]
-
-
-@pytest.mark.parametrize("plan", [(), ((0, 0),) * 4, ((0, 3),), (1, 2, 3, 0)])
-def test_an_expert_without_a_legal_plan_is_refused(plan):
-    with pytest.raises(ValueError, match=r"expert of Makespan: expected"):
-        first_step(Makespan(plan))
-
-
-@pytest.mark.parametrize(
-    ("params", "message"),
-    [
-        ({}, "no `snapshot`"),
-        ({"imitation_rollin_prob": 0.0, "imitation_variants": ({"context": 1},)}, "imitation_variants"),
-    ],
-)
-def test_impossible_imitation_settings_are_refused_before_training(params, message):
-    config = RunConfig("makespan", "two_stage", agent_params=TwoStageParams(imitation_rounds=1, **params))
-
-    with pytest.raises(ConfigError, match=message):
-        _ = TwoStageAgent(config, Makespan(), Logger(None, [])).phases

@@ -73,5 +73,4 @@ def test_every_agent_gets_the_same_number_of_decisions(task):
 
     assert one_step.train.total_steps == task.decisions
     assert two_steps.train.total_steps == steps_per_decision * task.decisions
-    assert one_step.agent_params.imitation_rounds == 0
     assert one_step.make_problem() == two_steps.make_problem()

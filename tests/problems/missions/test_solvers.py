@@ -9,7 +9,6 @@ from allocenv.agents.two_stage.solver import best_trajectory
 from allocenv.core.replay import replay
 from allocenv.core.solver import SolverOptions, never
 from allocenv.heuristics import random_legal
-from allocenv.problems.missions.instance import MissionInstance
 from allocenv.problems.missions.problem import Missions
 from allocenv.problems.missions.routing.annealing import anneal
 from allocenv.problems.missions.solvers.linear import WEIGHTS_SHAPE
@@ -72,16 +71,6 @@ def test_sampling_improves_on_the_networks_episode_unless_the_temperature_is_nea
 
     assert best_of(24) < best_of(1)
     assert best_of(24, temperature=1e-6) == pytest.approx(best_of(1))
-
-
-def test_sampling_continues_a_snapshot():
-    problem = Missions(preset="heteromrta")
-    routing = problem.sample_instance(np.random.default_rng(0)).routing
-    snapshot = MissionInstance(routing, actions=((7, 0), (3, 0)))
-    sampled = solve("linear_sampled", problem, snapshot)
-
-    assert sorted(sampled.actions[:, 0]) == [task for task in range(20) if task not in (3, 7)]
-    assert replay(problem, snapshot, sampled.actions).costs[-1] == sampled.objective
 
 
 def test_the_fitness_is_what_the_policy_reaches_in_the_environment():

@@ -8,7 +8,9 @@ from allocenv.core.rollout import rollout
 from allocenv.heuristics import random_legal
 from allocenv.problems.storage.instances.sets import FixedWindows, Window, replay_of
 from allocenv.problems.storage.problem import MODES, Storage
-from allocenv.problems.storage.solvers.registry import EXPERTS, replay_policy
+from allocenv.problems.storage.solvers.admission_rule import admission_policy
+from allocenv.problems.storage.solvers.heat import heat_policy
+from allocenv.problems.storage.solvers.registry import replay_policy
 from tests.support.storage_traces import random_trace, trace_of
 
 FAST = 0
@@ -103,12 +105,14 @@ def test_a_window_begins_as_lru_left_the_devices():
 
 
 @pytest.mark.parametrize("devices", ["H,M", "H,M,L_SSD,L"])
-@pytest.mark.parametrize(("mode", "name"), [("admission", "admission"), ("migration", "heat")])
-def test_a_rule_gets_the_same_results_in_the_environment_and_in_the_simulator(mode, name, devices):
+@pytest.mark.parametrize(
+    ("mode", "name", "policy"), [("admission", "admission", admission_policy), ("migration", "heat", heat_policy)]
+)
+def test_a_rule_gets_the_same_results_in_the_environment_and_in_the_simulator(mode, name, policy, devices):
     window = replay_of(random_trace(1000, np.random.default_rng(0), n_addresses=600))
     problem = Storage.on(window, mode=mode, devices=devices)
 
-    (episode,) = rollout(problem, [window], EXPERTS[mode])
+    (episode,) = rollout(problem, [window], policy)
     measurement = replay_policy(name, problem).simulate(problem, window)
     assert episode.metrics["promoted"] > 0
     assert episode.metrics == pytest.approx(measurement.metrics)

@@ -1,10 +1,11 @@
-"""The environment with the objective `pending`: its instances and its expert."""
+"""The environment with the objective `pending`: its instances and its rewards."""
 
 import numpy as np
 import pytest
 
 from allocenv.agents.portfolio import default_portfolio
-from allocenv.problems.registry import spec_of
+from allocenv.core.solver import SolverOptions
+from allocenv.problems.registry import solvers_of
 from allocenv.problems.vm.pending import placeholder_mask
 from allocenv.problems.vm.problem import VM
 from allocenv.problems.vm.solvers.ejection import eject
@@ -52,12 +53,14 @@ def test_ejection_needs_only_one_migration_where_one_is_enough():
     assert n_compared > 3
 
 
-def test_the_expert_ends_with_a_placement_and_only_placements_are_rewarded():
+def test_ejection_ends_with_a_placement_and_only_placements_are_rewarded():
     problem = VM(objective="pending", n_pms=8, max_moves=40)
     rng = np.random.default_rng(1)
     cluster = problem.sample_instance(rng)
 
-    actions, rewards = spec_of(problem).expert(problem, cluster, problem.max_moves, rng)
+    ejection = solvers_of(problem)["ejection"].solver
+    actions = ejection(problem, cluster, SolverOptions(1.0, rng)).actions
+    rewards = replay(problem, cluster, actions).rewards
 
     places_waiting_vm = placeholder_mask(cluster)[cluster.bin_of[actions[:, 0]]]
     assert places_waiting_vm[-1]

@@ -10,7 +10,6 @@ from allocenv.core.batch import Batch
 from allocenv.core.replay import replay
 from allocenv.core.solver import Solution, SolverOptions, SolverSpec
 from allocenv.planner import run_portfolio
-from allocenv.problems.registry import spec_of
 from allocenv.problems.vm.builder import build_cluster
 from allocenv.problems.vm.cluster import PM, VM
 from allocenv.problems.vm.problem import VM as VMProblem
@@ -151,21 +150,6 @@ def test_a_solver_keeps_a_start_that_it_cannot_improve(name):
     start = Solution(optimum.actions, optimum.objective, found_by="another solver")
 
     assert solve(name, problem, cluster, start).objective == pytest.approx(optimum.objective, abs=1e-12)
-
-
-def test_the_expert_returns_a_legal_plan_with_its_rewards_whatever_the_seed():
-    cluster = crowded_cluster(7)
-    problem = VMProblem.on(cluster, objective="cpu:4", max_moves=3)
-    expert = spec_of(problem).expert
-
-    actions, rewards = expert(problem, cluster, problem.max_moves, np.random.default_rng(0))
-    other_actions, _ = expert(problem, cluster, problem.max_moves, np.random.default_rng(1))
-
-    episode = replay(problem, cluster, actions)
-    assert len(actions) > 0
-    assert actions.tolist() == other_actions.tolist()
-    assert not episode.illegal.any()
-    np.testing.assert_array_equal(rewards, episode.rewards)
 
 
 def test_the_stop_action_is_not_a_move():

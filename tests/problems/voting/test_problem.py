@@ -49,12 +49,11 @@ def test_observations_do_not_reveal_correctness_or_undrawn_samples():
     assert np.array_equal(first.placement_features(np.zeros(1)), second.placement_features(np.zeros(1)))
 
 
-def test_resampling_the_future_keeps_the_drawn_samples_and_the_padding():
-    instance = make_instance(["abcdefgh", "abc"], budget=100)._replace(n_drawn=np.array([3, 0], np.int32))
+def test_resampling_the_future_shuffles_the_samples_and_keeps_the_padding():
+    instance = make_instance(["abcdefgh", "abc"], budget=100)
     answers = instance.samples.answers
     shuffled = Voting().resample_future(instance, np.random.default_rng(0)).samples.answers
 
-    assert shuffled[0, :3].tolist() == answers[0, :3].tolist()
     assert shuffled[0].tolist() != answers[0].tolist()
     assert sorted(shuffled[0]) == sorted(answers[0])
     assert sorted(shuffled[1, :3]) == sorted(answers[1, :3])

@@ -49,7 +49,7 @@ class Instance(NamedTuple):
     pool: Pool
     passes: float  # the budget pays for this many passes over the pool with groups of 8
     seed: int  # determines the outcomes and lengths of all rollouts
-    snapshot: dict[str, Array] | None = None  # a state in the middle of an episode, from which to continue
+    snapshot: dict[str, Array] | None = None  # the state to start from; see `Budget.resample_future`
 
 
 def draw_instance(pool: Pool, rng: np.random.Generator, n_prompts: int, passes: tuple[float, float]) -> Instance:

@@ -1,13 +1,9 @@
-"""The solvers and the expert of the rollout budget environment."""
+"""The solvers of the rollout budget environment."""
 
 from functools import partial
 
-import numpy as np
-
-from allocenv.core import FloatArray, IntArray
-from allocenv.core.rollout import PolicySolver, rollout
+from allocenv.core.rollout import PolicySolver
 from allocenv.core.solver import SolverSpec
-from allocenv.problems.budget.instances.pool import Instance
 from allocenv.problems.budget.problem import MAX_GROUP, Budget
 from allocenv.problems.budget.solvers.gvm import gvm
 from allocenv.problems.budget.solvers.knapsack_rl import knapsack_rl
@@ -39,14 +35,6 @@ def solvers_for(problem: Budget) -> dict[str, SolverSpec]:
 
     solvers["oracle_rates"] = _planned("oracle_rates", oracle_groups, problem.max_group)
     return solvers
-
-
-def expert(
-    problem: Budget, instance: Instance, max_steps: int, rng: np.random.Generator
-) -> tuple[IntArray, FloatArray]:
-    """Return the actions, [n, 2], and rewards, [n], of the tuned rule."""
-    (episode,) = rollout(problem, [instance], TUNED_RULE, max_steps)
-    return episode.actions, episode.rewards
 
 
 def _planned(name: str, plan_update: PlanUpdate, max_group: int) -> SolverSpec:

@@ -1,11 +1,9 @@
-"""The solvers of `missions` by name, and the expert that the two-stage agent can imitate."""
+"""The solvers of `missions` by name."""
 
 from collections.abc import Sequence
 
-import numpy as np
-
-from allocenv.core import Array, FloatArray, IntArray
-from allocenv.core.rollout import PolicySolver, rollout
+from allocenv.core import Array
+from allocenv.core.rollout import PolicySolver
 from allocenv.core.solver import Solution, SolverOptions, SolverSpec
 from allocenv.problems.missions.instance import MissionInstance
 from allocenv.problems.missions.problem import Missions
@@ -51,11 +49,3 @@ def solve_by_annealing(problem: Missions, instance: MissionInstance, options: So
 def planner_objective(routing: Routing, objectives: Sequence[float]) -> float:
     """Combine the lexicographic objectives of the search into the objective of the environment."""
     return time_weight(routing) * objectives[TIME] + day_length(routing) * objectives[LOST_VALUE]
-
-
-def expert(
-    problem: Missions, instance: MissionInstance, max_steps: int, rng: np.random.Generator
-) -> tuple[IntArray, FloatArray]:
-    """Return the first actions [n, 2] of the pretrained linear policy, and their rewards [n]."""
-    (episode,) = rollout(problem, [instance], LinearPolicy(pretrained_weights()), max_steps)
-    return episode.actions, episode.rewards

@@ -45,7 +45,7 @@ class LinearSampler:
             elapsed = perf_counter(episode_seconds) - start_time
 
             if best is None or objective < best.objective:
-                actions = schedule.actions[0, schedule.n_given[0] : schedule.n_served[0]].copy()
+                actions = schedule.actions[0, : schedule.n_served[0]].copy()
                 if len(actions) == 0:  # no task can be served, but the episode still has to be ended
                     actions = np.array([problem.noop_action], np.int32)
                 best = Solution(actions, objective, found_by=self.name, seconds=elapsed)

@@ -5,7 +5,7 @@ from its start, with empty devices, and is measured on the second half of what i
 replay within the first half, and the instance sets replay whole traces.
 """
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from itertools import zip_longest
 from typing import Protocol
@@ -62,7 +62,6 @@ class Window:
         warm: the number of requests before the window that a rule serves first, to fill the devices.
         is_replay: whether only the second half of the window is measured; see `replay_of`.
         system: an index into `Storage.systems`.
-        saved: a mid-window episode state to resume from; see `Storage.snapshot`.
     """
 
     trace: Trace
@@ -71,7 +70,6 @@ class Window:
     warm: int = 0
     is_replay: bool = False
     system: int = 0
-    saved: Mapping[str, Array] | None = None
 
     def __post_init__(self) -> None:
         if not 0 <= self.begin < self.end <= len(self.trace):

@@ -1,23 +1,19 @@
-"""The named policies of hybrid storage, and the expert that agents imitate."""
+"""The named policies of hybrid storage."""
 
 from collections.abc import Mapping
 
-import numpy as np
-
-from allocenv.core import FloatArray, IntArray
 from allocenv.core.comparison import MethodSpec
-from allocenv.core.rollout import Policy, PolicySolver, rollout
+from allocenv.core.rollout import PolicySolver
 from allocenv.core.solver import ORACLE, SolverSpec
-from allocenv.problems.storage.instances.sets import Window
 from allocenv.problems.storage.problem import Storage
 from allocenv.problems.storage.simulator.model import STAY
-from allocenv.problems.storage.solvers.admission_rule import AdmissionReplayer, admission_policy
+from allocenv.problems.storage.solvers.admission_rule import AdmissionReplayer
 from allocenv.problems.storage.solvers.belady import tuned_belady
 from allocenv.problems.storage.solvers.cde import tuned_cde
 from allocenv.problems.storage.solvers.choosers import AT_RANDOM, IN_HINDSIGHT, NOT_AT_ALL
 from allocenv.problems.storage.solvers.frequency import FrequencyReplayer
 from allocenv.problems.storage.solvers.harmonia import Harmonia
-from allocenv.problems.storage.solvers.heat import HeatReplayer, heat_policy
+from allocenv.problems.storage.solvers.heat import HeatReplayer
 from allocenv.problems.storage.solvers.heuristics import FixedTarget, Lru
 from allocenv.problems.storage.solvers.replay import ReplayerFactory, ReplayPolicy
 from allocenv.problems.storage.solvers.s3_fifo import S3Fifo
@@ -98,8 +94,6 @@ PREFETCHING_POLICIES = ("heat", "oracle_prefetch", "random")
 #: The candidates for the best rule of each mode, which training draws as a line in TensorBoard.
 REFERENCE_RULES = {"admission": ("lru_p05", "frequency", "cde", "admission", "heat"), "migration": ("heat",)}
 
-EXPERTS: Mapping[str, Policy] = {"admission": admission_policy, "migration": heat_policy}
-
 
 def solvers_for(problem: Storage) -> dict[str, SolverSpec]:
     """Return the policies that can run on the problem's system, by name.
@@ -121,12 +115,6 @@ def replay_policy(name: str, problem: Storage, seed: int = 0) -> ReplayPolicy:
     """Return one of the `POLICIES`, or `random`, as a policy for the problem's replays."""
     make = RANDOM_PLAY[problem.mode] if name == "random" else POLICIES[name].make
     return ReplayPolicy(make, seed, prefetches=problem.loop == "open" and name in PREFETCHING_POLICIES)
-
-
-def expert(problem: Storage, window: Window, max_steps: int, rng: np.random.Generator) -> tuple[IntArray, FloatArray]:
-    """Return actions [n, 2] and rewards [n] to imitate, from the rule of the problem's mode."""
-    (episode,) = rollout(problem, [window], EXPERTS[problem.mode], max_steps)
-    return episode.actions, episode.rewards
 
 
 def _as_solver(name: str) -> PolicySolver:

@@ -2,7 +2,7 @@
 
 For each waiting VM, the most important first, it finds the machine from which the fewest VMs must leave, all of which
 find room elsewhere. A victim may in turn eject one VM (ejection chains: Glover, Discrete Applied Mathematics 65, 1996).
-This takes milliseconds, and is what the learned policy imitates. `room.py` places more VMs, with more moves.
+This takes milliseconds. `room.py` places more VMs, with more moves.
 """
 
 from typing import NamedTuple

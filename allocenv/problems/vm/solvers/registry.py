@@ -6,8 +6,8 @@ from typing import TypeAlias
 
 import numpy as np
 
-from allocenv.core import FloatArray, IntArray
-from allocenv.core.clock import counted, perf_counter
+from allocenv.core import IntArray
+from allocenv.core.clock import perf_counter
 from allocenv.core.replay import best_solution, replay
 from allocenv.core.solver import Solution, Solver, SolverOptions, SolverSpec
 from allocenv.problems.vm.cluster import Cluster
@@ -32,8 +32,6 @@ from allocenv.problems.vm.solvers.savings import disruption_of, maximise_savings
 PROOF_TIME_FRACTION = 0.5
 MAX_PMS_FOR_PROOF = 6
 
-EXPERT_ATTEMPTS = 12  # ejection attempts per plan
-EXPERT_SECONDS = 0.3  # in counted time. Few plans need more, and proving those would take half a training run.
 
 #: Returns legal moves (VM, machine, variant), [n, 3].
 Search: TypeAlias = Callable[[VM, Cluster, SolverOptions], IntArray]
@@ -237,19 +235,6 @@ def solvers_for(problem: VM) -> dict[str, SolverSpec]:
     if _only_empties(problem) and problem.goal is None:
         return EMPTYING_SOLVERS
     return SOLVERS
-
-
-def expert(problem: VM, cluster: Cluster, max_steps: int, rng: np.random.Generator) -> tuple[IntArray, FloatArray]:
-    """Return the actions [n, 2] and rewards [n] of a plan to imitate. It is usually optimal, unless VMs are waiting."""
-    if problem.places_vms:
-        moves = eject(cluster, problem.rules, max_steps, EXPERT_ATTEMPTS)
-    else:
-        with counted():
-            result = solve_exact(cluster, problem.rules, max_steps, EXPERT_SECONDS, workers=1)
-        moves = order_moves(cluster, problem.rules, result.bin_of, result.variant_of)[:max_steps]
-
-    actions = actions_of(problem, moves)
-    return actions, replay(problem, cluster, actions).rewards
 
 
 def _only_empties(problem: VM) -> bool:

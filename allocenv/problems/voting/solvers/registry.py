@@ -1,14 +1,10 @@
-"""The solvers of voting by name, and the expert for imitation."""
+"""The solvers of voting by name."""
 
 from functools import partial
 
-import numpy as np
-
-from allocenv.core import FloatArray, IntArray
-from allocenv.core.rollout import Policy, PolicySolver, rollout
+from allocenv.core.rollout import Policy, PolicySolver
 from allocenv.core.solver import ORACLE, SolverSpec
 from allocenv.problems.voting.problem import Voting
-from allocenv.problems.voting.samples import Questions
 from allocenv.problems.voting.solvers import rules
 from allocenv.problems.voting.solvers.network import pretrained_rule
 from allocenv.problems.voting.solvers.policies import RulePolicy, oracle_exact, oracle_ttspm
@@ -34,14 +30,6 @@ def policies_for(problem: Voting) -> dict[str, Policy]:
 def solvers_for(problem: Voting) -> dict[str, SolverSpec]:
     """Return the solvers by name."""
     return {name: _solver_spec(name) for name in policies_for(problem)}
-
-
-def expert(
-    problem: Voting, instance: Questions, max_steps: int, rng: np.random.Generator
-) -> tuple[IntArray, FloatArray]:
-    """Return the actions, [n, 2], and the rewards, [n], of `index`."""
-    (episode,) = rollout(problem, [instance], policies_for(problem)["index"], max_steps)
-    return episode.actions, episode.rewards
 
 
 def _solver_spec(name: str) -> SolverSpec:

@@ -41,7 +41,7 @@ class Replay:
     def __init__(self, instances: Sequence[Questions], selection: Selection) -> None:
         histories = [tally_history(instance.samples, instance.mean_tokens) for instance in instances]
         self.history = Tally._make(map(stack_padded, zip(*histories, strict=True)))
-        self.n_questions = np.array([len(instance.n_drawn) for instance in instances])
+        self.n_questions = np.array([len(instance.question_keys) for instance in instances])
 
         samples = [instance.samples for instance in instances]
         self._samples = Samples._make(map(stack_padded, zip(*samples, strict=True)))  # with a leading axis B

@@ -93,7 +93,7 @@ def test_the_replay_equals_the_environment(batch):
         solved, tokens = replay.play(policy.rule, budgets)
 
         for row, instance in enumerate(batch):
-            n_questions = len(instance.n_drawn)
+            n_questions = len(instance.question_keys)
             variants = [instance._replace(budget=round(n_questions * instance.mean_tokens * each)) for each in budgets]
             for level, episode in enumerate(rollout(problem, variants, policy)):
                 assert solved[row, level].sum() / n_questions == pytest.approx(episode.metrics["accuracy"])
