@@ -1,8 +1,7 @@
-"""The training interface shared by all agents: phases to run, state to save and a policy to evaluate."""
+"""The training interface shared by all agents: iterations to run, state to save and a policy to evaluate."""
 
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Iterable, Mapping
-from dataclasses import dataclass
+from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Any, ClassVar, TypeAlias
 
 from allocenv.agents.acting import Agent
@@ -17,29 +16,6 @@ if TYPE_CHECKING:  # both import torch
 
 #: A network's tensors by name.
 Weights: TypeAlias = Mapping[str, "Tensor"]
-
-
-@dataclass(frozen=True)
-class Phase:
-    """One phase of training, such as PPO. A checkpoint can be taken between any two of its iterations.
-
-    Args:
-        name: the label shown in the progress bar.
-        run_iteration: a function that collects experience and learns from it, such as one rollout and update.
-        steps_done: a function that returns the number of steps completed. It must depend only on the agent's
-            `state_dict`, because a resumed run uses it to decide where to continue.
-        total_steps: the number of steps after which the phase ends.
-    """
-
-    name: str
-    run_iteration: Callable[[], None]
-    steps_done: Callable[[], int]
-    total_steps: int
-
-    @property
-    def is_finished(self) -> bool:
-        """Whether the phase has done all its steps."""
-        return self.steps_done() >= self.total_steps
 
 
 class Trainable(ABC):
@@ -69,10 +45,27 @@ class Trainable(ABC):
         """Return the most decisions, each a slot with its placement, that one of the agent's training steps takes."""
         return 1.0
 
+    def validate_settings(self) -> None:  # noqa: B027 (most agents check everything in their constructor)
+        """Raise ConfigError for settings that allow the agent to act, but not to train."""
+
+    @abstractmethod
+    def run_iteration(self) -> None:
+        """Collect some experience and learn from it. A checkpoint can be taken between any two iterations."""
+
     @property
     @abstractmethod
-    def phases(self) -> tuple[Phase, ...]:
-        """The phases of training, in order."""
+    def steps_done(self) -> int:
+        """The number of steps completed. It must depend only on `state_dict`, since a resumed run continues from it."""
+
+    @property
+    def total_steps(self) -> int:
+        """The number of steps after which training ends."""
+        return self.config.train.total_steps
+
+    @property
+    def is_finished(self) -> bool:
+        """Whether the agent has done all its steps."""
+        return self.steps_done >= self.total_steps
 
     @abstractmethod
     def metrics(self) -> dict[str, float]:
@@ -121,19 +114,6 @@ def build_agent(config: RunConfig, problem: Problem, logger: "Logger") -> Traina
     """Build the config's agent in this process."""
     trainable_class: type[Trainable] = agent_class(config.agent)
     return trainable_class(config, problem, logger)
-
-
-def current_phase(phases: Iterable[Phase]) -> Phase | None:
-    """Return the first unfinished phase, or None if the training is complete."""
-    for phase in phases:
-        if not phase.is_finished:
-            return phase
-    return None
-
-
-def total_steps_done(phases: Iterable[Phase]) -> int:
-    """Return the step count over all phases, which is used to index curves and checkpoints."""
-    return sum(phase.steps_done() for phase in phases)
 
 
 def is_due(previous_step: int, step: int, interval: int) -> bool:

@@ -13,7 +13,7 @@ from msgspec import Meta
 from stable_baselines3.common.logger import Logger
 
 from allocenv.agents.acting import Agent
-from allocenv.agents.base import Phase, Trainable, Weights
+from allocenv.agents.base import Trainable, Weights
 from allocenv.agents.config import ConfigError, RunConfig
 from allocenv.agents.config.bounds import Size, UnitInterval
 from allocenv.core import Problem
@@ -61,10 +61,10 @@ class OnlineAgent(Trainable):
         self._last_metrics: dict[str, float] = {}
 
     @property
-    def phases(self) -> tuple[Phase, ...]:
-        return (Phase(self.config.agent, self.run_episode, lambda: self.n_steps, self.config.train.total_steps),)
+    def steps_done(self) -> int:
+        return self.n_steps
 
-    def run_episode(self) -> None:
+    def run_iteration(self) -> None:
         """Learn from one new episode, and log its metrics."""
         rng = np.random.default_rng([self.config.seed, self.n_episodes])
         n_steps, self._last_metrics, losses = self.learner.train_episode(rng)

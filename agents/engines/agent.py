@@ -4,14 +4,13 @@ Its state is that of the local agent, so a run can start on one engine and conti
 """
 
 import copy
-from dataclasses import replace
 from typing import Any
 
 from ray.exceptions import RayError
 from stable_baselines3.common.logger import Logger
 
 from allocenv.agents.acting import Agent
-from allocenv.agents.base import Phase, Trainable, Weights
+from allocenv.agents.base import Trainable, Weights
 from allocenv.agents.config import RunConfig
 from allocenv.agents.engines.rllib.algorithm import IterationResult, RolloutPPO, build_algorithm
 from allocenv.agents.registry import agent_class
@@ -26,7 +25,7 @@ MAX_ATTEMPTS = 3  # per iteration; each attempt starts new learners
 
 
 class RayAgent(Trainable):
-    """The agent of a config, with its PPO phase distributed over a cluster.
+    """The agent of a config, with its PPO distributed over a cluster.
 
     In each PPO iteration, the runners collect a rollout and the learners train on it. The weights and optimiser state
     are then copied back to the local agent, which handles all saving, loading and evaluation. The runners' environments
@@ -49,10 +48,8 @@ class RayAgent(Trainable):
         self._algorithm: RolloutPPO | None = None  # started by the first iteration of PPO
 
     @property
-    def phases(self) -> tuple[Phase, ...]:
-        """The phases of the local agent. The last one, PPO, runs on the cluster."""
-        *earlier_phases, ppo_phase = self.local.phases
-        return (*earlier_phases, replace(ppo_phase, run_iteration=self.run_iteration))
+    def steps_done(self) -> int:
+        return self.local.steps_done
 
     def run_iteration(self) -> None:
         """Collect a rollout and update on it, and advance the local model's counters as SB3 would."""

@@ -14,7 +14,7 @@ from msgspec import Meta
 from stable_baselines3.common.logger import Logger
 
 from allocenv.agents.acting import Agent
-from allocenv.agents.base import Phase, Trainable, Weights
+from allocenv.agents.base import Trainable, Weights
 from allocenv.agents.config import ConfigError, RunConfig
 from allocenv.agents.evolution.strategy import EvolutionStrategy
 from allocenv.core import Array, Problem
@@ -67,15 +67,12 @@ class EvolutionAgent(Trainable):
         return problem.max_steps  # its steps are episodes
 
     @property
-    def phases(self) -> tuple[Phase, ...]:
-        return (Phase("evolution", self.run_generation, self.episodes_played, self.config.train.total_steps),)
-
-    def episodes_played(self) -> int:
-        """Return the number of episodes in all generations so far."""
+    def steps_done(self) -> int:
+        """The number of episodes in all generations so far."""
         n_candidates = self.strategy.population_size + 1  # the mean is evaluated too
         return self.strategy.generation * n_candidates * self.fitness.n_instances
 
-    def run_generation(self) -> None:
+    def run_iteration(self) -> None:
         """Evaluate a population on new instances, and update the distribution."""
         rng = np.random.default_rng([self.config.seed, self.strategy.generation])
         population = self.strategy.sample(rng)

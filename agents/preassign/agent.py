@@ -14,7 +14,7 @@ import torch
 from stable_baselines3.common.logger import Logger
 from stable_baselines3.common.utils import set_random_seed
 
-from allocenv.agents.base import Phase, Trainable
+from allocenv.agents.base import Trainable
 from allocenv.agents.config import ConfigError, RunConfig
 from allocenv.agents.config.bounds import Coefficient, Size, Threshold, UnitInterval
 from allocenv.agents.preassign.actor import PreassignActor
@@ -102,11 +102,8 @@ class PreassignAgent(Trainable):
         return problem.max_steps  # its steps are episodes
 
     @property
-    def phases(self) -> tuple[Phase, ...]:
-        return (Phase("preassign", self.run_iteration, self.episodes_played, self.config.train.total_steps),)
-
-    def episodes_played(self) -> int:
-        """Return the number of training episodes so far."""
+    def steps_done(self) -> int:
+        """The number of training episodes so far."""
         return self.iterations * self.batch.n
 
     def run_iteration(self) -> None:

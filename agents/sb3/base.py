@@ -1,7 +1,6 @@
 """A Stable-Baselines3 algorithm, run in iterations between which it can be evaluated, saved and resumed."""
 
 import dataclasses
-from abc import abstractmethod
 from collections import deque
 from typing import Any, ClassVar, Generic, TypeAlias, TypeVar, cast
 
@@ -15,7 +14,7 @@ from stable_baselines3.common.type_aliases import Schedule
 from stable_baselines3.common.utils import LinearSchedule, set_random_seed
 
 from allocenv.agents.acting import Agent
-from allocenv.agents.base import Phase, Trainable, Weights
+from allocenv.agents.base import Trainable, Weights
 from allocenv.agents.config import ConfigError, RunConfig
 from allocenv.agents.sb3.model import SB3Model
 from allocenv.agents.sb3.params import algorithm_parameters
@@ -85,24 +84,13 @@ class SB3Agent(Trainable, Generic[AlgorithmT]):
                 kwargs[name] = value
         return kwargs
 
-    @abstractmethod
-    def run_iteration(self) -> None:
-        """Collect some experience and learn from it."""
-
     @classmethod
     def decisions_per_step(cls, problem: Problem) -> float:
         return 0.5 if is_two_step(problem, cls.two_step) else 1.0
 
     @property
-    def phases(self) -> tuple[Phase, ...]:
-        """A single phase: the algorithm's own loop."""
-        phase = Phase(
-            name=self.config.agent_name,
-            run_iteration=self.run_iteration,
-            steps_done=lambda: int(self.model.num_timesteps),
-            total_steps=self.config.train.total_steps,
-        )
-        return (phase,)
+    def steps_done(self) -> int:
+        return int(self.model.num_timesteps)
 
     @property
     def recent_episodes(self) -> deque[EpisodeInfo]:

@@ -24,7 +24,7 @@ from allocenv.utils.hashing import checksum
 from allocenv.utils.io import append, writing
 from allocenv.utils.validation import convert
 
-FORMAT_VERSION = 2
+FORMAT_VERSION = 3
 STATE_FILE = "state.json"
 ARRAYS_FILE = "arrays.safetensors"
 
@@ -41,8 +41,7 @@ class Header(NamedTuple):
     problem: str
     agent: str
     sizes: Sizes
-    step: int  # total over all phases
-    phase: str
+    step: int
     best: bool = False  # no earlier evaluation of the run was better
 
 
@@ -62,7 +61,6 @@ class _Contents:
     agent: str
     sizes: dict[str, int]
     step: int
-    phase: str
     best: bool
     arrays: str  # the checksum of arrays.safetensors
     tree: dict[str, Any]  # the result of `encode`
@@ -111,7 +109,6 @@ def read_header(folder: Path) -> Header:
         agent=contents.agent,
         sizes=Sizes(**contents.sizes),
         step=contents.step,
-        phase=contents.phase,
         best=contents.best,
     )
 

@@ -17,7 +17,7 @@ import torch
 from filelock import FileLock, Timeout
 from matplotlib.figure import Figure
 
-from allocenv.agents.base import AgentBuilder, Phase, build_agent, current_phase, is_due, total_steps_done
+from allocenv.agents.base import AgentBuilder, build_agent, is_due
 from allocenv.agents.config import ConfigError, RunConfig
 from allocenv.agents.runs import BASELINES_FOLDER, CHECKPOINTS_FOLDER, CONFIG_FILE, TENSORBOARD_FOLDER
 from allocenv.agents.training import run_dir
@@ -162,7 +162,7 @@ class Trainer:
         checkpoint = self.checkpoints.load_newest()
         if checkpoint.folder is not None:
             header = read_header(checkpoint.folder)
-            validate_header(checkpoint.folder, header, self._header(header.step, header.phase))
+            validate_header(checkpoint.folder, header, self._header(header.step))
             self.saved_step = header.step
 
         self.resumed_from = checkpoint.folder
@@ -173,8 +173,7 @@ class Trainer:
         if checkpoint.folder is not None and checkpoint.state is not None:
             self._restore(checkpoint.folder, checkpoint.state)
 
-        self.phases = self.agent.phases
-        self.total_steps = sum(phase.total_steps for phase in self.phases)
+        self.total_steps = self.agent.total_steps
 
         self.progress = TrainingProgress(self.total_steps, self.step, enabled=show_progress)
         for error in checkpoint.skipped:
@@ -182,13 +181,13 @@ class Trainer:
 
     @property
     def step(self) -> int:
-        """The number of steps completed over all phases."""
-        return total_steps_done(self.phases)
+        """The number of steps completed."""
+        return self.agent.steps_done
 
     def run(self, stop_requested: threading.Event) -> RunResult:
-        """Train until every phase is finished or a stop is requested."""
+        """Train until the agent has done all its steps or a stop is requested."""
         start_time = time.perf_counter()
-        had_steps_left = current_phase(self.phases) is not None
+        had_steps_left = not self.agent.is_finished
         self._validate_total_steps()
         self._print_start(had_steps_left)
 
@@ -203,16 +202,14 @@ class Trainer:
             if self.saved_step is None:
                 self._start_new_run()
 
-            phase = current_phase(self.phases)
-            while phase is not None and not stop_requested.is_set():
-                self._run_iteration(phase)
+            while not self.agent.is_finished and not stop_requested.is_set():
+                self._run_iteration()
                 self._poll_baselines()
-                phase = current_phase(self.phases)
 
             if self.saved_step != self.step:
-                self._save(phase.name if phase else "", is_best=False)
+                self._save(is_best=False)
 
-            is_finished = phase is None
+            is_finished = self.agent.is_finished
             if is_finished:
                 self._wait_for_baselines(stop_requested)
                 if had_steps_left:
@@ -240,7 +237,7 @@ class Trainer:
 
     def _validate_total_steps(self) -> None:
         """Raise ConfigError if the total was changed to fewer steps than the run has already taken."""
-        steps_done = self.phases[-1].steps_done()
+        steps_done = self.agent.steps_done
         total_steps = self.config.train.total_steps
 
         # The last iteration may overshoot the total, so an unchanged one is always accepted.
@@ -262,26 +259,25 @@ class Trainer:
         self._record_hparams([evaluation_tag(name) for name in self._last_metrics()])
         self.writer.flush(self.step)
 
-        self._save(phase_name="", is_best=is_best)
+        self._save(is_best=is_best)
 
-    def _run_iteration(self, phase: Phase) -> None:
+    def _run_iteration(self) -> None:
         """Run one iteration and write its curves; evaluate and save if that is due."""
         previous_step = self.step
         start_time = time.perf_counter()
-        phase.run_iteration()
+        self.agent.run_iteration()
 
         steps_per_second = (self.step - previous_step) / (time.perf_counter() - start_time)
         self.writer.record("time", {"steps_per_second": steps_per_second})
-        self.progress.update(phase.name, self.step, steps_per_second, self.agent.metrics())
+        self.progress.update(self.config.agent_name, self.step, steps_per_second, self.agent.metrics())
 
         is_best = False
-        is_last_iteration = current_phase(self.phases) is None
-        if is_last_iteration or is_due(previous_step, self.step, self.config.train.eval_every):
+        if self.agent.is_finished or is_due(previous_step, self.step, self.config.train.eval_every):
             is_best = self._evaluate()
         self.writer.flush(self.step)
 
-        if is_best or phase.is_finished or is_due(previous_step, self.step, self.config.train.checkpoint_every):
-            self._save(phase.name, is_best)
+        if is_best or self.agent.is_finished or is_due(previous_step, self.step, self.config.train.checkpoint_every):
+            self._save(is_best)
 
     def _finish(self) -> None:
         """Write the last curves, and print a summary."""
@@ -368,7 +364,7 @@ class Trainer:
 
     # Checkpoints
 
-    def _save(self, phase_name: str, is_best: bool) -> None:
+    def _save(self, is_best: bool) -> None:
         agent_state = self.agent.state_dict()
         state = {
             "weights": agent_state.pop("weights"),  # stored separately, so that inference need not read the rest
@@ -378,7 +374,7 @@ class Trainer:
             "best": self.best_score,
         }
         self._record_session()
-        self.checkpoints.save(self._header(self.step, phase_name), state, is_best)
+        self.checkpoints.save(self._header(self.step), state, is_best)
         self.saved_step = self.step
 
     def _restore(self, checkpoint: Path, state: dict[str, Any]) -> None:
@@ -389,13 +385,12 @@ class Trainer:
         self.evaluations = state["history"]
         self.best_score = state["best"]
 
-    def _header(self, step: int, phase_name: str) -> Header:
+    def _header(self, step: int) -> Header:
         return Header(
             problem=self.config.problem,
             agent=self.config.agent,
             sizes=self.problem.sizes,
             step=step,
-            phase=phase_name,
         )
 
     # Messages

@@ -29,7 +29,7 @@ def dry_run(config: RunConfig, problem: Problem, is_resumed: bool) -> Weights | 
 
     silent_logger = Logger(folder=None, output_formats=[])
     with closing(build_agent(config, problem, silent_logger)) as agent:
-        _ = agent.phases  # an agent checks some settings, such as its group size, only when it builds its phases
+        agent.validate_settings()
 
         if config.init is None or is_resumed:
             return None

@@ -14,7 +14,7 @@ class TrainingProgress:
     """A progress bar with the speed, recent metrics and the time left. It is shown inside a `with` block.
 
     Args:
-        total_steps: the number of steps over all phases.
+        total_steps: the number of steps after which training ends.
         steps_done: the number of steps completed before this session.
         enabled: whether to show the bar and messages.
     """
@@ -40,13 +40,13 @@ class TrainingProgress:
     def __exit__(self, *exception: object) -> None:
         self._bar.stop()
 
-    def update(self, phase: str, step: int, steps_per_second: float, metrics: Metrics) -> None:
+    def update(self, label: str, step: int, steps_per_second: float, metrics: Metrics) -> None:
         """Redraw the bar."""
         status = [f"{steps_per_second:,.0f}/s"]
         for name, value in islice(metrics.items(), MAX_METRICS_SHOWN):
             status.append(f"{name} {value:.4g}")
 
-        self._bar.update(self._task, description=phase, completed=step, status="  ".join(status))
+        self._bar.update(self._task, description=label, completed=step, status="  ".join(status))
 
     def print(self, message: str) -> None:
         """Print a permanent line above the bar."""

@@ -21,7 +21,7 @@ from allocenv.agents.tuning.trials import COMPLETE, FAILED, PRUNED, Trial, best_
 EXPERIMENT_NAME = "ray"  # the subfolder in which Ray Tune keeps its state
 MAX_FAILURES = 3  # worker failures allowed per trial; the trial resumes after each
 REDUCTION_FACTOR = 3  # one in this many trials is promoted to the next rung of ASHA
-# ASHA must never stop a trial for its length. Phases before PPO add steps to `total_steps`, so its limit is far higher.
+# ASHA must never stop a trial for its length. A run can go beyond `total_steps`, so its limit is far higher.
 STEP_LIMIT_FACTOR = 100
 
 

@@ -15,7 +15,7 @@ from stable_baselines3 import PPO
 from stable_baselines3.common.logger import Logger
 
 from allocenv.agents.acting import Agent
-from allocenv.agents.base import Phase, is_due
+from allocenv.agents.base import is_due
 from allocenv.agents.config import ConfigError, RunConfig
 from allocenv.agents.config.bounds import Coefficient, Size, Threshold, UnitInterval
 from allocenv.agents.sb3.on_policy import OnPolicyAgent
@@ -208,13 +208,10 @@ class TwoStageAgent(OnPolicyAgent):
         else:
             super().collect_rollout()
 
-    @property
-    def phases(self) -> tuple[Phase, ...]:
+    def validate_settings(self) -> None:
         params = self.config.agent_params
         if self.config.train.n_envs % params.group_size != 0:
             raise self._config_error("group_size", f"a divisor of train.n_envs, {self.config.train.n_envs}")
-
-        return super().phases
 
     def policy(self) -> Policy:
         return TwoStagePolicy(self.network.for_decoding(), temperature=self.config.agent_params.sampling_temperature)

@@ -7,7 +7,7 @@ Source: Drakulic et al., "GOAL: A Generalist Combinatorial Optimization Agent Le
 
 from collections.abc import Mapping
 from dataclasses import dataclass
-from functools import cached_property, partial
+from functools import cached_property
 from typing import Any, cast
 
 import numpy as np
@@ -17,11 +17,11 @@ from stable_baselines3.common.utils import set_random_seed
 from torch import Tensor, nn
 
 from allocenv.agents.acting import Agent
-from allocenv.agents.base import Phase, Trainable, is_due, total_steps_done
+from allocenv.agents.base import Trainable, is_due
 from allocenv.agents.config import ConfigError, RunConfig, TrainConfig, format_assignments
 from allocenv.agents.shapes import describe_problem_shapes, shape_mismatch
 from allocenv.agents.training.tensorboard import ProblemLogger
-from allocenv.agents.training.validation import OBJECTIVE, Validation, validation_score
+from allocenv.agents.training.validation import OBJECTIVE, Validation
 from allocenv.agents.two_stage.agent import TwoStageAgent
 from allocenv.agents.two_stage.base_network import Widths
 from allocenv.agents.two_stage.decoding import TwoStageActor, TwoStagePolicy
@@ -153,32 +153,30 @@ class GeneralistAgent(Trainable):
             for name, problem in self.problems.items()
         }
 
+    def validate_settings(self) -> None:
+        for member in self.members.values():
+            member.validate_settings()
+
     @property
-    def phases(self) -> tuple[Phase, ...]:
-        phases = {name: member.phases[0] for name, member in self.members.items()}
-        steps_done = partial(total_steps_done, tuple(phases.values()))
-        total_steps = sum(phase.total_steps for phase in phases.values())
-        return (Phase("all problems", partial(self._train_trunk, phases), steps_done, total_steps),)
+    def steps_done(self) -> int:
+        return sum(member.steps_done for member in self.members.values())
 
-    def _train_trunk(self, phases: Mapping[str, Phase]) -> None:
-        """Run an iteration of the problem that is furthest behind."""
-        problem = min(phases, key=lambda name: phases[name].steps_done() / phases[name].total_steps)
-        if self._run_iteration(problem, phases[problem]):
-            self._validate(problem)
+    @property
+    def total_steps(self) -> int:
+        return sum(member.total_steps for member in self.members.values())
 
-    def _run_iteration(self, problem: str, phase: Phase) -> bool:
-        """Run an iteration; return whether the problem's own config would validate now."""
-        previous_step = phase.steps_done()
-        phase.run_iteration()
-        eval_every = self.configs[problem].train.eval_every
-        return phase.is_finished or is_due(previous_step, phase.steps_done(), eval_every)
+    def run_iteration(self) -> None:
+        """Run an iteration of the problem that is furthest behind, and validate it if its own config would."""
+        name = min(self.members, key=lambda name: self.members[name].steps_done / self.members[name].total_steps)
+        member = self.members[name]
+        previous_step = member.steps_done
+        member.run_iteration()
 
-    def _validate(self, problem: str) -> float:
-        validation = Validation(self.problems[problem], self.configs[problem].train.n_eval_episodes)
-        metrics = validation(self.members[problem].policy())
-        if problem != self.adapter:  # the training loop logs the main problem
-            self.logger.record(f"eval/{problem}/{OBJECTIVE}", metrics[OBJECTIVE])
-        return validation_score(metrics)
+        train = member.config.train
+        is_validation_due = member.is_finished or is_due(previous_step, member.steps_done, train.eval_every)
+        if is_validation_due and name != self.adapter:  # the training loop validates the main problem
+            metrics = Validation(member.problem, train.n_eval_episodes)(member.policy())
+            self.logger.record(f"eval/{name}/{OBJECTIVE}", metrics[OBJECTIVE])
 
     def metrics(self) -> dict[str, float]:
         return {}

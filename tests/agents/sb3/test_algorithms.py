@@ -22,12 +22,11 @@ ALL_AGENTS = [*MASKED_AGENTS, "sb3_contrib:RecurrentPPO"]
 @pytest.mark.parametrize("name", ALL_AGENTS)
 def test_an_agent_trains_one_iteration_at_a_time_and_acts_on_a_batch(tiny, name):
     agent = untrained_agent(tiny(name))
-    (phase,) = agent.phases
 
-    phase.run_iteration()
+    agent.run_iteration()
 
-    assert phase.steps_done() == 16
-    assert not phase.is_finished
+    assert agent.steps_done == 16
+    assert not agent.is_finished
     assert {"return", "objective"} <= agent.metrics().keys()
 
     batch = Batch(agent.problem, 3)

@@ -22,7 +22,7 @@ from allocenv.agents.training.checkpoint import (
 from allocenv.core import Sizes
 
 FILES = ("arrays.safetensors", "state.json")
-HEADER = Header("vm", "ppo", Sizes(5, 3, 2, 13, 10, 16, 11), step=7, phase="ppo")
+HEADER = Header("vm", "ppo", Sizes(5, 3, 2, 13, 10, 16, 11), step=7)
 
 # Every type of value that a checkpoint can hold.
 STATE = {

@@ -9,12 +9,11 @@ import numpy as np
 import pytest
 import torch
 
-from allocenv.agents.base import Phase
 from allocenv.agents.config import ConfigError, RunConfig
 from allocenv.agents.registry import agent_class
 from allocenv.agents.sb3.algorithms import PPOAgent
 from allocenv.agents.trained import TrainedAgent
-from allocenv.agents.training.checkpoint import CheckpointError, Checkpoints, read_header
+from allocenv.agents.training.checkpoint import CheckpointError, read_header
 from allocenv.agents.training.loop import train
 from allocenv.core.batch import Batch
 from allocenv.problems.registry import make_problem
@@ -225,59 +224,3 @@ def test_ctrl_c_finishes_the_iteration_saves_it_and_says_how_to_resume(tiny, tmp
     assert f"allocenv train {tmp_path}/config.toml" in capsys.readouterr().err.replace("\n", "")
     assert signal.getsignal(signal.SIGINT) is original_handler
     assert train(tiny(), tmp_path, progress=False).finished
-
-
-# Phases
-
-
-class TwoPhaseAgent(PPOAgent):
-    """An agent that perturbs its weights in three warm-up rounds, and then runs PPO."""
-
-    crash_in_round = None
-
-    def __init__(self, *args):
-        super().__init__(*args)
-        self.n_rounds = 0
-
-    @property
-    def phases(self):
-        return (Phase("warm-up", self.run_warm_up_round, lambda: self.n_rounds, 3), *super().phases)
-
-    def run_warm_up_round(self):
-        self.n_rounds += 1
-        with torch.no_grad():
-            for weight in self.model.policy.parameters():
-                weight += 0.01 * torch.randn_like(weight)
-        self.model.logger.record("warm_up/rounds", self.n_rounds)
-
-        if self.n_rounds == self.crash_in_round:
-            raise RuntimeError("power cut")
-
-    def state_dict(self):
-        return super().state_dict() | {"n_rounds": self.n_rounds}
-
-    def load_state_dict(self, state):
-        super().load_state_dict(state)
-        self.n_rounds = state["n_rounds"]
-
-
-def test_each_phase_ends_with_a_checkpoint(tiny, tmp_path):
-    train(tiny(total_steps=32, keep_checkpoints=9), tmp_path, progress=False, build_agent_fn=TwoPhaseAgent)
-
-    headers = [read_header(folder) for folder in sorted((tmp_path / "checkpoints").glob("step-*"))]
-    assert [(header.step, header.phase) for header in headers] == [(0, ""), (3, "warm-up"), (35, "ppo")]
-
-
-def test_a_run_resumes_exactly_from_the_middle_of_its_first_phase(tiny, tmp_path, monkeypatch):
-    train(tiny(total_steps=32), tmp_path / "uninterrupted", progress=False, build_agent_fn=TwoPhaseAgent)
-    config = tiny(total_steps=32, checkpoint_every=1)
-
-    monkeypatch.setattr(TwoPhaseAgent, "crash_in_round", 2)
-    with pytest.raises(RuntimeError, match="power cut"):
-        train(config, tmp_path / "resumed", progress=False, build_agent_fn=TwoPhaseAgent)
-    assert read_header(Checkpoints(tmp_path / "resumed/checkpoints").find("last")).step == 1
-
-    monkeypatch.setattr(TwoPhaseAgent, "crash_in_round", None)
-    train(config, tmp_path / "resumed", progress=False, build_agent_fn=TwoPhaseAgent)
-
-    assert_same_weights(tmp_path / "resumed", tmp_path / "uninterrupted")

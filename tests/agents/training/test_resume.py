@@ -59,23 +59,20 @@ def assert_same_training_state(first_run, second_run):
 
 
 @pytest.mark.parametrize(
-    ("agent", "moment", "checkpoint_every", "saved_step", "saved_phase"),
+    ("agent", "moment", "checkpoint_every", "saved_step"),
     [
-        ("ppo", "in a rollout", 32, 64, "ppo"),
-        ("ppo", "while a checkpoint is written", 32, 32, "ppo"),
-        ("two_stage", "in a rollout", 32, 64, "two_stage"),
+        ("ppo", "in a rollout", 32, 64),
+        ("ppo", "while a checkpoint is written", 32, 32),
+        ("two_stage", "in a rollout", 32, 64),
     ],
 )
-def test_a_run_resumes_exactly_after_sigkill(
-    tiny_file, tmp_path, agent, moment, checkpoint_every, saved_step, saved_phase
-):
+def test_a_run_resumes_exactly_after_sigkill(tiny_file, tmp_path, agent, moment, checkpoint_every, saved_step):
     file = tiny_file(agent, total_steps=112, checkpoint_every=checkpoint_every, learning_rate_decay=True)
     process = subprocess.run([sys.executable, "-c", TRAIN_AND_DIE, moment, file, tmp_path / "killed"], check=False)
 
     header = read_header(last_checkpoint(tmp_path / "killed"))
     assert process.returncode == -signal.SIGKILL
     assert header.step == saved_step
-    assert header.phase == saved_phase
 
     train(RunConfig.load(file), tmp_path / "killed", progress=False)
     train(RunConfig.load(file), tmp_path / "uninterrupted", progress=False)

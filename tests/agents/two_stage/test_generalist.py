@@ -64,7 +64,7 @@ def copy_of_weights(agent):
 def parts_changed_by_an_iteration(agent):
     """Run an iteration, and return the parts whose weights it changed: `trunk`, or the names of problems."""
     before = copy_of_weights(agent)
-    agent.phases[0].run_iteration()
+    agent.run_iteration()
     return {name.split("/")[0] for name, weight in agent.weights().items() if not weight.equal(before[name])}
 
 
