@@ -41,7 +41,6 @@ def test_steps_of_an_episode(benchmark, n):
 
 @pytest.mark.parametrize("n", ROWS)
 def test_observe_after_a_step(benchmark, n):
-    """Cover costs are kept in the state: here as many are stale as in an episode."""
     batch = Batch(Task(action="entity"), n)
     actions = played(batch, TeamPolicy(RULES["greedy"], np.random.default_rng(0)))
     benchmark.extra_info["steps"] = n * len(actions)

@@ -76,11 +76,11 @@ class PreassignAgent(Trainable):
     unused_settings = ("learning_rate_decay", "device", "env_threads")
 
     def __init__(self, config: RunConfig, problem: Problem, logger: Logger) -> None:
-        if not hasattr(problem, "observation"):
+        if not hasattr(problem, "sends_teams"):
             raise ConfigError("config", "agent", "preassign", "another agent: this one is for the problem task")
-        observation = config.params.get("observation", "derived")
-        if observation != "raw":
-            raise ConfigError("config", "params.observation", observation, "'raw' for the agent preassign")
+        action = config.params.get("action", "team")
+        if action != "entity":
+            raise ConfigError("config", "params.action", action, "'entity' for the agent preassign")
 
         super().__init__(config, problem, logger)
 

@@ -25,7 +25,7 @@ N_FEATURES = 5  # a cost or value, two abilities, and a position
 WIDTH = 8
 ALMIGHTY_OPTIMUM = 35.0
 
-TINY_MISSION = {"n_entities": 8, "n_slots": 2, "n_tasks": 4, "observation": "raw"}
+TINY_MISSION = {"n_entities": 8, "n_slots": 2, "n_tasks": 4, "action": "entity"}
 SMALL_MISSION = {"n_entities": 25, "n_slots": 3, "n_tasks": 6, "horizon": 30}
 TINY_RUN = {
     "problem": "task",
@@ -150,7 +150,7 @@ def test_the_replay_buffer_keeps_the_latest_rows_also_after_loading():
 def test_the_number_of_updates_follows_the_rounds_however_many_are_played_at_once(n_envs):
     """An episode of `almighty` is a single round."""
     overrides = {"train.n_envs": n_envs, "agent_params.learning_starts": 1, "agent_params.updates_per_round": 0.5}
-    config = RunConfig.load(TINY_RUN | {"params": {"preset": "almighty", "observation": "raw"}}, overrides)
+    config = RunConfig.load(TINY_RUN | {"params": {"preset": "almighty", "action": "entity"}}, overrides)
     agent = build_agent(config, config.make_problem(), Logger(None, []))
 
     agent.run_iteration()
@@ -202,8 +202,7 @@ def test_a_resumed_run_ends_with_the_same_weights(tmp_path):
     ("changes", "message"),
     [
         ({"problem": "vm", "params": {}}, "for the problem task"),
-        ({"params": {"action": "entity"}}, "params.observation.*'raw'"),
-        ({"params": {"action": "team", "observation": "raw"}}, "action 'entity' with observation"),
+        ({"params": {"action": "team"}}, "params.action.*'entity'"),
     ],
 )
 def test_problems_without_rounds_are_refused(changes, message, tmp_path):
@@ -245,27 +244,18 @@ def check_rounds(raw, batch):
 
 
 @pytest.mark.parametrize("preset", ["rbf", "material", "electric"])
-def test_the_raw_observation_gives_the_rounds_and_masks_of_the_simulator(preset):
+def test_the_raw_observation_gives_the_rounds_of_the_simulator(preset):
     params = {"preset": preset, "n_entities": (5, 9), "n_slots": (2, 3), "n_tasks": 6, "horizon": 25}
-    raw_batch = Batch(make_problem("task", observation="raw", **params), 8)
-    derived_batch = Batch(make_problem("task", action="entity", **params), 8)
-    raw_batch.reset(0)
-    derived_batch.reset(0)
+    batch = Batch(make_problem("task", action="entity", **params), 8)
+    batch.reset(0)
     policy = allocenv.HEURISTICS["random"](np.random.default_rng(0))
 
     for _ in range(60):
-        obs = raw_batch.observe()
-        derived_obs = derived_batch.observe()
-        np.testing.assert_array_equal(obs.slot_mask, derived_obs.slot_mask)
-        np.testing.assert_array_equal(obs.slot_bin, derived_obs.slot_bin)
+        raw = RawObservation(as_dict(batch.observe()))
+        check_amounts(raw, batch.state.model)
+        check_rounds(raw, batch)
 
-        raw = RawObservation(as_dict(obs))
-        check_amounts(raw, raw_batch.state.model)
-        check_rounds(raw, raw_batch)
-
-        actions = policy(raw_batch)
-        raw_batch.step(actions)
-        derived_batch.step(actions)
+        batch.step(policy(batch))
 
 
 def play(agent, state=None, keeps_state=True, deterministic=True, exploration=0.0, **params):
@@ -328,11 +318,11 @@ def test_sampled_episodes_differ(pretrained):
     assert first != second
 
 
-@pytest.mark.parametrize("params", [{}, {"action": "entity"}, {"observation": "raw", "n_abilities": 4}])
+@pytest.mark.parametrize("params", [{}, {"action": "entity", "n_abilities": 4}])
 def test_an_observation_that_does_not_fit_is_refused_with_both_shapes(pretrained, params):
     env = allocenv.make("task", **params)
     obs, _ = env.reset(seed=0)
-    message = r"^task_preassign: the agent expects slots \(61, 8\).* has slots .*observation=.?raw.*$"
+    message = r"^task_preassign: the agent expects slots \(61, 8\).* has slots .*action=.?entity.*$"
 
     with pytest.raises(ValueError, match=message):
         pretrained.predict(obs)

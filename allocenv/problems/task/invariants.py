@@ -25,7 +25,7 @@ def check(state: State, workspace: Workspace, row: int) -> None:
         elif phase == OPEN:
             _require(not covered, row, f"the team of the open slot {slot} is incomplete")
             _check_team_cost(state, row, slot)
-            _check_cached_covers(state, workspace, row, slot)
+            _check_cached_cover(state, workspace, row, slot)
         elif phase == CLOSED:
             _require(covered, row, f"the team of the closed slot {slot} covers its task")
 
@@ -41,14 +41,14 @@ def _check_team_cost(state: State, row: int, slot: int) -> None:
     _require(is_equal, row, f"`team_cost` of slot {slot} is the sum of its members' costs")
 
 
-def _check_cached_covers(state: State, workspace: Workspace, row: int, slot: int) -> None:
-    stale = np.full_like(state.fleet_cover, STALE)
-    uncached = state._replace(fleet_cover=stale, free_cover=stale.copy())
+def _check_cached_cover(state: State, workspace: Workspace, row: int, slot: int) -> None:
+    cached_cost = state.fleet_cover[row, slot]
+    if cached_cost == STALE:
+        return
 
-    for only_free, cache in ((False, state.fleet_cover), (True, state.free_cover)):
-        if cache[row, slot] != STALE:
-            is_equal = np.isclose(cache[row, slot], slot_cover_cost(uncached, workspace, row, slot, only_free))
-            _require(bool(is_equal), row, f"the cached cover costs of slot {slot} are up to date")
+    uncached = state._replace(fleet_cover=np.full_like(state.fleet_cover, STALE))
+    is_equal = np.isclose(cached_cost, slot_cover_cost(uncached, workspace, row, slot))
+    _require(bool(is_equal), row, f"the cached cover cost of slot {slot} is up to date")
 
 
 def _require(condition: bool, row: int, invariant: str) -> None:

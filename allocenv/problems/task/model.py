@@ -16,7 +16,7 @@ In this package, `slot` always means a task slot. The arrays are described in `s
 
 import numpy as np
 
-from allocenv.core import IntArray, Outcome
+from allocenv.core import BoolArray, IntArray, Outcome
 from allocenv.core.problem import ILLEGAL_REWARD
 from allocenv.core.resource_state import NO_ITEM, UNPLACED, place, remove
 from allocenv.jit import kernel
@@ -150,12 +150,10 @@ def open_task(rules: Rules, state: State, row: int, slot: int) -> None:
         state.slot_need[row, slot, k] = state.task_need[row, task, k]
         state.alloc.capacity[row, k, slot] = state.task_need[row, task, k]
     state.fleet_cover[row, slot] = STALE
-    state.free_cover[row, slot] = STALE
 
     owner = state.task_owner[row, task]
     if owner != NO_OWNER:
         state.n_owned_tasks[row, owner] += 1
-        invalidate_free_covers(state, row)
 
 
 @kernel
@@ -180,7 +178,6 @@ def close(rules: Rules, state: State, row: int, slot: int) -> None:
 
     state.phase[row, slot] = CLOSED
     state.finish_time[row, slot] = last_arrival + state.task_work[row, state.slot_task[row, slot]]
-    invalidate_free_covers(state, row)
 
 
 @kernel
@@ -202,7 +199,6 @@ def complete(rules: Rules, state: State, row: int, slot: int) -> None:
     state.team_cost[row, slot] = 0.0
     for k in range(state.n_abilities[row]):
         state.alloc.capacity[row, k, slot] = 0
-    invalidate_free_covers(state, row)
 
 
 @kernel
@@ -217,13 +213,6 @@ def release(rules: Rules, state: State, row: int, entity: int, slot: int) -> Non
         for other in range(state.n_slots[row]):
             if state.rate[row, entity] + state.slot_rate[row, other] > 0.0:  # its cost depends on its position
                 state.fleet_cover[row, other] = STALE
-
-
-@kernel
-def invalidate_free_covers(state: State, row: int) -> None:
-    """Discard the cached cover costs that depend on which entities are free."""
-    for slot in range(state.n_slots[row]):
-        state.free_cover[row, slot] = STALE
 
 
 # Time
@@ -310,7 +299,6 @@ def set_need(state: State, row: int, slot: int, k: int, need: float) -> None:
     state.slot_need[row, slot, k] = need
     state.alloc.capacity[row, k, slot] = np.int32(np.ceil(need - EPSILON))
     state.fleet_cover[row, slot] = STALE
-    state.free_cover[row, slot] = STALE
 
 
 @kernel
@@ -341,6 +329,14 @@ def step(rules: Rules, state: State, actions: IntArray, out: Outcome, lo: int, h
             net_before = state.net_value[row]
             advance(rules, state, row)
             write_reward(rules, state, row, net_before, out)
+
+
+@kernel
+def placement_mask(state: State, entities: IntArray, out: BoolArray, lo: int, hi: int) -> None:
+    """Write the legal placements, [B, T + 1], of each row's chosen entity, [B]."""
+    for row in range(lo, hi):
+        for placement in range(state.phase.shape[1] + 1):
+            out[row, placement] = is_legal(state, row, as_index(entities[row]), placement)
 
 
 @kernel

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 import numpy as np
 
-from allocenv.core import Array, BoolArray, FeatureNames, FloatArray, IntArray, Observation, Outcome, Problem, Sizes
+from allocenv.core import Array, BoolArray, FeatureNames, IntArray, Observation, Outcome, Problem, Sizes
 from allocenv.core.instance_sets import (
     TEST,
     VALIDATION,
@@ -21,8 +21,6 @@ from allocenv.problems.task.forecast import service_time
 from allocenv.problems.task.instances.sets import HELD_OUT_SEED, INSTANCE_SETS, N_HELD_OUT, PUBLISHED
 from allocenv.problems.task.instances.sources import FixedSource, Ranges, Source, make_source, preset_ranges
 from allocenv.problems.task.mission import Mission, shuffle_future_tasks
-from allocenv.problems.task.observation import entities as entity_observation
-from allocenv.problems.task.observation import placements
 from allocenv.problems.task.observation import raw as raw_observation
 from allocenv.problems.task.observation import teams as team_observation
 from allocenv.problems.task.paper import adapter as paper_adapter
@@ -76,7 +74,10 @@ class Task(Problem[Episode, Mission]):
 
     Observation: slots are the proposed teams, and bins are the task slots. Times are in tenths of the horizon. Costs
         and values are normalised by the mission's mean task value. A task's "cover cost" is a lower bound on the cost
-        of any team from the whole fleet. `action="entity"` uses different features: see `problem.feature_names`.
+        of any team from the whole fleet.
+
+        With `action="entity"`, slots are the entities, and the features are costs, abilities, needs and positions, with
+        nothing derived from them: see `observation/raw.py`.
 
     Rewards: the net value of the team that is sent, plus the change in a forecast of what the other tasks will earn,
         normalised by the mission's mean task value. Waiting lowers the forecast, because values decay and time runs
@@ -105,9 +106,6 @@ class Task(Problem[Episode, Mission]):
         action: `team`: choose among the cheapest teams for the open tasks; `entity`: form teams entity by entity, which
             is far harder to learn. None: `team`, except for mode `paper` and `gamma_per_time` below 1, which
             support only `entity`.
-        observation: `derived`: ratios and cover costs, with the same number of features for any mission. `raw`: costs,
-            abilities, needs and positions, as required by the `preassign` agent (see `observation/raw.py`); it implies
-            `action="entity"`.
         gamma_per_time: rewards earned at time t are multiplied by `gamma_per_time ** t` (semi-Markov discounting).
         step_limit: maximum number of actions in an episode.
 
@@ -118,7 +116,7 @@ class Task(Problem[Episode, Mission]):
     may_stop = True
     minimises = "minus the net value earned"
     sampling_params = ("source", "n_entities", "n_slots", "n_tasks", "n_abilities", "arrivals")
-    interface_params = ("action", "observation")
+    interface_params = ("action",)
 
     preset: str = "rbf"
     mode: str = "fixed"
@@ -135,7 +133,6 @@ class Task(Problem[Episode, Mission]):
     gamma_per_time: float = 1.0
     step_limit: int = 3000
     action: str | None = None
-    observation: str = "derived"
 
     def __post_init__(self) -> None:
         self._validate_values()
@@ -291,27 +288,19 @@ class Task(Problem[Episode, Mission]):
     def feature_names(self) -> FeatureNames:
         if self.sends_teams:
             return team_observation.FEATURE_NAMES
-        if self.observation == "raw":
-            return raw_observation.feature_names(self.shape.abilities)
-        return entity_observation.FEATURE_NAMES
+        return raw_observation.feature_names(self.shape.abilities)
 
     def observe(self, state: Episode, out: Observation, lo: int, hi: int) -> None:
         if self.sends_teams:
             team_observation.observe(self.rules, state.model, state.teams, state.proposals, out, lo, hi)
-        elif self.observation == "raw":
-            raw_observation.observe(self.rules, state.model, self.step_limit, out, slice(lo, hi))
         else:
-            entity_observation.observe(self.rules, state.model, state.lp, out, lo, hi)
+            raw_observation.observe(self.rules, state.model, self.step_limit, out, slice(lo, hi))
 
     def placement_mask(self, state: Episode, slots: IntArray, out: BoolArray, lo: int, hi: int) -> None:
         if self.sends_teams:
             proposals.placement_mask(state.proposals, slots, out, lo, hi)
         else:
-            placements.placement_mask(state.model, slots, out, lo, hi)
-
-    def placement_features(self, state: Episode, slots: IntArray, out: FloatArray, lo: int, hi: int) -> None:
-        if not self.sends_teams:
-            placements.placement_features(self.rules, state.model, state.lp, slots, out, lo, hi)
+            model.placement_mask(state.model, slots, out, lo, hi)
 
     # Results
 
@@ -373,8 +362,6 @@ class Task(Problem[Episode, Mission]):
 
         if self.action not in (None, "entity", "team"):
             raise UserError(f"Expected action to be 'entity' or 'team', got {self.action!r}.")
-        if self.observation not in ("derived", "raw"):
-            raise UserError(f"Expected observation to be 'derived' or 'raw', got {self.observation!r}.")
 
         _ = self.rules  # validates the preset and the mode
         self._size_ranges()  # validates the sizes
@@ -384,7 +371,6 @@ class Task(Problem[Episode, Mission]):
         needs_entity_actions = {
             "mode": self.mode == "paper",
             "gamma_per_time": self.rules.gamma < 1,
-            "observation": self.observation == "raw",
         }
         conflicts = [name for name, applies in needs_entity_actions.items() if applies]
         if self.action is None:

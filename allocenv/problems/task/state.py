@@ -68,7 +68,6 @@ class State(NamedTuple):
     finish_time: Annotated[Array, "B T"]  # when a closed slot's task will be done
     team_cost: Annotated[Array, "B T"]  # the total cost of the entities committed so far
     fleet_cover: Annotated[Array, "B T"]  # the cover cost with the whole fleet (see `teams/cover.py`), or STALE
-    free_cover: Annotated[Array, "B T"]  # the cover cost excluding entities in closed teams, or STALE
 
     # Episodes
     n_entities: Annotated[LongArray, "B"]  # as in `alloc`, but int64 like all indices
@@ -173,7 +172,6 @@ def _clear_slots(state: State, row: int, n_slots: int) -> None:
     state.slot_value[row] = 0.0
     state.team_cost[row] = 0.0
     state.fleet_cover[row] = STALE
-    state.free_cover[row] = STALE
 
 
 def _reward_scale(mission: Mission) -> float:

@@ -60,9 +60,8 @@ def test_weights_for_other_features_are_not_available(monkeypatch):
     assert not pretrained_solvers(make_problem("vm"))
 
 
-def test_a_pretrained_agent_brings_its_own_actions_and_observations():
-    assert pretrained_solvers(Task("rbf"))["preassign"].interface == {"action": "entity", "observation": "raw"}
-    assert pretrained_solvers(Task("rbf", observation="raw")).keys() == {"preassign", "preassign_sampled"}
+def test_a_pretrained_agent_brings_its_own_actions():
+    assert pretrained_solvers(Task("rbf"))["preassign"].interface == {"action": "entity"}
 
 
 def test_a_subclass_of_a_problem_inherits_its_pretrained_agents():

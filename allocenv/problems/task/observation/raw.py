@@ -1,4 +1,4 @@
-"""The observation in natural units (`observation="raw"`): costs, abilities, needs and positions, with nothing derived.
+"""The observation with `action="entity"`: costs, abilities, needs and positions, with nothing derived.
 
 - Costs and values are normalised by the mission's mean task value, abilities by its mean need, positions by its largest
   task coordinate, and times by the horizon.
@@ -6,7 +6,6 @@
 - An entity's cost for a task is `cost + (the entity's cost per distance + the task's) * Euclidean distance`.
 - Only open tasks and available entities have nonzero features. An entity is available if it is free, or if its team has
   not left yet (`slot_bin` gives the task).
-- Placements use the features in `placements.py`.
 """
 
 from collections.abc import Sequence
@@ -16,7 +15,6 @@ import numpy as np
 
 from allocenv.core import Array, BoolArray, FeatureNames, Observation
 from allocenv.core.resource_state import UNPLACED
-from allocenv.problems.task.observation.placements import PLACEMENT_FEATURES
 from allocenv.problems.task.rules import CHEBYSHEV, EUCLIDEAN, MANHATTAN, Rules
 from allocenv.problems.task.state import OPEN, State
 
@@ -48,7 +46,7 @@ def feature_names(n_abilities: int) -> FeatureNames:
         slots=("cost", *abilities, "x", "y", "cost per distance", "available"),
         bins=("value", *needs, "x", "y", "cost per distance", "time left for travel", *lacking),
         context=CONTEXT,
-        placements=PLACEMENT_FEATURES,
+        placements=("always 0: the features of a task are those of its bin",),
     )
 
 

@@ -12,7 +12,6 @@ from allocenv.problems.task.model import (
     apply_action,
     close,
     complete,
-    invalidate_free_covers,
     is_covered,
     open_task,
     set_need,
@@ -99,7 +98,6 @@ def _copy_to_model(constants: Constants, rules: Rules, state: State, paper: Pape
             continue
         if state.phase[row, slot] == EMPTY:
             open_task(rules, state, row, slot)  # both have the same task list
-            invalidate_free_covers(state, row)
 
         state.decay_start[row, slot] = state.now[row] + (paper.age[row, slot] - constants.decay_age) + 1.0
         state.slot_value[row, slot] = paper.demand[row, slot, MONEY]

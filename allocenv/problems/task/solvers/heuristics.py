@@ -287,7 +287,7 @@ def _score_team(
         return REJECTED
 
     if params.kind == PATIENCE:
-        ratio = cost / max(slot_cover_cost(state, lp, row, slot, False), EPSILON)
+        ratio = cost / max(slot_cover_cost(state, lp, row, slot), EPSILON)
         return -ratio if ratio <= 1.0 + params.threshold + EPSILON else REJECTED
 
     duration: float = max_travel + params.time_offset[row]

@@ -6,24 +6,21 @@ It is a lower bound on the cost of any team, so observations and rules use it as
 import numpy as np
 
 from allocenv.core import Array
-from allocenv.core.resource_state import UNPLACED
 from allocenv.jit import kernel
 from allocenv.jit.indices import as_index
 from allocenv.problems.task.mission import Mission
 from allocenv.problems.task.model import service_cost
-from allocenv.problems.task.state import CLOSED, STALE, State
+from allocenv.problems.task.state import STALE, State
 from allocenv.problems.task.teams.simplex import Workspace, solve_relaxation
 
 
 @kernel
-def slot_cover_cost(state: State, lp: Workspace, row: int, slot: int, only_free: bool) -> float:
+def slot_cover_cost(state: State, lp: Workspace, row: int, slot: int) -> float:
     """Return the cover cost of a slot's task as it is now, or inf if it cannot be covered.
 
-    The task's owner is always excluded. `only_free` also excludes entities that are in closed teams or own an open
-    task. The result is cached in the state until it is invalidated.
+    The task's owner is excluded. The result is cached in the state until it is invalidated.
     """
-    cache = state.free_cover if only_free else state.fleet_cover
-    cover_cost: float = cache[row, slot]
+    cover_cost: float = state.fleet_cover[row, slot]
     if cover_cost != STALE:
         return cover_cost
 
@@ -33,10 +30,6 @@ def slot_cover_cost(state: State, lp: Workspace, row: int, slot: int, only_free:
     n_needed = as_index(0)
     for entity in range(state.n_entities[row]):
         if entity == owner:
-            continue
-        current_slot = as_index(alloc.bin_of[row, entity])
-        has_left = current_slot != UNPLACED and state.phase[row, current_slot] == CLOSED
-        if only_free and (has_left or state.n_owned_tasks[row, entity] > 0):
             continue
 
         lp.cost[row, n_candidates] = service_cost(state, row, entity, slot)
@@ -49,7 +42,7 @@ def slot_cover_cost(state: State, lp: Workspace, row: int, slot: int, only_free:
         n_candidates += 1
 
     cover_cost = solve_relaxation(lp, row, n_candidates, n_needed) if n_candidates > 0 else np.inf
-    cache[row, slot] = cover_cost
+    state.fleet_cover[row, slot] = cover_cost
     return cover_cost
 
 

@@ -38,7 +38,7 @@ def update_duals(rules: Rules, state: State, lp: Workspace, scratch: Scratch, ro
         return
 
     state.fleet_cover[row, slot] = STALE  # the workspace has the dual prices only right after a solve
-    cover_cost = slot_cover_cost(state, lp, row, slot, False)
+    cover_cost = slot_cover_cost(state, lp, row, slot)
     scratch.cover_cost[row, slot] = cover_cost
     scratch.solved_cost[row, slot] = cover_cost
     scratch.solved_task[row, slot] = state.slot_task[row, slot]
