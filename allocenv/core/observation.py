@@ -67,10 +67,16 @@ class Observation(NamedTuple):
 
 
 class FeatureTable:
-    """The columns of one array of an observation. They are numbered in the order in which they are added."""
+    """The columns of one array of an observation. They are numbered in the order in which they are added.
 
-    def __init__(self) -> None:
-        self.descriptions: tuple[str, ...] = ()
+    Pretrained weights depend on that order, so add new ones at the end.
+
+    Args:
+        descriptions: the first columns, for an array that extends another one.
+    """
+
+    def __init__(self, descriptions: tuple[str, ...] = ()) -> None:
+        self.descriptions = descriptions
 
     def __len__(self) -> int:
         return len(self.descriptions)

@@ -8,24 +8,25 @@ task value.
 import numpy as np
 
 from allocenv.core import FeatureNames, FloatArray, Observation
+from allocenv.core.observation import FeatureTable
 from allocenv.core.resource_state import UNPLACED
 from allocenv.jit import kernel
 from allocenv.jit.indices import as_index
-from allocenv.problems.task.columns import TIME_UNIT, Columns, clip
 from allocenv.problems.task.model import distance, service_cost, travel_time
 from allocenv.problems.task.proposals import Proposals
 from allocenv.problems.task.rules import Rules
+from allocenv.problems.task.scaling import TIME_UNIT, clip
 from allocenv.problems.task.state import CLOSED, EMPTY, EPSILON, OPEN, State
 from allocenv.problems.task.teams.building import refill_time
 from allocenv.problems.task.teams.features import FEATURES, N_FEATURES, N_ROUND_FEATURES, ROUND_FEATURES
 from allocenv.problems.task.teams.scratch import Scratch
 
-_team = Columns(FEATURES)
+_team = FeatureTable(FEATURES)
 EXTRA_COST = _team.add("team cost - cover cost, x 8 (up to 4)")
 TEAM_OVERLAP = _team.add("other proposed teams that a member is in, mean weighted by cost (up to 4)")
 IS_WAITING = _team.add("is the action that waits")
 
-_task = Columns()
+_task = FeatureTable()
 IS_OPEN = _task.add("is open")
 IS_CLOSED = _task.add("its team has left")
 IS_EMPTY = _task.add("is empty")
@@ -37,7 +38,7 @@ TRAVEL_TO_OPEN = _task.add("mean travel time to the other open tasks (up to 3)")
 TRAVEL_TO_CLOSED = _task.add("travel time to the nearest task whose team has left (up to 3)")
 COVER_ARRIVAL = _task.add("time until the entities of its cheapest cover can arrive, mean weighted by saving (up to 3)")
 
-_context = Columns(ROUND_FEATURES)
+_context = FeatureTable(ROUND_FEATURES)
 TIME_TO_REFILL = _context.add("time until slots are refilled (up to 1), x 2")
 
 FEATURE_NAMES = FeatureNames(

@@ -7,17 +7,18 @@ with the cover cost of its task (`cover.py`), and an entity's "saving" is how mu
 import numpy as np
 
 from allocenv.core import Array
+from allocenv.core.observation import FeatureTable
 from allocenv.core.resource_state import UNPLACED
 from allocenv.jit import kernel
 from allocenv.jit.indices import as_index
-from allocenv.problems.task.columns import TIME_UNIT, Columns, clip
 from allocenv.problems.task.model import service_cost, travel_time, value_at
 from allocenv.problems.task.rules import Rules
+from allocenv.problems.task.scaling import TIME_UNIT, clip
 from allocenv.problems.task.state import CLOSED, EPSILON, OPEN, State
 from allocenv.problems.task.teams.building import refill_time
 from allocenv.problems.task.teams.scratch import Scratch
 
-_columns = Columns()
+_columns = FeatureTable()
 
 # The first features are the same for all teams of a round.
 BIAS = _columns.add("constant 1")

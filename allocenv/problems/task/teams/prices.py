@@ -6,14 +6,15 @@ Each of the three prices is a linear function of the round's features (`features
 from typing import NamedTuple
 
 from allocenv.core import Array
+from allocenv.core.observation import FeatureTable
 from allocenv.jit import kernel
-from allocenv.problems.task.columns import TIME_UNIT, Columns
 from allocenv.problems.task.rules import Rules
+from allocenv.problems.task.scaling import TIME_UNIT
 from allocenv.problems.task.state import State
 from allocenv.problems.task.teams.features import LOAD, OPEN_SLOTS, PRESSURE, QUEUE
 from allocenv.problems.task.teams.scratch import Scratch
 
-_columns = Columns()
+_columns = FeatureTable()
 
 TRAVEL_PRICE = _columns.add("price of travelling a tenth of the horizon, in mean entity costs")
 TRAVEL_PRICE_X_PRESSURE = _columns.add("the same x pressure")
