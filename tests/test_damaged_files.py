@@ -225,7 +225,7 @@ def test_a_damaged_best_checkpoint_is_still_reported_after_later_checkpoints(tmp
     train_until_worse(tmp_path)
     best = find_checkpoint(tmp_path, "best")
     header = read_header(best)
-    (best / "state.json").write_text('{"format": 2}')
+    (best / "state.json").write_text('{"format": 3}')
 
     with pytest.raises(CheckpointError, match="damaged"):
         read_checkpoint(best)

@@ -104,7 +104,7 @@ def test_a_flipped_bit_anywhere_is_found(checkpoint, file):
 
 
 def test_a_state_file_without_its_state_is_refused_in_one_line(checkpoint):
-    (checkpoint / "state.json").write_text('{"format": 2}')
+    (checkpoint / "state.json").write_text('{"format": 3}')
 
     with pytest.raises(CheckpointError, match=r"^[^\n]*state.json: state: found None, expected a value.$"):
         read_checkpoint(checkpoint)
