@@ -6,7 +6,7 @@ import pytest
 from allocenv.core.batch import Batch
 from allocenv.problems.missions.instances.generators import MissionGenerator
 from allocenv.problems.missions.routing.annealing import anneal
-from allocenv.problems.task.problem import Task
+from allocenv.problems.task.problem import TaskAllocation
 from allocenv.problems.task.solvers.heuristics import RULES, TeamPolicy
 from allocenv.problems.task.solvers.linear.policy import LinearPolicy
 from allocenv.problems.task.solvers.linear.weights import pretrained_weights
@@ -26,14 +26,14 @@ def played(batch, policy):
 
 @pytest.mark.parametrize("n", ROWS)
 def test_reset(benchmark, n):
-    batch = Batch(Task(action="entity"), n)
+    batch = Batch(TaskAllocation(action="entity"), n)
     missions = [batch.problem.sample_instance(np.random.default_rng(b)) for b in range(n)]
     benchmark(batch.load, missions)
 
 
 @pytest.mark.parametrize("n", ROWS)
 def test_steps_of_an_episode(benchmark, n):
-    batch = Batch(Task(action="entity"), n)
+    batch = Batch(TaskAllocation(action="entity"), n)
     actions = played(batch, TeamPolicy(RULES["greedy"], np.random.default_rng(0)))
     benchmark.extra_info["steps"] = n * len(actions)
     benchmark.pedantic(lambda: [batch.step(each) for each in actions], setup=lambda: batch.reset(0), rounds=20)
@@ -41,7 +41,7 @@ def test_steps_of_an_episode(benchmark, n):
 
 @pytest.mark.parametrize("n", ROWS)
 def test_observe_after_a_step(benchmark, n):
-    batch = Batch(Task(action="entity"), n)
+    batch = Batch(TaskAllocation(action="entity"), n)
     actions = played(batch, TeamPolicy(RULES["greedy"], np.random.default_rng(0)))
     benchmark.extra_info["steps"] = n * len(actions)
 
@@ -54,7 +54,7 @@ def test_observe_after_a_step(benchmark, n):
 
 
 def test_episode_of_the_learnt_policy(benchmark):
-    batch, policy = Batch(Task(action="entity"), 64), LinearPolicy(pretrained_weights())
+    batch, policy = Batch(TaskAllocation(action="entity"), 64), LinearPolicy(pretrained_weights())
     benchmark.pedantic(lambda: played(batch, policy), rounds=5, warmup_rounds=1)
 
 

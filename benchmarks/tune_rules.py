@@ -19,7 +19,7 @@ from allocenv.problems.storage.problem import Storage
 from allocenv.problems.storage.simulator.simulation import measure_second_half
 from allocenv.problems.storage.solvers.frequency import FrequencyReplayer, Settings
 from allocenv.problems.task.instances.sets import TUNING_SEED
-from allocenv.problems.task.problem import Task
+from allocenv.problems.task.problem import TaskAllocation
 from allocenv.problems.task.solvers.tuned_patience import TunedPatience
 from allocenv.problems.vm.problem import VM
 from allocenv.problems.vm.solvers.look_ahead import LookAhead
@@ -74,7 +74,7 @@ def tune_storage():
 
 
 def tune_task():
-    problem = Task()
+    problem = TaskAllocation()
     missions = [mission for _, mission in sample_set("tuning", problem.sample_instance, TUNING_SEED)]
 
     def cost(rule):

@@ -47,7 +47,7 @@ REGISTRY = {
         forms={"StorageMigration-v2": {"mode": "migration"}},
     ),
     "task": BuiltInProblem(
-        class_path="allocenv.problems.task.problem:Task",
+        class_path="allocenv.problems.task.problem:TaskAllocation",
         spec_path="allocenv.problems.task.spec:SPEC",
         env_name="TaskAllocation-v1",
         config="task/two_stage",

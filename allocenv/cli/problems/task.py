@@ -20,9 +20,9 @@ def generate_command(
 ) -> None:
     """Write a random mission with the statistics of a published benchmark."""
     from allocenv.problems.task.instances.files import mission_json
-    from allocenv.problems.task.problem import Task
+    from allocenv.problems.task.problem import TaskAllocation
 
-    problem = Task(preset=preset, n_entities=entities, n_tasks=tasks)
+    problem = TaskAllocation(preset=preset, n_entities=entities, n_tasks=tasks)
     mission = problem.sample_instance(np.random.default_rng(seed))
     write_atomically(out, mission_json(mission))
 

@@ -21,8 +21,8 @@ DECAY_GRID = np.linspace(0.0, 1.0, 201)  # the decay factors to search if decay 
 def upper_bound(rules: Rules, mission: Mission) -> float:
     """Return an upper bound on the mission's net value.
 
-    The bound is inf for `Task("electric", mode="paper")`, whose transport costs follow other rules than cover costs do
-    (see `paper/dynamics.py`).
+    The bound is inf for `TaskAllocation("electric", mode="paper")`, whose transport costs follow other rules than cover
+    costs do (see `paper/dynamics.py`).
     """
     if rules.step_function == PAPER_ELECTRIC:
         return np.inf

@@ -63,7 +63,7 @@ class Episode(NamedTuple):
 
 
 @dataclass(frozen=True)
-class Task(Problem[Episode, Mission]):
+class TaskAllocation(Problem[Episode, Mission]):
     """Multi-entity task allocation: form teams of entities for tasks, and decide when to wait.
 
     Action: (t, t) sends the whole team that is proposed for task slot t. The last pair waits until the next event.
@@ -141,7 +141,7 @@ class Task(Problem[Episode, Mission]):
             self._validate_paper_mode()
 
     @classmethod
-    def on(cls, mission: Mission, **params: Any) -> "Task":
+    def on(cls, mission: Mission, **params: Any) -> "TaskAllocation":
         """Return a problem whose episodes all run on this mission."""
         return cls(source=FixedSource((mission,)), **params)
 
@@ -225,7 +225,7 @@ class Task(Problem[Episode, Mission]):
     def sample_instance(self, rng: np.random.Generator) -> Mission:
         return self.missions.sample_instance(rng)
 
-    def for_instances(self, instances: Sequence[Mission]) -> "Task":
+    def for_instances(self, instances: Sequence[Mission]) -> "TaskAllocation":
         return replace(self, source=FixedSource(tuple(instances)))
 
     def instance_set(self, name: str) -> Iterator[tuple[str, Mission]]:

@@ -7,16 +7,16 @@ from allocenv.core.spec import ProblemSpec
 from allocenv.problems.task.bounds import upper_bound
 from allocenv.problems.task.instances.sets import INSTANCE_SETS, VERSION
 from allocenv.problems.task.mission import Mission
-from allocenv.problems.task.problem import Task
+from allocenv.problems.task.problem import TaskAllocation
 from allocenv.problems.task.solvers.linear.training import TeamFitness
 from allocenv.problems.task.solvers.registry import SOLVER_REQUIREMENTS, solvers_for
 
 BASELINES = Baselines(naive="greedy", rule="tuned_patience", search=None, pretrained="two_stage")
 
 
-def notes(problem: Task, missions: Sequence[Mission]) -> list[str]:
+def notes(problem: TaskAllocation, missions: Sequence[Mission]) -> list[str]:
     """Return a caution if these are not the missions for which the rule was tuned, since that flatters an agent."""
-    tuned_for = Task()
+    tuned_for = TaskAllocation()
     is_same_kind = problem.preset == tuned_for.preset and problem.shape == tuned_for.shape
     if is_same_kind or not problem.sends_teams:
         return []
@@ -24,7 +24,7 @@ def notes(problem: Task, missions: Sequence[Mission]) -> list[str]:
 
 
 SPEC = ProblemSpec(
-    Task,
+    TaskAllocation,
     solvers=solvers_for,
     solver_requirements=SOLVER_REQUIREMENTS,
     fitness=TeamFitness,

@@ -12,7 +12,7 @@ from allocenv.core.replay import replay
 from allocenv.core.solver import SolverOptions
 from allocenv.heuristics import GENERAL_SOLVERS
 from allocenv.problems.registry import PROBLEMS, make_problem, spec_of
-from allocenv.problems.task.problem import Task
+from allocenv.problems.task.problem import TaskAllocation
 from allocenv.problems.vm import observation
 
 SINGLE_PROBLEM_CARDS = {name: card for name, card in model_cards().items() if "offer" in card}
@@ -49,8 +49,13 @@ def test_a_pretrained_agent_acts_legally_and_beats_random_play(name):
 
 
 def test_weights_for_another_preset_are_not_available():
-    assert pretrained_solvers(Task("rbf")).keys() == {"two_stage", "generalist", "preassign", "preassign_sampled"}
-    assert pretrained_solvers(Task("material")).keys().isdisjoint({"preassign", "preassign_sampled"})
+    assert pretrained_solvers(TaskAllocation("rbf")).keys() == {
+        "two_stage",
+        "generalist",
+        "preassign",
+        "preassign_sampled",
+    }
+    assert pretrained_solvers(TaskAllocation("material")).keys().isdisjoint({"preassign", "preassign_sampled"})
 
 
 def test_weights_for_other_features_are_not_available(monkeypatch):
@@ -61,11 +66,11 @@ def test_weights_for_other_features_are_not_available(monkeypatch):
 
 
 def test_a_pretrained_agent_brings_its_own_actions():
-    assert pretrained_solvers(Task("rbf"))["preassign"].interface == {"action": "entity"}
+    assert pretrained_solvers(TaskAllocation("rbf"))["preassign"].interface == {"action": "entity"}
 
 
 def test_a_subclass_of_a_problem_inherits_its_pretrained_agents():
-    class ExtendedTask(Task):
+    class ExtendedTask(TaskAllocation):
         pass
 
     assert "two_stage" in pretrained_solvers(ExtendedTask("rbf"))

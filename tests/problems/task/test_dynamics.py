@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from allocenv.core.batch import Batch
 from allocenv.problems.task.bounds import upper_bound
 from allocenv.problems.task.mission import build_mission
-from allocenv.problems.task.problem import Task
+from allocenv.problems.task.problem import TaskAllocation
 from allocenv.problems.task.rules import PRESET_RULES
 from allocenv.problems.task.state import CLOSED, OPEN
 from tests.reference.task_reference import Twin
@@ -32,7 +32,7 @@ class Step(NamedTuple):
 
 def small_problem(preset):
     sizes = {"n_abilities": (2, 4)} if preset == "almighty" else SMALL_SIZES
-    return Task(preset, **sizes, arrivals=ARRIVAL_RATES[preset], horizon=60.0, action="entity")
+    return TaskAllocation(preset, **sizes, arrivals=ARRIVAL_RATES[preset], horizon=60.0, action="entity")
 
 
 def all_masks(batch):
@@ -89,7 +89,7 @@ def test_a_random_episode_goes_as_in_the_twin(preset, seed):
 
 
 def start(mission, **params):
-    batch = Batch(Task.on(mission, action="entity", **params), 1)
+    batch = Batch(TaskAllocation.on(mission, action="entity", **params), 1)
     batch.reset(seed=0)
     return batch
 
@@ -245,4 +245,4 @@ def test_a_task_opens_at_the_first_refill_after_its_arrival():
 )
 def test_bad_parameters_are_refused(params):
     with pytest.raises(ValueError, match="Expected"):
-        _ = Task(**params).missions
+        _ = TaskAllocation(**params).missions

@@ -5,7 +5,7 @@ import pytest
 
 from allocenv.problems.task.instances.files import mission_json, read_mission
 from allocenv.problems.task.instances.generators import GENERATORS
-from allocenv.problems.task.problem import Task
+from allocenv.problems.task.problem import TaskAllocation
 
 FIELDS = ("cost", "ability", "xy", "rate", "value", "need", "task_xy", "work", "arrival", "task_rate", "owner", "slots")
 
@@ -13,7 +13,7 @@ FIELDS = ("cost", "ability", "xy", "rate", "value", "need", "task_xy", "work", "
 @pytest.mark.parametrize("arrivals", [0.0, 0.5])
 @pytest.mark.parametrize("preset", GENERATORS)
 def test_a_generated_mission_survives_its_file(preset, arrivals, tmp_path):
-    mission = Task(preset=preset, arrivals=arrivals).sample_instance(np.random.default_rng(0))
+    mission = TaskAllocation(preset=preset, arrivals=arrivals).sample_instance(np.random.default_rng(0))
     path = tmp_path / "mission.json"
     path.write_text(mission_json(mission))
 

@@ -6,7 +6,7 @@ import pytest
 from allocenv.core.batch import Batch
 from allocenv.problems.task.paper import published
 from allocenv.problems.task.paper.dynamics import empty_paper_state, published_reset, published_step
-from allocenv.problems.task.problem import Task
+from allocenv.problems.task.problem import TaskAllocation
 from allocenv.problems.task.solvers.heuristics import RULES, TeamPolicy
 from allocenv.problems.task.state import CLOSED, NO_SLOT
 from tests.reference.task_paper_reference import N_SLOTS, ElectricTwin, GridTwin
@@ -111,7 +111,7 @@ def test_an_electric_step_is_the_published_one(presets):
 
 @pytest.mark.parametrize("preset", ["rbf", "material", "electric"])
 def test_the_teams_of_the_model_earn_what_the_published_step_pays(presets, preset):
-    problem = Task(preset=preset, mode="paper", period=1.0)
+    problem = TaskAllocation(preset=preset, mode="paper", period=1.0)
     batch = Batch(problem, 1)
     batch.reset(seed=0)
     state = batch.state.model
@@ -138,7 +138,7 @@ def test_the_teams_of_the_model_earn_what_the_published_step_pays(presets, prese
 @pytest.mark.data
 def test_the_rules_reach_their_known_levels_on_the_published_rbf():
     """With another team builder, on the authors' own code, the three rules earn 27.7, 56.9 and 68.0."""
-    problem = Task(preset="rbf", mode="paper")
+    problem = TaskAllocation(preset="rbf", mode="paper")
     missions = sample_missions(problem, 1)
 
     assert earned_by_rule(problem, missions * 8, RULES["random_teams"]).mean() == pytest.approx(27.7, abs=4)
@@ -152,4 +152,4 @@ def test_the_rules_reach_their_known_levels_on_the_published_rbf():
 )
 def test_the_mode_paper_takes_no_other_rules(params, message):
     with pytest.raises(ValueError, match=message):
-        Task(mode="paper", **params)
+        TaskAllocation(mode="paper", **params)

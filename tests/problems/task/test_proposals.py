@@ -13,7 +13,7 @@ from allocenv.heuristics import random_legal
 from allocenv.problems.registry import solvers_of
 from allocenv.problems.task.mission import build_mission
 from allocenv.problems.task.observation.teams import EXTRA_COST, TEAM_OVERLAP
-from allocenv.problems.task.problem import Task
+from allocenv.problems.task.problem import TaskAllocation
 from allocenv.problems.task.solvers.linear.policy import BestProposal, net_values
 from allocenv.problems.task.solvers.linear.weights import greedy_weights, patience_weights, pretrained_weights
 from tests.reference import task_proposal_features as reference
@@ -38,7 +38,7 @@ def one_cheap_entity_for_two_tasks():
 @pytest.mark.parametrize("preset", TIMED_PRESETS)
 @pytest.mark.parametrize("seed", range(3))
 def test_a_random_episode_earns_what_its_teams_earn_entity_by_entity(preset, seed):
-    problem = Task(preset, **VARIED_SIZES, arrivals=seed / 4)
+    problem = TaskAllocation(preset, **VARIED_SIZES, arrivals=seed / 4)
     rng = np.random.default_rng(seed)
     mission = problem.sample_instance(rng)
     by_teams = started_batch(problem, mission)
@@ -63,7 +63,7 @@ def test_a_random_episode_earns_what_its_teams_earn_entity_by_entity(preset, see
 
 @pytest.mark.parametrize("preset", TIMED_PRESETS)
 def test_along_a_random_episode_the_features_are_those_of_the_reference(preset):
-    batch = Batch(Task(preset, n_entities=30, n_slots=5, n_tasks=30), 1)
+    batch = Batch(TaskAllocation(preset, n_entities=30, n_slots=5, n_tasks=30), 1)
     batch.reset(1)
     policy = random_legal(np.random.default_rng(0))
 
@@ -80,7 +80,7 @@ def test_along_a_random_episode_the_features_are_those_of_the_reference(preset):
 @pytest.mark.parametrize("preset", TIMED_PRESETS)
 @pytest.mark.parametrize("seed", range(3))
 def test_the_rewards_so_far_are_the_net_value_sent_plus_the_change_in_the_forecast(preset, seed):
-    problem = Task(preset, **VARIED_SIZES, arrivals=seed / 4)
+    problem = TaskAllocation(preset, **VARIED_SIZES, arrivals=seed / 4)
     rng = np.random.default_rng(seed)
     mission = problem.sample_instance(rng)
     batch = started_batch(problem, mission)
@@ -101,8 +101,8 @@ def test_the_rewards_so_far_are_the_net_value_sent_plus_the_change_in_the_foreca
 
 def test_waiting_for_the_cheap_entity_loses_nothing_and_sending_the_other_its_extra_cost():
     mission = one_cheap_entity_for_two_tasks()
-    (patient,) = rollout(Task.on(mission), [mission], BestProposal(PATIENT))
-    (impatient,) = rollout(Task.on(mission), [mission], BestProposal(IMPATIENT))
+    (patient,) = rollout(TaskAllocation.on(mission), [mission], BestProposal(PATIENT))
+    (impatient,) = rollout(TaskAllocation.on(mission), [mission], BestProposal(IMPATIENT))
 
     assert patient.cost == pytest.approx(-18.0)
     assert patient.rewards.sum() == pytest.approx(0.0, abs=1e-6)
@@ -112,13 +112,13 @@ def test_waiting_for_the_cheap_entity_loses_nothing_and_sending_the_other_its_ex
 
 def test_two_teams_with_the_same_member_overlap():
     mission = one_cheap_entity_for_two_tasks()
-    obs = started_batch(Task.on(mission), mission).observe()
+    obs = started_batch(TaskAllocation.on(mission), mission).observe()
 
     assert obs.slots[0, :, TEAM_OVERLAP].tolist() == [1.0, 1.0, 0.0]
 
 
 def test_every_wait_costs_something_while_tasks_are_open():
-    problem = Task()
+    problem = TaskAllocation()
     (episode,) = rollout(problem, sample_missions(problem, 1), lambda batch: np.array([problem.noop_action]))
 
     assert len(episode.rewards) > 50
@@ -128,26 +128,26 @@ def test_every_wait_costs_something_while_tasks_are_open():
 @pytest.mark.parametrize("params", [{"gamma_per_time": 0.9}, {"mode": "paper"}])
 def test_teams_are_refused_where_only_entity_actions_are_supported(params):
     with pytest.raises(ValueError, match="action 'team'"):
-        Task(action="team", **params)
+        TaskAllocation(action="team", **params)
 
-    assert Task(**params).action == "entity"
+    assert TaskAllocation(**params).action == "entity"
 
 
 @pytest.mark.parametrize("preset", [*TIMED_PRESETS, "almighty"])
 def test_teams_are_the_default_action(preset):
-    problem = Task(preset)
+    problem = TaskAllocation(preset)
 
-    assert problem == Task(preset, action="team")
+    assert problem == TaskAllocation(preset, action="team")
     assert earned_by_policy(problem, sample_missions(problem, 1), BestProposal(greedy_weights(preset)))[0] > 0
 
 
 @pytest.mark.parametrize("name", ["linear_cma", "greedy", "round_genetic"])
 def test_policies_that_form_their_own_teams_refuse_team_actions(name):
     rng = np.random.default_rng(0)
-    solver = solvers_of(Task(action="entity"))[name].solver
+    solver = solvers_of(TaskAllocation(action="entity"))[name].solver
 
     with pytest.raises(ValueError, match="Expected action='entity'"):
-        solver(Task(), Task().sample_instance(rng), SolverOptions(1.0, rng))
+        solver(TaskAllocation(), TaskAllocation().sample_instance(rng), SolverOptions(1.0, rng))
 
 
 def test_the_pretrained_networks_beat_the_patience_rule():
@@ -158,7 +158,7 @@ def test_the_pretrained_networks_beat_the_patience_rule():
 
 
 def test_the_linear_policy_earns_as_much_by_teams_as_by_entities_on_small_fleets():
-    problem = Task(n_entities=20, n_slots=3)
+    problem = TaskAllocation(n_entities=20, n_slots=3)
     missions = sample_missions(problem, 100)
     weights = pretrained_weights()
 

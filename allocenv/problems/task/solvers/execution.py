@@ -10,7 +10,7 @@ from allocenv.core import BoolArray, IntArray
 from allocenv.core.batch import Batch
 from allocenv.jit import kernel
 from allocenv.problems.task.model import contributes, is_free
-from allocenv.problems.task.problem import Task
+from allocenv.problems.task.problem import TaskAllocation
 from allocenv.problems.task.state import NO_SLOT, OPEN, State
 from allocenv.problems.task.teams.scratch import NO_PLAN, Scratch
 
@@ -21,7 +21,7 @@ def needs_plan(state: State, scratch: Scratch) -> BoolArray:
     return mask
 
 
-def next_actions(batch: Batch[Task], scratch: Scratch) -> IntArray:
+def next_actions(batch: Batch[TaskAllocation], scratch: Scratch) -> IntArray:
     """Return the `next_action` of each row, [B, 2]."""
     actions = np.zeros((batch.n, 2), np.int32)
     _next_actions(batch.state.model, scratch, actions)

@@ -16,7 +16,7 @@ from allocenv.core.batch import Batch
 from allocenv.jit import kernel
 from allocenv.jit.indices import as_index
 from allocenv.jit.random import KernelRng, make_rng, next_bits
-from allocenv.problems.task.problem import Task
+from allocenv.problems.task.problem import TaskAllocation
 from allocenv.problems.task.solvers.rounds import RoundTracker, lacking_needs
 from allocenv.problems.task.state import NO_SLOT, NO_TASK, State
 
@@ -36,7 +36,7 @@ class GeneticPolicy:
         self.rng = rng
         self._tracker: RoundTracker | None = None
 
-    def __call__(self, batch: Batch[Task]) -> IntArray:
+    def __call__(self, batch: Batch[TaskAllocation]) -> IntArray:
         """Return one action per row, [B, 2]."""
         if self._tracker is None or self._tracker.batch is not batch:
             self._tracker = RoundTracker(batch)

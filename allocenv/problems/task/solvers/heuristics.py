@@ -22,7 +22,7 @@ from allocenv.jit.indices import as_index
 from allocenv.problems.task.instances.sets import TUNING_SEED
 from allocenv.problems.task.mission import Mission
 from allocenv.problems.task.model import contributes, is_free, service_cost, travel_time, value_at
-from allocenv.problems.task.problem import Task
+from allocenv.problems.task.problem import TaskAllocation
 from allocenv.problems.task.rules import Rules
 from allocenv.problems.task.solvers.execution import next_action
 from allocenv.problems.task.state import EPSILON, NO_SLOT, OPEN, State
@@ -107,7 +107,7 @@ class TeamPolicy:
         self._rng = rng
         self._scratch: Scratch | None = None
 
-    def __call__(self, batch: Batch[Task]) -> IntArray:
+    def __call__(self, batch: Batch[TaskAllocation]) -> IntArray:
         """Return one action per row, [B, 2]."""
         problem = batch.problem
         problem.validate_entity_actions()
@@ -129,7 +129,7 @@ class TeamPolicy:
             self._scratch.expected_steps[:] = NO_PLAN
 
 
-def tune_patience(problem: Task, missions: Sequence[Mission]) -> Rule:
+def tune_patience(problem: TaskAllocation, missions: Sequence[Mission]) -> Rule:
     """Return the patience rule whose tolerance does best on these missions."""
     problem = problem.for_instances(missions)
 
@@ -144,7 +144,7 @@ def tune_patience(problem: Task, missions: Sequence[Mission]) -> Rule:
 @cache
 def tuned_patience_rule(preset: str) -> Rule:
     """Return the patience rule that does best on generated missions of the preset that are in no instance set."""
-    problem = Task(preset, action="entity")
+    problem = TaskAllocation(preset, action="entity")
     missions = sample_set("tuning", problem.sample_instance, TUNING_SEED)
     return tune_patience(problem, [mission for _, mission in missions])
 

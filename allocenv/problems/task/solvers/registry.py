@@ -12,7 +12,7 @@ import numpy as np
 
 from allocenv.core.rollout import Policy, PolicySolver
 from allocenv.core.solver import SolverSpec
-from allocenv.problems.task.problem import Task
+from allocenv.problems.task.problem import TaskAllocation
 from allocenv.problems.task.solvers.genetic import GeneticPolicy
 from allocenv.problems.task.solvers.heuristics import RULES, TeamPolicy, tuned_patience_rule
 from allocenv.problems.task.solvers.linear.policy import BestProposal, LinearPolicy
@@ -32,7 +32,7 @@ SOLVER_REQUIREMENTS = {"linear_cma": {"preset": PRETRAINED_PRESET}}
 
 def _policy(
     name: str,
-    make_policy: Callable[[Task, np.random.Generator], Policy],
+    make_policy: Callable[[TaskAllocation, np.random.Generator], Policy],
     role: Literal["quick", "none"] = "quick",
     learned: bool = False,
 ) -> Entry:
@@ -61,7 +61,7 @@ ENTITY_SOLVERS: list[Entry] = [
 ]
 
 
-def solvers_for(problem: Task) -> dict[str, SolverSpec]:
+def solvers_for(problem: TaskAllocation) -> dict[str, SolverSpec]:
     """Return the solvers that suit the problem, by name."""
     solvers = dict(TEAM_SOLVERS if problem.sends_teams else ENTITY_SOLVERS)
     if problem.preset != PRETRAINED_PRESET:

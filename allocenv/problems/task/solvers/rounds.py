@@ -7,7 +7,7 @@ import numpy as np
 from allocenv.core import BoolArray, FloatArray, IntArray, LongArray
 from allocenv.core.batch import Batch
 from allocenv.core.resource_state import UNPLACED
-from allocenv.problems.task.problem import Task
+from allocenv.problems.task.problem import TaskAllocation
 from allocenv.problems.task.rules import travel_times
 from allocenv.problems.task.solvers.execution import needs_plan, next_actions
 from allocenv.problems.task.state import EPSILON, NO_SLOT, OPEN, State
@@ -33,7 +33,7 @@ class RoundTracker:
         ValueError: the problem's actions are whole teams, or its entities leave one by one.
     """
 
-    def __init__(self, batch: Batch[Task]) -> None:
+    def __init__(self, batch: Batch[TaskAllocation]) -> None:
         problem = batch.problem
         problem.validate_entity_actions()
 
@@ -77,7 +77,7 @@ class RoundTracker:
         return next_actions(self.batch, self._scratch)
 
 
-def observe_rounds(batch: Batch[Task], rows: LongArray) -> Rounds:
+def observe_rounds(batch: Batch[TaskAllocation], rows: LongArray) -> Rounds:
     """Return the current rounds of these rows."""
     state: State = batch.state.model
     rules = batch.problem.rules

@@ -8,7 +8,7 @@ import pytest
 from allocenv.problems.missions.instances.example import example_mission
 from allocenv.problems.task.instances.files import read_mission
 from allocenv.problems.task.mission import build_mission
-from allocenv.problems.task.problem import Task
+from allocenv.problems.task.problem import TaskAllocation
 from allocenv.utils.errors import InputError
 
 ENTITIES = [{"id": "a", "cost": 1, "abilities": [3]}, {"id": "b", "cost": 2, "abilities": [4]}]
@@ -36,7 +36,7 @@ def with_task(**fields):
 
 
 def test_a_file_is_a_source_of_the_problem(write_file):
-    problem = Task(source=write_file())
+    problem = TaskAllocation(source=write_file())
 
     assert problem.sizes.slots == 3
     assert problem.sample_instance(np.random.default_rng(0)).entity_names == ("a", "b")

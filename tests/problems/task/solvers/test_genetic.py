@@ -10,7 +10,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from allocenv.problems.task.mission import build_mission
-from allocenv.problems.task.problem import Task
+from allocenv.problems.task.problem import TaskAllocation
 from allocenv.problems.task.solvers import genetic
 from allocenv.problems.task.solvers.genetic import GeneticPolicy, evolve_assignment, prune_assignment
 from allocenv.problems.task.state import NO_TASK
@@ -101,6 +101,6 @@ def test_the_policy_lets_one_entity_serve_two_tasks_in_turn(monkeypatch):
     monkeypatch.setattr(genetic, "evolve_assignment", evolve_briefly)
     mission = build_mission(cost=[1], ability=[[4]], value=[5, 6], need=[[4], [4]], slots=2)
 
-    (net_value,) = earned_by_policy(Task(action="entity"), [mission], GeneticPolicy(np.random.default_rng(0)))
+    (net_value,) = earned_by_policy(TaskAllocation(action="entity"), [mission], GeneticPolicy(np.random.default_rng(0)))
 
     assert net_value == pytest.approx((5 - 1) + (6 - 1))

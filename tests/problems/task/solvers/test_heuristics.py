@@ -7,18 +7,18 @@ from allocenv.core.batch import Batch
 from allocenv.core.solver import Solution, SolverOptions
 from allocenv.problems.registry import solvers_of
 from allocenv.problems.task.mission import build_mission
-from allocenv.problems.task.problem import Task
+from allocenv.problems.task.problem import TaskAllocation
 from allocenv.problems.task.solvers.heuristics import PATIENCE, RULES, TOLERANCES, Rule, TeamPolicy, tune_patience
 from tests.support.task_rules import earned_by_rule, sample_missions
 
 
 def earned(mission, rule_name, preset="rbf"):
-    return earned_by_rule(Task(preset, action="entity"), [mission], RULES[rule_name])[0]
+    return earned_by_rule(TaskAllocation(preset, action="entity"), [mission], RULES[rule_name])[0]
 
 
 @pytest.mark.parametrize("rule_name", ["greedy", "rate"])
 def test_a_rule_keeps_the_generalist_of_almighty_for_the_large_task(rule_name):
-    (mission,) = sample_missions(Task("almighty"), 1)
+    (mission,) = sample_missions(TaskAllocation("almighty"), 1)
 
     assert earned(mission, rule_name, "almighty") == (20 - 1) + 8 * (3 - 1)
 
@@ -44,7 +44,7 @@ def test_a_team_that_costs_more_than_it_earns_is_not_sent():
 
 
 def test_random_teams_differ_between_rows_and_repeat_with_the_seed():
-    problem = Task(n_tasks=6, action="entity")
+    problem = TaskAllocation(n_tasks=6, action="entity")
     missions = sample_missions(problem, 1) * 6
 
     first = earned_by_rule(problem, missions, RULES["random_teams"], seed=1)
@@ -56,7 +56,7 @@ def test_random_teams_differ_between_rows_and_repeat_with_the_seed():
 
 @pytest.mark.parametrize("rule_name", RULES)
 def test_a_rule_acts_legally_and_alike_at_any_batch_size(rule_name):
-    problem = Task(n_entities=(5, 30), n_slots=(1, 6), n_tasks=(3, 8), n_abilities=(1, 5), action="entity")
+    problem = TaskAllocation(n_entities=(5, 30), n_slots=(1, 6), n_tasks=(3, 8), n_abilities=(1, 5), action="entity")
     missions = sample_missions(problem, 4)
 
     together = earned_by_rule(problem, missions, RULES[rule_name])
@@ -67,7 +67,7 @@ def test_a_rule_acts_legally_and_alike_at_any_batch_size(rule_name):
 
 
 def test_a_rule_stays_legal_in_rows_whose_episode_has_ended():
-    batch = Batch(Task(n_entities=(5, 30), n_tasks=(1, 8), action="entity"), 4)
+    batch = Batch(TaskAllocation(n_entities=(5, 30), n_tasks=(1, 8), action="entity"), 4)
     batch.reset(0)
     policy = TeamPolicy(RULES["patience"], np.random.default_rng(0))
 
@@ -78,7 +78,7 @@ def test_a_rule_stays_legal_in_rows_whose_episode_has_ended():
 
 
 def test_tuning_takes_the_tolerance_that_earns_most():
-    problem = Task(n_entities=20, n_tasks=8, action="entity")
+    problem = TaskAllocation(n_entities=20, n_tasks=8, action="entity")
     missions = sample_missions(problem, 3)
     means = {each: earned_by_rule(problem, missions, Rule(PATIENCE, each)).mean() for each in TOLERANCES}
 
@@ -86,8 +86,8 @@ def test_tuning_takes_the_tolerance_that_earns_most():
 
 
 def test_a_solver_returns_its_start_if_that_is_no_worse():
-    (mission,) = sample_missions(Task(n_entities=10, n_tasks=4), 1)
-    problem = Task.on(mission, action="entity")
+    (mission,) = sample_missions(TaskAllocation(n_entities=10, n_tasks=4), 1)
+    problem = TaskAllocation.on(mission, action="entity")
     solvers = {name: spec.solver for name, spec in solvers_of(problem).items() if spec.role != "none"}
     rng = np.random.default_rng(0)
 
@@ -100,7 +100,7 @@ def test_a_solver_returns_its_start_if_that_is_no_worse():
 
 def test_a_team_that_another_policy_began_and_that_cannot_be_completed_is_disbanded():
     mission = build_mission(cost=[1], ability=[[1]], value=[10], need=[[4]], slots=1)
-    batch = Batch(Task.on(mission, action="entity"), 1)
+    batch = Batch(TaskAllocation.on(mission, action="entity"), 1)
     batch.reset(seed=0)
     batch.step(np.array([[0, 0]]))
 

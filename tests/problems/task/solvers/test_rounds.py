@@ -4,7 +4,7 @@ import numpy as np
 import pytest
 
 from allocenv.core.batch import Batch
-from allocenv.problems.task.problem import Task
+from allocenv.problems.task.problem import TaskAllocation
 from allocenv.problems.task.rules import travel_times
 from allocenv.problems.task.solvers.rounds import RoundTracker, observe_rounds
 from allocenv.problems.task.state import EPSILON, NO_SLOT, OPEN
@@ -48,7 +48,7 @@ def random_plans(rounds, rng):
 
 @pytest.mark.parametrize("preset", ["rbf", "material", "electric"])
 def test_the_rounds_describe_the_state(preset):
-    problem = Task(preset, n_entities=(5, 9), n_slots=(2, 3), n_tasks=6, action="entity")
+    problem = TaskAllocation(preset, n_entities=(5, 9), n_slots=(2, 3), n_tasks=6, action="entity")
     batch = Batch(problem, 4)
     batch.reset(0)
     state = batch.state.model
@@ -70,7 +70,7 @@ def test_the_rounds_describe_the_state(preset):
 
 def test_a_decision_is_due_again_only_when_something_has_changed():
     """No team is sent, and nothing decays within the three waits."""
-    batch = Batch(Task("rbf", action="entity"), 1)
+    batch = Batch(TaskAllocation("rbf", action="entity"), 1)
     tracker = RoundTracker(batch)
 
     for _ in ("first episode", "second episode, which starts as the first did"):

@@ -5,12 +5,12 @@ import pytest
 
 from allocenv.core.solver import SolverOptions
 from allocenv.problems.registry import solvers_of
-from allocenv.problems.task.problem import Task
+from allocenv.problems.task.problem import TaskAllocation
 
 
 @pytest.mark.wall_clock
 def test_patience_beats_greedy_even_without_time_to_tune():
-    problem = Task(action="entity")
+    problem = TaskAllocation(action="entity")
     rng = np.random.default_rng(0)
     mission = problem.sample_instance(rng)
     solvers = solvers_of(problem)

@@ -11,7 +11,7 @@ from allocenv.jit import kernel
 from allocenv.jit.indices import as_index
 from allocenv.problems.task.mission import Mission
 from allocenv.problems.task.model import advance, commit
-from allocenv.problems.task.problem import Task
+from allocenv.problems.task.problem import TaskAllocation
 from allocenv.problems.task.rules import EVENT_DRIVEN, Rules
 from allocenv.problems.task.solvers.execution import next_action
 from allocenv.problems.task.state import NO_SLOT, NO_TASK, OPEN, State
@@ -33,7 +33,7 @@ class BestProposal:
     def __init__(self, weights: Array) -> None:
         self.weights = weights[:N_FEATURES]
 
-    def __call__(self, batch: Batch[Task]) -> IntArray:
+    def __call__(self, batch: Batch[TaskAllocation]) -> IntArray:
         """Return one action per row, [B, 2]."""
         scores = batch.state.proposals.features @ self.weights  # [B, T]; 0 where no team is proposed
         wait = scores.shape[1]
@@ -50,10 +50,10 @@ class LinearPolicy:
 
     def __init__(self, weights: Array) -> None:
         self.weights = np.ascontiguousarray(weights, np.float64)
-        self._batch: Batch[Task] | None = None
+        self._batch: Batch[TaskAllocation] | None = None
         self._scratch: Scratch | None = None
 
-    def __call__(self, batch: Batch[Task]) -> IntArray:
+    def __call__(self, batch: Batch[TaskAllocation]) -> IntArray:
         """Return one action per row, [B, 2]."""
         problem = batch.problem
         if self._scratch is None or self._batch is not batch:
@@ -66,7 +66,7 @@ class LinearPolicy:
         return actions
 
 
-def net_values(problem: Task, missions: Sequence[Mission], population: Array) -> Array:
+def net_values(problem: TaskAllocation, missions: Sequence[Mission], population: Array) -> Array:
     """Return the net value that each weight vector [P, N_WEIGHTS] earns on each mission, [P, missions].
 
     The result matches `LinearPolicy`, but whole episodes run in one kernel.

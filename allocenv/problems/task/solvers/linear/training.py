@@ -8,7 +8,7 @@ import numpy as np
 from allocenv.core import Array
 from allocenv.problems.task.instances.generators import limit_needs
 from allocenv.problems.task.mission import Mission
-from allocenv.problems.task.problem import Task
+from allocenv.problems.task.problem import TaskAllocation
 from allocenv.problems.task.solvers.linear.policy import LinearPolicy, net_values
 from allocenv.problems.task.solvers.linear.weights import from_tensors, patience_weights, pretrained_weights, to_tensors
 from allocenv.utils.errors import UserError
@@ -47,7 +47,7 @@ class TeamFitness:
         slot_time: the patience rule's price of slot time. If positive, teams are built within shrinking radii.
     """
 
-    problem: Task
+    problem: TaskAllocation
     n_instances: int = 24
     varied: float = 0.0
     start_at: str = "patience"

@@ -7,7 +7,7 @@ from allocenv.core.batch import Batch
 from allocenv.core.solver import SolverOptions
 from allocenv.problems.registry import solvers_of
 from allocenv.problems.task.mission import build_mission
-from allocenv.problems.task.problem import Task
+from allocenv.problems.task.problem import TaskAllocation
 from allocenv.problems.task.solvers.heuristics import RULES
 from allocenv.problems.task.solvers.linear.policy import LinearPolicy, net_values
 from allocenv.problems.task.solvers.linear.training import TeamFitness
@@ -21,7 +21,7 @@ NEGLIGIBLE_PRICE = 1e-9
 
 
 def earned(mission, weights, problem=None):
-    return net_values(problem or Task(), [mission], weights[None])[0, 0]
+    return net_values(problem or TaskAllocation(), [mission], weights[None])[0, 0]
 
 
 def earned_by_pretrained(problem, missions):
@@ -53,14 +53,14 @@ def test_branch_and_bound_improves_on_the_greedy_team():
 def test_a_price_of_slot_time_sends_the_near_entity_while_tasks_queue(price, expected):
     weights = patience_weights(NEVER_WAITS, slot_time=price)
 
-    assert earned(far_and_near(), weights, Task("material")) == pytest.approx(expected)
+    assert earned(far_and_near(), weights, TaskAllocation("material")) == pytest.approx(expected)
 
 
 @pytest.mark.parametrize(("price", "expected"), [(NEGLIGIBLE_PRICE, 3 * (10 - 5)), (0.0, 0.0)])
 def test_only_with_a_price_of_slot_time_is_an_entity_that_would_be_late_replaced(price, expected):
     weights = patience_weights(NEVER_WAITS, slot_time=price)
 
-    assert earned(far_and_near(), weights, Task("material", horizon=30)) == pytest.approx(expected)
+    assert earned(far_and_near(), weights, TaskAllocation("material", horizon=30)) == pytest.approx(expected)
 
 
 def test_a_policy_can_wait_for_a_cheap_entity_that_is_about_to_return():
@@ -81,7 +81,7 @@ def test_a_task_that_the_fleet_cannot_cover_is_left_alone():
 
 
 def test_acting_step_by_step_earns_what_one_kernel_does():
-    problem = Task(n_entities=(10, 40), n_slots=(2, 6), n_tasks=(5, 12), n_abilities=(1, 4), action="entity")
+    problem = TaskAllocation(n_entities=(10, 40), n_slots=(2, 6), n_tasks=(5, 12), n_abilities=(1, 4), action="entity")
     missions = sample_missions(problem, 4)
     weights = pretrained_weights()
     together = earned_by_pretrained(problem, missions)
@@ -91,7 +91,7 @@ def test_acting_step_by_step_earns_what_one_kernel_does():
 
 
 def test_a_second_episode_in_the_same_row_starts_afresh():
-    problem = Task(n_tasks=6, action="entity")
+    problem = TaskAllocation(n_tasks=6, action="entity")
     missions = sample_missions(problem, 2)
     batch = Batch(problem, 1)
     policy = LinearPolicy(pretrained_weights())
@@ -104,7 +104,7 @@ def test_a_second_episode_in_the_same_row_starts_afresh():
 
 
 def test_the_solver_reports_what_the_policy_earns():
-    problem = Task(n_tasks=6, action="entity")
+    problem = TaskAllocation(n_tasks=6, action="entity")
     (mission,) = sample_missions(problem, 1)
     solver = solvers_of(problem)["linear_cma"].solver
 
@@ -122,7 +122,7 @@ def test_the_solver_reports_what_the_policy_earns():
     ],
 )
 def test_teams_built_at_the_presets_prices_earn_more_than_the_best_rule(preset, weights, rule_name, factor):
-    problem = Task(preset, action="entity")
+    problem = TaskAllocation(preset, action="entity")
     missions = [mission for _, mission in problem.instance_set("test")]
 
     by_rule = earned_by_rule(problem, missions, RULES[rule_name])
@@ -133,33 +133,33 @@ def test_teams_built_at_the_presets_prices_earn_more_than_the_best_rule(preset, 
 @pytest.mark.parametrize("mode", ["paper", "fixed"])
 def test_the_prices_of_material_beat_the_best_rule_on_its_published_mission(mode):
     best_by_a_rule = 485
-    problem = Task("material", mode, "published", action="entity")
+    problem = TaskAllocation("material", mode, "published", action="entity")
     missions = [mission for _, mission in problem.instance_set("published")]
 
     assert earned_by_policy(problem, missions, LinearPolicy(greedy_weights("material")))[0] >= best_by_a_rule
 
 
 def test_the_prices_of_almighty_reach_its_optimum():
-    problem = Task("almighty")
+    problem = TaskAllocation("almighty")
     (mission,) = sample_missions(problem, 1)
 
     assert earned(mission, greedy_weights("almighty"), problem) == 35.0
 
 
 def test_the_pretrained_weights_are_offered_only_for_their_preset():
-    assert "linear_cma" in solvers_of(Task("rbf"))
-    assert "linear_cma" not in solvers_of(Task("material"))
+    assert "linear_cma" in solvers_of(TaskAllocation("rbf"))
+    assert "linear_cma" not in solvers_of(TaskAllocation("material"))
 
 
 def test_training_starts_from_the_patience_rule_or_the_pretrained_weights():
-    problem = Task(action="entity")
+    problem = TaskAllocation(action="entity")
 
     np.testing.assert_array_equal(TeamFitness(problem).start(), patience_weights())
     np.testing.assert_array_equal(TeamFitness(problem, start_at="pretrained").start(), pretrained_weights())
 
 
 def test_equal_weights_are_equally_fit():
-    fitness = TeamFitness(Task(n_tasks=4, action="entity"), n_instances=4, varied=0.5)
+    fitness = TeamFitness(TaskAllocation(n_tasks=4, action="entity"), n_instances=4, varied=0.5)
 
     returns = fitness.returns(np.stack([fitness.start()] * 2), np.random.default_rng(0))
 
@@ -168,7 +168,7 @@ def test_equal_weights_are_equally_fit():
 
 
 def test_a_varied_mission_has_other_sizes_and_no_impossible_task():
-    mission = TeamFitness(Task(n_tasks=4, action="entity")).sample_varied_mission(np.random.default_rng(0))
+    mission = TeamFitness(TaskAllocation(n_tasks=4, action="entity")).sample_varied_mission(np.random.default_rng(0))
 
     assert (mission.n_entities, mission.slots) != (60, 5)
     assert mission.n_abilities == 3
