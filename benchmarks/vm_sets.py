@@ -15,7 +15,7 @@ from allocenv.agents.portfolio import default_portfolio
 from allocenv.agents.solvers import episode_solver
 from allocenv.core.rows import Row
 from allocenv.core.solver import BOUND_TOLERANCE
-from allocenv.evaluation.runner import Method, run_benchmark
+from allocenv.evaluation.runner import Method, run_methods
 from allocenv.evaluation.statistics import margin_of_error
 from allocenv.planner import as_solver
 from allocenv.problems.registry import spec_of
@@ -41,7 +41,7 @@ def evaluate_set(name: str, agents: list[allocenv.Agent], with_planner: bool) ->
         solvers["planner"] = as_solver(portfolio)
     methods |= {solver: Method([solve], limit=SECONDS) for solver, solve in solvers.items()}
 
-    rows = run_benchmark(problem, instances, methods)
+    rows = run_methods(problem, instances, methods)
     assert all(row.legal for row in rows)
     return rows
 

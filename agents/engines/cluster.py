@@ -16,7 +16,7 @@ from types import ModuleType
 from typing import TYPE_CHECKING, NamedTuple
 
 from allocenv.utils.errors import ArgumentError, one_line
-from allocenv.utils.pool import ChunkResult, Job, Pool, Task, Work, run_chunk
+from allocenv.utils.pool import ChunkResult, Job, Pool, TaskName, Work, run_chunk
 from allocenv.utils.process import RemoteTracebackError
 from allocenv.utils.provenance import code_fingerprint
 
@@ -124,7 +124,7 @@ class _RayPool:
     def n_workers(self) -> int:
         return max(1, int(self.ray.cluster_resources().get("CPU", 1)))
 
-    def submit(self, tasks: Sequence[Task]) -> Future[ChunkResult]:
+    def submit(self, tasks: Sequence[TaskName]) -> Future[ChunkResult]:
         future: Future[ChunkResult] = self.run_remotely.remote(self.handle, list(tasks)).future()
         return future
 
@@ -132,7 +132,7 @@ class _RayPool:
 _prepared_work: dict[str, Work] = {}  # per-worker cache: job key -> the prepared current job
 
 
-def _run_in_worker(handle: _JobHandle, tasks: Sequence[Task]) -> ChunkResult:
+def _run_in_worker(handle: _JobHandle, tasks: Sequence[TaskName]) -> ChunkResult:
     """Run tasks in a worker process. Prepare their job first, if it is new to this process."""
     import ray
 

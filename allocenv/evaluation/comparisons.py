@@ -18,7 +18,7 @@ from allocenv.utils.console import progress_bar, report_console
 from allocenv.utils.hashing import fingerprint
 from allocenv.utils.io import validate_folder
 from allocenv.utils.plotting import to_png
-from allocenv.utils.pool import Pool, Task, local_pool
+from allocenv.utils.pool import Pool, TaskName, local_pool
 from allocenv.utils.profiling import Usage
 from allocenv.utils.provenance import code_fingerprint, provenance
 from allocenv.utils.task_cache import SHARDS_FOLDER, ResultCache, run_resumable
@@ -44,7 +44,7 @@ def progress_listener(show_progress: ShowProgress, n_rows: int) -> RowListener:
 
 
 def collect_rows(
-    pool: Pool, tasks: Sequence[Task], listener: RowListener | None = None, cache: ResultCache | None = None
+    pool: Pool, tasks: Sequence[TaskName], listener: RowListener | None = None, cache: ResultCache | None = None
 ) -> list[Row]:
     """Run tasks that each return a list of `Row.to_dict()`, and return all rows in the order of the tasks.
 
@@ -56,7 +56,7 @@ def collect_rows(
         listener: a function called with each row as it arrives.
         cache: a store of finished tasks, which are not run again.
     """
-    rows_by_task: dict[Task, list[Row]] = {}
+    rows_by_task: dict[TaskName, list[Row]] = {}
     failed_methods = set()
     for results in run_resumable(pool, tasks, cache):
         for task, records in results.items():
@@ -96,7 +96,7 @@ def compare(
 
     tasks = [f"{run_seed}/{method}" for method in methods for run_seed in range(seed, seed + seeds)]
 
-    def run_task(task: Task) -> list[dict[str, Any]]:
+    def run_task(task: TaskName) -> list[dict[str, Any]]:
         seed_text, _, method = task.partition("/")
         run_seed = int(seed_text)
 

@@ -1,4 +1,4 @@
-"""An evaluation as a job: everything that another process or machine needs to build its benchmark."""
+"""An evaluation as a job: everything that another process or machine needs to build its runner."""
 
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
@@ -14,7 +14,7 @@ from allocenv.evaluation import kinds
 from allocenv.evaluation.baselines import available_baselines, choose_baselines, kind_of
 from allocenv.evaluation.comparisons import ShowProgress, no_progress
 from allocenv.evaluation.instances import with_room_for
-from allocenv.evaluation.runner import Benchmark, Method
+from allocenv.evaluation.runner import Method, MethodRunner
 from allocenv.evaluation.setting import Setting, problem_for
 from allocenv.problems.registry import spec_of
 from allocenv.utils.hashing import fingerprint
@@ -48,8 +48,8 @@ class EvaluationJob:
         options = (self.against, self.seconds, self.seed, self.seeds, repr(sorted(setting.params.items())))
         return fingerprint((setting.problem_name, setting.instances, options, agent_hashes, code_fingerprint()))
 
-    def prepare(self, show_progress: ShowProgress = no_progress) -> Benchmark:
-        """Load and compile all methods, and build the benchmark. Its last round runs every method at the full limit."""
+    def prepare(self, show_progress: ShowProgress = no_progress) -> MethodRunner:
+        """Load and compile all methods, and build the runner. Its last round runs every method at the full limit."""
         methods = self._methods()
         for name, method in methods.items():
             show_progress(f"{name}: compiling", 0.0)
@@ -58,7 +58,7 @@ class EvaluationJob:
         anytime_methods = {name: method for name, method in methods.items() if method.kind in kinds.ANYTIME}
         rounds = [_with_limit(anytime_methods, fraction * self.seconds) for fraction in SHORT_LIMIT_FRACTIONS]
         rounds.append(_with_limit(methods, self.seconds))
-        return Benchmark(self.setting.problem, self.setting.instances, rounds)
+        return MethodRunner(self.setting.problem, self.setting.instances, rounds)
 
     def objective_notes(self, method_names: Collection[str]) -> list[str]:
         """Return a note about any of these methods that were trained for another kind of objective."""
@@ -86,7 +86,7 @@ class EvaluationJob:
 
         for solver in method.solvers:
             options = SolverOptions(min(SHORT_LIMIT_FRACTIONS) * self.seconds, np.random.default_rng(self.seed))
-            with counted():  # as in the benchmark; a wall-time limit would cut plans short
+            with counted():  # as in the runner; a wall-time limit would cut plans short
                 solver(problem, instance, options)
 
     def _methods(self) -> dict[str, Method]:

@@ -1,4 +1,4 @@
-"""Running an evaluation: leakage checks, the benchmark, and the output files."""
+"""Running an evaluation: leakage checks, the methods' runs, and the output files."""
 
 import functools
 from collections.abc import Callable, Collection, Mapping, Sequence
@@ -16,7 +16,7 @@ from allocenv.evaluation.drawing import draw_plan
 from allocenv.evaluation.job import SAMPLED_SUFFIX, EvaluationJob
 from allocenv.evaluation.leakage import TRAINED_ON_THESE, leakage_warnings
 from allocenv.evaluation.results import Results
-from allocenv.evaluation.runner import Benchmark
+from allocenv.evaluation.runner import MethodRunner
 from allocenv.evaluation.saving import PictureFile, save_results
 from allocenv.evaluation.setting import Setting
 from allocenv.evaluation.summary import validate_reference
@@ -43,18 +43,18 @@ def run_evaluation(
         cache = ResultCache(out / SHARDS_FOLDER, cache_key, functools.partial(console.print, soft_wrap=True))
 
     with progress_bar(console) as show_progress:
-        # A local pool needs the benchmark before it starts. A cluster starts first, and prepares in parallel.
-        get_benchmark = functools.cache(functools.partial(job.prepare, show_progress))
-        with engine.pool(job, get_benchmark) as pool:
-            benchmark = get_benchmark()
-            methods = benchmark.rounds[-1]
+        # A local pool needs the runner before it starts. A cluster starts first, and prepares in parallel.
+        get_runner = functools.cache(functools.partial(job.prepare, show_progress))
+        with engine.pool(job, get_runner) as pool:
+            runner = get_runner()
+            methods = runner.rounds[-1]
             validate_reference(reference, list(methods))
 
             show_progress("checking for leakage", 0.0)
-            warnings = _check_leakage(job, benchmark)
+            warnings = _check_leakage(job, runner)
 
-            listener = progress_listener(show_progress, job.seeds * _rows_per_seed(benchmark))
-            rows = benchmark.run(pool, job.seed, job.seeds, listener, cache)
+            listener = progress_listener(show_progress, job.seeds * _rows_per_seed(runner))
+            rows = runner.run(pool, job.seed, job.seeds, listener, cache)
 
     setting = job.setting
     notes = [*setting.notes, *job.objective_notes(methods), *_sampling_notes(job, methods)]
@@ -77,7 +77,7 @@ def run_evaluation(
         details = {**results.details, "notes": [*notes, *table.notes]}
         results = replace(results, rows=table.rows, columns=table.columns, note=table.caption, details=details)
 
-    draw_fn = functools.partial(_draw_best_plan, benchmark=benchmark, animate=animate)
+    draw_fn = functools.partial(_draw_best_plan, runner=runner, animate=animate)
     if report.draw is not None:
         draw_fn = functools.partial(_draw_report, draw=functools.partial(report.draw, setting.problem))
 
@@ -88,23 +88,23 @@ def run_evaluation(
     return results
 
 
-def _rows_per_seed(benchmark: Benchmark) -> int:
-    rows_per_instance = sum(len(method.runs) for methods in benchmark.rounds for method in methods.values())
-    return len(benchmark.instances) * rows_per_instance
+def _rows_per_seed(runner: MethodRunner) -> int:
+    rows_per_instance = sum(len(method.runs) for methods in runner.rounds for method in methods.values())
+    return len(runner.instances) * rows_per_instance
 
 
-def _check_leakage(job: EvaluationJob, benchmark: Benchmark) -> dict[str, str]:
+def _check_leakage(job: EvaluationJob, runner: MethodRunner) -> dict[str, str]:
     """Return a warning for each method that reads the future or was trained on these instances."""
-    instances = [instance for _, instance in benchmark.instances]
-    methods = benchmark.rounds[-1]
+    instances = [instance for _, instance in runner.instances]
+    methods = runner.rounds[-1]
 
     warnings: dict[str, str] = {}
     for name, method in methods.items():
         for solve in method.runs:
-            warnings |= leakage_warnings(method.problem or benchmark.problem, instances, {name: solve}, job.seed)
+            warnings |= leakage_warnings(method.problem or runner.problem, instances, {name: solve}, job.seed)
 
     for name, runs in job.agents.items():
-        if any(agent.was_trained_on(benchmark.problem, instances) for agent in runs):
+        if any(agent.was_trained_on(runner.problem, instances) for agent in runs):
             warnings[name] = TRAINED_ON_THESE
             if name + SAMPLED_SUFFIX in methods:
                 warnings[name + SAMPLED_SUFFIX] = TRAINED_ON_THESE
@@ -130,9 +130,9 @@ def _draw_report(results: Results, draw: Callable[[Sequence[Row]], Mapping[str, 
     return [PictureFile(name, picture.caption, to_png(picture.figure)) for name, picture in pictures.items()]
 
 
-def _draw_best_plan(results: Results, benchmark: Benchmark, animate: bool) -> list[PictureFile]:
+def _draw_best_plan(results: Results, runner: MethodRunner, animate: bool) -> list[PictureFile]:
     """Draw the first instance after the best plan that any method found for it."""
-    label, instance = benchmark.instances[0]
+    label, instance = runner.instances[0]
     legal_rows = [row for row in results.rows if row.instance == label and row.legal]
 
     # A row that improves on the start without any action has no plan that could be drawn.
@@ -142,9 +142,9 @@ def _draw_best_plan(results: Results, benchmark: Benchmark, animate: bool) -> li
     best = min(rows_with_plan, key=lambda row: row.objective)
 
     # Rows do not store actions, so the method is run again.
-    method_variants = [methods[best.method] for methods in benchmark.rounds if best.method in methods]
+    method_variants = [methods[best.method] for methods in runner.rounds if best.method in methods]
     method = next(method for method in method_variants if method.limit == best.limit)
-    problem = method.problem or benchmark.problem
+    problem = method.problem or runner.problem
     with counted():
         solution = method.runs[best.run](problem, instance, np.random.default_rng([0, 0]))
 

@@ -1,4 +1,4 @@
-"""A benchmark of methods on the same instances: the objective, the time and the legality of each plan.
+"""Runs of methods on the same instances: the objective, the time and the legality of each plan.
 
 Solvers run under the counted clock (`core/clock.py`): a limit of one second is one second of work on the reference
 machine. So an evaluation gives the same results every time, on any machine and in any number of processes. The times
@@ -23,7 +23,7 @@ from allocenv.evaluation import kinds
 from allocenv.evaluation.comparisons import RowListener, collect_rows
 from allocenv.problems.registry import spec_of
 from allocenv.utils.errors import is_bug, one_line
-from allocenv.utils.pool import Pool, Task, local_pool
+from allocenv.utils.pool import Pool, TaskName, local_pool
 from allocenv.utils.profiling import Usage
 from allocenv.utils.task_cache import ResultCache
 
@@ -49,13 +49,15 @@ def with_time_limit(solver: Solver, seconds: float) -> Solve:
 
 @dataclass(frozen=True)
 class Method:
-    """A solver or a policy in a benchmark."""
+    """A solver or a policy in an evaluation."""
 
     solvers: Sequence[Solver]  # one, or one for each training run of an agent
     kind: str = kinds.RULE
     limit: float = np.inf  # in seconds of the counted clock
     problem: Problem | None = None  # the problem with the method's own `interface_params`, if they differ
-    batch_solvers: Sequence[BatchSolver] = ()  # if given, they take the place of `solvers` in a benchmark
+    batch_solvers: Sequence[
+        BatchSolver
+    ] = ()  # if given, they take the place of `solvers`, except in checks and pictures
 
     @property
     def runs(self) -> list[Solve]:
@@ -64,8 +66,8 @@ class Method:
 
 
 @dataclass(frozen=True)
-class Benchmark:
-    """Methods on the same instances. It is the `Work` of a pool.
+class MethodRunner:
+    """A runner of methods on the same instances. It is the `Work` of a pool.
 
     A task runs all methods of a round on one instance with one seed, and is named `round/instance/seed`. Each method
     gets a generator seeded `[seed, instance]`, so results depend neither on the order of tasks nor on their worker.
@@ -83,7 +85,7 @@ class Benchmark:
     instances: Sequence[tuple[str, Instance]]
     rounds: Sequence[Mapping[str, Method]]
 
-    def __call__(self, task: Task) -> list[dict[str, Any]]:
+    def __call__(self, task: TaskName) -> list[dict[str, Any]]:
         """Run a task, and return its rows as dictionaries."""
         round_index, instance_index, seed = map(int, task.replace(BATCH_MARK, "").split("/"))
         label, instance = self.instances[instance_index]
@@ -115,7 +117,7 @@ class Benchmark:
         """Run all tasks, and return their rows in a fixed order.
 
         Args:
-            pool: a pool whose `Work` is this benchmark.
+            pool: a pool whose `Work` is this runner.
             seed: the first seed.
             seeds: the number of consecutive seeds per method.
             listener: a function called with each row as it arrives.
@@ -130,7 +132,7 @@ class Benchmark:
         return collect_rows(pool, tasks, listener, cache)
 
 
-def run_benchmark(
+def run_methods(
     problem: Problem,
     instances: Iterable[tuple[str, Instance]],
     methods: Mapping[str, Solver | Method],
@@ -139,16 +141,16 @@ def run_benchmark(
     seeds: int = 1,
     processes: int = 1,
 ) -> list[Row]:
-    """Run a benchmark of one round on this machine. `Benchmark` and its `run` describe the arguments.
+    """Run one round of methods on this machine. `MethodRunner` and its `run` describe the arguments.
 
     Raises:
         UserError: several processes on a system that cannot fork.
     """
     only_round = {name: method if isinstance(method, Method) else Method([method]) for name, method in methods.items()}
-    benchmark = Benchmark(problem, list(instances), [only_round])
+    runner = MethodRunner(problem, list(instances), [only_round])
 
-    with local_pool(benchmark, processes) as pool:
-        return benchmark.run(pool, seed, seeds, listener)
+    with local_pool(runner, processes) as pool:
+        return runner.run(pool, seed, seeds, listener)
 
 
 def _evaluate_batch(

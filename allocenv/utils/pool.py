@@ -1,8 +1,8 @@
 """Worker pools that run tasks in chunks, and return the results as they finish.
 
-A task is a string and its result is a JSON value, so that both can be stored in a `ResultCache`. A pool runs in this
-process, in its forks, or on a Ray cluster (`agents/engines/cluster.py`). The results depend neither on the pool nor on
-the chunks.
+A task's name is a string and its result is a JSON value, so that both can be stored in a `ResultCache`. A pool runs in
+this process, in its forks, or on a Ray cluster (`agents/engines/cluster.py`). The results depend neither on the pool
+nor on the chunks.
 """
 
 import multiprocessing
@@ -19,9 +19,9 @@ from typing import Any, NamedTuple, Protocol, TypeAlias
 
 from allocenv.utils.errors import ArgumentError, UserError
 
-Task: TypeAlias = str
+TaskName: TypeAlias = str
 TaskResult: TypeAlias = Any  # a JSON value
-Work: TypeAlias = Callable[[Task], TaskResult]
+Work: TypeAlias = Callable[[TaskName], TaskResult]
 
 TARGET_CHUNK_SECONDS = 1.0  # far more than the overhead of a chunk, but little to lose if the run is killed
 MAX_CHUNKS_PER_SECOND = 200  # total over all workers; one process can easily submit and store this many
@@ -50,18 +50,20 @@ class Pool(Protocol):
     def n_workers(self) -> int:
         """The number of chunks that run in parallel. On a cluster, it may change."""
 
-    def submit(self, tasks: Sequence[Task]) -> Future[ChunkResult]:
+    def submit(self, tasks: Sequence[TaskName]) -> Future[ChunkResult]:
         """Have one worker run these tasks in order."""
 
 
-def run_chunk(work: Work, tasks: Sequence[Task]) -> ChunkResult:
+def run_chunk(work: Work, tasks: Sequence[TaskName]) -> ChunkResult:
     """Run the tasks in order, in this process."""
     start_time = time.perf_counter()
     results = [work(task) for task in tasks]
     return ChunkResult(time.perf_counter() - start_time, results)
 
 
-def run_tasks(pool: Pool, tasks: Sequence[Task], max_chunk_size: int = sys.maxsize) -> Iterator[dict[Task, TaskResult]]:
+def run_tasks(
+    pool: Pool, tasks: Sequence[TaskName], max_chunk_size: int = sys.maxsize
+) -> Iterator[dict[TaskName, TaskResult]]:
     """Run all tasks, and yield the results of one or more chunks whenever these finish, in no particular order.
 
     Chunks are sized by the duration of earlier tasks. If durations differ widely, limit them with `max_chunk_size`.
@@ -70,7 +72,7 @@ def run_tasks(pool: Pool, tasks: Sequence[Task], max_chunk_size: int = sys.maxsi
         UserError: a worker died and was not replaced. Exceptions raised by the tasks are propagated.
     """
     waiting_tasks = deque(tasks)
-    running_chunks: dict[Future[ChunkResult], list[Task]] = {}
+    running_chunks: dict[Future[ChunkResult], list[TaskName]] = {}
     n_finished = 0
     total_seconds = 0.0
 
@@ -88,7 +90,7 @@ def run_tasks(pool: Pool, tasks: Sequence[Task], max_chunk_size: int = sys.maxsi
                 break
 
         # Wait for at least one chunk to finish.
-        results: dict[Task, TaskResult] = {}
+        results: dict[TaskName, TaskResult] = {}
         for future in wait(running_chunks, return_when=FIRST_COMPLETED).done:
             chunk = running_chunks.pop(future)
             seconds, chunk_results = future.result()
@@ -142,7 +144,7 @@ class _InProcessPool:
     def __init__(self, work: Work) -> None:
         self.work = work
 
-    def submit(self, tasks: Sequence[Task]) -> Future[ChunkResult]:
+    def submit(self, tasks: Sequence[TaskName]) -> Future[ChunkResult]:
         future: Future[ChunkResult] = Future()
         future.set_result(run_chunk(self.work, tasks))
         return future
@@ -157,7 +159,7 @@ class _ForkPool:
             n_workers, multiprocessing.get_context("fork"), initializer=_set_worker_work, initargs=(work,)
         )
 
-    def submit(self, tasks: Sequence[Task]) -> Future[ChunkResult]:
+    def submit(self, tasks: Sequence[TaskName]) -> Future[ChunkResult]:
         return self.executor.submit(_run_in_worker, list(tasks))
 
 
@@ -178,5 +180,5 @@ def _exit_with_parent() -> None:
         os._exit(1)
 
 
-def _run_in_worker(tasks: Sequence[Task]) -> ChunkResult:
+def _run_in_worker(tasks: Sequence[TaskName]) -> ChunkResult:
     return run_chunk(_worker_work, tasks)

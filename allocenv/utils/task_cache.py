@@ -8,7 +8,7 @@ from pathlib import Path
 from allocenv.utils.errors import UserError, one_line
 from allocenv.utils.hashing import checksum
 from allocenv.utils.io import write_atomically
-from allocenv.utils.pool import Pool, Task, TaskResult, run_tasks
+from allocenv.utils.pool import Pool, TaskName, TaskResult, run_tasks
 
 SHARD_FORMAT = "allocenv-shard-1"
 SHARDS_FOLDER = "shards"  # inside the output folder of an evaluation
@@ -28,9 +28,9 @@ class ResultCache:
         self.key = key
         self.log = log
 
-    def read(self) -> dict[Task, TaskResult]:
+    def read(self) -> dict[TaskName, TaskResult]:
         """Return the results of the finished tasks. Damaged shards are reported and skipped."""
-        results: dict[Task, TaskResult] = {}
+        results: dict[TaskName, TaskResult] = {}
         for file in sorted(self.folder.glob("*.json")):
             try:
                 results.update(self._read_shard(file))
@@ -38,7 +38,7 @@ class ResultCache:
                 self.log(f"Ignoring {file} and repeating its work: {one_line(str(error))}.")
         return results
 
-    def write(self, results: Mapping[Task, TaskResult]) -> None:
+    def write(self, results: Mapping[TaskName, TaskResult]) -> None:
         """Store the results of some tasks as a shard."""
         shard = {"format": SHARD_FORMAT, "key": self.key, "sum": checksum(json.dumps(results)), "results": results}
         name = checksum(json.dumps(list(results)))
@@ -53,7 +53,7 @@ class ResultCache:
             with suppress(OSError):  # missing, or not empty
                 folder.rmdir()
 
-    def _read_shard(self, file: Path) -> dict[Task, TaskResult]:
+    def _read_shard(self, file: Path) -> dict[TaskName, TaskResult]:
         """Return the results in a shard. Raises ValueError if it is damaged."""
         shard = json.loads(file.read_text(encoding="utf-8"))
         results = shard.get("results") if isinstance(shard, dict) else None
@@ -67,7 +67,9 @@ class ResultCache:
         return results
 
 
-def run_resumable(pool: Pool, tasks: Sequence[Task], cache: ResultCache | None) -> Iterator[dict[Task, TaskResult]]:
+def run_resumable(
+    pool: Pool, tasks: Sequence[TaskName], cache: ResultCache | None
+) -> Iterator[dict[TaskName, TaskResult]]:
     """Yield the results of all tasks: first those in the cache, then the others, which are cached as they finish."""
     if cache is None:
         yield from run_tasks(pool, tasks)

@@ -1,4 +1,4 @@
-"""A benchmark runs all methods on the same instances, and the environment replays their plans."""
+"""The runner runs all methods on the same instances, and the environment replays their plans."""
 
 import time
 from dataclasses import replace
@@ -9,7 +9,7 @@ import pytest
 from allocenv.core.clock import perf_counter
 from allocenv.core.rows import methods_of
 from allocenv.core.solver import Solution, SolverOptions
-from allocenv.evaluation.runner import Benchmark, Method, run_benchmark
+from allocenv.evaluation.runner import Method, MethodRunner, run_methods
 from allocenv.heuristics import GENERAL_SOLVERS
 from allocenv.utils.pool import local_pool
 from allocenv.utils.provenance import machine
@@ -30,7 +30,7 @@ def fixed_plan(actions, objective=0.0, bound=-np.inf):
 
 
 def row_of(solver, instance=ROOM_FOR_ONE):
-    (row,) = run_benchmark(Toy(), [("label", instance)], {"solver": solver})
+    (row,) = run_methods(Toy(), [("label", instance)], {"solver": solver})
     return row
 
 
@@ -86,7 +86,7 @@ def test_every_method_runs_on_every_instance_in_order():
     methods = {"a": fixed_plan([]), "b": fixed_plan([[0, 0]])}
     reported_rows = []
 
-    rows = run_benchmark(Toy(), INSTANCES, methods, listener=reported_rows.append)
+    rows = run_methods(Toy(), INSTANCES, methods, listener=reported_rows.append)
 
     assert [(row.instance, row.method) for row in rows] == [("one", "a"), ("one", "b"), ("three", "a"), ("three", "b")]
     assert reported_rows == rows
@@ -103,9 +103,9 @@ def test_random_numbers_depend_only_on_the_seed_and_the_instance():
 
         return solve
 
-    run_benchmark(Toy(), INSTANCES, {"first": record_draws("first"), "second": record_draws("second")}, seed=1)
-    run_benchmark(Toy(), INSTANCES, {"alone": record_draws("alone")}, seed=1)
-    run_benchmark(Toy(), INSTANCES, {"other seed": record_draws("other seed")}, seed=2)
+    run_methods(Toy(), INSTANCES, {"first": record_draws("first"), "second": record_draws("second")}, seed=1)
+    run_methods(Toy(), INSTANCES, {"alone": record_draws("alone")}, seed=1)
+    run_methods(Toy(), INSTANCES, {"other seed": record_draws("other seed")}, seed=2)
 
     assert draws["first"] == draws["second"] == draws["alone"]
     assert set(draws["first"]).isdisjoint(draws["other seed"])
@@ -113,7 +113,7 @@ def test_random_numbers_depend_only_on_the_seed_and_the_instance():
 
 
 def test_a_policy_acts_to_the_end_of_the_episode():
-    rows = run_benchmark(Toy(), INSTANCES, POLICIES)
+    rows = run_methods(Toy(), INSTANCES, POLICIES)
 
     assert [row.objective for row in rows] == [-1, -1, -3, -3]  # any legal policy fills the bins
     assert all(row.legal for row in rows)
@@ -127,7 +127,7 @@ def test_a_solver_gets_its_time_limit():
         limits.append(options.seconds)
         return EMPTY_PLAN
 
-    run_benchmark(Toy(), INSTANCES, {"solver": Method([record_limit], limit=0.25)})
+    run_methods(Toy(), INSTANCES, {"solver": Method([record_limit], limit=0.25)})
 
     assert limits == [0.25, 0.25]
 
@@ -147,8 +147,8 @@ def test_the_machine_is_named():
 
 
 def test_results_do_not_depend_on_the_number_of_processes():
-    serial_rows = run_benchmark(Toy(), INSTANCES, POLICIES, seed=3, seeds=2, processes=1)
-    parallel_rows = run_benchmark(Toy(), INSTANCES, POLICIES, seed=3, seeds=2, processes=2)
+    serial_rows = run_methods(Toy(), INSTANCES, POLICIES, seed=3, seeds=2, processes=1)
+    parallel_rows = run_methods(Toy(), INSTANCES, POLICIES, seed=3, seeds=2, processes=2)
 
     assert without_measurements(serial_rows) == without_measurements(parallel_rows)
     assert [row.seed for row in serial_rows] == [3, 3, 4, 4, 3, 3, 4, 4]
@@ -162,7 +162,7 @@ def test_a_solver_that_watches_the_clock_does_the_same_work_every_time():
             n_iterations += 1
         return Solution(np.tile([[0, 0]], (n_iterations, 1)), 0.0)
 
-    rows = run_benchmark(Toy(), INSTANCES, {"search": search_until_the_limit})
+    rows = run_methods(Toy(), INSTANCES, {"search": search_until_the_limit})
 
     assert [row.decisions for row in rows] == [19, 19]
 
@@ -177,10 +177,10 @@ def test_an_interrupted_benchmark_repeats_only_the_unfinished_tasks(tmp_path):
         return EMPTY_PLAN
 
     def run_with_cache(folder):
-        benchmark = Benchmark(Toy(), INSTANCES, [{"solver": Method([interrupt_the_third_call])}])
+        runner = MethodRunner(Toy(), INSTANCES, [{"solver": Method([interrupt_the_third_call])}])
         cache = ResultCache(tmp_path / folder, "key", lambda message: None)
-        with local_pool(benchmark) as pool:
-            return without_measurements(benchmark.run(pool, seed=0, seeds=2, cache=cache))
+        with local_pool(runner) as pool:
+            return without_measurements(runner.run(pool, seed=0, seeds=2, cache=cache))
 
     with pytest.raises(KeyboardInterrupt):
         run_with_cache("interrupted")

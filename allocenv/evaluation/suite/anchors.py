@@ -13,7 +13,7 @@ import numpy as np
 from allocenv.core import Array, Instance, Problem
 from allocenv.core.interface import with_interface
 from allocenv.evaluation.baselines import available_baselines
-from allocenv.evaluation.runner import Method, run_benchmark
+from allocenv.evaluation.runner import Method, run_methods
 from allocenv.evaluation.suite.task import Task
 from allocenv.utils.errors import UserError
 from allocenv.utils.io import read_json_object
@@ -59,7 +59,7 @@ def baseline_objectives(problem: Problem, instances: Sequence[Instance], name: s
     method = Method([spec.solver], limit=seconds, problem=with_interface(problem, spec.interface))
 
     labelled_instances = [(str(index), instance) for index, instance in enumerate(instances)]
-    rows = run_benchmark(problem, labelled_instances, {name: method})
+    rows = run_methods(problem, labelled_instances, {name: method})
     if refusals := [row.refused for row in rows if not row.legal]:
         raise RuntimeError(f"The baseline {name} has failed: {refusals[0]}.")
     return np.array([row.objective for row in rows])
