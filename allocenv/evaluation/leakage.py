@@ -11,9 +11,8 @@ import numpy as np
 from allocenv.core import Instance, IntArray, Problem
 from allocenv.core.batch import Batch
 from allocenv.core.clock import counted
-from allocenv.core.solver import ORACLE, Solution
+from allocenv.core.solver import ORACLE, Solution, Solver, SolverOptions
 from allocenv.evaluation.instances import with_room_for
-from allocenv.evaluation.runner import Solve
 from allocenv.problems.registry import spec_of
 
 # The warnings, as tables show them.
@@ -25,7 +24,11 @@ N_CHECKED_INSTANCES = 2
 
 
 def leakage_warnings(
-    problem: Problem, instances: Sequence[Instance], methods: Mapping[str, Solve], seed: int = 0
+    problem: Problem,
+    instances: Sequence[Instance],
+    solvers: Mapping[str, Solver],
+    seed: int = 0,
+    seconds: float = np.inf,
 ) -> dict[str, str]:
     """Return a warning for each method that reads the future or cannot be checked. Oracles are exempt."""
     instances = [spec_of(problem).report.excerpt(instance) for instance in instances[:N_CHECKED_INSTANCES]]
@@ -34,24 +37,28 @@ def leakage_warnings(
         return {}
 
     warnings = {}
-    for name, solve in methods.items():
+    for name, solver in solvers.items():
         if name.startswith(ORACLE):
             continue
-        if not is_reproducible(problem, instances[0], solve, seed):
+        if not is_reproducible(problem, instances[0], solver, seed, seconds):
             warnings[name] = NOT_REPRODUCIBLE
-        elif reads_the_future(problem, instances, solve, seed):
+        elif reads_the_future(problem, instances, solver, seed, seconds):
             warnings[name] = READS_THE_FUTURE
     return warnings
 
 
-def is_reproducible(problem: Problem, instance: Instance, solve: Solve, seed: int = 0) -> bool:
+def is_reproducible(
+    problem: Problem, instance: Instance, solver: Solver, seed: int = 0, seconds: float = np.inf
+) -> bool:
     """Return whether a method gives the same plan twice on the same instance with the same seed."""
-    first = _solve(problem, instance, solve, [seed, 0])
-    second = _solve(problem, instance, solve, [seed, 0])
+    first = _solve(problem, instance, solver, [seed, 0], seconds)
+    second = _solve(problem, instance, solver, [seed, 0], seconds)
     return np.array_equal(_plan(first), _plan(second)) and _have_same_past(first, second)
 
 
-def reads_the_future(problem: Problem, instances: Sequence[Instance], solve: Solve, seed: int = 0) -> bool:
+def reads_the_future(
+    problem: Problem, instances: Sequence[Instance], solver: Solver, seed: int = 0, seconds: float = np.inf
+) -> bool:
     """Return whether a method acts differently when only data that it cannot observe has changed.
 
     The method solves an instance and a variant with a different future. If the two plans diverge before anything
@@ -62,8 +69,8 @@ def reads_the_future(problem: Problem, instances: Sequence[Instance], solve: Sol
         if variant is None:
             return False
 
-        solution = _solve(problem, instance, solve, [seed, index])
-        variant_solution = _solve(problem, variant, solve, [seed, index])
+        solution = _solve(problem, instance, solver, [seed, index], seconds)
+        variant_solution = _solve(problem, variant, solver, [seed, index], seconds)
         if not _have_same_past(solution, variant_solution):
             return True
 
@@ -80,9 +87,10 @@ def reads_the_future(problem: Problem, instances: Sequence[Instance], solve: Sol
     return False
 
 
-def _solve(problem: Problem, instance: Instance, solve: Solve, seed: Sequence[int]) -> Solution:
+def _solve(problem: Problem, instance: Instance, solver: Solver, seed: Sequence[int], seconds: float) -> Solution:
+    options = SolverOptions(seconds, np.random.default_rng(seed))
     with counted():
-        return solve(with_room_for(problem, [instance]), instance, np.random.default_rng(seed))
+        return solver(with_room_for(problem, [instance]), instance, options)
 
 
 def _plan(solution: Solution) -> IntArray:

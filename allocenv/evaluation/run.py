@@ -11,6 +11,7 @@ from allocenv.agents.engines.options import EngineOptions
 from allocenv.core.clock import counted
 from allocenv.core.comparison import Picture
 from allocenv.core.rows import Row
+from allocenv.core.solver import SolverOptions
 from allocenv.evaluation.comparisons import progress_listener
 from allocenv.evaluation.drawing import draw_plan
 from allocenv.evaluation.job import SAMPLED_SUFFIX, EvaluationJob
@@ -89,7 +90,7 @@ def run_evaluation(
 
 
 def _rows_per_seed(runner: MethodRunner) -> int:
-    rows_per_instance = sum(len(method.runs) for methods in runner.rounds for method in methods.values())
+    rows_per_instance = sum(len(method.solvers) for methods in runner.rounds for method in methods.values())
     return len(runner.instances) * rows_per_instance
 
 
@@ -100,8 +101,9 @@ def _check_leakage(job: EvaluationJob, runner: MethodRunner) -> dict[str, str]:
 
     warnings: dict[str, str] = {}
     for name, method in methods.items():
-        for solve in method.runs:
-            warnings |= leakage_warnings(method.problem or runner.problem, instances, {name: solve}, job.seed)
+        problem = method.problem or runner.problem
+        for solver in method.solvers:
+            warnings |= leakage_warnings(problem, instances, {name: solver}, job.seed, method.limit)
 
     for name, runs in job.agents.items():
         if any(agent.was_trained_on(runner.problem, instances) for agent in runs):
@@ -145,8 +147,9 @@ def _draw_best_plan(results: Results, runner: MethodRunner, animate: bool) -> li
     method_variants = [methods[best.method] for methods in runner.rounds if best.method in methods]
     method = next(method for method in method_variants if method.limit == best.limit)
     problem = method.problem or runner.problem
+    options = SolverOptions(method.limit, np.random.default_rng([0, 0]))
     with counted():
-        solution = method.runs[best.run](problem, instance, np.random.default_rng([0, 0]))
+        solution = method.solvers[best.run](problem, instance, options)
 
     files = draw_plan(problem, instance, solution.actions, animate)
     caption = f"The instance {label} after the best plan found."

@@ -27,8 +27,6 @@ from allocenv.utils.pool import Pool, TaskName, local_pool
 from allocenv.utils.profiling import Usage
 from allocenv.utils.task_cache import ResultCache
 
-#: A solver bound to a time limit.
-Solve: TypeAlias = Callable[[Problem, Instance, np.random.Generator], Solution]
 #: A solver that plays all of the instances at once.
 BatchSolver: TypeAlias = Callable[[Problem, Sequence[Instance]], Sequence[Solution]]
 
@@ -36,15 +34,6 @@ BATCH_INSTANCES = 32  # that a `BatchSolver` gets at a time
 BATCH_MARK = "+"  # follows the first of them in the name of a task
 
 MAX_ERROR_LENGTH = 600  # the longest exception message stored in a row, in characters
-
-
-def with_time_limit(solver: Solver, seconds: float) -> Solve:
-    """Bind a solver to a time limit."""
-
-    def solve(problem: Problem, instance: Instance, rng: np.random.Generator) -> Solution:
-        return solver(problem, instance, SolverOptions(seconds, rng))
-
-    return solve
 
 
 @dataclass(frozen=True)
@@ -58,11 +47,6 @@ class Method:
     batch_solvers: Sequence[
         BatchSolver
     ] = ()  # if given, they take the place of `solvers`, except in checks and pictures
-
-    @property
-    def runs(self) -> list[Solve]:
-        """The solver of each training run, bound to the time limit."""
-        return [with_time_limit(solver, self.limit) for solver in self.solvers]
 
 
 @dataclass(frozen=True)
@@ -96,13 +80,13 @@ class MethodRunner:
                 continue
 
             problem = method.problem or self.problem
-            for run, solve in enumerate(method.runs):
-                rng = np.random.default_rng([seed, instance_index])
+            for run, solver in enumerate(method.solvers):
+                options = SolverOptions(method.limit, np.random.default_rng([seed, instance_index]))
                 if method.batch_solvers:
                     batch = self.instances[instance_index : instance_index + BATCH_INSTANCES]
-                    rows = _evaluate_batch(problem, batch, name, method.batch_solvers[run], rng)
+                    rows = _evaluate_batch(problem, batch, name, method.batch_solvers[run], options)
                 else:
-                    rows = [evaluate_method(problem, label, instance, name, solve, rng)]
+                    rows = [evaluate_method(problem, label, instance, name, solver, options)]
                 records += [replace(row, seed=seed, limit=method.limit, run=run).to_dict() for row in rows]
         return records
 
@@ -158,16 +142,16 @@ def _evaluate_batch(
     instances: Sequence[tuple[str, Instance]],
     name: str,
     solve_batch: BatchSolver,
-    rng: np.random.Generator,
+    options: SolverOptions,
 ) -> list[Row]:
     """Run one method on all the instances at once. Each row gets an equal share of the time."""
     get_solutions = functools.cache(lambda: solve_batch(problem, [instance for _, instance in instances]))
 
-    def solution_for(index: int) -> Solve:
-        return lambda problem, instance, rng: get_solutions()[index]
+    def solution_for(index: int) -> Solver:
+        return lambda problem, instance, options: get_solutions()[index]
 
     rows = [
-        evaluate_method(problem, label, instance, name, solution_for(index), rng)
+        evaluate_method(problem, label, instance, name, solution_for(index), options)
         for index, (label, instance) in enumerate(instances)
     ]
 
@@ -177,7 +161,7 @@ def _evaluate_batch(
 
 
 def evaluate_method(
-    problem: Problem, label: str, instance: Instance, name: str, solve: Solve, rng: np.random.Generator
+    problem: Problem, label: str, instance: Instance, name: str, solver: Solver, options: SolverOptions
 ) -> Row:
     """Run one method on one instance, and replay its plan in the environment. Only the method's own time is measured.
 
@@ -188,7 +172,7 @@ def evaluate_method(
     bug_traceback = ""
     with counted(), Usage() as usage:
         try:
-            solution = solve(problem, instance, rng)
+            solution = solver(problem, instance, options)
         except Exception as error:
             message = one_line(f"{type(error).__name__}: {error}", MAX_ERROR_LENGTH)
             failure = f"no plan: {message}".removesuffix(".")

@@ -11,7 +11,7 @@ from allocenv.agents.training_data import trained_on
 from allocenv.core.batch import Batch
 from allocenv.core.solver import Solution
 from allocenv.evaluation.leakage import NOT_REPRODUCIBLE, READS_THE_FUTURE, leakage_warnings, reads_the_future
-from allocenv.evaluation.runner import evaluate_method, with_time_limit
+from allocenv.evaluation.runner import evaluate_method
 from allocenv.heuristics import GENERAL_SOLVERS
 from allocenv.problems.registry import PROBLEMS, make_problem, solvers_of
 from allocenv.utils.hashing import fingerprint
@@ -56,7 +56,7 @@ def plan_of(actions, objective=0.0):
     return Solution(np.array(actions, np.int32), objective)
 
 
-def peek_at_the_weather(problem, instance, rng):
+def peek_at_the_weather(problem, instance, options):
     return plan_of([[0, instance[WEATHER] - 1]])
 
 
@@ -78,14 +78,14 @@ def test_a_method_that_uses_hidden_data_is_caught():
 
 
 def test_a_method_that_uses_only_observations_passes():
-    methods = {name: with_time_limit(GENERAL_SOLVERS[name].solver, np.inf) for name in ("first_fit", "random")}
+    methods = {name: GENERAL_SOLVERS[name].solver for name in ("first_fit", "random")}
     assert leakage_warnings(HiddenWeather(), [SUNNY, STORMY], methods) == {}
 
 
 def test_an_irreproducible_method_gets_its_own_warning():
     own_rng = np.random.default_rng(0)
 
-    def ignore_the_given_rng(problem, instance, rng):
+    def ignore_the_given_rng(problem, instance, options):
         return plan_of([[own_rng.integers(3), 0] for _ in range(8)])
 
     assert leakage_warnings(HiddenWeather(), [SUNNY], {"noisy": ignore_the_given_rng}) == {"noisy": NOT_REPRODUCIBLE}
@@ -96,24 +96,24 @@ def test_oracles_are_exempt():
 
 
 def test_a_method_may_react_to_what_it_has_observed():
-    def react_in_the_second_step(problem, instance, rng):
+    def react_in_the_second_step(problem, instance, options):
         return plan_of([[0, 0], [1, instance[WEATHER] - 1]])
 
     assert not reads_the_future(RevealedWeather(), [SUNNY], react_in_the_second_step)
 
 
 def test_a_problem_without_hidden_data_has_no_leakage():
-    def read_the_instance(problem, instance, rng):
+    def read_the_instance(problem, instance, options):
         return plan_of([[0, instance[0] - 1]])
 
     assert not reads_the_future(Toy(), [SUNNY[:WEATHER]], read_the_instance)
 
 
 def test_the_replay_finds_a_plan_that_the_environment_refuses():
-    def use_the_full_bin(problem, instance, rng):
+    def use_the_full_bin(problem, instance, options):
         return plan_of([[0, 1]], objective=-9.0)
 
-    row = evaluate_method(Toy(), "label", np.array([1, 0]), "cheat", use_the_full_bin, rng=None)
+    row = evaluate_method(Toy(), "label", np.array([1, 0]), "cheat", use_the_full_bin, options=None)
 
     assert not row.legal
     assert row.objective == 0
@@ -161,12 +161,12 @@ def test_the_built_in_rules_do_not_read_the_future(name, params):
     problem = make_problem(name, **params)
     instances = instances_of(problem, "test", limit=1)
     rules = {
-        rule_name: with_time_limit(spec.solver, 0.2)
+        rule_name: spec.solver
         for rule_name, spec in solvers_of(problem).items()
         if spec.role == "quick" or spec.reference
     }
 
-    assert leakage_warnings(problem.for_instances(instances), instances, rules) == {}
+    assert leakage_warnings(problem.for_instances(instances), instances, rules, seconds=0.2) == {}
 
 
 @pytest.mark.parametrize("name", ["storage", "task", "budget", "voting"])

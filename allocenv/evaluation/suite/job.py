@@ -1,6 +1,5 @@
 """One run of the benchmark: train an algorithm on a task with a seed, then test its agent on each track."""
 
-import math
 import time
 import traceback
 from collections.abc import Mapping, Sequence
@@ -17,7 +16,7 @@ from allocenv.agents.solvers import episode_solver
 from allocenv.core import Instance, Problem
 from allocenv.core.rollout import rollout
 from allocenv.evaluation.leakage import TRAINED_ON_THESE, leakage_warnings
-from allocenv.evaluation.runner import MAX_ERROR_LENGTH, with_time_limit
+from allocenv.evaluation.runner import MAX_ERROR_LENGTH
 from allocenv.evaluation.setting import problem_for
 from allocenv.evaluation.suite.algorithms import Algorithm
 from allocenv.evaluation.suite.anchors import stored_anchors, validate_anchors_hold
@@ -133,8 +132,7 @@ def _mean_objective(agent: Agent, problem: Problem, instances: Sequence[Instance
 def _validate_no_leakage(agent: Agent, problem: Problem, instances: Sequence[Instance]) -> None:
     warnings = {}
     if not isinstance(agent.policy(problem), ObservationPolicy):  # which gives an agent nothing but observations
-        solve = with_time_limit(episode_solver(agent), math.inf)
-        warnings = leakage_warnings(problem, instances, {"agent": solve})
+        warnings = leakage_warnings(problem, instances, {"agent": episode_solver(agent)})
     if agent.was_trained_on(problem, instances):
         warnings["agent"] = TRAINED_ON_THESE
 

@@ -11,7 +11,6 @@ from allocenv.core import resource_state
 from allocenv.core.batch import Batch
 from allocenv.core.rollout import PolicySolver, rollout
 from allocenv.evaluation.leakage import READS_THE_FUTURE, leakage_warnings
-from allocenv.evaluation.runner import with_time_limit
 from allocenv.heuristics import random_legal
 from allocenv.problems.storage.instances.sets import Window, replay_of, with_other_future
 from allocenv.problems.storage.instances.sources import find_trace
@@ -178,7 +177,7 @@ def test_the_leakage_check_finds_prefetching_that_knows_which_pages_are_used():
     problem = Storage.on(window, mode="migration")
 
     def as_method(policy):
-        return with_time_limit(PolicySolver(lambda problem, rng: policy), np.inf)
+        return PolicySolver(lambda problem, rng: policy)
 
     methods = {name: as_method(replay_policy(name, problem)) for name in ("heat", "random")}
     methods["in disguise"] = as_method(replay_policy("oracle_prefetch", problem))
