@@ -2,7 +2,7 @@
 
 from typing import NamedTuple
 
-from allocenv.evaluation.results import Results
+from allocenv.evaluation.result_data import ResultData
 from allocenv.evaluation.statistics import Interval
 from allocenv.evaluation.summary import MethodSummary, choose_reference, gap_unit
 
@@ -49,7 +49,7 @@ def objective_cell(summary: MethodSummary) -> Cell:
     return _interval_cell(header, summary.objective, ".4f")
 
 
-def general_cells(summary: MethodSummary, results: Results, reference: str | None) -> list[Cell]:
+def general_cells(summary: MethodSummary, results: ResultData, reference: str | None) -> list[Cell]:
     """Return the cells common to all problems. Markdown shows the brief ones; the HTML report shows all."""
     comparisons = _comparison_cells(summary, results, choose_reference(results.final(), reference))
     if not summary.valid:
@@ -65,7 +65,7 @@ def general_cells(summary: MethodSummary, results: Results, reference: str | Non
     ]
 
 
-def metric_cells(summary: MethodSummary, results: Results) -> list[Cell]:
+def metric_cells(summary: MethodSummary, results: ResultData) -> list[Cell]:
     """Return the cells of the problem's own columns, such as `4.21 ± 0.03`. The brief ones appear in a terminal."""
     cells = []
     for column, metric in zip(results.columns, summary.metrics, strict=True):
@@ -77,7 +77,7 @@ def metric_cells(summary: MethodSummary, results: Results) -> list[Cell]:
     return cells
 
 
-def _comparison_cells(summary: MethodSummary, results: Results, reference: str) -> list[Cell]:
+def _comparison_cells(summary: MethodSummary, results: ResultData, reference: str) -> list[Cell]:
     """Return the cells that compare a method with the best known objectives, the reference and its own bounds."""
     unit = gap_unit(results)
     iqm = summary.gap_iqm

@@ -11,7 +11,7 @@ import numpy as np
 from allocenv.core import Array
 from allocenv.core.rows import Column, Row
 from allocenv.evaluation import kinds
-from allocenv.evaluation.results import Results
+from allocenv.evaluation.result_data import ResultData
 from allocenv.evaluation.statistics import (
     Interval,
     iqm_interval,
@@ -58,7 +58,7 @@ class MethodSummary:
     wall: float  # mean seconds
     cpu: float  # mean seconds
     peak_mb: float
-    metrics: tuple[MetricSummary, ...]  # one for each of `Results.columns`
+    metrics: tuple[MetricSummary, ...]  # one for each of `ResultData.columns`
 
     @property
     def n_out_of_time(self) -> int:
@@ -87,7 +87,7 @@ PERCENT = GapUnit(factor=100.0, digits=2, suffix=" %")
 ABSOLUTE = GapUnit(factor=1.0, digits=4, suffix="")
 
 
-def summarize(results: Results, reference: str | None = None) -> list[MethodSummary]:
+def summarize(results: ResultData, reference: str | None = None) -> list[MethodSummary]:
     """Return a summary of each method at its longest time limit: best first, and invalid methods last.
 
     Args:
@@ -101,7 +101,7 @@ def summarize(results: Results, reference: str | None = None) -> list[MethodSumm
     return sorted(summaries, key=lambda summary: (not summary.valid, summary.objective.mean))
 
 
-def choose_reference(results: Results, requested: str | None = None) -> str:
+def choose_reference(results: ResultData, requested: str | None = None) -> str:
     """Return the baseline for paired differences.
 
     In order of preference: the requested method, the reference that the evaluation was run with, or the best valid
@@ -129,13 +129,13 @@ def validate_reference(reference: str | None, methods: Sequence[str]) -> None:
         raise ArgumentError(f"`reference`: expected one of {', '.join(methods)}, got {reference!r}.")
 
 
-def is_valid(results: Results, method: str) -> bool:
+def is_valid(results: ResultData, method: str) -> bool:
     """Return whether all of a method's plans are legal, and it has no warning."""
     all_legal = all(row.legal for row in results.rows if row.method == method)
     return all_legal and method not in results.warnings
 
 
-def values_by_run(results: Results, method: str, field: Literal["objective", "start"] = "objective") -> Array:
+def values_by_run(results: ResultData, method: str, field: Literal["objective", "start"] = "objective") -> Array:
     """Return a field of a method's rows, [training runs, instances, seeds]."""
     values = {(row.run, row.instance, row.seed): getattr(row, field) for row in results.rows if row.method == method}
     runs = sorted({run for run, _, _ in values})
@@ -146,13 +146,13 @@ def values_by_run(results: Results, method: str, field: Literal["objective", "st
     return flat.reshape(len(runs), len(labels), len(seeds))
 
 
-def values_by_instance(results: Results, method: str, field: Literal["objective", "start"] = "objective") -> Array:
+def values_by_instance(results: ResultData, method: str, field: Literal["objective", "start"] = "objective") -> Array:
     """Return a field of a method's rows, averaged over its training runs, [instances, seeds]."""
     means: Array = values_by_run(results, method, field).mean(axis=0)
     return means
 
 
-def best_known(results: Results) -> Array:
+def best_known(results: ResultData) -> Array:
     """Return the lowest objective of a valid plan on each instance, [instances]; NaN where there is none."""
     best = dict.fromkeys(results.labels, np.nan)
     for row in results.rows:
@@ -161,7 +161,7 @@ def best_known(results: Results) -> Array:
     return np.array(list(best.values()))
 
 
-def gaps(results: Results, method: str) -> Array:
+def gaps(results: ResultData, method: str) -> Array:
     """Return how far a method's objectives lie above the best known ones, [instances, seeds].
 
     Gaps are fractions of the mean best known objective, or absolute differences if that is near zero; see `gap_unit`.
@@ -174,7 +174,7 @@ def gaps(results: Results, method: str) -> Array:
     return differences / (gap_scale(results) or 1.0)
 
 
-def gap_scale(results: Results) -> float | None:
+def gap_scale(results: ResultData) -> float | None:
     """Return the magnitude of the mean best known objective, or None if it is too near zero to divide by."""
     best = best_known(results)
     if not np.isfinite(best).any():
@@ -187,12 +187,12 @@ def gap_scale(results: Results) -> float | None:
     return scale
 
 
-def gap_unit(results: Results) -> GapUnit:
+def gap_unit(results: ResultData) -> GapUnit:
     """Return the unit in which the gaps of these results are printed."""
     return ABSOLUTE if gap_scale(results.final()) is None else PERCENT
 
 
-def _summarize_method(results: Results, method: str, reference: str) -> MethodSummary:
+def _summarize_method(results: ResultData, method: str, reference: str) -> MethodSummary:
     rows = [row for row in results.rows if row.method == method]
     objectives = _independent_objectives(results, method)
     reference_objectives = _independent_objectives(results, reference)
@@ -230,14 +230,14 @@ def _summarize_method(results: Results, method: str, reference: str) -> MethodSu
     )
 
 
-def _independent_objectives(results: Results, method: str) -> Array:
+def _independent_objectives(results: ResultData, method: str) -> Array:
     """Return the objectives that the bootstrap resamples: one per instance or, with one instance, one per seed."""
     objectives = values_by_instance(results, method)
     independent: Array = objectives.mean(axis=1) if len(objectives) > 1 else objectives[0]
     return independent
 
 
-def _training_margin(results: Results, method: str) -> float:
+def _training_margin(results: ResultData, method: str) -> float:
     """Return the margin of error of a method's mean objective over its training runs; 0 for a single run."""
     return margin_of_error(values_by_run(results, method).mean(axis=(1, 2)))
 

@@ -11,7 +11,7 @@ from rich.console import Console
 from rich.table import Table
 
 from allocenv.evaluation.cells import NOT_RANKED, Cell, general_cells, metric_cells, name_cell, objective_cell
-from allocenv.evaluation.results import Results
+from allocenv.evaluation.result_data import ResultData
 from allocenv.evaluation.statistics import Interval
 from allocenv.evaluation.summary import MethodSummary, choose_reference, gap_unit, summarize
 from allocenv.utils.console import report_console, summary_table
@@ -24,7 +24,7 @@ MIN_SMALL_DIFFERENCE = 5e-7
 MAX_SMALL_DIFFERENCE = 1e-3
 
 
-def print_table(results: Results, reference: str | None = None, console: Console | None = None) -> None:
+def print_table(results: ResultData, reference: str | None = None, console: Console | None = None) -> None:
     """Print the table, the notes of the evaluation, and a warning for each invalid method."""
     console = console or report_console()
     console.print(terminal_table(results, reference))
@@ -35,7 +35,7 @@ def print_table(results: Results, reference: str | None = None, console: Console
         console.print(f"Warning: {warning}", soft_wrap=True)
 
 
-def terminal_table(results: Results, reference: str | None = None) -> Table:
+def terminal_table(results: ResultData, reference: str | None = None) -> Table:
     """Return a `rich` table of the few columns that fit a terminal."""
     reference = choose_reference(results.final(), reference)
     rows = [_terminal_row(summary, results, reference) for summary in summarize(results, reference)]
@@ -50,7 +50,7 @@ def terminal_table(results: Results, reference: str | None = None) -> Table:
     return summary_table(table_title(results), _headers(rows), _texts(rows), caption=caption)
 
 
-def markdown_table(results: Results, reference: str | None = None) -> str:
+def markdown_table(results: ResultData, reference: str | None = None) -> str:
     """Return the table as Markdown, followed by the command, the method of measurement and the machine."""
     rows = _document_rows(results, reference)
     alignments = ["---" if cell.number is None else "---:" for cell in rows[0]]
@@ -70,7 +70,7 @@ def markdown_grid(headers: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
     return "\n".join(map(_markdown_row, [headers, alignments, *rows]))
 
 
-def latex_table(results: Results, reference: str | None = None) -> str:
+def latex_table(results: ResultData, reference: str | None = None) -> str:
     """Return the columns of the Markdown table as a LaTeX `tabular`, which needs the package booktabs."""
     rows = _document_rows(results, reference)
     alignments = "".join("l" if cell.number is None else "r" for cell in rows[0])
@@ -88,7 +88,7 @@ def latex_table(results: Results, reference: str | None = None) -> str:
     return "\n".join(lines) + "\n"
 
 
-def table_title(results: Results) -> str:
+def table_title(results: ResultData) -> str:
     """Return the problem, the instances, the seeds and the objective in one line."""
     size = _count_instances(results)
     if len(results.seeds) > 1:
@@ -96,7 +96,7 @@ def table_title(results: Results) -> str:
     return f"{results.problem}, {results.subject}: {size}; {results.objective}"
 
 
-def footnotes(results: Results) -> list[str]:
+def footnotes(results: ResultData) -> list[str]:
     """Return the sentences that belong under every table: the bound, and the solvers that ran out of time."""
     sentences = []
     if len(results.bounds) == len(results.labels):
@@ -111,7 +111,7 @@ def footnotes(results: Results) -> list[str]:
     return sentences
 
 
-def describe_invalid_methods(results: Results) -> list[str]:
+def describe_invalid_methods(results: ResultData) -> list[str]:
     """Return a sentence for each warning, and for each method with an illegal plan."""
     sentences = [f"{method}: {warning.lower()}; it is not ranked." for method, warning in results.warnings.items()]
 
@@ -127,7 +127,7 @@ def describe_invalid_methods(results: Results) -> list[str]:
     return sentences
 
 
-def _terminal_row(summary: MethodSummary, results: Results, reference: str) -> list[Cell]:
+def _terminal_row(summary: MethodSummary, results: ResultData, reference: str) -> list[Cell]:
     # The warning itself would make the column too wide; it is printed below the table.
     name = name_cell(summary, "NOT RANKED" if summary.method in results.warnings else None)
     if results.columns:
@@ -149,7 +149,7 @@ def _terminal_row(summary: MethodSummary, results: Results, reference: str) -> l
     ]
 
 
-def _difference_cells(summary: MethodSummary, results: Results, reference: str) -> list[Cell]:
+def _difference_cells(summary: MethodSummary, results: ResultData, reference: str) -> list[Cell]:
     """Return the paired difference that follows a problem's own columns. A single instance has none."""
     if len(results.labels) == 1:
         return []
@@ -169,7 +169,7 @@ def _difference_range(difference: Interval, n_measurements: int) -> str:
     return f"{low:+.{digits}f} to {high:+.{digits}f}"
 
 
-def _document_rows(results: Results, reference: str | None) -> list[list[Cell]]:
+def _document_rows(results: ResultData, reference: str | None) -> list[list[Cell]]:
     """Return the rows of the Markdown and LaTeX tables."""
     rows = []
     for summary in summarize(results, reference):
@@ -199,12 +199,12 @@ def _latex_row(texts: Sequence[str]) -> str:
     return " & ".join(map(latex_text, texts)) + r" \\"
 
 
-def _count_instances(results: Results) -> str:
+def _count_instances(results: ResultData) -> str:
     n_instances = len(results.labels)
     return "1 instance" if n_instances == 1 else f"{n_instances} instances"
 
 
-def _describe_measurement(results: Results) -> str:
+def _describe_measurement(results: ResultData) -> str:
     """Describe the sample that the numbers were measured on, and what their intervals mean."""
     n_seeds = len(results.seeds)
     if results.columns and n_seeds == 1:
@@ -223,7 +223,7 @@ def _describe_measurement(results: Results) -> str:
     return f"{sample}, 95 % BCa bootstrap intervals over {resampling_unit}; {times}"
 
 
-def _runs_note(results: Results) -> str:
+def _runs_note(results: ResultData) -> str:
     """Return a note (with a leading space) that explains multi-seed rows; empty if there are none."""
     if not any(row.run > 0 for row in results.rows):
         return ""

@@ -2,6 +2,6 @@
 
 `tasks` lists the tasks, and `anchors` holds the results that define their scale. `algorithms` turns what a user passes
 into something that can be trained. `job` trains and tests one algorithm on one task with one seed, which gives a
-`Record`; `run` does that for all, and resumes. `results` reduces the records with the statistics of `aggregates`, and
-`tables` and `chart` present them.
+`Record`; `run` does that for all, and resumes. `scores` reduces the records with the statistics of `aggregates`,
+`tables` and `chart` present them, and `results` brings the three together for users.
 """

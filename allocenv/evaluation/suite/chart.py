@@ -13,7 +13,7 @@ from allocenv.evaluation.baselines import RANDOM
 from allocenv.evaluation.charts import COLOURS, MARKERS
 from allocenv.evaluation.suite.aggregates import score_profile
 from allocenv.evaluation.suite.anchors import stored_anchors
-from allocenv.evaluation.suite.results import BenchmarkResults
+from allocenv.evaluation.suite.scores import BenchmarkScores
 from allocenv.evaluation.suite.tables import title
 from allocenv.utils.escaping import chart_text
 
@@ -28,7 +28,7 @@ ROW_SPREAD = 0.6  # the share of a task's row over which the algorithms are spre
 Styles = Mapping[str, Mapping[str, Any]]
 
 
-def plot_results(results: BenchmarkResults, track: str) -> Figure:
+def plot_results(results: BenchmarkScores, track: str) -> Figure:
     """Return the plot of one track."""
     algorithms = list(dict.fromkeys([*results.scores(), *results.algorithms]))  # the same colours on both tracks
     looks = zip(algorithms, itertools.cycle(COLOURS), itertools.cycle(MARKERS), strict=False)
@@ -51,7 +51,7 @@ def plot_results(results: BenchmarkResults, track: str) -> Figure:
     return figure
 
 
-def _plot_tasks(axes: Axes, results: BenchmarkResults, track: str, styles: Styles) -> None:
+def _plot_tasks(axes: Axes, results: BenchmarkScores, track: str, styles: Styles) -> None:
     tasks = results.tasks_of(track)
     offsets = ROW_SPREAD * ((np.arange(len(styles)) + 0.5) / len(styles) - 0.5)
 
@@ -78,7 +78,7 @@ def _plot_tasks(axes: Axes, results: BenchmarkResults, track: str, styles: Style
     axes.set_xlabel("score (line: range of the seeds; hollow: beyond the axis)")
 
 
-def _plot_means(axes: Axes, results: BenchmarkResults, track: str, styles: Styles) -> None:
+def _plot_means(axes: Axes, results: BenchmarkScores, track: str, styles: Styles) -> None:
     algorithms = list(results.scores(track))
     for row, algorithm in enumerate(algorithms):
         mean, low, high = results.iqm(algorithm, track)
@@ -92,7 +92,7 @@ def _plot_means(axes: Axes, results: BenchmarkResults, track: str, styles: Style
     axes.set_title("interquartile mean (line: 95 % interval over seeds)", fontsize=9)
 
 
-def _plot_profiles(axes: Axes, results: BenchmarkResults, track: str, styles: Styles) -> None:
+def _plot_profiles(axes: Axes, results: BenchmarkScores, track: str, styles: Styles) -> None:
     thresholds = np.linspace(*_score_range(axes), N_THRESHOLDS)
     for algorithm, scores in results.scores(track).items():
         fractions, low, high = score_profile(scores, thresholds)

@@ -9,7 +9,7 @@ from rich.console import Console
 from allocenv.evaluation.baselines import RANDOM
 from allocenv.evaluation.statistics import Interval
 from allocenv.evaluation.suite.anchors import stored_anchors
-from allocenv.evaluation.suite.results import BenchmarkResults
+from allocenv.evaluation.suite.scores import BenchmarkScores
 from allocenv.evaluation.suite.task import REAL, Task
 from allocenv.evaluation.suite.tasks import VERSION
 from allocenv.evaluation.tables import markdown_grid
@@ -29,7 +29,7 @@ class Grid(NamedTuple):
     rows: list[list[str]]
 
 
-def print_results(results: BenchmarkResults, console: Console) -> None:
+def print_results(results: BenchmarkScores, console: Console) -> None:
     """Print each track's scores by task and its ranking, followed by what the reader must know about them."""
     for track in results.tracks:
         for algorithms in _column_groups(_in_order(results, track)):
@@ -40,7 +40,7 @@ def print_results(results: BenchmarkResults, console: Console) -> None:
     print_lines(console, notes(results))
 
 
-def markdown_results(results: BenchmarkResults) -> str:
+def markdown_results(results: BenchmarkScores) -> str:
     """Return the same tables and notes as Markdown."""
     blocks = []
     for track in results.tracks:
@@ -52,14 +52,14 @@ def markdown_results(results: BenchmarkResults) -> str:
     return "\n\n".join(blocks) + "\n"
 
 
-def title(results: BenchmarkResults, track: str) -> str:
+def title(results: BenchmarkScores, track: str) -> str:
     """Return the line above a track's table or plot."""
     kind = "smoke test" if results.is_quick else "benchmark"
     data = "real or published" if track == REAL else track
     return f"allocenv {kind} v{VERSION}, {data} test data"
 
 
-def task_grid(results: BenchmarkResults, track: str, algorithms: Sequence[str] | None = None) -> Grid:
+def task_grid(results: BenchmarkScores, track: str, algorithms: Sequence[str] | None = None) -> Grid:
     """Return the mean score of each algorithm on each task."""
     algorithms = algorithms or _in_order(results, track)
 
@@ -70,7 +70,7 @@ def task_grid(results: BenchmarkResults, track: str, algorithms: Sequence[str] |
     return Grid(["task", *algorithms, "ceiling"], rows)
 
 
-def ranking_grid(results: BenchmarkResults, track: str) -> Grid:
+def ranking_grid(results: BenchmarkScores, track: str) -> Grid:
     """Return the statistics over all tasks, for the algorithms that have a score on each."""
     matrices = results.scores(track)
     reference = results.reference if results.reference in matrices else next(iter(matrices))
@@ -98,7 +98,7 @@ def ranking_grid(results: BenchmarkResults, track: str) -> Grid:
     return Grid(headers, rows)
 
 
-def notes(results: BenchmarkResults) -> list[str]:
+def notes(results: BenchmarkScores) -> list[str]:
     """Return the explanation of the tables, and a line for everything that makes a score less than it seems."""
     lines = [
         "On each task, the naive method scores 0 and the best rule 1. The ceiling is search or an oracle.",
@@ -137,7 +137,7 @@ def tasks_grid(tasks: Sequence[Task]) -> Grid:
     return Grid(["task", "decisions", "score 0", "score 1", "ceiling", "real data"], rows)
 
 
-def _in_order(results: BenchmarkResults, track: str) -> list[str]:
+def _in_order(results: BenchmarkScores, track: str) -> list[str]:
     """Return all algorithms: the ranked ones, best first, and then the others."""
     return list(dict.fromkeys([*results.scores(track), *results.algorithms]))
 
@@ -153,7 +153,7 @@ def _column_groups(algorithms: Sequence[str]) -> list[list[str]]:
     return groups
 
 
-def _task_cell(results: BenchmarkResults, algorithm: str, task: Task, track: str) -> str:
+def _task_cell(results: BenchmarkScores, algorithm: str, task: Task, track: str) -> str:
     failures = [record for record in results.failures if (record.algorithm, record.task) == (algorithm, task.name)]
     if any(track not in record.scores for record in failures):
         return "failed"
@@ -168,11 +168,11 @@ def _interval_text(interval: Interval, n_seeds: int) -> str:
     return f"{interval.mean:.2f} [{interval.low:.2f}, {interval.high:.2f}]"
 
 
-def _budget_excess(results: BenchmarkResults, algorithm: str) -> dict[str, float]:
+def _budget_excess(results: BenchmarkScores, algorithm: str) -> dict[str, float]:
     return {} if results.is_quick else results.budget_excess(algorithm)  # one rollout may exceed so small a budget
 
 
-def _failure_lines(results: BenchmarkResults) -> list[str]:
+def _failure_lines(results: BenchmarkScores) -> list[str]:
     """Return one line for each distinct error of an algorithm, with the tasks on which it occurred."""
     tasks_by_error: dict[tuple[str, str], dict[str, None]] = {}
     for record in results.failures:
