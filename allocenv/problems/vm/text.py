@@ -2,6 +2,8 @@
 
 from collections.abc import Collection, Iterable, Sequence
 
+from allocenv.problems.vm.cluster import Cluster
+
 _IRREGULAR_SINGULARS = {"are": "is", "have": "has", "may": "may", "must": "must", "can": "can"}
 
 
@@ -16,6 +18,11 @@ def resolve_machine_names(names: Iterable[str], machines: Collection[str]) -> li
         is_alias = len(matches) == 1 and name not in machines
         resolved_names.append(matches[0] if is_alias else name)
     return list(dict.fromkeys(resolved_names))
+
+
+def vm_noun(cluster: Cluster) -> str:
+    """Return what the operators of the cluster call its VMs: `pod` or `VM`."""
+    return "pod" if cluster.format in ("kubernetes", "openb") or "pods" in cluster.host_resources else "VM"
 
 
 def cells_text(cells: Sequence[int]) -> str:

@@ -9,11 +9,11 @@ from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.objective import Objective
 from allocenv.problems.vm.readers.kubernetes.reader import TERMINATING_NOTE
 from allocenv.problems.vm.readers.registry import read_cluster
+from allocenv.problems.vm.text import vm_noun
 from allocenv.tools.vm.check import NOT_NEEDED, MoveCheck, check_plan, vm_locations
 from allocenv.tools.vm.document import Plan
 from allocenv.tools.vm.export import commands_file_name, export_commands, validate_style
 from allocenv.tools.vm.files import read_plan, write_plan
-from allocenv.tools.vm.phrases import vm_noun
 from allocenv.tools.vm.report import remarks, violation_lines
 from allocenv.tools.vm.scenarios import avoid_machines, request_room
 from allocenv.utils.console import written_lines

@@ -18,14 +18,13 @@ from allocenv.problems.vm.pending import placeholder_mask
 from allocenv.problems.vm.problem import VM, planning_problem
 from allocenv.problems.vm.solvers.bounds import lower_bound
 from allocenv.problems.vm.solvers.savings import SavingsPlan
-from allocenv.problems.vm.text import count_of, resolve_machine_names
+from allocenv.problems.vm.text import count_of, resolve_machine_names, vm_noun
 from allocenv.tools.vm.assembly import make_plan
 from allocenv.tools.vm.consolidation import empty_by_price, empty_by_size, machine_sizes
 from allocenv.tools.vm.document import DRAIN_PREFIX, HOST_CAP, WAVE_CAP, Pending, Plan
 from allocenv.tools.vm.drain import remaining_vms, search_drain
 from allocenv.tools.vm.goals import default_objective, goal_value, validate_chunks, validate_fill
 from allocenv.tools.vm.gpus import gpu_change
-from allocenv.tools.vm.phrases import vm_noun
 from allocenv.tools.vm.preferences import retarget_for_preferences
 from allocenv.tools.vm.repair import Repair, after_repairs, find_repairs, with_real_limits
 from allocenv.tools.vm.replicas import keep_replicas_apart

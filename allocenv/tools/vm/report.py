@@ -10,9 +10,8 @@ from rich.text import Text
 
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.readers.pinning import ALLOW_SWITCHES
-from allocenv.problems.vm.text import cells_text, short_list, singular
+from allocenv.problems.vm.text import cells_text, short_list, singular, vm_noun
 from allocenv.tools.vm.document import DRAIN_PREFIX, Move, Plan
-from allocenv.tools.vm.phrases import vm_noun
 
 MAX_ROWS = 40  # rows printed per table or list
 MAX_MACHINE_NAMES = 5  # machines named in one line of advice

@@ -2,8 +2,7 @@
 
 import numpy as np
 
-from allocenv.problems.vm.text import count_of
-from allocenv.tools.vm.phrases import vm_noun
+from allocenv.problems.vm.text import count_of, vm_noun
 from allocenv.tools.vm.planner import SnapshotPlan
 from allocenv.tools.vm.transfers import MIN_GAIN
 
