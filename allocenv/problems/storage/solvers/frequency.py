@@ -22,6 +22,10 @@ from allocenv.problems.storage.simulator.system import Rules
 from allocenv.problems.storage.simulator.trace import Requests, Trace
 from allocenv.problems.storage.simulator.victims import line_up, may_evict, run_around
 
+ROW = 0  # a simulation has a single row
+PAGES = 0  # the only resource of a device
+FASTEST = 0  # the only device that the rule admits to
+
 # A neighbour is evicted along with the victim if its age is at least this fraction of the victim's.
 NEIGHBOUR_AGE_RATIO = 0.25
 
@@ -86,44 +90,44 @@ def _count_requests(requests: Requests, counts: Counts, end: int, half_life: flo
 @kernel
 def _admits(requests: Requests, rules: Rules, state: State, settings: Settings, counts: Counts) -> bool:
     """Return whether the pages of the next request move to the fastest device."""
-    request = state.next_request[0]
-    _count_requests(requests, counts, request, settings.half_life * max(rules.capacity[0], 1))
-    if not can_admit(requests, rules, state, 0, 0):
+    request = state.next_request[ROW]
+    _count_requests(requests, counts, request, settings.half_life * max(rules.capacity[FASTEST], 1))
+    if not can_admit(requests, rules, state, ROW, FASTEST):
         return False
 
     n_missing = 0
     total = 0.0
     first_page = requests.first_page[request]
     for page in range(first_page, first_page + requests.n_pages[request]):
-        if state.alloc.bin_of[0, page] != 0:
+        if state.alloc.bin_of[ROW, page] != FASTEST:
             n_missing += 1
             total += _count_of(counts, page)
     frequency = total / n_missing + (1.0 if requests.is_write[request] else 0.0)
 
-    if state.alloc.used[0, 0, 0] + n_missing <= rules.capacity[0]:
+    if state.alloc.used[ROW, PAGES, FASTEST] + n_missing <= rules.capacity[FASTEST]:
         return frequency >= settings.threshold
-    return bool(frequency >= _count_of(counts, state.alloc.last_held[0, 0]) + settings.margin)
+    return bool(frequency >= _count_of(counts, state.alloc.last_held[ROW, FASTEST]) + settings.margin)
 
 
 @kernel
 def _choose_victims(requests: Requests, rules: Rules, state: State) -> int:
     """Line up the next request's victims. Return the number of surplus slots freed."""
-    request = state.next_request[0]
+    request = state.next_request[ROW]
     first_page = requests.first_page[request]
     n_pages = requests.n_pages[request]
     spared = (as_index(first_page), first_page + n_pages)
 
-    n_free = rules.capacity[0] - state.alloc.used[0, 0, 0]
-    n_free -= count_elsewhere(state.alloc.bin_of, 0, first_page, n_pages, 0)
+    n_free = rules.capacity[FASTEST] - state.alloc.used[ROW, PAGES, FASTEST]
+    n_free -= count_elsewhere(state.alloc.bin_of, ROW, first_page, n_pages, FASTEST)
 
-    victim = state.alloc.last_held[0, 0]
+    victim = state.alloc.last_held[ROW, FASTEST]
     while n_free < 0 and victim != NO_ITEM:
-        next_victim = state.alloc.prev_held[0, victim]
-        if may_evict(state, 0, 0, victim, spared):
-            begin, end = run_around(requests.address, state, 0, victim, spared, NEIGHBOUR_AGE_RATIO, MAX_RUN_PAGES)
+        next_victim = state.alloc.prev_held[ROW, victim]
+        if may_evict(state, ROW, FASTEST, victim, spared):
+            begin, end = run_around(requests.address, state, ROW, victim, spared, NEIGHBOUR_AGE_RATIO, MAX_RUN_PAGES)
             while begin <= next_victim < end:
-                next_victim = state.alloc.prev_held[0, next_victim]
-            line_up(state, 0, begin, end)
+                next_victim = state.alloc.prev_held[ROW, next_victim]
+            line_up(state, ROW, begin, end)
             n_free += end - begin
         victim = next_victim
 
@@ -144,6 +148,6 @@ def _replay(
         target = STAY
         spare = 0
         if _admits(requests, rules, state, settings, counts):
-            target = 0
+            target = FASTEST
             spare = _choose_victims(requests, rules, state)
-        latencies[i] = serve_on_tiers(requests, rules, state, 0, target, spare)
+        latencies[i] = serve_on_tiers(requests, rules, state, ROW, target, spare)
