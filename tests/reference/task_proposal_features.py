@@ -1,4 +1,4 @@
-"""The observation and the forecast of `TaskAllocation(action="team")`, by whole arrays instead of kernels. Only row 0 is read."""
+"""The observation and the forecast with `action="team"`, by whole arrays instead of kernels. Only row 0 is read."""
 
 import numpy as np
 

@@ -176,11 +176,11 @@ def test_the_leakage_check_finds_prefetching_that_knows_which_pages_are_used():
     window = replay_of(find_trace("workstation").head(1000))
     problem = Storage.on(window, mode="migration")
 
-    def as_method(policy):
+    def as_solver(policy):
         return PolicySolver(lambda problem, rng: policy)
 
-    methods = {name: as_method(replay_policy(name, problem)) for name in ("heat", "random")}
-    methods["in disguise"] = as_method(replay_policy("oracle_prefetch", problem))
+    methods = {name: as_solver(replay_policy(name, problem)) for name in ("heat", "random")}
+    methods["in disguise"] = as_solver(replay_policy("oracle_prefetch", problem))
 
     assert leakage_warnings(problem, [window], methods) == {"in disguise": READS_THE_FUTURE}
 
