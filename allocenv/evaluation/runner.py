@@ -44,9 +44,7 @@ class Method:
     kind: str = kinds.RULE
     limit: float = np.inf  # in seconds of the counted clock
     problem: Problem | None = None  # the problem with the method's own `interface_params`, if they differ
-    batch_solvers: Sequence[
-        BatchSolver
-    ] = ()  # if given, they take the place of `solvers`, except in checks and pictures
+    batch_solvers: Sequence[BatchSolver] = ()  # if given, the runner calls them in place of `solvers`
 
 
 @dataclass(frozen=True)
