@@ -114,7 +114,7 @@ def test_another_format_is_refused(checkpoint):
     state = json.loads((checkpoint / "state.json").read_text())
     (checkpoint / "state.json").write_text(json.dumps(state | {"format": 99}))
 
-    with pytest.raises(CheckpointError, match=r"state.json: format: found 99, expected 2"):
+    with pytest.raises(CheckpointError, match=r"state.json: format: found 99, expected 3"):
         read_checkpoint(checkpoint)
 
 

@@ -4,6 +4,7 @@ import numpy as np
 import pytest
 
 from allocenv.agents.portfolio import default_portfolio
+from allocenv.core.replay import replay as replay_actions
 from allocenv.core.solver import SolverOptions
 from allocenv.problems.registry import solvers_of
 from allocenv.problems.vm.pending import placeholder_mask
@@ -60,7 +61,7 @@ def test_ejection_ends_with_a_placement_and_only_placements_are_rewarded():
 
     ejection = solvers_of(problem)["ejection"].solver
     actions = ejection(problem, cluster, SolverOptions(1.0, rng)).actions
-    rewards = replay(problem, cluster, actions).rewards
+    rewards = replay_actions(problem, cluster, actions).rewards
 
     places_waiting_vm = placeholder_mask(cluster)[cluster.bin_of[actions[:, 0]]]
     assert places_waiting_vm[-1]
