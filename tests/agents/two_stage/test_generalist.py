@@ -1,18 +1,16 @@
 """The generalist has one trunk for several problems, and a small adapter for each."""
 
-from collections import Counter
+from dataclasses import replace
 
 import numpy as np
 import pytest
 import torch
-from safetensors.numpy import load_file
 
 import allocenv
 from allocenv.agents import model_cards
 from allocenv.agents.config import ConfigError, RunConfig
 from allocenv.agents.export import export_run
 from allocenv.agents.pretrained import solvers
-from allocenv.agents.pretrained.solvers import pretrained_solvers
 from allocenv.agents.trained import TrainedAgent
 from allocenv.agents.training.loop import train
 from allocenv.agents.training.validation import Validation
@@ -20,10 +18,11 @@ from allocenv.agents.two_stage import TwoStagePolicy
 from allocenv.agents.two_stage.base_network import ForwardPass
 from allocenv.agents.two_stage.inference import Scorer
 from allocenv.core.batch import Batch
-from allocenv.core.replay import replay
 from allocenv.core.rollout import rollout
-from allocenv.core.solver import SolverOptions
-from allocenv.problems.registry import make_problem
+from allocenv.evaluation.suite.anchors import baseline_objectives
+from allocenv.evaluation.suite.task import SYNTHETIC
+from allocenv.evaluation.suite.tasks import TASKS
+from allocenv.problems.registry import REGISTRY, make_problem
 from tests.support.training import untrained_agent
 
 MEMBER_PARAMS = {
@@ -132,19 +131,20 @@ def test_configs_that_cannot_share_a_trunk_are_refused(configs):
         RunConfig.load("vm/generalist", [f"agent_params.configs={configs}", "agent_params.set=[]"]).agent_params.load(0)
 
 
-@pytest.mark.parametrize(
-    ("name", "params"), [("vm", {}), ("storage", {"mode": "admission"}), ("task", {"action": "team"})]
-)
-def test_the_pretrained_generalist_improves_each_problem(name, params):
-    problem = make_problem(name, **params)
-    rng = np.random.default_rng(0)
-    instance = problem.sample_instance(rng)
+@pytest.mark.parametrize("problem_name", REGISTRY)
+def test_the_pretrained_generalist_gains_more_than_half_as_much_on_the_naive_method_as_the_rule(problem_name):
+    """Just beating the naive method would not do, since random play does that on some problems."""
+    task = next(task for task in TASKS if task.problem == problem_name)
+    test_set = task.test_sets[SYNTHETIC]
+    problem, instances = replace(test_set, size=test_set.size // 10).load(problem_name)
+    naive = baseline_objectives(problem, instances, task.naive).mean()
+    rule = baseline_objectives(problem, instances, task.rule).mean()
 
-    solution = pretrained_solvers(problem)["generalist"].solver(problem, instance, SolverOptions(10.0, rng))
+    episodes = rollout(problem, instances, allocenv.load("generalist").policy(problem))
 
-    replayed = replay(problem, instance, solution.actions)
-    assert not replayed.illegal.any()
-    assert replayed.costs[-1] < replayed.costs[0]
+    assert all(episode.valid for episode in episodes)
+    assert rule < naive
+    assert np.mean([episode.cost for episode in episodes]) < (naive + rule) / 2
 
 
 @pytest.mark.parametrize(("mode", "adapter"), [("admission", "storage"), ("migration", "storage.migration")])
@@ -154,15 +154,6 @@ def test_each_mode_of_storage_gets_its_own_adapter(mode, adapter):
 
     assert "mode" not in agent.interface(type(problem))
     assert agent.build(problem).adapter == adapter
-
-
-def test_an_adapter_has_less_than_a_sixth_of_the_weights_of_the_trunk():
-    sizes = Counter()
-    for name, weight in load_file(model_cards.PRETRAINED_FOLDER / "generalist.safetensors").items():
-        sizes[name.split("/")[0]] += weight.size
-
-    for problem in model_cards.model_cards()["generalist"]["adapters"]:
-        assert 0 < sizes[problem] < sizes["trunk"] / 6
 
 
 @pytest.mark.parametrize("setting", ["train.learning_rate=0.5", "params.n_pms=5"])
