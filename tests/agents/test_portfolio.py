@@ -22,10 +22,13 @@ def first_problem(set_name, **params):
 
 
 @pytest.mark.parametrize("set_name", ["odd", "pods"])
-def test_the_pretrained_agent_and_the_rule_are_far_ahead_of_greedy(set_name):
+def test_the_pretrained_agent_gains_nearly_as_much_on_greedy_as_the_best_rule(set_name):
     results = allocenv.evaluate("vm", instances=set_name, against="two_stage,look_ahead,greedy", limit=8)
     objectives = results.to_pandas().objective
+    gains = objectives["greedy"] - objectives
+
     assert max(objectives["two_stage"], objectives["look_ahead"]) < 0.4 * objectives["greedy"]
+    assert gains["two_stage"] > 0.9 * gains["look_ahead"]
 
 
 def test_the_planner_is_no_worse_than_its_starts_where_the_exact_model_is_too_large():
