@@ -66,6 +66,21 @@ def test_pages_that_have_already_moved_cannot_break_the_bound():
     assert slowdown(trace, admit_writes, shares=0.5) <= MAX_SLOWDOWN
 
 
+def prefetch_all(batch):
+    """Return the first legal action. The slot that stops is the last one."""
+    return np.argwhere(batch.state.obs.legal[0])[:1]
+
+
+def test_the_guard_stops_a_prefetcher_whose_moves_delay_the_requests():
+    """No page is read twice or next to another, and the devices are idle for less time than a move takes."""
+    n_requests = 2000
+    scattered_reads = trace_of(100 * np.arange(1, n_requests + 1), time_us=50 * np.arange(n_requests))
+    params = {"mode": "migration", "shares": 0.9}  # so that there is still room to prefetch in the measured half
+
+    assert slowdown(scattered_reads, prefetch_all, guard=False, **params) > 1.2
+    assert 1 < slowdown(scattered_reads, prefetch_all, **params) <= MAX_SLOWDOWN
+
+
 @pytest.mark.parametrize("loop", ["closed", "open"])
 def test_the_baseline_of_the_guard_is_the_latency_of_slow_only(loop):
     window = replay_of(random_trace(200, np.random.default_rng(0)))
