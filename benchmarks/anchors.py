@@ -11,7 +11,14 @@ from dataclasses import asdict
 
 from scipy.stats import sem
 
-from allocenv.evaluation.suite.anchors import ANCHORS_FILE, N_PROBES, Anchors, baseline_objectives, stored_anchors
+from allocenv.evaluation.suite.anchors import (
+    ANCHORS_FILE,
+    N_PROBES,
+    N_RULE_PROBES,
+    Anchors,
+    baseline_objectives,
+    stored_anchors,
+)
 from allocenv.evaluation.suite.task import Task
 from allocenv.evaluation.suite.tasks import TASKS, choose_tasks
 from allocenv.utils.io import write_atomically
@@ -39,6 +46,7 @@ def measure(task: Task, track: str) -> Anchors:
         standard_errors=float(gaps.mean() / sem(gaps)),
         ceiling=float(1 + lead_over_rule / gaps.mean()),
         probes=tuple(naive[:N_PROBES].tolist()),
+        rule_probes=tuple(rule[:N_RULE_PROBES].tolist()),
     )
 
 

@@ -21,6 +21,7 @@ from allocenv.utils.validation import convert
 
 ANCHORS_FILE = Path(__file__).with_name("anchors.json")
 N_PROBES = 2
+N_RULE_PROBES = 4  # more, because a small change to a rule leaves many results as they were
 PROBE_TOLERANCE = 1e-4  # relative; processors round differently
 
 
@@ -34,6 +35,7 @@ class Anchors:
         standard_errors: the distance between the two, in standard errors of their paired difference.
         ceiling: the score of the search or oracle.
         probes: the naive method's objective on the first `N_PROBES` instances.
+        rule_probes: the rule's objective on the first `N_RULE_PROBES` instances, by which tests notice a changed rule.
     """
 
     naive: float
@@ -41,6 +43,7 @@ class Anchors:
     standard_errors: float
     ceiling: float
     probes: tuple[float, ...]
+    rule_probes: tuple[float, ...]
 
     def score(self, mean_objective: float) -> float:
         """Return the score of a mean objective. It is a ratio of means, since the anchors may tie on one instance."""

@@ -6,7 +6,7 @@ import numpy as np
 import pytest
 
 from allocenv.evaluation.suite.algorithms import as_algorithm
-from allocenv.evaluation.suite.anchors import N_PROBES, baseline_objectives, stored_anchors
+from allocenv.evaluation.suite.anchors import N_PROBES, N_RULE_PROBES, baseline_objectives, stored_anchors
 from allocenv.evaluation.suite.files import collect_results
 from allocenv.evaluation.suite.task import REAL, SYNTHETIC
 from allocenv.evaluation.suite.tasks import TASKS, choose_tasks
@@ -54,6 +54,15 @@ def test_the_anchors_were_measured_on_these_instances(task, track):
     objectives = baseline_objectives(problem, instances, task.naive)
 
     np.testing.assert_allclose(objectives, stored_anchors()[task.name][track].probes, rtol=1e-6)
+
+
+@pytest.mark.parametrize(("task", "track"), EACH_TEST_SET)
+def test_the_anchors_were_measured_with_this_rule(task, track):
+    problem, instances = replace(task.test_sets[track], size=N_RULE_PROBES).load(task.problem)
+
+    objectives = baseline_objectives(problem, instances, task.rule)
+
+    np.testing.assert_allclose(objectives, stored_anchors()[task.name][track].rule_probes, rtol=1e-6)
 
 
 def test_the_leaderboard_is_of_these_tasks_and_anchors(leaderboard):
