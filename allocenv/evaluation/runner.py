@@ -1,4 +1,4 @@
-"""A benchmark of methods on the same instances: the objective, the time and the legality of each plan.
+"""Runs of methods on the same instances: the objective, the time and the legality of each plan.
 
 Solvers run under the counted clock (`core/clock.py`): a limit of one second is one second of work on the reference
 machine. So an evaluation gives the same results every time, on any machine and in any number of processes. The times
@@ -23,12 +23,10 @@ from allocenv.evaluation import kinds
 from allocenv.evaluation.comparisons import RowListener, collect_rows
 from allocenv.problems.registry import spec_of
 from allocenv.utils.errors import is_bug, one_line
-from allocenv.utils.pool import Pool, Task, local_pool
+from allocenv.utils.pool import Pool, TaskName, local_pool
 from allocenv.utils.profiling import Usage
 from allocenv.utils.task_cache import ResultCache
 
-#: A solver bound to a time limit.
-Solve: TypeAlias = Callable[[Problem, Instance, np.random.Generator], Solution]
 #: A solver that plays all of the instances at once.
 BatchSolver: TypeAlias = Callable[[Problem, Sequence[Instance]], Sequence[Solution]]
 
@@ -38,34 +36,20 @@ BATCH_MARK = "+"  # follows the first of them in the name of a task
 MAX_ERROR_LENGTH = 600  # the longest exception message stored in a row, in characters
 
 
-def with_time_limit(solver: Solver, seconds: float) -> Solve:
-    """Bind a solver to a time limit."""
-
-    def solve(problem: Problem, instance: Instance, rng: np.random.Generator) -> Solution:
-        return solver(problem, instance, SolverOptions(seconds, rng))
-
-    return solve
-
-
 @dataclass(frozen=True)
 class Method:
-    """A solver or a policy in a benchmark."""
+    """A solver or a policy in an evaluation."""
 
     solvers: Sequence[Solver]  # one, or one for each training run of an agent
     kind: str = kinds.RULE
     limit: float = np.inf  # in seconds of the counted clock
     problem: Problem | None = None  # the problem with the method's own `interface_params`, if they differ
-    batch_solvers: Sequence[BatchSolver] = ()  # if given, they take the place of `solvers` in a benchmark
-
-    @property
-    def runs(self) -> list[Solve]:
-        """The solver of each training run, bound to the time limit."""
-        return [with_time_limit(solver, self.limit) for solver in self.solvers]
+    batch_solvers: Sequence[BatchSolver] = ()  # if given, the runner calls them in place of `solvers`
 
 
 @dataclass(frozen=True)
-class Benchmark:
-    """Methods on the same instances. It is the `Work` of a pool.
+class MethodRunner:
+    """A runner of methods on the same instances. It is the `Work` of a pool.
 
     A task runs all methods of a round on one instance with one seed, and is named `round/instance/seed`. Each method
     gets a generator seeded `[seed, instance]`, so results depend neither on the order of tasks nor on their worker.
@@ -83,7 +67,7 @@ class Benchmark:
     instances: Sequence[tuple[str, Instance]]
     rounds: Sequence[Mapping[str, Method]]
 
-    def __call__(self, task: Task) -> list[dict[str, Any]]:
+    def __call__(self, task: TaskName) -> list[dict[str, Any]]:
         """Run a task, and return its rows as dictionaries."""
         round_index, instance_index, seed = map(int, task.replace(BATCH_MARK, "").split("/"))
         label, instance = self.instances[instance_index]
@@ -94,13 +78,13 @@ class Benchmark:
                 continue
 
             problem = method.problem or self.problem
-            for run, solve in enumerate(method.runs):
-                rng = np.random.default_rng([seed, instance_index])
+            for run, solver in enumerate(method.solvers):
+                options = SolverOptions(method.limit, np.random.default_rng([seed, instance_index]))
                 if method.batch_solvers:
                     batch = self.instances[instance_index : instance_index + BATCH_INSTANCES]
-                    rows = _evaluate_batch(problem, batch, name, method.batch_solvers[run], rng)
+                    rows = _evaluate_batch(problem, batch, name, method.batch_solvers[run], options)
                 else:
-                    rows = [evaluate_method(problem, label, instance, name, solve, rng)]
+                    rows = [evaluate_method(problem, label, instance, name, solver, options)]
                 records += [replace(row, seed=seed, limit=method.limit, run=run).to_dict() for row in rows]
         return records
 
@@ -115,7 +99,7 @@ class Benchmark:
         """Run all tasks, and return their rows in a fixed order.
 
         Args:
-            pool: a pool whose `Work` is this benchmark.
+            pool: a pool whose `Work` is this runner.
             seed: the first seed.
             seeds: the number of consecutive seeds per method.
             listener: a function called with each row as it arrives.
@@ -130,7 +114,7 @@ class Benchmark:
         return collect_rows(pool, tasks, listener, cache)
 
 
-def run_benchmark(
+def run_methods(
     problem: Problem,
     instances: Iterable[tuple[str, Instance]],
     methods: Mapping[str, Solver | Method],
@@ -139,16 +123,16 @@ def run_benchmark(
     seeds: int = 1,
     processes: int = 1,
 ) -> list[Row]:
-    """Run a benchmark of one round on this machine. `Benchmark` and its `run` describe the arguments.
+    """Run one round of methods on this machine. `MethodRunner` and its `run` describe the arguments.
 
     Raises:
         UserError: several processes on a system that cannot fork.
     """
     only_round = {name: method if isinstance(method, Method) else Method([method]) for name, method in methods.items()}
-    benchmark = Benchmark(problem, list(instances), [only_round])
+    runner = MethodRunner(problem, list(instances), [only_round])
 
-    with local_pool(benchmark, processes) as pool:
-        return benchmark.run(pool, seed, seeds, listener)
+    with local_pool(runner, processes) as pool:
+        return runner.run(pool, seed, seeds, listener)
 
 
 def _evaluate_batch(
@@ -156,16 +140,16 @@ def _evaluate_batch(
     instances: Sequence[tuple[str, Instance]],
     name: str,
     solve_batch: BatchSolver,
-    rng: np.random.Generator,
+    options: SolverOptions,
 ) -> list[Row]:
     """Run one method on all the instances at once. Each row gets an equal share of the time."""
     get_solutions = functools.cache(lambda: solve_batch(problem, [instance for _, instance in instances]))
 
-    def solution_for(index: int) -> Solve:
-        return lambda problem, instance, rng: get_solutions()[index]
+    def solution_for(index: int) -> Solver:
+        return lambda problem, instance, options: get_solutions()[index]
 
     rows = [
-        evaluate_method(problem, label, instance, name, solution_for(index), rng)
+        evaluate_method(problem, label, instance, name, solution_for(index), options)
         for index, (label, instance) in enumerate(instances)
     ]
 
@@ -175,7 +159,7 @@ def _evaluate_batch(
 
 
 def evaluate_method(
-    problem: Problem, label: str, instance: Instance, name: str, solve: Solve, rng: np.random.Generator
+    problem: Problem, label: str, instance: Instance, name: str, solver: Solver, options: SolverOptions
 ) -> Row:
     """Run one method on one instance, and replay its plan in the environment. Only the method's own time is measured.
 
@@ -186,7 +170,7 @@ def evaluate_method(
     bug_traceback = ""
     with counted(), Usage() as usage:
         try:
-            solution = solve(problem, instance, rng)
+            solution = solver(problem, instance, options)
         except Exception as error:
             message = one_line(f"{type(error).__name__}: {error}", MAX_ERROR_LENGTH)
             failure = f"no plan: {message}".removesuffix(".")

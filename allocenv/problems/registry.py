@@ -50,7 +50,7 @@ REGISTRY = {
         forms={"StorageMigration-v2": {"mode": "migration"}},
     ),
     "task": BuiltInProblem(
-        class_path="allocenv.problems.task.problem:Task",
+        class_path="allocenv.problems.task.problem:TaskAllocation",
         spec_path="allocenv.problems.task.spec:SPEC",
         env_name="TaskAllocation-v1",
         summary="Form teams of entities for tasks, and decide when to wait.",
@@ -126,7 +126,7 @@ def make_problem(name: str, **params: Any) -> Problem:
 
 
 def register(spec: ProblemSpec[Any]) -> None:
-    """Attach solvers or an expert to a user-defined problem. Call this in the module that defines the class."""
+    """Attach solvers or instance sets to a user-defined problem. Call this in the module that defines the class."""
     _user_specs[spec.problem] = spec
 
 

@@ -13,7 +13,7 @@ import numpy as np
 from allocenv.core import Array, Instance, Problem
 from allocenv.core.interface import with_interface
 from allocenv.evaluation.baselines import available_baselines
-from allocenv.evaluation.runner import Method, run_benchmark
+from allocenv.evaluation.runner import Method, run_methods
 from allocenv.evaluation.suite.task import Task
 from allocenv.utils.errors import UserError
 from allocenv.utils.io import read_json_object
@@ -21,6 +21,7 @@ from allocenv.utils.validation import convert
 
 ANCHORS_FILE = Path(__file__).with_name("anchors.json")
 N_PROBES = 2
+N_RULE_PROBES = 4  # more, because a small change to a rule leaves many results as they were
 PROBE_TOLERANCE = 1e-4  # relative; processors round differently
 
 
@@ -34,6 +35,7 @@ class Anchors:
         standard_errors: the distance between the two, in standard errors of their paired difference.
         ceiling: the score of the search or oracle.
         probes: the naive method's objective on the first `N_PROBES` instances.
+        rule_probes: the rule's objective on the first `N_RULE_PROBES` instances, by which tests notice a changed rule.
     """
 
     naive: float
@@ -41,6 +43,7 @@ class Anchors:
     standard_errors: float
     ceiling: float
     probes: tuple[float, ...]
+    rule_probes: tuple[float, ...]
 
     def score(self, mean_objective: float) -> float:
         """Return the score of a mean objective. It is a ratio of means, since the anchors may tie on one instance."""
@@ -59,7 +62,7 @@ def baseline_objectives(problem: Problem, instances: Sequence[Instance], name: s
     method = Method([spec.solver], limit=seconds, problem=with_interface(problem, spec.interface))
 
     labelled_instances = [(str(index), instance) for index, instance in enumerate(instances)]
-    rows = run_benchmark(problem, labelled_instances, {name: method})
+    rows = run_methods(problem, labelled_instances, {name: method})
     if refusals := [row.refused for row in rows if not row.legal]:
         raise RuntimeError(f"The baseline {name} has failed: {refusals[0]}.")
     return np.array([row.objective for row in rows])

@@ -1,14 +1,13 @@
 """Task allocation as a `Problem`: its parameters, and the methods that connect the other modules of this package."""
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 import numpy as np
 
-from allocenv.core import Array, BoolArray, FeatureNames, FloatArray, IntArray, Observation, Outcome, Problem, Sizes
-from allocenv.core.arrays import named_arrays
+from allocenv.core import Array, BoolArray, FeatureNames, IntArray, Observation, Outcome, Problem, Sizes
 from allocenv.core.instance_sets import (
     TEST,
     VALIDATION,
@@ -22,8 +21,6 @@ from allocenv.problems.task.forecast import service_time
 from allocenv.problems.task.instances.sets import HELD_OUT_SEED, INSTANCE_SETS, N_HELD_OUT, PUBLISHED
 from allocenv.problems.task.instances.sources import FixedSource, Ranges, Source, make_source, preset_ranges
 from allocenv.problems.task.mission import Mission, shuffle_future_tasks
-from allocenv.problems.task.observation import entities as entity_observation
-from allocenv.problems.task.observation import placements
 from allocenv.problems.task.observation import raw as raw_observation
 from allocenv.problems.task.observation import teams as team_observation
 from allocenv.problems.task.paper import adapter as paper_adapter
@@ -66,7 +63,7 @@ class Episode(NamedTuple):
 
 
 @dataclass(frozen=True)
-class Task(Problem[Episode, Mission]):
+class TaskAllocation(Problem[Episode, Mission]):
     """Multi-entity task allocation: form teams of entities for tasks, and decide when to wait.
 
     Action: (t, t) sends the whole team that is proposed for task slot t. The last pair waits until the next event.
@@ -77,7 +74,10 @@ class Task(Problem[Episode, Mission]):
 
     Observation: slots are the proposed teams, and bins are the task slots. Times are in tenths of the horizon. Costs
         and values are normalised by the mission's mean task value. A task's "cover cost" is a lower bound on the cost
-        of any team from the whole fleet. `action="entity"` uses different features: see `problem.feature_names`.
+        of any team from the whole fleet.
+
+        With `action="entity"`, slots are the entities, and the features are costs, abilities, needs and positions, with
+        nothing derived from them: see `observation/raw.py`.
 
     Rewards: the net value of the team that is sent, plus the change in a forecast of what the other tasks will earn,
         normalised by the mission's mean task value. Waiting lowers the forecast, because values decay and time runs
@@ -106,9 +106,6 @@ class Task(Problem[Episode, Mission]):
         action: `team`: choose among the cheapest teams for the open tasks; `entity`: form teams entity by entity, which
             is far harder to learn. None: `team`, except for mode `paper` and `gamma_per_time` below 1, which
             support only `entity`.
-        observation: `derived`: ratios and cover costs, with the same number of features for any mission. `raw`: costs,
-            abilities, needs and positions, as required by the `preassign` agent (see `observation/raw.py`); it implies
-            `action="entity"`.
         gamma_per_time: rewards earned at time t are multiplied by `gamma_per_time ** t` (semi-Markov discounting).
         step_limit: maximum number of actions in an episode.
 
@@ -118,9 +115,8 @@ class Task(Problem[Episode, Mission]):
 
     may_stop = True
     minimises = "minus the net value earned"
-    has_snapshot = True
     sampling_params = ("source", "n_entities", "n_slots", "n_tasks", "n_abilities", "arrivals")
-    interface_params = ("action", "observation")
+    interface_params = ("action",)
 
     preset: str = "rbf"
     mode: str = "fixed"
@@ -137,7 +133,6 @@ class Task(Problem[Episode, Mission]):
     gamma_per_time: float = 1.0
     step_limit: int = 3000
     action: str | None = None
-    observation: str = "derived"
 
     def __post_init__(self) -> None:
         self._validate_values()
@@ -146,7 +141,7 @@ class Task(Problem[Episode, Mission]):
             self._validate_paper_mode()
 
     @classmethod
-    def on(cls, mission: Mission, **params: Any) -> "Task":
+    def on(cls, mission: Mission, **params: Any) -> "TaskAllocation":
         """Return a problem whose episodes all run on this mission."""
         return cls(source=FixedSource((mission,)), **params)
 
@@ -230,7 +225,7 @@ class Task(Problem[Episode, Mission]):
     def sample_instance(self, rng: np.random.Generator) -> Mission:
         return self.missions.sample_instance(rng)
 
-    def for_instances(self, instances: Sequence[Mission]) -> "Task":
+    def for_instances(self, instances: Sequence[Mission]) -> "TaskAllocation":
         return replace(self, source=FixedSource(tuple(instances)))
 
     def instance_set(self, name: str) -> Iterator[tuple[str, Mission]]:
@@ -242,9 +237,6 @@ class Task(Problem[Episode, Mission]):
             yield f"{self.preset}-published", published_mission(self.preset, keep_quirks=self.mode == "paper")
         else:
             raise unknown_set(name, INSTANCE_SETS)
-
-    def snapshot(self, instance: Mission, state: Episode, row: int) -> Mission:
-        return replace(instance, saved={name: array[row].copy() for name, array in named_arrays(state)})
 
     def resample_future(self, instance: Mission, rng: np.random.Generator) -> Mission:
         return shuffle_future_tasks(instance, rng)
@@ -268,9 +260,7 @@ class Task(Problem[Episode, Mission]):
         if self._paper_constants is not None:
             paper_adapter.start_episode(self._paper_constants, rules, state.model, state.paper, row)
 
-        if instance.saved is not None:
-            _load_row(state, row, instance.saved)
-        elif self.sends_teams:
+        if self.sends_teams:
             state.teams.solved_task[row] = NO_TASK  # the cover costs belong to an earlier episode
             state.proposals.task_bound[row, : instance.n_tasks] = task_bounds(rules._replace(decay=1.0), instance)
             state.proposals.service_time[row] = service_time(rules, instance)
@@ -289,9 +279,6 @@ class Task(Problem[Episode, Mission]):
         else:
             model.step(self.rules, state.model, actions, out, lo, hi)
 
-    def steps_left(self, state: Episode, row: int) -> int:
-        return 0 if state.model.is_over[row] else int(state.model.steps_left[row])
-
     def check(self, state: Episode, row: int) -> None:
         invariants.check(state.model, state.lp, row)
 
@@ -301,27 +288,19 @@ class Task(Problem[Episode, Mission]):
     def feature_names(self) -> FeatureNames:
         if self.sends_teams:
             return team_observation.FEATURE_NAMES
-        if self.observation == "raw":
-            return raw_observation.feature_names(self.shape.abilities)
-        return entity_observation.FEATURE_NAMES
+        return raw_observation.feature_names(self.shape.abilities)
 
     def observe(self, state: Episode, out: Observation, lo: int, hi: int) -> None:
         if self.sends_teams:
             team_observation.observe(self.rules, state.model, state.teams, state.proposals, out, lo, hi)
-        elif self.observation == "raw":
-            raw_observation.observe(self.rules, state.model, self.step_limit, out, slice(lo, hi))
         else:
-            entity_observation.observe(self.rules, state.model, state.lp, out, lo, hi)
+            raw_observation.observe(self.rules, state.model, self.step_limit, out, slice(lo, hi))
 
     def placement_mask(self, state: Episode, slots: IntArray, out: BoolArray, lo: int, hi: int) -> None:
         if self.sends_teams:
             proposals.placement_mask(state.proposals, slots, out, lo, hi)
         else:
-            placements.placement_mask(state.model, slots, out, lo, hi)
-
-    def placement_features(self, state: Episode, slots: IntArray, out: FloatArray, lo: int, hi: int) -> None:
-        if not self.sends_teams:
-            placements.placement_features(self.rules, state.model, state.lp, slots, out, lo, hi)
+            model.placement_mask(state.model, slots, out, lo, hi)
 
     # Results
 
@@ -383,8 +362,6 @@ class Task(Problem[Episode, Mission]):
 
         if self.action not in (None, "entity", "team"):
             raise UserError(f"Expected action to be 'entity' or 'team', got {self.action!r}.")
-        if self.observation not in ("derived", "raw"):
-            raise UserError(f"Expected observation to be 'derived' or 'raw', got {self.observation!r}.")
 
         _ = self.rules  # validates the preset and the mode
         self._size_ranges()  # validates the sizes
@@ -394,7 +371,6 @@ class Task(Problem[Episode, Mission]):
         needs_entity_actions = {
             "mode": self.mode == "paper",
             "gamma_per_time": self.rules.gamma < 1,
-            "observation": self.observation == "raw",
         }
         conflicts = [name for name, applies in needs_entity_actions.items() if applies]
         if self.action is None:
@@ -413,12 +389,3 @@ class Task(Problem[Episode, Mission]):
 
         if isinstance(self.source, str) and self.source not in ("generated", "published"):
             raise UserError(f"Expected the source 'published' in mode 'paper', got {self.source!r}.")
-
-
-def _load_row(state: Episode, row: int, saved: Mapping[str, Array]) -> None:
-    """Copy a snapshot's arrays into a row. If the sizes differ, copy only the overlap."""
-    for name, array in named_arrays(state):
-        value = saved[name]
-        overlap = tuple(slice(min(lengths)) for lengths in zip(array.shape[1:], value.shape, strict=True))
-        destination = array[row, ...]  # a view, even for a scalar
-        destination[overlap] = value[overlap]

@@ -1,4 +1,4 @@
-"""The solvers, expert and instance sets of task allocation."""
+"""The solvers and instance sets of task allocation."""
 
 from collections.abc import Sequence
 
@@ -7,17 +7,16 @@ from allocenv.core.spec import ProblemSpec
 from allocenv.problems.task.bounds import upper_bound
 from allocenv.problems.task.instances.sets import INSTANCE_SETS, VERSION
 from allocenv.problems.task.mission import Mission
-from allocenv.problems.task.problem import Task
-from allocenv.problems.task.solvers.expert import expert
+from allocenv.problems.task.problem import TaskAllocation
 from allocenv.problems.task.solvers.linear.training import TeamFitness
 from allocenv.problems.task.solvers.registry import SOLVER_REQUIREMENTS, solvers_for
 
 BASELINES = Baselines(naive="greedy", rule="tuned_patience", search=None, pretrained="two_stage")
 
 
-def notes(problem: Task, missions: Sequence[Mission]) -> list[str]:
+def notes(problem: TaskAllocation, missions: Sequence[Mission]) -> list[str]:
     """Return a caution if these are not the missions for which the rule was tuned, since that flatters an agent."""
-    tuned_for = Task()
+    tuned_for = TaskAllocation()
     is_same_kind = problem.preset == tuned_for.preset and problem.shape == tuned_for.shape
     if is_same_kind or not problem.sends_teams:
         return []
@@ -25,10 +24,9 @@ def notes(problem: Task, missions: Sequence[Mission]) -> list[str]:
 
 
 SPEC = ProblemSpec(
-    Task,
+    TaskAllocation,
     solvers=solvers_for,
     solver_requirements=SOLVER_REQUIREMENTS,
-    expert=expert,
     fitness=TeamFitness,
     instance_sets=INSTANCE_SETS,
     instance_set_version=VERSION,

@@ -22,7 +22,7 @@ from allocenv.agents.training.checkpoint import (
 from allocenv.core import Sizes
 
 FILES = ("arrays.safetensors", "state.json")
-HEADER = Header("vm", "ppo", Sizes(5, 3, 2, 13, 10, 16, 11), step=7, phase="ppo")
+HEADER = Header("vm", "ppo", Sizes(5, 3, 2, 13, 10, 16, 11), step=7)
 
 # Every type of value that a checkpoint can hold.
 STATE = {
@@ -104,7 +104,7 @@ def test_a_flipped_bit_anywhere_is_found(checkpoint, file):
 
 
 def test_a_state_file_without_its_state_is_refused_in_one_line(checkpoint):
-    (checkpoint / "state.json").write_text('{"format": 2}')
+    (checkpoint / "state.json").write_text('{"format": 3}')
 
     with pytest.raises(CheckpointError, match=r"^[^\n]*state.json: state: found None, expected a value.$"):
         read_checkpoint(checkpoint)
@@ -114,7 +114,7 @@ def test_another_format_is_refused(checkpoint):
     state = json.loads((checkpoint / "state.json").read_text())
     (checkpoint / "state.json").write_text(json.dumps(state | {"format": 99}))
 
-    with pytest.raises(CheckpointError, match=r"state.json: format: found 99, expected 2"):
+    with pytest.raises(CheckpointError, match=r"state.json: format: found 99, expected 3"):
         read_checkpoint(checkpoint)
 
 

@@ -1,19 +1,16 @@
 """The generalist has one trunk for several problems, and a small adapter for each."""
 
-from collections import Counter
 from dataclasses import replace
 
 import numpy as np
 import pytest
 import torch
-from safetensors.numpy import load_file
 
 import allocenv
 from allocenv.agents import model_cards
 from allocenv.agents.config import ConfigError, RunConfig
 from allocenv.agents.export import export_run
 from allocenv.agents.pretrained import solvers
-from allocenv.agents.pretrained.solvers import pretrained_solvers
 from allocenv.agents.trained import TrainedAgent
 from allocenv.agents.training.loop import train
 from allocenv.agents.training.validation import Validation
@@ -21,10 +18,11 @@ from allocenv.agents.two_stage import TwoStagePolicy
 from allocenv.agents.two_stage.base_network import ForwardPass
 from allocenv.agents.two_stage.inference import Scorer
 from allocenv.core.batch import Batch
-from allocenv.core.replay import replay
 from allocenv.core.rollout import rollout
-from allocenv.core.solver import SolverOptions
-from allocenv.problems.registry import make_problem
+from allocenv.evaluation.suite.anchors import baseline_objectives
+from allocenv.evaluation.suite.task import SYNTHETIC
+from allocenv.evaluation.suite.tasks import TASKS
+from allocenv.problems.registry import REGISTRY, make_problem
 from tests.support.training import untrained_agent
 
 MEMBER_PARAMS = {
@@ -36,8 +34,6 @@ SHORT_TRAINING = [
     "train.n_envs=2",
     "agent_params.n_steps=4",
     "agent_params.batch_size=8",
-    "agent_params.imitation_rounds=2",
-    "agent_params.imitation_rows=2",
 ]
 
 
@@ -64,47 +60,19 @@ def copy_of_weights(agent):
     return {name: weight.clone() for name, weight in agent.weights().items()}
 
 
-def parts_changed_by(agent, phase, n_iterations=1):
-    """Run a phase, and return the parts whose weights it changed: `trunk`, or the names of problems."""
+def parts_changed_by_an_iteration(agent):
+    """Run an iteration, and return the parts whose weights it changed: `trunk`, or the names of problems."""
     before = copy_of_weights(agent)
-    for _ in range(n_iterations):
-        phase.run_iteration()
+    agent.run_iteration()
     return {name.split("/")[0] for name, weight in agent.weights().items() if not weight.equal(before[name])}
 
 
-def test_imitation_changes_the_trunk_and_ppo_only_its_own_adapter(config):
+def test_the_problems_take_turns_and_each_changes_the_trunk_and_its_own_adapter(config):
     agent = untrained_agent(config)
-    imitation, vm_ppo, task_ppo = agent.phases
 
     assert agent.networks["vm"].place_mix.weight is agent.networks["task"].place_mix.weight
-    assert parts_changed_by(agent, imitation, n_iterations=2) == {"trunk", "vm", "task"}
-    assert parts_changed_by(agent, vm_ppo) == {"vm"}
-    assert parts_changed_by(agent, task_ppo) == {"task"}
-
-
-def test_without_imitation_ppo_trains_the_trunk(config):
-    params = replace(config.agent_params, set=(*SHORT_TRAINING, "agent_params.imitation_rounds=0"))
-    agent = untrained_agent(replace(config, agent_params=params))
-    trunk_weight_before = agent.networks["task"].place_mix.weight.clone()
-
-    (phase,) = agent.phases
-    phase.run_iteration()
-
-    assert agent.members["vm"].model.num_timesteps > 0
-    assert not agent.networks["task"].place_mix.weight.equal(trunk_weight_before)
-
-
-def test_an_adapter_is_restored_if_ppo_made_it_worse(config, monkeypatch):
-    agent = untrained_agent(config)
-    objectives = iter([1.0, 2.0])  # before and after PPO
-    monkeypatch.setattr(agent, "_validate", lambda problem: next(objectives))
-    weights_before = copy_of_weights(agent)
-
-    vm_ppo = agent.phases[1]
-    while not vm_ppo.is_finished:
-        vm_ppo.run_iteration()
-
-    torch.testing.assert_close(agent.weights(), weights_before, rtol=0, atol=0)
+    assert parts_changed_by_an_iteration(agent) == {"trunk", "vm"}
+    assert parts_changed_by_an_iteration(agent) == {"trunk", "task"}
 
 
 def test_the_compiled_network_gives_the_logits_of_the_torch_one(config):
@@ -119,11 +87,11 @@ def test_the_compiled_network_gives_the_logits_of_the_torch_one(config):
     np.testing.assert_allclose(logits, expected.slot_logits().detach(), rtol=1e-5, atol=1e-6)
 
 
-def test_a_run_resumes_exactly_in_imitation_and_in_ppo(config, tmp_path):
+def test_a_run_resumes_exactly_after_the_turn_of_either_problem(config, tmp_path):
     validation = Validation(config.make_problem(), 2)
     uninterrupted = train(config, tmp_path / "uninterrupted", progress=False, evaluate_fn=validation)
 
-    for crash_step in (70, 150):
+    for crash_step in (8, 24):
 
         def crash(step, best, crash_step=crash_step):
             if step > crash_step:
@@ -163,19 +131,20 @@ def test_configs_that_cannot_share_a_trunk_are_refused(configs):
         RunConfig.load("vm/generalist", [f"agent_params.configs={configs}", "agent_params.set=[]"]).agent_params.load(0)
 
 
-@pytest.mark.parametrize(
-    ("name", "params"), [("vm", {}), ("storage", {"mode": "admission"}), ("task", {"action": "team"})]
-)
-def test_the_pretrained_generalist_improves_each_problem(name, params):
-    problem = make_problem(name, **params)
-    rng = np.random.default_rng(0)
-    instance = problem.sample_instance(rng)
+@pytest.mark.parametrize("problem_name", REGISTRY)
+def test_the_pretrained_generalist_gains_more_than_half_as_much_on_the_naive_method_as_the_rule(problem_name):
+    """Just beating the naive method would not do, since random play does that on some problems."""
+    task = next(task for task in TASKS if task.problem == problem_name)
+    test_set = task.test_sets[SYNTHETIC]
+    problem, instances = replace(test_set, size=test_set.size // 10).load(problem_name)
+    naive = baseline_objectives(problem, instances, task.naive).mean()
+    rule = baseline_objectives(problem, instances, task.rule).mean()
 
-    solution = pretrained_solvers(problem)["generalist"].solver(problem, instance, SolverOptions(10.0, rng))
+    episodes = rollout(problem, instances, allocenv.load("generalist").policy(problem))
 
-    replayed = replay(problem, instance, solution.actions)
-    assert not replayed.illegal.any()
-    assert replayed.costs[-1] < replayed.costs[0]
+    assert all(episode.valid for episode in episodes)
+    assert rule < naive
+    assert np.mean([episode.cost for episode in episodes]) < (naive + rule) / 2
 
 
 @pytest.mark.parametrize(("mode", "adapter"), [("admission", "storage"), ("migration", "storage.migration")])
@@ -185,15 +154,6 @@ def test_each_mode_of_storage_gets_its_own_adapter(mode, adapter):
 
     assert "mode" not in agent.interface(type(problem))
     assert agent.build(problem).adapter == adapter
-
-
-def test_an_adapter_has_less_than_a_sixth_of_the_weights_of_the_trunk():
-    sizes = Counter()
-    for name, weight in load_file(model_cards.PRETRAINED_FOLDER / "generalist.safetensors").items():
-        sizes[name.split("/")[0]] += weight.size
-
-    for problem in model_cards.model_cards()["generalist"]["adapters"]:
-        assert 0 < sizes[problem] < sizes["trunk"] / 6
 
 
 @pytest.mark.parametrize("setting", ["train.learning_rate=0.5", "params.n_pms=5"])

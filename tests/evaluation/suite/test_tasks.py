@@ -6,7 +6,7 @@ import numpy as np
 import pytest
 
 from allocenv.evaluation.suite.algorithms import as_algorithm
-from allocenv.evaluation.suite.anchors import N_PROBES, baseline_objectives, stored_anchors
+from allocenv.evaluation.suite.anchors import N_PROBES, N_RULE_PROBES, baseline_objectives, stored_anchors
 from allocenv.evaluation.suite.files import collect_results
 from allocenv.evaluation.suite.task import REAL, SYNTHETIC
 from allocenv.evaluation.suite.tasks import TASKS, choose_tasks
@@ -56,6 +56,15 @@ def test_the_anchors_were_measured_on_these_instances(task, track):
     np.testing.assert_allclose(objectives, stored_anchors()[task.name][track].probes, rtol=1e-6)
 
 
+@pytest.mark.parametrize(("task", "track"), EACH_TEST_SET)
+def test_the_anchors_were_measured_with_this_rule(task, track):
+    problem, instances = replace(task.test_sets[track], size=N_RULE_PROBES).load(task.problem)
+
+    objectives = baseline_objectives(problem, instances, task.rule)
+
+    np.testing.assert_allclose(objectives, stored_anchors()[task.name][track].rule_probes, rtol=1e-6)
+
+
 def test_the_leaderboard_is_of_these_tasks_and_anchors(leaderboard):
     # Records of a task that has changed since are left out, and their algorithm is then not ranked.
     assert set(leaderboard.scores()) == set(leaderboard.algorithms) >= {"random", "maskable_ppo", "two_stage"}
@@ -73,5 +82,4 @@ def test_every_agent_gets_the_same_number_of_decisions(task):
 
     assert one_step.train.total_steps == task.decisions
     assert two_steps.train.total_steps == steps_per_decision * task.decisions
-    assert one_step.agent_params.imitation_rounds == 0
     assert one_step.make_problem() == two_steps.make_problem()
