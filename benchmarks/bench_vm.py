@@ -10,7 +10,7 @@ from allocenv.core.batch import Batch
 from allocenv.problems.vm.instances.calibrated import calibrated_cluster
 from allocenv.problems.vm.problem import VM
 from allocenv.problems.vm.solvers.annealing import anneal
-from allocenv.problems.vm.solvers.exact import solve_exact
+from allocenv.problems.vm.solvers.exact.solver import solve_exact
 from allocenv.problems.vm.solvers.greedy import greedy
 
 ROWS, MOVES = 16, 50

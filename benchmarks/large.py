@@ -31,7 +31,7 @@ from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.instances.calibrated import calibrated_cluster
 from allocenv.problems.vm.problem import VM
 from allocenv.problems.vm.readers.bytedance import write_bytedance
-from allocenv.problems.vm.solvers.divide_and_conquer import Divided
+from allocenv.problems.vm.solvers.large.divide_and_conquer import Divided
 from allocenv.utils.io import write_atomically
 from allocenv.utils.plotting import to_png
 from benchmarks.pages import ROOT, STORED, page_of, replace_table

@@ -12,7 +12,7 @@ import numpy as np
 
 from allocenv.core.clock import counted
 from allocenv.problems.vm.problem import planning_problem
-from allocenv.problems.vm.solvers.savings import maximise_savings
+from allocenv.problems.vm.solvers.packing.savings import maximise_savings
 from benchmarks.karpenter import balanced, priced_cluster
 
 METHODS = (  # name, and the arguments `by_score` and `best_fit` of `balanced`

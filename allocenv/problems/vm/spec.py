@@ -5,7 +5,7 @@ from allocenv.core.report import Baselines, Report
 from allocenv.core.spec import ProblemSpec
 from allocenv.problems.vm.instances.sets import INSTANCE_SETS, VERSION
 from allocenv.problems.vm.problem import VM
-from allocenv.problems.vm.solvers.divide_and_conquer import divide_if_large
+from allocenv.problems.vm.solvers.large.divide_and_conquer import divide_if_large
 from allocenv.problems.vm.solvers.look_ahead import LookAhead
 from allocenv.problems.vm.solvers.registry import expert, solvers_for
 

@@ -9,7 +9,7 @@ from allocenv.core.clock import perf_counter
 from allocenv.planner import PlanResult
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.problem import VM
-from allocenv.problems.vm.solvers.savings import maximise_savings
+from allocenv.problems.vm.solvers.packing.savings import maximise_savings
 from allocenv.problems.vm.units import UNITS
 from allocenv.tools.vm.search import PortfolioSearch, SearchOutcome, solution_without_actions
 from allocenv.tools.vm.transfers import Transfer, to_transfers, total_cost

@@ -5,8 +5,8 @@ import numpy as np
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.objective import Objective, Rules, objective_of, term_rows
 from allocenv.problems.vm.solvers.annealing import anneal
-from allocenv.problems.vm.solvers.drain import drain
 from allocenv.problems.vm.solvers.greedy import greedy
+from allocenv.problems.vm.solvers.packing.drain import drain
 from allocenv.problems.vm.units import UNITS, amount_text
 from allocenv.tools.vm.gpus import fill_obstacle
 from allocenv.tools.vm.scenarios import prepare_for_objective

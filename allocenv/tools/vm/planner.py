@@ -17,7 +17,7 @@ from allocenv.problems.vm.objective import Rules
 from allocenv.problems.vm.pending import placeholder_mask
 from allocenv.problems.vm.problem import VM, planning_problem
 from allocenv.problems.vm.solvers.bounds import lower_bound
-from allocenv.problems.vm.solvers.savings import SavingsPlan
+from allocenv.problems.vm.solvers.packing.savings import SavingsPlan
 from allocenv.problems.vm.text import count_of, resolve_machine_names
 from allocenv.tools.vm.assembly import make_plan
 from allocenv.tools.vm.consolidation import empty_by_price, empty_by_size, machine_sizes

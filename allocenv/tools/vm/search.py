@@ -19,12 +19,12 @@ from allocenv.problems.vm.pending import is_placeholder, place_waiting_last, pla
 from allocenv.problems.vm.problem import VM
 from allocenv.problems.vm.solvers.actions import moves_of
 from allocenv.problems.vm.solvers.bounds import lower_bound
-from allocenv.problems.vm.solvers.exact import cheapest_assignment
-from allocenv.problems.vm.solvers.kinds import is_small
+from allocenv.problems.vm.solvers.exact.kinds import is_small
+from allocenv.problems.vm.solvers.exact.solver import cheapest_assignment
 from allocenv.problems.vm.solvers.ordering import order_moves
-from allocenv.problems.vm.solvers.reachable import REACHABLE_TIME_FRACTION, search_reachable
-from allocenv.problems.vm.solvers.savings import SavingsPlan
-from allocenv.problems.vm.solvers.shortening import shorten_plan
+from allocenv.problems.vm.solvers.packing.reachable import REACHABLE_TIME_FRACTION, search_reachable
+from allocenv.problems.vm.solvers.packing.savings import SavingsPlan
+from allocenv.problems.vm.solvers.packing.shortening import shorten_plan
 from allocenv.tools.vm.transfers import (
     MIN_GAIN,
     Transfer,

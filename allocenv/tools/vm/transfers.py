@@ -11,7 +11,7 @@ from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.constraints import RACK
 from allocenv.problems.vm.objective import PLACEHOLDER_RESOURCE, Objective, Rules, compile_rules
 from allocenv.problems.vm.placement import Placement
-from allocenv.problems.vm.solvers.division import chains_of
+from allocenv.problems.vm.solvers.large.division import chains_of
 from allocenv.problems.vm.units import in_mib
 
 Transfer = tuple[int, int, int]  # the indices of a VM, its target machine, and its variant there

@@ -8,7 +8,7 @@ from allocenv.problems.vm.cluster import PM, VM
 from allocenv.problems.vm.objective import objective_of
 from allocenv.problems.vm.solvers.annealing import anneal
 from allocenv.problems.vm.solvers.bounds import lower_bound
-from allocenv.problems.vm.solvers.exact import solve_exact
+from allocenv.problems.vm.solvers.exact.solver import solve_exact
 from allocenv.problems.vm.solvers.greedy import greedy
 from allocenv.tools.vm.planner import plan_snapshot
 from tests.reference import vm_reference as reference

@@ -7,8 +7,8 @@ from allocenv.agents.portfolio import default_portfolio
 from allocenv.problems.registry import spec_of
 from allocenv.problems.vm.pending import placeholder_mask
 from allocenv.problems.vm.problem import VM
-from allocenv.problems.vm.solvers.ejection import eject
-from allocenv.problems.vm.solvers.reachable import search_reachable
+from allocenv.problems.vm.solvers.packing.ejection import eject
+from allocenv.problems.vm.solvers.packing.reachable import search_reachable
 from tests.reference.vm_reference import replay
 
 

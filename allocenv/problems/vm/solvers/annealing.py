@@ -26,8 +26,8 @@ from allocenv.problems.vm.solvers.greedy import greedy_moves
 from allocenv.problems.vm.solvers.layout import BIN, NO_TABLE, SHAPE, VARIANT, Layout, build_layout, copy_layout
 from allocenv.problems.vm.solvers.moves import EPSILON, N_MOVE_COLUMNS, SearchResult, is_tabular, result_of, total_value
 from allocenv.problems.vm.solvers.ordering import order_on_layout, required_moves
+from allocenv.problems.vm.solvers.packing.sampling import THRESHOLDS
 from allocenv.problems.vm.solvers.places import PlaceIndex, build_place_index
-from allocenv.problems.vm.solvers.sampling import THRESHOLDS
 
 # The schedule. Amounts are in chunks, and were tuned on churned clusters other than the benchmark's.
 START_TEMPERATURE = 0.08

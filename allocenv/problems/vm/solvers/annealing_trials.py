@@ -26,8 +26,8 @@ from allocenv.problems.vm.solvers.moves import (
     total_value,
     write_move,
 )
+from allocenv.problems.vm.solvers.packing.sampling import INDEX_BITS, choose
 from allocenv.problems.vm.solvers.places import N_BUCKETS, PlaceIndex, update_places
-from allocenv.problems.vm.solvers.sampling import INDEX_BITS, choose
 
 # Indices of `AnnealingState.n_displaced` and `AnnealingState.value`
 CURRENT = 0

@@ -15,7 +15,7 @@ from allocenv.problems.vm.cluster import Cluster, Move
 from allocenv.problems.vm.constraints import RACK
 from allocenv.problems.vm.objective import Rules, chunks_of, machine_gains, term_rows
 from allocenv.problems.vm.placement import Placement
-from allocenv.problems.vm.solvers.exact import solve_exact
+from allocenv.problems.vm.solvers.exact.solver import solve_exact
 from allocenv.problems.vm.solvers.moves import EPSILON, N_MOVE_COLUMNS
 from allocenv.problems.vm.solvers.ordering import order_moves
 

@@ -1,6 +1,6 @@
 """A counting-based lower bound on the objective.
 
-It is weaker than the bound from `exact.py`, but covers every objective and takes well under a second for 10,000
+It is weaker than the bound from `exact/`, but covers every objective and takes well under a second for 10,000
 machines. The move limit is replaced by a price per move (Lagrangian relaxation), so each machine independently chooses
 which VMs leave it. Every price gives a bound; a few are tried and the tightest is used.
 """

@@ -17,16 +17,16 @@ from allocenv.problems.vm.problem import VM
 from allocenv.problems.vm.solvers.actions import actions_of, moves_of, target_of
 from allocenv.problems.vm.solvers.annealing import anneal
 from allocenv.problems.vm.solvers.baselines import filter_score, pop, vector_packing
-from allocenv.problems.vm.solvers.drain import drain
-from allocenv.problems.vm.solvers.ejection import eject
-from allocenv.problems.vm.solvers.exact import TOLERANCE, solve_exact
+from allocenv.problems.vm.solvers.exact.solver import TOLERANCE, solve_exact
 from allocenv.problems.vm.solvers.greedy import greedy
 from allocenv.problems.vm.solvers.look_ahead import Completion, LookAhead
 from allocenv.problems.vm.solvers.ordering import order_moves
-from allocenv.problems.vm.solvers.reachable import REACHABLE_TIME_FRACTION, search_reachable
-from allocenv.problems.vm.solvers.room import make_room
+from allocenv.problems.vm.solvers.packing.drain import drain
+from allocenv.problems.vm.solvers.packing.ejection import eject
+from allocenv.problems.vm.solvers.packing.reachable import REACHABLE_TIME_FRACTION, search_reachable
+from allocenv.problems.vm.solvers.packing.room import make_room
+from allocenv.problems.vm.solvers.packing.savings import disruption_of, maximise_savings
 from allocenv.problems.vm.solvers.ruin_recreate import ruin_and_recreate
-from allocenv.problems.vm.solvers.savings import disruption_of, maximise_savings
 
 # The attempt to prove that no more waiting VMs can be placed
 PROOF_TIME_FRACTION = 0.5

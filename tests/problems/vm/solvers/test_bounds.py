@@ -6,7 +6,7 @@ import pytest
 from allocenv.problems.vm.instances.calibrated import calibrated_cluster
 from allocenv.problems.vm.objective import objective_of
 from allocenv.problems.vm.solvers.bounds import lower_bound
-from allocenv.problems.vm.solvers.exact import solve_exact
+from allocenv.problems.vm.solvers.exact.solver import solve_exact
 from allocenv.problems.vm.solvers.greedy import greedy
 from tests.support.vm_crowded_clusters import crowded_cluster
 from tests.support.vm_examples import rules_of, two_node_cluster

@@ -17,7 +17,7 @@ from allocenv.core.mip import run_cp_sat
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.constraints import RACK
 from allocenv.problems.vm.objective import Coefficients, Rules, chunks_of, term_rows
-from allocenv.problems.vm.solvers.kinds import FEW_PLACES, FIXED, Kinds
+from allocenv.problems.vm.solvers.exact.kinds import FEW_PLACES, FIXED, Kinds
 from allocenv.utils.pause import paused
 
 if TYPE_CHECKING:

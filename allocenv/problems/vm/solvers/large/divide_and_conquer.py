@@ -29,8 +29,8 @@ from allocenv.core.solver import Solution, Solver, SolverOptions, SolverSpec
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.problem import VM
 from allocenv.problems.vm.solvers.actions import actions_of, moves_of
-from allocenv.problems.vm.solvers.division import Divider, Part, chains_of, indices_by_label
-from allocenv.problems.vm.solvers.reunion import RatedMoves, best_moves, rate_moves
+from allocenv.problems.vm.solvers.large.division import Divider, Part, chains_of, indices_by_label
+from allocenv.problems.vm.solvers.large.reunion import RatedMoves, best_moves, rate_moves
 from allocenv.utils.errors import UserError, is_bug, one_line
 from allocenv.utils.process import Background, RemoteTracebackError
 

@@ -17,7 +17,7 @@ import numpy as np
 from allocenv.core import Array, BoolArray, LongArray
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.objective import ON_HOST, Coefficients, Rules, chunks_of, machine_gains
-from allocenv.problems.vm.solvers.kinds import FIXED, Kinds
+from allocenv.problems.vm.solvers.exact.kinds import FIXED, Kinds
 
 MAX_POINTS = 6_000  # level combinations per machine
 MAX_WORK = 2e8  # levels times kinds times machines; about a second for each round of pricing

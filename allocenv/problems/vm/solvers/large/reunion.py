@@ -13,7 +13,7 @@ from allocenv.core.replay import replay
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.problem import VM
 from allocenv.problems.vm.solvers.actions import actions_of
-from allocenv.problems.vm.solvers.division import chains_of
+from allocenv.problems.vm.solvers.large.division import chains_of
 
 MIN_RATE = 1e-12  # a smaller gain per move is rounding noise
 

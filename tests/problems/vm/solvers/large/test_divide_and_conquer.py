@@ -16,12 +16,12 @@ from allocenv.problems.vm.builder import build_cluster
 from allocenv.problems.vm.cluster import PM, VM, Group
 from allocenv.problems.vm.instances.calibrated import calibrated_cluster
 from allocenv.problems.vm.problem import VM as Rescheduling
-from allocenv.problems.vm.solvers import divide_and_conquer
 from allocenv.problems.vm.solvers.actions import actions_of, moves_of
-from allocenv.problems.vm.solvers.divide_and_conquer import Divided
-from allocenv.problems.vm.solvers.division import Divider
+from allocenv.problems.vm.solvers.large import divide_and_conquer
+from allocenv.problems.vm.solvers.large.divide_and_conquer import Divided
+from allocenv.problems.vm.solvers.large.division import Divider
+from allocenv.problems.vm.solvers.large.reunion import best_moves, rate_moves
 from allocenv.problems.vm.solvers.registry import PENDING_SOLVERS, SOLVERS, as_solver
-from allocenv.problems.vm.solvers.reunion import best_moves, rate_moves
 from allocenv.tools.vm.scenarios import close_machines, evacuate
 from allocenv.utils.errors import UserError
 from tests.reference import vm_reference as reference

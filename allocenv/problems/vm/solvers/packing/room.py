@@ -12,7 +12,7 @@ from allocenv.problems.vm.objective import Rules
 from allocenv.problems.vm.pending import waiting_mask
 from allocenv.problems.vm.solvers.layout import BIN, HOME_BIN, HOME_VARIANT, SHAPE, VARIANT
 from allocenv.problems.vm.solvers.moves import N_MOVE_COLUMNS, leave_gain, relocate
-from allocenv.problems.vm.solvers.packing import Packing
+from allocenv.problems.vm.solvers.packing.packing import Packing
 
 # Trials per temperature, doubled every round
 MIN_TRIALS = 1_000

@@ -21,7 +21,7 @@ from allocenv.problems.vm.solvers.moves import (
     relocate_and_log,
     undo_move,
 )
-from allocenv.problems.vm.solvers.sampling import INDEX_BITS, THRESHOLD_BITS, bit_field, choose
+from allocenv.problems.vm.solvers.packing.sampling import INDEX_BITS, THRESHOLD_BITS, bit_field, choose
 
 # Indices of `Subproblem.cost`
 CURRENT = 0

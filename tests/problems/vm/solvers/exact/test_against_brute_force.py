@@ -7,11 +7,11 @@ import pytest
 
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.objective import coefficients_of, objective_of
-from allocenv.problems.vm.solvers import exact
-from allocenv.problems.vm.solvers.columns import ColumnGeneration
-from allocenv.problems.vm.solvers.exact import solve_exact
-from allocenv.problems.vm.solvers.kinds import kinds_of
-from allocenv.problems.vm.solvers.lattice import lattice_of
+from allocenv.problems.vm.solvers.exact import solver
+from allocenv.problems.vm.solvers.exact.columns import ColumnGeneration
+from allocenv.problems.vm.solvers.exact.kinds import kinds_of
+from allocenv.problems.vm.solvers.exact.lattice import lattice_of
+from allocenv.problems.vm.solvers.exact.solver import solve_exact
 from tests.reference import vm_reference as reference
 from tests.support.vm_crowded_clusters import crowded_cluster
 from tests.support.vm_examples import random_cluster, rules_of
@@ -65,7 +65,7 @@ def assert_exact_finds_the_optimum(case: Case) -> None:
 @pytest.mark.parametrize("seed", range(60))
 def test_exact_finds_the_best_assignment(seed, monkeypatch):
     if seed % 2:
-        monkeypatch.setattr(exact, "FEW_PLACES", 0)  # start with column generation, as in larger clusters
+        monkeypatch.setattr(solver, "FEW_PLACES", 0)  # start with column generation, as in larger clusters
 
     assert_exact_finds_the_optimum(random_case(seed))
 
@@ -81,7 +81,7 @@ def test_exact_finds_the_best_assignment_with_host_level_resources(seed):
 
 @pytest.mark.parametrize("seed", range(100, 116))
 def test_the_full_model_alone_finds_the_best_assignment(seed, monkeypatch):
-    monkeypatch.setattr(exact, "_column_generation", lambda *_: None)
+    monkeypatch.setattr(solver, "_column_generation", lambda *_: None)
     assert_exact_finds_the_optimum(random_case(seed))
 
 

@@ -18,10 +18,10 @@ from allocenv.problems.vm.problem import VM as VMProblem
 from allocenv.problems.vm.problem import planning_problem
 from allocenv.problems.vm.readers.kubernetes.reader import read_kubernetes
 from allocenv.problems.vm.readers.registry import read_cluster
-from allocenv.problems.vm.solvers import packing
+from allocenv.problems.vm.solvers.packing import packing
+from allocenv.problems.vm.solvers.packing.room import make_room
+from allocenv.problems.vm.solvers.packing.shortening import shorten_plan
 from allocenv.problems.vm.solvers.registry import PENDING_SOLVERS
-from allocenv.problems.vm.solvers.room import make_room
-from allocenv.problems.vm.solvers.shortening import shorten_plan
 from allocenv.tools.vm.check import check_plan
 from allocenv.tools.vm.export import export_commands
 from allocenv.tools.vm.planner import plan_snapshot

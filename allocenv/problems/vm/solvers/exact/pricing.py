@@ -11,7 +11,7 @@ import numpy as np
 
 from allocenv.core import Array, LongArray
 from allocenv.jit import kernel
-from allocenv.problems.vm.solvers.lattice import BOTH_CELLS, CELL0, CELL1, IMPOSSIBLE, N_PARTS, Lattice
+from allocenv.problems.vm.solvers.exact.lattice import BOTH_CELLS, CELL0, CELL1, IMPOSSIBLE, N_PARTS, Lattice
 
 
 class _Knapsacks(NamedTuple):

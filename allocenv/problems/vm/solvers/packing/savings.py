@@ -17,12 +17,12 @@ from allocenv.core.mip import run_milp
 from allocenv.core.solver import never
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.objective import Rules, coefficients_of
-from allocenv.problems.vm.solvers.full_model import solve_model
-from allocenv.problems.vm.solvers.kinds import counts_of, kinds_of, placement_of
+from allocenv.problems.vm.solvers.exact.full_model import solve_model
+from allocenv.problems.vm.solvers.exact.kinds import counts_of, kinds_of, placement_of
 from allocenv.problems.vm.solvers.layout import BIN
 from allocenv.problems.vm.solvers.moves import EPSILON, MOVE_PM, MOVE_VM, N_MOVE_COLUMNS
 from allocenv.problems.vm.solvers.ordering import order_moves
-from allocenv.problems.vm.solvers.packing import Packing
+from allocenv.problems.vm.solvers.packing.packing import Packing
 
 # Karpenter's values
 DEFAULT_MIN_RATIO = 0.5

@@ -10,10 +10,10 @@ from allocenv.core.clock import perf_counter
 from allocenv.problems.vm.cluster import Cluster, Move
 from allocenv.problems.vm.objective import Rules
 from allocenv.problems.vm.pending import waiting_mask
-from allocenv.problems.vm.solvers.ejection import allocate_scratch, place_by_ejection
 from allocenv.problems.vm.solvers.layout import BIN, HOME_BIN, HOME_VARIANT, VARIANT, Layout, build_layout, copy_layout
 from allocenv.problems.vm.solvers.moves import apply_move, is_legal, leave_gain
 from allocenv.problems.vm.solvers.ordering import order_on_layout
+from allocenv.problems.vm.solvers.packing.ejection import allocate_scratch, place_by_ejection
 
 DEFAULT_ITERATIONS = 200
 MAX_UNPLACED = 3  # placed VMs that go back to waiting in one iteration

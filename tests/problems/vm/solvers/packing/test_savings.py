@@ -14,7 +14,7 @@ from allocenv.problems.vm.problem import planning_problem
 from allocenv.problems.vm.readers.kubernetes.prices import read_prices
 from allocenv.problems.vm.readers.kubernetes.reader import read_kubernetes
 from allocenv.problems.vm.readers.table import read_table
-from allocenv.problems.vm.solvers.savings import disruption_of, maximise_savings
+from allocenv.problems.vm.solvers.packing.savings import disruption_of, maximise_savings
 from allocenv.tools.vm.planner import plan_snapshot
 from allocenv.utils.errors import InputError
 from benchmarks.karpenter import balanced, priced_cluster

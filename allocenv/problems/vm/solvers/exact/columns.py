@@ -25,10 +25,10 @@ from allocenv.core.mip import run_milp
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.constraints import HOST, constraints_of
 from allocenv.problems.vm.objective import Coefficients, Rules, chunks_of, machine_gains
-from allocenv.problems.vm.solvers.full_model import common_step
-from allocenv.problems.vm.solvers.kinds import Kinds
-from allocenv.problems.vm.solvers.lattice import N_PARTS, NO_PART, Lattice
-from allocenv.problems.vm.solvers.pricing import best_changes
+from allocenv.problems.vm.solvers.exact.full_model import common_step
+from allocenv.problems.vm.solvers.exact.kinds import Kinds
+from allocenv.problems.vm.solvers.exact.lattice import N_PARTS, NO_PART, Lattice
+from allocenv.problems.vm.solvers.exact.pricing import best_changes
 
 if TYPE_CHECKING:
     from scipy.sparse import csr_matrix

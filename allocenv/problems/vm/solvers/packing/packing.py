@@ -20,7 +20,7 @@ from allocenv.problems.vm.cluster import Cluster, Move
 from allocenv.problems.vm.objective import Rules
 from allocenv.problems.vm.solvers.layout import BIN, HOME_BIN, HOME_VARIANT, VARIANT, build_layout, copy_layout
 from allocenv.problems.vm.solvers.moves import EPSILON, N_LOG_COLUMNS, N_MOVE_COLUMNS, relocate
-from allocenv.problems.vm.solvers.overload import (
+from allocenv.problems.vm.solvers.packing.overload import (
     BEST,
     Subproblem,
     anneal_overload,
@@ -28,7 +28,7 @@ from allocenv.problems.vm.solvers.overload import (
     recompute_totals,
     restore_best,
 )
-from allocenv.problems.vm.solvers.sampling import THRESHOLDS
+from allocenv.problems.vm.solvers.packing.sampling import THRESHOLDS
 
 MAX_MACHINES = 64  # per subproblem
 

@@ -1,0 +1,1 @@
+"""Planning for large clusters in parts. Start reading at `divide_and_conquer.py`."""

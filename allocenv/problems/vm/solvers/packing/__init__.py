@@ -1,0 +1,1 @@
+"""Solvers that need tight packing: they place waiting VMs, or empty machines."""
