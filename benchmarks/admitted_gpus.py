@@ -19,7 +19,7 @@ from allocenv.core.clock import counted
 from allocenv.core.solver import SolverOptions
 from allocenv.evaluation.statistics import margin_of_error
 from allocenv.problems.vm.cluster import Cluster, Move
-from allocenv.problems.vm.problem import VM
+from allocenv.problems.vm.problem import VMRescheduling
 from allocenv.problems.vm.solvers.actions import moves_of
 from allocenv.problems.vm.stranding import measure_gpus
 from allocenv.tools.vm.planner import plan_snapshot
@@ -60,12 +60,12 @@ NO_PLAN = "none"
 def clusters_of(set_name: str) -> list[Cluster]:
     if set_name == "churn":
         return [churned_cluster(index) for index in range(N_CLUSTERS)]
-    return [cluster for _, cluster in VM().instance_set(set_name)]
+    return [cluster for _, cluster in VMRescheduling().instance_set(set_name)]
 
 
 def make_moves(cluster: Cluster, objective: str, method: str) -> list[Move]:
     """Return the moves of one solver, or for `planner` those of `allocenv plan vm`. They are checked to be legal."""
-    problem = VM.on(cluster, objective=objective, max_moves=MAX_MOVES)
+    problem = VMRescheduling.on(cluster, objective=objective, max_moves=MAX_MOVES)
     with counted():
         if method == "planner":
             moves = plan_snapshot(cluster, objective, MAX_MOVES, SECONDS).moves

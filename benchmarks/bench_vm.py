@@ -8,7 +8,7 @@ import pytest
 
 from allocenv.core.batch import Batch
 from allocenv.problems.vm.instances.calibrated import calibrated_cluster
-from allocenv.problems.vm.problem import VM
+from allocenv.problems.vm.problem import VMRescheduling
 from allocenv.problems.vm.solvers.annealing import anneal
 from allocenv.problems.vm.solvers.exact.solver import solve_exact
 from allocenv.problems.vm.solvers.greedy import greedy
@@ -23,7 +23,7 @@ def cluster():
 
 @pytest.fixture
 def batch(cluster):
-    batch = Batch(VM.on(cluster, max_moves=MOVES), ROWS)
+    batch = Batch(VMRescheduling.on(cluster, max_moves=MOVES), ROWS)
     batch.reset()
     batch.observe()
     return batch

@@ -29,7 +29,7 @@ from allocenv.core.clock import FOREVER
 from allocenv.core.solver import SolverOptions
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.instances.calibrated import calibrated_cluster
-from allocenv.problems.vm.problem import VM
+from allocenv.problems.vm.problem import VMRescheduling
 from allocenv.problems.vm.readers.bytedance import write_bytedance
 from allocenv.problems.vm.solvers.large.divide_and_conquer import Divided
 from allocenv.utils.io import write_atomically
@@ -263,7 +263,7 @@ def cluster_of(n_pms: int) -> Cluster:
 def measure_agent(n_pms: int, is_divided: bool) -> Measurement:
     """Measure the pretrained agent without a time limit."""
     cluster = cluster_of(n_pms)
-    problem = VM.on(cluster, max_moves=n_pms // PMS_PER_MOVE)
+    problem = VMRescheduling.on(cluster, max_moves=n_pms // PMS_PER_MOVE)
     agent = pretrained_solvers(problem)["two_stage_pruned"].solver
     solver = Divided(agent, max_rounds=1) if is_divided else agent
 

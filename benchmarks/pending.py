@@ -28,7 +28,7 @@ from allocenv.core.solver import SolverOptions
 from allocenv.evaluation.statistics import margin_of_error
 from allocenv.problems.registry import solvers_of
 from allocenv.problems.vm.pending import waiting_mask
-from allocenv.problems.vm.problem import VM
+from allocenv.problems.vm.problem import VMRescheduling
 from allocenv.problems.vm.readers.kubernetes.reader import read_kubernetes
 from allocenv.problems.vm.solvers.actions import moves_of
 from allocenv.tools.vm.planner import SnapshotPlan, plan_snapshot
@@ -158,7 +158,7 @@ def run_methods(instance: Scheduled, methods: Sequence[str]) -> dict[str, Outcom
         return outcomes
 
     is_pending = waiting_mask(cluster).tolist()
-    problem = VM.on(cluster, objective="pending", max_moves=MAX_MOVES + sum(is_pending))
+    problem = VMRescheduling.on(cluster, objective="pending", max_moves=MAX_MOVES + sum(is_pending))
     solvers = solvers_of(problem)
     for method in methods:
         start_time = time.process_time()

@@ -21,7 +21,7 @@ from allocenv.problems.storage.solvers.frequency import FrequencyReplayer, Setti
 from allocenv.problems.task.instances.sets import TUNING_SEED
 from allocenv.problems.task.problem import Task
 from allocenv.problems.task.solvers.tuned_patience import TunedPatience
-from allocenv.problems.vm.problem import VM
+from allocenv.problems.vm.problem import VMRescheduling
 from allocenv.problems.vm.solvers.look_ahead import LookAhead
 
 N_SHOWN = 5
@@ -39,10 +39,10 @@ def print_best(title, grid, objective):
 def tune_vm():
     """Tune one setting for all kinds of clusters by CMA-ES. As for the pretrained agent, they are all synthetic."""
     problems = {
-        VM(source="calibrated", n_pms=80, max_moves=16): 16,  # the number of clusters
-        VM(source="odd", n_pms=40, max_moves=20): 12,
-        VM(source="pods", n_pms=40, max_moves=20, objective="cpu:4"): 8,
-        VM(source="gridlocked", n_pms=60, max_moves=16, objective="gpu:1"): 24,
+        VMRescheduling(source="calibrated", n_pms=80, max_moves=16): 16,  # the number of clusters
+        VMRescheduling(source="odd", n_pms=40, max_moves=20): 12,
+        VMRescheduling(source="pods", n_pms=40, max_moves=20, objective="cpu:4"): 8,
+        VMRescheduling(source="gridlocked", n_pms=60, max_moves=16, objective="gpu:1"): 24,
     }
     clusters = {problem: problem.validation_instances(n_clusters) for problem, n_clusters in problems.items()}
 

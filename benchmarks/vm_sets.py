@@ -19,7 +19,7 @@ from allocenv.evaluation.runner import Method, run_benchmark
 from allocenv.evaluation.statistics import margin_of_error
 from allocenv.planner import as_solver
 from allocenv.problems.registry import spec_of
-from allocenv.problems.vm.problem import VM
+from allocenv.problems.vm.problem import VMRescheduling
 
 SETS = ("t1", "test", "medium", "large", "odd", "pods", "pods_large", "openb")
 SOLVERS = ("greedy", "look_ahead")
@@ -29,9 +29,9 @@ CHUNK_PARAMS = {"openb": {"objective": "gpu:1"}}  # `admitted_gpus.py` measures 
 
 def evaluate_set(name: str, agents: list[allocenv.Agent], with_planner: bool) -> list[Row]:
     """Return one row for each method, training run and cluster of the set."""
-    instances = list(VM().instance_set(name))
-    params = {**spec_of(VM).params_for(name), **CHUNK_PARAMS.get(name, {})}
-    problem = VM(**params).for_instances([cluster for _, cluster in instances])
+    instances = list(VMRescheduling().instance_set(name))
+    params = {**spec_of(VMRescheduling).params_for(name), **CHUNK_PARAMS.get(name, {})}
+    problem = VMRescheduling(**params).for_instances([cluster for _, cluster in instances])
 
     methods = {"agent": Method([episode_solver(agent) for agent in agents])}
 

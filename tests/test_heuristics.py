@@ -7,7 +7,7 @@ from allocenv.core.batch import Batch
 from allocenv.heuristics import HEURISTICS, first_fit, greedy
 from allocenv.problems.vm.builder import build_cluster
 from allocenv.problems.vm.cluster import PM, VM
-from allocenv.problems.vm.problem import VM as VMProblem
+from allocenv.problems.vm.problem import VMRescheduling
 from tests.support.toy_problem import Toy
 
 N_ITEMS = 3
@@ -68,7 +68,7 @@ def test_greedy_stops_when_no_action_earns_anything():
     """Two machines of 8 cores hold a VM of 4 each. One move frees a chunk of 8, and no further move gains."""
     pms = [PM(name, ({"cpu": 8000, "memory": 100},)) for name in "pq"]
     vms = [VM("a", "p", (0,), {"cpu": 4000}), VM("b", "q", (0,), {"cpu": 4000})]
-    problem = VMProblem.on(build_cluster("test", pms, vms), objective="cpu:8")
+    problem = VMRescheduling.on(build_cluster("test", pms, vms), objective="cpu:8")
     batch = Batch(problem, 1)
     batch.reset()
 

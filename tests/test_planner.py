@@ -22,7 +22,7 @@ from allocenv.planner import (
     as_solver,
     run_portfolio,
 )
-from allocenv.problems.vm.problem import VM
+from allocenv.problems.vm.problem import VMRescheduling
 from allocenv.problems.vm.solvers.registry import SOLVERS
 from tests.support.small_clusters import random_cluster
 from tests.support.toy_problem import Toy
@@ -148,7 +148,7 @@ def test_the_portfolio_as_one_solver_returns_the_best_plan_and_bound():
 @pytest.mark.parametrize("seed", range(6))
 def test_a_vm_plan_is_no_worse_than_greedy_and_keeps_its_limits(seed):
     cluster = random_cluster(seed, n_pms=8, n_vms=40)
-    problem = VM.on(cluster, max_moves=4)
+    problem = VMRescheduling.on(cluster, max_moves=4)
     greedy = SOLVERS["greedy"].solver(problem, cluster, SolverOptions(1.0, np.random.default_rng(0)))
 
     result = run_default_portfolio(problem, cluster, seconds=0.1, seed=seed, workers=1)

@@ -34,7 +34,7 @@ class BuiltInProblem(NamedTuple):
 
 REGISTRY = {
     "vm": BuiltInProblem(
-        class_path="allocenv.problems.vm.problem:VM",
+        class_path="allocenv.problems.vm.problem:VMRescheduling",
         spec_path="allocenv.problems.vm.spec:SPEC",
         env_name="VMRescheduling-v2",
         config="vm/two_stage",

@@ -12,13 +12,13 @@ from allocenv.cli.app import app
 from allocenv.core.clock import counted
 from allocenv.core.solver import SolverOptions
 from allocenv.planner import run_portfolio
-from allocenv.problems.vm.problem import VM
+from allocenv.problems.vm.problem import VMRescheduling
 from allocenv.problems.vm.readers.bytedance import write_bytedance
 
 
 def first_problem(set_name, **params):
-    _, cluster = next(VM().instance_set(set_name))
-    return VM.on(cluster, **params), cluster
+    _, cluster = next(VMRescheduling().instance_set(set_name))
+    return VMRescheduling.on(cluster, **params), cluster
 
 
 @pytest.mark.parametrize("set_name", ["odd", "pods"])
@@ -54,7 +54,7 @@ def test_a_quick_proof_makes_the_starts_unnecessary():
 
 @pytest.mark.parametrize("objective", ["empty", "balance", "cpu:32x2"])
 def test_the_planner_leaves_out_the_agent_on_objectives_that_it_does_not_cover(objective):
-    assert not any(spec.learned for spec in default_portfolio(VM(objective=objective)).values())
+    assert not any(spec.learned for spec in default_portfolio(VMRescheduling(objective=objective)).values())
 
 
 @pytest.mark.parametrize(("objective", "is_covered"), [("cpu:8", True), ("empty", False)])
@@ -67,7 +67,10 @@ def test_an_evaluation_says_when_an_agent_was_trained_for_another_objective(obje
 
 
 def test_an_agent_that_does_not_fit_is_reported_and_left_out(caplog):
-    assert portfolio_with(allocenv.load("task_two_stage"), VM()).keys() == default_portfolio(VM()).keys()
+    assert (
+        portfolio_with(allocenv.load("task_two_stage"), VMRescheduling()).keys()
+        == default_portfolio(VMRescheduling()).keys()
+    )
     assert "Planning without the agent. task_two_stage" in caplog.text
 
 

@@ -12,7 +12,7 @@ from allocenv.core.clock import SECONDS_PER_CHECK, counted, ended_by_interrupt, 
 from allocenv.core.solver import SolverOptions
 from allocenv.planner import as_solver
 from allocenv.problems.registry import solvers_of
-from allocenv.problems.vm.problem import VM
+from allocenv.problems.vm.problem import VMRescheduling
 from allocenv.utils.pause import paused
 from allocenv.utils.profiling import Usage
 
@@ -81,7 +81,7 @@ def test_a_thread_that_runs_in_a_copied_context_uses_the_counted_clock():
 
 @pytest.mark.parametrize("name", ["annealing", "exact", "pop", "filter_score", "vector_packing", "planner"])
 def test_solvers_repeat_their_results_under_the_counted_clock(name):
-    problem = VM(n_pms=12, max_moves=6)
+    problem = VMRescheduling(n_pms=12, max_moves=6)
     instance = problem.sample_instance(np.random.default_rng(3))
     solver = as_solver(solvers_of(problem)) if name == "planner" else solvers_of(problem)[name].solver
 

@@ -6,7 +6,7 @@ import pytest
 
 import allocenv
 from allocenv.problems.registry import solvers_of, spec_of
-from allocenv.problems.vm.problem import VM
+from allocenv.problems.vm.problem import VMRescheduling
 from tests.support.toy_problem import Toy
 
 
@@ -24,17 +24,17 @@ def test_a_subclass_inherits_the_closest_spec():
 
 
 def test_a_subclass_of_a_built_in_problem_keeps_its_solvers():
-    class MyVM(VM): ...
+    class MyVM(VMRescheduling): ...
 
-    assert set(solvers_of(MyVM())) > set(solvers_of(VM()))
+    assert set(solvers_of(MyVM())) > set(solvers_of(VMRescheduling()))
 
 
 def test_pretrained_agents_for_other_features_are_named():
     @dataclass(frozen=True)
-    class OneMoreFeature(VM):
+    class OneMoreFeature(VMRescheduling):
         @property
         def sizes(self):
-            sizes = VM(n_pms=self.n_pms).sizes
+            sizes = VMRescheduling(n_pms=self.n_pms).sizes
             return sizes._replace(context=sizes.context + 1)
 
     with pytest.raises(ValueError, match=r"trained with other features: .*vm_two_stage"):

@@ -30,7 +30,7 @@ from allocenv.core.batch import Batch
 from allocenv.core.solver import Solution, SolverOptions
 from allocenv.planner import run_portfolio
 from allocenv.problems.vm.cluster import Cluster
-from allocenv.problems.vm.problem import VM
+from allocenv.problems.vm.problem import VMRescheduling
 from allocenv.problems.vm.readers.registry import FORMATS, read_cluster
 from allocenv.problems.vm.solvers.actions import moves_of
 from allocenv.problems.vm.solvers.registry import SOLVERS
@@ -183,7 +183,7 @@ def _examine_cluster(cluster: Cluster, rng: random.Random, i: int) -> Counter[st
     goal = rng.choice([None] * 9 + [-1.0, 0.0, 0.3, 0.6])
     price = rng.choice([0.0] * 9 + [1e-3, 0.5])
     try:
-        problem = VM.on(cluster, objective=objective, max_moves=max_moves, goal=goal, move_price=price)
+        problem = VMRescheduling.on(cluster, objective=objective, max_moves=max_moves, goal=goal, move_price=price)
         solutions = list(_solutions(problem, cluster, i))
     except UserError as error:
         _check_line(str(error), UserError)
@@ -210,7 +210,7 @@ def _objective_for(cluster: Cluster, rng: random.Random) -> str:
     return " + ".join(rng.sample(terms, len(terms)))
 
 
-def _solutions(problem: VM, cluster: Cluster, i: int) -> Iterator[tuple[str, Solution]]:
+def _solutions(problem: VMRescheduling, cluster: Cluster, i: int) -> Iterator[tuple[str, Solution]]:
     rng = np.random.default_rng(i)
     yield "greedy", SOLVERS["greedy"].solver(problem, cluster, SolverOptions(1.0, rng))
     if i % PORTFOLIO_EVERY == 0:
@@ -224,7 +224,7 @@ def _solutions(problem: VM, cluster: Cluster, i: int) -> Iterator[tuple[str, Sol
         yield "exact", SOLVERS["exact"].solver(problem, cluster, SolverOptions(0.5, rng))
 
 
-def _check_solution(problem: VM, cluster: Cluster, name: str, solution: Solution, i: int) -> None:
+def _check_solution(problem: VMRescheduling, cluster: Cluster, name: str, solution: Solution, i: int) -> None:
     """Legal, within the budget, no worse than staying, and worth what the environment says."""
     moves = moves_of(problem, solution.actions)
     assert len(moves) <= problem.max_moves, name
@@ -258,7 +258,7 @@ def _is_cell(cluster: Cluster, pm: int, k: int) -> bool:
     return cluster.n_cells == 1 or bool(cluster.capacity[k * c : (k + 1) * c, pm].any())
 
 
-def _check_observation(problem: VM, cluster: Cluster) -> None:
+def _check_observation(problem: VMRescheduling, cluster: Cluster) -> None:
     """What an agent would see is finite, agrees with a rebuild, and masks allow what is legal."""
     batch = Batch(problem, 1)
     batch.load([cluster])
@@ -300,7 +300,7 @@ def _examine_config(config: dict[str, Any] | bytes, label: str) -> Counter[str]:
         except InputError as error:
             _check_line(str(error), InputError)
             return Counter({"config: refused": 1})
-        assert isinstance(problem, VM)
+        assert isinstance(problem, VMRescheduling)
         if problem.n_pms <= 10:
             try:
                 assert problem.sizes.bins > 0

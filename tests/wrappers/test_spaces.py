@@ -4,7 +4,7 @@ import numpy as np
 import pytest
 
 from allocenv.core import Observation, Sizes
-from allocenv.problems.vm.problem import VM
+from allocenv.problems.vm.problem import VMRescheduling
 from allocenv.wrappers.conversion import as_dict, as_pairs, as_problem, copy_row
 from allocenv.wrappers.spaces import observation_space
 from tests.support.toy_problem import Toy
@@ -39,7 +39,7 @@ def test_a_problem_is_given_by_name_or_as_an_object():
     toy = Toy()
 
     assert as_problem(toy, {}) is toy
-    assert as_problem("vm", {"n_pms": 3}) == VM(n_pms=3)
+    assert as_problem("vm", {"n_pms": 3}) == VMRescheduling(n_pms=3)
 
 
 def test_an_unknown_problem_gets_a_hint():

@@ -50,7 +50,7 @@ class Episode(NamedTuple):
 
 
 @dataclass(frozen=True)
-class VM(Problem[Episode, Cluster]):
+class VMRescheduling(Problem[Episode, Cluster]):
     """VM rescheduling: migrate at most `max_moves` VMs so that the free cores come in usable chunks.
 
     Action: (VM, machine * variants + variant): the VM migrates to that machine and NUMA node. The last slot with
@@ -108,7 +108,7 @@ class VM(Problem[Episode, Cluster]):
             raise UserError(f"Expected move_price from 0 to {MAX_COST:g}, got {self.move_price}.")
 
     @classmethod
-    def on(cls, cluster: Cluster, **params: Any) -> "VM":
+    def on(cls, cluster: Cluster, **params: Any) -> "VMRescheduling":
         """Return the problem whose episodes all start from this cluster."""
         return cls(FixedSource((cluster,)), **params)
 
@@ -172,7 +172,7 @@ class VM(Problem[Episode, Cluster]):
     def sample_instance(self, rng: np.random.Generator) -> Cluster:
         return self.clusters.sample_instance(rng)
 
-    def for_instances(self, instances: Sequence[Cluster]) -> "VM":
+    def for_instances(self, instances: Sequence[Cluster]) -> "VMRescheduling":
         return replace(self, source=FixedSource(tuple(instances)))
 
     def instance_set(self, name: str) -> Iterator[tuple[str, Cluster]]:
@@ -281,7 +281,7 @@ class VM(Problem[Episode, Cluster]):
         return render.render_figure(render.view_of_row(self.rules, state.model, row, self.clusters.example))
 
 
-def planning_problem(cluster: Cluster, objective: str, max_moves: int, goal: float | None = None) -> VM:
+def planning_problem(cluster: Cluster, objective: str, max_moves: int, goal: float | None = None) -> VMRescheduling:
     """Return the problem that a plan for the cluster solves: minimise the objective, then the cost of the moves.
 
     Args:
@@ -291,7 +291,7 @@ def planning_problem(cluster: Cluster, objective: str, max_moves: int, goal: flo
         goal: the objective value at which to stop.
     """
     n_waiting = int(waiting_mask(cluster).sum())
-    problem = VM.on(cluster, objective=objective, max_moves=max_moves + n_waiting, goal=goal)
+    problem = VMRescheduling.on(cluster, objective=objective, max_moves=max_moves + n_waiting, goal=goal)
 
     # Searches for chunks are faster without a price. If all moves cost the same, useless ones are removed afterwards.
     costs = cluster.cost[cluster.can_move]

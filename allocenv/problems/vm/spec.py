@@ -4,20 +4,20 @@ from allocenv.core.instance_sets import SAMPLED_SETS
 from allocenv.core.report import Baselines, Report
 from allocenv.core.spec import ProblemSpec
 from allocenv.problems.vm.instances.sets import INSTANCE_SETS, VERSION
-from allocenv.problems.vm.problem import VM
+from allocenv.problems.vm.problem import VMRescheduling
 from allocenv.problems.vm.solvers.large.divide_and_conquer import divide_if_large
 from allocenv.problems.vm.solvers.look_ahead import LookAhead
 from allocenv.problems.vm.solvers.registry import expert, solvers_for
 
 
-def baselines(problem: VM) -> Baselines:
+def baselines(problem: VMRescheduling) -> Baselines:
     """Return the main baselines. The planner combines annealing and the exact solver, so neither does better."""
     rule = "ejection" if problem.places_vms else "look_ahead"
     return Baselines(naive="greedy", rule=rule, search="planner", pretrained="two_stage")
 
 
 SPEC = ProblemSpec(
-    VM,
+    VMRescheduling,
     solvers=solvers_for,
     adapt_portfolio=divide_if_large,
     expert=expert,

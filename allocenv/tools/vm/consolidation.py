@@ -8,7 +8,7 @@ from allocenv.core import Array
 from allocenv.core.clock import perf_counter
 from allocenv.planner import PlanResult
 from allocenv.problems.vm.cluster import Cluster
-from allocenv.problems.vm.problem import VM
+from allocenv.problems.vm.problem import VMRescheduling
 from allocenv.problems.vm.solvers.packing.savings import maximise_savings
 from allocenv.problems.vm.units import UNITS
 from allocenv.tools.vm.search import PortfolioSearch, SearchOutcome, solution_without_actions
@@ -24,7 +24,9 @@ COUNTING_TIME_FRACTION = 0.3  # time spent maximising the number of emptied mach
 SIZE_SAVINGS_RATIO = 0.01  # `min_savings_ratio` when sizes replace prices; low enough that moves only break ties
 
 
-def empty_by_price(problem: VM, cluster: Cluster, seconds: float, seed: int, min_savings_ratio: float) -> SearchOutcome:
+def empty_by_price(
+    problem: VMRescheduling, cluster: Cluster, seconds: float, seed: int, min_savings_ratio: float
+) -> SearchOutcome:
     """Empty machines whose share of the price is at least `min_savings_ratio` times their share of the disruption."""
     savings = maximise_savings(cluster, problem.rules, problem.max_moves, seconds, seed, min_ratio=min_savings_ratio)
     solution = replace(solution_without_actions(), found_by="savings")
@@ -32,7 +34,7 @@ def empty_by_price(problem: VM, cluster: Cluster, seconds: float, seed: int, min
 
 
 def empty_by_size(
-    search: PortfolioSearch, problem: VM, cluster: Cluster, sizes: Array, seconds: float, seed: int
+    search: PortfolioSearch, problem: VMRescheduling, cluster: Cluster, sizes: Array, seconds: float, seed: int
 ) -> SearchOutcome:
     """Empty as much capacity as possible. The best plan for the unweighted machine count competes too.
 

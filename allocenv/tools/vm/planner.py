@@ -15,7 +15,7 @@ from allocenv.planner import PlanResult
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.objective import Rules
 from allocenv.problems.vm.pending import placeholder_mask
-from allocenv.problems.vm.problem import VM, planning_problem
+from allocenv.problems.vm.problem import VMRescheduling, planning_problem
 from allocenv.problems.vm.solvers.bounds import lower_bound
 from allocenv.problems.vm.solvers.packing.savings import SavingsPlan
 from allocenv.problems.vm.text import count_of, resolve_machine_names
@@ -53,7 +53,7 @@ class SnapshotPlan(NamedTuple):
 
     document: Plan
     result: PlanResult  # the solver, the bound and the time
-    problem: VM
+    problem: VMRescheduling
     cluster: Cluster  # the snapshot as the plan sees it: see `prepare_for_objective`
     moves: list[Transfer]  # the document's moves as indices, followed by the placements of pending VMs
     snapshot: Cluster  # the input snapshot, plus the VMs to make room for
@@ -225,7 +225,7 @@ class _Request:
             if search_cluster is cluster:  # no VM can leave
                 return _Attempt(repairs, cluster, _empty_outcome())
             outcome = search_drain(self.search, cluster, search_cluster, max_moves, seconds, self.seed)
-            rules = VM.on(search_cluster, objective="pending").rules
+            rules = VMRescheduling.on(search_cluster, objective="pending").rules
         else:
             search_cluster = cluster
             problem = planning_problem(cluster, self.objective, max_moves, self.goal)
@@ -236,7 +236,7 @@ class _Request:
         transfers = retarget_for_preferences(search_cluster, rules, outcome.transfers, preference_seconds)
         return _Attempt(repairs, cluster, outcome._replace(transfers=transfers))
 
-    def _optimise(self, problem: VM, cluster: Cluster, max_moves: int, seconds: float) -> SearchOutcome:
+    def _optimise(self, problem: VMRescheduling, cluster: Cluster, max_moves: int, seconds: float) -> SearchOutcome:
         """Minimise the objective. For `empty`, machines are weighted by price or size if these differ."""
         if self.objective == "empty" and self.goal is None:
             if len(cluster.price):

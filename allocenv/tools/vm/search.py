@@ -16,7 +16,7 @@ from allocenv.planner import PlanResult, run_portfolio
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.objective import Rules, objective_of
 from allocenv.problems.vm.pending import is_placeholder, place_waiting_last, placeholder_mask
-from allocenv.problems.vm.problem import VM
+from allocenv.problems.vm.problem import VMRescheduling
 from allocenv.problems.vm.solvers.actions import moves_of
 from allocenv.problems.vm.solvers.bounds import lower_bound
 from allocenv.problems.vm.solvers.exact.kinds import is_small
@@ -39,7 +39,9 @@ MIN_EXACT_SHORTENING_FRACTION = 0.1  # minimum fraction of the time limit for th
 MAX_SHORTENING_PLACES = 5_000  # the most (VM kind, machine) pairs that the exact search can handle
 EXACT_VMS_PER_SECOND = 6_000  # the rate at which the exact solver processes VMs in its first round
 
-ProgressListener = Callable[[VM, float], None]  # called with the problem and the objective at every improvement
+ProgressListener = Callable[
+    [VMRescheduling, float], None
+]  # called with the problem and the objective at every improvement
 
 
 class SearchOutcome(NamedTuple):
@@ -57,9 +59,11 @@ class PortfolioSearch:
     agent: Agent | None = None  # its plan is one of the starts of the search
     solvers: Mapping[str, SolverSpec] | None = None  # replaces the problem's portfolio, and the agent
     listener: ProgressListener | None = None
-    _portfolios: dict[VM, Mapping[str, SolverSpec]] = field(default_factory=dict, init=False, repr=False)
+    _portfolios: dict[VMRescheduling, Mapping[str, SolverSpec]] = field(default_factory=dict, init=False, repr=False)
 
-    def run(self, problem: VM, cluster: Cluster, max_moves: int, seconds: float, seed: int) -> SearchOutcome:
+    def run(
+        self, problem: VMRescheduling, cluster: Cluster, max_moves: int, seconds: float, seed: int
+    ) -> SearchOutcome:
         """Return the best transfers found in time, with useless ones dropped and pending VMs placed last.
 
         Args:
@@ -90,7 +94,7 @@ class PortfolioSearch:
 
         return SearchOutcome(replace(result, seconds=perf_counter() - start_time), transfers)
 
-    def _portfolio(self, problem: VM) -> Mapping[str, SolverSpec]:
+    def _portfolio(self, problem: VMRescheduling) -> Mapping[str, SolverSpec]:
         if self.solvers is not None:
             return self.solvers
         if self.agent is None:
@@ -101,7 +105,7 @@ class PortfolioSearch:
         return self._portfolios[problem]
 
     def _run_once(
-        self, problem: VM, cluster: Cluster, seconds: float, seed: int, shorten_exactly: bool
+        self, problem: VMRescheduling, cluster: Cluster, seconds: float, seed: int, shorten_exactly: bool
     ) -> tuple[PlanResult, list[Transfer]]:
         def report(elapsed: float, solver: str, objective: float) -> None:
             if self.listener is not None:
@@ -118,7 +122,7 @@ class PortfolioSearch:
         return result, transfers
 
     def _choose_solvers(
-        self, problem: VM, cluster: Cluster, seconds: float, shorten_exactly: bool
+        self, problem: VMRescheduling, cluster: Cluster, seconds: float, shorten_exactly: bool
     ) -> dict[str, SolverSpec]:
         solvers = dict(self._portfolio(problem))
         if cluster.n_vms > EXACT_VMS_PER_SECOND * seconds:
@@ -144,7 +148,7 @@ def without_proofs(result: PlanResult) -> PlanResult:
 
 
 def _counting_bound(
-    problem: VM, instance: Cluster, options: SolverOptions, ignore_move_costs: bool = False
+    problem: VMRescheduling, instance: Cluster, options: SolverOptions, ignore_move_costs: bool = False
 ) -> Solution:
     """A solver that only adds a lower bound to the incumbent. The portfolio stops once the bound is reached.
 
@@ -176,7 +180,7 @@ def _empties_at_least_cost(cluster: Cluster, moves: IntArray) -> bool:
     return bool(cluster.cost[moved_vms].sum(dtype=float) <= min_cost + MIN_GAIN)
 
 
-def _can_shorten_exactly(cluster: Cluster, problem: VM) -> bool:
+def _can_shorten_exactly(cluster: Cluster, problem: VMRescheduling) -> bool:
     """Return whether an exact solver can look for cheaper moves to the same objective, and needs to."""
     if problem.move_price and is_small(cluster, problem.rules):
         return False  # the portfolio's exact solver finds the cheapest moves at once

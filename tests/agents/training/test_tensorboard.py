@@ -9,7 +9,7 @@ from tensorboard.summary.writer import event_file_writer
 from allocenv.agents.sb3.algorithms import PPOAgent
 from allocenv.agents.training.loop import train
 from allocenv.agents.training.tensorboard import TensorBoardWriter
-from allocenv.problems.vm.problem import VM
+from allocenv.problems.vm.problem import VMRescheduling
 
 PPO_LOSSES = ("entropy_loss", "policy_gradient_loss", "value_loss", "approx_kl")
 
@@ -22,7 +22,7 @@ def _reset_file_counter(monkeypatch):
 
 @pytest.fixture(autouse=True)
 def _draw_empty_figures(monkeypatch):
-    monkeypatch.setattr(VM, "render_figure", lambda problem, state, row: Figure())
+    monkeypatch.setattr(VMRescheduling, "render_figure", lambda problem, state, row: Figure())
 
 
 def read_events(folder):

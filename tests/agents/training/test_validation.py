@@ -8,7 +8,7 @@ from allocenv.agents.training.validation import Validation
 from allocenv.core.batch import Batch
 from allocenv.core.instance_sets import TEST_SEED, VALIDATION_SEED
 from allocenv.heuristics import first_fit, random_legal
-from allocenv.problems.vm.problem import VM
+from allocenv.problems.vm.problem import VMRescheduling
 from tests.support.toy_problem import ITEMS, Toy
 
 
@@ -50,7 +50,7 @@ def test_a_run_cannot_take_the_seed_of_a_held_out_set():
 
 @pytest.mark.data
 def test_training_on_the_source_t1_does_not_begin_with_an_instance_of_the_set_t1():
-    problem = VM(source="t1")
+    problem = VMRescheduling(source="t1")
     _, held_out = next(problem.instance_set("t1"))
 
     # The first row of a batch is seeded with [seed, 0], for which NumPy makes the same generator as for `seed`.

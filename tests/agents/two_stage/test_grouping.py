@@ -11,7 +11,7 @@ from allocenv.agents.two_stage.grouping import find_groups, representative_slots
 from allocenv.core import Observation
 from allocenv.core.batch import Batch
 from allocenv.heuristics import random_legal
-from allocenv.problems.vm.problem import VM
+from allocenv.problems.vm.problem import VMRescheduling
 from tests.reference.grouping_reference import group_keys, numbered, tree_keys
 
 
@@ -69,7 +69,7 @@ def test_a_legal_slot_is_represented_by_the_first_legal_one_that_equals_it(obs):
 
 def test_a_migration_in_a_large_cluster_leaves_most_trees_as_they_were():
     """It changes two machines, and the prices of some VMs elsewhere."""
-    batch = Batch(VM(n_pms=200), 1)
+    batch = Batch(VMRescheduling(n_pms=200), 1)
     batch.reset()
     before = batch.observe()
     batch.step(random_legal(np.random.default_rng(0))(batch))

@@ -20,7 +20,7 @@ from allocenv.problems.vm.observation import (
     VM_HAS_MIGRATED,
     VM_REMAINDER,
 )
-from allocenv.problems.vm.problem import VM as VMProblem
+from allocenv.problems.vm.problem import VMRescheduling
 from tests.reference.vm_episode_reference import ReferenceEpisode
 from tests.support.vm_examples import CORE
 from tests.support.vm_small_clusters import OBJECTIVES, snapshots
@@ -44,7 +44,7 @@ def vm(name, pm, cores, node=0, memory=0, **options):
 
 
 def batch_of(pms, vms, groups=(), **params):
-    batch = Batch(VMProblem.on(build_cluster("test", pms, vms, groups), **params), 1)
+    batch = Batch(VMRescheduling.on(build_cluster("test", pms, vms, groups), **params), 1)
     batch.reset(seed=0)
     return batch
 
@@ -337,7 +337,7 @@ def test_a_thousand_moves_accumulate_no_rounding_error():
 
 
 def test_the_global_random_state_does_not_affect_a_reset():
-    problem = VMProblem(n_pms=4)
+    problem = VMRescheduling(n_pms=4)
 
     observations = []
     for global_seed in (1, 2):

@@ -10,7 +10,7 @@ from allocenv.problems.registry import spec_of
 from allocenv.problems.vm.cluster import broken_groups
 from allocenv.problems.vm.instances.families import ODD, PODS, Family, VariedSource, family_cluster, random_family
 from allocenv.problems.vm.observation import VM_FILLS_REMAINDER
-from allocenv.problems.vm.problem import VM
+from allocenv.problems.vm.problem import VMRescheduling
 from allocenv.utils.hashing import fingerprint
 
 
@@ -37,7 +37,7 @@ def test_varied_clusters_keep_their_capacities_and_groups_and_fit_the_state(n_pm
         assert (cluster.used <= cluster.capacity).all()
         assert not broken_groups(cluster)
 
-    problem = VM(source="varied", n_pms=n_pms, max_moves=3)
+    problem = VMRescheduling(source="varied", n_pms=n_pms, max_moves=3)
     batch = Batch(problem, len(clusters))
     batch.load(clusters)
     policy = random_legal(np.random.default_rng(0))
@@ -48,7 +48,7 @@ def test_varied_clusters_keep_their_capacities_and_groups_and_fit_the_state(n_pm
 
 
 def test_the_fit_feature_matches_a_count_over_all_other_cells():
-    problem = VM(source="varied", n_pms=6, max_moves=4)
+    problem = VMRescheduling(source="varied", n_pms=6, max_moves=4)
     clusters = varied_clusters(problem.n_pms, 12)
     batch = Batch(problem, len(clusters))
     batch.load(clusters)
@@ -94,16 +94,16 @@ def test_a_machine_takes_every_offered_vm_that_fits():
     [("odd", "a11f133f839d"), ("pods", "4c055d39d8c7"), ("pods_large", "36a089309fcd"), ("test", "74990cdbf83b")],
 )
 def test_a_set_changes_only_with_its_version(name, expected):
-    _, cluster = next(VM().instance_set(name))
+    _, cluster = next(VMRescheduling().instance_set(name))
 
-    assert spec_of(VM).instance_set_version == 1
+    assert spec_of(VMRescheduling).instance_set_version == 1
     assert fingerprint(cluster).startswith(expected)
 
 
 @pytest.mark.parametrize("name", ["odd", "pods"])
 def test_no_validation_cluster_is_a_test_cluster(name):
-    test_clusters = {fingerprint(cluster) for _, cluster in VM().instance_set(name)}
-    validation_clusters = {fingerprint(cluster) for _, cluster in VM().instance_set(f"{name}_validation")}
+    test_clusters = {fingerprint(cluster) for _, cluster in VMRescheduling().instance_set(name)}
+    validation_clusters = {fingerprint(cluster) for _, cluster in VMRescheduling().instance_set(f"{name}_validation")}
     assert len(test_clusters | validation_clusters) == 40
 
 
@@ -115,7 +115,7 @@ def test_a_set_brings_its_objective_unless_the_user_names_one():
 
 @pytest.mark.data
 def test_openb_samples_are_gpu_machines_with_fragments():
-    _, cluster = next(VM().instance_set("openb"))
+    _, cluster = next(VMRescheduling().instance_set("openb"))
     assert (cluster.capacity[cluster.row_of("gpu")] > 0).all()
     assert (cluster.used <= cluster.capacity).all()
 
@@ -126,7 +126,7 @@ def test_openb_samples_are_gpu_machines_with_fragments():
 @pytest.mark.parametrize("source", ["gpus", "gridlocked"])
 @pytest.mark.parametrize("n_pms", [1, 30])
 def test_gpu_clusters_keep_their_capacities_and_fit_the_state(source, n_pms):
-    problem = VM(source, n_pms, objective="gpu:1")
+    problem = VMRescheduling(source, n_pms, objective="gpu:1")
     clusters = problem.validation_instances(4)
 
     Batch(problem, len(clusters)).load(clusters)

@@ -10,7 +10,7 @@ from allocenv.problems.vm.fill import N_PODS, fills_of, machine_fill, typical_ta
 from allocenv.problems.vm.objective import objective_of
 from allocenv.problems.vm.pending import build_with_waiting
 from allocenv.problems.vm.placement import Placement
-from allocenv.problems.vm.problem import VM as VMProblem
+from allocenv.problems.vm.problem import VMRescheduling
 from allocenv.problems.vm.solvers.annealing import anneal
 from allocenv.problems.vm.solvers.bounds import lower_bound
 from allocenv.problems.vm.solvers.greedy import greedy
@@ -170,7 +170,7 @@ def test_ruin_and_recreate_stops_at_the_goal(crowded_gpus):
 
 @pytest.mark.data
 def test_annealing_is_no_worse_than_greedy_where_its_moves_block_each_other():
-    _, cluster = next(VMProblem().instance_set("openb"))
+    _, cluster = next(VMRescheduling().instance_set("openb"))
     rules = rules_of(cluster, "fill")
 
     result = anneal(cluster, rules, 50, 60.0, seed=0, max_trials=50_000)

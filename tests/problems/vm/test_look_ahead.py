@@ -13,7 +13,7 @@ from allocenv.problems.vm import look_ahead, observation
 from allocenv.problems.vm.builder import build_cluster
 from allocenv.problems.vm.cluster import PM, VM, Waiting
 from allocenv.problems.vm.pending import build_with_waiting
-from allocenv.problems.vm.problem import VM as VMProblem
+from allocenv.problems.vm.problem import VMRescheduling
 from allocenv.problems.vm.solvers.greedy import greedy
 from allocenv.problems.vm.solvers.look_ahead import LookAhead
 from tests.reference.vm_look_ahead_reference import ReferenceOutlook
@@ -37,7 +37,7 @@ def with_waiting_vms(snapshot, rng):
 
 
 def batch_on(cluster, objective, max_moves=MAX_MOVES):
-    batch = Batch(VMProblem.on(cluster, objective=objective, max_moves=max_moves), 1)
+    batch = Batch(VMRescheduling.on(cluster, objective=objective, max_moves=max_moves), 1)
     batch.reset(seed=0)
     return batch
 
@@ -75,7 +75,7 @@ def test_the_gains_of_a_random_episode_match_the_reference(snapshot, objective, 
 )
 def test_the_gains_in_a_full_cluster_match_the_reference(source, objective):
     rng = np.random.default_rng(0)
-    cluster = VMProblem(source, n_pms=6, objective=objective).sample_instance(rng)
+    cluster = VMRescheduling(source, n_pms=6, objective=objective).sample_instance(rng)
     assert_episode_matches_the_reference(cluster, objective, rng)
 
 
@@ -110,7 +110,7 @@ def test_greedy_moves_a_pod_to_another_gpu_of_its_node():
     node = PM("p", ({"gpu": 1000},) * 2, {"cpu": 2})
     cluster = build_cluster("test", [node], [VM(f"pod_{gpu}", "p", (gpu,), {"gpu": 500}, {"cpu": 1}) for gpu in (0, 1)])
 
-    plan = greedy(cluster, VMProblem.on(cluster, objective="gpu:1").rules, max_moves=5)
+    plan = greedy(cluster, VMRescheduling.on(cluster, objective="gpu:1").rules, max_moves=5)
     assert plan.moves.tolist() == [[0, 0, 1]]
     assert plan.objective == 0
 
@@ -120,7 +120,7 @@ def test_only_the_commonest_kinds_are_kept(monkeypatch):
     pms = [PM(name, ({"cpu": 16_000},)) for name in "pq"]
     vms = [VM(name, "p", (0,), {"cpu": cores}) for name, cores in (("a", 1_000), ("b", 2_000), ("c", 2_000))]
     cluster = build_cluster("test", pms, vms)
-    outlook = look_ahead.allocate_outlook(1, VMProblem.on(cluster).dims)
+    outlook = look_ahead.allocate_outlook(1, VMRescheduling.on(cluster).dims)
 
     look_ahead.reset_outlook(outlook, 0, cluster)
     assert outlook.kind_of[0].tolist() == [look_ahead.NO_KIND, 0, 0]

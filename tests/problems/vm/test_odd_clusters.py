@@ -10,7 +10,7 @@ from allocenv.core.solver import SolverOptions
 from allocenv.problems.vm.builder import ClusterError, build_cluster
 from allocenv.problems.vm.cluster import INT_MAX, PM, VM, Group
 from allocenv.problems.vm.objective import Objective, compile_rules
-from allocenv.problems.vm.problem import VM as VMProblem
+from allocenv.problems.vm.problem import VMRescheduling
 from allocenv.problems.vm.solvers.layout import build_layout
 from allocenv.problems.vm.solvers.places import N_BUCKETS, build_place_index
 from allocenv.problems.vm.solvers.registry import SOLVERS
@@ -82,7 +82,7 @@ ODD_CLUSTERS = {
 def test_every_solver_returns_a_legal_plan_for_an_odd_cluster(cluster_name, solver_name):
     cluster = build_cluster("odd", *ODD_CLUSTERS[cluster_name])
     chunk = "cpu:131072" if cluster_name == "huge amounts" else "cpu:16"
-    problem = VMProblem.on(cluster, objective=f"{chunk} + 0.1*empty", max_moves=3)
+    problem = VMRescheduling.on(cluster, objective=f"{chunk} + 0.1*empty", max_moves=3)
 
     solution = SOLVERS[solver_name].solver(problem, cluster, SolverOptions(0.1, np.random.default_rng(0)))
 
@@ -124,4 +124,4 @@ def test_a_chunk_larger_than_any_amount_is_refused():
 )
 def test_parameters_out_of_bounds_are_refused(params):
     with pytest.raises(ValueError, match="Expected"):
-        VMProblem(**params)
+        VMRescheduling(**params)

@@ -6,7 +6,7 @@ import pytest
 from allocenv.agents.portfolio import default_portfolio
 from allocenv.problems.registry import spec_of
 from allocenv.problems.vm.pending import placeholder_mask
-from allocenv.problems.vm.problem import VM
+from allocenv.problems.vm.problem import VMRescheduling
 from allocenv.problems.vm.solvers.packing.ejection import eject
 from allocenv.problems.vm.solvers.packing.reachable import search_reachable
 from tests.reference.vm_reference import replay
@@ -14,7 +14,7 @@ from tests.reference.vm_reference import replay
 
 @pytest.mark.parametrize("n_pms", [4, 16])
 def test_every_sampled_cluster_is_valid_and_has_waiting_vms(n_pms):
-    problem = VM(objective="pending", n_pms=n_pms)
+    problem = VMRescheduling(objective="pending", n_pms=n_pms)
     max_vms, max_pms, *_ = problem.dims
     rng = np.random.default_rng(0)
 
@@ -32,7 +32,7 @@ def test_every_sampled_cluster_is_valid_and_has_waiting_vms(n_pms):
 
 
 def test_ejection_needs_only_one_migration_where_one_is_enough():
-    problem = VM(objective="pending", n_pms=4)
+    problem = VMRescheduling(objective="pending", n_pms=4)
     rng = np.random.default_rng(1)
 
     n_compared = 0
@@ -53,7 +53,7 @@ def test_ejection_needs_only_one_migration_where_one_is_enough():
 
 
 def test_the_expert_ends_with_a_placement_and_only_placements_are_rewarded():
-    problem = VM(objective="pending", n_pms=8, max_moves=40)
+    problem = VMRescheduling(objective="pending", n_pms=8, max_moves=40)
     rng = np.random.default_rng(1)
     cluster = problem.sample_instance(rng)
 
@@ -65,5 +65,5 @@ def test_the_expert_ends_with_a_placement_and_only_placements_are_rewarded():
 
 
 def test_the_planner_does_not_use_the_agent_for_fragments_on_pending_vms():
-    assert "two_stage_pruned" in default_portfolio(VM(objective="cpu:16", n_pms=4))
-    assert "two_stage_pruned" not in default_portfolio(VM(objective="pending", n_pms=4))
+    assert "two_stage_pruned" in default_portfolio(VMRescheduling(objective="cpu:16", n_pms=4))
+    assert "two_stage_pruned" not in default_portfolio(VMRescheduling(objective="pending", n_pms=4))

@@ -13,7 +13,7 @@ from allocenv.planner import run_portfolio
 from allocenv.problems.registry import spec_of
 from allocenv.problems.vm.builder import build_cluster
 from allocenv.problems.vm.cluster import PM, VM
-from allocenv.problems.vm.problem import VM as VMProblem
+from allocenv.problems.vm.problem import VMRescheduling
 from allocenv.problems.vm.solvers.actions import moves_of, target_of
 from allocenv.problems.vm.solvers.registry import SOLVERS, as_solver
 from allocenv.tools.vm.planner import plan_snapshot
@@ -73,7 +73,7 @@ def all_outcomes(problem, cluster):
 @pytest.mark.parametrize("seed", range(8))
 def test_every_solver_returns_a_legal_plan_that_is_no_worse_than_doing_nothing(name, seed):
     cluster = random_cluster(seed, n_cells=1 + seed % 3) if seed % 2 else crowded_cluster(seed)
-    problem = VMProblem.on(cluster, objective=OBJECTIVES[seed % len(OBJECTIVES)], max_moves=1 + seed % 4)
+    problem = VMRescheduling.on(cluster, objective=OBJECTIVES[seed % len(OBJECTIVES)], max_moves=1 + seed % 4)
 
     solution = solve(name, problem, cluster, seconds=1.0 if name == "exact" else None)
 
@@ -88,7 +88,7 @@ def test_every_solver_returns_a_legal_plan_that_is_no_worse_than_doing_nothing(n
 @pytest.mark.parametrize("seed", range(10))
 def test_exact_finds_the_best_sequence_and_no_solver_beats_it(seed):
     cluster = crowded_cluster(seed, tied_memory=seed % 3 == 0)
-    problem = VMProblem.on(cluster, objective=OBJECTIVES[seed % len(OBJECTIVES)], max_moves=2)
+    problem = VMRescheduling.on(cluster, objective=OBJECTIVES[seed % len(OBJECTIVES)], max_moves=2)
     optimum = min(outcome.cost for outcome in all_outcomes(problem, cluster))
 
     solutions = {name: solve(name, problem, cluster) for name in SOLVERS}
@@ -102,7 +102,7 @@ def test_exact_finds_the_best_sequence_and_no_solver_beats_it(seed):
 @pytest.mark.parametrize("seed", [0, 3, 5, 7, 8, 14, 22])
 def test_exact_weighs_the_price_of_moves_against_their_gain(seed):
     cluster = crowded_cluster(seed)
-    problem = VMProblem.on(cluster, objective="cpu:4", max_moves=2, move_price=0.4)
+    problem = VMRescheduling.on(cluster, objective="cpu:4", max_moves=2, move_price=0.4)
     best_key = min(outcome.sort_key for outcome in all_outcomes(problem, cluster))
 
     episode = replay(problem, cluster, solve("exact", problem, cluster).actions)
@@ -113,11 +113,11 @@ def test_exact_weighs_the_price_of_moves_against_their_gain(seed):
 @pytest.mark.parametrize("seed", [3, 5, 7, 8, 9, 14, 15, 17])
 def test_exact_and_the_planner_reach_a_goal_with_the_fewest_moves(seed):
     cluster = crowded_cluster(seed)
-    outcomes = all_outcomes(VMProblem.on(cluster, objective="cpu:4", max_moves=2), cluster)
+    outcomes = all_outcomes(VMRescheduling.on(cluster, objective="cpu:4", max_moves=2), cluster)
     costs = sorted({outcome.cost for outcome in outcomes})
     goal = costs[min(seed % 2, len(costs) - 1)]  # the lowest or the second lowest
     fewest_moves = min(outcome.n_moves for outcome in outcomes if outcome.cost <= goal)
-    problem = VMProblem.on(cluster, objective="cpu:4", max_moves=2, goal=goal)
+    problem = VMRescheduling.on(cluster, objective="cpu:4", max_moves=2, goal=goal)
 
     for solution in (solve("exact", problem, cluster), run_planner(problem, cluster).solution):
         assert solution.objective <= goal + 1e-9
@@ -128,13 +128,13 @@ def test_exact_and_the_planner_reach_a_goal_with_the_fewest_moves(seed):
 def test_planning_again_after_an_optimal_plan_proposes_nothing(seed):
     cluster = crowded_cluster(seed, cells=1 + seed % 2)
     params = {"objective": OBJECTIVES[seed % len(OBJECTIVES)], "max_moves": 2 * cluster.n_vms}
-    problem = VMProblem.on(cluster, **params)
+    problem = VMRescheduling.on(cluster, **params)
     first = run_planner(problem, cluster)
     assert first.proven
     assert len(first.solution.actions) > 0
 
     improved = cluster.with_placement(*target_of(problem, cluster, first.solution))
-    second = run_planner(VMProblem.on(improved, **params), improved)
+    second = run_planner(VMRescheduling.on(improved, **params), improved)
 
     assert len(second.solution.actions) == 0
     assert second.proven
@@ -144,7 +144,7 @@ def test_planning_again_after_an_optimal_plan_proposes_nothing(seed):
 @pytest.mark.parametrize("name", SOLVERS)
 def test_a_solver_keeps_a_start_that_it_cannot_improve(name):
     cluster = crowded_cluster(7)
-    problem = VMProblem.on(cluster, objective="cpu:4", max_moves=2)
+    problem = VMRescheduling.on(cluster, objective="cpu:4", max_moves=2)
     optimum = solve("exact", problem, cluster)
     assert len(optimum.actions) > 0
 
@@ -155,7 +155,7 @@ def test_a_solver_keeps_a_start_that_it_cannot_improve(name):
 
 def test_the_expert_returns_a_legal_plan_with_its_rewards_whatever_the_seed():
     cluster = crowded_cluster(7)
-    problem = VMProblem.on(cluster, objective="cpu:4", max_moves=3)
+    problem = VMRescheduling.on(cluster, objective="cpu:4", max_moves=3)
     expert = spec_of(problem).expert
 
     actions, rewards = expert(problem, cluster, problem.max_moves, np.random.default_rng(0))
@@ -169,7 +169,7 @@ def test_the_expert_returns_a_legal_plan_with_its_rewards_whatever_the_seed():
 
 
 def test_the_stop_action_is_not_a_move():
-    problem = VMProblem.on(crowded_cluster(4))
+    problem = VMRescheduling.on(crowded_cluster(4))
     actions = np.array([[3, 2 * problem.sizes.variants + 1], problem.noop_action], np.int32)
 
     assert moves_of(problem, actions).tolist() == [[3, 2, 1]]

@@ -9,7 +9,7 @@ from allocenv.problems.vm import render
 from allocenv.problems.vm.builder import build_cluster
 from allocenv.problems.vm.cluster import PM, VM
 from allocenv.problems.vm.fragmentation import view_of_clusters
-from allocenv.problems.vm.problem import VM as VMProblem
+from allocenv.problems.vm.problem import VMRescheduling
 from allocenv.utils.plotting import to_pixels
 
 CELL = {"cpu": 8000, "memory": 8192}
@@ -38,7 +38,7 @@ def view_of(batch):
 
 
 def test_the_text_counts_numa_nodes_by_their_leftover_cores():
-    problem = VMProblem.on(small_cluster(), objective="cpu:8")
+    problem = VMRescheduling.on(small_cluster(), objective="cpu:8")
 
     text = problem.render_text(play(problem).state, 0)
 
@@ -53,7 +53,7 @@ def test_the_text_counts_numa_nodes_by_their_leftover_cores():
 
 @pytest.mark.parametrize("objective", ["cpu:16", "cpu:32x2", "memory:64"])
 def test_the_fragment_rate_shown_equals_the_objective(objective):
-    batch = play(VMProblem(n_pms=5, objective=objective), n_moves=10)
+    batch = play(VMRescheduling(n_pms=5, objective=objective), n_moves=10)
 
     view = view_of(batch)
 
@@ -62,7 +62,7 @@ def test_the_fragment_rate_shown_equals_the_objective(objective):
 
 
 def test_a_host_level_resource_is_shown_per_machine():
-    view = view_of(play(VMProblem.on(small_cluster(), objective="gpu:2")))
+    view = view_of(play(VMRescheduling.on(small_cluster(), objective="gpu:2")))
 
     assert view.before.tolist() == [[1000, 0, 0]]
     assert view.cells_name == "machines"
@@ -70,7 +70,7 @@ def test_a_host_level_resource_is_shown_per_machine():
 
 
 def test_a_row_and_its_snapshot_give_the_same_view():
-    problem = VMProblem(n_pms=5)
+    problem = VMRescheduling(n_pms=5)
     cluster = problem.sample_instance(np.random.default_rng(0))
     batch = Batch(problem, 1)
     batch.load([cluster])
@@ -85,7 +85,7 @@ def test_a_row_and_its_snapshot_give_the_same_view():
 
 
 def test_the_histogram_of_a_large_chunk_has_wider_bins():
-    view = view_of(play(VMProblem.on(small_cluster(), objective="memory:64")))
+    view = view_of(play(VMRescheduling.on(small_cluster(), objective="memory:64")))
 
     assert view.bin_labels()[:3] == ["0", "4", "8"]
     assert view.histogram(view.before).tolist() == [0, 0, 4] + [0] * 13  # four nodes have 8 GiB free
@@ -93,7 +93,7 @@ def test_the_histogram_of_a_large_chunk_has_wider_bins():
 
 @pytest.mark.parametrize(("n_pms", "objective"), [(1, "cpu:16"), (40, "cpu:64x2"), (300, "empty")])
 def test_a_figure_is_drawn_for_any_cluster_size(n_pms, objective):
-    problem = VMProblem(n_pms=n_pms, objective=objective)
+    problem = VMRescheduling(n_pms=n_pms, objective=objective)
     cluster = problem.sample_instance(np.random.default_rng(0))
 
     picture = to_pixels(render.render_figure(view_of_clusters(cluster, problem.rules, cluster)))
@@ -104,7 +104,7 @@ def test_a_figure_is_drawn_for_any_cluster_size(n_pms, objective):
 
 def test_a_move_changes_the_figure_and_its_headline():
     cluster = small_cluster()
-    rules = VMProblem.on(cluster, objective="cpu:8").rules
+    rules = VMRescheduling.on(cluster, objective="cpu:8").rules
 
     unchanged = view_of_clusters(cluster, rules, cluster)
     changed = view_of_clusters(cluster, rules, cluster.with_placement(np.array([1, 2]), cluster.variant_of))

@@ -16,7 +16,7 @@ from allocenv.core.rollout import rollout
 from allocenv.core.solver import Solution, SolverOptions
 from allocenv.problems.vm import observation as columns
 from allocenv.problems.vm.cluster import Cluster
-from allocenv.problems.vm.problem import VM
+from allocenv.problems.vm.problem import VMRescheduling
 from allocenv.problems.vm.solvers.actions import actions_of, moves_of
 
 PRIORITY = 100.0  # a weight that outranks all tuned ones
@@ -127,7 +127,7 @@ class LookAhead:
 class Completion:
     """Spends the rest of a plan's budget by the rule, with a random bonus for each VM so that the results differ."""
 
-    def __init__(self, problem: VM, cluster: Cluster, rng: np.random.Generator) -> None:
+    def __init__(self, problem: VMRescheduling, cluster: Cluster, rng: np.random.Generator) -> None:
         self.problem = problem
         self.rng = rng
 

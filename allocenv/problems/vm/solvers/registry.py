@@ -13,7 +13,7 @@ from allocenv.core.solver import Solution, Solver, SolverOptions, SolverSpec
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.objective import Objective, Rules
 from allocenv.problems.vm.pending import placeholder_mask, waiting_mask
-from allocenv.problems.vm.problem import VM
+from allocenv.problems.vm.problem import VMRescheduling
 from allocenv.problems.vm.solvers.actions import actions_of, moves_of, target_of
 from allocenv.problems.vm.solvers.annealing import anneal
 from allocenv.problems.vm.solvers.baselines import filter_score, pop, vector_packing
@@ -36,14 +36,14 @@ EXPERT_ATTEMPTS = 12  # ejection attempts per plan
 EXPERT_SECONDS = 0.3  # in counted time. Few plans need more, and proving those would take half a training run.
 
 #: Returns legal moves (VM, machine, variant), [n, 3].
-Search: TypeAlias = Callable[[VM, Cluster, SolverOptions], IntArray]
+Search: TypeAlias = Callable[[VMRescheduling, Cluster, SolverOptions], IntArray]
 Baseline: TypeAlias = Callable[[Cluster, Rules, int, float, np.random.Generator], IntArray]
 
 
 def as_solver(name: str, search: Search) -> Solver:
     """Return a solver that runs the search. It keeps the start solution if that is better."""
 
-    def solve(problem: VM, cluster: Cluster, options: SolverOptions) -> Solution:
+    def solve(problem: VMRescheduling, cluster: Cluster, options: SolverOptions) -> Solution:
         start_time = perf_counter()
         actions = actions_of(problem, search(problem, cluster, options))
         return best_solution(problem, cluster, actions, name, start_time, options.start)
@@ -54,25 +54,25 @@ def as_solver(name: str, search: Search) -> Solver:
 # Free chunks, emptied machines and balance
 
 
-def _greedy(problem: VM, cluster: Cluster, options: SolverOptions) -> IntArray:
+def _greedy(problem: VMRescheduling, cluster: Cluster, options: SolverOptions) -> IntArray:
     if _only_empties(problem):  # single moves are too short-sighted: only a machine's last VM yields a gain
         return drain(cluster, problem.rules, problem.max_moves, options.seconds)
     return greedy(cluster, problem.rules, problem.max_moves).moves
 
 
-def _annealing(problem: VM, cluster: Cluster, options: SolverOptions) -> IntArray:
+def _annealing(problem: VMRescheduling, cluster: Cluster, options: SolverOptions) -> IntArray:
     start = target_of(problem, cluster, options.start)
     seed = options.draw_seed()
     return anneal(cluster, problem.rules, problem.max_moves, options.seconds, seed, start, stop=options.stop).moves
 
 
-def _ruin_recreate(problem: VM, cluster: Cluster, options: SolverOptions) -> IntArray:
+def _ruin_recreate(problem: VMRescheduling, cluster: Cluster, options: SolverOptions) -> IntArray:
     start = None if options.start is None else moves_of(problem, options.start.actions)
     rng = np.random.default_rng(options.draw_seed())
     return ruin_and_recreate(cluster, problem.rules, problem.max_moves, options.seconds, rng, start, options.stop)
 
 
-def _ruin_and_look_ahead(problem: VM, cluster: Cluster, options: SolverOptions) -> IntArray:
+def _ruin_and_look_ahead(problem: VMRescheduling, cluster: Cluster, options: SolverOptions) -> IntArray:
     start = None if options.start is None else moves_of(problem, options.start.actions)
     rng = np.random.default_rng(options.draw_seed())
     complete = Completion(problem, cluster, rng)
@@ -81,7 +81,7 @@ def _ruin_and_look_ahead(problem: VM, cluster: Cluster, options: SolverOptions) 
     )
 
 
-def _emptying(problem: VM, cluster: Cluster, options: SolverOptions) -> IntArray:
+def _emptying(problem: VMRescheduling, cluster: Cluster, options: SolverOptions) -> IntArray:
     """Search for machines to empty, as if all had the same price."""
     min_ratio = problem.move_price * disruption_of(cluster) / max(int(cluster.active.sum()), 1)
     plan = maximise_savings(
@@ -97,7 +97,7 @@ def _emptying(problem: VM, cluster: Cluster, options: SolverOptions) -> IntArray
     return plan.moves
 
 
-def _solve_exactly(problem: VM, cluster: Cluster, options: SolverOptions) -> Solution:
+def _solve_exactly(problem: VMRescheduling, cluster: Cluster, options: SolverOptions) -> Solution:
     """Solve by column generation and CP-SAT. The bound holds for every plan with the same move budget.
 
     Without a start solution it starts from the greedy one, because legal moves may not reach the placement it finds.
@@ -126,7 +126,7 @@ def _solve_exactly(problem: VM, cluster: Cluster, options: SolverOptions) -> Sol
 
 
 def _baseline_spec(name: str, baseline: Baseline) -> SolverSpec:
-    def search(problem: VM, cluster: Cluster, options: SolverOptions) -> IntArray:
+    def search(problem: VMRescheduling, cluster: Cluster, options: SolverOptions) -> IntArray:
         rng = np.random.default_rng(options.draw_seed())
         return baseline(cluster, problem.rules, problem.max_moves, options.seconds, rng)
 
@@ -136,17 +136,17 @@ def _baseline_spec(name: str, baseline: Baseline) -> SolverSpec:
 # Waiting VMs
 
 
-def _ejection(problem: VM, cluster: Cluster, options: SolverOptions) -> IntArray:
+def _ejection(problem: VMRescheduling, cluster: Cluster, options: SolverOptions) -> IntArray:
     return eject(cluster, problem.rules, problem.max_moves, n_attempts=1, seconds=options.seconds)
 
 
-def _room(problem: VM, cluster: Cluster, options: SolverOptions) -> IntArray:
+def _room(problem: VMRescheduling, cluster: Cluster, options: SolverOptions) -> IntArray:
     max_migrations = max(_max_migrations(problem, cluster), 0)
     moves = make_room(cluster, problem.rules, max_migrations, options.seconds, options.draw_seed(), options.stop)
     return moves[: problem.max_moves]  # the least important VMs are placed last
 
 
-def _place_exactly(problem: VM, cluster: Cluster, options: SolverOptions) -> Solution:
+def _place_exactly(problem: VMRescheduling, cluster: Cluster, options: SolverOptions) -> Solution:
     """Search exhaustively for part of the time limit, then fall back to `room` unless a plan is proven optimal."""
     max_migrations = _max_migrations(problem, cluster)
     if max_migrations < 0:  # the exhaustive search assumes that the budget covers placing every waiting VM
@@ -166,7 +166,7 @@ def _place_exactly(problem: VM, cluster: Cluster, options: SolverOptions) -> Sol
     return PENDING_SOLVERS["room"].solver(problem, cluster, options._replace(seconds=seconds_left))
 
 
-def _is_unbeatable(problem: VM, cluster: Cluster, actions: IntArray, seconds: float) -> bool:
+def _is_unbeatable(problem: VMRescheduling, cluster: Cluster, actions: IntArray, seconds: float) -> bool:
     """Return whether it can be proven that no placement admits more than these actions, reachable or not."""
     if np.count_nonzero(cluster.active & ~placeholder_mask(cluster)) > MAX_PMS_FOR_PROOF:
         return False
@@ -177,7 +177,7 @@ def _is_unbeatable(problem: VM, cluster: Cluster, actions: IntArray, seconds: fl
     return replace(solution, bound=result.bound).proven
 
 
-def _max_migrations(problem: VM, cluster: Cluster) -> int:
+def _max_migrations(problem: VMRescheduling, cluster: Cluster) -> int:
     """Return how many running VMs may move if all waiting ones are placed; negative if the budget is too small."""
     return problem.max_moves - int(np.count_nonzero(waiting_mask(cluster)))
 
@@ -224,7 +224,7 @@ PENDING_SOLVERS = {name: spec._replace(role="none") for name, spec in SOLVERS.it
 }
 
 
-def solvers_for(problem: VM) -> dict[str, SolverSpec]:
+def solvers_for(problem: VMRescheduling) -> dict[str, SolverSpec]:
     """Return the solvers that suit the problem's objective."""
     if problem.places_vms:
         return PENDING_SOLVERS
@@ -239,7 +239,9 @@ def solvers_for(problem: VM) -> dict[str, SolverSpec]:
     return SOLVERS
 
 
-def expert(problem: VM, cluster: Cluster, max_steps: int, rng: np.random.Generator) -> tuple[IntArray, FloatArray]:
+def expert(
+    problem: VMRescheduling, cluster: Cluster, max_steps: int, rng: np.random.Generator
+) -> tuple[IntArray, FloatArray]:
     """Return the actions [n, 2] and rewards [n] of a plan to imitate. It is usually optimal, unless VMs are waiting."""
     if problem.places_vms:
         moves = eject(cluster, problem.rules, max_steps, EXPERT_ATTEMPTS)
@@ -252,13 +254,13 @@ def expert(problem: VM, cluster: Cluster, max_steps: int, rng: np.random.Generat
     return actions, replay(problem, cluster, actions).rewards
 
 
-def _only_empties(problem: VM) -> bool:
+def _only_empties(problem: VMRescheduling) -> bool:
     """Return whether the objective counts nothing but emptied machines."""
     rules = problem.rules
     return not rules.term_weight.any() and not rules.load_weight and not rules.fill_weight
 
 
-def _only_frees_single_nodes(problem: VM) -> bool:
+def _only_frees_single_nodes(problem: VMRescheduling) -> bool:
     """Return whether the objective counts nothing but chunks that lie on one NUMA node."""
     objective = Objective.parse(problem.objective)
     return not objective.empty and {term.nodes for term in objective.terms} == {1}

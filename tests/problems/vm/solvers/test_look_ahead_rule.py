@@ -7,7 +7,7 @@ from allocenv.core.clock import counted
 from allocenv.core.replay import replay
 from allocenv.core.solver import SolverOptions
 from allocenv.problems.registry import solvers_of
-from allocenv.problems.vm.problem import VM
+from allocenv.problems.vm.problem import VMRescheduling
 
 
 def play(problem, name, seed):
@@ -19,7 +19,7 @@ def play(problem, name, seed):
 
 @pytest.mark.parametrize("objective", ["cpu:16", "cpu:32"])
 def test_it_beats_greedy_by_legal_moves(objective):
-    problem = VM(n_pms=40, max_moves=10, objective=objective)
+    problem = VMRescheduling(n_pms=40, max_moves=10, objective=objective)
     plans = [play(problem, "look_ahead", seed) for seed in range(5)]
     greedy_plans = [play(problem, "greedy", seed) for seed in range(5)]
 
@@ -28,17 +28,17 @@ def test_it_beats_greedy_by_legal_moves(objective):
 
 
 def test_its_plan_ends_with_the_last_move_that_pays():
-    assert play(VM(n_pms=6, max_moves=60), "look_ahead", 0).rewards[-1] > 0
-    assert len(play(VM(n_pms=6, move_price=10.0), "look_ahead", 0).rewards) == 0
+    assert play(VMRescheduling(n_pms=6, max_moves=60), "look_ahead", 0).rewards[-1] > 0
+    assert len(play(VMRescheduling(n_pms=6, move_price=10.0), "look_ahead", 0).rewards) == 0
 
 
 @pytest.mark.parametrize("objective", ["empty", "balance", "pending", "cpu:64x2", "cpu:16+empty", "cpu:16+balance"])
 def test_it_is_not_offered_for_objectives_that_it_ignores(objective):
-    assert "look_ahead" not in solvers_of(VM(n_pms=6, objective=objective))
+    assert "look_ahead" not in solvers_of(VMRescheduling(n_pms=6, objective=objective))
 
 
 def test_ruin_and_recreate_improves_its_plans_for_gpus():
-    problem = VM("gridlocked", n_pms=40, max_moves=12, objective="gpu:1")
+    problem = VMRescheduling("gridlocked", n_pms=40, max_moves=12, objective="gpu:1")
     solvers = solvers_of(problem)
     rng = np.random.default_rng(0)
 

@@ -27,7 +27,7 @@ from allocenv.core.clock import is_counted, perf_counter
 from allocenv.core.replay import best_solution, replay
 from allocenv.core.solver import Solution, Solver, SolverOptions, SolverSpec
 from allocenv.problems.vm.cluster import Cluster
-from allocenv.problems.vm.problem import VM
+from allocenv.problems.vm.problem import VMRescheduling
 from allocenv.problems.vm.solvers.actions import actions_of, moves_of
 from allocenv.problems.vm.solvers.large.division import Divider, Part, chains_of, indices_by_label
 from allocenv.problems.vm.solvers.large.reunion import RatedMoves, best_moves, rate_moves
@@ -72,7 +72,7 @@ class Divided:
     n_parts: int | None = None
     max_rounds: int = 20
 
-    def __call__(self, problem: VM, cluster: Cluster, options: SolverOptions) -> Solution:
+    def __call__(self, problem: VMRescheduling, cluster: Cluster, options: SolverOptions) -> Solution:
         start_time = perf_counter()
         n_parts = self.n_parts or count_parts(cluster.n_pms, problem.max_moves)
         rounds = _Rounds(self, problem, Divider(cluster, n_parts), options, start_time + options.seconds)
@@ -97,7 +97,7 @@ def count_parts(n_pms: int, max_moves: int) -> int:
     return max(min(n_pms // PMS_PER_PART, max_moves // MIN_MOVES_PER_PART), 1)
 
 
-def divide_if_large(problem: VM, solvers: Mapping[str, SolverSpec]) -> dict[str, SolverSpec]:
+def divide_if_large(problem: VMRescheduling, solvers: Mapping[str, SolverSpec]) -> dict[str, SolverSpec]:
     """Return the planner's portfolio, in which agents and rules work on parts if the cluster is large.
 
     They then run before the searches, agents first, and may take all the time: on such a cluster, a search is too slow
@@ -156,7 +156,9 @@ _Outcomes = dict[int, IntArray | _Failure]
 class _Rounds:
     """One run of `Divided`, with its best plan so far."""
 
-    def __init__(self, config: Divided, problem: VM, divider: Divider, options: SolverOptions, deadline: float) -> None:
+    def __init__(
+        self, config: Divided, problem: VMRescheduling, divider: Divider, options: SolverOptions, deadline: float
+    ) -> None:
         self.config = config
         self.problem = problem
         self.divider = divider

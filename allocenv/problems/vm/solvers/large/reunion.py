@@ -11,7 +11,7 @@ import numpy as np
 from allocenv.core import Array, BoolArray, IntArray, LongArray
 from allocenv.core.replay import replay
 from allocenv.problems.vm.cluster import Cluster
-from allocenv.problems.vm.problem import VM
+from allocenv.problems.vm.problem import VMRescheduling
 from allocenv.problems.vm.solvers.actions import actions_of
 from allocenv.problems.vm.solvers.large.division import chains_of
 
@@ -26,7 +26,7 @@ class RatedMoves(NamedTuple):
     objectives: Array  # [n + 1]  starting with the objective before any move
 
 
-def rate_moves(problem: VM, cluster: Cluster, moves: IntArray) -> RatedMoves:
+def rate_moves(problem: VMRescheduling, cluster: Cluster, moves: IntArray) -> RatedMoves:
     """Replay the moves [n, 3] on the whole cluster, and rate them. A chain ends before its first illegal move.
 
     Moves that are legal in their own parts can conflict only through an anti-affinity group of racks.
@@ -43,7 +43,7 @@ def rate_moves(problem: VM, cluster: Cluster, moves: IntArray) -> RatedMoves:
         chain_of = chain_of[is_kept]
 
 
-def best_moves(problem: VM, cluster: Cluster, moves: IntArray, rates: Array) -> RatedMoves:
+def best_moves(problem: VMRescheduling, cluster: Cluster, moves: IntArray, rates: Array) -> RatedMoves:
     """Return a legal plan of the moves with the highest rates, best first. It ends at the move limit or the goal."""
     best_first = np.argsort(-rates, kind="stable")[: problem.max_moves]
     plan = rate_moves(problem, cluster, moves[best_first[rates[best_first] > MIN_RATE]])

@@ -15,7 +15,7 @@ from allocenv.planner import run_portfolio
 from allocenv.problems.vm.builder import build_cluster
 from allocenv.problems.vm.cluster import PM, VM, Group
 from allocenv.problems.vm.instances.calibrated import calibrated_cluster
-from allocenv.problems.vm.problem import VM as Rescheduling
+from allocenv.problems.vm.problem import VMRescheduling
 from allocenv.problems.vm.solvers.actions import actions_of, moves_of
 from allocenv.problems.vm.solvers.large import divide_and_conquer
 from allocenv.problems.vm.solvers.large.divide_and_conquer import Divided
@@ -100,7 +100,7 @@ def test_a_plan_is_legal_on_the_whole_cluster_and_no_worse_than_its_start(
     if objective == "pending":
         drained = [cluster.pm_ids[pm] for pm in cluster.bin_of[cluster.movable][:3]]
         cluster = evacuate(close_machines(cluster, drained), drained)
-    problem = Rescheduling.on(cluster, objective=objective, max_moves=max_moves, move_price=move_price)
+    problem = VMRescheduling.on(cluster, objective=objective, max_moves=max_moves, move_price=move_price)
     walk = as_solver("walk", random_walk)
     start = solve(walk, problem, seed) if has_start else None
 
@@ -136,7 +136,7 @@ def test_a_move_in_a_part_is_legal_in_the_cluster_unless_a_rack_is_over_its_limi
 def test_when_two_parts_send_replicas_to_one_rack_only_the_second_chain_is_dropped():
     pms = [machine(f"pm{i}", rack=rack) for i, rack in enumerate("azbzcc")]
     cluster = build_cluster("racks", pms, half_full(6)[1], [Group(("pod0", "pod2"), "rack")])
-    problem = Rescheduling.on(cluster, objective="cpu:4")
+    problem = VMRescheduling.on(cluster, objective="cpu:4")
     needs_the_room = (3, 2, 0)
 
     rated = rate_moves(problem, cluster, np.array([(0, 1, 0), (2, 3, 0), needs_the_room, (4, 5, 0)], np.int32))
@@ -151,7 +151,7 @@ def test_when_two_parts_send_replicas_to_one_rack_only_the_second_chain_is_dropp
 def test_the_moves_that_gain_most_come_first_and_none_is_left_that_only_prepares(params, expected_vms):
     pods = [pod("a", "pm0", 1), pod("b", "pm0", 1), pod("c", "pm1"), pod("d", "pm2"), pod("e", "pm3")]
     cluster = build_cluster("chains", half_full(4)[0], pods)
-    problem = Rescheduling.on(cluster, objective="cpu:4", **params)
+    problem = VMRescheduling.on(cluster, objective="cpu:4", **params)
     rated = rate_moves(problem, cluster, np.array([(0, 1, 0), (1, 1, 0), (3, 3, 0)], np.int32))
 
     plan = best_moves(problem, cluster, rated.moves, rated.rates)
@@ -161,7 +161,7 @@ def test_the_moves_that_gain_most_come_first_and_none_is_left_that_only_prepares
 
 
 def test_a_plan_ends_at_its_goal():
-    problem = Rescheduling.on(build_cluster("goal", *half_full(40)), objective="cpu:4", goal=0.76)
+    problem = VMRescheduling.on(build_cluster("goal", *half_full(40)), objective="cpu:4", goal=0.76)
 
     solution = solve(Divided(GREEDY, n_parts=4), problem)
 
@@ -177,7 +177,7 @@ def test_machines_that_only_fit_each_others_pods_stay_together(confinement):
         selector = frozenset(names) if confinement == "selector" else None
         pms += [machine(name, **dict.fromkeys(gpus, 2)) for name in names]
         pods += [pod(f"on {name}", name, per_host=gpus, may_run_on=selector) for name in names]
-    problem = Rescheduling.on(build_cluster("pools", pms, pods), objective="cpu:4")
+    problem = VMRescheduling.on(build_cluster("pools", pms, pods), objective="cpu:4")
 
     solution = solve(Divided(GREEDY, n_parts=10, max_rounds=1), problem)
 
@@ -189,7 +189,7 @@ def test_a_drained_pod_meets_its_only_target():
     pms += [machine("drained"), machine("target")]
     pods += [pod("picky", "drained", may_run_on=frozenset({"target"}))]
     cluster = evacuate(close_machines(build_cluster("drain", pms, pods), ["drained"]), ["drained"])
-    problem = Rescheduling.on(cluster, objective="pending")
+    problem = VMRescheduling.on(cluster, objective="pending")
 
     solution = solve(Divided(PENDING_SOLVERS["ejection"].solver, n_parts=15, max_rounds=1), problem)
 
@@ -201,7 +201,7 @@ def test_later_rounds_give_the_moves_to_the_pool_that_can_use_them():
     pool_pms, pool_pods = half_full(20)
     selector = frozenset(pm.id for pm in pool_pms)
     pods += [replace(pool_pod, may_run_on=selector) for pool_pod in pool_pods]
-    problem = Rescheduling.on(build_cluster("pool", pms + pool_pms, pods), objective="cpu:4", max_moves=10)
+    problem = VMRescheduling.on(build_cluster("pool", pms + pool_pms, pods), objective="cpu:4", max_moves=10)
 
     assert solve(Divided(GREEDY, n_parts=8, max_rounds=1), problem).objective > 0.5
     assert solve(Divided(GREEDY, n_parts=8), problem).objective == pytest.approx(0)
@@ -209,7 +209,7 @@ def test_later_rounds_give_the_moves_to_the_pool_that_can_use_them():
 
 def test_the_planner_divides_a_large_cluster_and_ends_near_the_undivided_agent(monkeypatch):
     cluster = calibrated_cluster(400, np.random.default_rng(1000))
-    problem = Rescheduling.on(cluster, max_moves=100)
+    problem = VMRescheduling.on(cluster, max_moves=100)
     undivided = solve(default_portfolio(problem)["two_stage_pruned"].solver, problem)
 
     monkeypatch.setattr(divide_and_conquer, "PMS_PER_PART", 100)
@@ -229,7 +229,7 @@ def test_the_plan_is_the_same_in_one_process_and_in_several(tmp_path):
         (tmp_path / str(os.getpid())).touch()
         return random_walk(problem, cluster, options)
 
-    problem = Rescheduling.on(calibrated_cluster(40, np.random.default_rng(0)), objective="balance", max_moves=40)
+    problem = VMRescheduling.on(calibrated_cluster(40, np.random.default_rng(0)), objective="balance", max_moves=40)
     solver = Divided(as_solver("walk", walk), n_parts=8, max_rounds=2)
 
     alone = solve(solver, problem, workers=1)
@@ -253,7 +253,7 @@ def test_a_failing_part_does_not_discard_the_others(fail, caplog):
     def solver(problem, cluster, options):
         return fail(problem) if "pm0" in cluster.pm_ids else GREEDY(problem, cluster, options)
 
-    problem = Rescheduling.on(build_cluster("pairs", *half_full(40)), objective="cpu:4")
+    problem = VMRescheduling.on(build_cluster("pairs", *half_full(40)), objective="cpu:4")
 
     solution = solve(Divided(solver, n_parts=4, max_rounds=1), problem)
 
@@ -270,7 +270,7 @@ def test_a_worker_that_dies_loses_only_its_own_parts(caplog):
             os._exit(1)
         return GREEDY(problem, cluster, options)
 
-    problem = Rescheduling.on(build_cluster("pairs", *half_full(50)), objective="cpu:4")
+    problem = VMRescheduling.on(build_cluster("pairs", *half_full(50)), objective="cpu:4")
 
     solution = solve(Divided(solver, n_parts=5, max_rounds=1), problem, workers=2)
 
@@ -283,7 +283,7 @@ def test_a_worker_that_dies_loses_only_its_own_parts(caplog):
     [(raise_an_error, RuntimeError, "ZeroDivisionError: no luck"), (return_an_illegal_plan, UserError, "illegal")],
 )
 def test_a_solver_that_fails_on_every_part_is_not_taken_for_one_that_finds_nothing(fail, error, message):
-    problem = Rescheduling.on(build_cluster("pairs", *half_full(8)), objective="cpu:4")
+    problem = VMRescheduling.on(build_cluster("pairs", *half_full(8)), objective="cpu:4")
 
     with pytest.raises(error, match=message):
         solve(Divided(lambda problem, cluster, options: fail(problem), n_parts=2), problem)

@@ -14,8 +14,7 @@ from allocenv.problems.vm.builder import build_cluster
 from allocenv.problems.vm.cluster import PM, VM, Cluster, Waiting
 from allocenv.problems.vm.pending import build_with_waiting, is_placeholder
 from allocenv.problems.vm.placement import Placement
-from allocenv.problems.vm.problem import VM as VMProblem
-from allocenv.problems.vm.problem import planning_problem
+from allocenv.problems.vm.problem import VMRescheduling, planning_problem
 from allocenv.problems.vm.readers.kubernetes.reader import read_kubernetes
 from allocenv.problems.vm.readers.registry import read_cluster
 from allocenv.problems.vm.solvers.packing import packing
@@ -201,7 +200,7 @@ def test_with_fewer_moves_than_waiting_vms_the_most_important_are_placed(name: s
     running = [VM("running", "a", (0,), {"cpu": 1})]
     waiting = [Waiting(VM(f"priority-{i}", "", (0,), {"cpu": 1}), priority=i) for i in range(3)]
     cluster = build_with_waiting("test", pms, running, [], {}, waiting).with_placeholders
-    problem = VMProblem.on(cluster, objective="pending", max_moves=2)
+    problem = VMRescheduling.on(cluster, objective="pending", max_moves=2)
 
     solution = PENDING_SOLVERS[name].solver(problem, cluster, SolverOptions(5.0, np.random.default_rng(0)))
 
