@@ -57,6 +57,15 @@ def fragment_rate_after(baseline, cluster: Cluster, max_moves: int, **options) -
     return objective_of(cluster.after_moves(moves.tolist()), rules)
 
 
+@pytest.mark.parametrize("baseline", BASELINES)
+@pytest.mark.parametrize("seed", range(3))
+def test_a_fragmented_cluster_gains_a_chunk(baseline, seed):
+    cluster = calibrated_cluster(60, np.random.default_rng(seed))
+    rate_before = objective_of(cluster, rules_of(cluster))
+
+    assert fragment_rate_after(baseline, cluster, max_moves=32) < rate_before - 1e-9
+
+
 def test_pop_without_partitioning_is_at_least_as_good_as_the_heuristics():
     cluster = calibrated_cluster(30, np.random.default_rng(3))
 
