@@ -33,7 +33,7 @@ trl: setup  ## install TRL, in which `make test` then runs `Allocator`, with the
 
 demo: setup  ## train an agent from rewards, compare it with rules and the optimum, plan for a synthetic cluster
 	$(BIN)/allocenv train vm/demo --out out/demo/runs --no-resume
-	$(BIN)/allocenv evaluate vm --agent out/demo/runs/vm/two_stage/demo --against greedy,look_ahead,annealing,exact \
+	$(BIN)/allocenv evaluate vm --agent out/demo/runs/vm/two_stage/demo --against greedy,look_ahead,ruin_recreate,exact \
 		--set n_pms=80 --set max_moves=16 --seconds 0.5 --limit 10 --out out/demo/evaluation
 	$(BIN)/allocenv data generate vm --out out/demo/cluster.json
 	$(BIN)/allocenv plan vm --input out/demo/cluster.json --out out/demo/plan --no-table

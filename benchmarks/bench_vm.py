@@ -7,11 +7,13 @@ import numpy as np
 import pytest
 
 from allocenv.core.batch import Batch
+from allocenv.core.clock import counted
+from allocenv.core.solver import SolverOptions
 from allocenv.problems.vm.instances.calibrated import calibrated_cluster
 from allocenv.problems.vm.problem import VMRescheduling
-from allocenv.problems.vm.solvers.annealing import anneal
 from allocenv.problems.vm.solvers.exact.solver import solve_exact
 from allocenv.problems.vm.solvers.greedy import greedy
+from allocenv.problems.vm.solvers.registry import SOLVERS
 
 ROWS, MOVES = 16, 50
 
@@ -67,8 +69,12 @@ def test_greedy(benchmark, batch, cluster):
     benchmark(lambda: greedy(cluster, batch.problem.rules, MOVES))
 
 
-def test_a_million_tries_of_annealing(benchmark, batch, cluster):
-    benchmark.pedantic(lambda: anneal(cluster, batch.problem.rules, MOVES, 60.0, 0, max_trials=10**6), rounds=5)
+def test_a_tenth_of_a_counted_second_of_ruin_and_recreate(benchmark, batch, cluster):
+    def search():
+        with counted():
+            SOLVERS["ruin_recreate"].solver(batch.problem, cluster, SolverOptions(0.1, np.random.default_rng(0)))
+
+    benchmark.pedantic(search, rounds=5, warmup_rounds=1)
 
 
 def test_the_optimum_and_its_proof(benchmark, batch, cluster):

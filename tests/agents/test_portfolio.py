@@ -34,7 +34,9 @@ def test_the_planner_is_no_worse_than_its_starts_where_the_exact_model_is_too_la
     options = SolverOptions(0.5, np.random.default_rng(0))
 
     with counted():
-        alone = {name: portfolio[name].solver(problem, cluster, options) for name in portfolio if name != "annealing"}
+        alone = {
+            name: portfolio[name].solver(problem, cluster, options) for name in portfolio if name != "ruin_recreate"
+        }
         result = run_portfolio(problem, cluster, portfolio, seconds=0.5)
 
     assert result.solution.objective <= min(alone["two_stage_pruned"].objective, alone["look_ahead"].objective)

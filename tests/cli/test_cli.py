@@ -42,7 +42,7 @@ def test_list_names_problems_and_agents(cli):
 def test_list_of_a_problem_names_its_solvers_and_instance_sets(cli):
     status, out, _ = cli("list", "vm")
     assert status == 0
-    assert "greedy (quick), annealing (anytime), exact (exact)" in out
+    assert "greedy (quick), ruin_recreate (anytime), exact (exact)" in out
     assert "validation" in out
 
 

@@ -14,12 +14,13 @@ from pathlib import Path
 
 import numpy as np
 
+from allocenv.core.clock import counted
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.pending import is_placeholder, place_waiting_last
 from allocenv.problems.vm.placement import Placement
 from allocenv.problems.vm.problem import planning_problem
 from allocenv.problems.vm.readers.kubernetes.reader import read_kubernetes
-from allocenv.problems.vm.solvers.annealing import anneal
+from allocenv.problems.vm.solvers.ruin_recreate import ruin_and_recreate
 from allocenv.tools.vm.assembly import make_plan
 from allocenv.tools.vm.document import Plan
 from allocenv.tools.vm.scenarios import close_machines, evacuate, prepare_for_objective
@@ -29,6 +30,7 @@ from tests.support.kubernetes_clusters import random_cluster
 
 ALLOW_OPTIONS = ((), ("jobs",), ("memory-volumes",), ("local-volumes", "jobs"))
 MAX_MOVES = 20
+SEARCH_SECONDS = 0.02
 N_RANDOM_STEPS = 30
 REPORT_EVERY = 1000
 
@@ -63,8 +65,9 @@ def refused_steps(seed: int, counts: Counter[str], mutated: bool = False) -> lis
 
     rules = planning_problem(cluster, objective, MAX_MOVES).rules
     search_rules = rules if search_cluster is cluster else planning_problem(search_cluster, "pending", MAX_MOVES).rules
-    result = anneal(search_cluster, search_rules, MAX_MOVES, 60.0, seed, max_trials=2000)
-    moves = place_waiting_last(search_cluster, [tuple(move) for move in result.moves.tolist()])
+    with counted():
+        moves = ruin_and_recreate(search_cluster, search_rules, MAX_MOVES, SEARCH_SECONDS, np.random.default_rng(seed))
+    moves = place_waiting_last(search_cluster, [tuple(move) for move in moves.tolist()])
     plan = make_plan(cluster, rules, objective, moves)
     counts["pods drained"] += sum(move.from_pm in drained for move in plan.moves)
 

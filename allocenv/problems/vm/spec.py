@@ -11,7 +11,7 @@ from allocenv.problems.vm.solvers.registry import expert, solvers_for
 
 
 def baselines(problem: VMRescheduling) -> Baselines:
-    """Return the main baselines. The planner combines annealing and the exact solver, so neither does better."""
+    """Return the main baselines. The planner combines search and the exact solver, so neither does better."""
     rule = "ejection" if problem.places_vms else "look_ahead"
     return Baselines(naive="greedy", rule=rule, search="planner", pretrained="two_stage")
 

@@ -2,11 +2,14 @@
 
 import numpy as np
 
+from allocenv.core.clock import counted
+from allocenv.core.solver import SolverOptions
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.objective import Objective, Rules, objective_of, term_rows
-from allocenv.problems.vm.solvers.annealing import anneal
+from allocenv.problems.vm.problem import VMRescheduling
 from allocenv.problems.vm.solvers.greedy import greedy
 from allocenv.problems.vm.solvers.packing.drain import drain
+from allocenv.problems.vm.solvers.registry import SOLVERS
 from allocenv.problems.vm.units import UNITS, amount_text
 from allocenv.tools.vm.gpus import fill_obstacle
 from allocenv.tools.vm.scenarios import prepare_for_objective
@@ -16,10 +19,10 @@ from allocenv.utils.errors import UserError
 STANDARD_CHUNK_CORES = 16  # the chunk size of the fragment rate in papers on VM rescheduling
 STANDARD_CHUNK = f"cpu:{STANDARD_CHUNK_CORES}"
 
-# The short search that tests whether an objective can be improved.
-MIN_PROBE_TRIES = 20_000
-PROBE_TRIES_PER_VM = 100
-PROBE_SECONDS = 5.0  # only large clusters reach this limit
+# The short search that tests whether an objective can be improved. Its time is counted, so that the answer repeats.
+MIN_PROBE_SECONDS = 0.05
+PROBE_SECONDS_PER_VM = 1e-5
+MAX_PROBE_SECONDS = 5.0  # only large clusters reach this limit
 
 
 def default_objective(cluster: Cluster, max_moves: int) -> str:
@@ -108,12 +111,16 @@ def _can_improve(cluster: Cluster, objective: str, max_moves: int) -> bool:
     rules = rules_for(cluster, Objective.parse(objective))
     probe_rules = rules._replace(goal=objective_of(cluster, rules) - MIN_GAIN)
     if rules.empty_weight:
-        moves = drain(cluster, probe_rules, max_moves, PROBE_SECONDS)
+        moves = drain(cluster, probe_rules, max_moves, MAX_PROBE_SECONDS)
     else:
         moves = greedy(cluster, probe_rules, max_moves=1).moves
     if len(moves):
         return True
 
-    tries = max(MIN_PROBE_TRIES, PROBE_TRIES_PER_VM * int(np.count_nonzero(cluster.can_move)))
-    result = anneal(cluster, rules, min(max_moves, cluster.n_vms), PROBE_SECONDS, seed=0, max_trials=tries)
-    return result.objective < probe_rules.goal
+    problem = VMRescheduling.on(
+        cluster, objective=objective, max_moves=min(max_moves, cluster.n_vms), goal=probe_rules.goal
+    )
+    seconds = float(np.clip(PROBE_SECONDS_PER_VM * cluster.n_vms, MIN_PROBE_SECONDS, MAX_PROBE_SECONDS))
+    with counted():
+        solution = SOLVERS["ruin_recreate"].solver(problem, cluster, SolverOptions(seconds, np.random.default_rng(0)))
+    return solution.objective < probe_rules.goal

@@ -20,7 +20,7 @@ from tests.support.waiting import wait_until
 pytest.importorskip("ray")
 pytestmark = [pytest.mark.slow, pytest.mark.xdist_group("ray")]
 
-VM_ARGUMENTS = ("vm", "--seconds", "0.3", "--limit", "4", "--against", "annealing,greedy,random", "--seeds", "2")
+VM_ARGUMENTS = ("vm", "--seconds", "0.3", "--limit", "4", "--against", "ruin_recreate,greedy,random", "--seeds", "2")
 VM_COMMAND = (sys.executable, "-m", "allocenv", "evaluate", *VM_ARGUMENTS)
 N_TASKS = 3 * 4 * 2  # time limits, instances and seeds
 
@@ -89,7 +89,7 @@ class Killer(threading.Thread):
 
 def test_a_cluster_gives_the_results_of_one_process(evaluate_into, ray_options, tiny):
     run = train(tiny("maskable_ppo"), "run", progress=False).folder
-    arguments = ("vm", "--seconds", 0.1, "--limit", 2, "--against", "greedy,annealing", "--agent", run.resolve())
+    arguments = ("vm", "--seconds", 0.1, "--limit", 2, "--against", "greedy,ruin_recreate", "--agent", run.resolve())
     small_clusters = ("--set", "n_pms=3", "--set", "max_moves=4")
 
     evaluate_into("local", *arguments, *small_clusters)

@@ -3,13 +3,16 @@
 import numpy as np
 import pytest
 
+from allocenv.core.clock import counted
+from allocenv.core.solver import SolverOptions
 from allocenv.problems.vm.builder import build_cluster
 from allocenv.problems.vm.cluster import PM, VM
 from allocenv.problems.vm.objective import objective_of
-from allocenv.problems.vm.solvers.annealing import anneal
+from allocenv.problems.vm.problem import VMRescheduling
 from allocenv.problems.vm.solvers.bounds import lower_bound
 from allocenv.problems.vm.solvers.exact.solver import solve_exact
 from allocenv.problems.vm.solvers.greedy import greedy
+from allocenv.problems.vm.solvers.registry import SOLVERS
 from allocenv.tools.vm.planner import plan_snapshot
 from tests.reference import vm_reference as reference
 from tests.support.vm_crowded_clusters import crowded_cluster
@@ -27,6 +30,12 @@ def cluster_of(*machines: tuple[int, list[int]]):
     return build_cluster("x", pms, vms)
 
 
+def search(cluster, max_moves):
+    problem = VMRescheduling.on(cluster, objective="balance", max_moves=max_moves)
+    with counted():
+        return SOLVERS["ruin_recreate"].solver(problem, cluster, SolverOptions(0.2, np.random.default_rng(0)))
+
+
 def test_imbalance_is_the_variance_of_utilisation():
     cluster = cluster_of((10, [8]), (10, [2]))
 
@@ -40,15 +49,15 @@ def test_machines_of_different_sizes_are_balanced_at_equal_utilisation():
 
 
 @pytest.mark.parametrize("seed", range(12))
-def test_bound_annealing_and_greedy_agree_with_brute_force(seed):
+def test_bound_search_and_greedy_agree_with_brute_force(seed):
     cluster = crowded_cluster(seed, cells=1 + seed % 2)
     max_moves = 1 + seed % 3
     rules = rules_of(cluster, "balance")
     optimum = reference.lowest_value(cluster, rules, reference.after_sequences(cluster, max_moves))
 
-    annealed = anneal(cluster, rules, max_moves, seconds=10.0, seed=0, max_trials=20_000)
+    solution = search(cluster, max_moves)
 
-    assert annealed.objective == pytest.approx(optimum, abs=1e-9)
+    assert solution.objective == pytest.approx(optimum, abs=1e-9)
     assert lower_bound(cluster, rules, max_moves) <= optimum + 1e-9
     assert greedy(cluster, rules, max_moves).objective >= optimum - 1e-9
 
@@ -59,12 +68,12 @@ def test_the_bound_is_tight_with_many_vms():
     rules = rules_of(cluster, "balance")
     max_moves = 8
 
-    annealed = anneal(cluster, rules, max_moves, seconds=10.0, seed=0, max_trials=100_000)
+    solution = search(cluster, max_moves)
     bound = lower_bound(cluster, rules, max_moves)
 
     start = objective_of(cluster, rules)
-    assert bound <= annealed.objective < start
-    assert annealed.objective - bound < 0.1 * (start - bound)
+    assert bound <= solution.objective < start
+    assert solution.objective - bound < 0.1 * (start - bound)
 
 
 @pytest.fixture

@@ -10,8 +10,6 @@ from allocenv.problems.vm.fill import N_PODS, fills_of, machine_fill, typical_ta
 from allocenv.problems.vm.objective import objective_of
 from allocenv.problems.vm.pending import build_with_waiting
 from allocenv.problems.vm.placement import Placement
-from allocenv.problems.vm.problem import VMRescheduling
-from allocenv.problems.vm.solvers.annealing import anneal
 from allocenv.problems.vm.solvers.bounds import lower_bound
 from allocenv.problems.vm.solvers.greedy import greedy
 from allocenv.problems.vm.solvers.ruin_recreate import ruin_and_recreate
@@ -121,12 +119,12 @@ def test_the_searches_lie_between_the_start_and_the_optimum_which_is_never_below
         bound = lower_bound(cluster, rules, max_moves)
 
         greedy_plan = greedy(cluster, rules, max_moves)
-        for plan in (greedy_plan, anneal(cluster, rules, max_moves, 60.0, seed, max_trials=2000)):
-            placement = Placement(cluster, rules)
-            for move in plan.moves.tolist():
-                placement.move(*move)
-            assert plan.objective == pytest.approx(value_after(cluster, rules, plan.moves)) == placement.objective()
-            assert bound - 1e-9 <= optimum <= plan.objective + 1e-9 <= fill_of(cluster) + 2e-9
+        placement = Placement(cluster, rules)
+        for move in greedy_plan.moves.tolist():
+            placement.move(*move)
+        assert greedy_plan.objective == pytest.approx(value_after(cluster, rules, greedy_plan.moves))
+        assert greedy_plan.objective == pytest.approx(placement.objective())
+        assert bound - 1e-9 <= optimum <= greedy_plan.objective + 1e-9 <= fill_of(cluster) + 2e-9
 
         moves = search(cluster, rules, max_moves, start=greedy_plan.moves)
         assert len(moves) <= max_moves
@@ -166,13 +164,3 @@ def test_ruin_and_recreate_stops_at_the_goal(crowded_gpus):
 
     assert len(moves) == 5
     assert value_after(crowded_gpus, rules, moves) == 0.5
-
-
-@pytest.mark.data
-def test_annealing_is_no_worse_than_greedy_where_its_moves_block_each_other():
-    _, cluster = next(VMRescheduling().instance_set("openb"))
-    rules = rules_of(cluster, "fill")
-
-    result = anneal(cluster, rules, 50, 60.0, seed=0, max_trials=50_000)
-
-    assert result.objective <= greedy(cluster, rules, 50).objective < fill_of(cluster)

@@ -11,10 +11,7 @@ from allocenv.problems.vm.builder import ClusterError, build_cluster
 from allocenv.problems.vm.cluster import INT_MAX, PM, VM, Group
 from allocenv.problems.vm.objective import Objective, compile_rules
 from allocenv.problems.vm.problem import VMRescheduling
-from allocenv.problems.vm.solvers.layout import build_layout
-from allocenv.problems.vm.solvers.places import N_BUCKETS, build_place_index
 from allocenv.problems.vm.solvers.registry import SOLVERS
-from tests.support.vm_examples import rules_of
 
 CORES = {"cpu": 16_000}
 HALF_CORE = {"cpu": 500}
@@ -43,17 +40,6 @@ def test_a_vm_that_needs_no_cell_resource_occupies_no_cell():
 
     assert cluster.cells_of(0, int(cluster.variant_of[0])) == ()
     assert cluster.n_variants.tolist() == [1]
-
-
-def test_the_buckets_of_the_place_index_cover_the_largest_cell():
-    """Buckets sized for the first cell would be too small for a VM on the second."""
-    cells = ({"cpu": 1}, {"cpu": 100})
-    cluster = build_cluster("odd", [PM("a", cells), PM("b", cells)], [VM("v", "a", (1,), {"cpu": 99})])
-
-    places = build_place_index(cluster, build_layout(cluster, rules_of(cluster, "cpu:0.001")))
-
-    assert (places.min_bucket < N_BUCKETS).all()
-    assert (places.bucket < N_BUCKETS).all()
 
 
 TWO_PMS = [PM("a", (CORES,)), PM("b", (CORES,))]

@@ -20,7 +20,7 @@ from allocenv.tools.vm.planner import plan_snapshot
 from tests.support.small_clusters import random_cluster
 from tests.support.vm_crowded_clusters import crowded_cluster
 
-SECONDS = {"annealing": 0.05, "exact": 20.0}
+SECONDS = {"ruin_recreate": 0.05, "exact": 20.0}
 DEFAULT_SECONDS = 5.0  # the other solvers finish long before this limit
 OBJECTIVES = ["cpu:4", "cpu:4x2", "0.7*cpu:4 + 0.3*memory:3", "empty", "cpu:3 + 0.5*empty"]
 

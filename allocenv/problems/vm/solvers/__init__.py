@@ -1,1 +1,1 @@
-"""Solvers for VM rescheduling: greedy, annealing, exact, and the baselines from the literature."""
+"""Solvers for VM rescheduling: greedy, ruin and recreate, exact, and the baselines from the literature."""

@@ -69,8 +69,6 @@ class Layout(NamedTuple):
     # Terms whose chunks lie on one cell are looked up in tables.
     table_of: LongArray  # [R]  the resource's row of `tables`, or NO_TABLE
     tables: Array  # [tables, amounts]  the value of each free amount
-    table_terms: LongArray  # [table terms, 2]  (table, chunk)
-    table_term_value: Array  # [table terms]  the value of one chunk
 
     # The rest of the objective is computed.
     pair_terms: LongArray  # [pair terms, N_PAIR_COLUMNS]  the terms whose chunks span two cells
@@ -121,8 +119,6 @@ def build_layout(cluster: Cluster, rules: Rules) -> Layout:
         constraints=constraints_of(cluster),
         table_of=table_of,
         tables=_build_tables(table_of, capacity, table_terms, table_term_value),
-        table_terms=table_terms,
-        table_term_value=table_term_value,
         pair_terms=_build_pair_terms(rules, divisors, pair_terms),
         pair_value=coefficients.chunk_gain[pair_terms],
         load_rows=rules.load_rows,

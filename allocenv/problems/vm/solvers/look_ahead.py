@@ -26,6 +26,7 @@ MAX_BONUS = 0.5  # for `Completion`
 # The cost of one step, as charged to the counted clock
 SECONDS_PER_STEP = 2e-4
 SECONDS_PER_SLOT = 1.5e-7
+SECONDS_PER_KEPT_MOVE = 1e-4  # `Completion` repeats the move, and looks ahead from its machines again
 
 
 @dataclass(frozen=True)
@@ -137,18 +138,20 @@ class Completion:
         self.batch.observe()
         self.start = self.batch.state_dict()
 
-    def __call__(self, moves: Array) -> IntArray:
-        """Return the moves [m, 3] that follow these legal ones, [n, 3]."""
+    def __call__(self, moves: Array, deadline: float) -> IntArray:
+        """Return the moves [m, 3] that follow these legal ones, [n, 3], as far as it gets before the deadline."""
         problem = self.problem
         self.batch.load_state_dict(self.start)
         for action in actions_of(problem, moves):
             self.batch.step(action[None])
+        perf_counter(SECONDS_PER_KEPT_MOVE * len(moves))
 
         rule = LookAhead()
         bonus = MAX_BONUS * self.rng.random() * self.rng.random(problem.sizes.slots)
         actions = []
         for _ in range(problem.max_moves - len(moves)):
-            perf_counter(_step_seconds(problem))
+            if perf_counter(_step_seconds(problem)) > deadline:
+                break
             actions.append(rule(self.batch, bonus))
             if self.batch.step(actions[-1]).terminated[0]:
                 break

@@ -184,14 +184,14 @@ def leave_gain(layout: Layout, vm: int) -> float:
 @kernel
 def machine_gain(layout: Layout, pm: int, shape: int, leaving: int, arriving: int) -> float:
     """Return the increase in the machine's value caused by the change."""
-    gain = table_gain(layout.free, layout.demand, layout.table_of, layout.tables, pm, shape, leaving, arriving)
-    if not is_tabular(layout):
-        gain += computed_gain(layout, pm, shape, leaving, arriving)
+    gain = _table_gain(layout.free, layout.demand, layout.table_of, layout.tables, pm, shape, leaving, arriving)
+    if not _is_tabular(layout):
+        gain += _computed_gain(layout, pm, shape, leaving, arriving)
     return gain
 
 
 @kernel
-def is_tabular(layout: Layout) -> bool:
+def _is_tabular(layout: Layout) -> bool:
     """Return whether the tables cover the whole objective."""
     has_pair_terms: bool = layout.pair_terms.shape[0] > 0
     return (
@@ -200,7 +200,7 @@ def is_tabular(layout: Layout) -> bool:
 
 
 @kernel
-def table_gain(
+def _table_gain(
     free: IntArray,
     demand: IntArray,
     table_of: LongArray,
@@ -229,7 +229,7 @@ def table_gain(
 
 
 @kernel
-def computed_gain(layout: Layout, pm: int, shape: int, leaving: int, arriving: int) -> float:
+def _computed_gain(layout: Layout, pm: int, shape: int, leaving: int, arriving: int) -> float:
     """Return the rest of `machine_gain`: chunks that take two cells, loads, fill and emptied machines."""
     gain = 0.0
     for term in range(layout.pair_terms.shape[0]):

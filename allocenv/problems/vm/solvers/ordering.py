@@ -81,7 +81,7 @@ def order_on_layout(
     max_moves: int | None = None,
 ) -> tuple[IntArray, Layout]:
     """Return the moves of `order_moves`, and a copy of the layout on which they have been made."""
-    unordered_moves = required_moves(layout, target_bin, target_variant)
+    unordered_moves = _required_moves(layout, target_bin, target_variant)
     n_required = len(unordered_moves)
     budget = n_required if max_moves is None else max_moves
     queue = MoveQueue(unordered_moves, np.ones(n_required, np.bool_), np.empty_like(unordered_moves), make_rng(0))
@@ -101,7 +101,7 @@ def order_on_layout(
     return moves[:n_moves], final_layout
 
 
-def required_moves(layout: Layout, target_bin: IntArray | LongArray, target_variant: IntArray | LongArray) -> LongArray:
+def _required_moves(layout: Layout, target_bin: IntArray | LongArray, target_variant: IntArray | LongArray) -> LongArray:
     """Return unordered moves [n, 3] that lead to the target, up to the exchange of interchangeable VMs."""
     vms = layout.vms
     displaced_vms = np.flatnonzero((target_bin != vms[:, BIN]) | (target_variant != vms[:, VARIANT])).tolist()

@@ -15,7 +15,6 @@ from allocenv.problems.vm.objective import Objective, Rules
 from allocenv.problems.vm.pending import placeholder_mask, waiting_mask
 from allocenv.problems.vm.problem import VMRescheduling
 from allocenv.problems.vm.solvers.actions import actions_of, moves_of, target_of
-from allocenv.problems.vm.solvers.annealing import anneal
 from allocenv.problems.vm.solvers.baselines import filter_score, pop, vector_packing
 from allocenv.problems.vm.solvers.exact.solver import TOLERANCE, solve_exact
 from allocenv.problems.vm.solvers.greedy import greedy
@@ -60,22 +59,10 @@ def _greedy(problem: VMRescheduling, cluster: Cluster, options: SolverOptions) -
     return greedy(cluster, problem.rules, problem.max_moves).moves
 
 
-def _annealing(problem: VMRescheduling, cluster: Cluster, options: SolverOptions) -> IntArray:
-    start = target_of(problem, cluster, options.start)
-    seed = options.draw_seed()
-    return anneal(cluster, problem.rules, problem.max_moves, options.seconds, seed, start, stop=options.stop).moves
-
-
 def _ruin_recreate(problem: VMRescheduling, cluster: Cluster, options: SolverOptions) -> IntArray:
     start = None if options.start is None else moves_of(problem, options.start.actions)
     rng = np.random.default_rng(options.draw_seed())
-    return ruin_and_recreate(cluster, problem.rules, problem.max_moves, options.seconds, rng, start, options.stop)
-
-
-def _ruin_and_look_ahead(problem: VMRescheduling, cluster: Cluster, options: SolverOptions) -> IntArray:
-    start = None if options.start is None else moves_of(problem, options.start.actions)
-    rng = np.random.default_rng(options.draw_seed())
-    complete = Completion(problem, cluster, rng)
+    complete = None if problem.rules.fill_weight else Completion(problem, cluster, rng)
     return ruin_and_recreate(
         cluster, problem.rules, problem.max_moves, options.seconds, rng, start, options.stop, complete
     )
@@ -186,34 +173,29 @@ def _max_migrations(problem: VMRescheduling, cluster: Cluster) -> int:
 
 SOLVERS = {
     "greedy": SolverSpec(as_solver("greedy", _greedy), "quick"),
-    "annealing": SolverSpec(as_solver("annealing", _annealing), "anytime"),
+    "ruin_recreate": SolverSpec(as_solver("ruin_recreate", _ruin_recreate), "anytime"),
     "exact": SolverSpec(_solve_exactly, "exact"),
     "filter_score": _baseline_spec("filter_score", filter_score),
     "vector_packing": _baseline_spec("vector_packing", vector_packing),
     "pop": _baseline_spec("pop", pop),
 }
 
-# On clusters of many small VMs, `look_ahead` is better after milliseconds than annealing after seconds.
 SINGLE_NODE_SOLVERS = SOLVERS | {"look_ahead": SolverSpec(LookAhead().solve, "start")}
 
-# In a gridlocked GPU cluster, a pod fits only once another has made room. Annealing rarely finds such chains.
-GPU_SOLVERS = SINGLE_NODE_SOLVERS | {
-    "annealing": SOLVERS["annealing"]._replace(role="none"),
-    "ruin_recreate": SolverSpec(as_solver("ruin_recreate", _ruin_and_look_ahead), "anytime"),
+# Emptying machines requires tight packing, which takes more than a few moves of foresight.
+EMPTYING_SOLVERS = SOLVERS | {
+    "ruin_recreate": SOLVERS["ruin_recreate"]._replace(role="none"),
+    "emptying": SolverSpec(as_solver("emptying", _emptying), "anytime"),
 }
 
-# Emptying machines requires tight packing, which the chunk-oriented annealer is bad at.
-EMPTYING_SOLVERS = SOLVERS | {"annealing": SolverSpec(as_solver("annealing", _emptying), "anytime")}
-
-BALANCING_SOLVERS = {name: SOLVERS[name] for name in ("greedy", "annealing")}
+BALANCING_SOLVERS = {name: SOLVERS[name] for name in ("greedy", "ruin_recreate")}
 
 # The exact models, and POP with them, count chunks of single resources, and VMR2L's two rules rank VMs by the
-# remainders of such chunks. Annealing is only for comparison: no order of moves may reach its placements.
+# remainders of such chunks.
 FILL_SOLVERS = {
     "greedy": SOLVERS["greedy"],
     "look_ahead": SINGLE_NODE_SOLVERS["look_ahead"]._replace(role="none"),
-    "annealing": SOLVERS["annealing"]._replace(role="none"),
-    "ruin_recreate": SolverSpec(as_solver("ruin_recreate", _ruin_recreate), "anytime"),
+    "ruin_recreate": SOLVERS["ruin_recreate"],
 }
 
 # The general solvers do not make room for waiting VMs. Ejection runs first, so no plan is worse than ejection's.
@@ -233,7 +215,7 @@ def solvers_for(problem: VMRescheduling) -> dict[str, SolverSpec]:
     if problem.rules.load_weight:
         return BALANCING_SOLVERS
     if _only_frees_single_nodes(problem):
-        return GPU_SOLVERS if problem.clusters.example.cell_resources == ("gpu",) else SINGLE_NODE_SOLVERS
+        return SINGLE_NODE_SOLVERS
     if _only_empties(problem) and problem.goal is None:
         return EMPTYING_SOLVERS
     return SOLVERS

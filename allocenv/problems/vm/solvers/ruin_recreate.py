@@ -1,11 +1,11 @@
-"""Ruin and recreate (Schrimpf et al., J. Comput. Phys. 2000) on sequences of legal moves: the search for GPUs.
+"""Ruin and recreate (Schrimpf et al., J. Comput. Phys. 2000) on sequences of legal moves: the planner's search.
 
-In a full GPU cluster, often no single move is worth its price. One pod has to make room for another, or several have to
-leave before a typical pod fits. Greedy search stops there, and annealing finds placements that no moves can reach.
+In a full cluster, often no single move is worth its price. One VM has to make room for another, or several have to
+leave before a chunk is free. Greedy search stops there.
 
-Each round drops some moves of the current plan and spends the freed budget greedily. Random *subsidies* let it start
-with moves that gain nothing. Those that have led to no gain are then pruned, and the result is kept unless it is worse.
-For whole GPUs, which take longer chains than `fill`, the rule `look_ahead` spends the budget instead.
+Each round drops some moves of the current plan, and the rule `look_ahead` spends the freed budget. Moves that have led
+to no gain are then pruned, and the result is kept unless it is worse. For `fill`, which takes shorter chains, greedy
+search spends the budget instead. Random *subsidies* let it start with moves that gain nothing.
 """
 
 from collections.abc import Callable
@@ -34,11 +34,12 @@ from allocenv.problems.vm.solvers.moves import (
     total_value,
 )
 
-# Amounts are in GPUs, and were tuned on other clusters than the benchmark's.
+# Amounts are in chunks or GPUs, and were tuned on other clusters than the benchmark's.
 MIN_SUBSIDY = 0.001
 MAX_SUBSIDY = 0.3
 MIN_MOVE_PRICE = 1e-6  # of two plans with the same gain, the shorter one is better
 MAX_RUINED_FRACTION = 0.25  # of the moves
+MAX_RUINED_PMS = 13  # a larger part of a long plan is slow to recreate, and rarely comes out better
 SUBSIDISE_ALL_PROB = 0.3  # otherwise, only the VMs of a few machines are subsidised
 MOVES_PER_SUBSIDISED_PM = 10  # at most one machine is subsidised for this many unused moves
 
@@ -61,7 +62,7 @@ def ruin_and_recreate(
     rng: np.random.Generator,
     start: IntArray | None = None,
     stop: Callable[[], bool] = never,
-    complete: Callable[[Array], IntArray] | None = None,
+    complete: Callable[[Array, float], IntArray] | None = None,
 ) -> IntArray:
     """Return the best legal moves (VM, machine, variant) that the search finds, [n, 3].
 
@@ -73,7 +74,7 @@ def ruin_and_recreate(
         rng: the source of all random choices.
         start: at most `max_moves` legal moves to start from. The result is at least as good.
         stop: ends the search early once it returns True.
-        complete: returns the moves that follow a ruined plan's, in place of greedy search with subsidies.
+        complete: returns the moves that follow a ruined plan's by a deadline, in place of greedy search.
     """
     deadline = perf_counter() + seconds
     search = _Search(cluster, rules, max_moves, deadline, rng)
@@ -83,14 +84,14 @@ def ruin_and_recreate(
     no_plan = search.evaluate(np.zeros((0, N_MOVE_COLUMNS)))
     plan = search.recreate(no_plan, subsidies=MIN_SUBSIDY * rng.random(cluster.n_vms))
     if start is not None:
-        plan = max(search.evaluate(start), plan, key=attrgetter("score"))
+        plan = max(search.extend(no_plan, start), plan, key=attrgetter("score"))
 
     while perf_counter(round_seconds) < deadline and cluster.can_move.any() and not stop():
         ruined = search.ruin(plan)
         if complete is None:
             candidate = search.recreate(ruined, search.draw_subsidies(ruined))
         else:
-            candidate = search.extend(ruined, complete(ruined.moves))
+            candidate = search.extend(ruined, complete(ruined.moves, deadline))
         plan = max(candidate, plan, key=attrgetter("score"))
     return plan.moves.astype(np.int32)
 
@@ -132,8 +133,10 @@ class _Search:
     def ruin(self, plan: _Plan) -> _Plan:
         """Drop the moves off a few random machines, and those that depend on them."""
         sources = self.cluster.bin_of[plan.moves[:, MOVE_VM]]
-        min_ruined = 1 if len(sources) == self.max_moves else 0
-        n_ruined = self.rng.integers(min_ruined, int(MAX_RUINED_FRACTION * len(sources)) + 2)
+        is_complete = len(sources) == self.max_moves or plan.gains.sum() >= self.gain_at_goal
+        min_ruined = 1 if is_complete else 0
+        max_ruined = min(int(MAX_RUINED_FRACTION * len(sources)) + 1, MAX_RUINED_PMS)
+        n_ruined = self.rng.integers(min_ruined, max_ruined + 1)
         is_ruined = np.isin(sources, self.rng.permutation(sources)[:n_ruined])
         return self.evaluate(plan.moves[~is_ruined])
 
@@ -148,8 +151,10 @@ class _Search:
         return self._prune(self.evaluate(np.vstack([plan.moves, new_moves])))
 
     def _prune(self, plan: _Plan) -> _Plan:
-        """Drop the moves that are not worth their price, and on which no gain depends. The last is tried first."""
-        is_doubtful = plan.gains < self.price[plan.moves[:, MOVE_VM]]
+        """Drop detours and moves that are not worth their price, unless a gain depends on them. The last goes first."""
+        vms = plan.moves[:, MOVE_VM]
+        moves_twice = np.bincount(vms)[vms] > 1
+        is_doubtful = moves_twice | (plan.gains < self.price[vms])
         for index in np.flatnonzero(is_doubtful)[::-1]:
             if index < len(plan.moves) and perf_counter() < self.deadline:
                 candidate = self.evaluate(np.delete(plan.moves, index, axis=0))

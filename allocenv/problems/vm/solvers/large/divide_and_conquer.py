@@ -37,7 +37,7 @@ from allocenv.utils.process import Background, RemoteTracebackError
 PMS_PER_PART = 250
 MIN_MOVES_PER_PART = 25  # with fewer, a part could not afford the chains that take several moves
 MIN_PARTS = 4  # the planner does not divide a cluster into fewer
-SEARCH_PART_SECONDS = 0.15  # for annealing on one part
+SEARCH_PART_SECONDS = 0.15  # for the search on one part
 
 SPARE_MOVES = 0.2  # the parts together may exceed the move limit by this fraction, so that the best moves can be chosen
 SATURATED = 0.9  # a part that gets to keep this fraction of its moves could use more
@@ -113,10 +113,10 @@ def divide_if_large(problem: VMRescheduling, solvers: Mapping[str, SolverSpec]) 
     for name in agents + rules:
         portfolio[name] = solvers[name]._replace(solver=Divided(solvers[name].solver), role="quick")
 
-    # For `empty`, `balance` and `cpu:64x2`, annealing gains no more on parts. Pending VMs may need any machine.
-    anneals = "annealing" in solvers and solvers["annealing"].role == "anytime"
-    if anneals and problem.minimises == "fragment rate":
-        portfolio["annealing_divided"] = SolverSpec(Divided(solvers["annealing"].solver, SEARCH_PART_SECONDS), "start")
+    # For `empty`, `balance` and `cpu:64x2`, the search gains no more on parts. Pending VMs may need any machine.
+    search = solvers.get("ruin_recreate")
+    if search is not None and search.role == "anytime" and problem.minimises == "fragment rate":
+        portfolio["ruin_recreate_divided"] = SolverSpec(Divided(search.solver, SEARCH_PART_SECONDS), "start")
     return portfolio
 
 
