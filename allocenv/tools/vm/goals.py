@@ -117,9 +117,7 @@ def _can_improve(cluster: Cluster, objective: str, max_moves: int) -> bool:
     if len(moves):
         return True
 
-    problem = VMRescheduling.on(
-        cluster, objective=objective, max_moves=min(max_moves, cluster.n_vms), goal=probe_rules.goal
-    )
+    problem = VMRescheduling.on(cluster, objective=objective, max_moves=min(max_moves, cluster.n_vms))
     seconds = float(np.clip(PROBE_SECONDS_PER_VM * cluster.n_vms, MIN_PROBE_SECONDS, MAX_PROBE_SECONDS))
     with counted():
         solution = SOLVERS["ruin_recreate"].solver(problem, cluster, SolverOptions(seconds, np.random.default_rng(0)))

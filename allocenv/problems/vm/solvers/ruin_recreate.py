@@ -156,7 +156,9 @@ class _Search:
         moves_twice = np.bincount(vms)[vms] > 1
         is_doubtful = moves_twice | (plan.gains < self.price[vms])
         for index in np.flatnonzero(is_doubtful)[::-1]:
-            if index < len(plan.moves) and perf_counter() < self.deadline:
+            if perf_counter() >= self.deadline:
+                break
+            if index < len(plan.moves):
                 candidate = self.evaluate(np.delete(plan.moves, index, axis=0))
                 if candidate.score > plan.score + EPSILON:
                     plan = candidate
