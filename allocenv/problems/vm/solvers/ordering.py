@@ -101,7 +101,9 @@ def order_on_layout(
     return moves[:n_moves], final_layout
 
 
-def _required_moves(layout: Layout, target_bin: IntArray | LongArray, target_variant: IntArray | LongArray) -> LongArray:
+def _required_moves(
+    layout: Layout, target_bin: IntArray | LongArray, target_variant: IntArray | LongArray
+) -> LongArray:
     """Return unordered moves [n, 3] that lead to the target, up to the exchange of interchangeable VMs."""
     vms = layout.vms
     displaced_vms = np.flatnonzero((target_bin != vms[:, BIN]) | (target_variant != vms[:, VARIANT])).tolist()
