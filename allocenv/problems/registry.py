@@ -35,7 +35,7 @@ class BuiltInProblem(NamedTuple):
 
 REGISTRY = {
     "vm": BuiltInProblem(
-        class_path="allocenv.problems.vm.problem:VM",
+        class_path="allocenv.problems.vm.problem:VMRescheduling",
         spec_path="allocenv.problems.vm.spec:SPEC",
         env_name="VMRescheduling-v2",
         summary="Migrate a few VMs so that the free cores come in usable chunks.",
