@@ -250,7 +250,6 @@ def test_a_loop_over_the_test_set_agrees_with_evaluate(name):
 # From a file to a table and a plan
 
 
-@pytest.mark.slow
 @every_problem
 def test_a_generated_file_trains_and_the_agent_has_no_say_in_the_test_set(name, generated_file):
     overrides = SHORT_TRAINING | {"params.source": generated_file}
@@ -265,7 +264,6 @@ def test_a_generated_file_trains_and_the_agent_has_no_say_in_the_test_set(name, 
     assert with_agent.kinds == {"mine": kinds.YOURS}
 
 
-@pytest.mark.slow
 @every_problem
 def test_evaluate_plays_the_main_baselines_on_a_generated_file(name, generated_file, cli, tmp_path):
     options = ("--instances", generated_file, "--limit", 1, "--seconds", 0.05, "--out", "results")
@@ -279,7 +277,6 @@ def test_evaluate_plays_the_main_baselines_on_a_generated_file(name, generated_f
     assert max(len(line) for line in out.splitlines() if "─" in line) <= 100
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("name", PLANNING_PROBLEMS)
 def test_the_function_plan_writes_what_the_command_writes(name, generated_file, cli, tmp_path):
     status, _, err = cli("plan", name, "--input", generated_file, "--out", "by_command")

@@ -197,6 +197,7 @@ for function in (emptied, truncated, corrupted):
 """
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("plain", ["0", "1"], ids=["dispatcher", "fallback"])
 def test_damaged_kernels_are_compiled_again(plain, tmp_path):
     script = tmp_path / "script.py"

@@ -116,6 +116,7 @@ def test_train(cli):
     assert fail_every_write(cli, ["train", "packing.toml", "--no-progress"]) > 30
 
 
+@pytest.mark.slow
 def test_train_for_longer(cli):
     command = ["train", "packing.toml", "--no-progress"]
     assert fail_every_write(cli, [*command, "--set", "train.total_steps=12"], earlier_command=command) > 10

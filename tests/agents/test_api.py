@@ -56,6 +56,7 @@ def test_a_pretrained_agent_scores_in_gymnasium_as_in_evaluate(name, problem):
     assert [play(agent, env, instance) for instance in instances] == pytest.approx(objectives(results, "agent"))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("problem", allocenv.PROBLEMS)
 def test_an_sb3_model_is_trained_saved_loaded_and_compared_with_all_baselines(problem, tmp_path):
     model = small_model(allocenv.make_sb3(problem, 2, **SMALL_PARAMS[problem]))

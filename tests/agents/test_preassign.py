@@ -160,6 +160,7 @@ def test_the_number_of_updates_follows_the_rounds_however_many_are_played_at_onc
     assert agent.round_buffer.count >= n_envs
 
 
+@pytest.mark.slow
 def test_a_short_training_improves(tmp_path):
     config = RunConfig.load(TINY_RUN, {"train.total_steps": 60, "train.n_envs": 12, "train.checkpoint_every": 60})
     result = train(config, tmp_path, progress=False)

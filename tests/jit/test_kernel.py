@@ -58,6 +58,7 @@ def run_script(folder: Path, **changes: object) -> str:
     return run_python(write_script(folder, **changes), environment=environment_with_cache(folder / "cache"))
 
 
+@pytest.mark.slow
 def test_the_cache_is_used_unless_something_that_is_compiled_in_has_changed(tmp_path):
     assert run_script(tmp_path) == "25"
     assert run_script(tmp_path) == "25 1"
@@ -71,6 +72,7 @@ def test_the_cache_is_used_unless_something_that_is_compiled_in_has_changed(tmp_
     assert run_script(tmp_path) == "25 1"
 
 
+@pytest.mark.slow
 def test_concurrent_processes_compile_a_kernel_only_once(tmp_path):
     command = [sys.executable, write_script(tmp_path)]
     environment = environment_with_cache(tmp_path / "cache")
@@ -82,6 +84,7 @@ def test_concurrent_processes_compile_a_kernel_only_once(tmp_path):
     assert not list((tmp_path / "cache").rglob("*.lock"))
 
 
+@pytest.mark.slow
 def test_kernels_work_without_a_writable_cache(tmp_path):
     (tmp_path / "cache").write_text("a file where the folder should be")
 
@@ -123,6 +126,7 @@ def test_an_untested_version_of_numba_gets_the_fallback(monkeypatch, tmp_path):
     assert paused.seconds() > paused_before  # compiling does not count against time limits
 
 
+@pytest.mark.slow
 def test_a_first_step_compiles_few_functions(tmp_path):
     """Only this test would notice if a new version of numba defeated the savings of `jit/dispatcher.py`."""
     code = """
@@ -219,6 +223,7 @@ except IndexError:
 """
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("plain", ["0", "1"], ids=["dispatcher", "fallback"])
 def test_bounds_checks_can_be_switched_on_and_off_with_a_warm_cache(plain, tmp_path):
     script = tmp_path / "script.py"
@@ -243,6 +248,7 @@ print(json.dumps(rewards))
 """
 
 
+@pytest.mark.slow
 def test_environments_give_the_same_rewards_without_the_compiler(tmp_path, capsys):
     environment = environment_with_cache(tmp_path, NUMBA_DISABLE_JIT="1")
     as_python = json.loads(run_python("-c", EPISODES, environment=environment))

@@ -67,6 +67,7 @@ def test_a_restored_strategy_continues_bit_for_bit():
     np.testing.assert_equal(restored.state_dict(), uninterrupted.state_dict())
 
 
+@pytest.mark.slow
 def test_a_short_training_improves_on_an_impatient_rule(tmp_path):
     train(small_config(n_generations=30), tmp_path, progress=False)
 

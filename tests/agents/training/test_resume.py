@@ -58,6 +58,7 @@ def assert_same_training_state(first_run, second_run):
     assert are_equal(read_checkpoint(last_checkpoint(first_run)), read_checkpoint(last_checkpoint(second_run)))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("agent", "moment", "checkpoint_every", "saved_step"),
     [

@@ -12,7 +12,10 @@ from allocenv.tools.vm.document import Move, Pending, Plan
 from allocenv.tools.vm.export import export_commands
 from tests.support.toy_kubernetes import ToyKubernetes
 
-pytestmark = pytest.mark.skipif(not shutil.which("kubectl") or not shutil.which("bash"), reason="needs kubectl")
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.skipif(not shutil.which("kubectl") or not shutil.which("bash"), reason="needs kubectl"),
+]
 
 
 def move(order: int, pod: str, source: str, target: str) -> Move:
