@@ -5,6 +5,7 @@ import os
 import sys
 from collections.abc import Generator
 from importlib import import_module
+from pathlib import Path
 
 import pytest
 from hypothesis import HealthCheck, settings
@@ -13,6 +14,8 @@ from allocenv.cli.app import main
 from allocenv.core.clock import counted
 from allocenv.utils.console import WIDTH
 from allocenv.utils.paths import MissingData, data_folder
+
+PROBLEM_TESTS = Path(__file__).parent / "problems"
 
 # `make test` must give everybody the same result. The weekly workflow explores, with HYPOTHESIS_PROFILE=explore.
 settings.register_profile("explore", deadline=None, suppress_health_check=[HealthCheck.too_slow], derandomize=False)
@@ -26,15 +29,12 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 @pytest.hookimpl(wrapper=True)
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> Generator[None, None, None]:
-    """Mark the notebooks as slow, and keep each file's tests in one process unless they name a group of their own.
-
-    Tests of one file share fixtures and kernels, so a second process would repeat the first or wait for it.
-    """
+    """Mark the notebooks as slow, and give every test a group that runs in one process."""
     for item in items:
         if item.path.suffix == ".ipynb":
             item.add_marker(pytest.mark.slow)
         if not item.get_closest_marker("xdist_group"):
-            item.add_marker(pytest.mark.xdist_group(f"{item.path.parent.name}.{item.path.stem}"))
+            item.add_marker(pytest.mark.xdist_group(_default_group(item.path)))
 
     yield
 
@@ -42,6 +42,17 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> Generator[None, N
     for item in items:
         if hasattr(item, "_id") and hasattr(item, "_nodeid"):
             item._id = import_module("_pytest.nodeid").coerce_node_id(item._nodeid)
+
+
+def _default_group(path: Path) -> str:
+    """Return the problem that a test file is about, or else the file's own name.
+
+    Tests of one group share kernels or fixtures, so a second process would wait for the first or repeat its work. The
+    largest groups run first, and so the processes compile different problems at the same time.
+    """
+    if path.parent.is_relative_to(PROBLEM_TESTS) and path.parent != PROBLEM_TESTS:
+        return path.relative_to(PROBLEM_TESTS).parts[0]
+    return f"{path.parent.name}.{path.stem}"
 
 
 def pytest_sessionfinish(session: pytest.Session) -> None:

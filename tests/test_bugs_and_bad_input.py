@@ -65,6 +65,7 @@ def test_a_bug_of_ours_keeps_its_traceback(cli, monkeypatch):
     assert Path("out/plan.json").exists()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("processes", [1, 2])
 def test_a_failing_method_shows_its_traceback_once_and_the_others_are_kept(cli, caplog, processes):
     arguments = ["--against", "fails_later,first_fit", "--limit", 3, "--processes", processes, "--out", "out"]

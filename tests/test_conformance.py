@@ -12,6 +12,7 @@ import typer
 
 import allocenv
 from allocenv.agents.config import RunConfig
+from allocenv.agents.training.loop import train
 from allocenv.cli.app import app
 from allocenv.core.batch import Batch
 from allocenv.core.replay import replay
@@ -24,6 +25,7 @@ from allocenv.heuristics import first_fit, random_legal
 from allocenv.problems.registry import REGISTRY, solvers_of, spec_of
 from allocenv.utils.hashing import fingerprint
 from allocenv.wrappers.two_step import is_two_step
+from tests.support.training import SMALL_PARAMS, assert_same_weights
 
 every_problem = pytest.mark.parametrize("name", REGISTRY)
 
@@ -124,6 +126,7 @@ def test_the_assignment_is_kept_in_a_resource_state(name):
     assert len(resource_states(Batch(allocenv.make_problem(name), 1).state)) == 1
 
 
+@pytest.mark.slow
 @every_problem
 def test_the_environment_imports_no_solver_and_opens_no_file_of_an_agent(name):
     script = f"""
@@ -168,6 +171,7 @@ def discounted_return(problem, rewards):
     return rewards @ DISCOUNT**steps
 
 
+@pytest.mark.slow
 @every_problem
 def test_discounted_rewards_order_policies_as_the_objective_does(name):
     params = {"max_requests": 8_000} if name == "storage" else {}
@@ -213,6 +217,21 @@ def test_any_agent_can_be_named_without_writing_a_config(name, agent):
 @every_problem
 def test_a_problem_alone_names_its_recommended_config(name):
     assert RunConfig.load(name) == RunConfig.load(REGISTRY[name].config)
+
+
+@every_problem
+def test_a_resumed_training_ends_with_the_weights_of_an_uninterrupted_one(name, tmp_path):
+    overrides = SHORT_TRAINING | {f"params.{key}": value for key, value in SMALL_PARAMS[name].items()}
+    overrides |= {"agent_params.group_size": 1, "agent_params.critic": True, "train.learning_rate_decay": False}
+    first_half = RunConfig.load(f"{name}/two_stage", overrides)
+    whole = RunConfig.load(f"{name}/two_stage", overrides | {"train.total_steps": 64})
+
+    train(whole, tmp_path / "uninterrupted", progress=False)
+    train(first_half, tmp_path / "resumed", progress=False)
+    result = train(whole, tmp_path / "resumed", progress=False)
+
+    assert result.step == 64
+    assert_same_weights(tmp_path / "resumed", tmp_path / "uninterrupted")
 
 
 # Instances

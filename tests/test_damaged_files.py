@@ -148,6 +148,7 @@ def allocator_state(folder: Path) -> Written:
     return [path], read
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("write", "n_positions"),
     [

@@ -122,22 +122,26 @@ def test_train_for_longer(cli):
     assert fail_every_write(cli, [*command, "--set", "train.total_steps=12"], earlier_command=command) > 10
 
 
+@pytest.mark.slow
 def test_evaluate(cli):
     command = ["evaluate", "packing:Packing", "--against", "first_fit", "--seconds", 0.001, "--limit"]
     assert fail_every_write(cli, [*command, 2], earlier_command=[*command, 1]) > 10
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("problem", PLANS)
 def test_plan(cli, problem):
     assert fail_every_write(cli, ["plan", problem, "--input", *PLANS[problem]]) >= 3
 
 
+@pytest.mark.slow
 def test_a_plan_that_cannot_be_written_leaves_the_previous_one(cli):
     command = ["plan", "vm", "--input", *PLANS["vm"]]
     other_plan = ["plan", "vm", "--input", PLANS["vm"][0], "--export", "koordinator", "--seconds", 0.01]
     assert fail_every_write(cli, command, earlier_command=other_plan) >= 10
 
 
+@pytest.mark.slow
 def test_vote(cli, monkeypatch):
     pytest.importorskip("openai")
     monkeypatch.setenv("NO_PROXY", "127.0.0.1")

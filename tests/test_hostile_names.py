@@ -166,6 +166,7 @@ def renamed_snapshot(source, old_names, name, folder):
     return folder if source.is_dir() else folder / source.name
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("snapshot", SNAPSHOTS)
 @examples(4)
 def test_every_reader_of_snapshots(folder, snapshot, name):
@@ -185,6 +186,7 @@ def test_every_reader_of_snapshots(folder, snapshot, name):
     assert read_plan(out).moves == plan.moves
 
 
+@pytest.mark.slow
 @examples(2)
 def test_the_files_of_plan_vm(cli, folder, name):
     snapshot = folder()
@@ -238,6 +240,7 @@ def test_the_exports_for_kubernetes(name):
 # --- The other commands ---
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("as_tables", [False, True])
 @examples(1)
 def test_the_files_of_plan_missions(cli, folder, as_tables, name):
@@ -253,6 +256,7 @@ def test_the_files_of_plan_missions(cli, folder, as_tables, name):
     assert was_written or name != WORST_NAME
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("file_name", ["history.csv", "history.jsonl"])
 @examples(1)
 def test_the_files_of_plan_budget(cli, folder, file_name, name):
@@ -267,6 +271,7 @@ def test_the_files_of_plan_budget(cli, folder, file_name, name):
     assert was_written or name != WORST_NAME
 
 
+@pytest.mark.slow
 @examples(1)
 def test_a_trace_with_a_hostile_file_name(cli, folder, name):
     trace = folder() / re.sub("[/.\0\ud800]", "|", f"x{name}")
@@ -276,6 +281,7 @@ def test_a_trace_with_a_hostile_file_name(cli, folder, name):
     assert run_or_refuse(cli, "evaluate", "storage", *source, "--against", "slow_only", out=folder()) or "," in name
 
 
+@pytest.mark.slow
 @examples(1)
 def test_recorded_samples_with_hostile_names(cli, folder, name):
     fields = {"dataset": name, "model": name, "answer": name, "tokens": 5, "correct": True}
@@ -286,6 +292,7 @@ def test_recorded_samples_with_hostile_names(cli, folder, name):
     assert run_or_refuse(cli, *command, out=folder())
 
 
+@pytest.mark.slow
 @examples(1)
 def test_the_tables_and_charts_of_an_evaluation(cli, folder, tmp_path, monkeypatch, name):
     copy_own_files(tmp_path, monkeypatch)

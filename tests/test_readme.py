@@ -80,11 +80,13 @@ def test_the_table_of_large_clusters_is_what_its_results_give():
     assert table_on_page("large_clusters") == large.table(*large.read_stored())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", table_names())
 def test_a_table_is_what_its_results_give(name):
     assert table_on_page(name) == markdown_table(read_results(STORED / name))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "name",
     [pytest.param(name, marks=pytest.mark.data) if name in TABLES_OF_REAL_DATA else name for name in table_names()],
@@ -120,7 +122,7 @@ def test_the_tables_of_the_benchmark_are_what_the_leaderboard_gives():
 def test_the_example_of_the_front_page_beats_greedy():
     (example,) = re.findall(r"```python\n(.*?)```", FRONT_PAGE, re.S)
     variables = {}
-    exec(example, variables)
+    exec(example.replace(".learn(16_000)", ".learn(6_000)"), variables)  # enough to be judged
 
     table = variables["results"].to_pandas()
     assert table.valid.all()

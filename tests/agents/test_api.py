@@ -46,6 +46,7 @@ def small_model(env, algorithm=MaskablePPO, policy=allocenv.SetPolicy):
     return algorithm(policy, env, n_steps=8, batch_size=8, n_epochs=1, seed=0).learn(16)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("name", "problem"), PRETRAINED_AGENTS_AND_PROBLEMS)
 def test_a_pretrained_agent_scores_in_gymnasium_as_in_evaluate(name, problem):
     agent = allocenv.load(name)
@@ -140,6 +141,7 @@ def test_normalised_observations_are_normalised_again_or_refused(tmp_path):
         allocenv.load(tmp_path / "model.zip")
 
 
+@pytest.mark.slow
 def test_a_run_its_checkpoint_its_export_and_its_pickle_are_the_same_agent(tiny, tmp_path):
     run = allocenv.train(tiny("stable_baselines3:DQN", n_eval_episodes=1).to_dict(), out=tmp_path, progress=False)
     agents = {
@@ -168,6 +170,7 @@ def test_fine_tuning_starts_from_the_weights_and_resumes_without_them(tiny, tmp_
     assert allocenv.train(config, **options) == run
 
 
+@pytest.mark.slow
 def test_an_evaluation_ignores_the_training_parameters_but_mentions_them(tiny, tmp_path):
     run = allocenv.train(tiny(total_steps=16, n_eval_episodes=1).to_dict(), out=tmp_path, progress=False)
 

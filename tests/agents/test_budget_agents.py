@@ -19,6 +19,7 @@ def value_relative_to_the_rule(agent):
     return agent_cost / rule_cost
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["budget_two_stage", "budget_maskable_ppo"])
 def test_a_pretrained_agent_is_close_to_the_tuned_rule(name):
     assert value_relative_to_the_rule(name) > 0.95

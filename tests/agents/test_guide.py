@@ -30,6 +30,7 @@ def test_every_training_setting_is_explained():
     assert [field.name for field in fields(TrainConfig) if f"`{field.name}`" not in GUIDE] == []
 
 
+@pytest.mark.slow
 def test_a_custom_network_learns_and_acts_on_other_sizes():
     agent_params = {"network": "my_network:Local"}
     run = allocenv.train("small.toml", overrides=SHORT_TRAINING | {"agent_params": agent_params})
@@ -63,6 +64,7 @@ def test_a_subclass_of_the_built_in_network_acts_with_its_own_code():
     assert objective_of(allocenv.TwoStageNetwork) == objective_of(Unchanged) < objective_of(WorstSlotFirst)
 
 
+@pytest.mark.slow
 def test_a_custom_algorithm_gets_its_own_and_its_inherited_arguments():
     overrides = SHORT_TRAINING | {"agent_params.initial_bonus": 0.02}
     run = allocenv.train("vm/my_algorithm:Cooling", overrides=overrides)

@@ -118,6 +118,7 @@ def test_list_shows_the_problems_docstring(succeeds):
     assert "as few bins as possible" in succeeds("list", PACKING)
 
 
+@pytest.mark.slow
 def test_a_run_is_evaluated_and_compared_on_the_problem_and_its_subclass(run, packing, succeeds):
     evaluation = ("--agent", run, *EIGHT_ITEMS, "--limit", 2)
     assert "bins used, lower is better" in succeeds("evaluate", PACKING, *evaluation, "--out", "base")

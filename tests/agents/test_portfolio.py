@@ -21,6 +21,7 @@ def first_problem(set_name, **params):
     return VMRescheduling.on(cluster, **params), cluster
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("set_name", ["odd", "pods"])
 def test_the_pretrained_agent_gains_nearly_as_much_on_greedy_as_the_best_rule(set_name):
     results = allocenv.evaluate("vm", instances=set_name, against="two_stage,look_ahead,greedy", limit=8)
@@ -31,6 +32,7 @@ def test_the_pretrained_agent_gains_nearly_as_much_on_greedy_as_the_best_rule(se
     assert gains["two_stage"] > 0.9 * gains["look_ahead"]
 
 
+@pytest.mark.slow
 def test_the_planner_is_no_worse_than_its_starts_where_the_exact_model_is_too_large():
     problem, cluster = first_problem("pods", objective="cpu:4")
     portfolio = default_portfolio(problem)
@@ -62,6 +64,7 @@ def test_the_planner_leaves_out_the_agent_on_objectives_that_it_does_not_cover(o
     assert not any(spec.learned for spec in default_portfolio(VMRescheduling(objective=objective)).values())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("objective", "is_covered"), [("cpu:8", True), ("empty", False)])
 def test_an_evaluation_says_when_an_agent_was_trained_for_another_objective(objective, is_covered):
     results = allocenv.evaluate(
@@ -79,6 +82,7 @@ def test_an_agent_that_does_not_fit_is_reported_and_left_out(caplog):
     assert "Planning without the agent. task_two_stage" in caplog.text
 
 
+@pytest.mark.slow
 def test_plan_vm_starts_from_the_given_agent(tmp_path, monkeypatch):
     _, cluster = first_problem("test")
     snapshot = tmp_path / "cluster.json"

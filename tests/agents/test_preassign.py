@@ -294,6 +294,7 @@ def test_without_its_state_it_earns_about_as_much(pretrained):
     assert without_state == pytest.approx(with_state, rel=0.15)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("keeps_state", [True, False])
 def test_it_goes_on_after_actions_that_it_did_not_choose(pretrained, keeps_state):
     net_value, _ = play(pretrained, keeps_state=keeps_state, exploration=0.1)
@@ -301,6 +302,7 @@ def test_it_goes_on_after_actions_that_it_did_not_choose(pretrained, keeps_state
     assert net_value > 0
 
 
+@pytest.mark.slow
 def test_the_best_of_many_attempts_has_a_row_of_its_own(pretrained):
     rows = "preassign,preassign_sampled"
     results = allocenv.evaluate("task", {"loaded": pretrained}, against=rows, limit=2, **SMALL_MISSION)

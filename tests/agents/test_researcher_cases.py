@@ -33,6 +33,7 @@ def test_a_function_is_compared_with_the_baselines(succeeds):
     assert table_in("out").objective.round(4).to_dict() == {"own_rule:rule": 0.2484, "greedy": 0.4732}
 
 
+@pytest.mark.slow
 def test_a_stock_sb3_model_is_evaluated_only_on_the_spaces_of_its_training(succeeds, fails):
     runpy.run_path("own_sb3_model.py")
 
@@ -46,6 +47,7 @@ def test_a_stock_sb3_model_is_evaluated_only_on_the_spaces_of_its_training(succe
     assert "did you mean `model.zip`" in fails(*EVALUATE, "--agent", "model")
 
 
+@pytest.mark.slow
 def test_a_custom_algorithm_is_trained_and_evaluated(succeeds):
     succeeds("train", "tiny.toml", "--set", "agent=own_algorithm:Cooling")
     succeeds("train", "tiny.toml")
@@ -62,6 +64,7 @@ def test_a_pretrained_agent_acts_on_observations_alone():
     runpy.run_path(CASES / "pretrained_in_gym.py")
 
 
+@pytest.mark.slow
 def test_dqn_is_named_by_its_class_and_acts_legally(succeeds, fails):
     message = fails("train", "dqn_small.toml")
     assert "maskable_ppo" in message
@@ -71,6 +74,7 @@ def test_dqn_is_named_by_its_class_and_acts_legally(succeeds, fails):
     assert "dqn_small-seed0" in succeeds(*EVALUATE, "--agent", "runs")
 
 
+@pytest.mark.slow
 def test_runs_of_the_same_name_get_a_row_each(succeeds):
     for folder, width in (("narrow", 8), ("wide", 16)):
         succeeds("train", "tiny.toml", "--out", folder, "--set", f"agent_params.width={width}")
@@ -81,6 +85,7 @@ def test_runs_of_the_same_name_get_a_row_each(succeeds):
     assert set(table_in("out").index) == {"greedy", "tiny-seed0 [narrow]", "tiny-seed0 [wide]"}
 
 
+@pytest.mark.slow
 def test_seeds_share_a_row_with_an_interval_over_them(succeeds):
     succeeds("train", "tiny.toml", "--seeds", 2)
     runs = sorted(Path("runs/vm/maskable_ppo").iterdir())

@@ -30,6 +30,7 @@ def train(config, trace_file, out, **overrides):
     return allocenv.train(config, overrides={"params.source": trace_file, **overrides}, out=out, progress=False)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["sibyl", "harmonia"])
 def test_a_papers_agent_trains_with_curves_and_keeps_what_it_has_learned(name, trace_file, tmp_path):
     settings = {"train.total_steps": 2 * N_REQUESTS, "train.eval_every": N_REQUESTS, "agent_params.learning_rate": 0.05}
@@ -46,6 +47,7 @@ def test_a_papers_agent_trains_with_curves_and_keeps_what_it_has_learned(name, t
     assert table.valid.all()
 
 
+@pytest.mark.slow
 def test_agents_of_both_modes_share_a_table_on_the_users_file(trace_file, tmp_path):
     runs = {
         name: train(f"storage/{name}", trace_file, tmp_path, **PPO_SETTINGS, **{"params.episode": 30})
@@ -66,6 +68,7 @@ def draw_weights(agent, seed):
     agent.load_weights({name: 0.4 * torch.randn(shape, generator=generator) for name, shape in shapes.items()})
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("config", ["two_stage", "ppo", "migration", "migration_maskable_ppo"])
 def test_a_compiled_network_plays_the_episode_that_its_predict_does(config, trace_file):
     params = {"source": trace_file, "max_requests": 200, "devices": "H,M,L_SSD", "shares": [0.3, 0.3], "guard": False}

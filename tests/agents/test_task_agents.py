@@ -26,6 +26,7 @@ def small_config(agent, total_steps):
     return RunConfig.load("task/maskable_ppo", SMALL_RUN | {"agent": agent, "train.total_steps": total_steps})
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("agent", ["ppo", "maskable_ppo"])
 def test_a_resumed_run_ends_with_the_same_weights(agent, tmp_path):
     train(small_config(agent, 64), tmp_path / "whole", progress=False)
@@ -40,6 +41,7 @@ def test_a_resumed_run_ends_with_the_same_weights(agent, tmp_path):
     assert all(whole[name].equal(resumed[name]) for name in whole)
 
 
+@pytest.mark.slow
 def test_a_run_is_evaluated_beside_a_baseline(cli, tmp_path):
     train(small_config("maskable_ppo", 16), tmp_path / "run", progress=False)
 

@@ -35,6 +35,7 @@ def hint_for(succeeds, monkeypatch):
     return lambda *arguments: suggested_arguments(succeeds("train", *arguments))
 
 
+@pytest.mark.slow
 def test_the_suggested_command_evaluates_the_run_with_its_parameters(succeeds, tiny_file):
     out = succeeds("train", tiny_file(total_steps=16, n_eval_episodes=1), "--no-progress")
 

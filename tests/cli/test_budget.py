@@ -85,6 +85,7 @@ def test_knapsack_rl_gives_every_prompt_a_group(cli, tmp_path, history):
     assert sizes[6] == sizes[7] == 2 < sizes[3]
 
 
+@pytest.mark.slow
 def test_json_lines_give_the_same_plan(cli, tmp_path, history):
     _, rows, _ = run_plan(cli, tmp_path, history)
     fields = ("prompt_id", "correct", "rollouts", "tokens")
@@ -94,6 +95,7 @@ def test_json_lines_give_the_same_plan(cli, tmp_path, history):
     assert run_plan(cli, tmp_path, tmp_path / "history.jsonl")[1] == rows
 
 
+@pytest.mark.slow
 def test_an_evaluation_on_a_generated_log_compares_the_papers_with_groups_of_8(cli, tmp_path):
     assert cli("data", "generate", "budget", "--out", "log.csv", "--prompts", 64)[0] == 0
     options = ("--instances", "log.csv", "--set", "passes=4", "--limit", 2, "--out", "results")

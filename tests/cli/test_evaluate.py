@@ -26,6 +26,7 @@ def test_evaluate_compares_and_writes_what_it_shows(cli, tmp_path):
     assert 0 < float(row["objective"]) < float(row["start"])
 
 
+@pytest.mark.slow
 def test_an_evaluation_repeats_exactly_with_any_number_of_processes(cli, tmp_path):
     arguments = ("evaluate", "vm", "--limit", 2, "--set", "n_pms=12", "--set", "max_moves=5", "--seconds", 0.1)
     for out, others in (("one", ()), ("again", ()), ("two", ("--processes", 2))):
@@ -57,6 +58,7 @@ def test_compare_shows_what_evaluations_wrote(cli, fails, tmp_path):
     assert "results.json" in fails("compare", "nowhere")
 
 
+@pytest.mark.slow
 def test_storage_and_budget_take_the_common_options_of_evaluate(cli):
     for problem in ("storage", "budget"):
         status, out, _ = cli("evaluate", problem, "--against", "random", "--limit", 1)
@@ -64,6 +66,7 @@ def test_storage_and_budget_take_the_common_options_of_evaluate(cli):
         assert re.search(rf"{problem}, test-v\d+: 1 instance", out)
 
 
+@pytest.mark.slow
 def test_an_evaluation_animates_its_best_plan(cli, tmp_path):
     from PIL import Image
 

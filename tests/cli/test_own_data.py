@@ -36,6 +36,7 @@ def test_a_folder_of_snapshots_that_do_not_fit_together_is_refused(cli, fails, t
     assert "as in 0.json" in error
 
 
+@pytest.mark.slow
 def test_a_run_is_resumed_only_on_the_data_that_it_began_with(cli, fails):
     write_snapshots(cli, "days", range(2))
     command = ("train", "vm", "--set", "params.source=days", *BRIEF_TRAINING, "--no-progress")

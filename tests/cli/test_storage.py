@@ -55,6 +55,7 @@ def run_evaluation(cli, trace, *arguments):
     return " ".join((out + err).split())
 
 
+@pytest.mark.slow
 def test_an_evaluation_names_its_rules_and_writes_what_it_shows(cli, trace, tmp_path):
     out = run_evaluation(cli, trace, "--seeds", 2)
     assert "H 10 %, M, moves charged, closed loop" in out

@@ -79,6 +79,7 @@ def test_a_thread_that_runs_in_a_copied_context_uses_the_counted_clock():
     assert in_new_thread(lambda: context.run(is_counted))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["ruin_recreate", "exact", "pop", "filter_score", "vector_packing", "planner"])
 def test_solvers_repeat_their_results_under_the_counted_clock(name):
     problem = VMRescheduling(n_pms=12, max_moves=6)

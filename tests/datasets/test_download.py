@@ -194,6 +194,7 @@ def test_a_missing_file_is_not_retried(host, tmp_path):
     assert host.requested_paths == [PATH_A]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("retry_after", ["7", formatdate(NOW + 7, usegmt=True)], ids=["seconds", "date"])
 def test_a_short_retry_after_is_waited_for(retry_after, host, tmp_path):
     host.responses[PATH_A].insert(0, too_many_requests(retry_after))
@@ -212,6 +213,7 @@ def test_a_long_retry_after_ends_the_download_with_a_hint(host, tmp_path):
     assert fetch.time.sleeps == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("response", "missing_letters"),
     [(ok(archive("dcba")), ""), (ok(archive("abc")), "d"), (ok(archive("dcba")[:50]), "abcd"), (NOT_FOUND, "abcd")],

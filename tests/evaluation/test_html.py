@@ -131,6 +131,7 @@ def report(tmp_path_factory):
     return file
 
 
+@pytest.mark.slow
 def test_the_report_is_small_and_needs_no_network(report):
     html = report.read_text()
     without_local_urls = html.replace("http://www.w3.org", "").replace('src="data:', "").replace('href="data:', "")
@@ -248,6 +249,7 @@ def test_without_an_agent_the_summary_shows_the_best_method_whatever_the_referen
 # In a browser
 
 
+@pytest.mark.slow
 def test_the_page_loads_without_errors_its_tables_sort_and_its_charts_fit(report):
     page, errors = browse(report, SORT_AND_MEASURE)
 
@@ -266,6 +268,7 @@ def test_the_page_loads_without_errors_its_tables_sort_and_its_charts_fit(report
     assert page["clippedMarkers"] == 0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("dark", [False, True])
 def test_the_page_has_no_serious_accessibility_violation(report, dark):
     axe = pytest.importorskip("axe_core_python", reason="needs axe-core-python (extra dev)")
@@ -278,6 +281,7 @@ def test_the_page_has_no_serious_accessibility_violation(report, dark):
     assert [violation for violation in audit["violations"] if violation["impact"] in ("serious", "critical")] == []
 
 
+@pytest.mark.slow
 def test_the_browser_helper_reports_script_errors(tmp_path):
     file = tmp_path / "bad.html"
     file.write_text("<html><body><script>nowhere();</script></body></html>")

@@ -133,6 +133,7 @@ def test_training_on_the_evaluation_instances_is_caught():
     assert not trained_on(Toy(), ThreeInstances(offset=10), evaluation_instances, seed=0)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", PROBLEMS)
 def test_training_samples_no_instance_of_the_test_set(name):
     problem = make_problem(name)

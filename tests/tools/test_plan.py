@@ -56,6 +56,7 @@ def test_the_function_has_the_options_and_defaults_of_the_command(problem):
             assert parameters[name].default == option.default, name
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("problem", PLANNERS)
 def test_the_function_is_silent_and_returns_the_report_of_the_command(problem, input_file, cli, capsys, tmp_path):
     path = input_file(problem)
@@ -83,6 +84,7 @@ def test_the_solution_of_a_vm_plan_reaches_its_objective_in_the_environment(inpu
     assert episode.costs[-1] == pytest.approx(plan.solution.objective)
 
 
+@pytest.mark.slow
 def test_a_repeatable_option_takes_a_single_name(input_file):
     plan = allocenv.plan("vm", input_file("vm"), seconds=0.2, drain="pm_1")
     assert list(plan.document.drain) == ["pm_1"]

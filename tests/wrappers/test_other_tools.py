@@ -89,6 +89,7 @@ def assert_same(actual, expected):
         np.testing.assert_array_equal(actual, expected)
 
 
+@pytest.mark.slow
 @every_case
 @pytest.mark.parametrize("make", [Case.make, Case.make_vec])
 @pytest.mark.parametrize("clone", [copy.deepcopy, lambda env: pickle.loads(pickle.dumps(env))], ids=["copy", "pickle"])
@@ -126,6 +127,7 @@ def test_infos_are_flat_numpy_values_that_keep_their_keys_and_types(case):
         assert layout(info) == layout(first_info)
 
 
+@pytest.mark.slow
 @every_case
 def test_gymnasiums_vector_environment_stacks_every_info_into_an_array(case):
     envs = SyncVectorEnv([case.make] * 2)
@@ -136,6 +138,7 @@ def test_gymnasiums_vector_environment_stacks_every_info_into_an_array(case):
     assert not any(value.dtype.hasobject for value in infos.values())
 
 
+@pytest.mark.slow
 @every_case
 @pytest.mark.parametrize("mode", [AutoresetMode.NEXT_STEP, AutoresetMode.SAME_STEP])
 def test_the_native_vector_environment_matches_gymnasiums(case, mode):
@@ -161,6 +164,7 @@ def test_worker_processes_find_an_id_that_names_its_module():
     assert infos["action_mask"].shape == (2, envs.single_action_space.n)
 
 
+@pytest.mark.slow
 @every_case
 def test_every_form_of_seed_repeats_its_episodes(case):
     single_obs, _ = case.make().reset(seed=5)
@@ -182,6 +186,7 @@ def test_invalid_seeds_are_refused(case):
             env.unwrapped.reset(seed=seed)
 
 
+@pytest.mark.slow
 @every_case
 @pytest.mark.parametrize("mode", RENDER_MODES)
 def test_every_declared_render_mode_works(case, mode, capsys):
@@ -200,6 +205,7 @@ def test_every_declared_render_mode_works(case, mode, capsys):
         assert frame.std() > 0
 
 
+@pytest.mark.slow
 @every_masked_case
 def test_maskable_ppo_takes_no_illegal_action(case):
     """The policy is almost untrained, so only the masks keep its actions legal."""
@@ -214,6 +220,7 @@ def test_maskable_ppo_takes_no_illegal_action(case):
         assert not any(info["illegal"] for info in infos)
 
 
+@pytest.mark.slow
 @every_masked_case
 def test_a_q_learning_loop_in_the_style_of_cleanrl_runs(case):
     """It flattens the observations, takes the masks from the infos, and the returns from Gymnasium's wrapper."""
@@ -263,6 +270,7 @@ def test_gymnasiums_usual_wrappers_work(case):
         assert np.isfinite(obs).all()
 
 
+@pytest.mark.slow
 @every_case
 def test_sb3s_vec_normalize_works(case):
     envs = make_vec_env(case.env_id, n_envs=2, env_kwargs=case.params)

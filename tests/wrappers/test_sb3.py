@@ -125,6 +125,7 @@ def test_resuming_from_a_saved_state_repeats_the_episodes(problem, two_step):
     np.testing.assert_equal(play(resumed, 9), expected)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("two_step", [False, True])
 @pytest.mark.parametrize("clone", [copy.deepcopy, lambda env: pickle.loads(pickle.dumps(env))], ids=["copy", "pickle"])
 def test_a_copy_continues_like_the_original_but_independently(problem, two_step, clone):

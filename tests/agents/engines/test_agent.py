@@ -25,9 +25,9 @@ pytestmark = [pytest.mark.slow, pytest.mark.xdist_group("ray"), pytest.mark.filt
 ITERATION_STEPS = 16  # two environments, eight steps each
 
 
-@pytest.fixture
+@pytest.fixture(scope="module")
 def cluster():
-    """A new cluster for each test: Ray would keep waiting for a node that an earlier test has killed."""
+    """One cluster for both tests. The one that kills a node comes last, since Ray would keep waiting for that node."""
     os.environ.setdefault("RAY_worker_niceness", "0")  # otherwise workers starve on a busy machine
     ray_cluster = two_raylets()
     yield ray_cluster
@@ -76,6 +76,43 @@ def last_saved_step(run):
     return read_header(checkpoint).step if checkpoint else 0
 
 
+def test_a_killed_runner_is_replaced_and_a_killed_driver_resumes(cluster, tiny_file, tmp_path):
+    file = tiny_file("ppo", checkpoint_every=ITERATION_STEPS, total_steps=400 * ITERATION_STEPS)
+    options = ("--engine", "ray", "--address", cluster.address, "--no-progress", "--out", str(tmp_path))
+    command = [sys.executable, "-m", "allocenv", "train", str(file), *options]
+    run = tmp_path / "vm/ppo/default"
+
+    driver = subprocess.Popen(command)
+    try:
+        wait_until(lambda: last_saved_step(run) >= 2 * ITERATION_STEPS or driver.poll() is not None)
+        (runner_pid,) = workers_of(cluster, "Runner")
+        os.kill(runner_pid, signal.SIGKILL)
+
+        step_that_needs_a_new_runner = last_saved_step(run) + 3 * ITERATION_STEPS
+        wait_until(lambda: last_saved_step(run) >= step_that_needs_a_new_runner or driver.poll() is not None)
+        assert driver.poll() is None
+    finally:
+        driver.kill()
+        driver.wait()
+
+    saved_step = last_saved_step(run)
+    total_steps = (saved_step // ITERATION_STEPS + 3) * ITERATION_STEPS
+    resume_command = [*command, "--learners", "1", "--set", f"train.total_steps={total_steps}"]
+    resumed = subprocess.run(resume_command, capture_output=True, text=True, timeout=HUNG, check=False)
+
+    assert resumed.returncode == 0, resumed.stderr
+    assert resumed.stdout.startswith("Finished")
+    assert last_saved_step(run) == total_steps
+
+    sessions = json.loads((run / "run.json").read_text())["sessions"]
+    assert [session["resumed_from"] for session in sessions] == [None, f"step-{saved_step:010d}"]
+
+    evaluations = json.loads((run / "results.json").read_text())["evaluations"]
+    evaluated_steps = [evaluation["step"] for evaluation in evaluations]
+    assert evaluated_steps == sorted(set(evaluated_steps))
+    assert evaluated_steps[-1] == total_steps
+
+
 def test_a_run_moves_to_a_cluster_survives_two_faults_and_moves_back(cluster, tiny, tmp_path, monkeypatch, succeeds):
     from allocenv.agents.engines.rllib.algorithm import RolloutPPO
 
@@ -114,40 +151,3 @@ def test_a_run_moves_to_a_cluster_survives_two_faults_and_moves_back(cluster, ti
     assert re.search(r"\brun +yours", succeeds("evaluate", "vm", "--agent", run, *small_evaluation))
     succeeds("export", "weights", run, "--name", "exported", "--out", tmp_path)
     succeeds("compare", run, "--html", tmp_path / "report.html")
-
-
-def test_a_killed_runner_is_replaced_and_a_killed_driver_resumes(cluster, tiny_file, tmp_path):
-    file = tiny_file("ppo", checkpoint_every=ITERATION_STEPS, total_steps=400 * ITERATION_STEPS)
-    options = ("--engine", "ray", "--address", cluster.address, "--no-progress", "--out", str(tmp_path))
-    command = [sys.executable, "-m", "allocenv", "train", str(file), *options]
-    run = tmp_path / "vm/ppo/default"
-
-    driver = subprocess.Popen(command)
-    try:
-        wait_until(lambda: last_saved_step(run) >= 2 * ITERATION_STEPS or driver.poll() is not None)
-        (runner_pid,) = workers_of(cluster, "Runner")
-        os.kill(runner_pid, signal.SIGKILL)
-
-        step_that_needs_a_new_runner = last_saved_step(run) + 3 * ITERATION_STEPS
-        wait_until(lambda: last_saved_step(run) >= step_that_needs_a_new_runner or driver.poll() is not None)
-        assert driver.poll() is None
-    finally:
-        driver.kill()
-        driver.wait()
-
-    saved_step = last_saved_step(run)
-    total_steps = (saved_step // ITERATION_STEPS + 3) * ITERATION_STEPS
-    resume_command = [*command, "--learners", "1", "--set", f"train.total_steps={total_steps}"]
-    resumed = subprocess.run(resume_command, capture_output=True, text=True, timeout=HUNG, check=False)
-
-    assert resumed.returncode == 0, resumed.stderr
-    assert resumed.stdout.startswith("Finished")
-    assert last_saved_step(run) == total_steps
-
-    sessions = json.loads((run / "run.json").read_text())["sessions"]
-    assert [session["resumed_from"] for session in sessions] == [None, f"step-{saved_step:010d}"]
-
-    evaluations = json.loads((run / "results.json").read_text())["evaluations"]
-    evaluated_steps = [evaluation["step"] for evaluation in evaluations]
-    assert evaluated_steps == sorted(set(evaluated_steps))
-    assert evaluated_steps[-1] == total_steps

@@ -78,6 +78,7 @@ def test_a_short_training_improves_on_an_impatient_rule(tmp_path):
     assert trained_return > initial_return
 
 
+@pytest.mark.slow
 def test_the_weights_depend_on_the_seed_but_not_on_interruptions(tmp_path):
     uninterrupted = train(small_config(), tmp_path / "uninterrupted", progress=False)
     other_seed = train(small_config(seed=1), tmp_path / "other_seed", progress=False)

@@ -34,6 +34,7 @@ def test_every_model_card_names_a_known_problem():
     assert {card["problem"] for card in SINGLE_PROBLEM_CARDS.values()} <= set(PROBLEMS)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", SINGLE_PROBLEM_CARDS)
 def test_a_pretrained_agent_acts_legally_and_beats_random_play(name):
     card = SINGLE_PROBLEM_CARDS[name]
@@ -76,6 +77,7 @@ def test_a_subclass_of_a_problem_inherits_its_pretrained_agents():
     assert "two_stage" in pretrained_solvers(ExtendedTask("rbf"))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", model_cards())
 def test_every_pretrained_agent_fits_its_own_config(name):
     agent = allocenv.load(name)

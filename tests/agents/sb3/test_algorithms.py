@@ -37,6 +37,7 @@ def test_an_agent_trains_one_iteration_at_a_time_and_acts_on_a_batch(tiny, name)
     assert actions.dtype == np.int32
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ALL_AGENTS)
 def test_the_training_state_can_be_saved_and_restored(tiny, name):
     agent = untrained_agent(tiny(name))
@@ -51,6 +52,7 @@ def test_the_training_state_can_be_saved_and_restored(tiny, name):
     np.testing.assert_equal(restored.model._last_obs, agent.model._last_obs)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", MASKED_AGENTS)
 def test_no_action_is_illegal_in_training_or_after_it(tiny, name):
     agent = untrained_agent(tiny(name))

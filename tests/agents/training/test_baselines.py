@@ -96,6 +96,7 @@ def test_every_problem_has_reproducible_baselines(name):
     assert final_baselines(validation) == baselines
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "params", "rule"),
     [

@@ -110,6 +110,7 @@ def test_a_built_in_agent_is_found_by_its_name():
 # Evaluations and baselines
 
 
+@pytest.mark.slow
 def test_evaluations_that_draw_random_numbers_do_not_change_the_training(tiny, evaluate_fn, tmp_path):
     def evaluate_with_global_generators(policy):
         torch.rand(5)
@@ -170,6 +171,7 @@ def test_a_run_is_not_resumed_with_another_config(tiny, tmp_path):
     assert train(other_config, tmp_path, progress=False, resume=False).finished
 
 
+@pytest.mark.slow
 def test_a_run_with_a_damaged_last_checkpoint_resumes_from_the_one_before(tiny, tmp_path, capsys):
     intact = train(tiny(total_steps=112), tmp_path / "intact", progress=False)
     damaged = train(tiny(total_steps=64), tmp_path / "damaged", progress=False)

@@ -27,6 +27,7 @@ def card_of(cli, checkpoint):
     return json.loads(Path("out/weights/mine.json").read_text())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("options", [(), ("--set", "train.eval_every=2"), ("--set", "train.num_threads=1")])
 def test_repeating_a_finished_run_changes_nothing(cli, options):
     before = all_files()

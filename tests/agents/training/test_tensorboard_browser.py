@@ -66,6 +66,7 @@ def address(tmp_path):
         server.wait()
 
 
+@pytest.mark.slow
 def test_the_charts_show_a_run_and_its_baselines(address, tmp_path):
     page = visit(f"{address}#timeseries", tmp_path)
 
@@ -73,6 +74,7 @@ def test_the_charts_show_a_run_and_its_baselines(address, tmp_path):
         assert text in page, text
 
 
+@pytest.mark.slow
 def test_the_table_of_hyperparameters_compares_the_runs(address):
     query = {
         "experimentName": "",

@@ -63,6 +63,7 @@ def states_of(trials):
     return [trial.state for trial in trials]
 
 
+@pytest.mark.slow
 def test_each_trial_is_a_run_and_the_best_one_is_written_as_a_config(config, folder):
     trials = tune(config, folder, n_trials=2, objectives=[4.0, 4.0, 3.0, 4.0, 9.0])
     write_trials(folder, config, trials)
@@ -82,6 +83,7 @@ def test_each_trial_is_a_run_and_the_best_one_is_written_as_a_config(config, fol
     assert (folder / "trials.png").read_bytes().startswith(b"\x89PNG")
 
 
+@pytest.mark.slow
 def test_a_trial_that_is_worse_than_the_median_is_pruned(config, folder):
     three_good_trials = [1.0] * 3 * EVALUATIONS_PER_TRIAL
 
@@ -93,6 +95,7 @@ def test_a_trial_that_is_worse_than_the_median_is_pruned(config, folder):
     assert best_trial(trials) == trials[0]
 
 
+@pytest.mark.slow
 def test_a_continued_search_tries_the_same_values_as_an_uninterrupted_one(config, folder, tmp_path):
     uninterrupted = tune(config, folder, n_trials=2)
 
@@ -137,6 +140,7 @@ def test_a_folder_with_another_search_is_refused(config, folder, changes, engine
         validate_same_search(folder, replace(config, **changes), engine)
 
 
+@pytest.mark.slow
 def test_a_trial_that_another_process_is_running_is_left_alone(config, folder):
     tune(config, folder, n_trials=1)
 

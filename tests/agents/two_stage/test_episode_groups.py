@@ -171,6 +171,7 @@ def test_every_problem_trains_with_groups(problem, critic):
     assert ("value_out.2.bias" in changed) == critic
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("critic", "n_steps"), [(True, PART_OF_AN_EPISODE), (False, WHOLE_EPISODE)])
 def test_a_resumed_run_ends_with_the_same_weights(critic, n_steps, tmp_path):
     config = group_config(critic=critic, n_steps=n_steps)
@@ -193,6 +194,7 @@ def test_tensorboard_shows_the_episodes_and_the_losses(tmp_path):
         assert np.isfinite(last_point.value)
 
 
+@pytest.mark.slow
 def test_a_network_of_ones_own_learns_without_a_critic(tmp_path):
     network = f"{__name__}:LinearNetwork"
     params = {"preset": "dcmrta", "n_entities": 6, "n_tasks": WHOLE_EPISODE}

@@ -87,6 +87,7 @@ def test_the_compiled_network_gives_the_logits_of_the_torch_one(config):
     np.testing.assert_allclose(logits, expected.slot_logits().detach(), rtol=1e-5, atol=1e-6)
 
 
+@pytest.mark.slow
 def test_a_run_resumes_exactly_after_the_turn_of_either_problem(config, tmp_path):
     validation = Validation(config.make_problem(), 2)
     uninterrupted = train(config, tmp_path / "uninterrupted", progress=False, evaluate_fn=validation)
@@ -131,6 +132,7 @@ def test_configs_that_cannot_share_a_trunk_are_refused(configs):
         RunConfig.load("vm/generalist", [f"agent_params.configs={configs}", "agent_params.set=[]"]).agent_params.load(0)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("problem_name", REGISTRY)
 def test_the_pretrained_generalist_gains_more_than_half_as_much_on_the_naive_method_as_the_rule(problem_name):
     """Just beating the naive method would not do, since random play does that on some problems."""

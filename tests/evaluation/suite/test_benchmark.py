@@ -64,6 +64,7 @@ def test_the_best_rule_scores_1():
     assert "rule came trained" in str(results)
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("small_test_sets")
 def test_the_example_is_compared_with_a_copy_in_which_one_line_differs(cli):
     assert cli("export", "example", "--out", "original.py")[0] == 0
@@ -84,6 +85,7 @@ def test_the_example_is_compared_with_a_copy_in_which_one_line_differs(cli):
     assert scores["original"] != scores["changed"]
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("small_test_sets")
 def test_results_of_changed_code_are_never_mixed_with_the_old(cli):
     Path("edited.py").write_text(FIRST_LEGAL)
@@ -99,6 +101,7 @@ def test_results_of_changed_code_are_never_mixed_with_the_old(cli):
     assert "[1/1] edited on budget" in cli("benchmark", "edited:train", *ONE_TASK, "--no-resume")[2]
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("small_test_sets")
 def test_replacing_the_results_of_one_task_removes_those_of_the_old_code_on_others(cli):
     Path("replaced.py").write_text(FIRST_LEGAL)
@@ -110,6 +113,7 @@ def test_replacing_the_results_of_one_task_removes_those_of_the_old_code_on_othe
     assert [file.parent.name for file in record_files(Path("benchmark/quick"))] == ["budget"]
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("small_test_sets")
 def test_a_function_whose_code_cannot_be_identified_runs_again():
     seeds_trained = []
@@ -125,6 +129,7 @@ def test_a_function_whose_code_cannot_be_identified_runs_again():
     assert len(results.records) == 1
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("small_test_sets")
 def test_a_failing_task_leaves_the_others_but_no_ranking():
     def train(task, seed):
@@ -151,6 +156,7 @@ def test_an_agent_that_acts_illegally_gets_no_score():
     assert "illegal action" in results.failures[0].errors[SYNTHETIC]
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("small_test_sets")
 def test_decisions_beyond_the_budget_are_counted_and_shown(monkeypatch):
     monkeypatch.setattr(tasks, "TASKS", [replace(task, decisions=8) for task in tasks.TASKS])
@@ -168,6 +174,7 @@ def test_decisions_beyond_the_budget_are_counted_and_shown(monkeypatch):
     assert "greedy took more decisions than the budget allows, on budget (2.0 x)" in str(results)
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("small_test_sets")
 def test_the_runs_of_a_config_can_be_tested_again_as_trained_agents():
     options = {"tasks": "budget", "quick": True}
@@ -191,6 +198,7 @@ def test_other_instances_than_those_of_the_anchors_get_no_score(monkeypatch):
     assert not results.scores()
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("small_test_sets")
 def test_a_damaged_record_is_run_again():
     expected = allocenv.benchmark("random", tasks="budget", seeds=1).scores()
@@ -215,6 +223,7 @@ def test_killed_and_resumed_in_two_processes_it_gives_the_scores_of_one(cli):
     np.testing.assert_equal(dict(np.load("killed/quick/scores.npz")), dict(np.load("whole/quick/scores.npz")))
 
 
+@pytest.mark.slow
 def test_the_leaderboard_is_shown_without_any_training(cli):
     status, out, _ = cli("benchmark", "--leaderboard", "--real")
 

@@ -52,6 +52,7 @@ def folder(tmp_path):
     return folder
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("config", SHORT_TRAINING)
 def test_a_folder_trains_and_each_of_its_missions_is_evaluated_once(config, folder, tmp_path):
     overrides = SHORT_TRAINING[config] | {"params.source": str(folder), "train.n_eval_episodes": 1}

@@ -99,6 +99,7 @@ def test_a_random_episode_goes_as_in_the_twin(seed):
     assert batch.state.proposals.n_ready[0] == 0
 
 
+@pytest.mark.slow
 @settings(max_examples=60)
 @given(SEEDS)
 def test_no_team_at_all_can_start_before_the_earliest_one(seed):
@@ -118,6 +119,7 @@ def test_no_team_at_all_can_start_before_the_earliest_one(seed):
         twin.step(*actions[0].tolist())
 
 
+@pytest.mark.slow
 def test_the_judge_of_mission_files_accepts_every_episode():
     faults, n_served = check_episodes(300, seed=0, max_entities=10, max_tasks=20)
 

@@ -215,6 +215,7 @@ def test_the_oracle_beats_the_rule_and_the_rule_beats_the_naive_methods(devices)
     assert cost("heat") < 0.9 * min(cost("no_prefetch"), cost("slow_only"))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("mode", ["admission", "migration"])
 def test_compiled_random_play_moves_as_much_as_the_general_one(mode):
     window = replay_of(find_trace("workstation").head(2000))

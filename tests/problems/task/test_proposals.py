@@ -150,6 +150,7 @@ def test_policies_that_form_their_own_teams_refuse_team_actions(name):
         solver(TaskAllocation(), TaskAllocation().sample_instance(rng), SolverOptions(1.0, rng))
 
 
+@pytest.mark.slow
 def test_the_pretrained_networks_beat_the_patience_rule():
     results = allocenv.evaluate("task", instances="validation", against="two_stage,generalist,patience", limit=6)
     objectives = results.to_pandas().objective

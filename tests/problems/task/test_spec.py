@@ -5,6 +5,7 @@ import pytest
 import allocenv
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("params", "is_cautioned"), [({}, False), ({"preset": "electric"}, True), ({"n_tasks": 60}, True)]
 )

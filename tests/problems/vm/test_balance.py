@@ -48,6 +48,7 @@ def test_machines_of_different_sizes_are_balanced_at_equal_utilisation():
     assert objective_of(cluster, rules_of(cluster, "balance")) == pytest.approx(0.0)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(12))
 def test_bound_search_and_greedy_agree_with_brute_force(seed):
     cluster = crowded_cluster(seed, cells=1 + seed % 2)

@@ -107,6 +107,7 @@ def value_after(cluster, rules, moves):
     return reference.objective(cluster, rules, reference.replay(cluster, moves))
 
 
+@pytest.mark.slow
 def test_the_searches_lie_between_the_start_and_the_optimum_which_is_never_below_the_bound():
     rng = np.random.default_rng(1)
     n_improved = 0

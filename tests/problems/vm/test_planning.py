@@ -68,6 +68,7 @@ def all_outcomes(problem, cluster):
     return outcomes
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", SOLVERS)
 @pytest.mark.parametrize("seed", range(8))
 def test_every_solver_returns_a_legal_plan_that_is_no_worse_than_doing_nothing(name, seed):
@@ -84,6 +85,7 @@ def test_every_solver_returns_a_legal_plan_that_is_no_worse_than_doing_nothing(n
     assert solution.bound <= solution.objective + 1e-9
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(10))
 def test_exact_finds_the_best_sequence_and_no_solver_beats_it(seed):
     cluster = crowded_cluster(seed, tied_memory=seed % 3 == 0)
@@ -98,6 +100,7 @@ def test_exact_finds_the_best_sequence_and_no_solver_beats_it(seed):
         assert solution.objective >= optimum - 1e-9, name
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", [0, 3, 5, 7, 8, 14, 22])
 def test_exact_weighs_the_price_of_moves_against_their_gain(seed):
     cluster = crowded_cluster(seed)
@@ -109,6 +112,7 @@ def test_exact_weighs_the_price_of_moves_against_their_gain(seed):
     assert problem.sort_key(episode.costs, episode.rewards) == pytest.approx(best_key, abs=1e-5)  # rewards are float32
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", [3, 5, 7, 8, 9, 14, 15, 17])
 def test_exact_and_the_planner_reach_a_goal_with_the_fewest_moves(seed):
     cluster = crowded_cluster(seed)
@@ -123,6 +127,7 @@ def test_exact_and_the_planner_reach_a_goal_with_the_fewest_moves(seed):
         assert len(solution.actions) == fewest_moves
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", [1, 4, 5, 7, 11, 15])
 def test_planning_again_after_an_optimal_plan_proposes_nothing(seed):
     cluster = crowded_cluster(seed, cells=1 + seed % 2)

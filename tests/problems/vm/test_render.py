@@ -91,6 +91,7 @@ def test_the_histogram_of_a_large_chunk_has_wider_bins():
     assert view.histogram(view.before).tolist() == [0, 0, 4] + [0] * 13  # four nodes have 8 GiB free
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("n_pms", "objective"), [(1, "cpu:16"), (40, "cpu:64x2"), (300, "empty")])
 def test_a_figure_is_drawn_for_any_cluster_size(n_pms, objective):
     problem = VMRescheduling(n_pms=n_pms, objective=objective)

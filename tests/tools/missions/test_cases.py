@@ -103,6 +103,7 @@ def test_null_in_a_travel_matrix_means_no_route(tmp_path):
     assert "travel_times has no direct route there" in unserved.reason
 
 
+@pytest.mark.slow
 @settings(max_examples=30)
 @given(st.integers(0, 2**32), st.sampled_from(["finish", "travel"]), st.sampled_from([0.0, 0.2, 0.7]))
 def test_plans_are_legal_with_missing_routes_and_either_objective(tmp_path_factory, seed, objective, missing):

@@ -481,6 +481,7 @@ def test_the_example_is_a_mission_that_can_be_planned(tmp_path):
         checked_plan(example_mission(np.random.default_rng(n), 1 + n // 2, n), tmp_path, 0.1)
 
 
+@pytest.mark.slow
 @settings(max_examples=30)
 @given(st.integers(0, 2**32))
 def test_plans_of_any_mission_are_legal_and_leave_out_nothing_that_fits(tmp_path_factory, seed):

@@ -100,6 +100,7 @@ def judge_default_plan(folder: Path, format: str, seed: int, **options) -> Plan:
     return plan
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("format", WRITERS)
 def test_default_plans_for_random_clusters_are_harmless_and_name_every_broken_rule(tmp_path, format):
     plans = [judge_default_plan(tmp_path, format, seed) for seed in range(15)]
@@ -132,6 +133,7 @@ def judge_shuffled_cluster(folder: Path, seed: int) -> Plan:
     return plan
 
 
+@pytest.mark.slow
 def test_the_scheduler_accepts_repairs_and_the_moves_after_them(tmp_path):
     assert sum(sum(repaired(judge_shuffled_cluster(tmp_path, seed))) for seed in range(25)) >= 5
 
@@ -183,6 +185,7 @@ def test_nothing_moves_where_no_node_can_be_emptied(tmp_path):
     assert plan_for(write_json(tmp_path / "c.json", cluster(node("a"), node("b"), *fixed, *small))).moves == ()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("case", "rule", "expected"),
     [

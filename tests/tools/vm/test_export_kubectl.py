@@ -17,6 +17,8 @@ pytestmark = [
     pytest.mark.skipif(not shutil.which("kubectl") or not shutil.which("bash"), reason="needs kubectl"),
 ]
 
+SHORT_SLEEP = "sleep() { command sleep 0.05; }\n"  # the toy server answers at once
+
 
 def move(order: int, pod: str, source: str, target: str) -> Move:
     return Move(order, f"default/{pod}", source, (0,), target, (0,), {"cpu": 1000}, 0.0, "why", order)
@@ -28,7 +30,7 @@ def run(server: ToyKubernetes, plan: Plan, folder: Path, **settings: str) -> sub
     context = {"name": "toy", "context": {"cluster": "toy", "user": "toy"}}
     config = {"clusters": [cluster], "contexts": [context], "users": [{"name": "toy", "user": {}}]}
     (folder / "config").write_text(json.dumps({"apiVersion": "v1", "kind": "Config", **config}))
-    (folder / "commands.txt").write_text(export_commands(plan, "kubectl"))
+    (folder / "commands.txt").write_text(SHORT_SLEEP + export_commands(plan, "kubectl"))
     places = {"KUBECONFIG": str(folder / "config"), "HOME": str(folder)}
     env = {**os.environ, **places, "CONTEXT": "toy", "READY": "60", **settings}
     command = ["bash", str(folder / "commands.txt")]

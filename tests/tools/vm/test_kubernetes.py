@@ -106,6 +106,7 @@ def test_the_higher_priority_is_placed_even_where_more_of_the_lower_would_fit() 
     assert pending_targets(plan_for(A, *small, large)) == {"large-1": "a", "small-0": None, "small-1": None}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("change", "reason"),
     [
@@ -398,6 +399,7 @@ def test_the_reference_scheduler_accepts_every_step_on_random_clusters() -> None
     assert count["random steps"] > 100
 
 
+@pytest.mark.slow
 def test_a_mutated_snapshot_gets_legal_steps_or_one_line() -> None:
     count: Counter[str] = Counter()
     assert [step for seed in range(60) for step in refused_steps(seed, count, mutated=True)] == []
@@ -427,6 +429,7 @@ def test_a_pending_pod_that_no_taint_holds_back_is_named_if_others_wait() -> Non
     assert ["bold-1" in " ".join(file_notes) for file_notes in notes] == [False, True]
 
 
+@pytest.mark.slow
 def test_a_large_snapshot_is_read_by_another_process_to_the_same_plan(tmp_path: Path, monkeypatch: Any) -> None:
     file = tmp_path / "cluster.json"
     file.write_text(json.dumps(cluster(A, B, pod("web-1", "a", "2"), pod("db-1", "b", "2"), BIG)))

@@ -1,6 +1,7 @@
 """Useless transfers are dropped without replaying the whole plan for each."""
 
 import numpy as np
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -19,6 +20,7 @@ def final_objective(cluster, rules, transfers):
     return reference.objective(cluster, rules, places)
 
 
+@pytest.mark.slow
 @settings(max_examples=100)
 @given(seed=st.integers(0, 2**32), n_pms=st.integers(3, 16))
 def test_the_kept_transfers_are_legal_and_as_good_and_each_is_needed(seed, n_pms):

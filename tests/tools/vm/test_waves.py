@@ -79,6 +79,7 @@ def assert_wave_keeps_limits(cluster, moves, wave_cap, host_cap):
     assert len(moves) == 1 or (held <= cluster.capacity).all()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("wave_cap", "host_cap"), [(1, 1), (3, 1), (5, 2), (100, 100)])
 @pytest.mark.parametrize("n_cells", [1, 2])
 def test_waves_are_legal_in_any_order_and_reach_the_same_placement(wave_cap: int, host_cap: int, n_cells: int) -> None:

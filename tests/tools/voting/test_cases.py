@@ -50,6 +50,7 @@ def vote(cli, monkeypatch):
     return call
 
 
+@pytest.mark.slow
 def test_spellings_of_one_value_vote_together(vote):
     rows, _ = vote("equal_fractions")
 

@@ -62,6 +62,7 @@ def test_the_command_sends_the_settings_and_writes_the_answers(cli, tmp_path):
     assert sum(row["votes"] for row in answers) == 9  # the tenth sample is cut off
 
 
+@pytest.mark.slow
 def test_time_outs_and_server_errors_are_retried(cli):
     calls = itertools.count()
     finished = threading.Event()
@@ -80,6 +81,7 @@ def test_time_outs_and_server_errors_are_retried(cli):
     assert "Answered 4 of 4" in out
 
 
+@pytest.mark.slow
 def test_a_failing_question_is_reported_and_the_key_is_never_written(cli, tmp_path):
     failed_attempts = []
 

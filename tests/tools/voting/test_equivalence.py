@@ -37,6 +37,7 @@ def comparer():
         yield comparer
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("first", "second"), EQUAL + DIFFERENT)
 def test_only_spellings_of_one_value_are_equal(comparer, first, second):
     assert comparer.are_equal(first, second) == comparer.are_equal(second, first) == ((first, second) in EQUAL)
@@ -47,6 +48,7 @@ def test_an_answer_is_never_run_as_code(comparer, tmp_path):
     assert not (tmp_path / "x").exists()
 
 
+@pytest.mark.slow
 def test_an_endless_answer_is_given_up_once_also_off_the_main_thread(comparer, monkeypatch):
     with monkeypatch.context() as patch, ThreadPoolExecutor(1) as pool:
         patch.setattr(equivalence, "COMPARISON_SECONDS", 1.0)

@@ -272,6 +272,7 @@ def test_extracting_answers(response, pattern, answer):
     assert extract_answer(response, pattern and re.compile(pattern)) == answer
 
 
+@pytest.mark.slow
 def test_the_example_of_the_page_runs_in_the_light_installation(tmp_path):
     page = (DOCS / "vote.md").read_text()
     (example,) = re.findall(r"```python\n(.*?)```", page, re.S)

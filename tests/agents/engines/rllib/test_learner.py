@@ -58,21 +58,13 @@ def to_tensors(value):
 
 
 @pytest.mark.parametrize("name", AGENTS)
-def test_rllib_reproduces_the_log_probabilities_of_the_rollout(tiny, name):
-    config = tiny(name)
-    agent, columns = collect_rollout(config)
-    module = make_learner(config, agent).module[DEFAULT_MODULE_ID].unwrapped()
-
-    outputs = module.forward_train(to_tensors(columns))
-
-    np.testing.assert_allclose(outputs["action_logp"].detach(), columns["action_logp"], atol=1e-5)
-
-
-@pytest.mark.parametrize("name", AGENTS)
-def test_an_update_on_the_whole_rollout_equals_that_of_sb3(tiny, name):
+def test_the_log_probabilities_of_a_rollout_and_an_update_on_it_are_those_of_sb3(tiny, name):
     config = tiny(name)
     agent, columns = collect_rollout(config)
     learner = make_learner(config, agent)
+
+    outputs = learner.module[DEFAULT_MODULE_ID].unwrapped().forward_train(to_tensors(columns))
+    np.testing.assert_allclose(outputs["action_logp"].detach(), columns["action_logp"], atol=1e-5)
 
     agent.model.n_epochs = 1
     agent.model.train()  # its minibatch is the whole rollout

@@ -36,6 +36,7 @@ def play(name, problem, instance):
     return problem.metrics(batch.state, 0), rewards, batch.state
 
 
+@pytest.mark.slow
 def test_the_rule_is_far_ahead_of_equal_groups_and_behind_the_oracle_also_when_discounted():
     problem = Budget(passes=1.0)
     instances = problem.validation_instances(8)
@@ -92,6 +93,7 @@ def test_random_play_is_far_behind_the_rule():
     assert problem.metrics(batch.state, 0)["value"] < 0.8 * play("value_per_token", problem, instance)[0]["value"]
 
 
+@pytest.mark.slow
 @settings(max_examples=25)
 @given(st.lists(st.integers(1, 15), min_size=1, max_size=6), st.integers(0, 40))
 def test_greedy_finds_the_optimum_of_the_published_dynamic_program(sixteenths, n_extra):

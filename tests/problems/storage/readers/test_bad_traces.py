@@ -148,6 +148,7 @@ def test_a_missing_file_is_refused(tmp_path):
         read_trace(tmp_path / "missing")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("format", WRITERS)
 def test_random_damage_gives_an_input_error_or_a_trace(format, tmp_path):
     path = tmp_path / file_name(format)

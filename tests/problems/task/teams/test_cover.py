@@ -32,6 +32,7 @@ def test_a_need_that_the_fleet_cannot_cover_costs_infinitely_much():
     assert cover_cost(cost=np.array([1.0]), ability=np.array([[2, 1]]), need=np.array([2, 2])) == np.inf
 
 
+@pytest.mark.slow
 def test_the_cover_cost_is_that_of_a_general_solver():
     rng = np.random.default_rng(0)
     n_infeasible = 0

@@ -75,6 +75,7 @@ def test_a_missing_invalid_or_empty_path_is_refused(name: str, path: str, tmp_pa
         read_cluster(tmp_path / path)
 
 
+@pytest.mark.slow
 def test_mutated_documents_give_a_legal_plan_or_one_clear_line() -> None:
     tally = run(N_MUTATIONS, 0)
 
@@ -100,6 +101,7 @@ def test_random_bytes_are_refused(tmp_path_factory: pytest.TempPathFactory, name
         read_document(tmp_path_factory.mktemp("x"), name, {"document": data})
 
 
+@pytest.mark.slow
 @settings(max_examples=150)
 @given(host=JSON_VALUES, vm=JSON_VALUES, other=JSON_VALUES)
 def test_random_json_in_place_of_records_is_refused_or_read(

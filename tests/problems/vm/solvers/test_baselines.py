@@ -57,6 +57,7 @@ def fragment_rate_after(baseline, cluster: Cluster, max_moves: int, **options) -
     return objective_of(cluster.after_moves(moves.tolist()), rules)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("baseline", BASELINES)
 @pytest.mark.parametrize("seed", range(3))
 def test_a_fragmented_cluster_gains_a_chunk(baseline, seed):

@@ -12,6 +12,7 @@ from tests.support.vm_crowded_clusters import crowded_cluster
 from tests.support.vm_examples import rules_of, two_node_cluster
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "objective", ["cpu:2", "cpu:4x2", "memory:3", "empty", "0.5*cpu:3 + 0.5*memory:2", "cpu:3 + empty"]
 )

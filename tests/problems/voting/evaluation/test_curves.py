@@ -48,6 +48,7 @@ def test_the_command_refuses_a_method_that_needs_missing_scores(command_without_
     assert "best_of_majority needs a `score`" in fails(*command_without_scores, "--against", "best_of_majority")
 
 
+@pytest.mark.slow
 def test_the_command_compares_an_agent_with_all_methods_that_need_no_scores(command_without_scores, cli, tmp_path):
     overrides = {"name": "mine", "train.total_steps": 32, "train.n_eval_episodes": 2, "train.figures": False}
     allocenv.train("voting/evolution", overrides=overrides | {"agent_params.fitness.n_instances": 2}, progress=False)

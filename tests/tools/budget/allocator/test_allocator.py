@@ -167,6 +167,7 @@ def through_a_file(allocator, other, folder):
     other.load(folder / "allocator.npz")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("transfer", [through_json, through_torch, through_a_file])
 @pytest.mark.parametrize("rule", ["value_per_token", "knapsack_rl"])
 def test_a_restored_allocator_continues_exactly(transfer, rule, tmp_path):

@@ -37,6 +37,7 @@ def test_the_parameters_of_a_flash_device_are_recovered(tmp_path):
     assert fit.max_p99_error < MAX_P99_ERROR
 
 
+@pytest.mark.slow
 def test_the_parameters_of_a_disk_are_recovered(tmp_path):
     fit = fit_measurements(tmp_path, DISK, modes=ALL_MODES)
     for name in ("seek_us", "rotation_us", "read_page_us"):
@@ -68,6 +69,7 @@ def test_a_disk_with_too_few_jobs_is_not_mistaken_for_flash(modes, missing, tmp_
         fit_measurements(tmp_path, DISK, modes=modes)
 
 
+@pytest.mark.slow
 def test_seeks_within_a_file_are_those_of_its_share_of_the_disk(tmp_path):
     data = json.loads(fio_json(replace(DISK, seek_us=1400), modes=ALL_MODES))
     data["global options"]["size"] = "100g"
@@ -185,6 +187,7 @@ def test_an_invalid_field_is_named(case, tmp_path):
 ODD_VALUES = [None, -1, 0, 1e300, 1e15, "", "x", [], {}, True, "99999999999", "4k", float("nan"), "randrw"]
 
 
+@pytest.mark.slow
 def test_odd_values_anywhere_give_an_input_error_or_a_fit(tmp_path):
     rng = np.random.default_rng(0)
     path = tmp_path / "fio.json"

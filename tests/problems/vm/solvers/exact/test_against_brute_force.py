@@ -85,6 +85,7 @@ def test_the_full_model_alone_finds_the_best_assignment(seed, monkeypatch):
     assert_exact_finds_the_optimum(random_case(seed))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(200, 230))
 def test_the_bound_from_column_generation_is_never_above_the_optimum(seed):
     cluster, objective, move_price, max_moves = random_case(seed)
@@ -104,6 +105,7 @@ def test_the_bound_from_column_generation_is_never_above_the_optimum(seed):
         assert coefficients.base - coefficients.unit * generation.bound(n_moves) <= optimum + 1e-9
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(300, 330))
 def test_exact_reaches_a_goal_with_the_fewest_moves(seed):
     cluster, objective, _, max_moves = random_case(seed)

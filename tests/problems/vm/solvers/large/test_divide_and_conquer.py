@@ -84,6 +84,7 @@ def constrained_cluster(rng):
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("objective", ["cpu:16", "cpu:8 + empty", "balance", "pending"])
 @settings(max_examples=40)
 @given(

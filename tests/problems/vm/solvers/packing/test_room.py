@@ -63,6 +63,7 @@ def test_the_benchmark_reproduces_a_published_instance() -> None:
     assert node_capacity == (1829, 1998227888)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("cell", [Cell(4, 4, 2, 0.95), Cell(8, 4, 4, 1.0), Cell(16, 4, 1, 1.0)])
 def test_plans_for_the_benchmark_are_legal_and_some_place_more_pods(cell: Cell) -> None:
     n_improved = 0
@@ -159,6 +160,7 @@ def test_plans_for_small_clusters_are_proven_optimal_by_priority_and_then_by_mov
     assert len(plan.document.moves) == fewest_moves
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", [1_700_159, *range(900_001, 900_081, 2)])
 def test_plans_for_random_clusters_are_legal_and_shortening_does_not_worsen_them(seed: int) -> None:
     """The seeds include clusters without movable pods, and resources that only waiting pods request."""

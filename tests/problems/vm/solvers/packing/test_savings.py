@@ -34,6 +34,7 @@ def assert_legal_and_empties_its_machines(plan, cluster, rules) -> None:
     assert not placement.n_held[plan.emptied].any()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(3))
 def test_a_plan_saves_at_least_as_much_as_karpenter_with_no_more_disruption(seed: int) -> None:
     cluster = priced_cluster(seed)
@@ -49,6 +50,7 @@ def test_a_plan_saves_at_least_as_much_as_karpenter_with_no_more_disruption(seed
     assert plan.price >= karpenter.saved
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(8))
 def test_the_full_model_gives_a_legal_plan_and_a_bound_on_what_the_search_finds(seed: int) -> None:
     """The clusters have NUMA nodes, racks, anti-affinity groups and pinned VMs."""
