@@ -91,7 +91,7 @@ def random_write_us(timing: Timing, device: int) -> float:
 # The I/Os of a request
 
 
-@kernel
+@inlined
 def queue_request_io(
     requests: Requests, rules: Rules, state: State, row: int, device: int, op: int, first_page: int, n_pages: int
 ) -> float:
@@ -105,7 +105,7 @@ def queue_request_io(
     return finish
 
 
-@kernel
+@inlined
 def access_in_place(
     requests: Requests, rules: Rules, state: State, row: int, first_page: int, n_pages: int, op: int
 ) -> float:
@@ -146,7 +146,7 @@ def write_to_targets(
 # The I/Os of page moves
 
 
-@kernel
+@inlined
 def queue_move_io(
     requests: Requests,
     rules: Rules,
