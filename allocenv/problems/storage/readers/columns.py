@@ -3,7 +3,8 @@
 Columns are listed from left to right, as in `time:s,op,offset:512,size`. Columns marked `-`, and any after the last
 entry, are skipped.
 
-    time:s|ms|us|ns|100ns        the arrival time; use time:ymd, time:dmy or time:mdy for a date and time
+    time:s|ms|us|ns|100ns        the arrival time; time:s also reads a time of day, such as 09:14:59.506
+    time:ymd|dmy|mdy             the arrival time as a date and a time of day
     op[:CODE=read][:CODE=write]  R, Read, W or Write in any case, Linux's RA, WS, ..., or codes: op:0=read:1=write
     offset[:BYTES]               the start address; `offset:512` means that it is given in 512-byte sectors
     size[:BYTES]                 the request size, with an optional unit as for the offset
@@ -24,7 +25,7 @@ from allocenv.problems.storage.readers.parsing import (
     UNKNOWN_OPERATION,
     pack_code,
 )
-from allocenv.problems.storage.readers.raw import Units
+from allocenv.problems.storage.readers.raw import SECTOR_BYTES, Units
 from allocenv.problems.storage.simulator.devices import READ, WRITE
 from allocenv.utils.errors import UserError
 
@@ -73,6 +74,15 @@ class Columns(NamedTuple):
     header_lines: int | None = None  # the number of lines before the first request; None to detect a header
     n_expected_words: int = 0  # words per line, used to detect process names that contain spaces; 0 disables this
     footer: bytes = b""  # the tracing tool's closing message, which is ignored
+    is_time_of_day: bool = False  # whether the times are like 09:14:59.506
+    decimal_sign: str = "."  # decides how a number such as 1,234 is read; empty if it is unknown
+    thousands_sign: str = ""  # likewise
+    empty_is_flush: bool = False  # whether the tool logs a flush as a request of size 0
+
+    def is_count(self, role: str) -> bool:
+        """Return whether a role's column counts bytes or sectors, so that its numbers have no fractions."""
+        unit_bytes = {"offset": self.units.offset_bytes, "size": self.units.size_bytes}
+        return role in unit_bytes and unit_bytes[role] <= SECTOR_BYTES
 
 
 def parse_columns(description: str, names: Sequence[str] = (), reject_extra_fields: bool = False) -> Columns:

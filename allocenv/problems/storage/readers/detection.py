@@ -4,12 +4,14 @@ from itertools import pairwise
 
 from allocenv.problems.storage.readers.blktrace import detect_byte_order
 from allocenv.problems.storage.readers.columns import OPERATION_WORDS, SKIPPED
+from allocenv.problems.storage.readers.exports import detect_export
 from allocenv.problems.storage.readers.files import read_head, uncompressed_name
 from allocenv.problems.storage.readers.headers import guess_columns, is_irrelevant
 from allocenv.problems.storage.readers.layouts import LAYOUT_NAMES, detect_layout
+from allocenv.problems.storage.readers.notation import parse_float
 from allocenv.problems.storage.readers.raw import SECTOR_BYTES
 from allocenv.problems.storage.readers.records import detect_vscsi_version
-from allocenv.problems.storage.readers.sampling import SAMPLE_LINES, parse_float
+from allocenv.problems.storage.readers.sampling import SAMPLE_LINES
 from allocenv.problems.storage.readers.text import MSR, SPC, table_columns
 from allocenv.utils.errors import InputError
 
@@ -37,11 +39,12 @@ def detect_format(path: str) -> str:
         return binary_format
 
     expected = (
-        "an MSR Cambridge, blkparse, blktrace, fio, libCacheSim or SPC trace; otherwise name its layout "
+        "an MSR Cambridge, blkparse, blktrace, fio, iotrace, libCacheSim, SPC or WPA trace; otherwise name its layout "
         f"(--format {'|'.join(LAYOUT_NAMES)}), or describe it with --columns (see --help)"
     )
     if _is_text(head):
-        if text_format := detect_layout(path) or _detect_text_format(head.decode("utf-8-sig", "replace")):
+        text = head.decode("utf-8-sig", "replace")
+        if text_format := detect_layout(path) or _detect_text_format(text) or detect_export(path):
             return text_format
 
         guess = guess_columns(path)

@@ -1,36 +1,26 @@
-"""Streaming access to trace files, which may be compressed with gzip, xz or zstd."""
+"""Streaming access to the content of trace files, in blocks and in lines."""
 
-import gzip
-import lzma
 import os
-import zlib
 from codecs import BOM_UTF8
 from collections.abc import Iterator
-from contextlib import contextmanager
-from typing import IO, Protocol
 
 import numpy as np
 
+from allocenv.problems.storage.readers.archives import open_trace
 from allocenv.utils.errors import InputError
-from allocenv.utils.io import unreadable
 
 BLOCK_BYTES = 1 << 22
 HEAD_BYTES = 1 << 14
 MAX_LINE_BYTES = 1 << 20
-ZSTD_READ_BYTES = 1 << 16
-
-GZIP_MAGIC = b"\x1f\x8b"
-XZ_MAGIC = b"\xfd7zXZ\x00"
-ZSTD_MAGIC = b"\x28\xb5\x2f\xfd"
 
 
 def read_blocks(path: str, size: int = BLOCK_BYTES) -> Iterator[bytes]:
-    """Yield the decompressed content in blocks. The compression is detected from the first bytes, not from the name.
+    """Yield the decompressed content in blocks.
 
     Raises:
         InputError: the file is missing or unreadable, or its compressed data is truncated or damaged.
     """
-    with _as_input_errors(path), _open_decompressed(path) as file:
+    with open_trace(path) as (_, file):
         while block := file.read(size):
             yield block
 
@@ -75,9 +65,11 @@ def count_lines(text: bytes) -> int:
 
 
 def uncompressed_name(path: str) -> str:
-    """Return the file's name without its folder and compression suffix."""
-    name = os.path.basename(path)
-    for suffix in (".gz", ".xz", ".zst"):
+    """Return the name of the file, or of the trace in an archive, without its folder and compression suffix."""
+    with open_trace(path) as (full_name, _):
+        name = os.path.basename(full_name)
+
+    for suffix in (".gz", ".bz2", ".xz", ".zst"):
         name = name.removesuffix(suffix)
     return name
 
@@ -103,79 +95,3 @@ def _split_at_newlines(path: str) -> Iterator[tuple[int, bytes]]:
 
 def _is_header(line: bytes) -> bool:
     return b"," in line and not any(digit in line for digit in b"0123456789")
-
-
-class _Readable(Protocol):
-    def read(self, size: int, /) -> bytes: ...
-
-
-@contextmanager
-def _open_decompressed(path: str) -> Iterator[_Readable]:
-    with open(path, "rb") as file:
-        first_bytes = file.peek(8)
-        if first_bytes.startswith(GZIP_MAGIC):
-            with gzip.GzipFile(fileobj=file) as gzip_file:
-                yield gzip_file
-        elif first_bytes.startswith(XZ_MAGIC):
-            with lzma.LZMAFile(file) as xz_file:
-                yield xz_file
-        elif first_bytes.startswith(ZSTD_MAGIC):
-            yield _ZstdFile(file)
-        else:
-            yield file
-
-
-class _ZstdFile:
-    """Reads a zstd file of one or more frames. Like `gzip`, it raises EOFError if the file is truncated."""
-
-    def __init__(self, file: IO[bytes]) -> None:
-        import zstandard
-
-        self._file = file
-        self._decompressor = zstandard.ZstdDecompressor()
-        self._frame = self._decompressor.decompressobj()
-        self._inside_frame = False
-        self._buffer = b""
-
-    def read(self, size: int) -> bytes:
-        while len(self._buffer) < size:
-            compressed = self._file.read(ZSTD_READ_BYTES)
-            if not compressed:
-                if self._inside_frame:
-                    raise EOFError("the file ends inside a zstd frame")
-                break
-            self._decompress(compressed)
-
-        block = self._buffer[:size]
-        self._buffer = self._buffer[size:]
-        return block
-
-    def _decompress(self, compressed: bytes) -> None:
-        while compressed:
-            self._buffer += self._frame.decompress(compressed)
-            self._inside_frame = not self._frame.eof
-            if self._inside_frame:
-                return
-
-            compressed = self._frame.unused_data
-            self._frame = self._decompressor.decompressobj()
-
-
-@contextmanager
-def _as_input_errors(path: str) -> Iterator[None]:
-    """Turn read and decompression errors into an InputError that names the file."""
-    try:
-        yield
-    except InputError:
-        raise
-    except Exception as error:
-        if _is_decompression_error(error):
-            raise InputError(path, "compressed data", str(error), "a whole, undamaged gzip, xz or zstd file") from None
-        if isinstance(error, OSError | ValueError):
-            raise unreadable(path, error) from None
-        raise
-
-
-def _is_decompression_error(error: Exception) -> bool:
-    is_zstd_error = type(error).__name__ == "ZstdError"  # zstandard is imported only for files that need it
-    return is_zstd_error or isinstance(error, EOFError | gzip.BadGzipFile | zlib.error | lzma.LZMAError)

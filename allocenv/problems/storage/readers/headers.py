@@ -5,8 +5,9 @@ from typing import NamedTuple
 
 from allocenv.problems.storage.readers.columns import KNOWN_OPERATIONS, SKIPPED, TIME_SCALES
 from allocenv.problems.storage.readers.files import read_first_lines
+from allocenv.problems.storage.readers.notation import readings
 from allocenv.problems.storage.readers.raw import SECTOR_BYTES
-from allocenv.problems.storage.readers.sampling import parse_float, read_sample, split_fields
+from allocenv.problems.storage.readers.sampling import holds_times_of_day, read_sample, split_fields
 
 # Words that commonly appear in column names, by role
 ROLE_WORDS = {
@@ -105,7 +106,7 @@ def _holds_operations(column: list[str]) -> bool:
 
 
 def _holds_whole_sectors(column: list[str]) -> bool:
-    return all(parse_float(field) % SECTOR_BYTES == 0 for field in column)
+    return all(any(value % SECTOR_BYTES == 0 for value in readings(field).values()) for field in column)
 
 
 def _is_unambiguous(role: str, name: str, column: list[str]) -> bool:
@@ -137,6 +138,8 @@ def _describe_column(role: str, name: str, column: list[str]) -> str:
 
 def _guess_time_unit(name: str, column: list[str]) -> str:
     """Return the unit or date order of a time column, or the placeholder `UNIT` if it is unclear."""
+    if holds_times_of_day(column):
+        return "s"
     if column and DATE_PATTERN.match(column[0]):
         if re.match(r"\d{4}", column[0]):
             return "ymd"
@@ -146,7 +149,7 @@ def _guess_time_unit(name: str, column: list[str]) -> str:
     if units:
         return units[-1]
 
-    has_microseconds = any(len(field.partition(".")[2]) >= 6 for field in column)
+    has_microseconds = any(len(field.partition(".")[2]) >= 6 and "." in readings(field) for field in column)
     return "s" if has_microseconds else "UNIT"
 
 

@@ -21,22 +21,25 @@ class Layout(NamedTuple):
     description: str  # every column in `--columns` syntax; `{block_bytes}` is filled in for each file
     header: str = ""  # the space-separated column names; empty if the files have no header
     footer: bytes = b""  # the tool's closing message, which is ignored
+    empty_is_flush: bool = False  # whether the tool logs a flush as a request of size 0
 
 
 _IOSNOOP_COLUMNS = "-,-,op,volume,offset:512,size,-"
 _IOSNOOP_HEADER = "COMM PID TYPE DEV BLOCK BYTES LATms"
 _IOSNOOP_FOOTER = b"Ending tracing..."
 _BIOSNOOP_COLUMNS = "time:s,-,-,volume,op,offset:512,size,-"
-_BIOSNOOP_HEADER = "TIME(s) COMM PID DISK T SECTOR BYTES"
+_BIOSNOOP_HEADER = "COMM PID DISK T SECTOR BYTES"
 
 LAYOUTS = (
     # Alibaba's cloud block storage: github.com/alibaba/block-traces (Li et al., IISWC 2020)
     Layout("alibaba", "volume,op,offset,size,time:us", "device_id opcode offset length timestamp"),
     # The .lis files from the ARC paper (Megiddo and Modha, FAST 2003). The last column is a sequence number.
     Layout("arc", "offset:{block_bytes},size:{block_bytes},-,-"),
-    # BCC's biosnoop, plain and with -Q
-    Layout("biosnoop", _BIOSNOOP_COLUMNS, f"{_BIOSNOOP_HEADER} LAT(ms)"),
-    Layout("biosnoop", f"{_BIOSNOOP_COLUMNS},-", f"{_BIOSNOOP_HEADER} QUE(ms) LAT(ms)"),
+    # BCC's biosnoop: plain, with -Q, and both with the -t of libbpf-tools, which prints the time of day
+    Layout("biosnoop", _BIOSNOOP_COLUMNS, f"TIME(s) {_BIOSNOOP_HEADER} LAT(ms)", empty_is_flush=True),
+    Layout("biosnoop", f"{_BIOSNOOP_COLUMNS},-", f"TIME(s) {_BIOSNOOP_HEADER} QUE(ms) LAT(ms)", empty_is_flush=True),
+    Layout("biosnoop", _BIOSNOOP_COLUMNS, f"TIMESTAMP {_BIOSNOOP_HEADER} LAT(ms)", empty_is_flush=True),
+    Layout("biosnoop", f"{_BIOSNOOP_COLUMNS},-", f"TIMESTAMP {_BIOSNOOP_HEADER} QUE(ms) LAT(ms)", empty_is_flush=True),
     # Florida International University's deduplication traces (Koller and Rangaswami, FAST 2010)
     Layout("fiu", "time:ns,-,-,offset:512,size:512,op,volume,volume,-"),
     # iosnoop from perf-tools: plain, with -s, with -t and with both
@@ -83,7 +86,8 @@ def read_layout(name: str, path: str, limit: int | None, errors: ErrorLog) -> Fi
 
     description = layout.description.format(block_bytes=guess_block_bytes(path))
     columns = columns_for_file(path, description, header_lines, require_all_columns=True)
-    return read_columns(columns._replace(footer=layout.footer), path, limit, errors)
+    columns = columns._replace(footer=layout.footer, empty_is_flush=layout.empty_is_flush)
+    return read_columns(columns, path, limit, errors)
 
 
 def _find_header(path: str) -> tuple[Layout | None, int]:

@@ -15,6 +15,7 @@ CARRIAGE_RETURN = ord("\r")
 SPACE = ord(" ")  # as a separator: any run of spaces and tabs
 QUOTE = ord('"')
 HASH = ord("#")
+APOSTROPHE = ord("'")
 PLUS = ord("+")
 COMMA = ord(",")
 MINUS = ord("-")
@@ -24,11 +25,15 @@ ZERO = ord("0")
 NINE = ord("9")
 LETTER_A = ord("a")
 LETTER_E = ord("e")
+LETTER_F = ord("f")
 LETTER_P = ord("p")
+LETTER_X = ord("x")
+LETTER_Z = ord("z")
 LOWER_CASE_BIT = 32
+MAX_ASCII = 127
 
-# Column types. The three date types differ in the order of year, month and day.
-SKIP, NUMBER, VOLUME, OPERATION, FILTER, DATE_YMD, DATE_DMY, DATE_MDY = range(8)
+# Column types. A COUNT is a number of bytes or sectors. The three dates differ in the order of year, month and day.
+SKIP, NUMBER, COUNT, VOLUME, OPERATION, FILTER, TIME_OF_DAY, DATE_YMD, DATE_DMY, DATE_MDY = range(10)
 
 # Operation values other than READ and WRITE
 OTHER_OPERATION = -1  # such as a flush or a discard
@@ -36,7 +41,7 @@ UNKNOWN_OPERATION = -2
 
 # The status of a line or a field. MISSING_FIELD and all later values are errors.
 OK, EMPTY_LINE, NOT_A_REQUEST = range(3)
-MISSING_FIELD, EXTRA_FIELD, NOT_A_NUMBER, TOO_LARGE, NOT_AN_OPERATION, NOT_A_DATE = range(3, 9)
+MISSING_FIELD, EXTRA_FIELD, NOT_A_NUMBER, TOO_LARGE, AMBIGUOUS, NOT_AN_OPERATION, NOT_A_TIME, NOT_A_DATE = range(3, 11)
 
 # Indices into an error record, the integer array that describes an invalid line
 ERROR_LINE, ERROR_STATUS, ERROR_COLUMN, ERROR_BEGIN, ERROR_END = range(5)
@@ -49,7 +54,9 @@ NANOSECOND_DIGITS = 9
 DAYS_BEFORE_1970 = 719_469  # the offset that makes `_days_since_1970` return 0 for 1 January 1970
 
 MAX_INT64_TENTH, MAX_INT64_LAST_DIGIT = divmod(2**63 - 1, 10)
+MAX_INT64_SIXTEENTH = (2**63 - 1) // 16
 MAX_EXPONENT_DIGITS = 3
+GROUP_DIGITS = 3  # between two thousands separators
 MAX_CODE_BYTES = 8
 
 # Volume names are hashed with FNV (Fowler, Noll and Vo).
@@ -62,7 +69,7 @@ UNIT_SEPARATOR = 31  # hashed after each name
 class LineFormat(NamedTuple):
     """The format of a line with K columns and C operation codes, in the form that kernels take."""
 
-    column_types: LongArray  # [K]  SKIP, NUMBER, VOLUME, OPERATION, FILTER or a date type
+    column_types: LongArray  # [K]  SKIP, NUMBER and so on
     decimal_shifts: LongArray  # [K]  a NUMBER is multiplied by 10**shift and truncated to an integer
     output_rows: LongArray  # [K]  the row of `values` that receives the column
     n_required: int  # the number of columns up to and including the last one that is read
@@ -72,6 +79,9 @@ class LineFormat(NamedTuple):
     operation_codes: LongArray  # [C]  the known codes, packed by `pack_code`
     operations: LongArray  # [C + 1]  the operation for each code, followed by the default for unknown codes
     required_value: Array  # the bytes that the FILTER column of a request holds
+    decimal_sign: int  # an ASCII code; 0 if it is unknown
+    thousands_sign: int  # likewise
+    flush_column: int  # a line with 0 in this column is not a request; -1 for none
 
 
 def pack_code(code: str) -> int:
@@ -157,6 +167,9 @@ def _parse_line(
         operation_codes,
         operations,
         required_value,
+        decimal_sign,
+        thousands_sign,
+        flush_column,
     ) = line_format
 
     # Skip empty lines and comments.
@@ -167,13 +180,19 @@ def _parse_line(
         return NOT_A_REQUEST, 0, begin, end
 
     n_extra_words = _count_words(text, position) - n_expected_words if n_expected_words > 0 else 0
+    if n_extra_words > 0:
+        n_extra_words = _count_fields(text, position) - n_expected_words  # slower, but it respects quotes
+
     volume_hash = FNV_SEED
     has_more_fields = True
+    deferred_error = (OK, 0, begin, end)
 
     for column in range(len(column_types)):
         # Find the column's field. The line may end early if the remaining columns are optional.
         begin, end, position = _next_field(text, position, separator)
         if not has_more_fields or (separator == SPACE and begin == end):
+            if deferred_error[0] != OK:
+                return deferred_error
             status = MISSING_FIELD if column < n_required else OK
             return status, column, begin, end
         if separator != SPACE:
@@ -194,16 +213,27 @@ def _parse_line(
             continue
 
         # Parse the field according to its type, and store the value.
-        if column_type == NUMBER:
+        if column_type in (NUMBER, COUNT):
             if end > begin and text[end - 1] == COLON:  # as after the times of the kernel's tracers
                 end -= 1
-            value, status = parse_number(text, begin, end, decimal_shifts[column])
+            shift = decimal_shifts[column]
+            value, status = parse_number(text, begin, end, shift, column_type == COUNT, decimal_sign, thousands_sign)
+            if column == flush_column and status == OK and value == 0:
+                return NOT_A_REQUEST, column, begin, end
+
+            # In the place of an offset, other events have nothing or 2**64 - 1. Their operation may yet follow.
+            if status != OK and (status == TOO_LARGE or begin == end):
+                if deferred_error[0] == OK:
+                    deferred_error = (status, column, begin, end)
+                continue
         elif column_type == OPERATION:
             value, status = _parse_operation(text, begin, end, operation_codes, operations)
         elif column_type == VOLUME:
             volume_hash = _extend_hash(volume_hash, text, begin, end)
             value = volume_hash
             status = OK
+        elif column_type == TIME_OF_DAY:
+            value, status = parse_time_of_day(text, begin, end, date_parts)
         else:
             value, status = parse_date(text, begin, end, column_type, date_parts)
 
@@ -211,6 +241,8 @@ def _parse_line(
             return status, column, begin, end
         values[output_rows[column], request] = value
 
+    if deferred_error[0] != OK:
+        return deferred_error
     if reject_extra_fields and has_more_fields and separator != SPACE:
         return EXTRA_FIELD, len(column_types), position, _end_of_line(text, position)
     return OK, len(column_types), begin, end
@@ -226,6 +258,11 @@ def _next_field(text: Array, position: int, separator: int) -> tuple[int, int, i
         position += 1
     begin = position
 
+    if text[begin] == QUOTE:
+        closing_quote, after_field = _find_closing_quote(text, begin, separator)
+        if closing_quote > begin:
+            return begin + 1, closing_quote, after_field
+
     if separator == SPACE:
         while text[position] > SPACE:
             position += 1
@@ -236,10 +273,29 @@ def _next_field(text: Array, position: int, separator: int) -> tuple[int, int, i
     end = position
     while end > begin and text[end - 1] <= SPACE:
         end -= 1
-
-    if end > begin + 1 and text[begin] == QUOTE and text[end - 1] == QUOTE:
-        return begin + 1, end - 1, position
     return begin, end, position
+
+
+@kernel
+def _find_closing_quote(text: Array, begin: int, separator: int) -> tuple[int, int]:
+    """Return the position of the quote that ends the field at `begin`, and the position after the field.
+
+    As in RFC 4180, a quote within the field is doubled. Both positions are `begin` if the field is not well quoted.
+    """
+    quote = begin + 1
+    while text[quote] != QUOTE or text[quote + 1] == QUOTE:
+        if text[quote] == NEWLINE:
+            return begin, begin
+        quote += 2 if text[quote] == QUOTE else 1
+
+    position = quote + 1
+    if separator == SPACE:
+        return (quote, position) if text[position] <= SPACE else (begin, begin)
+
+    while text[position] <= SPACE and text[position] != NEWLINE:
+        position += 1
+    ends_field = text[position] == separator or text[position] == NEWLINE
+    return (quote, position) if ends_field else (begin, begin)
 
 
 @kernel
@@ -256,6 +312,18 @@ def _count_words(text: Array, position: int) -> int:
         n_expected_words += text[position] > SPACE and text[position + 1] <= SPACE
         position += 1
     return n_expected_words
+
+
+@kernel
+def _count_fields(text: Array, position: int) -> int:
+    n_fields = 0
+    while text[position] != NEWLINE:
+        begin, _, position = _next_field(text, position, SPACE)
+        if position > begin:
+            n_fields += 1
+        elif text[position] != NEWLINE:  # a control character
+            position += 1
+    return n_fields
 
 
 @kernel
@@ -304,13 +372,101 @@ def _extend_hash(value: int, text: Array, begin: int, end: int) -> int:
 
 
 @kernel
-def parse_number(text: Array, begin: int, end: int, scale: int) -> tuple[int, int]:
-    """Parse a number such as -12.5 or 9.5e-06. Return it multiplied by 10**scale and truncated, and its status.
+def parse_number(
+    text: Array, begin: int, end: int, scale: int, is_count: bool, decimal_sign: int, thousands_sign: int
+) -> tuple[int, int]:
+    """Parse a number such as -12.5, 9.5e-06, 0x1F or 1.048.576. Return it times 10**scale, truncated, and its status.
+
+    A number such as 1,234 has two readings. It is AMBIGUOUS unless its sign is the file's `decimal_sign` or
+    `thousands_sign`, or it is a count, which has no fraction.
+    """
+    if _has_two_readings(text, begin, end):
+        sign = text[end - GROUP_DIGITS - 1]
+        ends_with_zeros = text[end - 3] == ZERO and text[end - 2] == ZERO and text[end - 1] == ZERO
+        excludes_decimals = is_count and not ends_with_zeros
+        if sign != decimal_sign and (sign == thousands_sign or excludes_decimals):
+            return _parse_grouped(text, begin, end, scale, decimal_sign)
+        if sign != decimal_sign or excludes_decimals:
+            return 0, AMBIGUOUS
+
+    value, status = _parse_decimal(text, begin, end, scale, 0)
+    if status != NOT_A_NUMBER:
+        return value, status
+    if end > begin + 2 and text[begin] == ZERO and (text[begin + 1] | LOWER_CASE_BIT) == LETTER_X:
+        return _parse_hexadecimal(text, begin + 2, end, scale)
+    return _parse_grouped(text, begin, end, scale, decimal_sign)
+
+
+@kernel
+def _has_two_readings(text: Array, begin: int, end: int) -> bool:
+    """Return whether the field is like 1,234 or 123.456."""
+    sign = end - GROUP_DIGITS - 1
+    if not begin < sign <= begin + GROUP_DIGITS or text[sign] not in (POINT, COMMA) or text[begin] == ZERO:
+        return False
+    return _end_of_digits(text, begin, end) == sign and _end_of_digits(text, sign + 1, end) == end
+
+
+@kernel
+def _end_of_digits(text: Array, position: int, end: int) -> int:
+    while position < end and _is_digit(text[position]):
+        position += 1
+    return position
+
+
+@kernel
+def _parse_hexadecimal(text: Array, begin: int, end: int, scale: int) -> tuple[int, int]:
+    value = 0
+    for position in range(begin, end):
+        letter = text[position] | LOWER_CASE_BIT
+        if _is_digit(text[position]):
+            digit = text[position] - ZERO
+        elif LETTER_A <= letter <= LETTER_F:
+            digit = letter - LETTER_A + 10
+        else:
+            return value, NOT_A_NUMBER
+
+        if value > MAX_INT64_SIXTEENTH:
+            return value, TOO_LARGE
+        value = value * 16 + digit
+    return _shift_decimally(value, scale)
+
+
+@kernel
+def _parse_grouped(text: Array, begin: int, end: int, scale: int, decimal_sign: int) -> tuple[int, int]:
+    """Parse a number with thousands separators: points, commas, apostrophes or spaces, also those beyond ASCII."""
+    group_end = _end_of_digits(text, begin, end)
+    if not begin < group_end <= begin + GROUP_DIGITS or group_end == end or text[begin] == ZERO:
+        return 0, NOT_A_NUMBER
+
+    separator = text[group_end]
+    is_separator = separator in (POINT, COMMA, APOSTROPHE, SPACE) or separator > MAX_ASCII
+    if not is_separator or separator == decimal_sign:
+        return 0, NOT_A_NUMBER
+
+    # Read every group but the last, which may have decimals.
+    value = 0
+    while group_end < end and text[group_end] == separator:
+        value, status = _parse_decimal(text, begin, group_end, 0, value)
+        if status != OK:
+            return value, status
+
+        begin = group_end + 1
+        while separator > MAX_ASCII and text[begin] > MAX_ASCII:
+            begin += 1
+        group_end = _end_of_digits(text, begin, end)
+        if group_end != begin + GROUP_DIGITS:
+            return value, NOT_A_NUMBER
+    return _parse_decimal(text, begin, end, scale, value)
+
+
+@kernel
+def _parse_decimal(text: Array, begin: int, end: int, scale: int, leading_digits: int) -> tuple[int, int]:
+    """Parse a number such as -12.5 or 9,5e-06, as if its digits followed `leading_digits`.
 
     This uses integer arithmetic, because a float cannot hold a nanosecond timestamp exactly.
     """
     is_negative = begin < end and text[begin] == MINUS
-    value = 0
+    value = leading_digits
     shift = scale  # the power of 10 by which `value` has yet to be multiplied
     has_digits = False
     after_point = False
@@ -341,14 +497,20 @@ def parse_number(text: Array, begin: int, end: int, scale: int) -> tuple[int, in
     if not has_digits:
         return value, NOT_A_NUMBER
 
-    # Apply the remaining power of 10. At most one of these loops runs.
+    value, status = _shift_decimally(value, shift)
+    return (-value if is_negative else value), status
+
+
+@kernel
+def _shift_decimally(value: int, shift: int) -> tuple[int, int]:
+    """Return `value` times 10**shift, truncated, and its status. At most one of the loops runs."""
     for _ in range(-shift):
         value //= 10
     for _ in range(shift):
         if value > MAX_INT64_TENTH:
             return value, TOO_LARGE
         value *= 10
-    return (-value if is_negative else value), OK
+    return value, OK
 
 
 @kernel
@@ -370,15 +532,8 @@ def _parse_exponent(text: Array, begin: int, end: int) -> tuple[int, int]:
 @kernel
 def parse_date(text: Array, begin: int, end: int, date_type: int, parts: LongArray) -> tuple[int, int]:
     """Parse a date and time. Return the nanoseconds since 1970, and the status. `parts` is scratch space."""
-    last_part, position = _split_date(text, begin, end, parts)
-
-    # Convert a 12-hour time to 24 hours.
-    while position < end and text[position] == SPACE:
-        position += 1
-    if position < end:
-        suffix = text[position] | LOWER_CASE_BIT
-        if suffix in (LETTER_A, LETTER_P):  # am or pm
-            parts[HOUR] = parts[HOUR] % 12 + (12 if suffix == LETTER_P else 0)
+    last_part, position = _split_date(text, begin, end, parts, 0)
+    _convert_to_24_hours(text, position, end, parts)
 
     if date_type == DATE_YMD:
         year, month, day = parts[:3]
@@ -399,10 +554,39 @@ def parse_date(text: Array, begin: int, end: int, date_type: int, parts: LongArr
 
 
 @kernel
-def _split_date(text: Array, position: int, end: int, parts: LongArray) -> tuple[int, int]:
+def parse_time_of_day(text: Array, begin: int, end: int, parts: LongArray) -> tuple[int, int]:
+    """Parse a time such as 21:14:59.506 or 9:14:59 PM. Return the nanoseconds since midnight, and the status."""
+    last_part, position = _split_date(text, begin, end, parts, HOUR)
+    has_am_or_pm = _convert_to_24_hours(text, position, end, parts)
+    is_complete = position == end or has_am_or_pm or (text[position] | LOWER_CASE_BIT) == LETTER_Z
+
+    has_colon = text[_end_of_digits(text, begin, end)] == COLON
+    is_in_range = parts[HOUR] < 24 and parts[MINUTE] < 60 and parts[SECOND] <= 60  # 60 is a leap second
+    if not (has_colon and last_part >= SECOND and _is_digit(text[position - 1]) and is_complete and is_in_range):
+        return 0, NOT_A_TIME
+
+    seconds = (parts[HOUR] * 60 + parts[MINUTE]) * 60 + parts[SECOND]
+    return seconds * 1_000_000_000 + parts[NANOSECOND], OK
+
+
+@kernel
+def _convert_to_24_hours(text: Array, position: int, end: int, parts: LongArray) -> bool:
+    """Correct the hour in `parts` if am or pm follows at `position`, and return whether it does."""
+    while position < end and text[position] == SPACE:
+        position += 1
+
+    suffix = text[position] | LOWER_CASE_BIT
+    if position == end or suffix not in (LETTER_A, LETTER_P):
+        return False
+    parts[HOUR] = parts[HOUR] % 12 + (12 if suffix == LETTER_P else 0)
+    return True
+
+
+@kernel
+def _split_date(text: Array, position: int, end: int, parts: LongArray, first_part: int) -> tuple[int, int]:
     """Write the numbers of a date into `parts`; return the index of the last one, and the position after it."""
     parts[:] = 0
-    part = 0
+    part = first_part
     n_digits = 0
 
     while position < end:

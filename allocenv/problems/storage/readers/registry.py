@@ -11,10 +11,11 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any, TypeAlias
 
+from allocenv.problems.storage.readers.archives import validate_single_trace
 from allocenv.problems.storage.readers.blktrace import read_blktrace
 from allocenv.problems.storage.readers.detection import detect_format
 from allocenv.problems.storage.readers.event_logs import read_blkparse, read_iolog
-from allocenv.problems.storage.readers.files import uncompressed_name
+from allocenv.problems.storage.readers.exports import read_iotrace, read_wpa
 from allocenv.problems.storage.readers.headers import guess_columns
 from allocenv.problems.storage.readers.layouts import LAYOUT_NAMES, read_layout
 from allocenv.problems.storage.readers.raw import ErrorLog, FileContent
@@ -39,6 +40,7 @@ READERS: dict[str, Reader] = {
     "blktrace": read_blktrace,
     "fio_iolog2": read_iolog,
     "fio_iolog3": read_iolog,
+    "iotrace": read_iotrace,
     "msr": partial(read_columns, MSR),
     "oracle_general": read_oracle_general,
     "spc": partial(read_columns, SPC),
@@ -47,11 +49,12 @@ READERS: dict[str, Reader] = {
     "vscsi": read_vscsi,
     "vscsi1": partial(read_records, Vscsi(version=1)),
     "vscsi2": partial(read_records, Vscsi(version=2)),
+    "wpa": read_wpa,
     **{name: partial(read_layout, name) for name in LAYOUT_NAMES},
 }
 
 # In these formats, a column given in sectors is easily mistaken for bytes, and one unit of time for another.
-TABULAR_FORMATS = ("columns", "msr", "spc", "table", *LAYOUT_NAMES)
+TABULAR_FORMATS = ("columns", "iotrace", "msr", "spc", "table", "wpa", *LAYOUT_NAMES)
 
 
 @dataclass(frozen=True)
@@ -83,7 +86,7 @@ def read_requests(
     """Read a trace file, and report what was skipped.
 
     Args:
-        path: the file, which may be compressed with gzip, xz or zstd.
+        path: the file, which may be compressed with gzip, bzip2, xz or zstd, or be a tar or zip archive of one trace.
         format: a key of `READERS`; None to detect it from the file's content and name.
         max_requests: stop after this many reads and writes.
         skip_bad: skip and count invalid lines or records instead of raising an error.
@@ -100,6 +103,7 @@ def read_requests(
         raise UserError(f"--columns: cannot be combined with --format, got {format!r}.")
 
     path = os.fspath(path)
+    validate_single_trace(path)
     format, reader, header_note = _choose_reader(path, format, columns)
 
     errors = ErrorLog(skip_bad)
@@ -108,8 +112,8 @@ def read_requests(
     if len(requests.position) == 0 and errors.first_error is not None:
         raise errors.first_error
 
-    trace = build_trace(path, requests, content.units, name=uncompressed_name(path).partition(".")[0])
-    note = header_note or content.note
+    trace = build_trace(path, requests, content.units, name=os.path.basename(path).partition(".")[0])
+    note = f"{header_note} {content.note}".strip()
     if format in TABULAR_FORMATS:
         validate_sector_alignment(path, requests, content.units)
         note = f"{note} {clock_warning(trace)}".strip()

@@ -8,10 +8,14 @@ from typing import NamedTuple
 
 from allocenv.problems.storage.readers.columns import SKIPPED, Columns, parse_columns
 from allocenv.problems.storage.readers.files import read_first_lines
+from allocenv.problems.storage.readers.notation import parse_float, readings, with_notation
 from allocenv.problems.storage.readers.parsing import OTHER_OPERATION, pack_code
 from allocenv.utils.errors import InputError, UserError
 
 SAMPLE_LINES = 50
+
+TIME_OF_DAY_PATTERN = re.compile(r"\d\d?:\d\d:\d\d([.,]\d+)?(Z| ?[AP]M)?", re.IGNORECASE)
+QUOTED_FIELD = r'"(?:[^"]|"")*"'
 
 
 class LineSample(NamedTuple):
@@ -53,7 +57,7 @@ def _looks_like_request(line: str, numeric_columns: Sequence[int]) -> bool:
 
 
 def columns_for_file(path: str, description: str, header_lines: int = 0, require_all_columns: bool = False) -> Columns:
-    """Parse a column description, and complete it with the separator and header found in the file.
+    """Parse a column description, and complete it with the separator, header and notation found in the file.
 
     Args:
         path: the trace file.
@@ -74,8 +78,6 @@ def columns_for_file(path: str, description: str, header_lines: int = 0, require
         sample = _with_required_value(path, columns, sample)
     if "op:" in description:
         _validate_codes(path, description, columns, sample)
-    if "time" in columns.roles and columns.time_unit == "ns":
-        _validate_whole_nanoseconds(path, description, columns, sample)
 
     n_fields = sample.n_fields
     splits_at_spaces = sample.separator == " "
@@ -86,39 +88,57 @@ def columns_for_file(path: str, description: str, header_lines: int = 0, require
             raise InputError(path, "columns", n_fields, f"{n_columns}: {description}")
         n_fields = n_columns
 
-    return columns._replace(
+    columns = columns._replace(
         separator=sample.separator,
         header_lines=sample.header_lines,
         n_expected_words=n_fields if splits_at_spaces else 0,
     )
+    columns = with_notation(columns, [row for row in sample.rows if len(row) == n_fields])
+
+    if "time" in columns.roles and columns.time_unit == "ns":
+        _validate_whole_nanoseconds(path, description, columns, sample)
+    if columns.time_unit == "s":
+        index = columns.roles.index("time")
+        times = [row[index] for row in sample.rows if index < len(row)]
+        columns = columns._replace(is_time_of_day=holds_times_of_day(times))
+    return columns
+
+
+def holds_times_of_day(column: Sequence[str]) -> bool:
+    """Return whether most fields are like 09:14:59.506."""
+    return sum(TIME_OF_DAY_PATTERN.fullmatch(field) is not None for field in column) > len(column) / 2
 
 
 def split_fields(line: str) -> list[str]:
-    """Return the fields of a line, without spaces and quotes."""
+    """Return the fields of a line, without spaces and quotes. A quoted field may contain the separator."""
     separator = _find_separator(line)
-    fields = line.split() if separator == " " else line.split(separator)
+    if '"' not in line:
+        fields = line.split() if separator == " " else line.split(separator)
+    elif separator == " ":
+        fields = re.findall(rf"{QUOTED_FIELD}(?!\S)|\S+", line)
+    else:
+        field = rf"\s*{QUOTED_FIELD}\s*(?![^{separator}])|[^{separator}]*"
+        fields = re.findall(rf"[{separator}]({field})", separator + line)
     return [field.strip().strip('"') for field in fields]
 
 
-def parse_float(field: str) -> float:
-    """Parse a number that may have a decimal comma. Return NaN if the field is not a number."""
-    try:
-        return float(field.replace(",", "."))
-    except ValueError:
-        return math.nan
-
-
 def _find_separator(line: str) -> str:
+    line = re.sub(QUOTED_FIELD, "quoted", line)
     separator = max(";|,", key=line.count)
     if separator not in line:
         return " "
+    if separator != ",":
+        return separator
 
-    # In a space-separated line, commas may be part of numbers: the device `253,2`, or a decimal comma.
-    words = line.split()
-    commas_are_in_numbers = all(re.fullmatch(r"\d+,\d+", word) for word in words if "," in word)
-    if separator == "," and len(words) > 2 and commas_are_in_numbers:
-        return " "
+    # Between other separators, commas may be part of numbers: the device `253,2`, decimals or thousands.
+    for other_separator, fields in ((";", line.split(";")), ("|", line.split("|")), (" ", line.split())):
+        if len(fields) > 2 and all(_is_number_or_time(field.strip()) for field in fields if "," in field):
+            return other_separator
     return separator
+
+
+def _is_number_or_time(field: str) -> bool:
+    return bool(readings(field) or TIME_OF_DAY_PATTERN.fullmatch(field))
 
 
 def _validate_codes(path: str, description: str, columns: Columns, sample: LineSample) -> None:
@@ -148,7 +168,8 @@ def _validate_whole_nanoseconds(path: str, description: str, columns: Columns, s
     """Raise InputError if most times have decimals. No tracer measures that finely, so their unit is a larger one."""
     index = columns.roles.index("time")
     fields = [row[index].removesuffix(":") for row in sample.rows if index < len(row)]
-    times = [time for time in map(parse_float, fields) if math.isfinite(time)]
+    numbers = [parse_float(field, columns.decimal_sign) for field in fields]
+    times = [time for time in numbers if math.isfinite(time)]
 
     fractional_times = [time for time in times if not time.is_integer()]
     if len(fractional_times) > len(times) / 2:

@@ -9,6 +9,8 @@ from allocenv.core import LongArray
 from allocenv.problems.storage.readers.columns import DATE_TYPES, SKIPPED, TIME_SCALES, Columns, parse_columns
 from allocenv.problems.storage.readers.files import count_lines, read_head, read_line_blocks
 from allocenv.problems.storage.readers.parsing import (
+    AMBIGUOUS,
+    COUNT,
     DATE_PARTS,
     ERROR_BEGIN,
     ERROR_COLUMN,
@@ -21,10 +23,12 @@ from allocenv.problems.storage.readers.parsing import (
     MISSING_FIELD,
     NOT_A_DATE,
     NOT_A_NUMBER,
+    NOT_A_TIME,
     NOT_AN_OPERATION,
     NUMBER,
     OPERATION,
     SKIP,
+    TIME_OF_DAY,
     TOO_LARGE,
     VOLUME,
     LineFormat,
@@ -36,6 +40,9 @@ from allocenv.utils.errors import InputError, UserError
 # The row of the parser's `values` array that holds each role
 OUTPUT_ROWS = {"time": 0, "offset": 1, "size": 2, "op": 3, "volume": 4}
 NO_OUTPUT_ROW = -1  # for skipped columns
+
+HOUR_NS = 3600 * 10**9
+DAY_NS = 24 * HOUR_NS
 
 # MSR Cambridge (SNIA IOTTA 388). Both times are Windows file times, in units of 100 ns.
 MSR = parse_columns(
@@ -115,16 +122,37 @@ def read_columns(columns: Columns, path: str, limit: int | None, errors: ErrorLo
         if n_remaining == 0:
             break
 
-    return FileContent(RawRequests.concatenate(chunks), columns.units, total_non_requests)
+    requests = RawRequests.concatenate(chunks)
+    note = ""
+    if columns.is_time_of_day and requests.time is not None:
+        days = _day_numbers(requests.time)
+        requests = requests._replace(time=requests.time + days * DAY_NS)
+        if days.any():
+            note = f"The times have no date and pass midnight, so they are read as {days.max() + 1} consecutive days."
+    return FileContent(requests, columns.units, total_non_requests, note)
+
+
+def _day_numbers(time_of_day: LongArray) -> LongArray:
+    """Return the day of each request, from 0, given the nanoseconds since midnight [T].
+
+    A step back of over 12 hours begins a new day. Shorter ones remain, and are reported later as out of order.
+    """
+    steps = np.diff(time_of_day, prepend=time_of_day[:1])
+    passes_midnight = steps < -12 * HOUR_NS
+    is_logged_late = steps > 23 * HOUR_NS  # a request from before midnight, after one from the next day
+
+    days = np.cumsum(passes_midnight) - np.cumsum(is_logged_late)
+    day_numbers: LongArray = days - days.min(initial=0)
+    return day_numbers
 
 
 def _line_format(columns: Columns) -> LineFormat:
     """Convert the columns to the arrays that the compiled parser takes."""
     roles = columns.roles
     type_by_role = {
-        "time": DATE_TYPES.get(columns.time_unit, NUMBER),
-        "offset": NUMBER,
-        "size": NUMBER,
+        "time": TIME_OF_DAY if columns.is_time_of_day else DATE_TYPES.get(columns.time_unit, NUMBER),
+        "offset": COUNT if columns.is_count("offset") else NUMBER,
+        "size": COUNT if columns.is_count("size") else NUMBER,
         "op": OPERATION,
         "volume": VOLUME,
         "only": FILTER,
@@ -144,6 +172,9 @@ def _line_format(columns: Columns) -> LineFormat:
         operation_codes=np.array(list(columns.operations), np.int64),
         operations=np.array([*columns.operations.values(), columns.default_operation], np.int64),
         required_value=np.array(list(os.fsencode(columns.required_value)), np.uint8),
+        decimal_sign=ord(columns.decimal_sign or "\0"),
+        thousands_sign=ord(columns.thousands_sign or "\0"),
+        flush_column=roles.index("size") if columns.empty_is_flush else -1,
     )
 
 
@@ -167,6 +198,11 @@ def _to_input_error(path: str, columns: Columns, text: bytes, error_record: Long
         EXTRA_FIELD: f"{len(names)} fields",
         NOT_A_NUMBER: "a number",
         TOO_LARGE: "a number below 2**63",
+        AMBIGUOUS: (
+            "a number with one reading, but the first lines do not show whether this one has decimals or thousands; "
+            "remove the thousands separators, or write a fourth decimal"
+        ),
+        NOT_A_TIME: "a time of day, such as 09:14:59.506",
         NOT_AN_OPERATION: "R, Read, W or Write",
         NOT_A_DATE: "a date and a time of day, in the order given in --columns",
     }

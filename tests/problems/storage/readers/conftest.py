@@ -9,7 +9,7 @@ def write_file(tmp_path):
 
     def write(text):
         path = tmp_path / "trace.csv"
-        path.write_text(text)
+        path.write_text(text, encoding="utf-8")
         return path
 
     return write

@@ -24,7 +24,7 @@ BAD_LINES = {
     "200,hm,0,Read,-5,4096,1": "line 2, Offset: found -5, expected 0",
     "200,hm,0,Read,9223372036854775808,4096,1": "line 2, Offset: found '9223372036854775808', expected a number below",
     "200,hm,0,Read,9223372036854775807,4096,1": "line 2, Offset: found 9223372036854775807, expected at most",
-    "200,hm,0,Read,0x10,4096,1": "line 2, Offset: found '0x10', expected a number",
+    "200,hm,0,Read,0x1g,4096,1": "line 2, Offset: found '0x1g', expected a number",
     "99,hm,0,Read,0,4096,1": "line 2, Timestamp: found 99, expected at least 100",
     "9000000000000000000,hm,0,Read,0,4096,1": "line 2, Timestamp: found 9000000000000000000, expected 0 to ",
     "200,hm,0,Read,0,4096,1,200,hm,0": "line 2, end: found '200,hm,0', expected 7 fields",
