@@ -24,6 +24,8 @@ GROUPED = {
 
 def readings(field: str) -> dict[str, float]:
     """Return the value of a field for each decimal sign with which it is a number."""
+    if field.isdecimal():
+        return dict.fromkeys(OTHER_SIGN, float(field))
     if HEXADECIMAL.fullmatch(field):
         return dict.fromkeys(OTHER_SIGN, float(int(field, 16)))
 

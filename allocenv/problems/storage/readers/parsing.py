@@ -6,7 +6,7 @@ Throughout this module, `text` is a byte array that ends with a newline, and a f
 from typing import NamedTuple
 
 from allocenv.core import Array, LongArray
-from allocenv.jit import by_address, kernel
+from allocenv.jit import by_address, inlined, kernel
 
 # Characters
 TAB = ord("\t")
@@ -55,6 +55,7 @@ DAYS_BEFORE_1970 = 719_469  # the offset that makes `_days_since_1970` return 0 
 
 MAX_INT64_TENTH, MAX_INT64_LAST_DIGIT = divmod(2**63 - 1, 10)
 MAX_INT64_SIXTEENTH = (2**63 - 1) // 16
+MAX_SAFE_DIGITS = 18  # so many digits cannot overflow
 MAX_EXPONENT_DIGITS = 3
 GROUP_DIGITS = 3  # between two thousands separators
 MAX_CODE_BYTES = 8
@@ -251,7 +252,7 @@ def _parse_line(
 # Splitting a line
 
 
-@kernel
+@inlined
 def _next_field(text: Array, position: int, separator: int) -> tuple[int, int, int]:
     """Return the start and end of the field at `position`, stripped of spaces and quotes, and the position after it."""
     while text[position] == SPACE or text[position] == TAB or text[position] == CARRIAGE_RETURN:
@@ -371,7 +372,7 @@ def _extend_hash(value: int, text: Array, begin: int, end: int) -> int:
     return (value ^ UNIT_SEPARATOR) * FNV_PRIME
 
 
-@kernel
+@inlined
 def parse_number(
     text: Array, begin: int, end: int, scale: int, is_count: bool, decimal_sign: int, thousands_sign: int
 ) -> tuple[int, int]:
@@ -380,6 +381,22 @@ def parse_number(
     A number such as 1,234 has two readings. It is AMBIGUOUS unless its sign is the file's `decimal_sign` or
     `thousands_sign`, or it is a count, which has no fraction.
     """
+    # Most fields are plain digits, which this loop reads fastest.
+    value = 0
+    position = begin
+    last_position = min(end, begin + MAX_SAFE_DIGITS) if scale == 0 else begin
+    while position < last_position and _is_digit(text[position]):
+        value = 10 * value + (text[position] - ZERO)
+        position += 1
+    if begin < position == end:
+        return value, OK
+    return _parse_any_notation(text, begin, end, scale, is_count, decimal_sign, thousands_sign)
+
+
+@kernel
+def _parse_any_notation(
+    text: Array, begin: int, end: int, scale: int, is_count: bool, decimal_sign: int, thousands_sign: int
+) -> tuple[int, int]:
     if _has_two_readings(text, begin, end):
         sign = text[end - GROUP_DIGITS - 1]
         ends_with_zeros = text[end - 3] == ZERO and text[end - 2] == ZERO and text[end - 1] == ZERO

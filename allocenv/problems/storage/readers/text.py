@@ -141,9 +141,8 @@ def _day_numbers(time_of_day: LongArray) -> LongArray:
     passes_midnight = steps < -12 * HOUR_NS
     is_logged_late = steps > 23 * HOUR_NS  # a request from before midnight, after one from the next day
 
-    days = np.cumsum(passes_midnight) - np.cumsum(is_logged_late)
-    day_numbers: LongArray = days - days.min(initial=0)
-    return day_numbers
+    days: LongArray = np.cumsum(passes_midnight) - np.cumsum(is_logged_late)
+    return days - int(days.min(initial=0))
 
 
 def _line_format(columns: Columns) -> LineFormat:

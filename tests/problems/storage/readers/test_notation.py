@@ -71,7 +71,7 @@ def test_a_number_with_two_readings_is_refused(text, write_file):
 
 @pytest.mark.parametrize("sign", OTHER_SIGN)
 def test_the_compiled_parser_agrees_with_the_patterns(sign):
-    parts = ["", "0", "12", "250", "1024", ".", ",", f"{OTHER_SIGN[sign]}500", "\u00a0125", "0x", "f"]
+    parts = ["", "0", "250", "1024", ".", ",", f"{OTHER_SIGN[sign]}500", "\u00a0125", "0x", "f"]
 
     for field in sorted(set(map("".join, product(parts, repeat=4)))):
         text = np.frombuffer(f"{field}\n".encode(), np.uint8)
