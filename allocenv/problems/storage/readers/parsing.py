@@ -488,12 +488,21 @@ def _parse_decimal(text: Array, begin: int, end: int, scale: int, leading_digits
     has_digits = False
     after_point = False
 
-    # Read the digits, the decimal point and the exponent.
+    # The exponent comes first, since it decides how many decimals count.
+    for position in range(begin, end):
+        if (text[position] | LOWER_CASE_BIT) == LETTER_E:
+            exponent, status = _parse_exponent(text, position + 1, end)
+            if status != OK:
+                return value, status
+            shift += exponent
+            end = position
+            break
+
     for position in range(begin + is_negative, end):
         character = text[position]
         if _is_digit(character):
             has_digits = True
-            if after_point and shift == 0:
+            if after_point and shift <= 0:
                 continue
             digit = character - ZERO
             if value > MAX_INT64_TENTH or (value == MAX_INT64_TENTH and digit > MAX_INT64_LAST_DIGIT):
@@ -502,12 +511,6 @@ def _parse_decimal(text: Array, begin: int, end: int, scale: int, leading_digits
             shift -= after_point
         elif not after_point and character in (POINT, COMMA):
             after_point = True
-        elif has_digits and (character | LOWER_CASE_BIT) == LETTER_E:
-            exponent, status = _parse_exponent(text, position + 1, end)
-            if status != OK:
-                return value, status
-            shift += exponent
-            break
         else:
             return value, NOT_A_NUMBER
 

@@ -137,3 +137,10 @@ def test_a_clock_that_is_set_back_or_invalid_is_refused(time, write_file):
 
     with pytest.raises(InputError, match="line 3, time"):
         read_requests(path, columns="time:s,-,offset,size")
+
+
+@pytest.mark.parametrize(("field", "expected"), [("4.096e3", 4096), ("1.0486E+06", 1_048_600), ("4096.5e-1", 409)])
+def test_an_exponent_keeps_the_decimals_that_it_shifts_before_the_point(field, expected):
+    text = np.frombuffer(f"{field}\n".encode(), np.uint8)
+
+    assert parse_number(text, 0, len(field), 0, True, ord("."), 0) == (expected, OK)
