@@ -1,16 +1,17 @@
 """`allocenv compile`: fills the cache of kernels by running small versions of the usual commands."""
 
-import contextlib
 import io
 import logging
 import multiprocessing
 import os
 import tempfile
+from contextlib import redirect_stderr, redirect_stdout, suppress
 from functools import partial
 from typing import Annotated, Any
 
 import typer
 
+from allocenv.core.clock import counted
 from allocenv.problems.registry import REGISTRY
 from allocenv.utils.errors import UserError
 from allocenv.utils.paths import cache_folder
@@ -86,7 +87,7 @@ def compile_command(
 def _validate_cache_folder() -> None:
     """Raise UserError if the work would be lost."""
     folder = cache_folder()
-    with contextlib.suppress(OSError):
+    with suppress(OSError):
         folder.mkdir(parents=True, exist_ok=True)
     if not (folder.is_dir() and os.access(folder, os.W_OK)):
         raise UserError(f"{folder}: expected a folder that can be written. Set NUMBA_CACHE_DIR to one.")
@@ -101,9 +102,13 @@ def _usable_cores() -> int:
 
 
 def _run_job(root_command: Any, job: str) -> None:
-    """Run a job's commands in a temporary folder, and discard what they print."""
+    """Run a job's commands in a temporary folder, and discard what they print.
+
+    They work by the counted clock, so that a busy machine reaches the same solvers within their time limits.
+    """
     working_folder = os.getcwd()
-    with tempfile.TemporaryDirectory() as folder, contextlib.redirect_stdout(io.StringIO()):
+    output = io.StringIO()
+    with tempfile.TemporaryDirectory() as folder, redirect_stdout(output), redirect_stderr(output), counted():
         os.chdir(folder)
         logging.disable(logging.WARNING)  # such as that one update has not improved the agent
         try:
