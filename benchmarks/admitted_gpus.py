@@ -17,7 +17,7 @@ from allocenv.agents.portfolio import default_portfolio
 from allocenv.core import LongArray
 from allocenv.core.clock import counted
 from allocenv.core.solver import SolverOptions
-from allocenv.evaluation.statistics import margin_of_error
+from allocenv.core.statistics import margin_of_error
 from allocenv.problems.vm.cluster import Cluster, Move
 from allocenv.problems.vm.problem import VMRescheduling
 from allocenv.problems.vm.solvers.actions import moves_of

@@ -25,7 +25,7 @@ import numpy as np
 from allocenv.core.clock import counted
 from allocenv.core.replay import replay
 from allocenv.core.solver import SolverOptions
-from allocenv.evaluation.statistics import margin_of_error
+from allocenv.core.statistics import margin_of_error
 from allocenv.problems.registry import solvers_of
 from allocenv.problems.vm.pending import waiting_mask
 from allocenv.problems.vm.problem import VMRescheduling

@@ -13,7 +13,7 @@ import numpy as np
 
 import allocenv
 from allocenv.core.rollout import rollout
-from allocenv.evaluation.statistics import margin_of_error
+from allocenv.core.statistics import margin_of_error
 from allocenv.problems.storage.instances.sets import excerpt_of, replay_of
 from allocenv.problems.storage.instances.sources import find_trace
 from allocenv.problems.storage.problem import Storage

@@ -15,8 +15,8 @@ from allocenv.agents.portfolio import default_portfolio
 from allocenv.agents.solvers import episode_solver
 from allocenv.core.rows import Row
 from allocenv.core.solver import BOUND_TOLERANCE
+from allocenv.core.statistics import margin_of_error
 from allocenv.evaluation.runner import Method, run_methods
-from allocenv.evaluation.statistics import margin_of_error
 from allocenv.planner import as_solver
 from allocenv.problems.registry import spec_of
 from allocenv.problems.vm.problem import VMRescheduling

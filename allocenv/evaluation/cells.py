@@ -2,8 +2,8 @@
 
 from typing import NamedTuple
 
+from allocenv.core.statistics import Interval
 from allocenv.evaluation.result_data import ResultData
-from allocenv.evaluation.statistics import Interval
 from allocenv.evaluation.summary import MethodSummary, choose_reference, gap_unit
 
 NOT_RANKED = "–"  # in place of a comparison with an invalid method

@@ -15,8 +15,8 @@ from typing import TYPE_CHECKING, Any, Literal
 import numpy as np
 
 from allocenv.core import Array
+from allocenv.core.statistics import margin_of_error, performance_profile
 from allocenv.evaluation.results import Results
-from allocenv.evaluation.statistics import margin_of_error, performance_profile
 from allocenv.evaluation.summary import PERCENT, MethodSummary, best_known, gap_scale, gap_unit, gaps
 from allocenv.utils.escaping import chart_text
 

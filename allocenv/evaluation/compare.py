@@ -10,13 +10,13 @@ from rich.table import Table
 from allocenv.agents.runs import CONFIG_FILE
 from allocenv.agents.tuning.report import TRIALS_PLOT, TRIALS_TABLE, read_trials
 from allocenv.core import Array
+from allocenv.core.statistics import margin_of_error
 from allocenv.evaluation.charts import LearningCurve
 from allocenv.evaluation.curves import TrainingRun, learning_curves, read_training
 from allocenv.evaluation.html import SavedEvaluation, TuningTrials, render_report
 from allocenv.evaluation.merging import merge_comparable
 from allocenv.evaluation.result_files import FILE as RESULTS_FILE
 from allocenv.evaluation.result_files import read_results
-from allocenv.evaluation.statistics import margin_of_error
 from allocenv.evaluation.summary import validate_reference
 from allocenv.evaluation.tables import latex_table, markdown_table, print_table
 from allocenv.utils.console import report_console, summary_table

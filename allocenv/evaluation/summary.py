@@ -10,15 +10,15 @@ import numpy as np
 
 from allocenv.core import Array
 from allocenv.core.rows import Column, Row
-from allocenv.evaluation import kinds
-from allocenv.evaluation.result_data import ResultData
-from allocenv.evaluation.statistics import (
+from allocenv.core.statistics import (
     Interval,
     iqm_interval,
     margin_of_error,
     mean_interval,
     probability_of_improvement,
 )
+from allocenv.evaluation import kinds
+from allocenv.evaluation.result_data import ResultData
 from allocenv.utils.errors import ArgumentError
 
 GAP_TOLERANCE = 1e-9  # an objective this close to the best known one, or to a bound, has reached it

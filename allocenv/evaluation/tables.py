@@ -10,9 +10,9 @@ import numpy as np
 from rich.console import Console
 from rich.table import Table
 
+from allocenv.core.statistics import Interval
 from allocenv.evaluation.cells import NOT_RANKED, Cell, general_cells, metric_cells, name_cell, objective_cell
 from allocenv.evaluation.result_data import ResultData
-from allocenv.evaluation.statistics import Interval
 from allocenv.evaluation.summary import MethodSummary, choose_reference, gap_unit, summarize
 from allocenv.utils.console import report_console, summary_table
 from allocenv.utils.errors import printable

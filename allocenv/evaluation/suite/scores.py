@@ -6,7 +6,7 @@ from dataclasses import dataclass
 import numpy as np
 
 from allocenv.core import Array
-from allocenv.evaluation.statistics import Interval, interquartile_mean
+from allocenv.core.statistics import Interval, interquartile_mean
 from allocenv.evaluation.suite.aggregates import iqm_of_scores, probability_of_higher_score
 from allocenv.evaluation.suite.records import TRAINING, Record
 from allocenv.evaluation.suite.task import REAL, SYNTHETIC, Task

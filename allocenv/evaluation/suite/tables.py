@@ -6,8 +6,8 @@ from typing import NamedTuple
 import numpy as np
 from rich.console import Console
 
+from allocenv.core.statistics import Interval
 from allocenv.evaluation.baselines import RANDOM
-from allocenv.evaluation.statistics import Interval
 from allocenv.evaluation.suite.anchors import stored_anchors
 from allocenv.evaluation.suite.scores import BenchmarkScores
 from allocenv.evaluation.suite.task import REAL, Task

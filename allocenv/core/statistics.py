@@ -11,7 +11,7 @@ from typing import Literal, NamedTuple, TypeAlias
 
 import numpy as np
 
-from allocenv.core import Array
+from allocenv.core.types import Array
 
 Values: TypeAlias = Sequence[float] | Array
 

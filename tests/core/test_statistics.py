@@ -6,7 +6,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from scipy.stats import bootstrap, norm, trim_mean
 
-from allocenv.evaluation.statistics import (
+from allocenv.core.statistics import (
     N_RESAMPLES,
     Interval,
     iqm_interval,
