@@ -72,6 +72,8 @@ class Problem(Immutable, ABC, Generic[StateT, InstanceT]):
     fully_observable: ClassVar[bool] = False
     #: Whether different instances can share data, like windows of the same trace. See `overlap`.
     instances_share_data: ClassVar[bool] = False
+    #: If `cost` is minus a gain, the name of that gain, such as "value packed". Results then show it with its own sign.
+    maximises: ClassVar[str] = ""
     #: The parameters that only `sample_instance` uses. They cannot be combined with a fixed instance set.
     sampling_params: ClassVar[tuple[str, ...]] = ()
     #: The parameters that change only how an agent observes and acts, and neither the instances nor the objective.
@@ -229,7 +231,7 @@ class Problem(Immutable, ABC, Generic[StateT, InstanceT]):
     @property
     def minimises(self) -> str:
         """A short description of `cost`. Use a class attribute if it does not depend on the parameters."""
-        return "objective"
+        return f"minus the {self.maximises}" if self.maximises else "objective"
 
     def metrics(self, state: StateT, row: int, /) -> dict[str, float]:
         """Return the row's metrics, which are logged at the end of an episode."""

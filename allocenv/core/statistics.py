@@ -17,6 +17,7 @@ Values: TypeAlias = Sequence[float] | Array
 
 N_RESAMPLES = 5_000
 TIE_TOLERANCE = 1e-12  # a smaller difference is rounding noise
+MIN_EQUAL_DIFFERENCES = 6  # by chance alone, fewer have the same sign more often than one time in twenty
 
 
 class Interval(NamedTuple):
@@ -42,6 +43,25 @@ class Interval(NamedTuple):
 def mean_interval(values: Values, seed: int = 0) -> Interval:
     """Return the mean of one value per instance, with its bias-corrected and accelerated (BCa) bootstrap interval."""
     return _bootstrap(values, np.mean, "BCa", seed)
+
+
+def difference_interval(differences: Values) -> Interval:
+    """Return the mean of paired differences, one per instance, with Student's t interval.
+
+    It is unbounded if the sample says nothing about the spread: with one instance, or if a few all differ by the same
+    amount, as they easily do where the objective is a count. Differences within rounding noise count as zero.
+    """
+    sample = np.asarray(differences, np.float64)
+    sample = np.where(np.abs(sample) <= TIE_TOLERANCE, 0.0, sample)
+    mean = float(sample.mean())
+
+    if not np.isfinite(sample).all():
+        return Interval(mean, -math.inf, math.inf)
+    if np.ptp(sample) <= TIE_TOLERANCE and len(sample) < MIN_EQUAL_DIFFERENCES and sample.any():
+        return Interval(mean, -math.inf, math.inf)
+
+    margin = margin_of_error(sample)
+    return Interval(mean, mean - margin, mean + margin)
 
 
 def iqm_interval(values: Values, seed: int = 0) -> Interval:

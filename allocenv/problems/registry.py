@@ -152,6 +152,23 @@ def solvers_of(problem: Problem) -> dict[str, SolverSpec]:
     return {**GENERAL_SOLVERS, **own_solvers}
 
 
+def scale_methods(problem: Problem) -> tuple[str, list[str]]:
+    """Return the name of the naive method, which scores 0, and those of the rules of which the best scores 1.
+
+    They are the ones that the problem's report names. Otherwise they are random play and all rules that take one pass.
+    """
+    solvers = solvers_of(problem)
+    baselines_for = spec_of(problem).report.baselines
+    baselines = baselines_for(problem) if baselines_for else None
+
+    naive = baselines.naive if baselines and baselines.naive in solvers else "random"
+    if baselines and baselines.rule in solvers:
+        return naive, [baselines.rule]
+
+    rules = [name for name, spec in solvers.items() if spec.role in ("quick", "start") and not spec.learned]
+    return naive, [name for name in rules if name != naive]
+
+
 def built_in(problem_class: type[Problem]) -> str | None:
     """Return the name of the built-in problem that a class is or extends, or None."""
     for base in problem_class.__mro__:

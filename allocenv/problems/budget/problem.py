@@ -81,7 +81,7 @@ class Budget(Problem[State, Instance]):
     sampling_params = ("source",)
     interface_params = ("max_group",)
 
-    minimises = f"minus the value per {OBJECTIVE_ROLLOUTS} rollouts"
+    maximises = f"value per {OBJECTIVE_ROLLOUTS} rollouts"
 
     source: str | Path = SYNTHETIC
     prompts: int = 256

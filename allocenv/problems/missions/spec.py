@@ -7,7 +7,7 @@ from allocenv.problems.missions.problem import Missions
 from allocenv.problems.missions.solvers.registry import solvers_for
 from allocenv.problems.missions.solvers.training import LinearFitness
 
-BASELINES = Baselines(naive="earliest_start", rule="hardest_first", search="annealing", pretrained="two_stage")
+BASELINES = Baselines(naive="earliest_start", rule="linear", search="annealing", pretrained="two_stage")
 
 SPEC = ProblemSpec(
     Missions,

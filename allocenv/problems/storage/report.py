@@ -24,7 +24,7 @@ def baselines(problem: Storage) -> Baselines:
     """Return the main baselines of the problem's mode. Its oracle has the agent's own actions."""
     if problem.mode == "migration":
         return Baselines(naive="no_prefetch", rule="heat", search="oracle_prefetch", pretrained="migration")
-    return Baselines(naive="slow_only", rule="frequency", search="oracle_admission", pretrained="ppo")
+    return Baselines(naive="slow_only", rule="heat", search="oracle_admission", pretrained="ppo")
 
 
 def episode_curves(state: Episode, row: int) -> dict[str, list[float]]:

@@ -114,7 +114,7 @@ class TaskAllocation(Problem[Episode, Mission]):
     """
 
     may_stop = True
-    minimises = "minus the net value earned"
+    maximises = "net value earned"
     sampling_params = ("source", "n_entities", "n_slots", "n_tasks", "n_abilities", "arrivals")
     interface_params = ("action",)
 
