@@ -4,8 +4,8 @@
 for other processes. `run` carries it out with the `runner`, checks for `leakage`, and returns `Results`. `comparisons`
 does the same for a problem's own comparison on recorded data.
 
-`summary` reduces the `ResultData` to one record per method, with the intervals of `core.statistics`. `tables`, `charts` and
-`html` present these records, and `compare` brings several folders together. `Results` is the data with its table.
+`summary` reduces the `ResultData` to one record per method, with the intervals of `core.statistics`. `tables`, `charts`
+and `html` present these records, and `compare` brings several folders together. `Results` is the data with its table.
 
 `suite` is the benchmark, which trains algorithms on all problems and scores them on one scale.
 """
