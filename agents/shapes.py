@@ -4,12 +4,11 @@ from collections.abc import Mapping
 from typing import Any, Protocol
 
 from allocenv.core import Problem
+from allocenv.core.observation import FEATURE_KEYS
 from allocenv.utils.errors import UserError
 from allocenv.wrappers.spaces import two_step_space
 
-#: The parts of an observation that hold features, as opposed to masks and indices.
-FEATURE_KEYS = ("slots", "bins", "context", "placements")
-#: The parts that hold indices. They are `Box` spaces too, so wrappers that normalise observations do not spare them.
+#: The parts of an observation that hold indices. They are `Box` spaces, so normalising wrappers do not spare them.
 INDEX_KEYS = ("slot_bin", "chosen")
 
 

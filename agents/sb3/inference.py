@@ -11,6 +11,7 @@ import numpy as np
 from torch import nn
 
 from allocenv.agents.layers import ONE, ZERO, add, dot, linear, relu
+from allocenv.agents.live_features import refusing_non_finite
 from allocenv.agents.sb3.extractor import SetExtractor
 from allocenv.core import FloatArray, Sizes
 from allocenv.core.compiled import Chooser, LiveObservation
@@ -66,7 +67,8 @@ class FrozenSetNetwork(NamedTuple):
             pooled=np.zeros(len(self.summary_in) - 1, np.float32),
             vectors=np.zeros((5, width), np.float32),
         )
-        return partial(direct(_choose, self, buffers, live), self, buffers, live)
+        choose = partial(direct(_choose, self, buffers, live), self, buffers, live)
+        return refusing_non_finite(choose, live)
 
 
 @by_address

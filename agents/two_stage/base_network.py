@@ -11,6 +11,7 @@ from torch import Tensor, nn
 from allocenv.agents.two_stage.decoding import Decodable
 from allocenv.agents.two_stage.kernels import FORBIDDEN
 from allocenv.core import BoolArray, FloatArray, IntArray, Observation, Sizes
+from allocenv.core.observation import validate_finite
 
 
 class Widths(NamedTuple):
@@ -144,12 +145,14 @@ class _TorchScorer:
 
     @torch.no_grad()
     def slot_logits(self, obs: Observation) -> FloatArray:
+        validate_finite(obs._asdict())
         tensors = {key: torch.as_tensor(array, device=self.device) for key, array in obs._asdict().items()}
         self._outputs = ForwardPass(self.network.module, tensors)
         return self._outputs.slot_logits().cpu().numpy()
 
     @torch.no_grad()
     def placement_logits(self, chosen: IntArray, features: FloatArray, mask: BoolArray) -> FloatArray:
+        validate_finite({"placements": features})
         tensors = [torch.as_tensor(array, device=self.device) for array in (chosen, features, mask)]
         return self._outputs.placement_logits(*tensors).cpu().numpy()
 

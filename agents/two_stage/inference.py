@@ -11,10 +11,12 @@ from typing import NamedTuple
 
 import numpy as np
 
+from allocenv.agents.live_features import refusing_non_finite
 from allocenv.agents.two_stage.fused_weights import FusedWeights, fuse
 from allocenv.agents.two_stage.kernels import FORBIDDEN, Encoding, predict_values, score_placements, score_slots
 from allocenv.core import Array, BoolArray, FloatArray, IntArray, Observation
 from allocenv.core.compiled import Chooser, LiveObservation
+from allocenv.core.observation import validate_finite
 from allocenv.jit import direct
 from allocenv.utils.errors import UserError
 
@@ -65,7 +67,7 @@ class FrozenNetwork(NamedTuple):
             run_stage_two(*placement_arguments[slot])
             return slot, int(logits.argmax())
 
-        return choose
+        return refusing_non_finite(choose, live)
 
 
 class Scorer:
@@ -110,6 +112,7 @@ class Scorer:
 
     def slot_logits(self, obs: Observation) -> FloatArray:
         """Return the stage-one logits [B, S]. The observation is kept until the next call and must not change."""
+        validate_finite(obs._asdict())
         max_bin = obs.slot_bin.max()
         if max_bin >= obs.bins.shape[1]:
             raise ValueError(f"Expected `slot_bin` below the number of bins, {obs.bins.shape[1]}, got {max_bin}.")
@@ -123,6 +126,7 @@ class Scorer:
         """Return the stage-two logits [B, L] for the chosen slots [B], given features [B, L, P] and a mask [B, L]."""
         weights = self.network.weights
         _validate_features("a placement", features, len(weights.place_features) - 1)
+        validate_finite({"placements": features})
 
         logits = np.full(mask.shape, FORBIDDEN, np.float32)
         score_placements(weights, self.encoding, chosen, features, mask, logits)

@@ -252,6 +252,9 @@ def _choose(logits: Tensor, deterministic: bool) -> Tensor:
 
     # Inverse transform sampling takes one random number per row, where `torch.multinomial` takes one per option.
     cumulative = logits.softmax(-1).cumsum(-1)
+    if math.isnan(cumulative[:, -1].sum()):  # the search below would return an index past the end
+        raise FloatingPointError("The logits are NaN, so training has diverged. Scale the features and rewards down.")
+
     thresholds = (1 - torch.rand(len(logits), 1)) * cumulative[:, -1:]  # above 0, so masked options are never chosen
     return torch.searchsorted(cumulative, thresholds).squeeze(-1)
 

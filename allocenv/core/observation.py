@@ -1,12 +1,18 @@
 """The observation format shared by all problems: slot features, bin features and context features."""
 
+import math
+from collections.abc import Mapping
 from typing import NamedTuple
 
 import numpy as np
 
-from allocenv.core.types import BoolArray, FloatArray, IntArray
+from allocenv.core.types import Array, BoolArray, FloatArray, IntArray
+from allocenv.utils.errors import UserError
 
 NO_BIN = -1
+
+#: The parts of an observation that hold features, as opposed to masks and indices.
+FEATURE_KEYS = ("slots", "bins", "context", "placements")
 
 
 class Sizes(NamedTuple):
@@ -64,6 +70,38 @@ class Observation(NamedTuple):
         self.context.fill(0.0)
         self.slot_mask.fill(False)
         self.slot_bin.fill(NO_BIN)
+
+
+def validate_finite(obs: Mapping[str, Array]) -> None:
+    """Raise UserError if a feature is NaN or infinite. The message names the array and the column.
+
+    Agents test their inputs, since their outputs need not show it: a compiled ReLU turns NaN into 0.
+    """
+    description = describe_non_finite(obs)
+    if description:
+        method = "placement_features" if "placements" in description else "observe"
+        advice = f"Look for a division by zero in the problem's `{method}`"
+        raise UserError(f"Expected finite features, but the observation has {description}. {advice}.")
+
+
+def describe_non_finite(obs: Mapping[str, Array]) -> str:
+    """Return the first feature that is not finite, as in "NaN in `slots[:, 2]`"; empty if all are.
+
+    Args:
+        obs: arrays by name, whose last axis holds the columns. Only those of `FEATURE_KEYS` are read.
+    """
+    for key in FEATURE_KEYS:
+        features = obs.get(key)
+        if features is None or math.isfinite(np.vdot(features, features)):  # several times faster than `np.isfinite`
+            continue
+
+        positions = np.argwhere(~np.isfinite(features))
+        if len(positions):  # otherwise, only the sum of squares has overflowed
+            value = features[tuple(positions[0])]
+            column = positions[0, -1]
+            index = f"{column}" if key == "context" else f":, {column}"
+            return f"{'NaN' if np.isnan(value) else value} in `{key}[{index}]`"
+    return ""
 
 
 class FeatureTable:

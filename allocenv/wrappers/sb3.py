@@ -12,6 +12,8 @@ from stable_baselines3.common.vec_env.base_vec_env import VecEnvIndices, VecEnvS
 
 from allocenv.core import Array, BoolArray, Outcome, Problem
 from allocenv.core.batch import Batch
+from allocenv.core.observation import validate_finite
+from allocenv.utils.errors import UserError
 from allocenv.wrappers.conversion import (
     ObsDict,
     action_masks,
@@ -35,6 +37,8 @@ class AllocVecEnv(VecEnv):
     Every info holds `illegal`. A row whose episode ends restarts in the same step, as SB3 expects. Its info then also
     holds `terminal_observation`, `TimeLimit.truncated`, `metrics/objective` and the other metrics, and `episode`. As
     with SB3's Monitor, `episode` has the return `r`, the length `l` and the elapsed seconds `t`, plus the metrics.
+
+    A feature or a reward that is NaN or infinite raises UserError, before it can reach an action or the weights.
 
     Args:
         problem: the problem that every row runs.
@@ -77,6 +81,7 @@ class AllocVecEnv(VecEnv):
     def observe(self) -> ObsDict:
         """Return the current observation in new arrays."""
         self._obs = self._observe_batch()
+        validate_finite(self._obs)
         return self._obs
 
     def step_async(self, actions: Array) -> None:
@@ -86,6 +91,10 @@ class AllocVecEnv(VecEnv):
     def step_wait(self) -> VecEnvStepReturn:
         outcome = self._apply(self._actions)
         rewards = outcome.rewards.copy()  # SB3 modifies it in place
+        if not np.isfinite(rewards).all():
+            advice = "Look for a division by zero in the problem's `cost` or `step`"
+            raise UserError(f"Expected finite rewards, got {rewards[~np.isfinite(rewards)][0]}. {advice}.")
+
         dones = outcome.terminated | outcome.truncated
         infos: list[Info] = [{"illegal": illegal} for illegal in outcome.illegal]
 
@@ -191,6 +200,7 @@ class AllocVecEnv(VecEnv):
         self.batch.restart(rows)
         self.batch.refresh_observation(from_dict(self._obs), rows)
         self._obs.update(one_slot_choices(self.batch))
+        validate_finite(self._obs)
 
     def _apply(self, actions: Array) -> Outcome:
         return self.batch.step(as_pairs(actions, self.num_envs, self.problem.sizes))
