@@ -18,11 +18,10 @@ from allocenv.core.batch import Batch
 from allocenv.core.clock import counted
 from allocenv.core.rollout import PolicySolver
 from allocenv.core.solver import BOUND_TOLERANCE, ORACLE, Solution, Solver, SolverOptions, SolverSpec
-from allocenv.problems.registry import solvers_of, spec_of
+from allocenv.problems.registry import problem_fingerprint, solvers_of, spec_of
 from allocenv.utils.hashing import fingerprint
 from allocenv.utils.pool import local_pool
 from allocenv.utils.process import Background
-from allocenv.utils.provenance import code_fingerprint
 from allocenv.utils.task_cache import ResultCache, run_resumable
 
 #: The time limit per instance of each kind of solver, in the order in which they run.
@@ -108,7 +107,8 @@ def _compute_baselines(validation: Validation, cache_folder: Path | None) -> Bas
 
     cache = None
     if cache_folder is not None:
-        settings = (sorted(SECONDS_BY_KIND.items()), validation.instances, repr(validation.problem), code_fingerprint())
+        code = problem_fingerprint(validation.problem)
+        settings = (sorted(SECONDS_BY_KIND.items()), validation.instances, repr(validation.problem), code)
         cache = ResultCache(cache_folder, fingerprint(settings), lambda message: None)
 
     tasks = [str(index) for index in range(len(validation.instances))]

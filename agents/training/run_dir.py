@@ -19,11 +19,13 @@ from allocenv.agents.runs import (
 )
 from allocenv.agents.training.checkpoint import CheckpointError, Checkpoints
 from allocenv.agents.training.validation import OBJECTIVE, Metrics
+from allocenv.problems.registry import PROBLEMS, is_user_defined
 from allocenv.utils.checksums import read_verified, with_checksum
 from allocenv.utils.errors import UserError
 from allocenv.utils.hashing import checksum
 from allocenv.utils.io import visible_entries, write_atomically
 from allocenv.utils.provenance import provenance
+from allocenv.utils.source_fingerprint import source_fingerprint
 
 #: Keys that may change when a run is resumed. They do not affect what is learned, unless the learning rate decays.
 _CHANGEABLE_KEYS = {
@@ -50,14 +52,17 @@ def record_session(folder: Path, config: RunConfig, resumed_from: Path | None) -
     """
     write_atomically(folder / CONFIG_FILE, config.to_toml())
 
-    sessions = []
-    if resumed_from is not None:
-        sessions = _read_if_intact(folder / MANIFEST_FILE).get("sessions", [])
+    earlier_manifest = _read_if_intact(folder / MANIFEST_FILE) if resumed_from is not None else {}
+    sessions = earlier_manifest.get("sessions", [])
     checkpoint_name = resumed_from.name if resumed_from else None
     sessions.append({**provenance(), "seed": config.seed, "resumed_from": checkpoint_name})
 
     settings = _fixed_settings(read_toml(folder / CONFIG_FILE))
-    _write_json(folder / MANIFEST_FILE, {"sessions": sessions, "settings": settings, "data": _data_checksums(config)})
+    manifest = {"sessions": sessions, "settings": settings, "data": _data_checksums(config)}
+
+    # A resumed session is recorded late, when the files may already differ from the code that it runs.
+    manifest["problem_code"] = earlier_manifest.get("problem_code") or _problem_code(config)
+    _write_json(folder / MANIFEST_FILE, manifest)
 
 
 def has_record(folder: Path) -> bool:
@@ -146,6 +151,11 @@ def validate_same_run(folder: Path, config: RunConfig) -> None:
             expected = f"the same data as in the run to be resumed ({RESTART_ADVICE})"
             raise ConfigError(str(config_file), "params.source", f"a change to {changed_file}", expected)
 
+    stored_code = _read_if_intact(folder / MANIFEST_FILE).get("problem_code")
+    if stored_code is not None and stored_code != _problem_code(config):
+        statement = f"the code of {config.problem} has changed since this run began, so it cannot be resumed"
+        raise ConfigError.saying(str(folder), f"{statement}. Undo the edit, {RESTART_ADVICE}")
+
 
 def remove_run(folder: Path) -> None:
     """Remove the files of an earlier run, and nothing else in the folder."""
@@ -176,6 +186,12 @@ def _data_checksums(config: RunConfig) -> dict[str, str]:
     for path in config.source_paths:
         files += visible_entries(path) if path.is_dir() else [path]
     return {str(file): checksum(file) for file in files if file.is_file()}
+
+
+def _problem_code(config: RunConfig) -> str | None:
+    """Return a hash of the user's code that defines the problem; None if it is built in."""
+    problem_class = PROBLEMS.find(config.problem)
+    return source_fingerprint(problem_class) if is_user_defined(problem_class) else None
 
 
 def _fixed_settings(tables: Mapping[str, Any]) -> dict[str, Any]:

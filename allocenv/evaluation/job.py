@@ -16,9 +16,8 @@ from allocenv.evaluation.comparisons import ShowProgress, no_progress
 from allocenv.evaluation.instances import with_room_for
 from allocenv.evaluation.runner import Method, MethodRunner
 from allocenv.evaluation.setting import Setting, problem_for
-from allocenv.problems.registry import spec_of
+from allocenv.problems.registry import problem_fingerprint, spec_of
 from allocenv.utils.hashing import fingerprint
-from allocenv.utils.provenance import code_fingerprint
 
 SAMPLED_SUFFIX = "_sampled"  # row name suffix for an agent's best-of-many-trajectories result
 
@@ -46,7 +45,8 @@ class EvaluationJob:
 
         setting = self.setting
         options = (self.against, self.seconds, self.seed, self.seeds, repr(sorted(setting.params.items())))
-        return fingerprint((setting.problem_name, setting.instances, options, agent_hashes, code_fingerprint()))
+        code = problem_fingerprint(setting.problem)
+        return fingerprint((setting.problem_name, setting.instances, options, agent_hashes, code))
 
     def prepare(self, show_progress: ShowProgress = no_progress) -> MethodRunner:
         """Load and compile all methods, and build the runner. Its last round runs every method at the full limit."""

@@ -18,7 +18,10 @@ from allocenv.core.solver import SolverSpec
 from allocenv.core.spec import ProblemSpec
 from allocenv.heuristics import GENERAL_SOLVERS
 from allocenv.utils.errors import UserError
+from allocenv.utils.hashing import fingerprint
 from allocenv.utils.imports import import_object, import_path
+from allocenv.utils.provenance import code_fingerprint
+from allocenv.utils.source_fingerprint import source_fingerprint
 from allocenv.utils.spelling import did_you_mean
 
 
@@ -147,7 +150,7 @@ def solvers_of(problem: Problem) -> dict[str, SolverSpec]:
     spec = spec_of(problem)
     own_solvers = spec.solvers(problem) if spec.solvers else {}
 
-    if import_path(type(problem)) in _BUILT_IN_NAMES:
+    if not is_user_defined(type(problem)):
         return dict(own_solvers)
     return {**GENERAL_SOLVERS, **own_solvers}
 
@@ -175,6 +178,23 @@ def built_in(problem_class: type[Problem]) -> str | None:
         if import_path(base) in _BUILT_IN_NAMES:
             return _BUILT_IN_NAMES[import_path(base)]
     return None
+
+
+def is_user_defined(problem_class: type[Problem]) -> bool:
+    """Return whether a class is not built in. A subclass of a built-in problem is the user's too."""
+    return import_path(problem_class) not in _BUILT_IN_NAMES
+
+
+def problem_fingerprint(problem: Problem) -> str:
+    """Return a hash of all code that results on a problem depend on, for the key of a cache.
+
+    It covers allocenv and the code of a user's problem and solvers, but not the problem's parameters.
+    """
+    if not is_user_defined(type(problem)):
+        return code_fingerprint()
+
+    user_specs = [_user_specs[base] for base in type(problem).__mro__ if base in _user_specs]
+    return fingerprint((code_fingerprint(), source_fingerprint(type(problem), *user_specs, as_loaded=True)))
 
 
 def are_related(first: type[Problem], second: type[Problem]) -> bool:

@@ -32,6 +32,7 @@ from allocenv.problems.registry import make_problem
 from allocenv.utils.errors import ArgumentError, InputError, UserError
 from allocenv.utils.hashing import checksum
 from allocenv.utils.imports import import_object, import_path, is_import_path, validate_arguments
+from allocenv.utils.source_files import file_fingerprint
 from allocenv.utils.spelling import did_you_mean
 
 #: The entries of a config that belong to the task, or to the benchmark.
@@ -112,7 +113,7 @@ class ConfigAlgorithm(Algorithm):
         if not is_import_path(config.agent):
             return checksum(config.recipe)
 
-        code_key = _source_checksum(import_object(config.agent))
+        code_key = file_fingerprint(import_object(config.agent))
         return code_key and checksum(config.recipe + code_key)
 
     @staticmethod
@@ -149,7 +150,7 @@ class FunctionAlgorithm(Algorithm):
             arguments = [function.args, function.keywords]
             function = function.func
 
-        code_key = _source_checksum(function)
+        code_key = file_fingerprint(function)
         if code_key is None or not inspect.isfunction(function) or function.__closure__:
             return None
         try:
@@ -285,15 +286,6 @@ def validate_configs(algorithms: Sequence[Algorithm], tasks: Sequence[Task], ove
 def _decisions_per_step(config: RunConfig) -> float:
     problem = make_problem(config.problem, **config.params)
     return float(agent_class(config.agent).decisions_per_step(problem))
-
-
-def _source_checksum(code: Any) -> str | None:
-    """Return the checksum of the file that defines a function or class; None if there is none, as in a notebook."""
-    try:
-        file = Path(inspect.getfile(code))
-    except (TypeError, OSError):
-        return None
-    return checksum(file) if file.is_file() else None
 
 
 def _validate_overrides(overrides: Mapping[str, Any]) -> None:

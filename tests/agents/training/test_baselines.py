@@ -77,12 +77,15 @@ def test_a_bound_is_shown_only_if_no_solver_reaches_it():
 
 
 def test_cached_results_are_not_computed_again(tmp_path):
-    def must_not_run(problem, instance, options):
-        raise AssertionError("This instance was solved before.")
+    def must_not_run_again(problem, instance, options):
+        assert not (tmp_path / "solved").exists()
+        return RULE.solver(problem, instance, options)
 
-    baselines = baselines_with({"rule": RULE}, tmp_path)
+    solvers = {"rule": SolverSpec(must_not_run_again, "quick")}  # the same twice, since their code is in the key
+    baselines = baselines_with(solvers, tmp_path / "cache")
+    (tmp_path / "solved").touch()
 
-    assert baselines_with({"rule": SolverSpec(must_not_run, "quick")}, tmp_path) == baselines
+    assert baselines_with(solvers, tmp_path / "cache") == baselines
 
 
 @pytest.mark.parametrize("name", SMALL_PARAMS)

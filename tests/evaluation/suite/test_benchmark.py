@@ -92,7 +92,7 @@ def test_results_of_changed_code_are_never_mixed_with_the_old(cli):
     cli("benchmark", "edited:train", *ONE_TASK)
     assert "1 of 1 runs are finished" in cli("benchmark", "edited:train", *ONE_TASK)[2]
 
-    Path("edited.py").write_text(FIRST_LEGAL + "# changed")
+    Path("edited.py").write_text(FIRST_LEGAL + "CHANGED = True")
     status, _, err = cli("benchmark", "edited:train", *ONE_TASK)
 
     assert status == 2
@@ -106,7 +106,7 @@ def test_results_of_changed_code_are_never_mixed_with_the_old(cli):
 def test_replacing_the_results_of_one_task_removes_those_of_the_old_code_on_others(cli):
     Path("replaced.py").write_text(FIRST_LEGAL)
     cli("benchmark", "replaced:train", "--tasks", "voting", "--quick")
-    Path("replaced.py").write_text(FIRST_LEGAL + "# changed")
+    Path("replaced.py").write_text(FIRST_LEGAL + "CHANGED = True")
 
     assert cli("benchmark", "replaced:train", *ONE_TASK)[0] == 2
     assert cli("benchmark", "replaced:train", *ONE_TASK, "--no-resume")[0] == 0
