@@ -14,6 +14,7 @@ if TYPE_CHECKING:
     from allocenv.agents.two_stage.base_network import BaseTwoStageNetwork
     from allocenv.agents.two_stage.network import TwoStageNetwork
     from allocenv.api import benchmark, evaluate, load, plan, train
+    from allocenv.checker.check import check_problem
     from allocenv.core import Problem, Sizes
     from allocenv.core.batch import Batch
     from allocenv.core.rollout import Policy, PolicySolver
@@ -60,6 +61,7 @@ __all__ = [
     "UserError",
     "VoteResult",
     "benchmark",
+    "check_problem",
     "evaluate",
     "load",
     "make",

@@ -13,6 +13,7 @@ MODULE_OF = {
     "load": "allocenv.api",
     "plan": "allocenv.api",
     "train": "allocenv.api",
+    "check_problem": "allocenv.checker.check",
     "Problem": "allocenv.core",
     "Sizes": "allocenv.core",
     "Batch": "allocenv.core.batch",

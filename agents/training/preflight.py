@@ -10,22 +10,33 @@ from allocenv.agents.registry import agent_class
 from allocenv.agents.sb3.model import SB3Model
 from allocenv.agents.sources import find_agent_files, source_hint
 from allocenv.agents.training.checkpoint import read_checkpoint
+from allocenv.agents.training.random_state import preserve_rng_state
 from allocenv.agents.training.run_dir import find_checkpoint
 from allocenv.agents.weights import match_weights, read_exported
+from allocenv.checker.check import check_problem
 from allocenv.core import Problem
+from allocenv.problems.registry import is_user_defined
 from allocenv.utils.errors import UserError
+
+# The quick part of `allocenv check`
+CHECKED_EPISODES = 12
+CHECK_SECONDS = 0.4
 
 
 def dry_run(config: RunConfig, problem: Problem, is_resumed: bool) -> Weights | None:
-    """Build the config's agent once, to find invalid settings.
+    """Check a user's problem briefly, and build the config's agent once, to find invalid settings.
 
     Returns:
         The initial weights given by `config.init`; None if it is unset or the run resumes from a checkpoint.
 
     Raises:
-        UserError: a setting is invalid or would have no effect, or the weights do not fit the agent.
+        UserError: the problem is faulty, a setting is invalid or has no effect, or the weights do not fit the agent.
     """
     _reject_unused_settings(config)
+
+    if is_user_defined(type(problem)):
+        with preserve_rng_state():
+            check_problem(problem, episodes=CHECKED_EPISODES, seconds=CHECK_SECONDS)
 
     silent_logger = Logger(folder=None, output_formats=[])
     with closing(build_agent(config, problem, silent_logger)) as agent:

@@ -80,7 +80,7 @@ _add_group(app, "evaluate", "Compare agents and solvers on the same data, with c
 plan = _add_group(app, "plan", "Compute a feasible plan from a file, with an optimality bound where known.", PlanGroup)
 plan.callback()(_end_search_on_interrupt)
 
-check = _add_group(app, "check", "Check whether a plan still holds on newer data.")
+check = _add_group(app, "check", "Find slips in a problem's class (module:Class), or check a VM plan on newer data.")
 check.callback()(_end_search_on_interrupt)
 
 export = _add_group(app, "export", "Export the weights of a trained agent, or an example algorithm.")

@@ -6,6 +6,7 @@ The table holds functions, so that a problem's module is imported only when one 
 from collections.abc import Callable, Mapping
 from typing import TypeAlias
 
+from allocenv.cli.check import check_problem_command
 from allocenv.cli.evaluate import evaluate_episodes
 
 Command: TypeAlias = Callable[..., None]
@@ -15,9 +16,12 @@ CommandsByGroup: TypeAlias = Mapping[str, Mapping[str, Command]]  # group -> com
 def commands_of(problem_name: str, group: str) -> Mapping[str, Command]:
     """Return the commands that a problem adds to a group, by name.
 
-    Every problem can be evaluated, including a user's own `module:Class`.
+    Every problem can be evaluated and checked, including a user's own `module:Class`. `check vm` checks a plan.
     """
-    commands: CommandsByGroup = {"evaluate": {problem_name: evaluate_episodes}}
+    commands: CommandsByGroup = {
+        "evaluate": {problem_name: evaluate_episodes},
+        "check": {problem_name: check_problem_command},
+    }
     if problem_name in PROBLEM_COMMANDS:
         commands = {**commands, **PROBLEM_COMMANDS[problem_name]()}
     return commands.get(group, {})

@@ -79,6 +79,9 @@ class Problem(Immutable, ABC, Generic[StateT, InstanceT]):
     #: The parameters that change only how an agent observes and acts, and neither the instances nor the objective.
     #: Agents that differ in them can be compared in one table.
     interface_params: ClassVar[tuple[str, ...]] = ()
+    #: The fields of the state that are caches or scratch space, by their dotted names. `check_problem` lets any method
+    #: change them, and lets `reset_row` leave old values in them, as long as no result depends on that.
+    scratch_fields: ClassVar[tuple[str, ...]] = ()
 
     # Required members
 
@@ -168,7 +171,7 @@ class Problem(Immutable, ABC, Generic[StateT, InstanceT]):
         return 0, 0
 
     def check(self, state: StateT, row: int, /) -> None:
-        """Raise ValueError if the row breaks an invariant. Tests call this after every step."""
+        """Raise ValueError if the row breaks an invariant. `check_problem` calls this after every episode."""
 
     # Observations
 

@@ -1,5 +1,7 @@
 """The dynamics of every registered problem: masks, determinism, saving and restoring. New problems are covered too."""
 
+from dataclasses import replace
+
 import gymnasium
 import numpy as np
 import pytest
@@ -8,9 +10,10 @@ import allocenv
 from allocenv.core import Problem
 from allocenv.core.batch import Batch
 from allocenv.heuristics import random_legal
-from allocenv.problems.registry import PROBLEMS, REGISTRY
+from allocenv.problems.registry import PROBLEMS, REGISTRY, built_in
 from allocenv.wrappers.conversion import as_dict, copy_row
 from allocenv.wrappers.spaces import state_space
+from tests.support.training import SMALL_PARAMS
 
 N_STEPS = 30
 N_ROWS = 3
@@ -65,6 +68,19 @@ def test_a_registered_name_has_a_problem_and_a_gymnasium_id(name):
     assert f"allocenv/{REGISTRY[name].env_name}" in gymnasium.registry
 
 
+@every_problem
+def test_the_checker_finds_no_fault(problem):
+    """It compares the masks with each other and with `step`, and a reused row of a batch with a new state."""
+    allocenv.check_problem(problem, seconds=0.1)
+
+
+@every_problem
+def test_the_checker_finds_no_fault_in_whole_episodes(problem):
+    notes = allocenv.check_problem(replace(problem, **SMALL_PARAMS[built_in(type(problem))]), episodes=3)
+
+    assert not [note for note in notes if "no episode" in note]
+
+
 # Actions and masks
 
 
@@ -91,36 +107,6 @@ def test_an_illegal_action_is_penalised_and_changes_neither_assignment_nor_cost(
     assert (outcome.rewards < 0).all()
     np.testing.assert_array_equal(batch.observe().slot_bin, assignment)
     np.testing.assert_array_equal(batch.costs(), costs)
-
-
-@every_problem
-def test_an_action_that_the_masks_allow_is_legal_throughout_an_episode(problem):
-    batch = start(problem)
-    policy = random_legal(np.random.default_rng(0))
-
-    for _ in range(N_STEPS):
-        assert not batch.step(policy(batch)).illegal.any()
-        batch.restart(ended_rows(batch))
-
-
-@every_problem
-def test_the_masks_allow_exactly_the_legal_first_actions(problem):
-    batch = start(problem, n_rows=1)
-    initial_state = batch.state_dict()
-    slot_mask = batch.observe().slot_mask[0]
-    rng = np.random.default_rng(0)
-
-    for _ in range(2 * N_STEPS):
-        slot = int(rng.integers(problem.sizes.slots))
-        mask = batch.placement_mask(np.array([slot]))[0]
-        assert mask.any() == slot_mask[slot]
-
-        is_arbitrary = rng.random() < 0.5 or not mask.any()
-        placement = int(rng.integers(problem.sizes.placements) if is_arbitrary else mask.argmax())
-        outcome = batch.step(np.array([[slot, placement]]))
-        assert outcome.illegal[0] == (not mask[placement])
-
-        batch.load_state_dict(initial_state)
 
 
 @every_problem
@@ -190,18 +176,6 @@ def test_a_row_depends_neither_on_the_threads_nor_on_the_batch_size(problem):
         large.restart(ended_rows(large))
 
     large.close()
-
-
-@every_problem
-def test_the_same_seed_gives_the_same_episodes(problem):
-    first = start(problem, seed=4)
-    second = start(problem, seed=4)
-
-    for (actions, outcome), (second_actions, second_outcome) in zip(play(first), play(second), strict=True):
-        np.testing.assert_array_equal(actions, second_actions)
-        assert_arrays_equal(outcome, second_outcome)
-
-    assert_arrays_equal(first.observe(), second.observe())
 
 
 @every_problem

@@ -80,6 +80,7 @@ class Missions(Problem[State, MissionInstance]):
 
     fully_observable = True
     sampling_params = ("source", *GENERATOR_PARAMS, *FILE_PARAMS)
+    scratch_fields = ("scratch",)
 
     minimises = "makespan plus penalties"
 

@@ -131,6 +131,7 @@ class Storage(Problem[Episode, Window]):
     may_stop = True
     instances_share_data = True
     sampling_params = ("source",)
+    scratch_fields = ("model.noise",)
     interface_params = ("mode",)
 
     mode: str = "admission"

@@ -87,6 +87,7 @@ class VMRescheduling(Problem[Episode, Cluster]):
     may_stop = True
     fully_observable = True
     sampling_params = ("source", "n_pms")
+    scratch_fields = ("obs_cache", "model.changed", "model.trial_free")
 
     source: str | Source = "calibrated"
     n_pms: int = 100

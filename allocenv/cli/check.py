@@ -1,0 +1,22 @@
+"""`allocenv check PROBLEM`: the usual slips in a problem's class."""
+
+import typer
+
+import allocenv
+from allocenv.cli import options
+
+
+def check_problem_command(context: typer.Context, set_: options.Params = None) -> None:
+    """Play episodes of the problem, and name the first method that is at fault.
+
+    The exit status is 0 if there is none. Notes point out what is allowed, but often not meant.
+    """
+    from allocenv.agents.config import parse_assignments
+    from allocenv.agents.config.problem_params import build_problem
+
+    name = context.info_name or ""
+    params = {key.removeprefix("params."): value for key, value in parse_assignments(set_ or []).items()}
+
+    for note in allocenv.check_problem(build_problem(name, params, source=name)):
+        typer.echo(f"Note: {note}")
+    typer.echo(f"{name}: no errors found.")
