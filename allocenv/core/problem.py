@@ -72,11 +72,16 @@ class Problem(Immutable, ABC, Generic[StateT, InstanceT]):
     fully_observable: ClassVar[bool] = False
     #: Whether different instances can share data, like windows of the same trace. See `overlap`.
     instances_share_data: ClassVar[bool] = False
+    #: If `cost` is minus a gain, the name of that gain, such as "value packed". Results then show it with its own sign.
+    maximises: ClassVar[str] = ""
     #: The parameters that only `sample_instance` uses. They cannot be combined with a fixed instance set.
     sampling_params: ClassVar[tuple[str, ...]] = ()
     #: The parameters that change only how an agent observes and acts, and neither the instances nor the objective.
     #: Agents that differ in them can be compared in one table.
     interface_params: ClassVar[tuple[str, ...]] = ()
+    #: The fields of the state that are caches or scratch space, by their dotted names. `check_problem` lets any method
+    #: change them, and lets `reset_row` leave old values in them, as long as no result depends on that.
+    scratch_fields: ClassVar[tuple[str, ...]] = ()
 
     # Required members
 
@@ -166,7 +171,7 @@ class Problem(Immutable, ABC, Generic[StateT, InstanceT]):
         return 0, 0
 
     def check(self, state: StateT, row: int, /) -> None:
-        """Raise ValueError if the row breaks an invariant. Tests call this after every step."""
+        """Raise ValueError if the row breaks an invariant. `check_problem` calls this after every episode."""
 
     # Observations
 
@@ -229,7 +234,7 @@ class Problem(Immutable, ABC, Generic[StateT, InstanceT]):
     @property
     def minimises(self) -> str:
         """A short description of `cost`. Use a class attribute if it does not depend on the parameters."""
-        return "objective"
+        return f"minus the {self.maximises}" if self.maximises else "objective"
 
     def metrics(self, state: StateT, row: int, /) -> dict[str, float]:
         """Return the row's metrics, which are logged at the end of an episode."""
