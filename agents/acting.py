@@ -9,6 +9,7 @@ from typing import Any, TypeAlias
 
 import numpy as np
 
+from allocenv.agents.runs import CheckpointInfo
 from allocenv.agents.shapes import INDEX_KEYS, validate_indices
 from allocenv.core import Array, Instance, IntArray, Problem, Sizes
 from allocenv.core.batch import Batch
@@ -37,6 +38,8 @@ class Agent(ABC):
     two_step: bool | None = None
     #: Whether `act` handles many observations at once, so that an evaluation gains by playing episodes side by side.
     acts_in_batches: bool = True
+    #: The checkpoint that the weights were read from; None unless the agent comes from a run folder.
+    checkpoint: CheckpointInfo | None = None
 
     def __init__(self, name: str) -> None:
         self.name = name

@@ -12,6 +12,7 @@ runs/<problem>/baselines-<hash>/     the baselines' curves, shared by all runs w
 import re
 from collections import Counter, defaultdict
 from collections.abc import Hashable, Sequence
+from dataclasses import dataclass
 from pathlib import Path
 
 CONFIG_FILE = "config.toml"
@@ -22,6 +23,16 @@ TENSORBOARD_FOLDER = "tensorboard"
 BASELINES_FOLDER = "baselines"  # used by runs that do not share their baselines
 
 _SEED_SUFFIX = re.compile(r"-seed[0-9]+")
+
+
+@dataclass(frozen=True)
+class CheckpointInfo:
+    """Where in its training run an agent's weights were saved."""
+
+    is_best: bool  # it was chosen as the run's best on the validation instances
+    step: int
+    last_step: int  # how far the run has come
+    total_steps: int  # how far it is meant to go
 
 
 def is_run(folder: Path) -> bool:

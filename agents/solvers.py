@@ -7,7 +7,7 @@ from typing import NamedTuple
 import numpy as np
 import torch
 
-from allocenv.agents.acting import Agent
+from allocenv.agents.acting import Agent, ObservationPolicy
 from allocenv.agents.two_stage import TwoStagePolicy, TwoStageSolver
 from allocenv.core import Instance, Problem
 from allocenv.core.rollout import PlaysCompiled, PolicySolver, SimulatedPolicy, compiled_network, rollout
@@ -20,12 +20,15 @@ def episode_solver(agent: Agent) -> Solver:
 
 
 def gains_from_batches(agent: Agent, problem: Problem) -> bool:
-    """Return whether the problem's episodes are so long that it compiles networks, but cannot compile this agent."""
-    if not isinstance(problem, PlaysCompiled) or not agent.acts_in_batches:
-        return False
-
+    """Return whether the agent is slow on one episode at a time, and can play many side by side."""
     policy = agent.policy(problem)
-    return not isinstance(policy, SimulatedPolicy) and compiled_network(problem, policy) is None
+    if isinstance(policy, SimulatedPolicy) or compiled_network(problem, policy) is not None:
+        return False
+    if isinstance(policy, ObservationPolicy):
+        return policy.agent.acts_in_batches
+
+    # A problem compiles networks only if its episodes are very long.
+    return isinstance(problem, PlaysCompiled) and agent.acts_in_batches
 
 
 def batch_solver(agent: Agent) -> Callable[[Problem, Sequence[Instance]], list[Solution]]:

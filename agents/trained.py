@@ -12,9 +12,9 @@ from allocenv.agents.acting import Agent, AgentState, Observations
 from allocenv.agents.base import Trainable, Weights, build_agent
 from allocenv.agents.config import RunConfig, format_assignments
 from allocenv.agents.model_cards import PRETRAINED_FOLDER, ModelCard, requirements_for
-from allocenv.agents.runs import CONFIG_FILE
+from allocenv.agents.runs import CONFIG_FILE, CheckpointInfo
 from allocenv.agents.shapes import describe_problem_shapes, describe_shapes, feature_counts, shape_mismatch
-from allocenv.agents.training.checkpoint import read_checkpoint
+from allocenv.agents.training.checkpoint import read_checkpoint, read_header, step_of
 from allocenv.agents.training.random_state import preserve_rng_state
 from allocenv.agents.training.run_dir import find_checkpoint
 from allocenv.agents.training_data import trained_on
@@ -49,7 +49,7 @@ class TrainedAgent(Agent):
 
     def __reduce__(self) -> tuple[Any, ...]:
         # The cached networks hold environments, so they are not pickled.
-        return TrainedAgent, (self.config, self.weights, self.name, self.card)
+        return TrainedAgent, (self.config, self.weights, self.name, self.card), {"checkpoint": self.checkpoint}
 
     @classmethod
     def from_run(cls, run: Path, which: str = "best") -> "TrainedAgent":
@@ -59,12 +59,21 @@ class TrainedAgent(Agent):
             InputError: there is no such checkpoint, or the run's files are damaged.
         """
         config = RunConfig.load(run / CONFIG_FILE)
-        weights = read_checkpoint(find_checkpoint(run, which), part="weights")
+        folder = find_checkpoint(run, which)
+        weights = read_checkpoint(folder, part="weights")
 
         name = run.resolve().name
         if which != "best":
             name += f"@{which}"
-        return cls(config, weights, name)
+
+        agent = cls(config, weights, name)
+        agent.checkpoint = CheckpointInfo(
+            is_best=which == "best" and read_header(folder).best,
+            step=step_of(folder),
+            last_step=step_of(find_checkpoint(run, "last")),
+            total_steps=_total_steps(config),
+        )
+        return agent
 
     @classmethod
     def from_weights(cls, file: Path) -> "TrainedAgent":
@@ -222,6 +231,12 @@ class TrainedAgent(Agent):
 
         advice = f"It was trained on {'; '.join(training_setups)}."
         return shape_mismatch(self.name, " or ".join(expected_shapes), actual_shapes, advice)
+
+
+def _total_steps(config: RunConfig) -> int:
+    """Return the length of a finished run. A generalist trains for as long as all of its configs together."""
+    configs = config.agent_params.load(config.seed).values() if config.agent == "generalist" else [config]
+    return sum(member.train.total_steps for member in configs)
 
 
 def _problem_key(problem: Any) -> Hashable:

@@ -13,11 +13,13 @@ from typing import Any, TypeAlias
 
 from allocenv.agents.acting import Agent
 from allocenv.agents.config import RunConfig, parse_assignments
+from allocenv.agents.config.overrides import PARAMS_PREFIX
 from allocenv.agents.config.run import MAX_SEED
 from allocenv.agents.engines.builders import agent_builder
 from allocenv.agents.engines.options import EngineOptions
 from allocenv.core import Instance, Problem
 from allocenv.core.clock import validate_seconds
+from allocenv.evaluation.from_runs import names_runs, setting_of_runs
 from allocenv.evaluation.job import EvaluationJob
 from allocenv.evaluation.results import Results
 from allocenv.evaluation.run import run_evaluation
@@ -136,7 +138,7 @@ def load(source: object) -> Agent:
 
 
 def evaluate(
-    problem: str | Problem,
+    problem: PathLike | Problem,
     agents: object = None,
     *,
     against: str | Sequence[str] = "main",
@@ -160,24 +162,27 @@ def evaluate(
     check it. Everything but the measured times is reproducible.
 
     Args:
-        problem: a name such as `"vm"`, `"module:Class"`, or a `Problem`.
+        problem: a name such as `"vm"`, `"module:Class"`, or a `Problem`. Or a run, a checkpoint or a folder of runs,
+            which are then evaluated on the problem that they were trained for.
         agents: a mapping from names to anything that `load` accepts. A list or a folder of runs is treated as several
             seeds of one agent, which share a row. If no names are given, runs are grouped by config.
         against: the baselines, as a list or a comma-separated string. `"main"` stands for the naive method, the best
             rule, the best search and the pretrained agent. Use `"all"` for all of them, or `[]` for none.
         instances: `"test"`, `"validation"` or another set from `allocenv list PROBLEM`,
             a file accepted by the problem's `source` parameter, or a list of instances.
-        seconds: the time limit per solver and instance, measured in work done rather than wall time.
+        seconds: the time limit per search and instance, measured in work done rather than wall time. Agents and
+            one-pass rules have none.
         out: the output folder for results.json, rows.csv, table.md and a picture.
         limit: the maximum number of instances to use.
-        reference: the baseline for paired differences; by default the best non-oracle method.
+        reference: the baseline for paired differences; by default the best rule.
         seed: the first seed for randomised solvers.
         seeds: the number of seeds to run each method with on each instance.
         animate: whether to also save the first instance's best plan as a GIF. Requires `out`.
         processes: the number of parallel processes on this machine.
         engine: `"local"` or `"ray"`.
         address: the Ray cluster's address; by default one is started on this machine.
-        params: problem parameters. The agents have no influence on them, so all agents get the same instances.
+        params: problem parameters. They override those of a run that is given as `problem`. The `agents` have no
+            influence on them, so all agents get the same instances.
         more_params: further problem parameters as keyword arguments, such as `n_pms=10`.
 
     Raises:
@@ -199,7 +204,12 @@ def evaluate(
 
         agent_groups = load_agent_groups(agents)
 
-    all_params = {**(params or {}), **more_params}
+    all_params = {key.removeprefix(PARAMS_PREFIX): value for key, value in {**(params or {}), **more_params}.items()}
+    if isinstance(problem, os.PathLike):
+        problem = os.fspath(problem)
+    if isinstance(problem, str) and names_runs(problem):
+        problem, all_params, agent_groups = setting_of_runs(problem, all_params, instances, agent_groups)
+
     job = EvaluationJob(
         setting=choose_setting(problem, all_params, instances, limit, agent_groups),
         agents=agent_groups,

@@ -1,18 +1,27 @@
 """Changes to a config: `--set key=value` on the command line, or a dictionary in Python.
 
-A dotted key such as `train.learning_rate` names an entry of a nested table.
+A dotted key such as `train.learning_rate` names an entry of a nested table. A parameter of the problem has two
+spellings in every command: `params.n_pms` and `n_pms`.
 """
 
 import os
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
+from dataclasses import fields
 from typing import Any
 
 import numpy as np
 
 from allocenv.agents.config.errors import ConfigError
 from allocenv.agents.config.toml import format_value, parse_value
+from allocenv.agents.config.train import TrainConfig
+from allocenv.agents.registry import agent_class
+from allocenv.problems.registry import PROBLEMS
+from allocenv.utils.errors import UserError
 from allocenv.utils.imports import import_path
+from allocenv.utils.spelling import closest_name
+
+PARAMS_PREFIX = "params."
 
 
 def parse_assignments(assignments: Iterable[str]) -> dict[str, Any]:
@@ -40,6 +49,48 @@ def parse_assignments(assignments: Iterable[str]) -> dict[str, Any]:
 def format_assignments(values: Mapping[str, Any]) -> tuple[str, ...]:
     """Return a `key=value` string for each entry; the inverse of `parse_assignments`."""
     return tuple(f"{key}={format_value(value)}" for key, value in values.items())
+
+
+def with_full_keys(
+    overrides: Mapping[str, Any], tables: Mapping[str, Any], top_level_keys: Collection[str], source: str
+) -> dict[str, Any]:
+    """Return the overrides with `params.` before each bare parameter of the problem.
+
+    Args:
+        overrides: values by key.
+        tables: the config that they change.
+        top_level_keys: the keys of a config that belong to no table.
+        source: the origin of the overrides, shown in error messages.
+
+    Raises:
+        ConfigError: a key without a dot is neither a top-level key nor a parameter.
+    """
+    bare_keys = [key for key in overrides if "." not in key and key not in top_level_keys]
+    known_keys = _dotted_keys({**tables, **to_plain(overrides)}) if bare_keys else {}
+    if not known_keys:
+        return dict(overrides)
+
+    for key in bare_keys:
+        if known_keys.get(key) != PARAMS_PREFIX + key:
+            closest = closest_name(key, [*top_level_keys, *known_keys])
+            hint = f" (did you mean `{known_keys.get(closest, closest)}`?)" if closest else ""
+            expected = f"a parameter of the problem, TABLE.KEY, or one of {', '.join(sorted(top_level_keys))}{hint}"
+            raise ConfigError(source, key, overrides[key], expected)
+
+    return {known_keys[key] if key in bare_keys else key: value for key, value in overrides.items()}
+
+
+def _dotted_keys(tables: Mapping[str, Any]) -> dict[str, str]:
+    """Return the dotted key of each entry of a config's tables by its bare name. The problem's parameters prevail."""
+    try:
+        table_classes: dict[str, Any] = {
+            "agent_params": agent_class(str(tables.get("agent"))).Params,
+            "train": TrainConfig,
+            "params": PROBLEMS.find(str(tables.get("problem"))),
+        }
+    except UserError:  # the config's own checks report an unknown problem or agent
+        return {}
+    return {field.name: f"{name}.{field.name}" for name, cls in table_classes.items() for field in fields(cls)}
 
 
 def apply_override(tables: dict[str, Any], dotted_key: str, value: object) -> None:

@@ -23,7 +23,7 @@ from pathlib import Path
 from typing import Any
 
 from allocenv.agents.config.errors import ConfigError
-from allocenv.agents.config.overrides import apply_override, is_overridden, parse_assignments, to_plain
+from allocenv.agents.config.overrides import apply_override, is_overridden, parse_assignments, to_plain, with_full_keys
 from allocenv.agents.config.problem_params import build_problem, read_problem_params
 from allocenv.agents.config.resolving import DEFAULT_AGENT, ConfigTables, is_agent, resolve_config, with_agent
 from allocenv.agents.config.search import SearchRange, read_search
@@ -107,6 +107,8 @@ class RunConfig:
         else:
             tables, source, short_name = resolve_config(os.fspath(config), agent)
 
+        top_level_keys = [entry.name for entry in dataclasses.fields(cls)]
+        overrides = with_full_keys(overrides, tables, top_level_keys, override_source)
         for dotted_key, value in overrides.items():
             apply_override(tables, dotted_key, to_plain(value))
 

@@ -12,7 +12,7 @@ from allocenv.cli.compare import compare_command
 from allocenv.cli.compile import compile_command
 from allocenv.cli.data import data_command, get_command
 from allocenv.cli.export import export_example, export_weights
-from allocenv.cli.groups import PlanGroup, ProblemGroup
+from allocenv.cli.groups import EvaluateGroup, PlanGroup, ProblemGroup
 from allocenv.cli.list import list_command
 from allocenv.cli.train import train_command
 from allocenv.cli.tune import tune_command
@@ -75,7 +75,13 @@ app.command("list")(list_command)
 app.command("vote")(vote_command)
 app.command("compile")(compile_command)
 
-_add_group(app, "evaluate", "Compare agents and solvers on the same data, with confidence intervals.")
+_add_group(
+    app,
+    "evaluate",
+    "Compare agents and solvers on the same data, with confidence intervals.\n\n"
+    "Name a problem, or a run folder: `allocenv evaluate RUN` compares its agent with the baselines of its problem.",
+    EvaluateGroup,
+)
 
 plan = _add_group(app, "plan", "Compute a feasible plan from a file, with an optimality bound where known.", PlanGroup)
 plan.callback()(_end_search_on_interrupt)

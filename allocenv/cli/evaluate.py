@@ -1,4 +1,4 @@
-"""`allocenv evaluate PROBLEM`: agents and solvers on episodes of the environment."""
+"""`allocenv evaluate PROBLEM` and `allocenv evaluate RUN`: agents and solvers on episodes of the environment."""
 
 from collections.abc import Sequence
 from pathlib import Path
@@ -38,10 +38,10 @@ def evaluate_episodes(
     from allocenv.evaluation.tables import print_table
     from allocenv.heuristics import HEURISTICS
 
-    problem_name = context.info_name or ""
+    problem_or_run = context.info_name or ""
 
     results = allocenv.evaluate(
-        problem_name,
+        problem_or_run,
         _parse_agents(agent) if agent else None,
         against=against,
         instances=instances,

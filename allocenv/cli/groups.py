@@ -1,11 +1,13 @@
 """Command groups with one command per problem, such as `allocenv plan vm`."""
 
+import os
 from typing import Any
 
 import typer
 import typer.core
 
 from allocenv.cli.commands import Command, commands_of
+from allocenv.cli.evaluate import evaluate_episodes
 from allocenv.problems.registry import PROBLEMS, REGISTRY
 from allocenv.tools.registry import validate_can_plan
 
@@ -36,6 +38,16 @@ class ProblemGroup(typer.core.TyperGroup):
         for name, function in commands_of(problem_name, self.name or "").items():
             if name not in self.commands:
                 self.commands[name] = _to_click_command(name, function)
+
+
+class EvaluateGroup(ProblemGroup):
+    """The group `evaluate`, which takes the path of a run in place of a problem."""
+
+    def get_command(self, ctx: Any, cmd_name: str) -> Any:
+        command = super().get_command(ctx, cmd_name)
+        if command is None and (os.sep in cmd_name or os.path.exists(cmd_name)):
+            return _to_click_command(cmd_name, evaluate_episodes)
+        return command
 
 
 class PlanGroup(ProblemGroup):

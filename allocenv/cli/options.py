@@ -12,9 +12,11 @@ AGENT_SOURCES = (
 
 Overrides = Annotated[
     list[str] | None,
-    typer.Option("--set", help="Override a config value, such as train.learning_rate=1e-4. Repeatable."),
+    typer.Option("--set", help="Override a config value, such as train.learning_rate=1e-4 or n_pms=20. Repeatable."),
 ]
-Params = Annotated[list[str] | None, typer.Option("--set", help="Override a problem parameter (key=value).")]
+Params = Annotated[
+    list[str] | None, typer.Option("--set", help="Override a problem parameter, such as n_pms=20. Repeatable.")
+]
 Engine = Annotated[str, typer.Option(help="local, or ray for a Ray cluster (pip install '.[ray]').")]
 Address = Annotated[str | None, typer.Option(help="Address of a Ray cluster (default: start one on this machine).")]
 Processes = Annotated[
@@ -27,9 +29,7 @@ Out = Annotated[
     Path | None,
     typer.Option(help="Folder for results.json, rows.csv, table.md and plots. An interrupted evaluation resumes."),
 ]
-Reference = Annotated[
-    str | None, typer.Option(help="Baseline for paired differences (default: the best non-oracle method).")
-]
+Reference = Annotated[str | None, typer.Option(help="Baseline for paired differences (default: the best rule).")]
 
 # Options for evaluating on environment episodes
 
@@ -49,7 +49,11 @@ Against = Annotated[
     ),
 ]
 Seconds = Annotated[
-    float, typer.Option(help="Time limit per solver and instance, in seconds of work on the reference machine.")
+    float,
+    typer.Option(
+        help="Time limit per search and instance, in seconds of work on the reference machine. Agents and one-pass "
+        "rules have none."
+    ),
 ]
 Animate = Annotated[
     bool, typer.Option("--animate", help="With --out: also animate the best plan of the first instance (GIF).")

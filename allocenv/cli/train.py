@@ -22,6 +22,9 @@ def train_command(
         ),
     ],
     overrides: Overrides = None,
+    steps: Annotated[
+        int | None, typer.Option(min=1, help="Length of the training; short for --set train.total_steps=N.")
+    ] = None,
     seed: Annotated[int | None, typer.Option(help="Override the config's seed; with --seeds, the first one.")] = None,
     seeds: Annotated[
         int | None, typer.Option(min=1, max=1000, help="Train this many consecutive seeds, one after the other.")
@@ -55,6 +58,9 @@ def train_command(
     run can switch engines. A run resumed on a cluster keeps its weights and optimiser state but starts fresh episodes.
     """
     from allocenv.agents.config import RunConfig  # deferred, so that `--help` stays fast
+
+    if steps is not None:
+        overrides = [*(overrides or []), f"train.total_steps={steps}"]
 
     run_seeds = [seed]
     if seeds is not None:

@@ -32,7 +32,14 @@ class _Seconds:
     value: float = 0.0
 
 
-_counted_time: ContextVar[_Seconds | None] = ContextVar("counted_time", default=None)
+@dataclass
+class _CountedTime(_Seconds):
+    """The seconds of work so far, and whether a solver has left some undone for lack of time."""
+
+    is_cut_off: bool = False
+
+
+_counted_time: ContextVar[_CountedTime | None] = ContextVar("counted_time", default=None)
 _skipped_time = _Seconds()  # how far interrupts have moved the wall clock forward
 _interrupt_callbacks: set[Callable[[], None]] = set()
 
@@ -55,7 +62,7 @@ def perf_counter(step: float = SECONDS_PER_CHECK) -> float:
 @contextmanager
 def counted() -> Iterator[None]:
     """Use the counted clock in this thread and wherever its context is copied."""
-    token = _counted_time.set(_Seconds())
+    token = _counted_time.set(_CountedTime())
     try:
         yield
     finally:
@@ -65,6 +72,19 @@ def counted() -> Iterator[None]:
 def is_counted() -> bool:
     """Return whether the counted clock is in use."""
     return _counted_time.get() is not None
+
+
+def report_cut_off() -> None:
+    """Tell the counted clock that a solver has left work undone, although its time limit as a whole is not yet up."""
+    counted_time = _counted_time.get()
+    if counted_time is not None:
+        counted_time.is_cut_off = True
+
+
+def ran_out_of(seconds: float) -> bool:
+    """Return whether this time limit has cut off any of the work since the counted clock was started."""
+    counted_time = _counted_time.get()
+    return counted_time is not None and (counted_time.is_cut_off or counted_time.value >= seconds)
 
 
 @contextmanager

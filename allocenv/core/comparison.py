@@ -54,9 +54,11 @@ class Comparison:
         problem: the problem's name.
         data: a description of the data, for the title of the table.
         fingerprints: the name of the data, with a hash of its content.
-        objective: a short description of the objective.
+        objective: the name of the objective, which is a cost.
         kinds: the kind of each method by name, such as `rule`.
-        columns: the columns of the table.
+        naive: the method that scores 0.
+        rule: the best rule, which scores 1.
+        columns: the columns that the table adds to the general ones.
         note: an explanation of these columns.
         details: the settings to store with the results, and under `notes` any sentences to print below the table.
         run: runs the named method with a seed, and reports its progress.
@@ -71,6 +73,8 @@ class Comparison:
     fingerprints: Mapping[str, str]
     objective: str
     kinds: Mapping[str, str]
+    naive: str
+    rule: str
     columns: tuple[Column, ...]
     note: str
     details: Mapping[str, Any]

@@ -18,7 +18,7 @@ class Baselines(NamedTuple):
 
 
 class OwnTable(NamedTuple):
-    """A problem's own table, which takes the place of the general one."""
+    """A problem's own columns, which follow the general ones."""
 
     rows: Sequence[Row]  # with any derived metrics that the columns need
     columns: tuple[Column, ...]
@@ -35,7 +35,7 @@ class Report(NamedTuple):
         notes: (problem, instances) -> what a reader must know about these instances to interpret the results.
         excerpt: (instance) -> a short instance of the same kind, on which methods are compiled and checked for leakage.
         curves: (state, row) -> series of numbers that describe a finished episode, for `draw`.
-        table: (problem, instances by label, rows) -> the problem's own table.
+        table: (problem, instances by label, rows) -> the problem's own columns.
         draw: (problem, rows) -> pictures by file name. They take the place of the picture of the best plan.
     """
 

@@ -27,6 +27,7 @@ class Row:
     refused: str = ""  # the first illegal action, and why the environment refused it
     curves: Mapping[str, Sequence[float]] = field(default_factory=dict)  # for charts
     proven: bool = False  # the method has proven its plan optimal
+    out_of_time: bool = False  # the time limit has stopped the method
     run: int = 0  # the index of the training run, for an agent that was trained with several seeds
     traceback: str = field(default="", compare=False)  # of a bug that has stopped the method; never saved
 

@@ -1,13 +1,8 @@
-"""Estimates with 95 % confidence intervals.
-
-The bootstrap resamples instances, each with all of its seeds. See Agarwal et al., "Deep reinforcement learning at the
-edge of the statistical precipice", NeurIPS 2021, sections 4.1 to 4.3.
-"""
+"""Estimates with 95 % confidence intervals, by Student's t. Unlike a bootstrap, it keeps its level on small samples."""
 
 import math
-import warnings
-from collections.abc import Callable, Sequence
-from typing import Literal, NamedTuple, TypeAlias
+from collections.abc import Sequence
+from typing import NamedTuple, TypeAlias
 
 import numpy as np
 
@@ -15,7 +10,6 @@ from allocenv.core.types import Array
 
 Values: TypeAlias = Sequence[float] | Array
 
-N_RESAMPLES = 5_000
 TIE_TOLERANCE = 1e-12  # a smaller difference is rounding noise
 MIN_EQUAL_DIFFERENCES = 6  # by chance alone, fewer have the same sign more often than one time in twenty
 
@@ -30,6 +24,11 @@ class Interval(NamedTuple):
     def __str__(self) -> str:
         return f"{self.mean:.4f} [{self.low:.4f}, {self.high:.4f}]"
 
+    @property
+    def margin(self) -> float:
+        """Half the width of the interval."""
+        return (self.high - self.low) / 2
+
     def widened(self, half_width: float) -> "Interval":
         """Return the interval with an independent uncertainty added in quadrature."""
         if half_width == 0:
@@ -40,9 +39,11 @@ class Interval(NamedTuple):
         return Interval(self.mean, self.mean - below, self.mean + above)
 
 
-def mean_interval(values: Values, seed: int = 0) -> Interval:
-    """Return the mean of one value per instance, with its bias-corrected and accelerated (BCa) bootstrap interval."""
-    return _bootstrap(values, np.mean, "BCa", seed)
+def mean_interval(values: Values) -> Interval:
+    """Return the mean of independent values with Student's t interval. That of a single value has no width."""
+    mean = float(np.mean(values))
+    margin = margin_of_error(values) if math.isfinite(mean) else 0.0
+    return Interval(mean, mean - margin, mean + margin)
 
 
 def difference_interval(differences: Values) -> Interval:
@@ -60,28 +61,16 @@ def difference_interval(differences: Values) -> Interval:
     if np.ptp(sample) <= TIE_TOLERANCE and len(sample) < MIN_EQUAL_DIFFERENCES and sample.any():
         return Interval(mean, -math.inf, math.inf)
 
-    margin = margin_of_error(sample)
+    margin = margin_of_error(sample) + _continuity_correction(sample)
     return Interval(mean, mean - margin, mean + margin)
 
 
-def iqm_interval(values: Values, seed: int = 0) -> Interval:
-    """Return the interquartile mean, which is robust against outliers, with its percentile bootstrap interval.
-
-    Args:
-        values: the sample, [instances] or [instances, seeds].
-        seed: the random seed for resampling.
-    """
-    return _bootstrap(values, interquartile_mean, "percentile", seed)
-
-
-def probability_of_improvement(objectives: Values, baseline: Values, seed: int = 0) -> Interval:
-    """Return the fraction of instances whose objective is lower than the baseline's. A tie counts as half."""
-    objectives = np.asarray(objectives, np.float64)
-    baseline = np.asarray(baseline, np.float64)
-
-    wins = objectives < baseline - TIE_TOLERANCE
-    ties = np.abs(objectives - baseline) <= TIE_TOLERANCE
-    return _bootstrap(wins + 0.5 * ties, np.mean, "percentile", seed)
+def win_rate(differences: Values) -> float:
+    """Return the fraction of paired differences of costs that are negative. A tie counts as half."""
+    sample = np.asarray(differences, np.float64)
+    wins = sample < -TIE_TOLERANCE
+    ties = np.abs(sample) <= TIE_TOLERANCE
+    return float(np.mean(wins + 0.5 * ties))
 
 
 def performance_profile(gaps: Values, thresholds: Values) -> Array:
@@ -92,7 +81,7 @@ def performance_profile(gaps: Values, thresholds: Values) -> Array:
 
 
 def margin_of_error(values: Values) -> float:
-    """Return half the width of Student's t interval for the mean of a few seeds; 0 for a single value."""
+    """Return half the width of Student's t interval for the mean of independent values; 0 for a single value."""
     from scipy.special import stdtrit
 
     n = len(values)
@@ -103,41 +92,19 @@ def margin_of_error(values: Values) -> float:
 
 def interquartile_mean(values: Array, axis: int) -> Array:
     """Return the mean without the lowest and the highest quarter of the values, rounded down."""
-    from scipy.stats import trim_mean
-
-    means: Array = trim_mean(values, 0.25, axis=axis)
+    n_values = values.shape[axis]
+    n_outer = n_values // 4
+    means: Array = np.sort(values, axis).take(range(n_outer, n_values - n_outer), axis).mean(axis)
     return means
 
 
-def _bootstrap(
-    values: Values, statistic: Callable[..., Array], method: Literal["BCa", "percentile"], seed: int
-) -> Interval:
-    """Return `statistic(values, axis=...)` of all values, [instances] or [instances, seeds], with its interval."""
-    sample = np.asarray(values, np.float64)
-    estimate = float(statistic(sample.reshape(-1), axis=-1))
-    if len(sample) < 2 or not np.isfinite(sample).all() or np.ptp(sample) == 0:
-        return Interval(estimate, estimate, estimate)
+def _continuity_correction(sample: Array) -> float:
+    """Return half the step in which the mean of counts moves (Yates, 1934); 0 if no value occurs twice.
 
-    from scipy.stats import bootstrap  # takes half a second to import
-
-    # Each seed is one of SciPy's paired samples, so an instance is always resampled with all of its seeds.
-    samples_by_seed = tuple(sample.reshape(len(sample), -1).T)
-
-    def pooled_statistic(*samples: Array, axis: int) -> Array:
-        return statistic(np.concatenate(samples, axis=axis), axis=axis)
-
-    with warnings.catch_warnings():
-        warnings.simplefilter("ignore", RuntimeWarning)  # about a degenerate sample, which is handled below
-        low, high = bootstrap(
-            samples_by_seed,
-            pooled_statistic,
-            n_resamples=N_RESAMPLES,
-            paired=True,
-            method=method,
-            rng=np.random.default_rng(seed),
-        ).confidence_interval
-
-    # The correction is undefined for values that differ by hardly more than the floating-point precision.
-    if method == "BCa" and not np.isfinite([low, high]).all():
-        return _bootstrap(sample, statistic, "percentile", seed)
-    return Interval(estimate, float(low), float(high))
+    Without it, seven coin flips would show a difference one time in eight.
+    """
+    gaps = np.diff(np.sort(sample))
+    steps = gaps[gaps > TIE_TOLERANCE]
+    if len(steps) in (0, len(gaps)):
+        return 0.0
+    return float(steps.min()) / (2 * len(sample))

@@ -13,7 +13,7 @@ from allocenv.core.solver import ORACLE, Solution, SolverOptions, SolverSpec
 from allocenv.evaluation import kinds
 from allocenv.heuristics import random_legal
 from allocenv.planner import as_solver
-from allocenv.problems.registry import solvers_of, spec_of
+from allocenv.problems.registry import scale_methods, solvers_of, spec_of
 from allocenv.utils.errors import ArgumentError, UserError
 from allocenv.utils.spelling import parse_names
 
@@ -68,6 +68,8 @@ def kind_of(problem: Problem, name: str, solver: SolverSpec) -> str:
     spec = spec_of(problem)
     if name == RANDOM or (spec.report.baselines and name == spec.report.baselines(problem).naive):
         return kinds.NAIVE
+    if spec.report.baselines and name == spec.report.baselines(problem).rule:
+        return kinds.RULE  # even if its weights were tuned
     if name.startswith(ORACLE):
         return kinds.ORACLE
     if name.startswith(PUBLISHED_PREFIX):
@@ -77,6 +79,16 @@ def kind_of(problem: Problem, name: str, solver: SolverSpec) -> str:
     if solver.learned:
         return kinds.LEARNED if name in spec.online_learners else kinds.PRETRAINED
     return KIND_BY_ROLE.get(solver.role, kinds.RULE)
+
+
+def takes_one_pass(problem: Problem, name: str, solver: SolverSpec) -> bool:
+    """Return whether a baseline ends by itself after one episode. Like an agent, it then gets no time limit."""
+    if solver.role != "none":
+        return solver.role in ("quick", "start")
+
+    naive, rules = scale_methods(problem)
+    is_one_episode = isinstance(solver.solver, PolicySolver) or solver.learned
+    return name in (naive, *rules) or (is_one_episode and not name.endswith(kinds.SAMPLED_SUFFIX))
 
 
 def _main_baselines(problem: Problem, available: Mapping[str, SolverSpec]) -> list[str]:

@@ -1,12 +1,22 @@
-"""The cells of a results table: what the terminal, Markdown, LaTeX and the HTML report show for each method."""
+"""The cells of a results table: what the terminal, Markdown, LaTeX and the HTML report show for each method.
 
+Summaries hold costs. Cells show them in the objective's natural sign.
+"""
+
+import math
+from collections.abc import Sequence
 from typing import NamedTuple
 
+import numpy as np
+
+from allocenv.agents.runs import CheckpointInfo
 from allocenv.core.statistics import Interval
 from allocenv.evaluation.result_data import ResultData
-from allocenv.evaluation.summary import MethodSummary, choose_reference, gap_unit
+from allocenv.evaluation.summary import MethodSummary, gap_unit
 
-NOT_RANKED = "–"  # in place of a comparison with an invalid method
+NO_VALUE = "–"
+SIGNIFICANT_DIGITS = 4  # of a typical objective
+MAX_DECIMALS = 8
 
 
 class Cell(NamedTuple):
@@ -16,7 +26,7 @@ class Cell(NamedTuple):
     text: str
     number: float | None = None  # the value to sort by; None in a text column
     interval: str = ""
-    brief: bool = True  # whether the cell is also part of the format's short table
+    optional: bool = False  # whether its column is left out if all rows have the same text
 
     @property
     def full_text(self) -> str:
@@ -24,11 +34,13 @@ class Cell(NamedTuple):
         return f"{self.text} {self.interval}" if self.interval else self.text
 
 
-def name_cell(summary: MethodSummary, warning: str | None) -> Cell:
-    """Return the method's name, annotated with its number of training seeds and anything that went wrong."""
+def name_cell(summary: MethodSummary, results: ResultData, warning: str | None) -> Cell:
+    """Return the method's name, annotated with its training seeds, its checkpoint and anything that went wrong."""
     remarks = []
     if summary.n_runs > 1:
         remarks.append(f"{summary.n_runs} seeds")
+    if summary.method in results.checkpoints:
+        remarks += _checkpoint_remarks(results.checkpoints[summary.method])
     if summary.n_out_of_time:
         remarks.append("out of time")
     if not summary.legal:
@@ -40,61 +52,130 @@ def name_cell(summary: MethodSummary, warning: str | None) -> Cell:
     return Cell("method", text)
 
 
-def objective_cell(summary: MethodSummary) -> Cell:
-    """Return the mean objective, with its interval over instances or its margin of error over training runs."""
-    header = "objective (95 %)"
-    mean, _, high = summary.objective
-    if summary.n_runs > 1:
-        return Cell(header, f"{mean:.4f} ± {high - mean:.4f}", mean)
-    return _interval_cell(header, summary.objective, ".4f")
+def score_cell(summary: MethodSummary, results: ResultData) -> Cell:
+    """Return the score. That of the naive method is 0 by definition, so it has no interval."""
+    if summary.score is None:
+        return Cell("score", NO_VALUE, math.nan)
+
+    margin = "" if summary.method == results.naive else _margin_text(summary.score, 2)
+    return Cell("score", f"{round(summary.score.mean, 2) + 0.0:.2f}", summary.score.mean, margin)  # never -0.00
 
 
-def general_cells(summary: MethodSummary, results: ResultData, reference: str | None) -> list[Cell]:
-    """Return the cells common to all problems. Markdown shows the brief ones; the HTML report shows all."""
-    comparisons = _comparison_cells(summary, results, choose_reference(results.final(), reference))
-    if not summary.valid:
-        comparisons = [cell._replace(text=NOT_RANKED, interval="") for cell in comparisons]
+def objective_cell(summary: MethodSummary, results: ResultData) -> Cell:
+    """Return the mean objective, with its margin of error over the instances or, if it has several, training runs."""
+    mean = results.objective_label.natural(summary.objective.mean)
+    decimals = objective_decimals(results)
+    return Cell("objective", f"{mean:.{decimals}f}", mean, _margin_text(summary.objective, decimals))
 
+
+def comparison_cells(summary: MethodSummary, results: ResultData, reference: str) -> list[Cell]:
+    """Return the paired difference to the reference method, and the verdict that follows from its interval."""
+    header = f"difference to {reference}"
+    if summary.verdict is None:
+        text = "" if summary.method == reference else NO_VALUE
+        return [Cell(header, text, 0.0 if summary.method == reference else math.nan), Cell("verdict", text)]
+
+    difference = summary.difference
+    mean = results.objective_label.natural(difference.mean)
+
+    # For some objectives, the last digit is a large difference.
+    decimals = objective_decimals(results)
+    size = abs(mean) + (difference.margin if math.isfinite(difference.margin) else 0.0)
+    while 10**-MAX_DECIMALS < size < 10 ** (1 - decimals) and decimals < MAX_DECIMALS:
+        decimals += 1
+
+    difference_cell = Cell(header, f"{mean:+.{decimals}f}", mean, _margin_text(difference, decimals))
+    return [difference_cell, Cell("verdict", summary.verdict)]
+
+
+def main_cells(summary: MethodSummary, results: ResultData, reference: str) -> list[Cell]:
+    """Return the cells that follow the method's name in every format."""
     return [
-        objective_cell(summary),
-        *comparisons,
-        Cell("decisions", f"{summary.decisions:.1f}", summary.decisions, brief=False),
+        Cell("kind", summary.kind),
+        score_cell(summary, results),
+        objective_cell(summary, results),
+        *comparison_cells(summary, results, reference),
         Cell("time (s)", f"{summary.wall:.3g}", summary.wall),
-        Cell("CPU time (s)", f"{summary.cpu:.3g}", summary.cpu),
-        Cell("peak memory (MB)", f"{summary.peak_mb:.3g}", summary.peak_mb, brief=False),
     ]
 
 
-def metric_cells(summary: MethodSummary, results: ResultData) -> list[Cell]:
-    """Return the cells of the problem's own columns, such as `4.21 ± 0.03`. The brief ones appear in a terminal."""
+def metric_cells(summary: MethodSummary, results: ResultData, brief: bool = False) -> list[Cell]:
+    """Return the cells of the problem's own columns; with `brief`, only those for a terminal."""
     cells = []
     for column, metric in zip(results.columns, summary.metrics, strict=True):
-        text = f"{metric.mean:,.{column.digits}f}"
         margin = round(metric.margin, column.digits)
-        if margin > 0:
-            text += f" ± {margin:,.{column.digits}f}"
-        cells.append(Cell(column.header, text, metric.mean, brief=column.brief))
+        interval = f"± {margin:,.{column.digits}f}" if margin > 0 else ""
+        if column.brief or not brief:
+            cells.append(Cell(column.header, f"{metric.mean:,.{column.digits}f}", metric.mean, interval, optional=True))
     return cells
 
 
-def _comparison_cells(summary: MethodSummary, results: ResultData, reference: str) -> list[Cell]:
-    """Return the cells that compare a method with the best known objectives, the reference and its own bounds."""
+def proof_cell(summary: MethodSummary) -> Cell:
+    """Return the number of plans that the method has proven optimal."""
+    if summary.n_proven == 0:
+        return Cell("proven optimal", "", 0)
+    return Cell("proven optimal", f"{summary.n_proven}/{summary.n_plans}", summary.n_proven)
+
+
+def detail_cells(summary: MethodSummary, results: ResultData, reference: str) -> list[Cell]:
+    """Return the cells that only the HTML report has room for."""
     unit = gap_unit(results)
-    iqm = summary.gap_iqm
-    iqm_range = f"[{unit.number(iqm.low)}, {unit.number(iqm.high)}]"
-    win_rate = summary.improvement.mean
-
-    return [
+    rankings = [
+        Cell(f"win rate against {reference}", f"{100 * summary.win_rate:.0f} %", summary.win_rate),
         Cell("gap to best", unit.text(summary.gap), summary.gap),
-        Cell("IQM of gaps (95 %)", unit.text(iqm.mean), iqm.mean, iqm_range, brief=False),
-        _interval_cell(f"difference to {reference}", summary.difference, "+.4f"),
-        Cell(f"win rate against {reference}", f"{100 * win_rate:.0f} %", win_rate, brief=False),
+        Cell("IQM of gaps", unit.text(summary.gap_iqm), summary.gap_iqm),
         Cell("best or tied", f"{100 * summary.best_fraction:.0f} %", summary.best_fraction),
-        Cell("proven optimal", f"{summary.n_proven}/{summary.n_plans}", summary.n_proven),
     ]
+    if not summary.valid:
+        rankings = [cell._replace(text=NO_VALUE) for cell in rankings]
+
+    costs = [
+        Cell("decisions", f"{summary.decisions:.1f}", summary.decisions),
+        Cell("CPU time (s)", f"{summary.cpu:.3g}", summary.cpu),
+        Cell("peak memory (MB)", f"{summary.peak_mb:.3g}", summary.peak_mb),
+    ]
+    return [cell._replace(optional=True) for cell in (*rankings, *costs)]
 
 
-def _interval_cell(header: str, interval: Interval, number_format: str) -> Cell:
-    mean, low, high = (format(value, number_format) for value in interval)
-    has_spread = interval.low != interval.high  # a single measurement has no interval
-    return Cell(header, mean, interval.mean, f"[{low}, {high}]" if has_spread else "")
+def without_constant_columns(rows: Sequence[Sequence[Cell]]) -> list[list[Cell]]:
+    """Return the rows without the columns that are empty, or optional and the same in several rows."""
+
+    def is_informative(column: Sequence[Cell]) -> bool:
+        texts = {cell.full_text for cell in column}
+        is_constant = len(column) > 1 and len(texts) == 1
+        return not texts <= {"", NO_VALUE} and not (column[0].optional and is_constant)
+
+    columns = [column for column in zip(*rows, strict=True) if is_informative(column)]
+    return [list(row) for row in zip(*columns, strict=True)]
+
+
+def objective_decimals(results: ResultData) -> int:
+    """Return the number of decimals with which all objectives of a table are shown."""
+    sizes = [abs(row.objective) for row in results.rows if math.isfinite(row.objective) and row.objective != 0]
+    n_whole_digits = math.floor(math.log10(np.median(sizes))) + 1 if sizes else 0
+    if n_whole_digits == -1:  # rates on either side of 0.1 should look alike
+        n_whole_digits = 0
+    return min(max(SIGNIFICANT_DIGITS - n_whole_digits, 0), MAX_DECIMALS)
+
+
+def _margin_text(interval: Interval, decimals: int) -> str:
+    """Return half the width of an interval; nothing if it has no width, or no ends."""
+    return f"± {interval.margin:.{decimals}f}" if 0 < interval.margin < math.inf else ""
+
+
+def _checkpoint_remarks(checkpoints: Sequence[CheckpointInfo]) -> list[str]:
+    first = min(checkpoint.step for checkpoint in checkpoints)
+    last = max(checkpoint.step for checkpoint in checkpoints)
+    steps = f"step {first:,}" if first == last else f"steps {first:,} to {last:,}"
+
+    if all(checkpoint.is_best for checkpoint in checkpoints):
+        steps = f"best at {steps}"
+    elif all(checkpoint.step == checkpoint.last_step for checkpoint in checkpoints):
+        steps = f"last at {steps}"
+
+    remarks = [steps]
+    if first == 0:
+        remarks.append("UNTRAINED")
+    if any(checkpoint.last_step < checkpoint.total_steps for checkpoint in checkpoints):
+        remarks.append("unfinished")
+    return remarks

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any, Literal
 import numpy as np
 
 from allocenv.core import Array
+from allocenv.core.score import ObjectiveLabel
 from allocenv.core.statistics import margin_of_error, performance_profile
 from allocenv.evaluation.results import Results
 from allocenv.evaluation.summary import PERCENT, MethodSummary, best_known, gap_scale, gap_unit, gaps
@@ -38,14 +39,17 @@ PROFILE_QUANTILE = 0.95  # a performance profile leaves out the gaps above this 
 
 @dataclass(frozen=True)
 class LearningCurve:
-    """The validation objective of one config at n points of its training, for each of S seeds."""
+    """The validation cost of one config at n points of its training, for each of S seeds."""
 
     name: str
+    problem: str
+    objective: ObjectiveLabel
     steps: Array  # [n]  training steps, in the agent's own unit
     minutes: Array  # [n]  the mean over the seeds
     values: Array  # [n, S]
-    baselines: Mapping[str, float] = field(default_factory=dict)  # name -> objective on the same instances
-    validation_set: str = ""  # curves with the same description share a chart
+    baselines: Mapping[str, float] = field(default_factory=dict)  # name -> cost on the same instances
+    rule: str | None = None  # the best rule among them
+    validation_set: str = ""  # a key; curves with the same one have the same instances and baselines, and share a chart
 
 
 def methods_to_plot(summaries: Sequence[MethodSummary]) -> list[str]:
@@ -66,7 +70,7 @@ def plot_gap_over_time(results: Results, methods: Sequence[str]) -> str:
             axes.plot(seconds, mean_gaps, label=chart_text(method), clip_on=False, **style)
             max_gap = np.nanmax([max_gap, *mean_gaps])
 
-        axes.set_xscale("log")
+        _use_decades(axes)
         axes.set_xlabel("measured seconds per instance")
         axes.set_yscale("symlog", linthresh=LINEAR_GAP_RANGE)
         axes.set_ylim(_gap_limits(max_gap))
@@ -119,12 +123,13 @@ def plot_learning_curves(curves: Sequence[LearningCurve], unit: Literal["steps",
 
     A curve of several seeds shows their mean, and its 95 % interval (Student's t) as a band.
     """
-    baselines = {name: objective for curve in curves for name, objective in curve.baselines.items()}
+    label = curves[0].objective
+    baselines = {name: label.natural(cost) for name, cost in curves[0].baselines.items()}
 
     with _chart(f"learning {curves[0].validation_set} {unit}") as (figure, axes):
         for curve, style in zip(curves, _styles(), strict=False):
             progress = curve.steps if unit == "steps" else curve.minutes
-            means = curve.values.mean(axis=1)
+            means = np.array([label.natural(cost) for cost in curve.values.mean(axis=1)])
             axes.plot(progress, means, label=chart_text(curve.name), clip_on=False, **style)
 
             margins = np.array([margin_of_error(values) for values in curve.values])
@@ -137,7 +142,7 @@ def plot_learning_curves(curves: Sequence[LearningCurve], unit: Literal["steps",
         axes.set_xlabel(f"{unit} of training")
         axes.xaxis.set_major_formatter("{x:,.10g}")
         axes.locator_params(axis="x", nbins=5)
-        axes.set_ylabel("validation objective, lower is better")
+        axes.set_ylabel(f"{chart_text(label.name)},\n{label.direction}")
         _add_legend(axes)
         return _to_svg(figure)
 
@@ -163,6 +168,17 @@ def _time_and_gap_by_limit(results: Results, method: str) -> tuple[list[float], 
         seconds.append(float(np.mean([row.wall for row in rows])))
         mean_gaps.append(factor * mean_difference / scale)
     return seconds, mean_gaps
+
+
+def _use_decades(axes: "Axes") -> None:
+    """Make the x axis logarithmic, and label only powers of ten: within a narrow range, other labels would overlap."""
+    from matplotlib.ticker import NullFormatter
+
+    axes.set_xscale("log")
+    low, high = np.log10(axes.get_xlim())
+    axes.set_xlim(10 ** np.floor(low), 10 ** np.ceil(high))
+    axes.xaxis.set_major_formatter("{x:g}")
+    axes.xaxis.set_minor_formatter(NullFormatter())
 
 
 def _gap_label(results: Results) -> str:

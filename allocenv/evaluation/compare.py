@@ -10,6 +10,7 @@ from rich.table import Table
 from allocenv.agents.runs import CONFIG_FILE
 from allocenv.agents.tuning.report import TRIALS_PLOT, TRIALS_TABLE, read_trials
 from allocenv.core import Array
+from allocenv.core.score import ObjectiveLabel
 from allocenv.core.statistics import margin_of_error
 from allocenv.evaluation.charts import LearningCurve
 from allocenv.evaluation.curves import TrainingRun, learning_curves, read_training
@@ -71,8 +72,8 @@ def compare_folders(
     console = report_console()
     for evaluation in evaluations:
         print_table(evaluation.results, evaluation.applicable_reference(reference), console)
-    if curves:
-        console.print(_training_table(curves))
+    for subject in dict.fromkeys((curve.problem, curve.objective) for curve in curves):
+        console.print(_training_table([curve for curve in curves if (curve.problem, curve.objective) == subject]))
     for error in contents.errors:
         console.print(f"Skipped: {error}", soft_wrap=True)
     console.print(f"Written: {', '.join(map(str, files))}", soft_wrap=True)
@@ -131,7 +132,9 @@ def _latex_document(evaluations: Sequence[SavedEvaluation], reference: str | Non
 
 
 def _training_table(curves: Sequence[LearningCurve]) -> Table:
-    """Return a table of each config's best and last validation objective, beside its best baseline."""
+    """Return a table of one problem's configs: the best and the last validation objective, beside the best rule's."""
+    label = curves[0].objective
+
     rows = []
     for curve in curves:
         best_by_seed = np.fmin.reduce(curve.values)  # ignores NaN
@@ -139,31 +142,22 @@ def _training_table(curves: Sequence[LearningCurve]) -> Table:
         rows.append(
             (
                 curve.name,
-                curve.validation_set.partition(" ")[0],
-                _format_mean(best_by_seed, show_margin=len(best_by_seed) > 1),
-                _format_mean(last_by_seed, show_margin=False),
-                _format_best_baseline(curve),
+                _format_mean(best_by_seed, label, show_margin=len(best_by_seed) > 1),
+                _format_mean(last_by_seed, label, show_margin=False),
+                f"{curve.rule} {label.natural(curve.baselines[curve.rule]):.4f}" if curve.rule else "not known",
                 f"{curve.minutes[-1]:.1f}",
             )
         )
 
-    headers = ("run", "problem", "best", "last", "best baseline", "minutes")
-    return summary_table("Training runs: validation objective, lower is better", headers, rows)
+    headers = ("run", "best", "last", "best rule", "minutes")
+    return summary_table(f"Training runs of {curves[0].problem}, in validation: {label}", headers, rows)
 
 
-def _format_mean(objectives: Array, show_margin: bool) -> str:
-    if np.isnan(objectives).any():
+def _format_mean(costs: Array, label: ObjectiveLabel, show_margin: bool) -> str:
+    if np.isnan(costs).any():
         return "no valid plan"
 
-    text = f"{objectives.mean():.4f}"
+    text = f"{label.natural(costs.mean()):.4f}"
     if show_margin:
-        text += f" ± {margin_of_error(objectives):.4f}"
+        text += f" ± {margin_of_error(costs):.4f}"
     return text
-
-
-def _format_best_baseline(curve: LearningCurve) -> str:
-    if not curve.baselines:
-        return "none"
-
-    name = min(curve.baselines, key=lambda name: curve.baselines[name])
-    return f"{name} {curve.baselines[name]:.4f}"

@@ -11,6 +11,7 @@ from typing import Any, TypeAlias
 
 from allocenv.core.comparison import Comparison
 from allocenv.core.rows import Row
+from allocenv.core.score import ObjectiveLabel
 from allocenv.evaluation.results import Results
 from allocenv.evaluation.saving import PictureFile, save_results
 from allocenv.evaluation.tables import print_table
@@ -33,12 +34,13 @@ def no_progress(description: str, fraction: float) -> None:
     """Show nothing."""
 
 
-def progress_listener(show_progress: ShowProgress, n_rows: int) -> RowListener:
+def progress_listener(show_progress: ShowProgress, n_rows: int, label: ObjectiveLabel) -> RowListener:
     """Return a listener that shows each row as it arrives, along with the progress towards `n_rows` rows."""
     counter = itertools.count(1)
 
     def show_row(row: Row) -> None:
-        show_progress(f"{row.instance}: {row.method} {row.objective:.4f} in {row.wall:.2f} s", next(counter) / n_rows)
+        objective = label.natural(row.objective)
+        show_progress(f"{row.instance}: {row.method} {objective:.4f} in {row.wall:.2f} s", next(counter) / n_rows)
 
     return show_row
 
@@ -110,8 +112,9 @@ def compare(
             row = replace(row, curves={})  # charts show only the first seed
         return [row.to_dict()]
 
+    listener = progress_listener(show_progress, len(tasks), ObjectiveLabel(comparison.objective))
     with local_pool(run_task, processes) as pool:
-        rows = collect_rows(pool, tasks, progress_listener(show_progress, len(tasks)), cache)
+        rows = collect_rows(pool, tasks, listener, cache)
 
     return Results(
         problem=comparison.problem,
@@ -120,6 +123,8 @@ def compare(
         rows=comparison.complete(rows),
         kinds=comparison.kinds,
         warnings=comparison.warn(rows),
+        naive=comparison.naive,
+        rules=(comparison.rule,),
         fingerprints=comparison.fingerprints,
         provenance={**provenance(), "seed": seed},
         details=comparison.details,

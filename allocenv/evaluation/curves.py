@@ -1,4 +1,4 @@
-"""Learning curves from the TensorBoard files of training runs. The seeds of one config share a curve."""
+"""Learning curves of training runs. The seeds of one config share a curve."""
 
 from collections.abc import Mapping, Sequence
 from pathlib import Path
@@ -8,10 +8,12 @@ import numpy as np
 
 from allocenv.agents.config import RunConfig
 from allocenv.agents.runs import CONFIG_FILE, TENSORBOARD_FOLDER, group_names, group_seeds
-from allocenv.agents.training.run_dir import read_baselines
+from allocenv.agents.training.run_dir import read_baselines, read_evaluations
 from allocenv.agents.training.tensorboard import evaluation_tag, read_scalars, with_problem
 from allocenv.agents.training.validation import INVALID, OBJECTIVE
+from allocenv.core.score import ObjectiveLabel
 from allocenv.evaluation.charts import LearningCurve
+from allocenv.problems.registry import scale_methods
 from allocenv.utils.errors import InputError
 
 
@@ -31,6 +33,16 @@ class TrainingRun(NamedTuple):
     evaluations: Sequence[CurvePoint]
     baselines: Mapping[str, float]  # name -> objective on the validation instances
     folder: Path
+    objective: ObjectiveLabel
+    rule: str | None  # the best rule among the baselines
+
+    @property
+    def validation_set(self) -> str:
+        """A key that two runs share only if they were validated on the same instances, with the same objective.
+
+        The baselines' results show that, even after an edit of the problem's code. Without them, only the config does.
+        """
+        return repr((self.config.problem, sorted(self.baselines.items()) or self.config.recipe))
 
 
 def read_training(folder: Path) -> TrainingRun:
@@ -44,25 +56,30 @@ def read_training(folder: Path) -> TrainingRun:
     config = RunConfig.load(folder / CONFIG_FILE)
     log_folder = folder / TENSORBOARD_FOLDER
     objective_tag = with_problem(evaluation_tag(OBJECTIVE), config.problem)
-    invalid_tag = with_problem(evaluation_tag(INVALID), config.problem)
 
     events = read_scalars(log_folder, objective_tag)
     if not events:
         raise InputError(str(log_folder), objective_tag, 0, "at least one evaluation")
-    invalid_steps = {event.step for event in read_scalars(log_folder, invalid_tag) if event.value > 0}
+    minutes = {event.step: (event.wall_time - events[0].wall_time) / 60 for event in events}
 
     evaluations = []
-    for event in events:
-        minutes = (event.wall_time - events[0].wall_time) / 60
-        objective = np.nan if event.step in invalid_steps else event.value
-        evaluations.append(CurvePoint(event.step, minutes, objective))
-    return TrainingRun(config, folder.resolve().name, evaluations, read_baselines(folder), folder)
+    for metrics in read_evaluations(folder):
+        step = int(metrics["step"])
+        objective = np.nan if metrics.get(INVALID) else metrics[OBJECTIVE]
+        evaluations.append(CurvePoint(step, minutes.get(step, np.nan), objective))
+
+    problem = config.make_problem()
+    baselines = read_baselines(folder)
+    _, rules = scale_methods(problem)
+    rule = min((name for name in rules if name in baselines), key=lambda name: baselines[name], default=None)
+    return TrainingRun(config, folder.resolve().name, evaluations, baselines, folder, ObjectiveLabel.of(problem), rule)
 
 
 def learning_curves(runs: Sequence[TrainingRun]) -> list[LearningCurve]:
     """Return one curve for each group of runs whose configs differ only in name and seed, at the steps they share."""
     folders = [run.folder for run in runs]
-    groups = group_seeds([run.config.recipe for run in runs], [run.config.seed for run in runs], folders)
+    recipes = [(run.config.recipe, run.validation_set) for run in runs]
+    groups = group_seeds(recipes, [run.config.seed for run in runs], folders)
     names = group_names(groups, [run.name for run in runs], folders)
 
     curves = []
@@ -90,13 +107,15 @@ def _combine(name: str, runs: Sequence[TrainingRun]) -> LearningCurve:
         minutes[:, column] = [points[step].minutes for step in steps]
         objectives[:, column] = [points[step].objective for step in steps]
 
-    config = runs[0].config
-    params = ", ".join(f"{key}={value}" for key, value in config.params.items())
+    first = runs[0]
     return LearningCurve(
         name=f"{name}, {len(runs)} seeds" if len(runs) > 1 else name,
+        problem=first.config.problem,
+        objective=first.objective,
         steps=np.array(steps),
         minutes=minutes.mean(axis=1),
         values=objectives,
-        baselines=runs[0].baselines,
-        validation_set=f"{config.problem} ({params})",
+        baselines=first.baselines,
+        rule=first.rule,
+        validation_set=first.validation_set,
     )

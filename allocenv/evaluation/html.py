@@ -13,11 +13,22 @@ from typing import NamedTuple
 import jinja2
 
 from allocenv.evaluation import charts, kinds
-from allocenv.evaluation.cells import Cell, general_cells, metric_cells, name_cell, objective_cell
+from allocenv.evaluation.cells import (
+    Cell,
+    comparison_cells,
+    detail_cells,
+    main_cells,
+    metric_cells,
+    name_cell,
+    objective_cell,
+    proof_cell,
+    score_cell,
+    without_constant_columns,
+)
 from allocenv.evaluation.charts import LearningCurve
 from allocenv.evaluation.results import Results
-from allocenv.evaluation.summary import MethodSummary, summarize
-from allocenv.evaluation.tables import describe_invalid_methods, footnotes, table_title
+from allocenv.evaluation.summary import MethodSummary, choose_reference, default_reference, summarize
+from allocenv.evaluation.tables import count_instances, describe_warnings, footnotes, legend, table_title
 
 TEMPLATE = "report.html.jinja"
 
@@ -107,16 +118,18 @@ def render_report(
 
 def _section(evaluation: SavedEvaluation, reference: str | None) -> _Section:
     results = evaluation.results
-    reference = evaluation.applicable_reference(reference)
+    reference = choose_reference(results.final(), evaluation.applicable_reference(reference))
     summaries = summarize(results, reference)
+    notes = [" ".join(legend(results, reference)), _explain_kinds(summaries), results.note]
+    notes += [*footnotes(results), *results.details.get("notes", ())]
 
     return _Section(
         title=evaluation.title,
         description=table_title(results),
         overview=_overview_rows(results),
-        notes=[_explain_kinds(summaries), *footnotes(results), *results.details.get("notes", ())],
-        warnings=describe_invalid_methods(results),
-        rows=[_table_row(summary, results, reference) for summary in summaries],
+        notes=list(filter(None, notes)),
+        warnings=describe_warnings(results),
+        rows=without_constant_columns([_table_row(summary, results, reference) for summary in summaries]),
         charts=_evaluation_charts(results, charts.methods_to_plot(summaries)),
         pictures=_read_pictures(evaluation),
         command=results.command,
@@ -125,32 +138,28 @@ def _section(evaluation: SavedEvaluation, reference: str | None) -> _Section:
 
 
 def _overview_rows(results: Results) -> list[list[Cell]]:
-    """Return a row for each of the user's agents, or else for the best method, beside the best of the other methods."""
-    ranking = [summary for summary in summarize(results) if summary.kind != kinds.ORACLE] or summarize(results)
-    subjects = [summary.method for summary in ranking if summary.kind == kinds.YOURS] or [ranking[0].method]
-    rival = next((summary for summary in ranking if summary.valid and summary.method not in subjects), None)
+    """Return a row for each of the user's agents, or else for the best non-oracle method, beside the best rule."""
+    reference = default_reference(results.final())
+    summaries = summarize(results, reference)
+    rival = next(summary for summary in summaries if summary.method == reference)
 
-    summaries = summarize(results, reference=rival.method if rival else None)
-    return [_overview_row(summary, rival) for summary in summaries if summary.method in subjects]
+    subjects = [summary for summary in summaries if summary.kind == kinds.YOURS]
+    others = [summary for summary in summaries if summary.kind != kinds.ORACLE and summary is not rival]
+    return [_overview_row(summary, rival, results) for summary in subjects or others[:1] or [rival]]
 
 
-def _overview_row(summary: MethodSummary, rival: MethodSummary | None) -> list[Cell]:
+def _overview_row(summary: MethodSummary, rival: MethodSummary, results: Results) -> list[Cell]:
+    difference, verdict = comparison_cells(summary, results, rival.method)
     return [
-        Cell("method", f"{summary.method} ({summary.kind})"),
-        objective_cell(summary),
-        Cell("best other method", f"{rival.method} ({rival.kind})" if rival else "none"),
-        objective_cell(rival)._replace(header="its objective") if rival else Cell("its objective", ""),
-        Cell("result", _verdict(summary) if rival else ""),
+        Cell("measure", str(results.objective_label)),
+        Cell("sample", count_instances(results)),
+        name_cell(summary, results, results.warnings.get(summary.method)),
+        score_cell(summary, results),
+        objective_cell(summary, results),
+        Cell("compared with", "" if summary is rival else name_cell(rival, results, None).text),
+        difference._replace(header="difference"),
+        verdict,
     ]
-
-
-def _verdict(summary: MethodSummary) -> str:
-    """Return how a method compares with the reference, by the 95 % interval of their paired difference."""
-    if not summary.valid:
-        return "not valid"
-    if summary.difference.high < 0:
-        return "ahead"
-    return "behind" if summary.difference.low > 0 else "a tie"
 
 
 def _explain_kinds(summaries: Sequence[MethodSummary]) -> str:
@@ -158,12 +167,13 @@ def _explain_kinds(summaries: Sequence[MethodSummary]) -> str:
     return " ".join(f"{kind.capitalize()}: {text}." for kind, text in kinds.DESCRIPTIONS.items() if kind in shown_kinds)
 
 
-def _table_row(summary: MethodSummary, results: Results, reference: str | None) -> list[Cell]:
+def _table_row(summary: MethodSummary, results: Results, reference: str) -> list[Cell]:
     return [
-        name_cell(summary, results.warnings.get(summary.method)),
-        Cell("kind", summary.kind),
-        *general_cells(summary, results, reference),
+        name_cell(summary, results, results.warnings.get(summary.method)),
+        *main_cells(summary, results, reference),
+        proof_cell(summary),
         *metric_cells(summary, results),
+        *detail_cells(summary, results, reference),
     ]
 
 
@@ -182,8 +192,8 @@ def _training_charts(curves: Sequence[LearningCurve]) -> list[_Chart]:
         curves_by_set.setdefault(curve.validation_set, []).append(curve)
 
     training_charts = []
-    for validation_set, group in curves_by_set.items():
-        subject = f"Learning curves on {validation_set or 'the validation instances'}"
+    for group in curves_by_set.values():
+        subject = f"Validation of {group[0].problem}, with the baselines on the same instances"
         training_charts.append(_Chart(charts.plot_learning_curves(group, "steps"), f"{subject}, by steps."))
         training_charts.append(_Chart(charts.plot_learning_curves(group, "minutes"), f"{subject}, by minutes."))
     return training_charts

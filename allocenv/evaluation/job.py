@@ -7,20 +7,21 @@ import numpy as np
 
 from allocenv.agents.acting import Agent
 from allocenv.agents.pretrained.solvers import pretrained_solvers
+from allocenv.agents.runs import CheckpointInfo
 from allocenv.core.clock import counted
 from allocenv.core.interface import with_interface
 from allocenv.core.solver import SolverOptions
 from allocenv.evaluation import kinds
-from allocenv.evaluation.baselines import available_baselines, choose_baselines, kind_of
+from allocenv.evaluation.baselines import available_baselines, choose_baselines, kind_of, takes_one_pass
 from allocenv.evaluation.comparisons import ShowProgress, no_progress
 from allocenv.evaluation.instances import with_room_for
 from allocenv.evaluation.runner import Method, MethodRunner
 from allocenv.evaluation.setting import Setting, problem_for
-from allocenv.problems.registry import spec_of
+from allocenv.problems.registry import scale_methods, spec_of
 from allocenv.utils.hashing import fingerprint
 from allocenv.utils.provenance import code_fingerprint
 
-SAMPLED_SUFFIX = "_sampled"  # row name suffix for an agent's best-of-many-trajectories result
+BUILT_IN_PREFIX = "built-in "  # of a baseline whose name one of the agents has taken
 
 # Anytime methods are also run with these fractions of the time limit, to show their quality over time.
 SHORT_LIMIT_FRACTIONS = (0.01, 0.1)
@@ -57,8 +58,25 @@ class EvaluationJob:
 
         anytime_methods = {name: method for name, method in methods.items() if method.kind in kinds.ANYTIME}
         rounds = [_with_limit(anytime_methods, fraction * self.seconds) for fraction in SHORT_LIMIT_FRACTIONS]
-        rounds.append(_with_limit(methods, self.seconds))
+        rounds.append(methods)
         return MethodRunner(self.setting.problem, self.setting.instances, rounds)
+
+    def scale_rows(self) -> tuple[str, tuple[str, ...]]:
+        """Return the name of the row that scores 0, and those of the rules of which the best scores 1."""
+        naive, rules = scale_methods(self.setting.problem)
+        naive, *rules = (BUILT_IN_PREFIX + name if name in self.agents else name for name in (naive, *rules))
+        return naive, tuple(rules)
+
+    def checkpoints(self, method_names: Collection[str]) -> dict[str, tuple[CheckpointInfo, ...]]:
+        """Return the checkpoint of each training run, for those of these methods that come from run folders."""
+        checkpoints = {}
+        for name, runs in self.agents.items():
+            if infos := tuple(agent.checkpoint for agent in runs if agent.checkpoint is not None):
+                checkpoints[name] = infos
+                sampled_name = name + kinds.SAMPLED_SUFFIX
+                if sampled_name in method_names and sampled_name not in self.agents:
+                    checkpoints[sampled_name] = infos
+        return checkpoints
 
     def objective_notes(self, method_names: Collection[str]) -> list[str]:
         """Return a note about any of these methods that were trained for another kind of objective."""
@@ -95,7 +113,7 @@ class EvaluationJob:
 
         for name, baseline in self._baselines().items():
             if name in methods:
-                name = f"built-in {name}"
+                name = BUILT_IN_PREFIX + name
             methods[name] = baseline
         return methods
 
@@ -117,9 +135,9 @@ class EvaluationJob:
 
             candidates = [sampling_solver(agent, problem) for agent in runs]
             samplers = [solver for solver in candidates if solver is not None]
-            sampled_name = name + SAMPLED_SUFFIX
+            sampled_name = name + kinds.SAMPLED_SUFFIX
             if len(samplers) == len(runs) and sampled_name not in self.agents:
-                methods[sampled_name] = Method(samplers, kinds.YOURS, problem=problem)
+                methods[sampled_name] = Method(samplers, kinds.YOURS, self.seconds, problem)
         return methods
 
     def _baselines(self) -> dict[str, Method]:
@@ -134,7 +152,8 @@ class EvaluationJob:
         for name in choose_baselines(problem, available, self.against):
             spec = available[name]
             kind = kind_of(problem, name, spec)
-            baselines[name] = Method([spec.solver], kind, problem=with_interface(problem, spec.interface))
+            limit = np.inf if takes_one_pass(problem, name, spec) else self.seconds
+            baselines[name] = Method([spec.solver], kind, limit, with_interface(problem, spec.interface))
         return baselines
 
 

@@ -14,7 +14,7 @@ PUBLISHED = "published"
 DESCRIPTIONS = {
     YOURS: "your agent",
     NAIVE: "what one would do without thinking about it",
-    RULE: "written by hand",
+    RULE: "written by hand, and perhaps tuned",
     SEARCH: "tries many plans within the time limit",
     EXACT: "proves the optimum if it has the time",
     PLANNER: "all solvers together",
@@ -24,5 +24,12 @@ DESCRIPTIONS = {
     PUBLISHED: "as reported by its authors",
 }
 
+SAMPLED_SUFFIX = "_sampled"  # ends the name of a method that keeps the best of many episodes
+
 #: These use all the time that they get.
 ANYTIME = (SEARCH, EXACT, PLANNER)
+
+
+def is_search(method: str, kind: str) -> bool:
+    """Return whether a method is meant to go on until its time is up."""
+    return kind in ANYTIME or method.endswith(SAMPLED_SUFFIX)

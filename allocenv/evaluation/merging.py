@@ -37,6 +37,7 @@ def _merge(first: SavedEvaluation, second: SavedEvaluation) -> SavedEvaluation:
     rows = list(first.results.rows)
     kinds = dict(first.results.kinds)
     warnings = dict(first.results.warnings)
+    checkpoints = dict(first.results.checkpoints)
 
     for method in second.results.methods:
         existing_objectives = _objectives(rows, method)
@@ -48,10 +49,20 @@ def _merge(first: SavedEvaluation, second: SavedEvaluation) -> SavedEvaluation:
         kinds[name] = second.results.kinds.get(method, "rule")
         if method in second.results.warnings:
             warnings[name] = second.results.warnings[method]
+        if method in second.results.checkpoints:
+            checkpoints[name] = second.results.checkpoints[method]
 
     bounds = {**second.results.bounds, **first.results.bounds}
     provenance = {**first.results.provenance, "command": f"{first.results.command} && {second.results.command}"}
-    results = replace(first.results, rows=rows, kinds=kinds, warnings=warnings, bounds=bounds, provenance=provenance)
+    results = replace(
+        first.results,
+        rows=rows,
+        kinds=kinds,
+        warnings=warnings,
+        checkpoints=checkpoints,
+        bounds=bounds,
+        provenance=provenance,
+    )
     return SavedEvaluation(results, first.folder)
 
 

@@ -7,7 +7,9 @@ from typing import Any
 import numpy as np
 from typing_extensions import Self
 
+from allocenv.agents.runs import CheckpointInfo
 from allocenv.core.rows import Column, Row, methods_of
+from allocenv.core.score import ObjectiveLabel
 
 
 @dataclass(frozen=True, repr=False)
@@ -16,18 +18,27 @@ class ResultData:
 
     problem: str
     instances: str  # the name of the set
-    objective: str  # a short description of the objective
+    objective: str  # its name as users know it; the rows hold costs
     rows: Sequence[Row]
     kinds: Mapping[str, str]  # method -> its kind, a key of `kinds.DESCRIPTIONS`
     warnings: Mapping[str, str] = field(default_factory=dict)  # method -> why its results are not valid
+    higher_is_better: bool = False  # the objective is shown as minus the cost
+    naive: str = ""  # the method that scores 0; it need not be among the rows
+    rules: tuple[str, ...] = ()  # the methods of which the best scores 1; nor need these
+    checkpoints: Mapping[str, tuple[CheckpointInfo, ...]] = field(default_factory=dict)  # method -> one for each run
     bounds: Mapping[str, float] = field(default_factory=dict)  # instance -> an objective that no plan can beat
     fingerprints: Mapping[str, str] = field(default_factory=dict)  # instance -> content hash
     params: Mapping[str, Any] = field(default_factory=dict)  # the problem's parameters that differ from the defaults
     provenance: Mapping[str, Any] = field(default_factory=dict)
     pictures: Mapping[str, str] = field(default_factory=dict)  # name of a PNG file beside the results -> caption
     details: Mapping[str, Any] = field(default_factory=dict)  # data specific to this kind of comparison
-    columns: tuple[Column, ...] = ()  # a problem-specific table that replaces the default one
+    columns: tuple[Column, ...] = ()  # the problem's own, which follow the general ones
     note: str = ""  # an explanation of these columns
+
+    @property
+    def objective_label(self) -> ObjectiveLabel:
+        """The objective's name and its natural sign."""
+        return ObjectiveLabel(self.objective, self.higher_is_better)
 
     @property
     def methods(self) -> list[str]:

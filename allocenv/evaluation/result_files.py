@@ -19,7 +19,7 @@ from allocenv.utils.escaping import spreadsheet_csv
 from allocenv.utils.io import read_json_object, write_together
 from allocenv.utils.validation import convert
 
-FORMAT = "allocenv-results-2"
+FORMAT = "allocenv-results-3"
 FILE = "results.json"
 PICTURE = "picture.png"  # the first instance under the best plan
 

@@ -1,21 +1,25 @@
 """The results of an evaluation as users get them: their data, and the ways to show it."""
 
 import io
+import math
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
+from allocenv.core.statistics import Interval
 from allocenv.evaluation.result_data import ResultData
-from allocenv.evaluation.summary import summarize
+from allocenv.evaluation.summary import MethodSummary, summarize
 from allocenv.evaluation.tables import markdown_table, print_table
 from allocenv.utils.console import WIDTH, report_console
 
 if TYPE_CHECKING:
     import pandas
 
+COST_COLUMNS = ("start", "objective", "bound", "metric_objective")  # of a row
+
 
 @dataclass(frozen=True, repr=False)
 class Results(ResultData):
-    """The results of all methods on the same instances. `print(results)` shows their table; lower is better."""
+    """The results of all methods on the same instances. `print(results)` shows their table."""
 
     def __repr__(self) -> str:
         buffer = io.StringIO()
@@ -28,14 +32,16 @@ class Results(ResultData):
         return markdown_table(self)
 
     def to_pandas(self, per_instance: bool = False) -> "pandas.DataFrame":
-        """Return the table, indexed by the methods' names, best first. Its columns are:
+        """Return the table, indexed by the methods' names, best first. Objectives have their natural sign.
 
         - `kind`, and `seeds`, the number of training runs.
-        - `objective`, the mean, with its 95 % interval from `low` to `high`. The interval is over the training runs if
-          there are several, and over the instances otherwise.
-        - `gap` to the best known objective, as a fraction, or as a difference if that objective is near zero.
+        - `score`, with its 95 % interval from `score_low` to `score_high`; NaN where the results have no scale.
+        - `objective`, the mean, from `low` to `high`. The interval is over the training runs if there are several, and
+          over the instances otherwise.
         - `difference` to the reference method, paired by instance, with `difference_low` and `difference_high`.
-        - `seconds`, the mean wall time per instance.
+        - `verdict` against that method: `better`, `worse` or `undecided`.
+        - `gap` to the best known objective, as a fraction, or as a difference if that objective is near zero.
+        - `seconds`, the mean wall time per instance, and `out_of_time`, whether a time limit has cut the method off.
         - `valid`, which is false after an illegal action or leakage.
 
         Args:
@@ -44,24 +50,39 @@ class Results(ResultData):
         """
         import pandas
 
-        if per_instance:
-            return pandas.DataFrame([row.to_flat_dict() for row in self.final().rows])
+        if not per_instance:
+            return pandas.DataFrame([self._record(summary) for summary in summarize(self)]).set_index("method")
 
-        records = [
-            {
-                "method": summary.method,
-                "kind": summary.kind,
-                "seeds": summary.n_runs,
-                "objective": summary.objective.mean,
-                "low": summary.objective.low,
-                "high": summary.objective.high,
-                "gap": summary.gap,
-                "difference": summary.difference.mean,
-                "difference_low": summary.difference.low,
-                "difference_high": summary.difference.high,
-                "seconds": summary.wall,
-                "valid": summary.valid,
-            }
-            for summary in summarize(self)
-        ]
-        return pandas.DataFrame(records).set_index("method")
+        frame = pandas.DataFrame([row.to_flat_dict() for row in self.final().rows])
+        for column in frame.columns.intersection(COST_COLUMNS):
+            frame[column] = frame[column].map(self.objective_label.natural)
+        return frame
+
+    def _record(self, summary: MethodSummary) -> dict[str, Any]:
+        score = summary.score or Interval(math.nan, math.nan, math.nan)
+        objective = self._natural(summary.objective)
+        difference = self._natural(summary.difference)
+
+        return {
+            "method": summary.method,
+            "kind": summary.kind,
+            "seeds": summary.n_runs,
+            "score": score.mean,
+            "score_low": score.low,
+            "score_high": score.high,
+            "objective": objective.mean,
+            "low": objective.low,
+            "high": objective.high,
+            "difference": difference.mean,
+            "difference_low": difference.low,
+            "difference_high": difference.high,
+            "verdict": summary.verdict,
+            "gap": summary.gap,
+            "seconds": summary.wall,
+            "out_of_time": summary.n_out_of_time > 0,
+            "valid": summary.valid,
+        }
+
+    def _natural(self, costs: Interval) -> Interval:
+        mean, *ends = map(self.objective_label.natural, costs)
+        return Interval(mean, min(ends), max(ends))

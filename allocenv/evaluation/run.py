@@ -1,7 +1,7 @@
 """Running an evaluation: leakage checks, the methods' runs, and the output files."""
 
 import functools
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 
@@ -11,13 +11,15 @@ from allocenv.agents.engines.options import EngineOptions
 from allocenv.core.clock import counted
 from allocenv.core.comparison import Picture
 from allocenv.core.rows import Row
+from allocenv.core.score import ObjectiveLabel
 from allocenv.core.solver import SolverOptions
 from allocenv.evaluation.comparisons import progress_listener
 from allocenv.evaluation.drawing import draw_plan
-from allocenv.evaluation.job import SAMPLED_SUFFIX, EvaluationJob
+from allocenv.evaluation.job import EvaluationJob
+from allocenv.evaluation.kinds import SAMPLED_SUFFIX
 from allocenv.evaluation.leakage import TRAINED_ON_THESE, leakage_warnings
 from allocenv.evaluation.results import Results
-from allocenv.evaluation.runner import MethodRunner
+from allocenv.evaluation.runner import Method, MethodRunner
 from allocenv.evaluation.saving import PictureFile, save_results
 from allocenv.evaluation.setting import Setting
 from allocenv.evaluation.summary import validate_reference
@@ -38,6 +40,7 @@ def run_evaluation(
     if report.draw is not None and animate:
         raise ArgumentError(f"`animate`: not available for {job.setting.problem_name}, which has charts instead.")
 
+    objective = ObjectiveLabel.of(job.setting.problem)
     console = report_console(force_jupyter=False)
     cache = None
     if out is not None and (cache_key := job.cache_key) is not None:
@@ -54,18 +57,23 @@ def run_evaluation(
             show_progress("checking for leakage", 0.0)
             warnings = _check_leakage(job, runner)
 
-            listener = progress_listener(show_progress, job.seeds * _rows_per_seed(runner))
+            listener = progress_listener(show_progress, job.seeds * _rows_per_seed(runner), objective)
             rows = runner.run(pool, job.seed, job.seeds, listener, cache)
 
     setting = job.setting
-    notes = [*setting.notes, *job.objective_notes(methods), *_sampling_notes(job, methods)]
+    notes = [*setting.notes, *job.objective_notes(methods), *_agent_notes(job, methods)]
+    naive, rules = job.scale_rows()
     results = Results(
         problem=setting.problem_name,
         instances=setting.set_name,
-        objective=f"{setting.problem.minimises}, lower is better",
+        objective=objective.name,
         rows=rows,
         kinds={name: method.kind for name, method in methods.items()},
         warnings=warnings,
+        higher_is_better=objective.higher_is_better,
+        naive=naive,
+        rules=rules,
+        checkpoints=job.checkpoints(methods),
         bounds=_lower_bounds(setting, rows),
         fingerprints={label: fingerprint(instance) for label, instance in setting.instances},
         params={key: one_line(str(value)) for key, value in setting.params.items()},
@@ -156,8 +164,15 @@ def _draw_best_plan(results: Results, runner: MethodRunner, animate: bool) -> li
     return [PictureFile(name, caption, content) for name, content in files.items()]
 
 
-def _sampling_notes(job: EvaluationJob, method_names: Collection[str]) -> list[str]:
-    """Return a note that explains the sampled rows, if there are any."""
-    if not any(name + SAMPLED_SUFFIX in method_names for name in job.agents):
-        return []
-    return [f"NAME{SAMPLED_SUFFIX} keeps the best of many episodes. That is search, and helps an untrained agent too."]
+def _agent_notes(job: EvaluationJob, methods: Mapping[str, Method]) -> list[str]:
+    """Return the notes that explain the sampled rows, and the times of agents that play in batches."""
+    notes = []
+    if any(name + SAMPLED_SUFFIX in methods for name in job.agents):
+        notes.append(
+            f"NAME{SAMPLED_SUFFIX} keeps the best of many episodes. That is search, and helps an untrained agent too."
+        )
+
+    batched_names = [name for name, method in methods.items() if method.batch_solvers]
+    if batched_names and len(job.setting.instances) > 1:
+        notes.append(f"The time of {', '.join(batched_names)} is one instance's share of a batch.")
+    return notes

@@ -5,8 +5,8 @@ machine. So an evaluation gives the same results every time, on any machine and 
 that it reports are measured.
 """
 
-import functools
 import itertools
+import math
 import traceback
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
@@ -15,7 +15,7 @@ from typing import Any, TypeAlias
 import numpy as np
 
 from allocenv.core import Instance, Problem
-from allocenv.core.clock import counted
+from allocenv.core.clock import counted, ran_out_of
 from allocenv.core.replay import replay
 from allocenv.core.rows import Row
 from allocenv.core.solver import Solution, Solver, SolverOptions
@@ -82,7 +82,7 @@ class MethodRunner:
                 options = SolverOptions(method.limit, np.random.default_rng([seed, instance_index]))
                 if method.batch_solvers:
                     batch = self.instances[instance_index : instance_index + BATCH_INSTANCES]
-                    rows = _evaluate_batch(problem, batch, name, method.batch_solvers[run], options)
+                    rows = _evaluate_batch(problem, batch, name, method.batch_solvers[run], solver, options)
                 else:
                     rows = [evaluate_method(problem, label, instance, name, solver, options)]
                 records += [replace(row, seed=seed, limit=method.limit, run=run).to_dict() for row in rows]
@@ -140,22 +140,26 @@ def _evaluate_batch(
     instances: Sequence[tuple[str, Instance]],
     name: str,
     solve_batch: BatchSolver,
+    solver: Solver,
     options: SolverOptions,
 ) -> list[Row]:
     """Run one method on all the instances at once. Each row gets an equal share of the time."""
-    get_solutions = functools.cache(lambda: solve_batch(problem, [instance for _, instance in instances]))
+    try:
+        with counted(), Usage() as usage:
+            solutions = solve_batch(problem, [instance for _, instance in instances])
+    except Exception:  # one by one, the error recurs on the instances that cause it, and spares the others
+        return [evaluate_method(problem, label, instance, name, solver, options) for label, instance in instances]
 
-    def solution_for(index: int) -> Solver:
-        return lambda problem, instance, options: get_solutions()[index]
+    rows = []
+    for (label, instance), solution in zip(instances, solutions, strict=True):
+        row = evaluate_method(problem, label, instance, name, _returning(solution), options)
+        n_shares = len(instances)
+        rows.append(replace(row, wall=usage.wall / n_shares, cpu=usage.cpu / n_shares, peak_mb=usage.peak_mb))
+    return rows
 
-    rows = [
-        evaluate_method(problem, label, instance, name, solution_for(index), options)
-        for index, (label, instance) in enumerate(instances)
-    ]
 
-    wall = sum(row.wall for row in rows) / len(rows)
-    cpu = sum(row.cpu for row in rows) / len(rows)
-    return [replace(row, wall=wall, cpu=cpu) for row in rows]
+def _returning(solution: Solution) -> Solver:
+    return lambda problem, instance, options: solution
 
 
 def evaluate_method(
@@ -176,6 +180,7 @@ def evaluate_method(
             failure = f"no plan: {message}".removesuffix(".")
             bug_traceback = traceback.format_exc() if is_bug(error) else ""
             solution = Solution(np.zeros((0, 2), np.int32), np.inf)
+        out_of_time = math.isfinite(options.seconds) and ran_out_of(options.seconds) and not solution.proven
 
     is_measured = solution.measurement is not None
     replay_result = replay(problem, instance, solution.actions[:0] if is_measured else solution.actions)
@@ -196,6 +201,7 @@ def evaluate_method(
         refused=reason_refused,
         curves=spec_of(problem).report.curves(replay_result.state, 0),
         proven=solution.proven,
+        out_of_time=out_of_time,
         traceback=bug_traceback,
     )
     if solution.measurement is None:

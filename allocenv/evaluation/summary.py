@@ -1,4 +1,4 @@
-"""The results of each method over all instances: its mean objective, its gap to the best, and paired differences."""
+"""The results of each method over all instances: its mean cost, its score, and its difference to the best rule."""
 
 import itertools
 import math
@@ -10,12 +10,14 @@ import numpy as np
 
 from allocenv.core import Array
 from allocenv.core.rows import Column, Row
+from allocenv.core.score import Scale, Verdict, verdict
 from allocenv.core.statistics import (
     Interval,
-    iqm_interval,
+    difference_interval,
+    interquartile_mean,
     margin_of_error,
     mean_interval,
-    probability_of_improvement,
+    win_rate,
 )
 from allocenv.evaluation import kinds
 from allocenv.evaluation.result_data import ResultData
@@ -45,13 +47,16 @@ class MethodSummary:
     legal: bool  # the environment accepted all plans
     valid: bool  # legal and without a warning; only valid methods are ranked
 
-    objective: Interval
+    objective: Interval  # as a cost
+    score: Interval | None  # None if the results have no scale, or the method is not valid
+    difference: Interval  # the cost minus the reference method's, paired by instance
+    verdict: Verdict | None  # against the reference method; None for that method itself, and unless both are valid
+    win_rate: float  # the fraction of instances with a lower cost than the reference method's
     gap: float  # the mean of `gaps`
-    gap_iqm: Interval  # the interquartile mean of `gaps`
-    difference: Interval  # objective minus the reference method's, paired by instance
-    improvement: Interval  # the probability of a lower objective than the reference method's
+    gap_iqm: float  # the interquartile mean of `gaps`
     best_fraction: float  # the fraction of instances on which no method was better
     n_proven: int  # the number of plans that the method has proven optimal
+    n_out_of_time: int  # the number of plans for which it needed more time; a search uses its time by design
     n_plans: int
 
     decisions: float  # the mean length of a plan
@@ -59,11 +64,6 @@ class MethodSummary:
     cpu: float  # mean seconds
     peak_mb: float
     metrics: tuple[MetricSummary, ...]  # one for each of `ResultData.columns`
-
-    @property
-    def n_out_of_time(self) -> int:
-        """The number of plans for which an exact solver has run out of time."""
-        return self.n_plans - self.n_proven if self.kind == kinds.EXACT else 0
 
 
 class GapUnit(NamedTuple):
@@ -96,16 +96,14 @@ def summarize(results: ResultData, reference: str | None = None) -> list[MethodS
     """
     results = results.final()
     reference = choose_reference(results, reference)
+    scale = scale_of(results)
 
-    summaries = [_summarize_method(results, method, reference) for method in results.methods]
+    summaries = [_summarize_method(results, method, reference, scale) for method in results.methods]
     return sorted(summaries, key=lambda summary: (not summary.valid, summary.objective.mean))
 
 
 def choose_reference(results: ResultData, requested: str | None = None) -> str:
-    """Return the baseline for paired differences.
-
-    In order of preference: the requested method, the reference that the evaluation was run with, or the best valid
-    non-oracle method.
+    """Return the baseline for paired differences: the requested one, that of the evaluation, or `default_reference`.
 
     Raises:
         UserError: the requested method is not among the results.
@@ -115,12 +113,35 @@ def choose_reference(results: ResultData, requested: str | None = None) -> str:
         return requested
     if results.details.get("reference") in results.methods:
         return str(results.details["reference"])
+    return default_reference(results)
 
-    def rank(method: str) -> tuple[bool, bool, float]:
-        is_oracle = results.kinds.get(method) == kinds.ORACLE
-        return not is_valid(results, method), is_oracle, values_by_instance(results, method).mean()
 
-    return min(results.methods, key=rank)
+def default_reference(results: ResultData) -> str:
+    """Return the problem's best rule. Failing that, return the best valid method, preferably a rule and no oracle."""
+    preferences = {kinds.RULE: 0, kinds.NAIVE: 0, kinds.YOURS: 2, kinds.ORACLE: 3}
+
+    def rank(method: str) -> tuple[bool, int, float]:
+        preference = preferences.get(results.kinds.get(method, kinds.RULE), 1)
+        return not is_valid(results, method), preference, values_by_instance(results, method).mean()
+
+    return best_rule(results) or min(results.methods, key=rank)
+
+
+def best_rule(results: ResultData) -> str | None:
+    """Return the rule that scores 1, or None if the results have no valid one."""
+    rules = [rule for rule in results.rules if is_valid(results, rule)]
+    return min(rules, key=lambda rule: values_by_instance(results, rule).mean(), default=None)
+
+
+def scale_of(results: ResultData) -> Scale | None:
+    """Return the scale of scores, or None unless the results show that the best rule beats the naive method."""
+    rule = best_rule(results)
+    if rule is None or not is_valid(results, results.naive):
+        return None
+
+    naive_costs = _independent_values(values_by_instance(results, results.naive))
+    rule_costs = _independent_values(values_by_instance(results, rule))
+    return Scale.between(naive_costs, rule_costs)
 
 
 def validate_reference(reference: str | None, methods: Sequence[str]) -> None:
@@ -130,9 +151,9 @@ def validate_reference(reference: str | None, methods: Sequence[str]) -> None:
 
 
 def is_valid(results: ResultData, method: str) -> bool:
-    """Return whether all of a method's plans are legal, and it has no warning."""
-    all_legal = all(row.legal for row in results.rows if row.method == method)
-    return all_legal and method not in results.warnings
+    """Return whether a method was run, all of its plans are legal, and it has no warning."""
+    legal = [row.legal for row in results.rows if row.method == method]
+    return bool(legal) and all(legal) and method not in results.warnings
 
 
 def values_by_run(results: ResultData, method: str, field: Literal["objective", "start"] = "objective") -> Array:
@@ -192,35 +213,39 @@ def gap_unit(results: ResultData) -> GapUnit:
     return ABSOLUTE if gap_scale(results.final()) is None else PERCENT
 
 
-def _summarize_method(results: ResultData, method: str, reference: str) -> MethodSummary:
+def _summarize_method(results: ResultData, method: str, reference: str, scale: Scale | None) -> MethodSummary:
     rows = [row for row in results.rows if row.method == method]
-    objectives = _independent_objectives(results, method)
-    reference_objectives = _independent_objectives(results, reference)
+    kind = results.kinds.get(method, kinds.RULE)
+    valid = is_valid(results, method)
     method_gaps = gaps(results, method)
 
-    objective = mean_interval(objectives)
-    training_margin = _training_margin(results, method)
+    objective = mean_interval(_independent_values(values_by_instance(results, method)))
     if results.n_runs(method) > 1:
-        objective = Interval(objective.mean, objective.mean - training_margin, objective.mean + training_margin)
+        objective = mean_interval(values_by_run(results, method).mean(axis=(1, 2)))
 
-    # A difference has to hold on other instances and for other training runs, so both uncertainties are combined.
-    difference = mean_interval(objectives - reference_objectives)
-    if method != reference:
-        difference = difference.widened(math.hypot(training_margin, _training_margin(results, reference)))
+    score = None
+    if valid and scale is not None and (rule := best_rule(results)) is not None:
+        score = scale.score_interval(_difference(results, method, rule))
+
+    difference = _difference(results, method, reference)
+    has_verdict = valid and method != reference and is_valid(results, reference)
 
     return MethodSummary(
         method=method,
-        kind=results.kinds.get(method, kinds.RULE),
+        kind=kind,
         n_runs=results.n_runs(method),
         legal=all(row.legal for row in rows),
-        valid=is_valid(results, method),
+        valid=valid,
         objective=objective,
-        gap=float(method_gaps.mean()),
-        gap_iqm=iqm_interval(method_gaps),
+        score=score,
         difference=difference,
-        improvement=probability_of_improvement(objectives, reference_objectives),
+        verdict=verdict(difference) if has_verdict else None,
+        win_rate=win_rate(_paired_differences(results, method, reference)),
+        gap=float(method_gaps.mean()),
+        gap_iqm=float(interquartile_mean(method_gaps.reshape(-1), axis=0)),
         best_fraction=float(np.mean(method_gaps <= GAP_TOLERANCE)),
         n_proven=sum(row.proven for row in rows),
+        n_out_of_time=sum(_needed_more_time(row, kind) for row in rows),
         n_plans=len(rows),
         decisions=float(np.mean([row.decisions for row in rows])),
         wall=float(np.mean([row.wall for row in rows])),
@@ -230,10 +255,31 @@ def _summarize_method(results: ResultData, method: str, reference: str) -> Metho
     )
 
 
-def _independent_objectives(results: ResultData, method: str) -> Array:
-    """Return the objectives that the bootstrap resamples: one per instance or, with one instance, one per seed."""
-    objectives = values_by_instance(results, method)
-    independent: Array = objectives.mean(axis=1) if len(objectives) > 1 else objectives[0]
+def _needed_more_time(row: Row, kind: str) -> bool:
+    if kind == kinds.EXACT:
+        return not row.proven
+    return row.out_of_time and not kinds.is_search(row.method, kind)
+
+
+def _difference(results: ResultData, method: str, other: str) -> Interval:
+    """Return a method's mean cost minus another's. It has to hold on other instances, and for other training runs."""
+    difference = difference_interval(_paired_differences(results, method, other))
+    if method == other:
+        return difference
+    return difference.widened(math.hypot(_training_margin(results, method), _training_margin(results, other)))
+
+
+def _paired_differences(results: ResultData, method: str, other: str) -> Array:
+    return _independent_values(values_by_instance(results, method) - values_by_instance(results, other))
+
+
+def _independent_values(values: Array) -> Array:
+    """Return one of the values [instances, seeds] per instance or, with a single instance, one per seed.
+
+    Seeds that all give the same value have only repeated one measurement.
+    """
+    is_over_seeds = len(values) == 1 and np.ptp(values) > 0
+    independent: Array = values[0] if is_over_seeds else values.mean(axis=1)
     return independent
 
 

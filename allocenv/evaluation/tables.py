@@ -1,8 +1,9 @@
 """Results as a table with one row per method: for the terminal, as Markdown, and as LaTeX.
 
-If the results have `columns` of their own, these replace the general columns.
+A problem's own `columns` follow the general ones. In a terminal, they are a second table.
 """
 
+import itertools
 import math
 from collections.abc import Sequence
 
@@ -10,44 +11,44 @@ import numpy as np
 from rich.console import Console
 from rich.table import Table
 
-from allocenv.core.statistics import Interval
-from allocenv.evaluation.cells import NOT_RANKED, Cell, general_cells, metric_cells, name_cell, objective_cell
+from allocenv.evaluation import kinds
+from allocenv.evaluation.cells import (
+    Cell,
+    main_cells,
+    metric_cells,
+    name_cell,
+    objective_decimals,
+    proof_cell,
+    without_constant_columns,
+)
 from allocenv.evaluation.result_data import ResultData
-from allocenv.evaluation.summary import MethodSummary, choose_reference, gap_unit, summarize
+from allocenv.evaluation.summary import MethodSummary, best_rule, choose_reference, is_valid, scale_of, summarize
 from allocenv.utils.console import report_console, summary_table
 from allocenv.utils.errors import printable
 from allocenv.utils.escaping import latex_text, markdown_code, markdown_text
 from allocenv.utils.provenance import machine
 
-# Differences in this range get six digits instead of four: for some objectives, 0.0001 is a large difference.
-MIN_SMALL_DIFFERENCE = 5e-7
-MAX_SMALL_DIFFERENCE = 1e-3
-
 
 def print_table(results: ResultData, reference: str | None = None, console: Console | None = None) -> None:
-    """Print the table, the notes of the evaluation, and a warning for each invalid method."""
+    """Print the table, the notes of the evaluation, and its warnings."""
     console = console or report_console()
     console.print(terminal_table(results, reference))
+    console.print(" ".join(legend(results, reference)), highlight=False)
+    if results.columns:
+        console.print(_metrics_table(results))
+        console.print(results.note, highlight=False)
 
     for note in [*footnotes(results), *results.details.get("notes", ())]:
         console.print(note, soft_wrap=True)
-    for warning in describe_invalid_methods(results):
+    for warning in describe_warnings(results):
         console.print(f"Warning: {warning}", soft_wrap=True)
 
 
 def terminal_table(results: ResultData, reference: str | None = None) -> Table:
-    """Return a `rich` table of the few columns that fit a terminal."""
+    """Return a `rich` table of the general columns, which fit a terminal."""
     reference = choose_reference(results.final(), reference)
     rows = [_terminal_row(summary, results, reference) for summary in summarize(results, reference)]
-
-    if not results.columns:
-        caption = f"Gaps are to the best result on each instance, differences to {reference}.{_runs_note(results)}"
-    elif len(results.seeds) > 1 or _runs_note(results):
-        caption = f"{results.note} ±: half the 95 % interval over seeds."
-    else:
-        caption = results.note
-
-    return summary_table(table_title(results), _headers(rows), _texts(rows), caption=caption)
+    return _rich_table(table_title(results), rows)
 
 
 def markdown_table(results: ResultData, reference: str | None = None) -> str:
@@ -57,10 +58,14 @@ def markdown_table(results: ResultData, reference: str | None = None) -> str:
     table = "\n".join(map(_markdown_row, [_headers(rows), alignments, *_texts(rows)]))
 
     machine_name = results.provenance.get("machine") or machine()
-    footer = f"{_describe_measurement(results)}; {machine_name}."
-    if results.note:
-        footer += f" {results.note}"
-    footer = " ".join([footer + _runs_note(results), *footnotes(results)])
+    sentences = [
+        f"{results.instances}; {count_instances(results)}; {results.objective_label}; {machine_name}.",
+        *legend(results, reference),
+        results.note,
+        *footnotes(results),
+        *(f"Warning: {warning}" for warning in _checkpoint_warnings(results)),
+    ]
+    footer = " ".join(filter(None, sentences))
     return f"{table}\n\n{markdown_code(results.command)}; {markdown_text(footer)}\n"
 
 
@@ -90,29 +95,55 @@ def latex_table(results: ResultData, reference: str | None = None) -> str:
 
 def table_title(results: ResultData) -> str:
     """Return the problem, the instances, the seeds and the objective in one line."""
-    size = _count_instances(results)
-    if len(results.seeds) > 1:
-        size += f", {len(results.seeds)} seeds"
-    return f"{results.problem}, {results.subject}: {size}; {results.objective}"
+    return f"{results.problem}, {results.subject}: {count_instances(results)}; {results.objective_label}"
+
+
+def count_instances(results: ResultData) -> str:
+    """Return the size of the sample, such as `20 instances, 3 seeds`."""
+    n_instances = len(results.labels)
+    size = "1 instance" if n_instances == 1 else f"{n_instances} instances"
+    return f"{size}, {len(results.seeds)} seeds" if len(results.seeds) > 1 else size
+
+
+def legend(results: ResultData, reference: str | None = None) -> list[str]:
+    """Return the sentences that explain the score, the intervals and the verdicts."""
+    results = results.final()
+    if len(results.methods) == 1:
+        return [_describe_intervals(results)]
+
+    sentences = [_describe_scale(results), _describe_intervals(results)]
+    if any(summary.verdict == "undecided" for summary in summarize(results, reference)):
+        reference = choose_reference(results, reference)
+        sentences.append(f"Undecided: with {count_instances(results)}, a difference to {reference} may be chance.")
+    return sentences
 
 
 def footnotes(results: ResultData) -> list[str]:
-    """Return the sentences that belong under every table: the bound, and the solvers that ran out of time."""
+    """Return the sentences that belong under every table: the bound, and the methods that a time limit has stopped."""
     sentences = []
     if len(results.bounds) == len(results.labels):
-        sentences.append(f"Bound: no method can have a mean objective below {np.mean([*results.bounds.values()]):.4f}.")
+        bound = results.objective_label.natural(float(np.mean([*results.bounds.values()])))
+        side = "above" if results.higher_is_better else "below"
+        sentences.append(f"Bound: no method can have a mean objective {side} {bound:.{objective_decimals(results)}f}.")
 
-    for summary in summarize(results):
+    summaries = summarize(results)
+    for summary in summaries:
         if summary.n_out_of_time:
             sentences.append(
                 f"{summary.method} ran out of time in {summary.n_out_of_time} of {summary.n_plans} runs, and then "
                 "counts with the best plan that it had."
             )
+
+    searches = [summary.method for summary in summaries if kinds.is_search(summary.method, summary.kind)]
+    limits = {row.limit for row in results.final().rows if row.method in searches and math.isfinite(row.limit)}
+    if limits:
+        seconds = " or ".join(f"{limit:g}" for limit in sorted(limits))
+        sentences.append(f"Searches get {seconds} s of counted work per instance. The times shown are measured.")
     return sentences
 
 
-def describe_invalid_methods(results: ResultData) -> list[str]:
-    """Return a sentence for each warning, and for each method with an illegal plan."""
+def describe_warnings(results: ResultData) -> list[str]:
+    """Return a sentence for each invalid method, and for each agent that is untrained or from an unfinished run."""
     sentences = [f"{method}: {warning.lower()}; it is not ranked." for method, warning in results.warnings.items()]
 
     for method in results.methods:
@@ -124,63 +155,99 @@ def describe_invalid_methods(results: ResultData) -> list[str]:
         first = illegal_rows[0]
         example = f", such as {first.instance}, {first.refused}" if first.refused else ""
         sentences.append(f"{method}: ILLEGAL on {n_instances} of {len(results.labels)} instances{example}.")
+    return sentences + _checkpoint_warnings(results)
+
+
+def _checkpoint_warnings(results: ResultData) -> list[str]:
+    sentences = []
+    for method, checkpoints in results.checkpoints.items():
+        agent_name = method.removesuffix(kinds.SAMPLED_SUFFIX)
+        if agent_name != method and results.checkpoints.get(agent_name) == checkpoints:
+            continue
+
+        run = "its run" if len(checkpoints) == 1 else "one of its runs"
+        shortest = min(checkpoints, key=lambda checkpoint: checkpoint.last_step - checkpoint.total_steps)
+        if shortest.last_step < shortest.total_steps:
+            progress = f"step {shortest.last_step:,} of {shortest.total_steps:,}"
+            sentences.append(f"{method}: {run} is unfinished, at {progress}. The same `train` command resumes it.")
+
+        earliest = min(checkpoints, key=lambda checkpoint: checkpoint.step)
+        if earliest.step == 0:
+            advice = " For the latest ones, evaluate RUN/checkpoints/last." if earliest.last_step > 0 else ""
+            sentences.append(f"{method}: these are the weights of step 0, from before {run} trained them.{advice}")
     return sentences
+
+
+def _describe_scale(results: ResultData) -> str:
+    rule = best_rule(results)
+    if scale_of(results) is not None:
+        return f"Score: 0 is {results.naive}, and 1 is the best rule, {rule}."
+    if rule is not None and is_valid(results, results.naive):
+        return f"No score: with {count_instances(results)}, {rule} is not clearly better than {results.naive}."
+    if results.rules:
+        return f"No score: it needs valid results of {results.naive} and {' or '.join(results.rules)}."
+    return "No score: the problem has no best rule."
+
+
+def _describe_intervals(results: ResultData) -> str:
+    units = []
+    if len(results.labels) > 1:
+        units.append("instances")
+    elif len(results.seeds) > 1:
+        units.append("seeds")
+    if any(row.run > 0 for row in results.rows):
+        units.append("training seeds")
+    if not units:
+        return "A single instance gives no interval."
+
+    scope = "" if len(results.labels) > 1 else ", so verdicts hold only for this instance"
+    return f"±: half the 95 % interval (Student's t) over {' and '.join(units)}{scope}."
 
 
 def _terminal_row(summary: MethodSummary, results: ResultData, reference: str) -> list[Cell]:
     # The warning itself would make the column too wide; it is printed below the table.
-    name = name_cell(summary, "NOT RANKED" if summary.method in results.warnings else None)
-    if results.columns:
-        brief_cells = [cell for cell in metric_cells(summary, results) if cell.brief]
-        return [name, Cell("kind", summary.kind), *brief_cells, *_difference_cells(summary, results, reference)]
+    name = name_cell(summary, results, "NOT RANKED" if summary.method in results.warnings else None)
+    kind, score, objective, *others = main_cells(summary, results, reference)
 
-    gap = gap_unit(results).text(summary.gap) if summary.valid else NOT_RANKED
-    difference = ""
-    if summary.valid and summary.method != reference:
-        difference = _difference_range(summary.difference, n_measurements=len(results.labels) * len(results.seeds))
-
-    return [
-        name,
-        Cell("kind", summary.kind),
-        Cell("objective", objective_cell(summary).text),
-        Cell("gap to best", gap),
-        Cell("difference (95 %)", difference),
-        Cell("time (s)", f"{summary.wall:.3g}"),
-    ]
+    # The spread between instances says nothing about a difference, and a score includes that between training runs.
+    if summary.n_runs == 1 or summary.score is not None:
+        objective = objective._replace(interval="")
+    return [name, kind, score, objective, *others]
 
 
-def _difference_cells(summary: MethodSummary, results: ResultData, reference: str) -> list[Cell]:
-    """Return the paired difference that follows a problem's own columns. A single instance has none."""
-    if len(results.labels) == 1:
-        return []
-
-    text = ""
-    if summary.valid and summary.method != reference:
-        text = f"{summary.difference.low:+.3f} to {summary.difference.high:+.3f}"
-    return [Cell(f"objective minus {reference} (95 %)", text)]
-
-
-def _difference_range(difference: Interval, n_measurements: int) -> str:
-    mean, low, high = difference
-    digits = 6 if MIN_SMALL_DIFFERENCE < max(-low, high) < MAX_SMALL_DIFFERENCE else 4
-
-    if low == high and n_measurements == 1:  # a single measurement has no interval
-        return f"{mean:+.{digits}f}"
-    return f"{low:+.{digits}f} to {high:+.{digits}f}"
+def _metrics_table(results: ResultData) -> Table:
+    """Return a `rich` table of the problem's own columns."""
+    rows = [[Cell("method", row.method), *metric_cells(row, results, brief=True)] for row in summarize(results)]
+    return _rich_table("", rows)
 
 
 def _document_rows(results: ResultData, reference: str | None) -> list[list[Cell]]:
     """Return the rows of the Markdown and LaTeX tables."""
+    reference = choose_reference(results.final(), reference)
+
     rows = []
     for summary in summarize(results, reference):
-        name = name_cell(summary, results.warnings.get(summary.method))
-        if results.columns:
-            differences = _difference_cells(summary, results, choose_reference(results.final(), reference))
-            rows.append([name, Cell("kind", summary.kind), *metric_cells(summary, results), *differences])
-        else:
-            brief_cells = [cell for cell in general_cells(summary, results, reference) if cell.brief]
-            rows.append([name, Cell("kind", summary.kind), *brief_cells])
-    return rows
+        name = name_cell(summary, results, results.warnings.get(summary.method))
+        cells = main_cells(summary, results, reference)
+        rows.append([name, *cells, proof_cell(summary), *metric_cells(summary, results)])
+    return without_constant_columns(rows)
+
+
+def _rich_table(title: str, rows: Sequence[Sequence[Cell]]) -> Table:
+    """Return a compact table in which the numbers stand below each other, whether or not they have an interval."""
+    columns = list(zip(*without_constant_columns(rows), strict=True))
+    has_intervals = [any(cell.interval for cell in column) for column in columns]
+
+    texts = []
+    for column, is_padded in zip(columns, has_intervals, strict=True):
+        width = max(len(cell.text) for cell in column) if is_padded else 0
+        texts.append([cell._replace(text=cell.text.rjust(width)).full_text for cell in column])
+
+    table = summary_table(title, [column[0].header for column in columns], zip(*texts, strict=True))
+    table.collapse_padding = True
+    for rich_column in itertools.compress(table.columns, has_intervals):
+        rich_column.justify = "left"
+    return table
 
 
 def _headers(rows: Sequence[Sequence[Cell]]) -> list[str]:
@@ -197,34 +264,3 @@ def _markdown_row(texts: Sequence[str]) -> str:
 
 def _latex_row(texts: Sequence[str]) -> str:
     return " & ".join(map(latex_text, texts)) + r" \\"
-
-
-def _count_instances(results: ResultData) -> str:
-    n_instances = len(results.labels)
-    return "1 instance" if n_instances == 1 else f"{n_instances} instances"
-
-
-def _describe_measurement(results: ResultData) -> str:
-    """Describe the sample that the numbers were measured on, and what their intervals mean."""
-    n_seeds = len(results.seeds)
-    if results.columns and n_seeds == 1:
-        return f"{results.instances}; 1 seed"
-    if results.columns:
-        return f"{results.instances}; {n_seeds} seeds, ± is half the 95 % interval"
-
-    sample = _count_instances(results)
-    if n_seeds > 1:
-        sample += f" with {n_seeds} seeds"
-    resampling_unit = "instances" if len(results.labels) > 1 else "seeds"
-
-    times = "times are measured"
-    if any(math.isfinite(row.limit) for row in results.rows):
-        times = "time limits count work done, so results repeat exactly; the times shown are measured"
-    return f"{sample}, 95 % BCa bootstrap intervals over {resampling_unit}; {times}"
-
-
-def _runs_note(results: ResultData) -> str:
-    """Return a note (with a leading space) that explains multi-seed rows; empty if there are none."""
-    if not any(row.run > 0 for row in results.rows):
-        return ""
-    return " ±: half the 95 % interval over training seeds; differences include it."

@@ -11,8 +11,9 @@ from collections.abc import Callable
 import numpy as np
 
 from allocenv.core import Array
-from allocenv.core.statistics import N_RESAMPLES, Interval, interquartile_mean
+from allocenv.core.statistics import Interval, interquartile_mean
 
+N_RESAMPLES = 5_000
 PERCENTILES = (2.5, 97.5)
 RESAMPLES_PER_BLOCK = 250  # limits the memory for many runs
 

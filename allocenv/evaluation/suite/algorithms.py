@@ -5,7 +5,7 @@ import json
 import os
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, fields
 from functools import cached_property, partial
 from pathlib import Path
 from typing import Any, ClassVar, NamedTuple
@@ -15,7 +15,7 @@ import numpy as np
 from allocenv.agents.acting import Agent, AgentState, Observations
 from allocenv.agents.config import RunConfig
 from allocenv.agents.config.catalog import find_config
-from allocenv.agents.config.overrides import apply_override, flatten_tables, to_plain
+from allocenv.agents.config.overrides import PARAMS_PREFIX, apply_override, flatten_tables, to_plain
 from allocenv.agents.config.resolving import is_agent, resolve_config
 from allocenv.agents.config.toml import read_toml
 from allocenv.agents.loading import load
@@ -28,7 +28,7 @@ from allocenv.evaluation.baselines import RANDOM
 from allocenv.evaluation.suite.task import Task
 from allocenv.evaluation.suite.training_task import TrainingTask
 from allocenv.heuristics import random_legal
-from allocenv.problems.registry import make_problem
+from allocenv.problems.registry import PROBLEMS, make_problem
 from allocenv.utils.errors import ArgumentError, InputError, UserError
 from allocenv.utils.hashing import checksum
 from allocenv.utils.imports import import_object, import_path, is_import_path, validate_arguments
@@ -298,8 +298,12 @@ def _source_checksum(code: Any) -> str | None:
 
 def _validate_overrides(overrides: Mapping[str, Any]) -> None:
     for key in flatten_tables(overrides):
-        if key in FIXED_KEYS or key.startswith("params."):
+        if key in FIXED_KEYS or key.startswith(PARAMS_PREFIX) or _is_problem_param(key):
             raise UserError(f"{key}: the benchmark fixes this, so that scores can be compared. Leave it out.")
+
+
+def _is_problem_param(key: str) -> bool:
+    return "." not in key and any(key == field.name for problem in PROBLEMS.values() for field in fields(problem))
 
 
 def _validate_config_exists(name: str) -> None:

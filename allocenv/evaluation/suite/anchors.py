@@ -12,6 +12,7 @@ import numpy as np
 
 from allocenv.core import Array, Instance, Problem
 from allocenv.core.interface import with_interface
+from allocenv.core.score import Scale
 from allocenv.evaluation.baselines import available_baselines
 from allocenv.evaluation.runner import Method, run_methods
 from allocenv.evaluation.suite.task import Task
@@ -46,8 +47,8 @@ class Anchors:
     rule_probes: tuple[float, ...]
 
     def score(self, mean_objective: float) -> float:
-        """Return the score of a mean objective. It is a ratio of means, since the anchors may tie on one instance."""
-        return (self.naive - mean_objective) / (self.naive - self.rule)
+        """Return the score of a mean objective."""
+        return Scale(self.naive, self.rule).score(mean_objective)
 
 
 @cache

@@ -17,8 +17,9 @@ from allocenv.problems.budget.value import GRPO_GROUP
 
 BASELINES = Baselines(naive="equal_8", rule=RULE_NAME, search="oracle_rates", pretrained="two_stage")
 
+EXCERPT_PASSES = 0.5  # enough for small groups to meet each prompt again
+
 COLUMNS = (
-    Column("objective", "objective", digits=3),
     Column("value / equal_8", "relative_value", digits=2),
     Column("effective gradients %", "effective_gradients", scale=100, interval=False),
     Column("mean group", "mean_group", interval=False, brief=False),
@@ -49,4 +50,9 @@ def notes(problem: Budget, instances: Sequence[Instance]) -> list[str]:
     return [f"Caution: these pools repeat {n_distinct:,} prompts. The intervals would be wider for new ones."]
 
 
-REPORT = Report(baselines=lambda problem: BASELINES, notes=notes, table=table)
+def excerpt(instance: Instance) -> Instance:
+    """Return the same pool with a small budget."""
+    return instance._replace(passes=min(instance.passes, EXCERPT_PASSES))
+
+
+REPORT = Report(baselines=lambda problem: BASELINES, notes=notes, excerpt=excerpt, table=table)

@@ -38,7 +38,7 @@ def table(problem: Storage, windows: Mapping[str, Window], rows: Sequence[Row]) 
     system = problem.system
     return OwnTable(
         rows=[_with_decision_time(row, windows[row.instance]) for row in rows],
-        columns=_columns(problem, has_several_instances=len(windows) > 1),
+        columns=_columns(problem),
         caption=(
             f"{system.description}. Moves {system.accounting}: {ACCOUNTING_DESCRIPTIONS[system.accounting]}. "
             "A policy's own time to decide is not charged."
@@ -79,16 +79,12 @@ def _with_decision_time(row: Row, window: Window) -> Row:
     return replace(row, metrics={**row.metrics, "cpu_us": 1e6 * row.cpu / len(window)})
 
 
-def _columns(problem: Storage, has_several_instances: bool) -> tuple[Column, ...]:
-    """Return the columns. Several instances need the normalised objective, and room for the paired difference."""
-    columns = [Column("/ Fast-Only", "objective", 3, brief=has_several_instances)]
-    if problem.wear_price:
-        columns.append(Column("cost µs", "cost_us", brief=not has_several_instances))
-
+def _columns(problem: Storage) -> tuple[Column, ...]:
+    wear_columns = [Column("cost µs", "cost_us")] if problem.wear_price else []
     return (
-        *columns,
+        *wear_columns,
         Column("latency µs", "mean_latency_us"),
-        Column("p99 µs", "p99_us", 0, interval=False, brief=not has_several_instances),
+        Column("p99 µs", "p99_us", 0, interval=False),
         Column(f"KiB to {problem.system.devices[0].name} per request", "written_kib", interval=False),
         Column("pages on fast %", "on_fastest", scale=100, interval=False, brief=False),
         Column("CPU µs per request", "cpu_us", 2, interval=False),

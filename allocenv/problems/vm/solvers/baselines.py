@@ -9,7 +9,7 @@ from dataclasses import replace
 import numpy as np
 
 from allocenv.core import Array, BoolArray, IntArray, LongArray
-from allocenv.core.clock import perf_counter
+from allocenv.core.clock import perf_counter, report_cut_off
 from allocenv.core.resource_state import UNPLACED
 from allocenv.problems.vm.cluster import Cluster, Move
 from allocenv.problems.vm.constraints import RACK
@@ -238,6 +238,8 @@ def pop(
         part_seconds = max(deadline - perf_counter(), 0.0) / parts_left
         part_rules = _rules_for_part(cluster, part, rules)
         result = solve_exact(part, part_rules, moves_left // parts_left, part_seconds, workers=1)
+        if not result.proven:
+            report_cut_off()
 
         bin_of[vms] = pms[result.bin_of]
         variant_of[vms] = result.variant_of

@@ -31,6 +31,7 @@ from allocenv.utils.hashing import fingerprint
 from allocenv.utils.spelling import parse_names
 
 BASELINE = "self_consistency"  # always run, because it sets the accuracy that the others must reach
+BEST_RULE = "index"
 TABLE_BUDGETS = (2, 4, 8)  # in mean samples per question
 RANKING_BUDGET = 4
 #: These differ from another method only in their selection, so a plot of many methods leaves them out.
@@ -81,7 +82,9 @@ def compare_methods(source: str, names: str, agents: Mapping[str, Rule], selecti
         data=data,
         fingerprints={source: fingerprint(recordings)},
         objective=f"error rate at {RANKING_BUDGET} mean samples per question",
-        kinds={name: "learned" if method.learned else "rule" for name, method in methods.items()},
+        kinds={name: "learned" if method.learned else "rule" for name, method in methods.items()} | {BASELINE: "naive"},
+        naive=BASELINE,
+        rule=BEST_RULE,
         columns=COLUMNS,
         note=NOTE,
         details={"notes": _caveats(recordings), "selection": selection._asdict()},

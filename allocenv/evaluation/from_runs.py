@@ -1,0 +1,106 @@
+"""`allocenv evaluate RUN`: the problem and its parameters are those that the run was trained for."""
+
+import os
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Any
+
+from allocenv.agents.acting import Agent
+from allocenv.agents.config import RunConfig
+from allocenv.agents.runs import find_runs
+from allocenv.agents.sources import find_agent_files
+from allocenv.core import Instance
+from allocenv.core.instance_sets import SAMPLED_SETS, full_name
+from allocenv.evaluation.instances import is_ignored_by_source
+from allocenv.problems.registry import PROBLEMS, spec_of
+from allocenv.utils.errors import UserError
+
+
+def names_runs(name: str) -> bool:
+    """Return whether the first argument of `evaluate` is a path, and not the name of a problem."""
+    if name in PROBLEMS and ":" not in name:
+        return False
+    return os.path.exists(os.path.expanduser(name)) or (os.sep in name and ":" not in name)
+
+
+def evaluation_params(config: RunConfig) -> dict[str, Any]:
+    """Return the parameters that define a run's problem, without those that only shape its training."""
+    problem = config.make_problem()
+
+    # The recommended config may train on smaller instances, but is meant for the problem as it is by default.
+    recommended_params = RunConfig.load(config.problem).params
+    params = {name: value for name, value in config.params.items() if recommended_params.get(name) != value}
+
+    # A file decides its own sizes, so `evaluate` would refuse those of the config.
+    for name in problem.sampling_params:
+        if name in params and is_ignored_by_source(problem, name, params[name]):
+            del params[name]
+
+    # Problems whose instances share data hold out a part of each file. The others train on all of it.
+    if config.source_paths and not problem.instances_share_data:
+        del params["source"]
+    return params
+
+
+def setting_of_runs(
+    path: str,
+    params: Mapping[str, Any],
+    instances: str | os.PathLike[str] | Sequence[Instance],
+    other_groups: Mapping[str, list[Agent]],
+) -> tuple[str, dict[str, Any], dict[str, list[Agent]]]:
+    """Return the name of the problem, its parameters, and the agents of each row.
+
+    Args:
+        path: a run, one of its checkpoints, its exported weights, or a folder of runs.
+        params: the user's parameters, which override those of the runs.
+        instances: the instances to evaluate on.
+        other_groups: further agents by the name of their row.
+
+    Raises:
+        UserError: there is no run, or the runs were trained for different problems or parameters.
+    """
+    files = find_agent_files(path)
+    if not (find_runs(Path(path).expanduser()) if files is None else files.kind != "sb3"):
+        advice = "For any other agent, name the problem first"
+        raise UserError(f"{path}: expected a problem ({', '.join(PROBLEMS)}) or a run, but found no run. {advice}.")
+
+    # Both import torch.
+    from allocenv.agents.trained import TrainedAgent
+    from allocenv.evaluation.grouping import load_agent_groups
+
+    groups = load_agent_groups(path)
+    if duplicates := groups.keys() & other_groups.keys():
+        raise UserError(f"Two agents are called {min(duplicates)}; give one of them another name.")
+
+    configs = [agent.config for agent, *_ in groups.values() if isinstance(agent, TrainedAgent)]
+    problem_name, *other_names = dict.fromkeys(config.problem for config in configs)
+    if other_names:
+        found = ", ".join([problem_name, *other_names])
+        raise UserError(f"{path}: expected runs of one problem, found {found}. Name the folder of one of them.")
+
+    params_by_config = [_params_on(instances, config, params) for config in configs]
+    _validate_same_params(path, params_by_config)
+    return problem_name, params_by_config[0], {**groups, **other_groups}
+
+
+def _params_on(
+    instances: str | os.PathLike[str] | Sequence[Instance], config: RunConfig, user_params: Mapping[str, Any]
+) -> dict[str, Any]:
+    """Return a run's parameters under the user's. Its way of sampling is left out if the user names other data."""
+    problem_class = PROBLEMS[config.problem]
+    version = spec_of(problem_class).instance_set_version
+    sampled_sets = [*SAMPLED_SETS, *(full_name(name, version) for name in SAMPLED_SETS)]
+
+    params = evaluation_params(config)
+    if not isinstance(instances, str) or instances not in sampled_sets or "source" in user_params:
+        params = {name: value for name, value in params.items() if name not in problem_class.sampling_params}
+    return params | dict(user_params)
+
+
+def _validate_same_params(path: str, params_by_config: Sequence[Mapping[str, Any]]) -> None:
+    first, *others = params_by_config
+    for other in others:
+        for name in sorted(first.keys() | other.keys()):
+            if first.get(name) != other.get(name):
+                values = " and ".join(str(params.get(name, "the default")) for params in (first, other))
+                raise UserError(f"{path}: expected runs with the same {name}, found {values}. Set it, or name one run.")
