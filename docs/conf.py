@@ -7,7 +7,7 @@ import numpy as np
 from allocenv.core.batch import Batch
 from allocenv.core.solver import SolverOptions
 from allocenv.heuristics import GENERAL_SOLVERS
-from allocenv.problems.registry import REGISTRY, make_problem, solvers_of
+from allocenv.problems.registry import REGISTRY, make_problem, scale_methods, solvers_of
 from allocenv.wrappers.page import environment_page
 
 ENVIRONMENTS = "out/environments"  # generated pages: Sphinx reads only files below the repository's root
@@ -91,13 +91,15 @@ CHANGELOG
 
 
 def draw_episode(problem):
-    """Return a figure of an episode, halfway through the best quick plan, or else a random one."""
+    """Return a figure of an episode, halfway through the plan of the best rule, or else a random one."""
     rng = np.random.default_rng(0)
     instance = problem.sample_instance(rng)
-    solvers = [spec.solver for spec in solvers_of(problem).values() if spec.role == "quick"]
-    solvers = solvers or [GENERAL_SOLVERS["random"].solver]
-    plans = [solver(problem, instance, SolverOptions(np.inf, rng)) for solver in solvers]
-    actions = min(plans, key=lambda plan: plan.objective).actions
+    options = SolverOptions(np.inf, rng)
+
+    _, (rule,) = scale_methods(problem)
+    actions = solvers_of(problem)[rule].solver(problem, instance, options).actions
+    if len(actions) == 0:  # the rule runs inside the simulator
+        actions = GENERAL_SOLVERS["random"].solver(problem, instance, options).actions
 
     batch = Batch(problem, 1)
     batch.load([instance])

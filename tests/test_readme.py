@@ -4,12 +4,14 @@
 """
 
 import re
+import runpy
 
 import pytest
 
 from allocenv.cli.app import app
 from allocenv.evaluation.result_files import read_results
 from allocenv.evaluation.tables import markdown_table
+from allocenv.problems.registry import make_problem
 from benchmarks import admitted_gpus, large, leaderboard
 from benchmarks.gpu_trace import churned_cluster
 from benchmarks.pages import ROOT, STORED, replace_table
@@ -100,6 +102,17 @@ def test_a_sample_of_a_table_can_be_recomputed(name, monkeypatch, tmp_path):
     stored = objectives(read_results(STORED / name))
     assert len(recomputed) >= 2
     assert recomputed == pytest.approx({key: stored[key] for key in recomputed}, rel=1e-9)
+
+
+@pytest.mark.slow
+def test_the_picture_on_the_page_of_the_vm_environment_shows_some_moves(monkeypatch):
+    problem = make_problem("vm")
+    monkeypatch.setattr(type(problem), "render_figure", type(problem).metrics)
+
+    metrics = runpy.run_path(str(ROOT / "docs" / "conf.py"))["draw_episode"](problem)
+
+    assert metrics["moves"] > 10
+    assert metrics["gain"] > 0.05
 
 
 def test_a_table_replaces_only_the_text_between_its_marks(tmp_path):

@@ -95,7 +95,7 @@ def main_cells(summary: MethodSummary, results: ResultData, reference: str) -> l
         score_cell(summary, results),
         objective_cell(summary, results),
         *comparison_cells(summary, results, reference),
-        Cell("time (s)", f"{summary.wall:.3g}", summary.wall),
+        Cell("time (s)", _seconds_text(summary.wall), summary.wall),
     ]
 
 
@@ -131,7 +131,7 @@ def detail_cells(summary: MethodSummary, results: ResultData, reference: str) ->
 
     costs = [
         Cell("decisions", f"{summary.decisions:.1f}", summary.decisions),
-        Cell("CPU time (s)", f"{summary.cpu:.3g}", summary.cpu),
+        Cell("CPU time (s)", _seconds_text(summary.cpu), summary.cpu),
         Cell("peak memory (MB)", f"{summary.peak_mb:.3g}", summary.peak_mb),
     ]
     return [cell._replace(optional=True) for cell in (*rankings, *costs)]
@@ -161,6 +161,13 @@ def objective_decimals(results: ResultData) -> int:
 def _margin_text(interval: Interval, decimals: int) -> str:
     """Return half the width of an interval; nothing if it has no width, or no ends."""
     return f"± {interval.margin:.{decimals}f}" if 0 < interval.margin < math.inf else ""
+
+
+def _seconds_text(seconds: float) -> str:
+    """Return a time in at most six characters, without an exponent."""
+    if seconds < 0.01:
+        return f"{seconds:.4f}"
+    return f"{seconds:.3g}" if seconds < 100 else f"{seconds:.0f}"
 
 
 def _checkpoint_remarks(checkpoints: Sequence[CheckpointInfo]) -> list[str]:

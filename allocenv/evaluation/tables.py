@@ -201,7 +201,10 @@ def _describe_intervals(results: ResultData) -> str:
         return "A single instance gives no interval."
 
     scope = "" if len(results.labels) > 1 else ", so verdicts hold only for this instance"
-    return f"±: half the 95 % interval (Student's t) over {' and '.join(units)}{scope}."
+    sentence = f"±: half the 95 % interval (Student's t) over {' and '.join(units)}{scope}."
+    if len(units) > 1:
+        sentence += " That of an objective with several training seeds is over these alone."
+    return sentence
 
 
 def _terminal_row(summary: MethodSummary, results: ResultData, reference: str) -> list[Cell]:
@@ -245,6 +248,7 @@ def _rich_table(title: str, rows: Sequence[Sequence[Cell]]) -> Table:
 
     table = summary_table(title, [column[0].header for column in columns], zip(*texts, strict=True))
     table.collapse_padding = True
+    table.pad_edge = False
     for rich_column in itertools.compress(table.columns, has_intervals):
         rich_column.justify = "left"
     return table

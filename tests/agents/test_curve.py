@@ -8,6 +8,7 @@ import pytest
 
 from allocenv.agents.training.loop import train
 from allocenv.evaluation.curves import learning_curves, read_training
+from allocenv.evaluation.html import render_report
 from allocenv.utils.errors import InputError
 
 
@@ -46,12 +47,28 @@ def test_seeds_of_one_config_share_a_curve_and_other_configs_have_their_own(tiny
     assert single.values.shape == (len(shared.values), 1)
 
 
-def test_the_table_of_training_runs_names_the_problem_and_the_best_baseline(tiny, tmp_path, succeeds):
-    baselines = {"greedy": {"objective": 0.5}, "exact": {"objective": 0.125}}
+def test_the_table_of_training_runs_names_the_problem_and_the_best_rule(tiny, tmp_path, succeeds):
+    costs = {"greedy": 0.5, "look_ahead": 0.375, "oracle_x": 0.125, "bound": 0.1}
+    baselines = {name: {"objective": cost} for name, cost in costs.items()}
     run = tmp_path / "mine"
     train(tiny(total_steps=16), run, progress=False, evaluate_fn=constant_objective(0.25), baselines=baselines)
 
     out = succeeds("compare", run)
 
-    assert re.search(r"run +problem +best +last", out)
-    assert re.search(r"mine +vm +0\.2500 +0\.2500 +exact 0\.1250", out)
+    assert "Training runs of vm" in out
+    assert re.search(r"run +best +last +best rule", out)
+    assert re.search(r"mine +0\.2500 +0\.2500 +look_ahead 0\.3750", out)
+
+
+def test_only_runs_with_the_same_baselines_share_a_chart(tiny, tmp_path):
+    runs = []
+    for seed, rule_cost in enumerate([0.4, 0.4, 0.3]):
+        config = replace(tiny(total_steps=16), seed=seed)
+        baselines = {"look_ahead": {"objective": rule_cost}}
+        train(config, tmp_path / str(seed), progress=False, evaluate_fn=constant_objective(0.25), baselines=baselines)
+        runs.append(read_training(tmp_path / str(seed)))
+
+    curves = learning_curves(runs)
+
+    assert [(curve.values.shape[1], curve.baselines["look_ahead"]) for curve in curves] == [(2, 0.4), (1, 0.3)]
+    assert render_report([], curves).count("<svg") == 2 * 2  # by steps and by minutes

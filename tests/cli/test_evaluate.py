@@ -1,6 +1,7 @@
 """`allocenv evaluate` and `allocenv compare`: their files, their tables, and one line for invalid input."""
 
 import csv
+import math
 import re
 from dataclasses import replace
 
@@ -17,7 +18,7 @@ def test_evaluate_compares_and_writes_what_it_shows(cli, tmp_path):
     assert "vm, test-v1: 1 instance; fragment rate, lower is better" in " ".join(out.split())
 
     table = (tmp_path / "figures" / "table.md").read_text()
-    assert f"`allocenv {' '.join(arguments)}`; 1 instance, 95 %" in table
+    assert f"`allocenv {' '.join(arguments)}`; test-v1; 1 instance;" in table
 
     with open(tmp_path / "figures" / "rows.csv", newline="") as file:
         (row,) = csv.DictReader(file)
@@ -37,7 +38,7 @@ def test_an_evaluation_repeats_exactly_with_any_number_of_processes(cli, tmp_pat
 
     assert rows_without_times[0] == rows_without_times[1] == rows_without_times[2]
     assert results[0].fingerprints == results[1].fingerprints == results[2].fingerprints
-    assert sorted({row.limit for row in results[0].rows}) == pytest.approx([0.001, 0.01, 0.1])
+    assert sorted({row.limit for row in results[0].rows}) == pytest.approx([0.001, 0.01, 0.1, math.inf])
     assert results[0].instances == "test-v1"
 
 
@@ -47,7 +48,7 @@ def test_compare_shows_what_evaluations_wrote(cli, fails, tmp_path):
     status, out, _ = cli("compare", "found", "--markdown", "all.md", "--reference", "random")
 
     assert status == 0
-    assert "differences to random" in " ".join(out.split())
+    assert "a difference to random" in " ".join(out.split())
     assert "greedy" in (tmp_path / "out" / "report.html").read_text()
 
     table = (tmp_path / "found" / "table.md").read_text()
@@ -87,6 +88,8 @@ def test_an_evaluation_animates_its_best_plan(cli, tmp_path):
         (("vm", "--agent", "nowhere", "--limit", 1), "nowhere: expected a run folder"),
         (("vm", "--set", "foo=1"), "vm: params.foo: found 1, expected a key in [params] among"),
         (("vm", "--set", "n_pms=many"), "vm: params.n_pms: found 'many', expected a whole number"),
+        (("vm", "--set", "params.n_pms=many"), "vm: params.n_pms: found 'many', expected a whole number"),
+        (("runs/nowhere",), "runs/nowhere: expected a problem (vm, storage, task, missions, budget, voting) or a run"),
         (("vm", "--set", "n_pms"), "key=value"),
         (("vm", "--set", "source=3"), "vm: params.source: found 3"),
         (("vm", "--set", "objective=cpu"), "Expected an objective such as"),

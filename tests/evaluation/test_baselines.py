@@ -69,3 +69,25 @@ def test_a_misspelt_baseline_gets_a_suggestion():
 def test_a_baseline_that_needs_other_problem_parameters_names_them():
     with pytest.raises(ValueError, match='no_prefetch needs the problem parameters loop="open"'):
         evaluate("storage", against="no_prefetch", max_requests=400)
+
+
+SMALL_CLUSTER = {"n_pms": 30, "max_moves": 10, "limit": 1}
+
+
+def test_a_one_pass_rule_finishes_whatever_the_time_limit():
+    hurried, unhurried = (
+        allocenv.evaluate("vm", against="look_ahead", seconds=seconds, **SMALL_CLUSTER) for seconds in (1e-4, 10.0)
+    )
+
+    assert hurried.rows[0].objective == unhurried.rows[0].objective
+    assert not hurried.to_pandas().out_of_time.any()
+
+
+@pytest.mark.parametrize(("seconds", "is_cut_off"), [(1e-4, True), (10.0, False)])
+def test_a_baseline_that_its_limit_stops_is_marked(seconds, is_cut_off):
+    results = allocenv.evaluate("vm", against="filter_score,vector_packing", seconds=seconds, **SMALL_CLUSTER)
+    assert results.to_pandas().out_of_time.tolist() == [is_cut_off] * 2
+
+
+def test_a_tuned_linear_rule_is_a_rule():
+    assert evaluate("missions", against="linear").kinds == {"linear": kinds.RULE}

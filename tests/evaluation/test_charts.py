@@ -1,10 +1,13 @@
 """The values that the report's charts show."""
 
+import re
+from dataclasses import replace
+
 import numpy as np
 import pytest
 
 from allocenv.core.rows import Row
-from allocenv.evaluation.charts import _time_and_gap_by_limit
+from allocenv.evaluation.charts import _time_and_gap_by_limit, plot_gap_over_time
 from allocenv.evaluation.results import Results
 
 
@@ -27,3 +30,12 @@ def test_the_gap_over_time_has_the_unit_of_the_table(best, other, expected_gap):
 
     assert seconds == [0.5]
     assert gaps == [pytest.approx(expected_gap)]
+
+
+def test_a_narrow_range_of_times_is_labelled_only_at_powers_of_ten():
+    results = results_with(0.5, 0.6)
+    results = replace(results, rows=[replace(results.rows[0], wall=0.013), replace(results.rows[1], wall=0.072)])
+
+    time_axis = plot_gap_over_time(results, ["best", "other"]).partition("measured seconds")[0]
+
+    assert re.findall(r">([^<>]+)</text>", time_axis) == ["0.01", "0.1"]

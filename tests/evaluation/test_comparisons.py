@@ -16,7 +16,7 @@ COST_AT_SEED_0 = {"good": 1.0, "bad": 3.0}
 def run_method(name, seed, progress):
     progress(1.0)
     cost = COST_AT_SEED_0[name] + seed
-    return Run(objective=cost, decisions=5, metrics={"cost": cost, "share": 0.5}, curves={"costs": [cost, cost]})
+    return Run(objective=cost, decisions=5, metrics={"cost": cost, "share": cost / 10}, curves={"costs": [cost, cost]})
 
 
 COMPARISON = Comparison(
@@ -25,6 +25,8 @@ COMPARISON = Comparison(
     fingerprints={"trace": "ab12"},
     objective="cost",
     kinds={"good": "rule", "bad": "naive"},
+    naive="bad",
+    rule="good",
     columns=(Column("cost", "cost", digits=1), Column("share %", "share", digits=0, scale=100, interval=False)),
     note="Cheap is good.",
     details={},
@@ -49,14 +51,14 @@ def test_the_table_has_the_problems_columns_and_the_best_method_first():
     results = compare(COMPARISON, seeds=2)
     results = replace(results, provenance={"command": "allocenv evaluate toy", "machine": "a machine"})
 
-    assert markdown_table(results).splitlines() == [
-        "| method | kind | cost | share % |",
-        "| --- | --- | ---: | ---: |",
-        "| good | rule | 1.5 ± 6.4 | 50 |",  # 12.706 / 2, by Student's t with one degree of freedom
-        "| bad | naive | 3.5 ± 6.4 | 50 |",
-        "",
-        "`allocenv evaluate toy`; a trace; 2 seeds, ± is half the 95 % interval; a machine. Cheap is good.",
-    ]
+    header, _, good, bad, _, footer = markdown_table(results).splitlines()
+
+    assert header.endswith("| difference to good | verdict | time (s) | cost | share % |")
+    assert good.startswith("| good | rule |")
+    assert good.endswith("| 1.5 ± 6.4 | 15 |")  # 12.706 / 2, by Student's t with one degree of freedom
+    assert bad.endswith("| 3.5 ± 6.4 | 35 |")
+    assert footer.startswith("`allocenv evaluate toy`; a trace; 1 instance, 2 seeds; cost, lower is better; a machine.")
+    assert footer.endswith("Cheap is good.")
 
 
 def test_an_interrupted_comparison_repeats_only_the_unfinished_run(tmp_path):

@@ -10,6 +10,7 @@ import pytest
 from matplotlib.figure import Figure
 
 from allocenv.core.rows import Row
+from allocenv.core.score import ObjectiveLabel
 from allocenv.evaluation import kinds
 from allocenv.evaluation.charts import LearningCurve
 from allocenv.evaluation.html import SavedEvaluation, render_report
@@ -58,10 +59,10 @@ const partsOutside = (svg) => {
 setResult({
   initial: methods(),
   byName: sortBy(0),
-  byObjective: sortBy(2),
-  byObjectiveAgain: sortBy(2),
+  byObjective: sortBy(3),
+  byObjectiveAgain: sortBy(3),
   nameSort: headers[0].getAttribute("aria-sort"),
-  objectiveSort: headers[2].getAttribute("aria-sort"),
+  objectiveSort: headers[3].getAttribute("aria-sort"),
   tableScrolls: table.offsetWidth > table.parentElement.clientWidth,
   chartWidths: charts.map((svg) => svg.getBoundingClientRect().width),
   partsOutside: charts.flatMap(partsOutside),
@@ -101,9 +102,11 @@ def random_results(problem, seed):
     return Results(
         problem=problem,
         instances="test",
-        objective="an objective, lower is better",
+        objective="an objective",
         rows=rows,
         kinds=KIND_BY_METHOD,
+        naive="random <b>",
+        rules=("first_fit",),
         warnings={"peek": "READS THE FUTURE"},
         fingerprints={label: f"{index:016x}" for index, label in enumerate(labels)},
         provenance={"command": f"allocenv evaluate {problem}", "machine": "2 x something", "seed": 0},
@@ -120,6 +123,8 @@ def report(tmp_path_factory):
     evaluations = [SavedEvaluation(random_results(problem, seed), folder) for seed, problem in enumerate(PROBLEMS)]
     curve = LearningCurve(
         name="two_stage",
+        problem="vm",
+        objective=ObjectiveLabel("fragment rate"),
         steps=50_000 * np.arange(3),
         minutes=np.arange(3.0),
         values=np.array([[0.5], [0.4], [0.35]]),
@@ -171,7 +176,7 @@ def results_of(**objectives_by_method):
         for method, objectives in objectives_by_method.items()
         for index, objective in enumerate(objectives)
     ]
-    return Results("vm", "test", "fragment rate", rows, SUMMARY_KINDS)
+    return Results("vm", "test", "fragment rate", rows, SUMMARY_KINDS, naive="greedy", rules=("best_fit",))
 
 
 @pytest.fixture
@@ -192,58 +197,63 @@ def summary_of(tmp_path, monkeypatch):
     return read_summary
 
 
-def test_the_summary_shows_the_users_agent_beside_the_best_method_that_is_no_oracle(summary_of):
-    results = results_of(oracle_x=[0.1, 0.1], annealing=[0.2, 0.2], greedy=[0.3, 0.3], mine=[0.4, 0.4])
+def test_the_summary_shows_the_users_agent_beside_the_best_rule(summary_of):
+    results = results_of(
+        oracle_x=[0.1, 0.1], annealing=[0.2, 0.2], best_fit=[0.3, 0.3], mine=[0.399, 0.401], greedy=[0.499, 0.501]
+    )
 
     assert summary_of(results) == [
         {
             "evaluation": "vm: test",
-            "method": "mine (yours)",
-            "objective (95 %)": "0.4000",
-            "best other method": "annealing (search)",
-            "its objective": "0.2000",
-            "result": "behind",
+            "measure": "fragment rate, lower is better",
+            "sample": "2 instances",
+            "method": "mine",
+            "score": "0.50 ± 0.06",
+            "objective": "0.4000 ± 0.0127",
+            "compared with": "best_fit",
+            "difference": "+0.1000 ± 0.0127",
+            "verdict": "worse",
         }
     ]
 
 
 @pytest.mark.parametrize(
     ("objectives", "verdict"),
-    [([0.1, 0.4], "ahead"), ([0.3, 0.6], "behind"), ([0.1, 0.55], "a tie"), ([0.2, 0.5], "a tie")],
+    [([0.1, 0.401], "better"), ([0.3, 0.601], "worse"), ([0.1, 0.45], "undecided"), ([0.2, 0.5], "undecided")],
 )
 def test_the_verdict_follows_the_interval_of_the_paired_difference(summary_of, objectives, verdict):
-    (row,) = summary_of(results_of(annealing=[0.2, 0.5], mine=objectives))
-    assert row["result"] == verdict
+    (row,) = summary_of(results_of(best_fit=[0.2, 0.5], mine=objectives))
+    assert row["verdict"] == verdict
 
 
 def test_the_users_agents_are_not_compared_with_each_other(summary_of):
     rows = summary_of(results_of(mine=[0.2], mine_sampled=[0.1], annealing=[0.3]))
 
-    assert [row["method"] for row in rows] == ["mine_sampled (yours)", "mine (yours)"]
-    assert [row["best other method"] for row in rows] == ["annealing (search)"] * 2
+    assert [row["method"] for row in rows] == ["mine_sampled", "mine"]
+    assert [row["compared with"] for row in rows] == ["annealing"] * 2
 
 
 def test_a_method_with_a_warning_neither_wins_nor_is_the_one_to_beat(summary_of):
-    results = results_of(mine=[0.1], annealing=[0.2], greedy=[0.3])
-    (row,) = summary_of(replace(results, warnings=dict.fromkeys(["mine", "annealing"], "READS THE FUTURE")))
+    results = results_of(mine=[0.1], best_fit=[0.2], greedy=[0.3])
+    (row,) = summary_of(replace(results, warnings=dict.fromkeys(["mine", "best_fit"], "READS THE FUTURE")))
 
-    assert row["best other method"] == "greedy (rule)"
-    assert row["result"] == "not valid"
+    assert row["method"] == "mine (READS THE FUTURE)"
+    assert row["compared with"] == "greedy"
+    assert row["verdict"] == "–"
 
 
-def test_an_agent_without_baselines_gets_no_verdict(summary_of):
-    (row,) = summary_of(results_of(mine=[0.1]))
-
-    assert row["best other method"] == "none"
-    assert row["result"] == ""
+@pytest.mark.parametrize("others", [{}, {"oracle_x": [0.05]}])
+def test_an_agent_without_baselines_gets_no_verdict(summary_of, others):
+    (row,) = summary_of(results_of(mine=[0.1], **others))
+    assert row["compared with"] == row["verdict"] == ""
 
 
 def test_without_an_agent_the_summary_shows_the_best_method_whatever_the_reference(summary_of):
     results = results_of(oracle_x=[0.1], annealing=[0.2], best_fit=[0.3], greedy=[0.4])
     (row,) = summary_of(results, reference="greedy")
 
-    assert row["method"] == "annealing (search)"
-    assert row["best other method"] == "best_fit (rule)"
+    assert row["method"] == "annealing"
+    assert row["compared with"] == "best_fit"
 
 
 # In a browser

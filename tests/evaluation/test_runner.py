@@ -6,11 +6,12 @@ from dataclasses import replace
 import numpy as np
 import pytest
 
-from allocenv.core.clock import perf_counter
+from allocenv.core.clock import perf_counter, report_cut_off
 from allocenv.core.rows import methods_of
 from allocenv.core.solver import Solution, SolverOptions
 from allocenv.evaluation.runner import Method, MethodRunner, run_methods
 from allocenv.heuristics import GENERAL_SOLVERS
+from allocenv.utils.errors import UserError
 from allocenv.utils.pool import local_pool
 from allocenv.utils.provenance import machine
 from allocenv.utils.task_cache import ResultCache
@@ -165,6 +166,30 @@ def test_a_solver_that_watches_the_clock_does_the_same_work_every_time():
     rows = run_methods(Toy(), INSTANCES, {"search": search_until_the_limit})
 
     assert [row.decisions for row in rows] == [19, 19]
+
+
+def test_a_solver_may_report_that_a_part_of_its_work_was_cut_off():
+    def give_up(problem, instance, options):
+        report_cut_off()
+        return EMPTY_PLAN
+
+    methods = {"cut off": Method([give_up], limit=1.0), "next": Method([fixed_plan([])], limit=1.0)}
+
+    assert [row.out_of_time for row in run_methods(Toy(), INSTANCES[:1], methods)] == [True, False]
+
+
+def test_an_error_in_a_batch_spares_the_other_instances():
+    def solve(problem, instance, options):
+        if instance is ROOM_FOR_THREE:
+            raise UserError("no plan for this one")
+        return fixed_plan([[0, 0]])(problem, instance, options)
+
+    def solve_batch(problem, instances):
+        return [solve(problem, instance, None) for instance in instances]
+
+    rows = run_methods(Toy(), INSTANCES, {"agent": Method([solve], batch_solvers=[solve_batch])})
+
+    assert [row.legal for row in rows] == [True, False]
 
 
 def test_an_interrupted_benchmark_repeats_only_the_unfinished_tasks(tmp_path):

@@ -1,12 +1,14 @@
 """The comparison table: ranks, gaps, paired differences, footnotes and invalid methods."""
 
+import itertools
 from dataclasses import replace
 
 import numpy as np
 import pytest
 from rich.console import Console
 
-from allocenv.core.rows import Row
+from allocenv.agents.runs import CheckpointInfo
+from allocenv.core.rows import Column, Row
 from allocenv.evaluation.results import Results
 from allocenv.evaluation.summary import PERCENT, choose_reference, summarize
 from allocenv.evaluation.tables import footnotes, latex_table, markdown_table, terminal_table
@@ -20,6 +22,21 @@ def row(method, instance, objective, **fields):
 def results_of(*rows, kinds=None, warnings=None):
     provenance = {"command": "allocenv evaluate vm", "machine": "2 x something"}
     return Results("vm", "test", "fragment rate", rows, kinds or {}, warnings or {}, provenance=provenance)
+
+
+def results_by_instance(**costs_by_method):
+    """Return results in which `greedy` is the naive method, `rule` the best rule, and `mine` the user's agent."""
+    rows = [
+        row(method, f"i{index}", float(cost))
+        for method, costs in costs_by_method.items()
+        for index, cost in enumerate(costs)
+    ]
+    kinds = {"greedy": "naive", "mine": "yours", "planner": "planner"}
+    return replace(results_of(*rows, kinds=kinds), naive="greedy", rules=("rule", "other_rule"))
+
+
+def words_of(results):
+    return " ".join(str(results).split())
 
 
 def summaries_by_method(results, reference=None):
@@ -67,7 +84,7 @@ def test_a_method_with_an_illegal_plan_is_not_ranked():
     assert honest.best_fraction == 1
     assert slow.difference.mean == pytest.approx(0.1)
     assert np.isnan(cheat.gap)
-    assert "| cheat (ILLEGAL) | rule | 0.1000 | – | – | – | – |" in markdown_table(results)
+    assert "| cheat (ILLEGAL) | rule | 0.1000 | – | – |" in markdown_table(results)
 
 
 def test_a_method_with_a_warning_is_marked_and_does_not_set_the_best_known_objective():
@@ -95,16 +112,16 @@ def test_the_gap_is_a_difference_if_the_best_objective_is_zero():
 
 
 def test_differences_are_paired_by_instance():
-    # The instances differ by 5, but `a` is 0.1 below `b` on both.
-    results = results_of(row("a", "i", 0.1), row("b", "i", 0.2), row("a", "j", 5.1), row("b", "j", 5.2))
+    # The instances differ by 5, but `a` is 0.1 below `b` on each.
+    results = results_by_instance(a=5 * np.arange(6) + 0.1, b=5 * np.arange(6) + 0.2)
 
     summaries = summaries_by_method(results, reference="b")
 
     assert summaries["a"].difference.mean == pytest.approx(-0.1)
     assert summaries["a"].difference.high == pytest.approx(-0.1)
-    assert summaries["a"].improvement.mean == 1.0
+    assert summaries["a"].win_rate == 1.0
     assert summaries["b"].difference.mean == 0
-    assert summaries["b"].improvement.mean == 0.5
+    assert summaries["b"].win_rate == 0.5
 
 
 def test_the_default_reference_is_valid_and_no_oracle():
@@ -139,42 +156,147 @@ def test_seeds_are_averaged_within_their_instance():
     assert summary.best_fraction == 0.5  # one of its two runs reaches the best known objective
 
 
+# Scores and verdicts
+
+SCORED = results_by_instance(
+    planner=[3.0, 4.1, 4.9], mine=[4.0, 6.0, 6.5], rule=[5.0, 6.0, 7.0], other_rule=[8, 8, 8], greedy=[8.9, 10.0, 11.1]
+)
+
+
+def test_every_method_is_compared_with_the_best_rule():
+    table = SCORED.to_pandas()
+
+    assert table.score.tolist() == pytest.approx([1.5, 1.125, 1.0, 0.5, 0.0])
+    assert table.verdict.dropna().to_dict() == {
+        "planner": "better",
+        "mine": "undecided",
+        "other_rule": "undecided",
+        "greedy": "worse",
+    }
+    assert "mine yours 1.12 ± 0.31 5.500 -0.500 ± 1.242 undecided 0.25" in words_of(SCORED)
+    assert "Undecided: with 3 instances, a difference to rule may be chance." in words_of(SCORED)
+
+
+def test_another_reference_leaves_the_scores_as_they_are():
+    assert summaries_by_method(SCORED, "planner")["mine"].score == summaries_by_method(SCORED)["mine"].score
+
+
+@pytest.mark.parametrize(
+    ("results", "sentence"),
+    [
+        (results_by_instance(rule=[1, 5], greedy=[4, 4]), "with 2 instances, rule is not clearly better than greedy."),
+        (results_by_instance(mine=[1, 5], greedy=[4, 4]), "it needs valid results of greedy and rule or other_rule."),
+    ],
+)
+def test_without_a_scale_a_sentence_takes_the_place_of_the_score(results, sentence):
+    assert f"No score: {sentence}" in words_of(results)
+    assert "kind objective" in words_of(results)
+    assert results.to_pandas().score.isna().all()
+
+
+def test_without_the_best_rule_the_reference_is_another_rule_and_no_search_or_agent():
+    assert choose_reference(results_by_instance(mine=[1], planner=[2], first_fit=[3], greedy=[4])) == "first_fit"
+
+
+def test_a_gain_has_its_natural_sign_wherever_it_is_shown():
+    results = results_by_instance(mine=[-7.0, -8.1, -8.9], rule=[-5.0, -6.0, -7.0])
+    results = replace(results, objective="value", higher_is_better=True, bounds=dict.fromkeys(results.labels, -9.0))
+
+    mine = results.to_pandas().loc["mine"]
+
+    assert "value, higher is better" in words_of(results)
+    assert "mine yours 8.000 +2.000 ± 0.248 better" in words_of(results)
+    assert "a mean objective above 9.000." in words_of(results)
+    assert "| 8.000 ± 2.370 | +2.000 ± 0.248 | better |" in markdown_table(results)
+    assert mine.low < mine.objective == pytest.approx(8.0)
+    assert 0 < mine.difference_low < mine.difference < mine.difference_high
+    assert results.to_pandas(per_instance=True).objective[0] == 7.0
+
+
+def test_seeds_that_only_repeat_a_result_give_no_verdict():
+    rows = [row(method, "i", cost, seed=seed) for method, cost in {"a": 0.1, "b": 0.2}.items() for seed in range(10)]
+    assert summaries_by_method(results_of(*rows), "b")["a"].verdict == "undecided"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("n_instances", "n_seeds", "n_runs"), [(2, 1, 1), (5, 1, 1), (1, 3, 1), (8, 1, 2)])
+def test_equal_methods_rarely_get_a_verdict(n_instances, n_seeds, n_runs):
+    rng = np.random.default_rng(0)
+    plays = list(itertools.product(range(n_instances), range(n_seeds)))
+
+    verdicts = []
+    for _ in range(300):
+        luck = rng.normal(size=n_runs) * (n_runs > 1)
+        rows = [row("rule", str(index), rng.normal(), seed=seed) for index, seed in plays]
+        for run, (index, seed) in itertools.product(range(n_runs), plays):
+            rows.append(row("mine", str(index), luck[run] + rng.normal(), seed=seed, run=run))
+        verdicts.append(summaries_by_method(results_of(*rows), "rule")["mine"].verdict)
+
+    assert verdicts.count("undecided") >= 0.92 * len(verdicts)  # 0.95, less twice the error of 300 draws
+
+
+# Checkpoints
+
+
+@pytest.mark.parametrize(
+    ("checkpoint", "remark", "warnings"),
+    [
+        (CheckpointInfo(True, 2000, 4096, 4000), "best at step 2,000", []),
+        (CheckpointInfo(False, 4096, 4096, 4000), "last at step 4,096", []),
+        (CheckpointInfo(False, 1000, 2000, 4000), "step 1,000, unfinished", ["unfinished, at step 2,000 of 4,000"]),
+        (CheckpointInfo(True, 0, 4000, 4000), "best at step 0, UNTRAINED", ["the weights of step 0"]),
+    ],
+)
+def test_an_agents_row_names_its_checkpoint(checkpoint, remark, warnings):
+    results = replace(SCORED, checkpoints={"mine": (checkpoint,)})
+
+    assert f"| mine ({remark}) | yours | 1.12" in markdown_table(results)
+    assert words_of(results).count("Warning: mine") == len(warnings)
+    assert all(warning in words_of(results) for warning in warnings)
+
+
 # Formats
+
+
+def test_a_column_that_is_the_same_in_every_row_is_left_out():
+    rows = [row("a", "i", 0.1, metrics={"same": 1, "own": 1}), row("b", "i", 0.2, metrics={"same": 1, "own": 2})]
+    results = replace(results_of(*rows), columns=(Column("same", "same"), Column("own", "own")))
+
+    assert markdown_table(results).startswith(
+        "| method | kind | objective | difference to a | verdict | time (s) | own |"
+    )
+    assert "method own" in words_of(results)
 
 
 def test_the_markdown_table_is_followed_by_the_command_that_reproduces_it():
     header, alignments, exact, greedy, empty_line, footer, end = markdown_table(RESULTS).split("\n")
 
-    assert header == (
-        "| method | kind | objective (95 %) | gap to best | difference to exact | best or tied | proven optimal "
-        "| time (s) | CPU time (s) |"
-    )
-    assert alignments == "| --- | --- " + "| ---: " * 7 + "|"
-    assert exact.startswith("| exact | rule | 0.2500 [0.2000, 0.3000] | 0.00 % | +0.0000 | 100 % | 1/2 |")
-    assert greedy.startswith("| greedy | rule | 0.3500 [")
-    assert " | 50 % | 0/2 | 0.25 | 0.5 |" in greedy
+    assert header == "| method | kind | objective | difference to exact | verdict | time (s) | proven optimal |"
+    assert alignments == "| --- | --- | ---: | ---: | --- | ---: | ---: |"
+    assert exact == "| exact | rule | 0.2500 ± 0.6353 |  |  | 0.5 | 1/2 |"
+    assert greedy == "| greedy | rule | 0.3500 ± 0.6353 | +0.1000 ± 1.2706 | undecided | 0.25 |  |"
 
-    assert footer.startswith("`allocenv evaluate vm`; 2 instances, 95 % BCa bootstrap intervals over instances; ")
-    assert footer.endswith("2 x something.")
+    assert footer.startswith("`allocenv evaluate vm`; test; 2 instances; fragment rate, lower is better; 2 x some")
+    assert "half the 95 % interval (Student's t) over instances." in footer
     assert empty_line == end == ""
 
 
-def test_the_terminal_table_has_a_title_and_the_gaps():
+def test_the_terminal_table_has_a_title_and_the_differences():
     console = Console(width=260)
 
     with console.capture() as capture:
         console.print(terminal_table(RESULTS))
 
     assert "vm, test: 2 instances; fragment rate" in capture.get()
-    assert "40.00 %" in capture.get()
+    assert "+0.1000 ± 1.2706" in capture.get()
 
 
 def test_the_latex_table_names_its_problem_and_escapes_its_cells():
     lines = latex_table(results_of(row("best_fit", "i", 0.2))).splitlines()
 
-    assert lines[0] == "% vm, test: 1 instance; fragment rate"
-    assert lines[1] == r"\begin{tabular}{llrrrrrrr}"
-    assert lines[5].startswith(r"best\_fit & rule & 0.2000 & 0.00 \% & ")
+    assert lines[0] == "% vm, test: 1 instance; fragment rate, lower is better"
+    assert lines[1] == r"\begin{tabular}{llrr}"
+    assert lines[5].startswith(r"best\_fit & rule & 0.2000 & 0.25 ")
 
 
 def test_rounding_noise_does_not_print_as_a_negative_gap():
@@ -199,3 +321,12 @@ def test_an_exact_solver_without_a_proof_is_marked_as_out_of_time():
     assert "| exact (out of time) | exact |" in table
     assert "exact ran out of time in 1 of 2 runs" in table
     assert "| greedy | rule |" in table
+
+
+def test_a_rule_that_its_limit_has_stopped_is_marked_but_a_search_is_not():
+    rows = [row(method, "i", 0.2, out_of_time=True, limit=0.5) for method in ("pop", "annealing", "mine_sampled")]
+    results = results_of(*rows, kinds={"annealing": "search", "mine_sampled": "yours"})
+
+    assert results.to_pandas().out_of_time.to_dict() == {"pop": True, "annealing": False, "mine_sampled": False}
+    assert "pop (out of time)" in words_of(results)
+    assert "Searches get 0.5 s of counted work per instance." in words_of(results)

@@ -10,7 +10,7 @@ from allocenv.evaluation.suite.anchors import N_PROBES, N_RULE_PROBES, baseline_
 from allocenv.evaluation.suite.files import collect_results
 from allocenv.evaluation.suite.task import REAL, SYNTHETIC
 from allocenv.evaluation.suite.tasks import TASKS, choose_tasks
-from allocenv.problems.registry import REGISTRY
+from allocenv.problems.registry import REGISTRY, make_problem, scale_methods
 
 EACH_TASK = pytest.mark.parametrize("task", TASKS, ids=lambda task: task.name)
 EACH_TEST_SET = [
@@ -83,3 +83,8 @@ def test_every_agent_gets_the_same_number_of_decisions(task):
     assert one_step.train.total_steps == task.decisions
     assert two_steps.train.total_steps == steps_per_decision * task.decisions
     assert one_step.make_problem() == two_steps.make_problem()
+
+
+@pytest.mark.parametrize("task", choose_tasks("all"), ids=lambda task: task.name)
+def test_the_anchors_are_those_of_every_other_table(task):
+    assert scale_methods(make_problem(task.problem, **task.params)) == (task.naive, [task.rule])
