@@ -99,12 +99,12 @@ def interquartile_mean(values: Array, axis: int) -> Array:
 
 
 def _continuity_correction(sample: Array) -> float:
-    """Return half the step in which the mean of counts moves (Yates, 1934); 0 if no value occurs twice.
+    """Return the step in which the mean of counts moves; 0 if no value occurs twice.
 
-    Without it, seven coin flips would show a difference one time in eight.
+    Without it, seven coin flips would show a difference one time in eight. The usual half step is too small for eight.
     """
     gaps = np.diff(np.sort(sample))
     steps = gaps[gaps > TIE_TOLERANCE]
     if len(steps) in (0, len(gaps)):
         return 0.0
-    return float(steps.min()) / (2 * len(sample))
+    return float(steps.min()) / len(sample)

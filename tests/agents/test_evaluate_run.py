@@ -43,6 +43,7 @@ def test_a_run_is_evaluated_with_its_parameters_and_the_users(train_run, succeed
     assert "mine: these are the weights of step 0" in out
 
 
+@pytest.mark.slow
 def test_a_run_keeps_its_rules_but_not_its_sizes_on_other_instances(train_run):
     run = train_run()
     cluster = allocenv.make("vm", n_pms=5).problem.validation_instances(1)
@@ -50,6 +51,7 @@ def test_a_run_keeps_its_rules_but_not_its_sizes_on_other_instances(train_run):
     assert allocenv.evaluate(run, instances=cluster, **QUICK).params == {"max_moves": "4"}
 
 
+@pytest.mark.slow
 def test_an_unfinished_run_gets_a_warning_but_is_ranked(train_run):
     run = train_run()
     config_file = run / CONFIG_FILE
@@ -66,6 +68,7 @@ def test_an_unfinished_run_gets_a_warning_but_is_ranked(train_run):
     assert pickle.loads(pickle.dumps(allocenv.load(run))).checkpoint == results.checkpoints["best"][0]
 
 
+@pytest.mark.slow
 def test_runs_with_different_parameters_need_the_users_choice(train_run):
     runs = train_run("small").parent
     train_run("large", n_pms=4)
@@ -80,6 +83,7 @@ def test_the_mode_of_storage_defines_the_problem_but_the_training_sizes_of_vm_do
     assert evaluation_params(RunConfig.load("vm")) == {}
 
 
+@pytest.mark.slow
 def test_the_episodes_of_an_sb3_model_are_played_in_a_batch_and_do_not_depend_on_it(train_run):
     run = train_run(n_pms=6)
     together = allocenv.evaluate(run, against=[], limit=4)

@@ -13,7 +13,7 @@ import numpy as np
 from allocenv.core import Array, Instance, Problem
 from allocenv.core.interface import with_interface
 from allocenv.core.score import Scale
-from allocenv.evaluation.baselines import available_baselines
+from allocenv.evaluation.baselines import available_baselines, takes_one_pass
 from allocenv.evaluation.runner import Method, run_methods
 from allocenv.evaluation.suite.task import Task
 from allocenv.utils.errors import UserError
@@ -58,9 +58,10 @@ def stored_anchors() -> dict[str, dict[str, Anchors]]:
 
 
 def baseline_objectives(problem: Problem, instances: Sequence[Instance], name: str, seconds: float = 1.0) -> Array:
-    """Return a baseline's objective on each instance, with a time limit in seconds of the counted clock."""
+    """Return a baseline's objective on each instance. A search gets these seconds of the counted clock."""
     spec = available_baselines(problem, instances)[name]
-    method = Method([spec.solver], limit=seconds, problem=with_interface(problem, spec.interface))
+    limit = np.inf if takes_one_pass(problem, name, spec) else seconds
+    method = Method([spec.solver], limit=limit, problem=with_interface(problem, spec.interface))
 
     labelled_instances = [(str(index), instance) for index, instance in enumerate(instances)]
     rows = run_methods(problem, labelled_instances, {name: method})

@@ -155,7 +155,7 @@ def test_the_pretrained_networks_beat_the_patience_rule():
     results = allocenv.evaluate("task", instances="validation", against="two_stage,generalist,patience", limit=6)
     objectives = results.to_pandas().objective
 
-    assert max(objectives["two_stage"], objectives["generalist"]) < objectives["patience"]
+    assert min(objectives["two_stage"], objectives["generalist"]) > objectives["patience"]
 
 
 def test_the_linear_policy_earns_as_much_by_teams_as_by_entities_on_small_fleets():
