@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, Literal
 import numpy as np
 
 from allocenv.core import Array
-from allocenv.core.score import ObjectiveLabel
+from allocenv.core.score import ObjectiveLabel, Scale
 from allocenv.core.statistics import margin_of_error, performance_profile
 from allocenv.evaluation.results import Results
 from allocenv.evaluation.summary import PERCENT, MethodSummary, best_known, gap_scale, gap_unit, gaps
@@ -49,6 +49,7 @@ class LearningCurve:
     values: Array  # [n, S]
     baselines: Mapping[str, float] = field(default_factory=dict)  # name -> cost on the same instances
     rule: str | None = None  # the best rule among them
+    scale: Scale | None = None
     validation_set: str = ""  # a key; curves with the same one have the same instances and baselines, and share a chart
 
 
@@ -139,11 +140,14 @@ def plot_learning_curves(curves: Sequence[LearningCurve], unit: Literal["steps",
         for (name, objective), dashes in zip(baselines.items(), itertools.cycle(BASELINE_DASHES), strict=False):
             axes.axhline(objective, color=TEXT_COLOUR, linestyle=dashes, linewidth=1, label=chart_text(name))
 
+        if (scale := curves[0].scale) is not None:
+            _add_score_axis(axes, scale, label)
+
         axes.set_xlabel(f"{unit} of training")
         axes.xaxis.set_major_formatter("{x:,.10g}")
         axes.locator_params(axis="x", nbins=5)
         axes.set_ylabel(f"{chart_text(label.name)},\n{label.direction}")
-        _add_legend(axes)
+        figure.legend(frameon=False, fontsize=8, loc="outside right center")  # clear of the score's axis
         return _to_svg(figure)
 
 
@@ -168,6 +172,14 @@ def _time_and_gap_by_limit(results: Results, method: str) -> tuple[list[float], 
         seconds.append(float(np.mean([row.wall for row in rows])))
         mean_gaps.append(factor * mean_difference / scale)
     return seconds, mean_gaps
+
+
+def _add_score_axis(axes: "Axes", scale: Scale, label: ObjectiveLabel) -> None:
+    """Show on the right which score each objective has."""
+    zero = label.natural(scale.naive)
+    unit = label.natural(scale.rule) - zero
+    functions = (lambda objective: (objective - zero) / unit, lambda score: zero + unit * score)
+    axes.secondary_yaxis("right", functions).set_ylabel("score")
 
 
 def _use_decades(axes: "Axes") -> None:

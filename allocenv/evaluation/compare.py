@@ -10,7 +10,7 @@ from rich.table import Table
 from allocenv.agents.runs import CONFIG_FILE
 from allocenv.agents.tuning.report import TRIALS_PLOT, TRIALS_TABLE, read_trials
 from allocenv.core import Array
-from allocenv.core.score import ObjectiveLabel
+from allocenv.core.score import ObjectiveLabel, Scale
 from allocenv.core.statistics import margin_of_error
 from allocenv.evaluation.charts import LearningCurve
 from allocenv.evaluation.curves import TrainingRun, learning_curves, read_training
@@ -142,6 +142,7 @@ def _training_table(curves: Sequence[LearningCurve]) -> Table:
         rows.append(
             (
                 curve.name,
+                _format_score(best_by_seed.mean(), curve.scale),
                 _format_mean(best_by_seed, label, show_margin=len(best_by_seed) > 1),
                 _format_mean(last_by_seed, label, show_margin=False),
                 f"{curve.rule} {label.natural(curve.baselines[curve.rule]):.4f}" if curve.rule else "not known",
@@ -149,8 +150,12 @@ def _training_table(curves: Sequence[LearningCurve]) -> Table:
             )
         )
 
-    headers = ("run", "best", "last", "best rule", "minutes")
+    headers = ("run", "score of the best", "best", "last", "best rule", "minutes")
     return summary_table(f"Training runs of {curves[0].problem}, in validation: {label}", headers, rows)
+
+
+def _format_score(cost: float, scale: Scale | None) -> str:
+    return "none" if scale is None or np.isnan(cost) else f"{scale.score(cost):.2f}"
 
 
 def _format_mean(costs: Array, label: ObjectiveLabel, show_margin: bool) -> str:

@@ -7,13 +7,14 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.agents.config import RunConfig
-from allocenv.agents.runs import CONFIG_FILE, TENSORBOARD_FOLDER, group_names, group_seeds
+from allocenv.agents.runs import CONFIG_FILE, RESULTS_FILE, TENSORBOARD_FOLDER, group_names, group_seeds
 from allocenv.agents.training.run_dir import read_baselines, read_evaluations
 from allocenv.agents.training.tensorboard import evaluation_tag, read_scalars, with_problem
 from allocenv.agents.training.validation import INVALID, OBJECTIVE
-from allocenv.core.score import ObjectiveLabel
+from allocenv.core.score import ObjectiveLabel, Scale
 from allocenv.evaluation.charts import LearningCurve
 from allocenv.problems.registry import scale_methods
+from allocenv.utils.checksums import read_verified
 from allocenv.utils.errors import InputError
 
 
@@ -35,6 +36,7 @@ class TrainingRun(NamedTuple):
     folder: Path
     objective: ObjectiveLabel
     rule: str | None  # the best rule among the baselines
+    scale: Scale | None
 
     @property
     def validation_set(self) -> str:
@@ -70,9 +72,16 @@ def read_training(folder: Path) -> TrainingRun:
 
     problem = config.make_problem()
     baselines = read_baselines(folder)
-    _, rules = scale_methods(problem)
+    naive, rules = scale_methods(problem)
     rule = min((name for name in rules if name in baselines), key=lambda name: baselines[name], default=None)
-    return TrainingRun(config, folder.resolve().name, evaluations, baselines, folder, ObjectiveLabel.of(problem), rule)
+
+    # Training gives the baselines a score only if its instances separate the rule from the naive method.
+    scale = None
+    if rule is not None and naive in baselines and "score" in read_verified(folder / RESULTS_FILE)["baselines"][rule]:
+        scale = Scale(baselines[naive], baselines[rule])
+
+    label = ObjectiveLabel.of(problem)
+    return TrainingRun(config, folder.resolve().name, evaluations, baselines, folder, label, rule, scale)
 
 
 def learning_curves(runs: Sequence[TrainingRun]) -> list[LearningCurve]:
@@ -117,5 +126,6 @@ def _combine(name: str, runs: Sequence[TrainingRun]) -> LearningCurve:
         values=objectives,
         baselines=first.baselines,
         rule=first.rule,
+        scale=first.scale,
         validation_set=first.validation_set,
     )

@@ -128,15 +128,21 @@ def default_reference(results: ResultData) -> str:
 
 
 def best_rule(results: ResultData) -> str | None:
-    """Return the rule that scores 1, or None if the results have no valid one."""
+    """Return the best of the problem's rules, or None if the results have no valid one."""
     rules = [rule for rule in results.rules if is_valid(results, rule)]
     return min(rules, key=lambda rule: values_by_instance(results, rule).mean(), default=None)
+
+
+def has_scale_methods(results: ResultData) -> bool:
+    """Return whether the naive method and the best rule are valid, and no rule that could be better is missing."""
+    has_all_rules = set(results.rules) <= set(results.methods)
+    return has_all_rules and best_rule(results) is not None and is_valid(results, results.naive)
 
 
 def scale_of(results: ResultData) -> Scale | None:
     """Return the scale of scores, or None unless the results show that the best rule beats the naive method."""
     rule = best_rule(results)
-    if rule is None or not is_valid(results, results.naive):
+    if rule is None or not has_scale_methods(results):
         return None
 
     naive_costs = _independent_values(values_by_instance(results, results.naive))

@@ -22,7 +22,14 @@ from allocenv.evaluation.cells import (
     without_constant_columns,
 )
 from allocenv.evaluation.result_data import ResultData
-from allocenv.evaluation.summary import MethodSummary, best_rule, choose_reference, is_valid, scale_of, summarize
+from allocenv.evaluation.summary import (
+    MethodSummary,
+    best_rule,
+    choose_reference,
+    has_scale_methods,
+    scale_of,
+    summarize,
+)
 from allocenv.utils.console import report_console, summary_table
 from allocenv.utils.errors import printable
 from allocenv.utils.escaping import latex_text, markdown_code, markdown_text
@@ -182,10 +189,10 @@ def _describe_scale(results: ResultData) -> str:
     rule = best_rule(results)
     if scale_of(results) is not None:
         return f"Score: 0 is {results.naive}, and 1 is the best rule, {rule}."
-    if rule is not None and is_valid(results, results.naive):
+    if has_scale_methods(results):
         return f"No score: with {count_instances(results)}, {rule} is not clearly better than {results.naive}."
     if results.rules:
-        return f"No score: it needs valid results of {results.naive} and {' or '.join(results.rules)}."
+        return f"No score: it needs valid results of {', '.join(results.rules)} and {results.naive}."
     return "No score: the problem has no best rule."
 
 

@@ -49,15 +49,15 @@ def test_seeds_of_one_config_share_a_curve_and_other_configs_have_their_own(tiny
 
 def test_the_table_of_training_runs_names_the_problem_and_the_best_rule(tiny, tmp_path, succeeds):
     costs = {"greedy": 0.5, "look_ahead": 0.375, "oracle_x": 0.125, "bound": 0.1}
-    baselines = {name: {"objective": cost} for name, cost in costs.items()}
+    baselines = {name: {"objective": cost, "score": (0.5 - cost) / 0.125} for name, cost in costs.items()}
     run = tmp_path / "mine"
     train(tiny(total_steps=16), run, progress=False, evaluate_fn=constant_objective(0.25), baselines=baselines)
 
     out = succeeds("compare", run)
 
     assert "Training runs of vm" in out
-    assert re.search(r"run +best +last +best rule", out)
-    assert re.search(r"mine +0\.2500 +0\.2500 +look_ahead 0\.3750", out)
+    assert re.search(r"run +best +best +last +best rule", out)
+    assert re.search(r"mine +2\.00 +0\.2500 +0\.2500 +look_ahead 0\.3750", out)
 
 
 def test_only_runs_with_the_same_baselines_share_a_chart(tiny, tmp_path):

@@ -10,7 +10,7 @@ import pytest
 from matplotlib.figure import Figure
 
 from allocenv.core.rows import Row
-from allocenv.core.score import ObjectiveLabel
+from allocenv.core.score import ObjectiveLabel, Scale
 from allocenv.evaluation import kinds
 from allocenv.evaluation.charts import LearningCurve
 from allocenv.evaluation.html import SavedEvaluation, render_report
@@ -129,6 +129,7 @@ def report(tmp_path_factory):
         minutes=np.arange(3.0),
         values=np.array([[0.5], [0.4], [0.35]]),
         baselines={"greedy": 0.42},
+        scale=Scale(naive=0.42, rule=0.36),
     )
 
     file = folder / "report.html"

@@ -184,8 +184,8 @@ def test_another_reference_leaves_the_scores_as_they_are():
 @pytest.mark.parametrize(
     ("results", "sentence"),
     [
-        (results_by_instance(rule=[1, 5], greedy=[4, 4]), "with 2 instances, rule is not clearly better than greedy."),
-        (results_by_instance(mine=[1, 5], greedy=[4, 4]), "it needs valid results of greedy and rule or other_rule."),
+        (results_by_instance(rule=[1, 5], other_rule=[6, 6], greedy=[4, 4]), "with 2 instances, rule is not clearly"),
+        (results_by_instance(rule=[1, 1.1], greedy=[4, 4]), "it needs valid results of rule, other_rule and greedy."),
     ],
 )
 def test_without_a_scale_a_sentence_takes_the_place_of_the_score(results, sentence):

@@ -104,7 +104,8 @@ def notes(results: BenchmarkScores) -> list[str]:
         "On each task, the naive method scores 0 and the best rule 1. The ceiling is search or an oracle.",
         "The interquartile mean is that of the middle half of all scores. P(beats X) is the chance of a",
         "higher score than X on a random task, however small the lead.",
-        "Intervals are over seeds, and need at least two. CPU minutes are the training time of one seed.",
+        "Intervals are over seeds, and need at least two. With three or fewer, they are too narrow to show",
+        "a difference. CPU minutes are the training time of one seed.",
     ]
     if results.is_quick:
         lines.append("A smoke test trains only briefly. It shows that an algorithm runs, not how good it is.")

@@ -17,7 +17,8 @@ from allocenv.problems.budget.value import GRPO_GROUP
 
 BASELINES = Baselines(naive="equal_8", rule=RULE_NAME, search="oracle_rates", pretrained="two_stage")
 
-EXCERPT_PASSES = 0.5  # enough for small groups to meet each prompt again
+EXCERPT_PROMPTS = 16
+EXCERPT_PASSES = 2.0  # so that every method meets its prompts again
 
 COLUMNS = (
     Column("value / equal_8", "relative_value", digits=2),
@@ -51,8 +52,9 @@ def notes(problem: Budget, instances: Sequence[Instance]) -> list[str]:
 
 
 def excerpt(instance: Instance) -> Instance:
-    """Return the same pool with a small budget."""
-    return instance._replace(passes=min(instance.passes, EXCERPT_PASSES))
+    """Return the first few prompts of the pool, with a small budget."""
+    pool = instance.pool.select(np.arange(min(instance.pool.n_prompts, EXCERPT_PROMPTS)))
+    return instance._replace(pool=pool, passes=min(instance.passes, EXCERPT_PASSES))
 
 
 REPORT = Report(baselines=lambda problem: BASELINES, notes=notes, excerpt=excerpt, table=table)
