@@ -263,7 +263,9 @@ def test_a_loop_over_the_test_set_agrees_with_evaluate(name):
         obs, _, terminated, truncated, info = env.step(first_legal(obs))
 
     results = allocenv.evaluate(name, {"mine": first_legal}, against=[], limit=1, **params)
-    assert results.to_pandas().objective["mine"] == pytest.approx(info["metrics/objective"])
+    assert results.to_pandas().objective["mine"] == pytest.approx(
+        results.objective_label.natural(info["metrics/objective"])
+    )
 
 
 # From a file to a table and a plan
@@ -345,7 +347,7 @@ def test_a_bound_is_printed_under_the_table_and_not_ranked():
 
     assert results.methods == ["greedy"]
     assert all(results.bounds[row.instance] < row.objective for row in results.rows)
-    assert f"below {np.mean([*results.bounds.values()]):.4f}" in str(results)
+    assert f"above {-np.mean([*results.bounds.values()]):.2f}" in str(results)
 
 
 def test_an_exact_solver_says_when_it_has_run_out_of_time():
@@ -372,7 +374,10 @@ def test_a_rule_refuses_the_observations_of_another_problem():
 
 
 def test_evaluating_rules_loads_no_torch():
-    script = "import sys, allocenv; allocenv.evaluate('vm', against='greedy', limit=1); print('torch' in sys.modules)"
+    script = (
+        "import sys, allocenv; str(allocenv.evaluate('vm', against='greedy', limit=2));"
+        "print('torch' in sys.modules or 'scipy.stats' in sys.modules)"
+    )
     assert (
         subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, check=True).stdout == "False\n"
     )

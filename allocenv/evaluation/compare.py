@@ -150,7 +150,7 @@ def _training_table(curves: Sequence[LearningCurve]) -> Table:
             )
         )
 
-    headers = ("run", "score of the best", "best", "last", "best rule", "minutes")
+    headers = ("run", "best score", "best", "last", "best rule", "minutes")
     return summary_table(f"Training runs of {curves[0].problem}, in validation: {label}", headers, rows)
 
 

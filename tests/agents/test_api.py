@@ -39,7 +39,7 @@ def play(agent, env, instance):
 
 
 def objectives(results, name):
-    return results.to_pandas(per_instance=True).query("method == @name").objective.tolist()
+    return [row.objective for row in results.final().rows if row.method == name]
 
 
 def small_model(env, algorithm=MaskablePPO, policy=allocenv.SetPolicy):

@@ -56,7 +56,7 @@ def test_the_table_of_training_runs_names_the_problem_and_the_best_rule(tiny, tm
     out = succeeds("compare", run)
 
     assert "Training runs of vm" in out
-    assert re.search(r"run +best +best +last +best rule", out)
+    assert re.search(r"run +score +best +last +best rule", out)
     assert re.search(r"mine +2\.00 +0\.2500 +0\.2500 +look_ahead 0\.3750", out)
 
 
