@@ -12,7 +12,8 @@ import numpy as np
 
 from allocenv.core import Array, Instance, Problem
 from allocenv.core.interface import with_interface
-from allocenv.evaluation.baselines import available_baselines
+from allocenv.core.score import Scale
+from allocenv.evaluation.baselines import available_baselines, takes_one_pass
 from allocenv.evaluation.runner import Method, run_methods
 from allocenv.evaluation.suite.task import Task
 from allocenv.utils.errors import UserError
@@ -46,8 +47,8 @@ class Anchors:
     rule_probes: tuple[float, ...]
 
     def score(self, mean_objective: float) -> float:
-        """Return the score of a mean objective. It is a ratio of means, since the anchors may tie on one instance."""
-        return (self.naive - mean_objective) / (self.naive - self.rule)
+        """Return the score of a mean objective."""
+        return Scale(self.naive, self.rule).score(mean_objective)
 
 
 @cache
@@ -57,9 +58,10 @@ def stored_anchors() -> dict[str, dict[str, Anchors]]:
 
 
 def baseline_objectives(problem: Problem, instances: Sequence[Instance], name: str, seconds: float = 1.0) -> Array:
-    """Return a baseline's objective on each instance, with a time limit in seconds of the counted clock."""
+    """Return a baseline's objective on each instance. A search gets these seconds of the counted clock."""
     spec = available_baselines(problem, instances)[name]
-    method = Method([spec.solver], limit=seconds, problem=with_interface(problem, spec.interface))
+    limit = np.inf if takes_one_pass(problem, name, spec) else seconds
+    method = Method([spec.solver], limit=limit, problem=with_interface(problem, spec.interface))
 
     labelled_instances = [(str(index), instance) for index, instance in enumerate(instances)]
     rows = run_methods(problem, labelled_instances, {name: method})
