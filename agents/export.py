@@ -15,7 +15,7 @@ from allocenv.agents.runs import MANIFEST_FILE
 from allocenv.agents.trained import TrainedAgent
 from allocenv.agents.training.checkpoint import read_header, step_of
 from allocenv.agents.training.run_dir import find_checkpoint, read_evaluations
-from allocenv.agents.training.validation import OBJECTIVE, Validation
+from allocenv.agents.training.validation import OBJECTIVE
 from allocenv.agents.weights import canonical_names
 from allocenv.core import Problem
 from allocenv.core.rollout import rollout
@@ -90,7 +90,7 @@ def _built_in_name(config: RunConfig) -> str:
 def _reference_objectives(trainable: Trainable, problem: Problem) -> list[float]:
     """Return the objective on each of the first validation instances."""
     objectives = []
-    for instance in Validation(problem, N_REFERENCE_INSTANCES).instances:
+    for instance in problem.validation_instances(N_REFERENCE_INSTANCES):
         (episode,) = rollout(problem, [instance], trainable.policy())
         objectives.append(episode.metrics[OBJECTIVE])
     return objectives

@@ -5,8 +5,8 @@ runs/<problem>/<agent>/<name>/
     run.json         the manifest: the commit and versions of each session
     results.json     every evaluation, and the baselines
     checkpoints/     the best and the latest few
-    tensorboard/     the curves
-runs/<problem>/baselines-<hash>/     the baselines' curves, shared by all runs with the same validation instances
+    events.out.*     the curves, for TensorBoard
+runs/<problem>/baselines/     the baselines' curves, shared by all runs with the same validation instances
 """
 
 import re
@@ -18,8 +18,8 @@ CONFIG_FILE = "config.toml"
 MANIFEST_FILE = "run.json"
 RESULTS_FILE = "results.json"
 CHECKPOINTS_FOLDER = "checkpoints"
-TENSORBOARD_FOLDER = "tensorboard"
-BASELINES_FOLDER = "baselines"  # used by runs that do not share their baselines
+EVENT_FILES = "events.out.tfevents.*"
+BASELINES_FOLDER = "baselines"
 
 _SEED_SUFFIX = re.compile(r"-seed[0-9]+")
 

@@ -91,7 +91,10 @@ class TrainedAgent(Agent):
             return [self.config]
 
         members = self.config.agent_params.load(self.config.seed).values()
-        return [replace(self.config, problem=member.problem, params=member.params) for member in members]
+        return [
+            replace(self.config, problem=member.problem, params=member.params, train_params=member.train_params)
+            for member in members
+        ]
 
     def config_for(self, problem_class: type[Problem]) -> RunConfig:
         """Return the training config for a problem class. Raises UserError if the agent was not trained on it."""
@@ -143,7 +146,7 @@ class TrainedAgent(Agent):
     def training_params(self, problem_class: type[Problem]) -> dict[str, Any] | None:
         if self.card is not None:
             return None
-        return dict(self.config_for(problem_class).params)
+        return self.config_for(problem_class).params_in_training
 
     def trained_for(self, problem_class: type[Problem]) -> str:
         return self.config_for(problem_class).make_problem().minimises
@@ -158,11 +161,12 @@ class TrainedAgent(Agent):
             return dict(requirements["params"])
 
         # Without explicit requirements, require every training parameter except those that only affect sampling.
-        return {name: value for name, value in config.params.items() if name not in problem_class.sampling_params}
+        params = config.params_in_training
+        return {name: value for name, value in params.items() if name not in problem_class.sampling_params}
 
     def interface(self, problem_class: type[Problem]) -> dict[str, Any]:
         problem_name = self.config_for(problem_class).problem
-        all_params = [config.params for config in self.configs if config.problem == problem_name]
+        all_params = [config.params_in_training for config in self.configs if config.problem == problem_name]
 
         interface = {}
         for name in problem_class.interface_params:
@@ -217,7 +221,7 @@ class TrainedAgent(Agent):
         training_setups = []
         for config in configs:
             expected_shapes.append(describe_problem_shapes(config.make_problem()))
-            params = ", ".join(format_assignments(config.params)) or "defaults"
+            params = ", ".join(format_assignments(config.params_in_training)) or "defaults"
             training_setups.append(f"{config.problem} with {params}")
 
         advice = f"It was trained on {'; '.join(training_setups)}."

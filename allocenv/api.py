@@ -5,9 +5,8 @@ Torch takes seconds to import, so modules that depend on it are imported inside 
 
 import logging
 import os
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
-from functools import partial
 from pathlib import Path
 from typing import Any, TypeAlias
 
@@ -24,8 +23,8 @@ from allocenv.evaluation.run import run_evaluation
 from allocenv.evaluation.setting import choose_setting
 from allocenv.evaluation.suite.results import BenchmarkResults
 from allocenv.tools.registry import find_planner
+from allocenv.utils.console import report_console
 from allocenv.utils.errors import ArgumentError, UserError
-from allocenv.utils.hashing import checksum
 from allocenv.utils.io import validate_folder
 
 PathLike: TypeAlias = str | os.PathLike[str]
@@ -50,7 +49,7 @@ def train(
     """Train an agent, or resume its training exactly where it stopped.
 
     Args:
-        config: a problem name such as `"vm"` (which selects its recommended config), a built-in config such as
+        config: a problem name such as `"vm"` (which trains its two-stage agent), a built-in config such as
             `"vm/demo"`, a problem with any agent such as `"vm/stable_baselines3:DQN"`, a TOML file,
             or the equivalent dictionary.
         seed: a random seed that overrides the config's (default: 0).
@@ -58,7 +57,7 @@ def train(
         overrides: changes to the config, such as `{"train.total_steps": 10_000, "agent": MyPPO}`.
         out: the parent folder for runs. View their curves with `tensorboard --logdir OUT`.
         resume: whether to continue an existing run with the same name. If False, that run is deleted.
-        progress: whether to show a progress bar and the validation results.
+        progress: whether to show a progress bar, the validation results and the verdict against the best rule.
         engine: `"local"`, or `"ray"` to run PPO on a Ray cluster.
         address: the Ray cluster's address; by default one is started on this machine.
         env_runners: the number of processes that step the environments (Ray only; default: 1).
@@ -71,10 +70,13 @@ def train(
         UserError: a setting is invalid or would have no effect, or the folder holds a run with a different config.
         KeyboardInterrupt: training was interrupted. A checkpoint has been saved.
     """
+    from allocenv.agents.trained import TrainedAgent
     from allocenv.agents.training import loop
-    from allocenv.agents.training.baselines import start_baselines
+    from allocenv.agents.training.baselines import Baselines, start_baselines
     from allocenv.agents.training.checkpoint import read_header
-    from allocenv.agents.training.validation import Validation
+    from allocenv.agents.training.conclusion import conclude
+    from allocenv.agents.training.shared_folder import claim_shared_folder, find_shared_folder
+    from allocenv.agents.training.validation import Validation, with_params_that_fit
 
     run_config = RunConfig.load(config, overrides or (), seed)
     if init is not None:
@@ -82,13 +84,14 @@ def train(
             raise UserError(f"init: expected a name or a path, got {type(init).__name__}. Save the model first.")
         run_config = replace(run_config, init=os.fspath(init))
 
+    run_config = with_params_that_fit(run_config)
     folder = run_config.folder(Path(out))
-    validation = Validation(run_config.make_problem(), run_config.train.n_eval_episodes)
+    validation = Validation.of(run_config)
+    baselines_folder = find_shared_folder(run_config, folder.parents[1])
 
-    # Runs with the same validation instances share their baselines.
-    validation_key = checksum(f"{validation.problem!r} {len(validation.instances)}")[:6]
-    baselines_folder = folder.parents[1] / f"baselines-{validation_key}"
-    start_baselines_fn = partial(start_baselines, validation, baselines_folder / "cache")
+    def start_baselines_fn() -> Iterator[Baselines]:
+        claim_shared_folder(run_config, baselines_folder)
+        return start_baselines(validation, baselines_folder / "cache")
 
     with agent_builder(run_config, engine, address, env_runners, learners) as build_agent_fn:
         result = loop.train(
@@ -106,6 +109,10 @@ def train(
         raise KeyboardInterrupt(f"Stopped: {folder}. The same command resumes it.")
     if result.best and read_header(result.best).step == 0:
         _log.warning("Warning: no checkpoint beat the initial weights, so `load` and `evaluate` will use those.")
+
+    if progress and result.baselines.metrics:
+        conclusion = conclude(TrainedAgent.from_run(folder).policy(validation.problem), validation, result.baselines)
+        report_console(stderr=True).print(conclusion, highlight=False, soft_wrap=True)
     return folder
 
 

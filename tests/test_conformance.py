@@ -11,7 +11,9 @@ import pytest
 import typer
 
 import allocenv
-from allocenv.agents.config import RunConfig
+from allocenv.agents.config import RunConfig, config_names, configs_for_problem
+from allocenv.agents.config.train import N_EVALUATIONS
+from allocenv.agents.training.validation import Validation
 from allocenv.cli.app import app
 from allocenv.core.batch import Batch
 from allocenv.core.replay import replay
@@ -20,6 +22,7 @@ from allocenv.core.rollout import PolicySolver
 from allocenv.core.solver import SolverOptions
 from allocenv.evaluation import kinds
 from allocenv.evaluation.result_files import read_results
+from allocenv.evaluation.setting import choose_setting
 from allocenv.heuristics import first_fit, random_legal
 from allocenv.problems.registry import REGISTRY, solvers_of, spec_of
 from allocenv.utils.hashing import fingerprint
@@ -39,6 +42,14 @@ SHORT_TRAINING = {
     "train.figures": False,
     "agent_params.n_steps": 16,
     "agent_params.batch_size": 32,
+}
+
+#: The configs whose agents need another kind of action or simulation. Each has charts and baselines of its own.
+OTHER_SETTINGS = {
+    "storage/harmonia": {"loop": "open", "accounting": "background"},
+    "task/linear": {"action": "entity"},
+    "task/preassign": {"action": "entity"},
+    "task/preassign_almighty": {"preset": "almighty", "action": "entity"},
 }
 
 DISCOUNT = 0.99  # Stable-Baselines3's default
@@ -211,8 +222,42 @@ def test_any_agent_can_be_named_without_writing_a_config(name, agent):
 
 
 @every_problem
-def test_a_problem_alone_names_its_recommended_config(name):
-    assert RunConfig.load(name) == RunConfig.load(REGISTRY[name].config)
+def test_a_problem_alone_names_its_two_stage_agent_and_maskable_ppo_has_a_config_too(name):
+    assert RunConfig.load(name) == RunConfig.load(f"{name}/two_stage")
+    assert {f"{name}/two_stage", f"{name}/maskable_ppo"} <= set(config_names())
+
+
+@every_problem
+def test_all_configs_of_an_environment_validate_as_evaluate_does_by_default(name):
+    environments = [{}, *REGISTRY[name].forms.values()]
+
+    for config_name in configs_for_problem(name):
+        config = RunConfig.load(config_name)
+
+        assert config.train.n_eval_episodes is None, config_name
+        assert config.params in environments or config.params == OTHER_SETTINGS.get(config_name), config_name
+
+
+@every_problem
+def test_training_validates_on_the_set_validation(name):
+    overrides = {"params.max_requests": 400} if name == "storage" else {}
+    config = RunConfig.load(name, overrides | {"train.n_eval_episodes": 2})
+
+    setting = choose_setting(name, config.params, "validation", limit=2, agent_groups={})
+
+    assert fingerprint(Validation.of(config).instances) == fingerprint([instance for _, instance in setting.instances])
+
+
+@every_problem
+@pytest.mark.parametrize("agent", ["two_stage", "maskable_ppo"])
+def test_a_recommended_config_has_enough_iterations_for_a_dense_curve_and_draws_pictures(name, agent):
+    config = RunConfig.load(f"{name}/{agent}")
+    train = config.train
+
+    longest_iteration = train.n_envs * config.agent_params.n_steps
+    assert train.total_steps // longest_iteration >= N_EVALUATIONS - 1
+    assert train.eval_every is None
+    assert train.figures
 
 
 # Instances

@@ -57,7 +57,7 @@ def content_of(file):
     if file.name == "arrays.safetensors":
         return None  # `read_checkpoint` has checked it
     if file.name.startswith("events."):
-        return [(event.step, event.value) for event in read_scalars(file.parent, "eval/packing:Packing/objective")]
+        return [(event.step, event.value) for event in read_scalars(file.parent, "eval_objective/")]
     return file.read_bytes()
 
 

@@ -1,4 +1,4 @@
-"""The [params] config table: the problem's constructor arguments.
+"""The config tables [params] and [train_params]: the problem's constructor arguments.
 
 From Python, some parameters also accept objects that TOML cannot express, such as a trace for `source`. These are
 passed through unchecked, and the problem validates them.

@@ -1,7 +1,7 @@
 """From the name of a config to its tables.
 
-A config is a TOML file, a built-in config such as `vm/demo`, a problem for its recommended config, or `PROBLEM/AGENT`
-for any agent. An agent without a built-in config borrows the environment and the training length of one that has.
+A config is a TOML file, a built-in config such as `vm/demo`, `PROBLEM/AGENT` for any agent, or a problem alone for its
+two-stage agent. An agent without a built-in config borrows the environment and the training length of MaskablePPO's.
 """
 
 from collections.abc import Mapping
@@ -15,7 +15,8 @@ from allocenv.agents.registry import AGENTS, agent_class
 from allocenv.problems.registry import PROBLEMS, REGISTRY
 from allocenv.utils.imports import is_import_path
 
-DEFAULT_AGENT = "maskable_ppo"  # works on every problem without extra settings
+DEFAULT_AGENT = "two_stage"
+LENDING_AGENT = "maskable_ppo"  # every built-in problem has a config for it
 
 
 class ConfigTables(NamedTuple):
@@ -41,15 +42,12 @@ def resolve_config(name: str, agent: str | None = None) -> ConfigTables:
     if is_stored or problem not in PROBLEMS or (named_agent and not is_agent(named_agent)):
         return with_agent(_read(name), agent)
 
-    agent = agent or named_agent or None
+    agent = agent or named_agent or DEFAULT_AGENT
     if problem not in REGISTRY:
-        agent = agent or DEFAULT_AGENT
         return ConfigTables({"problem": problem, "agent": agent}, name, _short_name(agent))
-    if agent is None:
-        return _read(REGISTRY[problem].config)
 
-    candidates = (f"{problem}/{agent}", f"{problem}/{DEFAULT_AGENT}", REGISTRY[problem].config)
-    closest = _read(next(candidate for candidate in candidates if candidate in config_names()))
+    own_config = f"{problem}/{agent}"
+    closest = _read(own_config if own_config in config_names() else f"{problem}/{LENDING_AGENT}")
     return with_agent(closest, agent)._replace(short_name=_short_name(agent))
 
 

@@ -3,7 +3,8 @@
     problem = "vm"
     agent = "ppo"   # or an SB3 algorithm as module:Class
     init = "..."    # optional: weights to fine-tune, as for `allocenv.load`
-    [params]        # fields of the problem
+    [params]        # fields of the problem, in training, validation and evaluation
+    [train_params]  # fields of the problem that have other values in training, such as smaller sizes
     [train]         # fields of TrainConfig
     [agent_params]  # fields of the agent's own Params
     [search]        # ranges that `allocenv tune` searches; ignored in training
@@ -54,7 +55,8 @@ class RunConfig:
         agent: a built-in agent, or an SB3 algorithm as `module:Class`.
         name: the name of the run folder.
         seed: the random seed for the network, the environments and the optimisation.
-        params: the problem's parameters that differ from its defaults.
+        params: the problem's parameters that differ from its defaults. They define what the agent is validated on.
+        train_params: parameters that take the place of those in training only.
         train: the training length and resources.
         agent_params: the hyperparameters, as an instance of the agent's `Params`; None for the defaults.
         search: the ranges for `allocenv tune` by dotted key. Excluded from equality checks and from `to_dict`.
@@ -66,6 +68,7 @@ class RunConfig:
     name: str = DEFAULT_NAME
     seed: int = 0
     params: Mapping[str, Any] = field(default_factory=dict)
+    train_params: Mapping[str, Any] = field(default_factory=dict)
     train: TrainConfig = field(default_factory=TrainConfig)
     agent_params: Any = None
     search: Mapping[str, SearchRange] = field(default_factory=dict, compare=False)
@@ -89,9 +92,10 @@ class RunConfig:
         """Read a config. A run without a name is named after the file and the seed.
 
         Args:
-            config: a TOML file; a built-in config such as `vm/two_stage`; a problem, for its recommended config; or
+            config: a TOML file; a built-in config such as `vm/two_stage`; a problem, for its `two_stage` config; or
                 the tables as a dictionary.
-            overrides: values by dotted key, or `key=value` strings.
+            overrides: values by dotted key, or `key=value` strings. One for [params] applies to training too, in
+                place of the config's entry under [train_params].
             seed: a seed that overrides the config's, and is appended to the run name.
 
         Raises:
@@ -106,6 +110,10 @@ class RunConfig:
             tables, source, short_name = with_agent(ConfigTables(to_plain(config), "config", "run"), agent)
         else:
             tables, source, short_name = resolve_config(os.fspath(config), agent)
+
+        for name in list(get_table(tables, "train_params", source)):
+            if is_overridden(f"params.{name}", overrides):
+                del tables["train_params"][name]
 
         for dotted_key, value in overrides.items():
             apply_override(tables, dotted_key, to_plain(value))
@@ -144,10 +152,18 @@ class RunConfig:
         params_class = agent_class(agent).Params
 
         params = read_problem_params(get_table(tables, "params", source), problem_class, source)
+        train_params = read_problem_params(
+            get_table(tables, "train_params", source), problem_class, source, "train_params"
+        )
         train = read_table(get_table(tables, "train", source), TrainConfig, source, "train")
         agent_params = read_table(get_table(tables, "agent_params", source), params_class, source, "agent_params")
 
-        table_classes = {"params": problem_class, "train": TrainConfig, "agent_params": params_class}
+        table_classes = {
+            "params": problem_class,
+            "train_params": problem_class,
+            "train": TrainConfig,
+            "agent_params": params_class,
+        }
         search = read_search(tables, table_classes, source)
 
         return cls(
@@ -156,6 +172,7 @@ class RunConfig:
             seed=_read_seed(tables.get("seed", 0), source),
             name=_read_run_name(tables.get("name", DEFAULT_NAME), source),
             params=params,
+            train_params=train_params,
             train=train,
             agent_params=agent_params,
             search=search,
@@ -169,6 +186,7 @@ class RunConfig:
             tables["init"] = self.init
 
         tables["params"] = dict(self.params)
+        tables["train_params"] = dict(self.train_params)
         tables["train"] = dataclasses.asdict(self.train)
         tables["agent_params"] = dataclasses.asdict(self.agent_params)
         return tables
@@ -177,14 +195,23 @@ class RunConfig:
         """Return `to_dict` as TOML, which `load` reads back unchanged."""
         return format_toml(self.to_dict())
 
+    @property
+    def params_in_training(self) -> dict[str, Any]:
+        """The parameters of the problem on which the agent trains."""
+        return {**self.params, **self.train_params}
+
     def make_problem(self) -> Problem:
-        """Return the problem with the config's parameters."""
+        """Return the problem on which the agent trains."""
+        return build_problem(self.problem, self.params_in_training, self.name)
+
+    def make_validation_problem(self) -> Problem:
+        """Return the problem on which the agent is validated. `evaluate` builds the same one from these `params`."""
         return build_problem(self.problem, self.params, self.name)
 
     @property
     def source_paths(self) -> list[Path]:
-        """The files and folders that the parameter `source` names, which may be a comma-separated list."""
-        source = str(self.params.get("source", ""))
+        """The files and folders that the parameter `source` names in training. It may be a comma-separated list."""
+        source = str(self.params_in_training.get("source", ""))
         names = dict.fromkeys([source, *(name.strip() for name in source.split(","))])
         return [Path(name) for name in names if os.path.exists(name)]
 

@@ -122,8 +122,8 @@ def _validate_trial_value(
     tables: Mapping[str, Any], table_name: str, table_class: type[Any], key: str, value: object, source: str
 ) -> None:
     """Raise ConfigError if the table would be invalid with `key` set to `value`."""
-    if table_name == "params":
-        read_problem_params({key: value}, table_class, source, "search.params")
+    if table_name in ("params", "train_params"):
+        read_problem_params({key: value}, table_class, source, f"search.{table_name}")
     else:
         trial_table = {**get_table(tables, table_name, source), key: value}
         read_table(trial_table, table_class, source, f"search.{table_name}")

@@ -1,5 +1,6 @@
 """The [train] config table."""
 
+import math
 import re
 from dataclasses import dataclass
 from typing import Annotated, TypeAlias
@@ -11,6 +12,9 @@ from allocenv.utils.errors import FieldError
 
 _EnvCount: TypeAlias = Annotated[int, Meta(ge=1, le=2**16)]
 _ThreadCount: TypeAlias = Annotated[int, Meta(ge=1, le=2**10)]
+
+#: TensorBoard smooths curves as it opens. With fewer points, a curve would end well short of the agent's last value.
+N_EVALUATIONS = 25
 
 _DEVICE_NAME = re.compile(r"auto|cpu|mps|cuda(:[0-9]{1,3})?")
 
@@ -26,9 +30,9 @@ class TrainConfig:
         learning_rate_decay: whether the rate decreases linearly, to zero at `total_steps`.
         checkpoint_every: steps between checkpoints.
         keep_checkpoints: how many recent checkpoints to keep, besides the best.
-        eval_every: steps between evaluations on the validation instances.
-        n_eval_episodes: the number of validation instances used to select the best checkpoint.
-        figures: whether to log a picture of a solved instance at every evaluation.
+        eval_every: steps between evaluations on the validation instances; None for `N_EVALUATIONS` in all.
+        n_eval_episodes: the number of validation instances; None for the problem's own, which all its configs share.
+        figures: whether to log a picture of an episode at the start, in the middle and at the end of the training.
         device: the torch device.
         num_threads: the number of PyTorch threads. On shared cores, two make SB3's PPO 20 to 40 times slower.
         env_threads: the number of threads that step the environments.
@@ -40,8 +44,8 @@ class TrainConfig:
     learning_rate_decay: bool = False
     checkpoint_every: Count = 50_000
     keep_checkpoints: Count = 3
-    eval_every: Count = 50_000
-    n_eval_episodes: _EnvCount = 16
+    eval_every: Count | None = None
+    n_eval_episodes: _EnvCount | None = None
     figures: bool = True
     device: str = "cpu"
     num_threads: _ThreadCount = 1
@@ -50,3 +54,7 @@ class TrainConfig:
     def __post_init__(self) -> None:
         if not _DEVICE_NAME.fullmatch(self.device):
             raise FieldError("device", "a device such as cpu, cuda, cuda:0 or auto")
+
+    def eval_interval(self, total_steps: int) -> int:
+        """Return the steps between two evaluations in a training of this length. The first one is at step 0."""
+        return self.eval_every or math.ceil(total_steps / (N_EVALUATIONS - 1))

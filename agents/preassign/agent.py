@@ -78,7 +78,7 @@ class PreassignAgent(Trainable):
     def __init__(self, config: RunConfig, problem: Problem, logger: Logger) -> None:
         if not hasattr(problem, "sends_teams"):
             raise ConfigError("config", "agent", "preassign", "another agent: this one is for the problem task")
-        action = config.params.get("action", "team")
+        action = config.params_in_training.get("action", "team")
         if action != "entity":
             raise ConfigError("config", "params.action", action, "'entity' for the agent preassign")
 

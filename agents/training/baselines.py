@@ -1,44 +1,58 @@
-"""Training baselines: the objectives that the best solvers achieve on the validation instances.
+"""Training baselines: the objectives that other methods achieve on the validation instances.
 
-They appear as horizontal lines in TensorBoard. There is at most one for each kind of solver: rule, learned policy,
-search and exact solver. The kinds follow from `SolverSpec`, so every problem has baselines. The solvers run under the
+They appear as horizontal lines in TensorBoard. There is at most one of each kind: the naive method and the best rule,
+which make the scale of the score, and then a learned policy, a search and an exact solver. The solvers run under the
 counted clock, so the baselines are the same in every run, on any machine and under any load.
 """
 
-import math
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
-from typing import TypeAlias, TypedDict
+from typing import NamedTuple, TypeAlias, TypedDict
 
 import numpy as np
 
-from allocenv.agents.training.validation import OBJECTIVE, Metrics, Validation
-from allocenv.core import IntArray, Problem
-from allocenv.core.batch import Batch
+from allocenv.agents.training.validation import OBJECTIVE, SCORE, Metrics, Validation
+from allocenv.core import Problem
 from allocenv.core.clock import counted
-from allocenv.core.rollout import PolicySolver
-from allocenv.core.solver import BOUND_TOLERANCE, ORACLE, Solution, Solver, SolverOptions, SolverSpec
-from allocenv.problems.registry import solvers_of, spec_of
+from allocenv.core.interface import with_interface
+from allocenv.core.score import Scale
+from allocenv.core.solver import BOUND_TOLERANCE, ORACLE, Solution, SolverOptions, SolverSpec
+from allocenv.heuristics import GENERAL_SOLVERS
+from allocenv.problems.registry import scale_methods, solvers_of, spec_of
 from allocenv.utils.hashing import fingerprint
 from allocenv.utils.pool import local_pool
 from allocenv.utils.process import Background
 from allocenv.utils.provenance import code_fingerprint
 from allocenv.utils.task_cache import ResultCache, run_resumable
 
-#: The time limit per instance of each kind of solver, in the order in which they run.
-SECONDS_BY_KIND = {"rule": np.inf, "learned": np.inf, "search": 0.1, "exact": 1.0}
+#: The kinds of solvers, in the order in which they run. The first two make the scale.
+KINDS = ("naive", "rule", "learned", "search", "exact")
 #: These kinds start from the best plan of the earlier kinds, so that they never end up worse.
 WARM_STARTED_KINDS = ("search", "exact")
+SEARCH_SECONDS = 2.0  # of each warm-started solver, for all instances together; the others finish their episodes
 
-# The baselines that are not a solver of the problem.
-DO_NOTHING = "nothing"
-BOUND = "bound"
-
+BOUND = "bound"  # the baseline that is not a solver
 POLL_SECONDS = 0.01  # how long training waits for the baselines after each iteration
-TIE_TOLERANCE = 1e-7  # relative; on some problems the total possible gain is only 0.05 % of the objective
 
-#: Each baseline's metrics by its name.
-Baselines: TypeAlias = Mapping[str, Metrics]
+_SolversByKind: TypeAlias = Mapping[str, Mapping[str, SolverSpec]]
+
+
+class Baselines(NamedTuple):
+    """The results of other methods on the validation instances.
+
+    Args:
+        metrics: each baseline's objective and, if there is a scale, its score. Empty while they are not known.
+        naive: the name of the naive method; None unless it has a valid plan for every instance.
+        rule: the name of the best rule, likewise.
+        scale: the scale that these two make; None if one is missing or they are too close.
+        fresh_costs: the costs of the naive method and of the rules on each instance of `Validation.fresh`, by name.
+    """
+
+    metrics: Mapping[str, Metrics] = {}
+    naive: str | None = None
+    rule: str | None = None
+    scale: Scale | None = None
+    fresh_costs: Mapping[str, Sequence[float]] = {}
 
 
 def start_baselines(validation: Validation, cache_folder: Path | None = None) -> Iterator[Baselines]:
@@ -49,44 +63,17 @@ def start_baselines(validation: Validation, cache_folder: Path | None = None) ->
         cache_folder: an optional folder in which to cache results between calls.
 
     Returns:
-        An iterator that yields {} while the process runs, and finally the baselines. It propagates solver errors, and
-        raises ChildProcessError if the process dies.
+        An iterator that yields empty baselines while the process runs, and finally the real ones. It propagates solver
+        errors, and raises ChildProcessError if the process dies.
     """
     process = Background(lambda: _compute_baselines(validation, cache_folder))
     return _poll(process)
 
 
-def compare_with_baselines(objective: float, baselines: Baselines) -> str:
-    """Return how an objective compares with each baseline: `4.0% better than greedy, 2.1% worse than exact`."""
-    labels = {DO_NOTHING: "doing nothing", BOUND: "the bound"}
-
-    phrases = []
-    for name, metrics in baselines.items():
-        label = labels.get(name, name)
-        baseline_objective = metrics[OBJECTIVE]
-
-        if math.isclose(baseline_objective, objective, rel_tol=TIE_TOLERANCE):
-            phrases.append(f"as good as {label}")
-        else:
-            gain = baseline_objective - objective
-            direction = "better" if gain > 0 else "worse"
-            phrases.append(f"{_format_margin(gain, baseline_objective)} {direction} than {label}")
-    return ", ".join(phrases)
-
-
-def _format_margin(gain: float, baseline_objective: float) -> str:
-    """Return the size of a gain as a percentage that never reads 0.0%, or as a number if the baseline is zero."""
-    if baseline_objective == 0:
-        return f"{abs(gain):.4g}"
-
-    percent = 100 * abs(gain / baseline_objective)
-    return f"{percent:.1f}%" if percent >= 0.1 else f"{percent:.2g}%"
-
-
 def _poll(process: Background[Baselines]) -> Iterator[Baselines]:
     with process:
         while not process.is_done(POLL_SECONDS):
-            yield {}
+            yield Baselines()
         baselines = process.result()
     yield baselines
 
@@ -100,50 +87,57 @@ class _InstanceResult(TypedDict):
 
 
 def _compute_baselines(validation: Validation, cache_folder: Path | None) -> Baselines:
-    """Run all solvers on the instances that are not in the cache, and choose the baselines."""
-    solvers_by_kind = _solvers_by_kind(validation.problem)
+    """Run the solvers on the instances that are not in the cache, and choose the baselines."""
+    solvers_by_kind = _solvers_by_kind(validation.given_problem)
+    scale_solvers = {kind: solvers_by_kind[kind] for kind in ("naive", "rule")}
+    instances = [*validation.instances, *validation.fresh.instances]
+    n_instances = len(validation.instances)
 
     def solve(task: str) -> _InstanceResult:
-        return _solve_instance(validation, int(task), solvers_by_kind)
+        index = int(task)
+        if index < n_instances:
+            return _solve_instance(validation, index, solvers_by_kind)
+        return _solve_instance(validation.fresh, index - n_instances, scale_solvers)
 
     cache = None
     if cache_folder is not None:
-        settings = (sorted(SECONDS_BY_KIND.items()), validation.instances, repr(validation.problem), code_fingerprint())
+        settings = (n_instances, instances, repr(validation.given_problem), code_fingerprint())
         cache = ResultCache(cache_folder, fingerprint(settings), lambda message: None)
 
-    tasks = [str(index) for index in range(len(validation.instances))]
-    results: dict[str, _InstanceResult] = {}
+    tasks = [str(index) for index in range(len(instances))]
+    result_by_task: dict[str, _InstanceResult] = {}
     with local_pool(solve) as pool:
         for new_results in run_resumable(pool, tasks, cache):
-            results.update(new_results)
+            result_by_task.update(new_results)
 
-    return _choose_baselines([results[task] for task in tasks], solvers_by_kind)
+    results = [result_by_task[task] for task in tasks]
+    fresh_costs = {name: _costs(results[n_instances:], name) for solvers in scale_solvers.values() for name in solvers}
+    return _choose_baselines(results[:n_instances], solvers_by_kind)._replace(fresh_costs=fresh_costs)
 
 
-def _solvers_by_kind(problem: Problem) -> dict[str, dict[str, Solver]]:
+def _solvers_by_kind(problem: Problem) -> _SolversByKind:
     """Return the candidates for each kind of baseline by name."""
     specs = solvers_of(problem)
+    naive, rules = scale_methods(problem)
 
-    solvers: dict[str, dict[str, Solver]] = {kind: {} for kind in SECONDS_BY_KIND}
+    solvers: dict[str, dict[str, SolverSpec]] = {kind: {} for kind in KINDS}
+    solvers["naive"][naive] = specs.pop(naive, None) or GENERAL_SOLVERS[naive]
+    solvers["rule"] = {name: specs.pop(name) for name in rules}
+
     for name, spec in specs.items():
         kind = _kind_of(spec)
         if kind is not None:
-            solvers[kind][name] = spec.solver
+            solvers[kind][name] = spec
 
-    if problem.may_stop:  # otherwise doing nothing is not a valid plan
-        solvers["rule"][DO_NOTHING] = PolicySolver(lambda problem, rng: _do_nothing)
-
-    if not solvers["search"] and not solvers["exact"]:  # then the oracles show the room for improvement
-        solvers["search"] = {name: spec.solver for name, spec in specs.items() if name.startswith(ORACLE)}
+    if not solvers["search"] and not solvers["exact"]:  # then an oracle shows the room for improvement
+        solvers["search"] = {name: specs[name] for name in _oracles(problem) if name in specs}
     return solvers
 
 
 def _kind_of(spec: SolverSpec) -> str | None:
-    """Return the kind of baseline that a solver is a candidate for, if any."""
-    if spec.reference:
-        return "rule"
-    if spec.role in ("quick", "start"):
-        return "learned" if spec.learned else "rule"
+    """Return the kind of baseline that a solver is a candidate for, if any, given that it is not on the scale."""
+    if spec.role in ("quick", "start") and spec.learned:
+        return "learned"
     if spec.role in ("anytime", "external"):
         return "search"
     if spec.role == "exact":
@@ -151,29 +145,31 @@ def _kind_of(spec: SolverSpec) -> str | None:
     return None
 
 
-def _do_nothing(batch: Batch) -> IntArray:
-    noop_action = np.array(batch.problem.noop_action, np.int32)
-    return np.tile(noop_action, (batch.n, 1))
+def _oracles(problem: Problem) -> list[str]:
+    """Return the oracle among the problem's main baselines, or all its oracles if it names no main baselines."""
+    baselines_for = spec_of(problem).report.baselines
+    names = baselines_for(problem) if baselines_for else solvers_of(problem)
+    return [name for name in names if name is not None and name.startswith(ORACLE)]
 
 
-def _solve_instance(
-    validation: Validation, index: int, solvers_by_kind: Mapping[str, Mapping[str, Solver]]
-) -> _InstanceResult:
+def _solve_instance(validation: Validation, index: int, solvers_by_kind: _SolversByKind) -> _InstanceResult:
     """Run all solvers on one validation instance."""
+    instance = validation.instances[index]
     objectives = {}
     unimproved = []
     lower_bound = spec_of(validation.problem).lower_bound
-    bound = lower_bound(validation.problem, validation.instances[index]) if lower_bound else -np.inf
+    bound = lower_bound(validation.problem, instance) if lower_bound else -np.inf
     best_solution: Solution | None = None
     best_objective = np.inf
 
     for kind, solvers in solvers_by_kind.items():
         start = best_solution if kind in WARM_STARTED_KINDS else None
+        seconds = SEARCH_SECONDS / len(validation.instances) if kind in WARM_STARTED_KINDS else np.inf
 
-        for name, solver in solvers.items():
-            options = SolverOptions(SECONDS_BY_KIND[kind], np.random.default_rng(index), start)
+        for name, spec in solvers.items():
+            options = SolverOptions(seconds, np.random.default_rng([0, index]), start)  # seeded as in an evaluation
             with counted():
-                solution = solver(validation.problem, validation.instances[index], options)
+                solution = spec.solver(with_interface(validation.problem, spec.interface), instance, options)
 
             objectives[name] = solution.objective
             bound = max(bound, solution.bound)
@@ -186,32 +182,44 @@ def _solve_instance(
     return _InstanceResult(objectives=objectives, unimproved=unimproved, bound=bound if np.isfinite(bound) else None)
 
 
-def _choose_baselines(
-    results: Sequence[_InstanceResult], solvers_by_kind: Mapping[str, Mapping[str, Solver]]
-) -> Baselines:
+def _choose_baselines(results: Sequence[_InstanceResult], solvers_by_kind: _SolversByKind) -> Baselines:
     """Return the best solver of each kind, and the mean bound if it is below all of them."""
+    name_by_kind = {}
     objectives = {}
-    for solvers in solvers_by_kind.values():
+    for kind, solvers in solvers_by_kind.items():
         candidates = _qualifying_objectives(results, solvers)
         if candidates:
             best_name = min(candidates, key=lambda name: candidates[name])
+            name_by_kind[kind] = best_name
             objectives[best_name] = candidates[best_name]
 
     mean_bound = _mean_bound(results)
     if mean_bound is not None and all(mean_bound < objective - BOUND_TOLERANCE for objective in objectives.values()):
         objectives[BOUND] = mean_bound
 
-    return {name: {OBJECTIVE: objective} for name, objective in objectives.items()}
+    naive = name_by_kind.get("naive")
+    rule = name_by_kind.get("rule")
+    scale = Scale.between(_costs(results, naive), _costs(results, rule)) if naive and rule else None
+
+    metrics = {name: {OBJECTIVE: objective} for name, objective in objectives.items()}
+    if scale is not None:
+        for name, objective in objectives.items():
+            metrics[name][SCORE] = scale.score(objective)
+    return Baselines(metrics, naive, rule, scale)
 
 
-def _qualifying_objectives(results: Sequence[_InstanceResult], solvers: Mapping[str, Solver]) -> dict[str, float]:
+def _costs(results: Sequence[_InstanceResult], solver_name: str) -> list[float]:
+    return [result["objectives"][solver_name] for result in results]
+
+
+def _qualifying_objectives(results: Sequence[_InstanceResult], solvers: Mapping[str, SolverSpec]) -> dict[str, float]:
     """Return the mean objective of each solver that qualifies as a baseline.
 
     A solver qualifies if it has a valid plan for every instance and improves on its warm start at least once.
     """
     objectives = {}
     for name in solvers:
-        mean_objective = float(np.mean([result["objectives"][name] for result in results]))
+        mean_objective = float(np.mean(_costs(results, name)))
         never_improved = all(name in result["unimproved"] for result in results)
         if np.isfinite(mean_objective) and not never_improved:
             objectives[name] = mean_objective

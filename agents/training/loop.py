@@ -5,9 +5,10 @@ cluster, a resumed run keeps its weights, optimiser state and step counts, but s
 """
 
 import logging
+import math
 import threading
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import closing, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
@@ -19,34 +20,36 @@ from matplotlib.figure import Figure
 
 from allocenv.agents.base import AgentBuilder, build_agent, is_due
 from allocenv.agents.config import ConfigError, RunConfig
-from allocenv.agents.runs import BASELINES_FOLDER, CHECKPOINTS_FOLDER, CONFIG_FILE, TENSORBOARD_FOLDER
+from allocenv.agents.runs import BASELINES_FOLDER, CHECKPOINTS_FOLDER, CONFIG_FILE
 from allocenv.agents.training import run_dir
-from allocenv.agents.training.baselines import Baselines, compare_with_baselines
+from allocenv.agents.training.baselines import Baselines
 from allocenv.agents.training.checkpoint import Checkpoints, Header, read_header, validate_header, validate_shapes
 from allocenv.agents.training.preflight import dry_run
 from allocenv.agents.training.progress import TrainingProgress
 from allocenv.agents.training.random_state import get_rng_state, preserve_rng_state, set_rng_state
+from allocenv.agents.training.shared_folder import setting_name
 from allocenv.agents.training.signals import catch_stop_signals
-from allocenv.agents.training.tensorboard import TensorBoardWriter, evaluation_tag
+from allocenv.agents.training.tensorboard import TensorBoardWriter
 from allocenv.agents.training.validation import (
     INVALID,
-    INVALID_SCORE,
+    INVALID_COST,
     OBJECTIVE,
     Metrics,
     PolicyEvaluator,
-    validation_score,
+    ranking_cost,
 )
 from allocenv.core import Problem
 from allocenv.core.batch import Batch
 from allocenv.core.rollout import Policy, SimulatedPolicy
+from allocenv.core.score import ObjectiveLabel
 from allocenv.utils.errors import InputError, WriteError, is_bug, one_line
 from allocenv.utils.io import writing
 
 LOCK_FILE = "train.lock"
-FIGURE_SEED = 2**31 - 1  # seed of the instance rendered at each evaluation
+FIGURE_SEED = 2**31 - 1  # seed of the instance in the pictures
 
-#: Called after each evaluation with the step and the lowest `validation_score` so far.
-ScoreCallback: TypeAlias = Callable[[int, float], None]
+#: Called after each evaluation with the step and the lowest `ranking_cost` so far.
+CostCallback: TypeAlias = Callable[[int, float], None]
 
 _log = logging.getLogger(__name__)
 
@@ -62,6 +65,7 @@ class RunResult:
     last: Path  # the last checkpoint
     best: Path | None  # the checkpoint with the best evaluation; None if there was no evaluation
     metrics: dict[str, float]  # metrics from the last evaluation
+    baselines: Baselines  # empty unless this session has computed them
 
 
 def train(
@@ -70,9 +74,9 @@ def train(
     progress: bool = True,
     resume: bool = True,
     evaluate_fn: PolicyEvaluator | None = None,
-    baselines: Baselines | Callable[[], Iterator[Baselines]] | None = None,
+    baselines: Mapping[str, Metrics] | Callable[[], Iterator[Baselines]] | None = None,
     build_agent_fn: AgentBuilder = build_agent,
-    score_callback: ScoreCallback | None = None,
+    cost_callback: CostCallback | None = None,
     baselines_folder: Path | None = None,
 ) -> RunResult:
     """Train the config's agent, or resume its training.
@@ -88,8 +92,8 @@ def train(
         baselines: each baseline's metrics, to draw in the same charts. If they are slow to compute, pass a function
             such as `start_baselines` instead; the iterator it returns is advanced after each training iteration.
         build_agent_fn: a function that builds the agent, locally or on a cluster. A run can switch between the two.
-        score_callback: a function called after each evaluation. It can stop training by raising an exception.
-        baselines_folder: the folder for the baseline curves; by default inside the run folder.
+        cost_callback: a function called after each evaluation. It can stop training by raising an exception.
+        baselines_folder: the folder for the baseline curves, from `find_shared_folder`; by default in the run folder.
 
     Raises:
         ConfigError: a setting is invalid, or the folder holds a run of another config or of more steps.
@@ -112,8 +116,8 @@ def train(
             folder,
             build_agent_fn=build_agent_fn,
             evaluate_fn=evaluate_fn,
-            score_callback=score_callback,
-            start_baselines_fn=baselines if callable(baselines) else lambda: iter([baselines or {}]),
+            cost_callback=cost_callback,
+            start_baselines_fn=baselines if callable(baselines) else lambda: iter([Baselines(baselines or {})]),
             baselines_folder=baselines_folder or folder / BASELINES_FOLDER,
             show_progress=progress,
         )
@@ -138,24 +142,26 @@ class Trainer:
         *,
         build_agent_fn: AgentBuilder,
         evaluate_fn: PolicyEvaluator | None,
-        score_callback: ScoreCallback | None,
+        cost_callback: CostCallback | None,
         start_baselines_fn: Callable[[], Iterator[Baselines]],
         baselines_folder: Path,
         show_progress: bool,
     ) -> None:
         self.config = config
         self.problem = problem
+        self.label = ObjectiveLabel.of(problem)
         self.folder = folder
         self.evaluate_fn = evaluate_fn
-        self.score_callback = score_callback
+        self.cost_callback = cost_callback
 
-        self.baselines: Baselines = {}
+        self.baselines = Baselines()
         self.start_baselines_fn = start_baselines_fn
         self.pending_baselines: Iterator[Baselines] | None = None  # set only while they are being computed
         self.baselines_folder = baselines_folder
+        self.setting = setting_name(config.problem, baselines_folder)
 
         self.evaluations: list[dict[str, float]] = []  # the step and metrics of each evaluation
-        self.best_score: float | None = None  # the lowest `validation_score` so far
+        self.best_cost: float | None = None  # the lowest `ranking_cost` so far
         self.saved_step: int | None = None  # step of the last checkpoint
 
         self.checkpoints = Checkpoints(folder / CHECKPOINTS_FOLDER, config.train.keep_checkpoints)
@@ -168,7 +174,7 @@ class Trainer:
         self.resumed_from = checkpoint.folder
         self.is_recorded = False  # whether the config and the manifest describe this session
 
-        self.writer = TensorBoardWriter(folder / TENSORBOARD_FOLDER, config.problem, self.saved_step)
+        self.writer = TensorBoardWriter(folder, self.setting, self.label, self.saved_step)
         self.agent = build_agent_fn(config, problem, self.writer.logger)
         if checkpoint.folder is not None and checkpoint.state is not None:
             self._restore(checkpoint.folder, checkpoint.state)
@@ -216,7 +222,7 @@ class Trainer:
                     self._finish()
 
         if not is_finished:
-            self.progress.print(f"Stopped at step {self.step:,}. To resume: allocenv train {self.folder / CONFIG_FILE}")
+            self._print_stop()
 
         return RunResult(
             folder=self.folder,
@@ -226,6 +232,7 @@ class Trainer:
             last=run_dir.find_checkpoint(self.folder, "last"),
             best=self.checkpoints.find("best"),
             metrics=self._last_metrics(),
+            baselines=self.baselines,
         )
 
     def close(self) -> None:
@@ -256,7 +263,8 @@ class Trainer:
         is_best = self._evaluate()
 
         # Recorded at the start, so that aborted runs also appear in the hyperparameter table.
-        self._record_hparams([evaluation_tag(name) for name in self._last_metrics()])
+        if self.evaluations:
+            self.writer.record_hparams(self.config.to_dict())
         self.writer.flush(self.step)
 
         self._save(is_best=is_best)
@@ -269,10 +277,11 @@ class Trainer:
 
         steps_per_second = (self.step - previous_step) / (time.perf_counter() - start_time)
         self.writer.record("time", {"steps_per_second": steps_per_second})
-        self.progress.update(self.config.agent_name, self.step, steps_per_second, self.agent.metrics())
+        self.progress.update(self.config.agent_name, self.step, steps_per_second, self._training_metrics())
 
         is_best = False
-        if self.agent.is_finished or is_due(previous_step, self.step, self.config.train.eval_every):
+        eval_interval = self.config.train.eval_interval(self.total_steps)
+        if self.agent.is_finished or is_due(previous_step, self.step, eval_interval):
             is_best = self._evaluate()
         self.writer.flush(self.step)
 
@@ -284,15 +293,16 @@ class Trainer:
         if not self.evaluations:  # fall back to training episode metrics in the hyperparameter table
             metrics = self.agent.metrics()
             self.writer.record("final", metrics)
-            self._record_hparams([f"final/{name}" for name in metrics])
+            self.writer.record_hparams(self.config.to_dict(), [f"final/{name}" for name in metrics])
         self.writer.flush(self.step)
 
-        self._print_best_score()
         self.progress.print(f"Trained for {self.step:,} steps.")
+        self._print_best()
 
-    def _record_hparams(self, tags: Sequence[str]) -> None:
-        if tags:
-            self.writer.record_hparams(self.config.to_dict(), tags)
+    def _training_metrics(self) -> Metrics:
+        """Return the agent's recent metrics, with the objective in its natural sign."""
+        metrics = self.agent.metrics()
+        return {name: self.label.natural(value) if name == OBJECTIVE else value for name, value in metrics.items()}
 
     # Evaluation
 
@@ -304,22 +314,45 @@ class Trainer:
         with preserve_rng_state():
             policy = self.agent.policy()
             metrics = {name: float(value) for name, value in self.evaluate_fn(policy).items()}
-            if self.config.train.figures and not isinstance(policy, SimulatedPolicy):
+            if self._is_figure_due() and not isinstance(policy, SimulatedPolicy):
                 self.writer.record_figure("solved/instance", _render_solved_instance(self.problem, policy))
 
-        score = validation_score(metrics)
-        is_best = self.best_score is None or score < self.best_score or self.agent.latest_is_best
+        cost = ranking_cost(metrics)
+        is_best = self.best_cost is None or cost < self.best_cost or self.agent.latest_is_best
         if is_best:
-            self.best_score = score
+            self.best_cost = cost
 
         self.evaluations.append({"step": self.step, **metrics})
         self.writer.record_evaluation(metrics)
         self._print_evaluation(metrics, is_best)
-        run_dir.write_results(self.folder, self.evaluations, self.baselines)
+        self._record_results()
 
-        if self.score_callback is not None and self.best_score is not None:
-            self.score_callback(self.step, self.best_score)
+        if self.cost_callback is not None and self.best_cost is not None:
+            self.cost_callback(self.step, self.best_cost)
         return is_best
+
+    def _is_figure_due(self) -> bool:
+        """Return whether this is the first evaluation, the one in the middle or the last. Drawing is slow."""
+        if not self.config.train.figures:
+            return False
+        if not self.evaluations or self.agent.is_finished:
+            return True
+        return is_due(int(self.evaluations[-1]["step"]), self.step, math.ceil(self.total_steps / 2))
+
+    def _record_results(self) -> None:
+        """Store the evaluations and the baselines, and record the scores that follow from them."""
+        run_dir.write_results(self.folder, self.evaluations, self.baselines.metrics, self.setting)
+
+        scores = {int(metrics["step"]): self._score(ranking_cost(metrics)) for metrics in self.evaluations}
+        self.writer.record_scores({step: score for step, score in scores.items() if score is not None})
+
+        if self.best_cost is not None and self.best_cost < INVALID_COST:
+            self.writer.record_best(self.step, self.best_cost, self._score(self.best_cost))
+
+    def _score(self, cost: float) -> float | None:
+        """Return the score of a `ranking_cost`; None without a scale, or if an episode was invalid."""
+        scale = self.baselines.scale
+        return None if scale is None or cost >= INVALID_COST else scale.score(cost)
 
     def _last_metrics(self) -> dict[str, float]:
         if not self.evaluations:
@@ -344,7 +377,7 @@ class Trainer:
 
         if baselines is None:
             self.pending_baselines = None
-        elif baselines:
+        elif baselines.metrics:
             self._publish_baselines(baselines)
 
     def _wait_for_baselines(self, stop_requested: threading.Event) -> None:
@@ -354,13 +387,12 @@ class Trainer:
 
     def _publish_baselines(self, baselines: Baselines) -> None:
         self.baselines = baselines
-        self.writer.draw_baselines(self.baselines_folder, baselines, self.total_steps)
-
-        objectives = ", ".join(f"{name} {metrics[OBJECTIVE]:.5g}" for name, metrics in baselines.items())
-        self.progress.print(f"For comparison, on the same instances: {objectives}.")
+        self.writer.draw_baselines(self.baselines_folder, baselines.metrics, self.total_steps)
+        self._print_baselines()
 
         if self.evaluations:
-            run_dir.write_results(self.folder, self.evaluations, baselines)
+            self._record_results()
+            self.writer.flush(self.step)
 
     # Checkpoints
 
@@ -371,7 +403,7 @@ class Trainer:
             "agent": agent_state,
             "random": get_rng_state(),
             "history": self.evaluations,
-            "best": self.best_score,
+            "best": self.best_cost,
         }
         self._record_session()
         self.checkpoints.save(self._header(self.step), state, is_best)
@@ -383,7 +415,7 @@ class Trainer:
 
         set_rng_state(state["random"])
         self.evaluations = state["history"]
-        self.best_score = state["best"]
+        self.best_cost = state["best"]
 
     def _header(self, step: int) -> Header:
         return Header(
@@ -403,26 +435,47 @@ class Trainer:
         resume_note = f", resumed at step {self.step:,}" if self.step else ""
         logdir = self.baselines_folder.parent  # it holds the curves of both the run and the baselines
         self.progress.print(f"Training in {self.folder}{resume_note}. Curves: tensorboard --logdir {logdir}")
+        if self.evaluate_fn is not None:
+            self.progress.print(f"Validation: {self.label}.")
+
+    def _print_stop(self) -> None:
+        best_step = read_header(run_dir.find_checkpoint(self.folder, "best")).step
+        weights = f"the checkpoint of step {best_step:,}" if best_step else "the initial weights"
+        self.progress.print(f"Stopped at step {self.step:,}. For now, `load` and `evaluate` use {weights}.")
+        self.progress.print(f"To resume: allocenv train {self.folder / CONFIG_FILE}")
+
+    def _print_baselines(self) -> None:
+        results = [f"{name} {self._format(metrics[OBJECTIVE])}" for name, metrics in self.baselines.metrics.items()]
+        self.progress.print(f"For comparison, on the same instances: {'; '.join(results)}.")
+        if self.baselines.scale is None:
+            self.progress.print("There is no score, since no rule is clearly better than the naive method on them.")
 
     def _print_evaluation(self, metrics: Metrics, is_best: bool) -> None:
-        message = f"step {self.step:,}: {self.problem.minimises} {metrics[OBJECTIVE]:.5g}"
+        result = self._format(metrics[OBJECTIVE], with_score=not metrics.get(INVALID))
+        message = f"step {self.step:,}: {self.label.name} {result}"
         if is_best:
             message += " (best)"
         if metrics.get(INVALID):
             message += f", but {metrics[INVALID]:.0%} of the episodes are unfinished or have an illegal action"
         self.progress.print(message)
 
-    def _print_best_score(self) -> None:
-        if self.best_score is None:
+    def _print_best(self) -> None:
+        if self.best_cost is None:
             return
 
-        if self.best_score >= INVALID_SCORE:
+        if self.best_cost >= INVALID_COST:
             self.progress.print(
                 "No checkpoint acts legally to the end of every episode. The best has the fewest invalid episodes."
             )
-        elif self.baselines:
-            comparison = compare_with_baselines(self.best_score, self.baselines)
-            self.progress.print(f"Best validation {self.problem.minimises}: {self.best_score:.5g}, {comparison}.")
+        else:
+            best_step = read_header(run_dir.find_checkpoint(self.folder, "best")).step
+            self.progress.print(f"The best checkpoint is that of step {best_step:,}.")
+
+    def _format(self, cost: float, with_score: bool = True) -> str:
+        """Return an objective in its natural sign, followed by its score if that is known."""
+        text = f"{self.label.natural(cost):.5g}"
+        score = self._score(cost) if with_score else None
+        return text if score is None else f"{text}, score {score:.3f}"
 
 
 @contextmanager

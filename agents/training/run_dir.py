@@ -13,9 +13,9 @@ from allocenv.agents.runs import (
     BASELINES_FOLDER,
     CHECKPOINTS_FOLDER,
     CONFIG_FILE,
+    EVENT_FILES,
     MANIFEST_FILE,
     RESULTS_FILE,
-    TENSORBOARD_FOLDER,
 )
 from allocenv.agents.training.checkpoint import CheckpointError, Checkpoints
 from allocenv.agents.training.validation import OBJECTIVE, Metrics
@@ -71,10 +71,10 @@ def recorded_total_steps(folder: Path) -> int | None:
     return RunConfig.load(config_file).train.total_steps if config_file.is_file() else None
 
 
-def write_results(folder: Path, evaluations: Sequence[Metrics], baselines: Mapping[str, Metrics]) -> None:
-    """Write the step and metrics of each evaluation, and the metrics of each baseline."""
+def write_results(folder: Path, evaluations: Sequence[Metrics], baselines: Mapping[str, Metrics], setting: str) -> None:
+    """Write the step and metrics of each evaluation, the metrics of each baseline, and the name of their charts."""
     plain_baselines = {name: dict(metrics) for name, metrics in baselines.items()}
-    _write_json(folder / RESULTS_FILE, {"evaluations": evaluations, "baselines": plain_baselines})
+    _write_json(folder / RESULTS_FILE, {"evaluations": evaluations, "baselines": plain_baselines, "setting": setting})
 
 
 def read_evaluations(folder: Path) -> list[Metrics]:
@@ -88,8 +88,15 @@ def read_baselines(folder: Path) -> dict[str, float]:
     return {name: metrics[OBJECTIVE] for name, metrics in baselines.items()}
 
 
+def read_setting(folder: Path) -> str | None:
+    """Return the name of a run's charts, which it shares with the runs that have the same validation instances."""
+    return _read_if_intact(folder / RESULTS_FILE).get("setting")
+
+
 def find_checkpoint(folder: Path, which: str) -> Path:
-    """Return the checkpoint `best`, `last` or `step-N` of a run. If the run was never evaluated, `best` is the last.
+    """Return the checkpoint `best`, `last` or `step-N` of a run.
+
+    If the run has not been evaluated since it began to learn, `best` is the last.
 
     Raises:
         CheckpointError: it does not exist, the run's config has changed, or a damaged checkpoint may be the best.
@@ -99,7 +106,11 @@ def find_checkpoint(folder: Path, which: str) -> Path:
     checkpoints = Checkpoints(folder / CHECKPOINTS_FOLDER)
     if which == "best":
         checkpoints.validate_best_is_known()
-        checkpoint = checkpoints.find("best") or checkpoints.find("last")
+        checkpoint = checkpoints.find("best")
+
+        evaluations = _read_if_intact(folder / RESULTS_FILE).get("evaluations", [])
+        if checkpoint is None or [evaluation["step"] for evaluation in evaluations] == [0]:
+            checkpoint = checkpoints.find("last")
     else:
         checkpoint = checkpoints.find(which)
 
@@ -149,10 +160,12 @@ def validate_same_run(folder: Path, config: RunConfig) -> None:
 
 def remove_run(folder: Path) -> None:
     """Remove the files of an earlier run, and nothing else in the folder."""
-    for name in (CHECKPOINTS_FOLDER, TENSORBOARD_FOLDER, BASELINES_FOLDER):
+    for name in (CHECKPOINTS_FOLDER, BASELINES_FOLDER):
         shutil.rmtree(folder / name, ignore_errors=True)
     for name in (CONFIG_FILE, MANIFEST_FILE, RESULTS_FILE):
         (folder / name).unlink(missing_ok=True)
+    for file in folder.glob(EVENT_FILES):
+        file.unlink()
 
 
 def _validate_config_file(folder: Path) -> None:

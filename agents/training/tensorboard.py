@@ -1,15 +1,17 @@
 """The TensorBoard curves of a run, and the baselines' lines in the same charts.
 
-A tag is `GROUP/PROBLEM/NAME`, so that each problem has its own charts. TensorBoard sorts the groups by name, which puts
-the objective first:
+A tag is `GROUP/SETTING/NAME`. The setting is the problem, followed by any changes to its validation, so that a chart
+holds only results on the same instances. TensorBoard sorts the groups by name, which puts the score first:
 
-    eval           the objective on the validation instances
-    eval_metrics   the other validation metrics
-    loss           the losses of the agent `preassign`
-    rollout        the results of training episodes
-    solved         pictures of a solved instance
-    time           the speed
-    train          SB3's losses, entropy and KL divergence
+    eval             the score on the validation instances: 0 is the naive method, and 1 the best rule
+    eval_objective   the objective on them, under its own name and with its natural sign
+    eval_other       the other validation metrics
+    loss             the losses of the agent `preassign`
+    rollout          the results of training episodes
+    solved           pictures of a solved instance
+    summary          the results of the best checkpoint, for the hyperparameter table
+    time             the speed
+    train            SB3's losses, entropy and KL divergence
 """
 
 import json
@@ -23,24 +25,43 @@ from stable_baselines3.common.logger import Figure, HParam, Logger, TensorBoardO
 from tensorboard.backend.event_processing.event_accumulator import EventAccumulator, ScalarEvent
 
 from allocenv.agents.config.overrides import flatten_tables
+from allocenv.agents.runs import EVENT_FILES
 from allocenv.agents.training.event_file import EventWriter
-from allocenv.agents.training.validation import OBJECTIVE, Metrics
+from allocenv.agents.training.validation import OBJECTIVE, SCORE, Metrics
+from allocenv.core.score import ObjectiveLabel
 from allocenv.utils.io import writing
+
+EVALUATION_GROUPS = {SCORE: "eval", OBJECTIVE: "eval_objective"}
+
+# The hyperparameter table takes its columns from one of the runs, so these tags are the same for all problems.
+BEST_SCORE_TAG = "summary/best_score"
+BEST_OBJECTIVE_TAG = "summary/best_objective"
 
 
 class TensorBoardWriter:
     """The writer of one run's curves. The `record` methods collect values, and `flush` writes them.
 
+    Objectives are passed as costs.
+
     Args:
         folder: the folder for the event files.
-        problem: the problem name to include in every tag.
+        setting: the name to include in every tag.
+        label: the name and the sign with which objectives are shown.
         resumed_step: the step of the checkpoint that the run resumes from. TensorBoard drops older events beyond it.
     """
 
-    def __init__(self, folder: Path, problem: str, resumed_step: int | None = None) -> None:
+    def __init__(self, folder: Path, setting: str, label: ObjectiveLabel, resumed_step: int | None = None) -> None:
+        self.setting = setting
+        self.label = label
+        self._score_tag, _ = as_shown(evaluation_tag(SCORE), 0.0, setting, label)
+
+        self._scored_steps: set[int] = set()
+        if resumed_step is not None:
+            earlier_scores = read_scalars(folder, self._score_tag)
+            self._scored_steps = {event.step for event in earlier_scores if event.step <= resumed_step}
+
         purge_step = None if resumed_step is None else resumed_step + 1
-        self._output = _ProblemOutputFormat(folder, problem, purge_step)
-        self.problem = problem
+        self._output = _ProblemOutputFormat(folder, setting, label, purge_step)
         self.logger = Logger(str(folder), [self._output])
 
     def record(self, group: str, metrics: Metrics) -> None:
@@ -49,18 +70,32 @@ class TensorBoardWriter:
             self.logger.record(f"{group}/{name}", value)
 
     def record_evaluation(self, metrics: Metrics) -> None:
-        """Record the metrics of an evaluation."""
+        """Record the metrics of an evaluation. A problem's own `score` must not be taken for ours."""
         for name, value in metrics.items():
-            self.logger.record(evaluation_tag(name), value)
+            self.logger.record(f"eval_other/{name}" if name == SCORE else evaluation_tag(name), value)
+
+    def record_scores(self, score_by_step: Mapping[int, float]) -> None:
+        """Record the scores that the curve lacks. They may be of earlier steps, since the baselines take time."""
+        for step, score in score_by_step.items():
+            if step not in self._scored_steps:
+                self._output.writer.add_scalar(self._score_tag, score, step)
+                self._scored_steps.add(step)
+
+    def record_best(self, step: int, objective: float, score: float | None) -> None:
+        """Record the results of the checkpoint that is the best at this step."""
+        self._output.writer.add_scalar(BEST_OBJECTIVE_TAG, self.label.natural(objective), step)
+        if score is not None:
+            self._output.writer.add_scalar(BEST_SCORE_TAG, score, step)
 
     def record_figure(self, tag: str, figure: matplotlib.figure.Figure) -> None:
         """Record a picture."""
         self.logger.record(tag, Figure(figure, close=True))
 
-    def record_hparams(self, config: Mapping[str, Any], tags: Iterable[str]) -> None:
-        """Record the run's row in the hyperparameter table: its config, and the last value of each tag."""
+    def record_hparams(self, config: Mapping[str, Any], other_tags: Iterable[str] = ()) -> None:
+        """Record the run's row in the hyperparameter table: its config, best results and last values of other tags."""
         hparams = {key: _as_hparam(value) for key, value in flatten_tables(config).items()}
-        metrics = {with_problem(tag, self.problem): 0.0 for tag in tags}  # only the tags are written
+        metrics = {BEST_SCORE_TAG: 0.0, BEST_OBJECTIVE_TAG: 0.0}  # only the tags are written
+        metrics.update(as_shown(tag, 0.0, self.setting, self.label) for tag in other_tags)
         self.logger.record("hparams", HParam(hparams, metrics))
 
     def flush(self, step: int) -> None:
@@ -75,84 +110,98 @@ class TensorBoardWriter:
     def draw_baselines(self, folder: Path, baselines: Mapping[str, Metrics], last_step: int) -> None:
         """Draw each baseline's metrics as horizontal lines from step 0 to `last_step`, one subfolder per baseline.
 
-        Runs with the same validation instances share the folder, so the lines extend to the end of the longest run.
+        They replace all earlier lines. Runs with the same validation instances share the folder, so the lines extend to
+        the end of the longest run.
         """
         with writing(folder):
             folder.mkdir(parents=True, exist_ok=True)
             with FileLock(folder / "lines.lock"):
+                earlier_files = list(folder.glob(f"*/{EVENT_FILES}"))
+                earlier_steps = [
+                    event.step for file in earlier_files for event in read_objectives(file.parent, self.setting)
+                ]
+
                 for name, metrics in baselines.items():
-                    self._draw_baseline(folder / name, metrics, last_step)
+                    self._draw_baseline(folder / name, metrics, max([last_step, *earlier_steps]))
+                for file in earlier_files:
+                    file.unlink()
 
     def close(self) -> None:
         """Close the event file."""
         self.logger.close()
 
-    def _draw_baseline(self, folder: Path, metrics: Metrics, last_step: int) -> None:
-        earlier_events = read_scalars(folder, with_problem(evaluation_tag(OBJECTIVE), self.problem))
-        end_step = max([last_step, *(event.step for event in earlier_events)])
-
-        earlier_files = list(folder.glob("events.*"))
+    def _draw_baseline(self, folder: Path, metrics: Metrics, end_step: int) -> None:
         with EventWriter(folder) as writer:
             for step in (0, end_step):
                 for name, value in metrics.items():
-                    writer.add_scalar(with_problem(evaluation_tag(name), self.problem), value, step)
-
-        for file in earlier_files:
-            file.unlink()
+                    writer.add_scalar(*as_shown(evaluation_tag(name), value, self.setting, self.label), step)
 
 
 class ProblemLogger(Logger):
     """A logger that adds a problem name to each tag before forwarding it, for runs that train on several problems."""
 
-    def __init__(self, logger: Logger, problem: str) -> None:
+    def __init__(self, logger: Logger, problem: str, label: ObjectiveLabel) -> None:
         super().__init__(folder=None, output_formats=[])
         self.logger = logger
         self.problem = problem
+        self.label = label
 
     def record(self, key: str, value: Any, exclude: str | tuple[str, ...] | None = None) -> None:
-        self.logger.record(with_problem(key, self.problem), value, exclude)
+        self.logger.record(*as_shown(key, value, self.problem, self.label), exclude)
 
 
 class _ProblemOutputFormat(TensorBoardOutputFormat):
-    """SB3's TensorBoard output, with the problem in every tag."""
+    """SB3's TensorBoard output, with the setting in every tag."""
 
-    def __init__(self, folder: Path, problem: str, purge_step: int | None) -> None:
+    def __init__(self, folder: Path, setting: str, label: ObjectiveLabel, purge_step: int | None) -> None:
         # SB3's constructor is not called, because it would open a writer without a `purge_step`.
         self.writer = EventWriter(folder, purge_step)
-        self.problem = problem
+        self.setting = setting
+        self.label = label
         self._is_closed = False
 
     def write(self, key_values: dict[str, Any], key_excluded: dict[str, tuple[str, ...]], step: int = 0) -> None:
-        values = {with_problem(tag, self.problem): value for tag, value in key_values.items()}
-        excluded = {with_problem(tag, self.problem): formats for tag, formats in key_excluded.items()}
+        values = {}
+        excluded = {}
+        for tag, value in key_values.items():
+            shown_tag, shown_value = as_shown(tag, value, self.setting, self.label)
+            values[shown_tag] = shown_value
+            excluded[shown_tag] = key_excluded[tag]
         super().write(values, excluded, step)
 
 
-def with_problem(tag: str, problem: str) -> str:
-    """Return `GROUP/PROBLEM/NAME` for `GROUP/NAME`, and any other tag unchanged."""
+def as_shown(tag: str, value: Any, setting: str, label: ObjectiveLabel) -> tuple[str, Any]:
+    """Return `GROUP/SETTING/NAME` for `GROUP/NAME`, with its value. An objective gets its own name and sign.
+
+    Any other tag is left unchanged.
+    """
     if tag.count("/") != 1:
-        return tag
+        return tag, value
 
     group, name = tag.split("/")
-    return f"{group}/{problem}/{name}"
+    if name == OBJECTIVE:
+        return f"{group}/{setting}/{label}", label.natural(value)
+    return f"{group}/{setting}/{name}", value
 
 
 def evaluation_tag(metric: str) -> str:
-    """Return the tag of an evaluation's metric, without the problem."""
-    group = "eval" if metric == OBJECTIVE else "eval_metrics"
-    return f"{group}/{metric}"
+    """Return the tag of an evaluation's metric, without the setting."""
+    return f"{EVALUATION_GROUPS.get(metric, 'eval_other')}/{metric}"
 
 
-def read_scalars(folder: Path, tag: str) -> list[ScalarEvent]:
-    """Return the points of a curve, each with `step`, `wall_time` and `value`; empty if there is no such curve."""
+def read_objectives(folder: Path, setting: str) -> list[ScalarEvent]:
+    """Return the points of the validation objective, in its natural sign."""
+    return read_scalars(folder, f"{EVALUATION_GROUPS[OBJECTIVE]}/{setting}/")
+
+
+def read_scalars(folder: Path, prefix: str) -> list[ScalarEvent]:
+    """Return the points of the curves whose tags begin like this, each with `step`, `wall_time` and `value`."""
     if not folder.is_dir():
         return []
 
     events = EventAccumulator(str(folder), size_guidance={"scalars": 0})  # 0: keep all points
     events.Reload()
-    if tag not in events.Tags()["scalars"]:
-        return []
-    return list(events.Scalars(tag))
+    return [event for tag in events.Tags()["scalars"] if tag.startswith(prefix) for event in events.Scalars(tag)]
 
 
 def _as_hparam(value: object) -> float | str:

@@ -1,16 +1,26 @@
 """Evaluation during training, on the validation instances used to select the best checkpoint."""
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import closing
+from dataclasses import replace
+from functools import cached_property
 from typing import TypeAlias
 
 import numpy as np
+from stable_baselines3.common.logger import Logger
 
-from allocenv.core import Problem
+from allocenv.agents.base import build_agent
+from allocenv.agents.config import RunConfig
+from allocenv.agents.training.random_state import preserve_rng_state
+from allocenv.core import Instance, Problem
 from allocenv.core.rollout import Policy, rollout
+from allocenv.problems.registry import spec_of
+from allocenv.utils.hashing import fingerprint
 
 OBJECTIVE = "objective"  # the metric to minimise
+SCORE = "score"  # the objective on the scale from the naive method to the best rule
 INVALID = "invalid"  # the fraction of episodes that are unfinished or contain an illegal action
-INVALID_SCORE = 1e12  # higher than any objective; see `validation_score`
+INVALID_COST = 1e12  # higher than any objective; see `ranking_cost`
 
 #: Metric values by name. Evaluation metrics always include `OBJECTIVE`.
 Metrics: TypeAlias = Mapping[str, float]
@@ -19,14 +29,37 @@ PolicyEvaluator: TypeAlias = Callable[[Policy], Metrics]
 
 
 class Validation:
-    """A fixed set of held-out instances for checkpoint selection. They are never used for reported results.
+    """A fixed set of held-out instances for checkpoint selection: the problem's `validation_instances`.
 
-    They are the problem's `validation_instances`.
+    Args:
+        problem: the problem as it is evaluated.
+        n_instances: how many instances to take; by default the problem's `n_validation_instances`.
+        excluded: instances to leave out of those. Duplicates are left out too.
     """
 
-    def __init__(self, problem: Problem, n_instances: int = 16) -> None:
-        self.problem = problem
-        self.instances = problem.validation_instances(n_instances)
+    def __init__(self, problem: Problem, n_instances: int | None = None, excluded: Sequence[Instance] = ()) -> None:
+        self.given_problem = problem
+        self.n_requested = n_instances or spec_of(problem).n_validation_instances
+
+        candidates = {fingerprint(instance): instance for instance in problem.validation_instances(self.n_requested)}
+        excluded_keys = {fingerprint(instance) for instance in excluded}
+        self.instances = [instance for key, instance in candidates.items() if key not in excluded_keys]
+
+    @classmethod
+    def of(cls, config: RunConfig) -> "Validation":
+        """Return the validation of a config's runs. It does not depend on the agent, or on what it trains on."""
+        return cls(config.make_validation_problem(), config.train.n_eval_episodes)
+
+    @cached_property
+    def problem(self) -> Problem:
+        """The problem that holds the data of the instances. It keeps its sizes, which a network may depend on."""
+        fitted_problem = self.given_problem.for_instances(self.instances)
+        return fitted_problem if fitted_problem.sizes == self.given_problem.sizes else self.given_problem
+
+    @cached_property
+    def fresh(self) -> "Validation":
+        """As many further instances, which have no part in choosing a checkpoint. A source may not have any."""
+        return Validation(self.given_problem, 2 * self.n_requested, excluded=self.instances)
 
     def __call__(self, policy: Policy) -> dict[str, float]:
         """Play one episode on each instance; return the means of their final metrics, `return` and `INVALID`."""
@@ -41,13 +74,31 @@ class Validation:
         return means
 
 
-def validation_score(metrics: Metrics) -> float:
-    """Return the score used to rank checkpoints (lower is better). It equals the objective if all episodes are valid.
+def ranking_cost(metrics: Metrics) -> float:
+    """Return the cost used to rank checkpoints (lower is better). It equals the objective if all episodes are valid.
 
-    An unfinished episode can have the lowest objective of all, so an evaluation with invalid episodes scores above
-    `INVALID_SCORE`. Among those, fewer invalid episodes rank first, and then a higher return.
+    An unfinished episode can have the lowest objective of all, so an evaluation with invalid episodes costs more than
+    `INVALID_COST`. Among those, fewer invalid episodes rank first, and then a higher return.
     """
     invalid_fraction = metrics.get(INVALID, 0.0)
     if invalid_fraction:
-        return (1 + invalid_fraction) * INVALID_SCORE - metrics["return"]
+        return (1 + invalid_fraction) * INVALID_COST - metrics["return"]
     return metrics[OBJECTIVE]
+
+
+def with_params_that_fit(config: RunConfig) -> RunConfig:
+    """Return the config, with `train_params` moved into `params` if its network cannot act on other sizes."""
+    training_problem = config.make_problem()
+    validation_problem = config.make_validation_problem()
+
+    if not config.train_params or training_problem.sizes == validation_problem.sizes:
+        return config
+    if _weight_shapes(config, training_problem) == _weight_shapes(config, validation_problem):
+        return config
+    return replace(config, params=config.params_in_training, train_params={})
+
+
+def _weight_shapes(config: RunConfig, problem: Problem) -> list[tuple[int, ...]]:
+    silent_logger = Logger(folder=None, output_formats=[])
+    with preserve_rng_state(), closing(build_agent(config.for_acting(), problem, silent_logger)) as agent:
+        return [tuple(tensor.shape) for tensor in agent.weights().values()]

@@ -11,7 +11,7 @@ from optuna.trial import FrozenTrial, TrialState
 from allocenv.agents.config import ConfigError, RunConfig
 from allocenv.agents.training.loop import train
 from allocenv.agents.training.validation import PolicyEvaluator
-from allocenv.agents.tuning.trials import COMPLETE, FAILED, PRUNED, RUNNING, Trial, best_score, trial_config
+from allocenv.agents.tuning.trials import COMPLETE, FAILED, PRUNED, RUNNING, Trial, best_cost, grace_steps, trial_config
 
 N_STARTUP_TRIALS = 3  # trials that must complete before pruning starts
 
@@ -33,7 +33,7 @@ def tune_locally(
     study = optuna.create_study(
         study_name="study",
         storage=JournalStorage(JournalFileBackend(str(folder / "journal.log"))),
-        pruner=optuna.pruners.MedianPruner(n_startup_trials=N_STARTUP_TRIALS, n_warmup_steps=1),
+        pruner=optuna.pruners.MedianPruner(n_startup_trials=N_STARTUP_TRIALS, n_warmup_steps=grace_steps(config)),
         load_if_exists=True,
     )
 
@@ -91,8 +91,8 @@ def _run_trial(
 ) -> None:
     """Train with the trial's values, and tell the study the outcome."""
 
-    def report_score(step: int, score: float) -> None:
-        trial.report(score, step)
+    def report_cost(step: int, cost: float) -> None:
+        trial.report(cost, step)
         if trial.should_prune():
             raise optuna.TrialPruned
 
@@ -101,7 +101,7 @@ def _run_trial(
 
     try:
         run_config = trial_config(config, f"{config.name}-{name}", values)
-        result = train(run_config, folder / name, progress, evaluate_fn=evaluate_fn, score_callback=report_score)
+        result = train(run_config, folder / name, progress, evaluate_fn=evaluate_fn, cost_callback=report_cost)
     except optuna.TrialPruned:
         study.tell(trial, state=TrialState.PRUNED)
         return
@@ -112,21 +112,21 @@ def _run_trial(
 
     if not result.finished:
         raise KeyboardInterrupt
-    study.tell(trial, best_score(result.folder))
+    study.tell(trial, best_cost(result.folder))
 
 
 def _summarize(trial: FrozenTrial) -> Trial:
-    score_by_step = trial.intermediate_values
+    cost_by_step = trial.intermediate_values
 
     objective = trial.value
     if objective is None:
-        objective = min(score_by_step.values(), default=None)
+        objective = min(cost_by_step.values(), default=None)
 
     return Trial(
         name=_trial_name(trial.number),
         state=_FINAL_STATES.get(trial.state, RUNNING),
         objective=objective,
-        step=max(score_by_step, default=None),
+        step=max(cost_by_step, default=None),
         values=trial.params,
     )
 

@@ -16,7 +16,7 @@ from allocenv.agents.config import RunConfig, SearchRange
 from allocenv.agents.engines.cluster import ray_connection
 from allocenv.agents.training.loop import train
 from allocenv.agents.training.validation import Validation
-from allocenv.agents.tuning.trials import COMPLETE, FAILED, PRUNED, Trial, best_score, trial_config
+from allocenv.agents.tuning.trials import COMPLETE, FAILED, PRUNED, Trial, best_cost, grace_steps, trial_config
 
 EXPERIMENT_NAME = "ray"  # the subfolder in which Ray Tune keeps its state
 MAX_FAILURES = 3  # worker failures allowed per trial; the trial resumes after each
@@ -64,7 +64,7 @@ def _new_tuner(
     scheduler = ASHAScheduler(
         time_attr="step",
         max_t=max(total_steps, 2) * STEP_LIMIT_FACTOR,
-        grace_period=min(config.train.eval_every, total_steps),
+        grace_period=grace_steps(config),
         reduction_factor=REDUCTION_FACTOR,
     )
     searcher = OptunaSearch(partial(_suggest_values, config.search), metric="objective", mode="min", seed=config.seed)
@@ -96,16 +96,16 @@ def _suggest_values(search: Mapping[str, SearchRange], trial: optuna.Trial) -> N
 def _run_trial(values: dict[str, Any], run_config: RunConfig, folder: Path) -> None:
     """Run one trial on a worker. Its run folder outlives the worker, so that another worker can resume it."""
 
-    def report_score(step: int, score: float) -> None:
-        if step > 0:  # the score at step 0 does not depend on the hyperparameters
-            tune.report({"step": step, "objective": score})
+    def report_cost(step: int, cost: float) -> None:
+        if step > 0:  # the cost at step 0 does not depend on the hyperparameters
+            tune.report({"step": step, "objective": cost})
 
     name = _trial_name(tune.get_context().get_trial_id())
     config = trial_config(run_config, f"{run_config.name}-{name}", values)
-    validation = Validation(run_config.make_problem(), run_config.train.n_eval_episodes)
+    validation = Validation.of(run_config)
 
-    result = train(config, folder / name, progress=False, evaluate_fn=validation, score_callback=report_score)
-    tune.report({"step": result.step, "objective": best_score(result.folder), "completed": True})
+    result = train(config, folder / name, progress=False, evaluate_fn=validation, cost_callback=report_cost)
+    tune.report({"step": result.step, "objective": best_cost(result.folder), "completed": True})
 
 
 def _summarize(result: tune.Result, config: RunConfig) -> Trial:

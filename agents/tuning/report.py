@@ -1,4 +1,4 @@
-"""The results of a hyperparameter search: a table, a plot and the best config."""
+"""The results of a hyperparameter search: a table, a plot and the best config. Objectives have their natural sign."""
 
 import csv
 import io
@@ -11,8 +11,9 @@ from matplotlib.figure import Figure
 from rich.table import Table
 
 from allocenv.agents.config import RunConfig
-from allocenv.agents.training.validation import INVALID_SCORE
+from allocenv.agents.training.validation import INVALID_COST
 from allocenv.agents.tuning.trials import COMPLETE, PRUNED, Trial, best_trial, rank_trials, trial_config
+from allocenv.core.score import ObjectiveLabel
 from allocenv.utils.console import report_console
 from allocenv.utils.escaping import chart_text, spreadsheet_csv
 from allocenv.utils.io import read_text, write_atomically
@@ -30,8 +31,9 @@ _PANEL_INCHES = 3
 def write_trials(folder: Path, config: RunConfig, trials: Sequence[Trial]) -> None:
     """Write the table and the plot. If a trial has completed, also write the best config, ready for `train`."""
     keys = list(config.search)
-    write_atomically(folder / TRIALS_TABLE, _format_csv(trials, keys))
-    write_atomically(folder / TRIALS_PLOT, to_png(_plot_trials(trials, keys)))
+    label = ObjectiveLabel.of(config.make_validation_problem())
+    write_atomically(folder / TRIALS_TABLE, _format_csv(trials, keys, label))
+    write_atomically(folder / TRIALS_PLOT, to_png(_plot_trials(trials, keys, label)))
 
     best = best_trial(trials)
     if best is not None:
@@ -48,7 +50,8 @@ def read_trials(folder: Path) -> tuple[list[str], list[list[str]]]:
 def print_trials(config: RunConfig, trials: Sequence[Trial]) -> None:
     """Print the table in the terminal, with the best trial first."""
     keys = list(config.search)
-    table = Table(*_FIRST_COLUMNS, *keys)
+    label = ObjectiveLabel.of(config.make_validation_problem())
+    table = Table(*_FIRST_COLUMNS, *keys, caption=str(label))
 
     for trial in rank_trials(trials):
         if trial.objective is None:
@@ -56,16 +59,17 @@ def print_trials(config: RunConfig, trials: Sequence[Trial]) -> None:
         elif _has_no_valid_plan(trial):
             objective = "no valid plan"
         else:
-            objective = f"{trial.objective:.5g}"
+            objective = f"{label.natural(trial.objective):.5g}"
         table.add_row(*_table_row(trial, objective, keys))
 
     report_console().print(table)
 
 
-def _format_csv(trials: Sequence[Trial], keys: Sequence[str]) -> str:
+def _format_csv(trials: Sequence[Trial], keys: Sequence[str], label: ObjectiveLabel) -> str:
     rows = [[*_FIRST_COLUMNS, *keys]]
     for trial in trials:
-        objective = math.inf if _has_no_valid_plan(trial) else trial.objective
+        cost = math.inf if _has_no_valid_plan(trial) else trial.objective
+        objective = None if cost is None else label.natural(cost)
         rows.append(_table_row(trial, _format_cell(objective), keys))
     return spreadsheet_csv(rows)
 
@@ -85,22 +89,22 @@ def _format_cell(value: object) -> str:
 
 def _has_no_valid_plan(trial: Trial) -> bool:
     """Return whether every evaluation of the trial had invalid episodes."""
-    return trial.objective is not None and trial.objective >= INVALID_SCORE
+    return trial.objective is not None and trial.objective >= INVALID_COST
 
 
-def _plot_trials(trials: Sequence[Trial], keys: Sequence[str]) -> Figure:
+def _plot_trials(trials: Sequence[Trial], keys: Sequence[str], label: ObjectiveLabel) -> Figure:
     """Return a plot of the objective against each searched key."""
     n_panels = max(len(keys), 1)
     figure = Figure(figsize=(_PANEL_INCHES * n_panels, _PANEL_INCHES), layout="constrained")
     panels = figure.subplots(1, n_panels, squeeze=False, sharey=True)[0]
 
     for axes, key in zip(panels, keys, strict=False):
-        _plot_key(axes, trials, key)
-    panels[0].set_ylabel("validation objective")
+        _plot_key(axes, trials, key, label)
+    panels[0].set_ylabel(chart_text(label.name))
     return figure
 
 
-def _plot_key(axes: Axes, trials: Sequence[Trial], key: str) -> None:
+def _plot_key(axes: Axes, trials: Sequence[Trial], key: str, label: ObjectiveLabel) -> None:
     is_numeric = all(isinstance(trial.values.get(key), int | float) for trial in trials)
 
     for state, marker in _MARKERS.items():
@@ -109,7 +113,7 @@ def _plot_key(axes: Axes, trials: Sequence[Trial], key: str) -> None:
         for trial in trials:
             if trial.state == state and trial.objective is not None and not _has_no_valid_plan(trial):
                 values.append(trial.values[key] if is_numeric else chart_text(str(trial.values[key])))
-                objectives.append(trial.objective)
+                objectives.append(label.natural(trial.objective))
         axes.scatter(values, objectives, marker=marker)
 
     axes.set_xlabel(key)

@@ -6,7 +6,7 @@ from pathlib import Path
 
 from allocenv.agents.config import ConfigError, RunConfig
 from allocenv.agents.engines.options import EngineOptions
-from allocenv.agents.training.validation import Validation
+from allocenv.agents.training.validation import Validation, with_params_that_fit
 from allocenv.agents.tuning.local import tune_locally
 from allocenv.agents.tuning.report import BEST_CONFIG, TRIALS_TABLE, print_trials, write_trials
 from allocenv.agents.tuning.trials import Trial, best_trial
@@ -33,7 +33,7 @@ def run_tuning(
     """
     if not config.search:
         raise ConfigError(source, "search", None, 'a table [search], such as "train.learning_rate" = { low, high }')
-    problem = config.make_problem()
+    config = with_params_that_fit(config)
 
     folder.mkdir(parents=True, exist_ok=True)
     validate_same_search(folder, config, engine.engine)
@@ -43,8 +43,7 @@ def run_tuning(
 
         trials = tune_on_cluster(config, folder, n_trials, engine.address, progress)
     else:
-        validation = Validation(problem, config.train.n_eval_episodes)
-        trials = tune_locally(config, folder, n_trials, validation, progress)
+        trials = tune_locally(config, folder, n_trials, Validation.of(config), progress)
 
     write_trials(folder, config, trials)
     print_trials(config, trials)

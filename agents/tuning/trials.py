@@ -9,7 +9,7 @@ from typing import Any
 from allocenv.agents.config import RunConfig
 from allocenv.agents.config.overrides import apply_override
 from allocenv.agents.training.run_dir import read_evaluations
-from allocenv.agents.training.validation import validation_score
+from allocenv.agents.training.validation import ranking_cost
 
 # The states of a trial
 COMPLETE = "complete"
@@ -24,7 +24,7 @@ class Trial:
 
     name: str  # the name of the trial's run folder
     state: str
-    objective: float | None  # the lowest `validation_score` of its evaluations
+    objective: float | None  # the lowest `ranking_cost` of its evaluations
     step: int | None  # the step of the last evaluation
     values: Mapping[str, Any]  # hyperparameter values by dotted key
 
@@ -34,14 +34,22 @@ def trial_config(config: RunConfig, name: str, values: Mapping[str, Any]) -> Run
     tables = config.to_dict()
     tables["name"] = name
     for dotted_key, value in values.items():
+        if dotted_key.startswith("params."):  # otherwise the searched value would have no effect on the training
+            tables["train_params"].pop(dotted_key.removeprefix("params."), None)
         apply_override(tables, dotted_key, value)
 
     return RunConfig.from_dict(tables, source=name)
 
 
-def best_score(run_folder: Path) -> float:
-    """Return the lowest `validation_score` among the evaluations of a run."""
-    return min(validation_score(metrics) for metrics in read_evaluations(run_folder))
+def grace_steps(config: RunConfig) -> int:
+    """Return the steps before which no trial is stopped: `eval_every` if it is set, and otherwise a fifth of all."""
+    total_steps = config.train.total_steps
+    return min(config.train.eval_every or math.ceil(total_steps / 5), total_steps)
+
+
+def best_cost(run_folder: Path) -> float:
+    """Return the lowest `ranking_cost` among the evaluations of a run."""
+    return min(ranking_cost(metrics) for metrics in read_evaluations(run_folder))
 
 
 def rank_trials(trials: Iterable[Trial]) -> list[Trial]:

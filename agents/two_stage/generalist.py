@@ -20,7 +20,7 @@ from allocenv.agents.acting import Agent
 from allocenv.agents.base import Trainable, is_due
 from allocenv.agents.config import ConfigError, RunConfig, TrainConfig, format_assignments
 from allocenv.agents.shapes import describe_problem_shapes, shape_mismatch
-from allocenv.agents.training.tensorboard import ProblemLogger
+from allocenv.agents.training.tensorboard import ProblemLogger, evaluation_tag
 from allocenv.agents.training.validation import OBJECTIVE, Validation
 from allocenv.agents.two_stage.agent import TwoStageAgent
 from allocenv.agents.two_stage.base_network import Widths
@@ -29,6 +29,7 @@ from allocenv.agents.two_stage.inference import TRUNK
 from allocenv.agents.two_stage.network import TwoStageNetwork
 from allocenv.core import Problem
 from allocenv.core.rollout import Policy
+from allocenv.core.score import ObjectiveLabel
 
 # The [train] keys that each problem reads from its own config.
 MEMBER_SETTINGS = ("total_steps", "n_envs", "learning_rate", "learning_rate_decay", "device", "env_threads")
@@ -113,7 +114,7 @@ class GeneralistAgent(Trainable):
         self.adapter = next((name for name in adapters if self.networks[name].widths == widths), config.problem)
 
         if widths != self.network.widths:
-            training_params = ", ".join(format_assignments(self.configs[config.problem].params))
+            training_params = ", ".join(format_assignments(self.configs[config.problem].params_in_training))
             expected = describe_problem_shapes(self.problems[config.problem])
             advice = f"It was trained with {training_params}."
             raise shape_mismatch(config.name, expected, describe_problem_shapes(problem), advice)
@@ -145,13 +146,21 @@ class GeneralistAgent(Trainable):
                 raise ConfigError(config.name, f"train.{name}", value, f'it as agent_params.set = ["train.{name}=..."]')
 
         if config.make_problem() != self.problems[self.adapter]:
-            expected = f"those of its config in agent_params.configs: {dict(self.configs[self.adapter].params)}"
-            raise ConfigError(config.name, "params", dict(config.params), expected)
+            expected = f"those of its config in agent_params.configs: {self.configs[self.adapter].params_in_training}"
+            raise ConfigError(config.name, "params", config.params_in_training, expected)
 
         return {
-            name: TwoStageAgent(self.configs[name], problem, ProblemLogger(self.logger, name), self.networks[name])
+            name: TwoStageAgent(self.configs[name], problem, self._logger_for(name), self.networks[name])
             for name, problem in self.problems.items()
         }
+
+    @cached_property
+    def validations(self) -> dict[str, Validation]:
+        """The validation of each adapter but that of the main problem, which the training loop validates."""
+        return {name: Validation.of(config) for name, config in self.configs.items() if name != self.adapter}
+
+    def _logger_for(self, adapter: str) -> ProblemLogger:
+        return ProblemLogger(self.logger, adapter, ObjectiveLabel.of(self.problems[adapter]))
 
     def validate_settings(self) -> None:
         for member in self.members.values():
@@ -172,11 +181,11 @@ class GeneralistAgent(Trainable):
         previous_step = member.steps_done
         member.run_iteration()
 
-        train = member.config.train
-        is_validation_due = member.is_finished or is_due(previous_step, member.steps_done, train.eval_every)
-        if is_validation_due and name != self.adapter:  # the training loop validates the main problem
-            metrics = Validation(member.problem, train.n_eval_episodes)(member.policy())
-            self.logger.record(f"eval/{name}/{OBJECTIVE}", metrics[OBJECTIVE])
+        interval = member.config.train.eval_interval(member.total_steps)
+        is_validation_due = member.is_finished or is_due(previous_step, member.steps_done, interval)
+        if is_validation_due and name in self.validations:
+            metrics = self.validations[name](member.policy())
+            member.logger.record(evaluation_tag(OBJECTIVE), metrics[OBJECTIVE])
 
     def metrics(self) -> dict[str, float]:
         return {}

@@ -17,7 +17,7 @@ def train_command(
     config: Annotated[
         str,
         typer.Argument(
-            help="A problem such as vm, for its recommended config; a config such as vm/demo; a problem with any "
+            help="A problem such as vm, for its two-stage agent; a config such as vm/demo; a problem with any "
             "agent, such as vm/ppo or vm/stable_baselines3:DQN; or a TOML file."
         ),
     ],
@@ -92,17 +92,14 @@ def train_command(
 
 
 def _evaluate_command(run: Path, agent_folder: Path) -> str:
-    """Return the command that evaluates a run on the problem that it was trained for."""
+    """Return the command that evaluates a run on the problem that it was validated on."""
     from allocenv.agents.config import RunConfig, format_assignments
     from allocenv.evaluation.instances import is_ignored_by_source
 
     config = RunConfig.load(run / "config.toml")
-    problem = config.make_problem()
+    problem = config.make_validation_problem()
     arguments = ["allocenv", "evaluate", config.problem, "--agent", str(agent_folder)]
-
-    # The recommended config may train on smaller instances, but is meant for the problem as it is by default.
-    recommended_params = RunConfig.load(config.problem).params
-    params = {name: value for name, value in config.params.items() if recommended_params.get(name) != value}
+    params = dict(config.params)
 
     # A file decides its own sizes, so `evaluate` would refuse those of the config.
     for name in problem.sampling_params:
@@ -110,7 +107,7 @@ def _evaluate_command(run: Path, agent_folder: Path) -> str:
             del params[name]
 
     # Problems whose instances share data hold out a part of each file. The others train on all of it.
-    if config.source_paths and not problem.instances_share_data:
+    if config.source_paths and "source" not in config.train_params and not problem.instances_share_data:
         arguments += ["--instances", OTHER_DATA]
         del params["source"]
 

@@ -211,7 +211,10 @@ class Problem(Immutable, ABC, Generic[StateT, InstanceT]):
         raise unknown_set(name, SAMPLED_SETS)
 
     def validation_instances(self, n_instances: int) -> list[InstanceT]:
-        """Return at most `n_instances` fixed instances, on which training selects its best checkpoint."""
+        """Return at most `n_instances` fixed instances, on which training selects its best checkpoint.
+
+        They are those of the set `validation`, and then more of the same kind.
+        """
         rngs = [np.random.default_rng([VALIDATION_SEED, index]) for index in range(n_instances)]
         return [self.sample_instance(rng) for rng in rngs]
 

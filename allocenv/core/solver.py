@@ -93,5 +93,4 @@ class SolverSpec(NamedTuple):
     role: Literal["quick", "start", "anytime", "exact", "external", "none"]
     learned: bool = False  # whether the solver uses trained weights
     trained_for: str = ""  # what those weights were trained to minimise, as `Problem.minimises`; empty if unknown
-    reference: bool = False  # whether it may be a TensorBoard baseline even though it is not in the portfolio
     interface: Mapping[str, object] = {}  # the values that it needs of the problem's `interface_params`

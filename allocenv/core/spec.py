@@ -10,7 +10,7 @@ from typing import Generic, NamedTuple, Protocol
 import numpy as np
 
 from allocenv.core.batch import ProblemT
-from allocenv.core.instance_sets import SAMPLED_SETS
+from allocenv.core.instance_sets import INSTANCES_PER_SET, SAMPLED_SETS
 from allocenv.core.report import Report
 from allocenv.core.rollout import Policy
 from allocenv.core.solver import SolverSpec
@@ -89,6 +89,7 @@ class ProblemSpec(Generic[ProblemT]):
         instance_sets: a description of each name that `Problem.instance_set` accepts.
         instance_set_params: the problem parameters that go with a set, such as its objective. The user's override them.
         instance_set_version: the version of the sets; increment it whenever their content changes.
+        n_validation_instances: on how many of `Problem.validation_instances` all trainings of the problem are judged.
         catalogue: extra tables for `allocenv list PROBLEM`, as title -> name -> description.
         report: what the problem adds to its evaluations, such as its main baselines or a table of its own.
         lower_bound: returns an objective that no plan for the instance can beat. Tables and curves show it.
@@ -103,6 +104,7 @@ class ProblemSpec(Generic[ProblemT]):
     instance_sets: Mapping[str, str] = field(default_factory=SAMPLED_SETS.copy)
     instance_set_params: Mapping[str, Mapping[str, object]] = field(default_factory=dict)
     instance_set_version: int = 1
+    n_validation_instances: int = INSTANCES_PER_SET
     catalogue: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
     report: Report = field(default_factory=Report)
     lower_bound: Callable[[ProblemT, Instance], float] | None = None

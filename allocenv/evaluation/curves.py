@@ -1,4 +1,4 @@
-"""Learning curves from the TensorBoard files of training runs. The seeds of one config share a curve."""
+"""Learning curves of training runs. The seeds of one config share a curve."""
 
 from collections.abc import Mapping, Sequence
 from pathlib import Path
@@ -7,9 +7,9 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.agents.config import RunConfig
-from allocenv.agents.runs import CONFIG_FILE, TENSORBOARD_FOLDER, group_names, group_seeds
-from allocenv.agents.training.run_dir import read_baselines
-from allocenv.agents.training.tensorboard import evaluation_tag, read_scalars, with_problem
+from allocenv.agents.runs import CONFIG_FILE, RESULTS_FILE, group_names, group_seeds
+from allocenv.agents.training.run_dir import read_baselines, read_evaluations, read_setting
+from allocenv.agents.training.tensorboard import read_objectives
 from allocenv.agents.training.validation import INVALID, OBJECTIVE
 from allocenv.evaluation.charts import LearningCurve
 from allocenv.utils.errors import InputError
@@ -42,20 +42,18 @@ def read_training(folder: Path) -> TrainingRun:
         InputError: the folder holds no evaluations.
     """
     config = RunConfig.load(folder / CONFIG_FILE)
-    log_folder = folder / TENSORBOARD_FOLDER
-    objective_tag = with_problem(evaluation_tag(OBJECTIVE), config.problem)
-    invalid_tag = with_problem(evaluation_tag(INVALID), config.problem)
+    setting = read_setting(folder)
+    if setting is None:
+        raise InputError(str(folder / RESULTS_FILE), "evaluations", 0, "at least one evaluation")
 
-    events = read_scalars(log_folder, objective_tag)
-    if not events:
-        raise InputError(str(log_folder), objective_tag, 0, "at least one evaluation")
-    invalid_steps = {event.step for event in read_scalars(log_folder, invalid_tag) if event.value > 0}
+    seconds_by_step = {event.step: event.wall_time for event in read_objectives(folder, setting)}
+    start_seconds = min(seconds_by_step.values(), default=np.nan)
 
     evaluations = []
-    for event in events:
-        minutes = (event.wall_time - events[0].wall_time) / 60
-        objective = np.nan if event.step in invalid_steps else event.value
-        evaluations.append(CurvePoint(event.step, minutes, objective))
+    for metrics in read_evaluations(folder):
+        step = int(metrics["step"])
+        minutes = (seconds_by_step.get(step, np.nan) - start_seconds) / 60
+        evaluations.append(CurvePoint(step, minutes, np.nan if metrics.get(INVALID) else metrics[OBJECTIVE]))
     return TrainingRun(config, folder.resolve().name, evaluations, read_baselines(folder), folder)
 
 

@@ -29,7 +29,6 @@ class BuiltInProblem(NamedTuple):
     spec_path: str
     env_name: str  # the Gymnasium id, without the namespace
     summary: str  # the decision, in one sentence
-    config: str  # the default config for `allocenv train PROBLEM`
     forms: Mapping[str, Mapping[str, Any]] = {}  # further Gymnasium ids, with the parameters that each one sets
 
 
@@ -39,14 +38,12 @@ REGISTRY = {
         spec_path="allocenv.problems.vm.spec:SPEC",
         env_name="VMRescheduling-v2",
         summary="Migrate a few VMs so that the free cores come in usable chunks.",
-        config="vm/two_stage",
     ),
     "storage": BuiltInProblem(
         class_path="allocenv.problems.storage.problem:Storage",
         spec_path="allocenv.problems.storage.spec:SPEC",
         env_name="HybridStorage-v1",
         summary="Choose which data lies on the small, fast device.",
-        config="storage/ppo",
         forms={"StorageMigration-v2": {"mode": "migration"}},
     ),
     "task": BuiltInProblem(
@@ -54,28 +51,24 @@ REGISTRY = {
         spec_path="allocenv.problems.task.spec:SPEC",
         env_name="TaskAllocation-v1",
         summary="Form teams of entities for tasks, and decide when to wait.",
-        config="task/two_stage",
     ),
     "missions": BuiltInProblem(
         class_path="allocenv.problems.missions.problem:Missions",
         spec_path="allocenv.problems.missions.spec:SPEC",
         env_name="MissionScheduling-v1",
         summary="Choose the next task of a mission, and the team that travels there.",
-        config="missions/two_stage",
     ),
     "budget": BuiltInProblem(
         class_path="allocenv.problems.budget.problem:Budget",
         spec_path="allocenv.problems.budget.spec:SPEC",
         env_name="RolloutBudget-v1",
         summary="Choose the prompts on which a GRPO trainer spends its rollouts.",
-        config="budget/two_stage",
     ),
     "voting": BuiltInProblem(
         class_path="allocenv.problems.voting.problem:Voting",
         spec_path="allocenv.problems.voting.spec:SPEC",
         env_name="Voting-v1",
         summary="Choose the questions for which a language model samples another answer.",
-        config="voting/evolution",
     ),
 }
 

@@ -28,7 +28,7 @@ def test_a_run_has_its_baselines_even_if_it_never_improves(tiny, tmp_path):
 def test_a_run_without_evaluations_is_refused(tiny, tmp_path):
     train(tiny(total_steps=16), tmp_path, progress=False)
 
-    with pytest.raises(InputError, match=r"eval/vm/objective: found 0, expected at least one evaluation"):
+    with pytest.raises(InputError, match=r"evaluations: found 0, expected at least one evaluation"):
         read_training(tmp_path)
 
 

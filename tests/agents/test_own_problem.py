@@ -10,7 +10,7 @@ from gymnasium.utils.env_checker import check_env
 
 import allocenv
 from allocenv.agents.training.baselines import start_baselines
-from allocenv.agents.training.validation import Validation, validation_score
+from allocenv.agents.training.validation import Validation, ranking_cost
 from allocenv.core.batch import Batch
 from allocenv.core.rollout import PolicySolver
 from allocenv.core.solver import SolverSpec
@@ -163,7 +163,7 @@ def test_an_unfinished_episode_is_never_the_best_checkpoint():
     finished = validation(legal_policy)
 
     assert unfinished["objective"] < finished["objective"]
-    assert validation_score(finished) < validation_score(unfinished)
+    assert ranking_cost(finished) < ranking_cost(unfinished)
 
 
 def test_a_solver_that_leaves_episodes_unfinished_is_no_training_baseline():
@@ -175,7 +175,7 @@ def test_a_solver_that_leaves_episodes_unfinished_is_no_training_baseline():
 
     *_, baselines = start_baselines(Validation(LateWithSolver(), 2))
 
-    assert [metrics["objective"] for metrics in baselines.values()] == [3.0]
+    assert {metrics["objective"] for metrics in baselines.metrics.values()} == {3.0}
 
 
 def test_a_name_that_is_not_a_problem_is_refused(fails):

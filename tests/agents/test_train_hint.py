@@ -45,8 +45,14 @@ def test_the_suggested_command_evaluates_the_run_with_its_parameters(succeeds, t
     assert results.params == {"n_pms": "3", "max_moves": "4"}
 
 
-def test_the_recommended_config_is_evaluated_on_the_default_problem(hint_for):
-    assert hint_for("vm") == ["evaluate", "vm", "--agent", "runs/vm/two_stage/two_stage-seed0"]
+@pytest.mark.parametrize("agent", ["two_stage", "maskable_ppo"])
+def test_a_recommended_config_is_evaluated_on_the_default_problem(agent, hint_for):
+    assert hint_for(f"vm/{agent}") == ["evaluate", "vm", "--agent", f"runs/vm/{agent}/{agent}-seed0"]
+
+
+def test_a_parameter_that_the_user_sets_is_in_the_command_even_if_the_config_trains_with_it_anyway(hint_for):
+    n_pms = RunConfig.load("vm").train_params["n_pms"]
+    assert hint_for("vm", "--set", f"params.n_pms={n_pms}")[4:] == ["--set", f"n_pms={n_pms}"]
 
 
 def test_several_seeds_are_evaluated_together(hint_for):
@@ -64,7 +70,7 @@ def test_a_run_on_a_trace_is_evaluated_on_its_held_out_half(hint_for):
 def test_a_run_on_a_snapshot_is_evaluated_on_other_data(hint_for):
     shutil.copy(DATA / "vm" / "bytedance.json", "snapshot.json")
 
-    arguments = hint_for("vm/maskable_ppo", "--set", "params.source=snapshot.json")
+    arguments = hint_for("vm/maskable_ppo", "--set", "params.source=snapshot.json", "--set", "params.n_pms=20")
 
-    # The config's `n_pms` is left out: it has no effect on a file, so `evaluate` would refuse it.
-    assert arguments[4:] == ["--instances", "OTHER_DATA", "--set", "max_moves=4"]
+    # `n_pms` is left out: it has no effect on a file, so `evaluate` would refuse it.
+    assert arguments[4:] == ["--instances", "OTHER_DATA"]

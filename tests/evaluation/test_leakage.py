@@ -153,6 +153,9 @@ def test_the_sets_for_testing_and_for_tuning_are_disjoint(name, test_set, valida
     assert test_fingerprints.isdisjoint(map(fingerprint, instances_of(problem, validation_set)))
 
 
+STORAGE_RULES = ("lru_p05", "frequency", "cde", "admission", "heat")  # they have no role in the planner
+
+
 @pytest.mark.parametrize(
     ("name", "params"),
     [("storage", {}), ("task", {}), ("task", {"action": "entity"}), ("budget", {}), ("voting", {})],
@@ -163,7 +166,7 @@ def test_the_built_in_rules_do_not_read_the_future(name, params):
     rules = {
         rule_name: spec.solver
         for rule_name, spec in solvers_of(problem).items()
-        if spec.role == "quick" or spec.reference
+        if spec.role == "quick" or rule_name in STORAGE_RULES
     }
 
     assert leakage_warnings(problem.for_instances(instances), instances, rules, seconds=0.2) == {}

@@ -35,7 +35,7 @@ from allocenv.utils.imports import import_object, import_path, is_import_path, v
 from allocenv.utils.spelling import did_you_mean
 
 #: The entries of a config that belong to the task, or to the benchmark.
-FIXED_KEYS = ("problem", "params", "name", "seed", "train.total_steps")
+FIXED_KEYS = ("problem", "params", "train_params", "name", "seed", "train.total_steps")
 
 
 class Training(NamedTuple):
@@ -89,6 +89,7 @@ class ConfigAlgorithm(Algorithm):
         for dotted_key, value in self.overrides.items():
             apply_override(tables, dotted_key, to_plain(value))
         tables |= {"problem": task.problem, "params": dict(task.params), "name": f"seed{seed}", "seed": seed}
+        tables.pop("train_params", None)
         tables.pop("search", None)
 
         config = RunConfig.from_dict(tables, f"{source} with overrides" if self.overrides else source)
@@ -298,7 +299,7 @@ def _source_checksum(code: Any) -> str | None:
 
 def _validate_overrides(overrides: Mapping[str, Any]) -> None:
     for key in flatten_tables(overrides):
-        if key in FIXED_KEYS or key.startswith("params."):
+        if key in FIXED_KEYS or key.startswith(("params.", "train_params.")):
             raise UserError(f"{key}: the benchmark fixes this, so that scores can be compared. Leave it out.")
 
 

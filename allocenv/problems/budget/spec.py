@@ -12,6 +12,7 @@ SPEC = ProblemSpec(
     solvers=solvers_for,
     instance_sets=INSTANCE_SETS,
     instance_set_version=VERSION,
+    n_validation_instances=8,  # episodes are long, and methods differ by about as much on each
     report=REPORT,
     observation_rules={RULE_NAME: TUNED_RULE},
 )

@@ -31,6 +31,7 @@ from allocenv.problems.storage.instances.sets import (
     WindowSource,
     replay_of,
     synthetic_traces,
+    validation_traces,
     windows_overlap,
     with_other_future,
 )
@@ -255,7 +256,9 @@ class Storage(Problem[Episode, Window]):
         return self.windows.sample_instance(rng)
 
     def validation_instances(self, n_instances: int) -> list[Window]:
-        return list(self.windows.validation_windows()[:n_instances])
+        if self.source is not None:
+            return list(self.windows.validation_windows()[:n_instances])
+        return [replay_of(self._shortened(trace)) for trace in itertools.islice(validation_traces(), n_instances)]
 
     def for_instances(self, instances: Sequence[Window]) -> "Storage":
         return replace(self, source=FixedWindows(tuple(instances)))
@@ -466,7 +469,10 @@ class Storage(Problem[Episode, Window]):
             return self._read(set_name)
         if set_name == TEST and self.source is not None:
             return self.windows.test_traces()
-        return (trace.head(self.max_requests) if self.max_requests else trace for trace in synthetic_traces(set_name))
+        return map(self._shortened, synthetic_traces(set_name))
+
+    def _shortened(self, trace: Trace) -> Trace:
+        return trace.head(self.max_requests) if self.max_requests else trace
 
     def _setup_index(self, window: Window) -> int:
         traces = self.windows.traces

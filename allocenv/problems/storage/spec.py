@@ -16,6 +16,7 @@ SPEC = ProblemSpec(
     online_learners=ONLINE_LEARNERS,
     instance_sets=INSTANCE_SETS,
     instance_set_version=VERSION,
+    n_validation_instances=8,
     catalogue=CATALOGUE,
     report=REPORT,
     observation_rules={"admission": AdmissionRule()},

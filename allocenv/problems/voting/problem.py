@@ -11,7 +11,7 @@ import numpy as np
 from typing_extensions import Self
 
 from allocenv.core import BoolArray, FeatureNames, FloatArray, IntArray, Observation, Outcome, Problem, Sizes
-from allocenv.core.instance_sets import TEST, sample_set, unknown_set
+from allocenv.core.instance_sets import TEST, VALIDATION, sample_set, unknown_set
 from allocenv.core.resource_state import check
 from allocenv.problems.voting import model, observation
 from allocenv.problems.voting.instances.generator import generate_recording
@@ -171,6 +171,10 @@ class Voting(Problem[State, Questions]):
             yield from self._recorded_set(self._half_of_source(held_out=True), SEEDS[name])
         else:
             yield from sample_set(name, self.sample_instance, SEEDS[name], INSTANCES_PER_SET)
+
+    def validation_instances(self, n_instances: int) -> list[Questions]:
+        labelled = sample_set(VALIDATION, self.sample_instance, SEEDS[VALIDATION], n_instances)
+        return [instance for _, instance in labelled]
 
     def for_instances(self, instances: Sequence[Questions]) -> Self:
         n_questions, max_samples = np.max([instance.samples.answers.shape for instance in instances], axis=0).tolist()

@@ -14,6 +14,7 @@ SPEC = ProblemSpec(
     fitness=NetworkFitness,
     instance_sets=INSTANCE_SETS,
     instance_set_version=VERSION,
+    n_validation_instances=100,
     report=REPORT,
     catalogue={"methods of `evaluate voting-curves`": {name: method.description for name, method in METHODS.items()}},
 )

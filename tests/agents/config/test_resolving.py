@@ -26,7 +26,7 @@ def test_an_agent_that_lacks_a_hyperparameter_starts_from_its_own_defaults(origi
 
     assert config.agent_params == agent_class(DQN).Params()  # also for `gamma` and `batch_size`, which it has
     assert config.search == {}
-    assert config.params == original.params
+    assert config.train_params == original.train_params != {}
     assert config.train == original.train
 
 
@@ -46,7 +46,7 @@ def test_overrides_apply_to_the_new_agent():
 def test_an_agent_without_a_config_borrows_the_environment_and_names_the_run(original):
     config = RunConfig.load(f"vm/{DQN}")
 
-    assert config.params == original.params
+    assert config.train_params == original.train_params != {}
     assert config.train == original.train
     assert config.folder().as_posix() == "runs/vm/DQN/DQN-seed0"
 
@@ -60,3 +60,7 @@ def test_training_settings_that_the_new_agent_does_not_use_are_dropped():
     assert config.train.total_steps == borrowed.total_steps
     for name in agent_class("evolution").unused_settings:
         assert getattr(config.train, name) == getattr(TrainConfig(), name)
+
+
+def test_a_problem_of_ones_own_gets_the_two_stage_agent_too():
+    assert RunConfig.load("tests.support.toy_problem:Toy").agent == "two_stage"

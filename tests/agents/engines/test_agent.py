@@ -96,7 +96,7 @@ def test_a_run_moves_to_a_cluster_survives_two_faults_and_moves_back(cluster, ti
             progress=False,
             build_agent_fn=build_agent_fn,
             evaluate_fn=make_evaluator(config),
-            score_callback=lambda step, best: evaluated_steps.append(step),
+            cost_callback=lambda step, best: evaluated_steps.append(step),
         )
 
     assert all(torch.equal(faults.initial_weights[f"network.{name}"], local_weights[name]) for name in local_weights)

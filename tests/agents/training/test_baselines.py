@@ -4,7 +4,7 @@ import numpy as np
 import pytest
 
 from allocenv import ProblemSpec, register
-from allocenv.agents.training.baselines import BOUND, compare_with_baselines, start_baselines
+from allocenv.agents.training.baselines import BOUND, start_baselines
 from allocenv.agents.training.validation import Validation
 from allocenv.core.solver import Solution, SolverSpec
 from allocenv.problems.registry import make_problem
@@ -36,8 +36,8 @@ def improving_by(gain, bound=-np.inf):
 def final_baselines(validation, cache_folder=None):
     """Wait for the baselines, and return their objectives by name."""
     *while_waiting, baselines = start_baselines(validation, cache_folder)
-    assert not any(while_waiting)
-    return {name: metrics["objective"] for name, metrics in baselines.items()}
+    assert not any(waiting.metrics for waiting in while_waiting)
+    return {name: metrics["objective"] for name, metrics in baselines.metrics.items()}
 
 
 def baselines_with(solvers, cache_folder=None):
@@ -45,7 +45,9 @@ def baselines_with(solvers, cache_folder=None):
         pass
 
     register(ProblemSpec(ToyWithSolvers, solvers=lambda problem: solvers))
-    return final_baselines(Validation(ToyWithSolvers(), 3), cache_folder)
+    baselines = final_baselines(Validation(ToyWithSolvers(), 3), cache_folder)
+    baselines.pop("random", None)  # the naive method
+    return baselines
 
 
 RULE = SolverSpec(reaching(-6.0), "quick")
@@ -97,22 +99,22 @@ def test_every_problem_has_reproducible_baselines(name):
 
 
 @pytest.mark.parametrize(
-    ("name", "params", "rule"),
+    ("name", "params", "naive", "rule"),
     [
-        ("vm", {"n_pms": 10, "max_moves": 4}, "look_ahead"),
-        ("storage", {"mode": "admission", "source": "rsrch_0"}, "heat"),
+        ("vm", {"n_pms": 10, "max_moves": 4}, "greedy", "look_ahead"),
+        ("storage", {"mode": "admission", "source": "rsrch_0"}, "slow_only", "heat"),
     ],
 )
-def test_only_the_strongest_rule_is_a_baseline(name, params, rule):
+def test_the_naive_method_and_only_the_strongest_rule_are_baselines(name, params, naive, rule):
     baselines = final_baselines(Validation(make_problem(name, **params), 3))
 
-    assert rule in baselines
-    assert baselines.keys().isdisjoint({"greedy", "lru_p05"})
+    assert list(baselines)[:2] == [naive, rule]
+    assert baselines.keys().isdisjoint({"filter_score", "lru_p05"})
 
 
-def test_an_objective_is_compared_with_each_baseline():
-    baselines = {"greedy": {"objective": -10.0}, "exact": {"objective": -12.5}, BOUND: {"objective": -12.0}}
+def test_the_naive_method_scores_0_and_the_best_rule_1():
+    *_, baselines = start_baselines(Validation(make_problem("budget", **SMALL_PARAMS["budget"]), 20))
 
-    text = compare_with_baselines(-12.0, baselines)
-
-    assert text == "20.0% better than greedy, 4.0% worse than exact, as good as the bound"
+    assert baselines.metrics["equal_8"]["score"] == 0
+    assert baselines.metrics["value_per_token"]["score"] == 1
+    assert len(baselines.fresh_costs["value_per_token"]) == 20

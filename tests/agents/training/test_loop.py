@@ -4,6 +4,7 @@ import json
 import os
 import shutil
 import signal
+from dataclasses import replace
 
 import numpy as np
 import pytest
@@ -13,6 +14,7 @@ from allocenv.agents.config import ConfigError, RunConfig
 from allocenv.agents.registry import agent_class
 from allocenv.agents.sb3.algorithms import PPOAgent
 from allocenv.agents.trained import TrainedAgent
+from allocenv.agents.training.baselines import Baselines
 from allocenv.agents.training.checkpoint import CheckpointError, read_header
 from allocenv.agents.training.loop import train
 from allocenv.core.batch import Batch
@@ -110,6 +112,15 @@ def test_a_built_in_agent_is_found_by_its_name():
 # Evaluations and baselines
 
 
+def test_a_training_has_25_evaluations_unless_its_config_says_otherwise(tiny, tmp_path):
+    config = RunConfig.load(tiny().to_dict(), {"agent_params": {"n_steps": 2, "batch_size": 4, "n_epochs": 1}})
+    config = replace(config, train=replace(config.train, eval_every=None, total_steps=4 * 30))
+
+    train(config, tmp_path, progress=False, evaluate_fn=lambda policy: {"objective": 0.5})
+
+    assert len(results_of(tmp_path)["evaluations"]) == 25
+
+
 def test_evaluations_that_draw_random_numbers_do_not_change_the_training(tiny, evaluate_fn, tmp_path):
     def evaluate_with_global_generators(policy):
         torch.rand(5)
@@ -124,10 +135,10 @@ def test_evaluations_that_draw_random_numbers_do_not_change_the_training(tiny, e
 
 def test_baselines_that_arrive_late_are_stored_and_do_not_change_the_training(tiny, evaluate_fn, tmp_path):
     def slow_baselines():
-        yield {}
-        yield {}
+        yield Baselines()
+        yield Baselines()
         torch.rand(5)
-        yield BASELINES
+        yield Baselines(BASELINES)
 
     config = tiny(total_steps=16)  # one iteration, so the training ends first
     train(config, tmp_path / "with", progress=False, evaluate_fn=evaluate_fn, baselines=slow_baselines)
@@ -139,7 +150,7 @@ def test_baselines_that_arrive_late_are_stored_and_do_not_change_the_training(ti
 
 def test_a_failing_baseline_is_reported_and_the_training_finishes(tiny, evaluate_fn, tmp_path, caplog):
     def failing_baselines():
-        yield {}
+        yield Baselines()
         raise KeyError("no such machine")
 
     result = train(tiny(total_steps=16), tmp_path, evaluate_fn=evaluate_fn, baselines=failing_baselines)
@@ -224,3 +235,21 @@ def test_ctrl_c_finishes_the_iteration_saves_it_and_says_how_to_resume(tiny, tmp
     assert f"allocenv train {tmp_path}/config.toml" in capsys.readouterr().err.replace("\n", "")
     assert signal.getsignal(signal.SIGINT) is original_handler
     assert train(tiny(), tmp_path, progress=False).finished
+
+
+def test_a_run_that_stops_before_it_is_validated_again_is_not_loaded_with_its_initial_weights(
+    tiny, evaluate_fn, tmp_path, monkeypatch, capsys
+):
+    run_iteration = PPOAgent.run_iteration
+
+    def press_ctrl_c(agent):
+        os.kill(os.getpid(), signal.SIGINT)
+        run_iteration(agent)
+
+    monkeypatch.setattr(PPOAgent, "run_iteration", press_ctrl_c)
+
+    train(tiny(), tmp_path, evaluate_fn=evaluate_fn)
+
+    best, last = (TrainedAgent.from_run(tmp_path, which).weights for which in ("best", "last"))
+    torch.testing.assert_close(best, last, rtol=0, atol=0)
+    assert "`evaluate` use the checkpoint of step 16." in capsys.readouterr().err

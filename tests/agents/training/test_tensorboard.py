@@ -7,10 +7,13 @@ from tensorboard.plugins.hparams.plugin_data_pb2 import HParamsPluginData
 from tensorboard.summary.writer import event_file_writer
 
 from allocenv.agents.sb3.algorithms import PPOAgent
+from allocenv.agents.training.baselines import Baselines
 from allocenv.agents.training.loop import train
 from allocenv.agents.training.tensorboard import TensorBoardWriter
+from allocenv.core.score import ObjectiveLabel, Scale
 from allocenv.problems.vm.problem import VMRescheduling
 
+OBJECTIVE_TAG = "eval_objective/vm/fragment rate, lower is better"
 PPO_LOSSES = ("entropy_loss", "policy_gradient_loss", "value_loss", "approx_kl")
 
 
@@ -49,48 +52,58 @@ def constant_objective(policy):
     return {"objective": 0.25}
 
 
+def late_baselines(n_polls):
+    """Return a function that starts baselines, on whose scale the constant objective scores 0.5."""
+    baselines = Baselines({"rule": {"objective": 0.0, "score": 1.0}}, "naive", "rule", Scale(naive=0.5, rule=0.0))
+    return lambda: iter([Baselines()] * n_polls + [baselines])
+
+
 def test_a_run_logs_returns_losses_speed_and_pictures_and_shares_a_chart_with_its_baselines(tiny, tmp_path):
-    config = tiny(total_steps=64, figures=True)
+    config = tiny(total_steps=64, eval_every=16, figures=True)
     train(config, tmp_path, progress=False, evaluate_fn=constant_objective, baselines={"greedy": {"objective": 0.5}})
 
-    events = read_events(tmp_path / "tensorboard")
+    events = read_events(tmp_path)
     tags = set(events.Tags()["scalars"])
-    assert {"rollout/vm/ep_rew_mean", "rollout/vm/objective", "time/vm/steps_per_second"} <= tags
+    assert {"rollout/vm/ep_rew_mean", "rollout/vm/fragment rate, lower is better", "time/vm/steps_per_second"} <= tags
     assert {f"train/vm/{name}" for name in PPO_LOSSES} <= tags
     assert steps(events, "train/vm/loss") == [16, 32, 48, 64]
-    assert len(events.Images("solved/vm/instance")) == 3
+    assert [image.step for image in events.Images("solved/vm/instance")] == [0, 32, 64]
 
-    assert points(events, "eval/vm/objective") == [(0, 0.25), (32, 0.25), (64, 0.25)]
-    assert points(read_events(tmp_path / "baselines/greedy"), "eval/vm/objective") == [(0, 0.5), (64, 0.5)]
+    assert points(events, OBJECTIVE_TAG) == [(step, 0.25) for step in (0, 16, 32, 48, 64)]
+    assert points(read_events(tmp_path / "baselines/greedy"), OBJECTIVE_TAG) == [(0, 0.5), (64, 0.5)]
 
 
-def test_the_validation_objective_is_the_first_chart_on_the_page(tiny, tmp_path):
+def test_the_score_is_the_first_chart_on_the_page(tiny, tmp_path):
     metrics = {"cost": 1.0, "objective": 0.25, "return": 2.0}
-    train(tiny(total_steps=16, figures=True), tmp_path, progress=False, evaluate_fn=lambda policy: metrics)
+    config = tiny(total_steps=16, figures=True)
+    train(config, tmp_path, progress=False, evaluate_fn=lambda policy: metrics, baselines=late_baselines(0))
 
-    tags = read_events(tmp_path / "tensorboard").Tags()
+    tags = read_events(tmp_path).Tags()
 
-    assert min(tags["scalars"] + tags["images"]) == "eval/vm/objective"  # TensorBoard sorts its charts by tag
+    assert min(tags["scalars"] + tags["images"]) == "eval/vm/score"  # TensorBoard sorts its charts by tag
 
 
-def test_a_finished_run_shows_its_hyperparameters_beside_its_objective(tiny, tmp_path):
-    train(tiny(total_steps=16, learning_rate=0.5), tmp_path, progress=False, evaluate_fn=constant_objective)
+def test_a_finished_run_shows_its_hyperparameters_beside_its_score(tiny, tmp_path):
+    config = tiny(total_steps=16, learning_rate=0.5)
+    train(config, tmp_path, progress=False, evaluate_fn=constant_objective, baselines=late_baselines(5))
 
-    hparams, metric_tags = hparams_row(read_events(tmp_path / "tensorboard"))
+    events = read_events(tmp_path)
+    hparams, metric_tags = hparams_row(events)
 
     assert hparams["train.learning_rate"].number_value == 0.5
     assert hparams["train.figures"].string_value == "false"
     assert hparams["agent"].string_value == "ppo"
-    assert metric_tags == {"eval/vm/objective"}
+    assert metric_tags == {"summary/best_score", "summary/best_objective"}
+    assert points(events, "summary/best_score") == [(16, 0.5)]
 
 
 def test_a_run_without_evaluations_shows_the_metrics_of_its_training_episodes(tiny, tmp_path):
     train(tiny(total_steps=16), tmp_path, progress=False)
 
-    events = read_events(tmp_path / "tensorboard")
+    events = read_events(tmp_path)
     _, metric_tags = hparams_row(events)
 
-    assert {"final/vm/return", "final/vm/objective"} <= metric_tags <= set(events.Tags()["scalars"])
+    assert {"final/vm/return", "final/vm/fragment rate, lower is better"} <= metric_tags & set(events.Tags()["scalars"])
 
 
 def test_events_after_the_last_checkpoint_are_dropped_on_resume(tiny, tmp_path, monkeypatch):
@@ -105,22 +118,59 @@ def test_events_after_the_last_checkpoint_are_dropped_on_resume(tiny, tmp_path, 
     monkeypatch.setattr(PPOAgent, "run_iteration", crash_at_step_64)
     with pytest.raises(RuntimeError):
         train(config, tmp_path, progress=False, evaluate_fn=constant_objective)
-    assert steps(read_events(tmp_path / "tensorboard"), "train/vm/loss") == [16, 32, 48]
+    assert steps(read_events(tmp_path), "train/vm/loss") == [16, 32, 48]
 
     monkeypatch.setattr(PPOAgent, "run_iteration", run_iteration)
     train(config, tmp_path, progress=False, evaluate_fn=constant_objective)
 
-    events = read_events(tmp_path / "tensorboard")
+    events = read_events(tmp_path)
     assert steps(events, "train/vm/loss") == [16, 32, 48, 64, 80]
-    assert steps(events, "eval/vm/objective") == [0, 32, 64, 80]
+    assert steps(events, OBJECTIVE_TAG) == [0, 32, 64, 80]
 
 
 def test_a_baseline_is_one_line_over_the_longest_run_however_often_it_is_drawn(tmp_path):
-    writer = TensorBoardWriter(tmp_path, "vm")
+    writer = TensorBoardWriter(tmp_path, "vm", ObjectiveLabel("fragment rate"))
     for last_step in (40, 100, 60):
         writer.draw_baselines(tmp_path, {"greedy": {"objective": 0.5, "moves": 3.0}}, last_step)
     writer.close()
 
     events = read_events(tmp_path / "greedy")
-    assert points(events, "eval/vm/objective") == [(0, 0.5), (100, 0.5)]
-    assert points(events, "eval_metrics/vm/moves") == [(0, 3.0), (100, 3.0)]
+    assert points(events, OBJECTIVE_TAG) == [(0, 0.5), (100, 0.5)]
+    assert points(events, "eval_other/vm/moves") == [(0, 3.0), (100, 3.0)]
+
+
+def test_new_baselines_replace_all_old_lines(tmp_path):
+    writer = TensorBoardWriter(tmp_path, "vm", ObjectiveLabel("fragment rate"))
+    writer.draw_baselines(tmp_path, {"greedy": {"objective": 0.5}, "first_fit": {"objective": 0.75}}, 10)
+    writer.draw_baselines(tmp_path, {"greedy": {"objective": 0.25}}, 10)
+
+    assert points(read_events(tmp_path / "greedy"), OBJECTIVE_TAG) == [(0, 0.25), (10, 0.25)]
+    assert read_events(tmp_path / "first_fit").Tags()["scalars"] == []
+
+
+def test_every_evaluation_gets_one_score_even_if_the_baselines_are_late_and_the_run_is_resumed(tiny, tmp_path):
+    for total_steps in (32, 64):
+        config = tiny(total_steps=total_steps, eval_every=16)
+        train(config, tmp_path, progress=False, evaluate_fn=constant_objective, baselines=late_baselines(2))
+
+    assert points(read_events(tmp_path), "eval/vm/score") == [(step, 0.5) for step in (0, 16, 32, 48, 64)]
+
+
+def test_an_evaluation_with_invalid_episodes_has_no_score(tiny, tmp_path):
+    results = iter([{"objective": 0.0, "return": 0.0, "invalid": 0.5}, {"objective": 0.25}])
+    config = tiny(total_steps=16)
+
+    train(config, tmp_path, progress=False, evaluate_fn=lambda policy: next(results), baselines=late_baselines(0))
+
+    assert points(read_events(tmp_path), "eval/vm/score") == [(16, 0.5)]
+
+
+def test_a_gain_is_shown_with_its_natural_sign(tmp_path):
+    writer = TensorBoardWriter(tmp_path, "task", ObjectiveLabel("net value", higher_is_better=True))
+    writer.record_evaluation({"objective": -74.5})
+    writer.flush(0)
+    writer.draw_baselines(tmp_path / "baselines", {"greedy": {"objective": -60.0}}, 10)
+
+    tag = "eval_objective/task/net value, higher is better"
+    assert points(read_events(tmp_path), tag) == [(0, 74.5)]
+    assert points(read_events(tmp_path / "baselines/greedy"), tag) == [(0, 60.0), (10, 60.0)]

@@ -8,28 +8,29 @@ import urllib.request
 
 import pytest
 
-from allocenv.agents.training.tensorboard import TensorBoardWriter
+from allocenv.agents.training.tensorboard import BEST_SCORE_TAG, TensorBoardWriter
+from allocenv.core.score import ObjectiveLabel
 from tests.support.browser import visit
 from tests.support.waiting import HUNG, wait_until
 
-LEARNING_RATES = {"run": 1e-2, "slow": 1e-3}
+LEARNING_RATES = {"vm": 1e-2, "task": 1e-3}
 LAST_STEP = 30
-OBJECTIVE_TAG = "eval/vm/objective"
 
 
-def objective_at(step, learning_rate):
-    return 0.5 - learning_rate * step
+def score_at(step, learning_rate):
+    return learning_rate * step
 
 
 def write_run(folder, learning_rate):
-    writer = TensorBoardWriter(folder / "two_stage", "vm")
+    writer = TensorBoardWriter(folder / "two_stage", folder.name, ObjectiveLabel("cost"))
     for step in (10, 20, LAST_STEP):
-        writer.record("eval", {"objective": objective_at(step, learning_rate)})
+        writer.record_scores({step: score_at(step, learning_rate)})
+        writer.record_best(step, 0.5, score_at(step, learning_rate))
         writer.record("rollout", {"return": step})
         writer.flush(step)
 
-    writer.draw_baselines(folder, {"greedy": {"objective": 0.4}}, LAST_STEP)
-    writer.record_hparams({"agent": "two_stage", "train": {"learning_rate": learning_rate}}, [OBJECTIVE_TAG])
+    writer.draw_baselines(folder / "baselines", {"greedy": {"score": 0.0}}, LAST_STEP)
+    writer.record_hparams({"agent": "two_stage", "train": {"learning_rate": learning_rate}})
     writer.flush(LAST_STEP)
     writer.close()
 
@@ -50,7 +51,7 @@ def has_loaded_the_runs(address):
 
 @pytest.fixture
 def address(tmp_path):
-    """The address of a TensorBoard server with two small runs."""
+    """The address of a TensorBoard server with small runs on two problems."""
     for name, learning_rate in LEARNING_RATES.items():
         write_run(tmp_path / name, learning_rate)
 
@@ -69,7 +70,7 @@ def address(tmp_path):
 def test_the_charts_show_a_run_and_its_baselines(address, tmp_path):
     page = visit(f"{address}#timeseries", tmp_path)
 
-    for text in (OBJECTIVE_TAG, "rollout/vm/return", "run/two_stage", "run/greedy"):
+    for text in ("eval/vm/score", "rollout/vm/return", "vm/two_stage", "vm/baselines/greedy"):
         assert text in page, text
 
 
@@ -77,7 +78,7 @@ def test_the_table_of_hyperparameters_compares_the_runs(address):
     query = {
         "experimentName": "",
         "allowedStatuses": ["STATUS_SUCCESS", "STATUS_RUNNING", "STATUS_UNKNOWN"],
-        "colParams": [{"hparam": "train.learning_rate"}, {"metric": {"group": "", "tag": OBJECTIVE_TAG}}],
+        "colParams": [{"hparam": "train.learning_rate"}, {"metric": {"group": "", "tag": BEST_SCORE_TAG}}],
         "startIndex": 0,
         "sliceSize": 10,
     }
@@ -90,4 +91,4 @@ def test_the_table_of_hyperparameters_compares_the_runs(address):
     assert {row["hparams"]["train.learning_rate"] for row in rows} == set(LEARNING_RATES.values())
     for row in rows:
         metrics = {metric["name"]["tag"]: metric["value"] for metric in row["metricValues"]}
-        assert metrics[OBJECTIVE_TAG] == pytest.approx(objective_at(LAST_STEP, row["hparams"]["train.learning_rate"]))
+        assert metrics[BEST_SCORE_TAG] == pytest.approx(score_at(LAST_STEP, row["hparams"]["train.learning_rate"]))

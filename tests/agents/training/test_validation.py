@@ -4,11 +4,12 @@ import numpy as np
 import pytest
 
 from allocenv.agents.config import MAX_SEED, ConfigError, RunConfig
-from allocenv.agents.training.validation import Validation
+from allocenv.agents.training.validation import Validation, with_params_that_fit
 from allocenv.core.batch import Batch
 from allocenv.core.instance_sets import TEST_SEED, VALIDATION_SEED
 from allocenv.heuristics import first_fit, random_legal
 from allocenv.problems.vm.problem import VMRescheduling
+from allocenv.utils.hashing import fingerprint
 from tests.support.toy_problem import ITEMS, Toy
 
 
@@ -72,3 +73,43 @@ def test_validation_averages_the_final_metrics_and_returns_of_the_episodes():
 def test_all_policies_are_validated_on_the_same_instances():
     validation = Validation(Toy(), 6)
     assert validation(random_legal(np.random.default_rng(0)))["placed"] == validation(first_fit)["placed"]
+
+
+def test_fresh_instances_are_as_many_others():
+    problem = VMRescheduling(n_pms=3)
+    validation = Validation(problem, 3)
+
+    keys = {fingerprint(instance) for instance in validation.instances + validation.fresh.instances}
+
+    assert len(keys) == 6
+
+
+def test_a_single_snapshot_counts_once_and_has_no_fresh_instances():
+    cluster = VMRescheduling(n_pms=3).sample_instance(np.random.default_rng(0))
+    validation = Validation(VMRescheduling.on(cluster))
+
+    assert len(validation.instances) == 1
+    assert validation.fresh.instances == []
+
+
+def test_a_config_trains_with_its_train_params_and_validates_without_them():
+    config = RunConfig.load("vm/maskable_ppo")
+
+    assert config.make_problem() == VMRescheduling(n_pms=20, max_moves=4)
+    assert config.make_validation_problem() == VMRescheduling()
+
+
+def test_a_parameter_that_the_user_sets_holds_in_both_unless_training_gets_its_own():
+    config = RunConfig.load("vm/maskable_ppo", ["params.n_pms=7", "params.max_moves=9", "train_params.max_moves=2"])
+
+    assert config.make_problem() == VMRescheduling(n_pms=7, max_moves=2)
+    assert config.make_validation_problem() == VMRescheduling(n_pms=7, max_moves=9)
+
+
+def test_only_a_network_of_fixed_size_is_validated_on_the_sizes_of_its_training():
+    sizes = {"params.n_pms": 4, "train_params.n_pms": 3}
+    any_size = RunConfig.load("vm/maskable_ppo", sizes)
+    fixed_size = RunConfig.load("vm/maskable_ppo", sizes | {"agent_params.policy": "MultiInputPolicy"})
+
+    assert with_params_that_fit(any_size) == any_size
+    assert with_params_that_fit(fixed_size).make_validation_problem() == fixed_size.make_problem()

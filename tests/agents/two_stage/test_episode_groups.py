@@ -185,9 +185,10 @@ def test_a_resumed_run_ends_with_the_same_weights(critic, n_steps, tmp_path):
 
 def test_tensorboard_shows_the_episodes_and_the_losses(tmp_path):
     result = train(group_config(critic=False), tmp_path, progress=False)
-    events = EventAccumulator(str(tmp_path / "tensorboard")).Reload()
+    events = EventAccumulator(str(tmp_path)).Reload()
 
-    for tag in ("rollout/task/ep_rew_mean", "rollout/task/objective", "train/task/policy_gradient_loss"):
+    objective_tag = "rollout/task/net value earned, higher is better"
+    for tag in ("rollout/task/ep_rew_mean", objective_tag, "train/task/policy_gradient_loss"):
         last_point = events.Scalars(tag)[-1]
         assert last_point.step == result.step
         assert np.isfinite(last_point.value)
@@ -234,7 +235,7 @@ def test_a_run_with_groups_trains_on_a_cluster(tmp_path):
     with ray_builder(config, n_runners=2) as build_on_cluster:
         run = train(config, tmp_path, progress=False, build_agent_fn=build_on_cluster)
 
-    events = EventAccumulator(str(run.folder / "tensorboard")).Reload()
+    events = EventAccumulator(str(run.folder)).Reload()
     first_point = events.Scalars("rollout/task/ep_len_mean")[0]
     assert first_point.step == pytest.approx(N_ENVS * first_point.value)
     assert first_point.step < N_ENVS * WHOLE_EPISODE

@@ -98,7 +98,7 @@ def test_a_run_resumes_exactly_after_the_turn_of_either_problem(config, tmp_path
                 raise RuntimeError("power cut")
 
         with pytest.raises(RuntimeError, match="power cut"):
-            train(config, tmp_path / "resumed", progress=False, evaluate_fn=validation, score_callback=crash)
+            train(config, tmp_path / "resumed", progress=False, evaluate_fn=validation, cost_callback=crash)
     resumed = train(config, tmp_path / "resumed", progress=False, evaluate_fn=validation)
 
     expected_weights = TrainedAgent.from_run(uninterrupted.folder).weights

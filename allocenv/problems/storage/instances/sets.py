@@ -1,18 +1,19 @@
 """Storage instances, which are windows of a trace, and the named instance sets.
 
 Training samples short windows from the first half of a trace. Everything else is a replay: the policy serves a trace
-from its start, with empty devices, and is measured on the second half of what it serves. Checkpoints are chosen on a
-replay within the first half, and the instance sets replay whole traces.
+from its start, with empty devices, and is measured on the second half of what it serves. Given a source, checkpoints
+are chosen on a replay within its first half. The instance sets replay whole traces.
 """
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
-from itertools import zip_longest
+from itertools import count, zip_longest
 from typing import Protocol
 
 import numpy as np
 
 from allocenv.core import Array
+from allocenv.core.instance_sets import VALIDATION, VALIDATION_SEED
 from allocenv.problems.storage.instances.generator import generate
 from allocenv.problems.storage.instances.phased import generate_phased
 from allocenv.problems.storage.instances.sources import REAL_TRACES
@@ -170,7 +171,17 @@ def synthetic_traces(set_name: str) -> Iterator[Trace]:
             yield generate_workstation(f"{set_name}_{index}", rng)
         return
 
-    seed = SEEDS[set_name]
+    yield from _mixed_traces(SEEDS[set_name])
+
+
+def validation_traces() -> Iterator[Trace]:
+    """Yield the synthetic traces of the set `validation`, and then ever more of the same kinds."""
+    yield from synthetic_traces(VALIDATION)
+    for seed in count(VALIDATION_SEED):
+        yield from _mixed_traces(seed)
+
+
+def _mixed_traces(seed: int) -> Iterator[Trace]:
     for name in SYNTHETIC_WORKLOADS:
         yield generate(PRESETS[name].with_requests(SYNTHETIC_REQUESTS), np.random.default_rng(seed))
     for index in range(N_PHASED_TRACES):

@@ -91,9 +91,6 @@ RANDOM_PLAY: Mapping[str, ReplayerFactory] = {
 OPEN_LOOP_POLICIES = ("no_prefetch", "oracle_prefetch")
 PREFETCHING_POLICIES = ("heat", "oracle_prefetch", "random")
 
-#: The candidates for the best rule of each mode, which training draws as a line in TensorBoard.
-REFERENCE_RULES = {"admission": ("lru_p05", "frequency", "cde", "admission", "heat"), "migration": ("heat",)}
-
 
 def solvers_for(problem: Storage) -> dict[str, SolverSpec]:
     """Return the policies that can run on the problem's system, by name.
@@ -106,8 +103,7 @@ def solvers_for(problem: Storage) -> dict[str, SolverSpec]:
 
     solvers = {"random": SolverSpec(_as_solver("random"), "none")}
     for name in names:
-        is_reference = name in REFERENCE_RULES[problem.mode]
-        solvers[name] = SolverSpec(_as_solver(name), "none", learned=POLICIES[name].learned, reference=is_reference)
+        solvers[name] = SolverSpec(_as_solver(name), "none", learned=POLICIES[name].learned)
     return solvers
 
 

@@ -1,0 +1,48 @@
+"""The last word of a training: how its best checkpoint compares with the best rule.
+
+The best of many checkpoints was also lucky on the instances that chose it, so it is judged on others.
+"""
+
+import numpy as np
+
+from allocenv.agents.training.baselines import Baselines
+from allocenv.agents.training.validation import Validation
+from allocenv.core.rollout import Policy, rollout
+from allocenv.core.score import ObjectiveLabel, Scale, verdict
+from allocenv.core.statistics import difference_interval
+
+VERDICT_PHRASES = {"better": "better than", "worse": "worse than", "undecided": "undecided against"}
+
+
+def conclude(policy: Policy, validation: Validation, baselines: Baselines) -> str:
+    """Return the objective of the best checkpoint's policy on fresh instances, with its score and the verdict."""
+    fresh = validation.fresh
+    if not fresh.instances:
+        return "No verdict: the problem has no validation instances besides those that chose the best checkpoint."
+
+    episodes = rollout(fresh.problem, fresh.instances, policy)
+    heading = f"On {len(episodes)} fresh {'instance' if len(episodes) == 1 else 'instances'}"
+    n_invalid = sum(not episode.valid for episode in episodes)
+    if n_invalid:
+        return f"{heading}: no verdict, since {n_invalid} of its episodes are unfinished or have an illegal action."
+
+    costs = np.array([episode.cost for episode in episodes])
+    label = ObjectiveLabel.of(fresh.problem)
+    return f"{heading}: {label.name} {label.natural(costs.mean()):.5g}, {_compare(costs, baselines)}."
+
+
+def _compare(costs: np.ndarray, baselines: Baselines) -> str:
+    """Return the score of these costs with its 95 % interval, and the verdict against the best rule."""
+    if baselines.rule is None or not np.isfinite(baselines.fresh_costs[baselines.rule]).all():
+        return "and no rule with a valid plan for each of them to compare it with"
+
+    rule_costs = baselines.fresh_costs[baselines.rule]
+    difference = difference_interval(costs - rule_costs)
+    outcome = f"{VERDICT_PHRASES[verdict(difference)]} {baselines.rule}"
+
+    scale = Scale.between(baselines.fresh_costs[baselines.naive], rule_costs) if baselines.naive else None
+    if scale is None:
+        return f"{outcome}; no score, since that rule is not clearly better than the naive method"
+
+    score = scale.score_interval(difference)
+    return f"score {score.mean:.3f} [{score.low:.3f}, {score.high:.3f}], {outcome}"
