@@ -1,7 +1,7 @@
-"""The forward pass of `SetExtractor` as a kernel, for the most likely action on a single observation.
+"""The forward pass of `SetExtractor` as a kernel, for the most likely actions.
 
-Shapes: S slots, N bins, V variants, L placements, W width; F, G, C and P features of a slot, a bin, the context and a
-placement.
+Shapes: B rows, S slots, N bins, V variants, L placements, W width; F, G, C and P features of a slot, a bin, the context
+and a placement.
 """
 
 from functools import partial
@@ -12,8 +12,10 @@ from torch import nn
 
 from allocenv.agents.layers import ONE, ZERO, add, dot, linear, relu
 from allocenv.agents.sb3.extractor import SetExtractor
-from allocenv.core import FloatArray, Sizes
-from allocenv.core.compiled import Chooser, LiveObservation
+from allocenv.core import BoolArray, FloatArray, IntArray, Observation, Sizes
+from allocenv.core.batch import Batch
+from allocenv.core.compiled import Chooser, CompilablePolicy, LiveObservation
+from allocenv.core.rollout import Policy
 from allocenv.jit import by_address, direct, kernel
 
 
@@ -59,22 +61,56 @@ class FrozenSetNetwork(NamedTuple):
 
     def chooser(self, live: LiveObservation) -> Chooser:
         """Bind the network to an observation."""
-        width = self.variants.shape[1]
-        buffers = _Buffers(
-            slots=np.zeros((live.obs.slots.shape[1], width), np.float32),
-            bins=np.zeros((live.obs.bins.shape[1], width), np.float32),
-            pooled=np.zeros(len(self.summary_in) - 1, np.float32),
-            vectors=np.zeros((5, width), np.float32),
-        )
+        buffers = _Buffers.zeros(self, live.obs)
         return partial(direct(_choose, self, buffers, live), self, buffers, live)
+
+
+class FrozenSetPolicy:
+    """A `Batch` policy with the network's most likely actions. On a few rows, it is many times faster than torch."""
+
+    def __init__(self, network: FrozenSetNetwork) -> None:
+        self.network = network
+
+    def __call__(self, batch: Batch) -> IntArray:
+        """Return the action (slot, placement) of each row, [B, 2]."""
+        obs = batch.observe()
+        buffers = _Buffers.zeros(self.network, obs)
+        actions = np.zeros((batch.n, 2), np.int32)
+
+        _choose_slots(self.network, buffers, obs, actions)
+        slots = actions[:, 0].copy()
+        _choose_placements(self.network, buffers, batch.placement_mask(slots), batch.placement_features(slots), actions)
+        return actions
+
+    def compiled_network(self, sizes: Sizes) -> FrozenSetNetwork | None:
+        """Return the network, for problems that play whole episodes with it."""
+        return self.network if self.network.fits(sizes) else None
+
+
+def without_torch(policy: Policy, sizes: Sizes) -> Policy:
+    """Return a `SetPolicy`'s policy as a kernel, which chooses the same actions up to rounding; any other unchanged."""
+    network = policy.compiled_network(sizes) if isinstance(policy, CompilablePolicy) else None
+    return FrozenSetPolicy(network) if isinstance(network, FrozenSetNetwork) else policy
 
 
 @by_address
 class _Buffers(NamedTuple):
-    slots: FloatArray  # [S, W]  the embeddings
-    bins: FloatArray  # [N, W]
+    slots: FloatArray  # [B, S, W]  the embeddings
+    bins: FloatArray  # [B, N, W]
+    summaries: FloatArray  # [B, W]
     pooled: FloatArray  # [4 W + C]
-    vectors: FloatArray  # [5, W]  the summary, and scratch space
+    vectors: FloatArray  # [4, W]  scratch space
+
+    @classmethod
+    def zeros(cls, network: FrozenSetNetwork, obs: Observation) -> "_Buffers":
+        width = network.variants.shape[1]
+        return cls(
+            slots=np.zeros((*obs.slots.shape[:2], width), np.float32),
+            bins=np.zeros((*obs.bins.shape[:2], width), np.float32),
+            summaries=np.zeros((len(obs.slots), width), np.float32),
+            pooled=np.zeros(len(network.summary_in) - 1, np.float32),
+            vectors=np.zeros((4, width), np.float32),
+        )
 
 
 def _matrices(module: nn.Module) -> list[FloatArray]:
@@ -88,20 +124,41 @@ def _matrices(module: nn.Module) -> list[FloatArray]:
 
 @kernel
 def _choose(network: FrozenSetNetwork, buffers: _Buffers, live: LiveObservation) -> tuple[int, int]:
-    obs = live.obs
+    _encode(network, buffers, live.obs, 0)
+    slot = _best_slot(network, buffers, live.obs, 0)
+    return slot, _best_placement(network, buffers, 0, slot, live.placement_mask[slot], live.placement_features[slot])
+
+
+@kernel
+def _choose_slots(network: FrozenSetNetwork, buffers: _Buffers, obs: Observation, actions: IntArray) -> None:
+    for row in range(len(actions)):
+        _encode(network, buffers, obs, row)
+        actions[row, 0] = _best_slot(network, buffers, obs, row)
+
+
+@kernel
+def _choose_placements(
+    network: FrozenSetNetwork, buffers: _Buffers, masks: BoolArray, features: FloatArray, actions: IntArray
+) -> None:
+    """Complete the actions of `_choose_slots`, given the masks [B, L] and features [B, L, P] of those slots."""
+    for row in range(len(actions)):
+        actions[row, 1] = _best_placement(network, buffers, row, int(actions[row, 0]), masks[row], features[row])
+
+
+@kernel
+def _encode(network: FrozenSetNetwork, buffers: _Buffers, obs: Observation, row: int) -> None:
+    """Write the row's embeddings and its summary into the buffers."""
     pooled = buffers.pooled
-    summary = buffers.vectors[0]
-    hidden = buffers.vectors[1]
-    width = len(summary)
+    hidden = buffers.vectors[0]
+    width = len(hidden)
+    pooled_slots = pooled[: 2 * width]
+    pooled_bins = pooled[2 * width : 4 * width]
 
     pooled[:] = 0.0
-    _embed_and_pool(obs.slots[0], network.slot_in, network.slot_out, hidden, buffers.slots, pooled[: 2 * width])
-    _embed_and_pool(obs.bins[0], network.bin_in, network.bin_out, hidden, buffers.bins, pooled[2 * width : 4 * width])
-    add(pooled[4 * width :], obs.context[0], ONE)
-    _mlp(summary, pooled, network.summary_in, network.summary_out, hidden)
-
-    slot = _best_slot(network, buffers, live) if len(buffers.slots) > 1 else 0
-    return slot, _best_placement(network, buffers, live, slot)
+    _embed_and_pool(obs.slots[row], network.slot_in, network.slot_out, hidden, buffers.slots[row], pooled_slots)
+    _embed_and_pool(obs.bins[row], network.bin_in, network.bin_out, hidden, buffers.bins[row], pooled_bins)
+    add(pooled[4 * width :], obs.context[row], ONE)
+    _mlp(buffers.summaries[row], pooled, network.summary_in, network.summary_out, hidden)
 
 
 @kernel
@@ -137,19 +194,24 @@ def _embed_and_pool(
 
 
 @kernel
-def _best_slot(network: FrozenSetNetwork, buffers: _Buffers, live: LiveObservation) -> int:
-    summary, hidden, shared, term, _ = buffers.vectors
+def _best_slot(network: FrozenSetNetwork, buffers: _Buffers, obs: Observation, row: int) -> int:
+    slots = buffers.slots[row]
+    if len(slots) == 1:
+        return 0
+
+    summary = buffers.summaries[row]
+    hidden, shared, term, _ = buffers.vectors
     linear(shared, summary, network.slot_head[2])
 
     best_slot = 0
     best_score = -np.inf
-    for slot in range(len(buffers.slots)):
-        if live.obs.slot_mask[0, slot]:
-            bin_index = live.obs.slot_bin[0, slot]
+    for slot in range(len(slots)):
+        if obs.slot_mask[row, slot]:
+            bin_index = obs.slot_bin[row, slot]
             n_bin_inputs = len(summary) if bin_index >= 0 else 0  # a slot without a bin has one of zeros
 
-            linear(hidden, buffers.slots[slot], network.slot_head[0])
-            linear(term, buffers.bins[bin_index, :n_bin_inputs], network.slot_head[1])
+            linear(hidden, slots[slot], network.slot_head[0])
+            linear(term, buffers.bins[row, bin_index, :n_bin_inputs], network.slot_head[1])
             score = _score(hidden, term, shared, network.slot_score)
             if score > best_score:
                 best_slot = slot
@@ -158,19 +220,23 @@ def _best_slot(network: FrozenSetNetwork, buffers: _Buffers, live: LiveObservati
 
 
 @kernel
-def _best_placement(network: FrozenSetNetwork, buffers: _Buffers, live: LiveObservation, slot: int) -> int:
-    summary, hidden, shared, term, embedding = buffers.vectors
+def _best_placement(
+    network: FrozenSetNetwork, buffers: _Buffers, row: int, slot: int, mask: BoolArray, features: FloatArray
+) -> int:
+    slots = buffers.slots[row]
+    summary = buffers.summaries[row]
+    hidden, shared, term, embedding = buffers.vectors
     n_variants = len(network.variants)
-    n_slot_inputs = len(summary) if len(buffers.slots) > 1 else 0  # the summary already describes a single slot
-    linear(term, buffers.slots[slot, :n_slot_inputs], network.placement_head[1])
+    n_slot_inputs = len(summary) if len(slots) > 1 else 0  # the summary already describes a single slot
+    linear(term, slots[slot, :n_slot_inputs], network.placement_head[1])
     linear(shared, summary, network.placement_head[2])
 
     best_placement = 0
     best_score = -np.inf
-    for placement in range(live.placement_mask.shape[1]):
-        if live.placement_mask[slot, placement]:
-            linear(embedding, live.placement_features[slot, placement], network.placement_in)
-            add(embedding, buffers.bins[placement // n_variants], ONE)
+    for placement in range(len(mask)):
+        if mask[placement]:
+            linear(embedding, features[placement], network.placement_in)
+            add(embedding, buffers.bins[row, placement // n_variants], ONE)
             add(embedding, network.variants[placement % n_variants], ONE)
 
             linear(hidden, embedding, network.placement_head[0])

@@ -1,8 +1,8 @@
 """Training baselines: the objectives that other methods achieve on the validation instances.
 
 They appear as horizontal lines in TensorBoard. There is at most one of each kind: the naive method and the best rule,
-which make the scale of the score, and then a learned policy, a search and an exact solver. The solvers run under the
-counted clock, so the baselines are the same in every run, on any machine and under any load.
+which make the scale of the score, and then a learned policy, an oracle, a search and an exact solver. The solvers run
+under the counted clock, so the baselines are the same in every run, on any machine and under any load.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
@@ -26,10 +26,10 @@ from allocenv.utils.provenance import code_fingerprint
 from allocenv.utils.task_cache import ResultCache, run_resumable
 
 #: The kinds of solvers, in the order in which they run. The first two make the scale.
-KINDS = ("naive", "rule", "learned", "search", "exact")
+KINDS = ("naive", "rule", "learned", "oracle", "search", "exact")
 #: These kinds start from the best plan of the earlier kinds, so that they never end up worse.
 WARM_STARTED_KINDS = ("search", "exact")
-SEARCH_SECONDS = 2.0  # of each warm-started solver, for all instances together; the others finish their episodes
+SEARCH_SECONDS = 1.0  # of each warm-started solver, for all instances together; the others finish their episodes
 
 BOUND = "bound"  # the baseline that is not a solver
 POLL_SECONDS = 0.01  # how long training waits for the baselines after each iteration
@@ -130,7 +130,7 @@ def _solvers_by_kind(problem: Problem) -> _SolversByKind:
             solvers[kind][name] = spec
 
     if not solvers["search"] and not solvers["exact"]:  # then an oracle shows the room for improvement
-        solvers["search"] = {name: specs[name] for name in _oracles(problem) if name in specs}
+        solvers["oracle"] = {name: specs[name] for name in _oracles(problem) if name in specs}
     return solvers
 
 

@@ -5,8 +5,10 @@ The best of many checkpoints was also lucky on the instances that chose it, so i
 
 import numpy as np
 
+from allocenv.agents.sb3.inference import without_torch
 from allocenv.agents.training.baselines import Baselines
 from allocenv.agents.training.validation import Validation
+from allocenv.core import Array
 from allocenv.core.rollout import Policy, rollout
 from allocenv.core.score import ObjectiveLabel, Scale, verdict
 from allocenv.core.statistics import difference_interval
@@ -20,7 +22,7 @@ def conclude(policy: Policy, validation: Validation, baselines: Baselines) -> st
     if not fresh.instances:
         return "No verdict: the problem has no validation instances besides those that chose the best checkpoint."
 
-    episodes = rollout(fresh.problem, fresh.instances, policy)
+    episodes = rollout(fresh.problem, fresh.instances, without_torch(policy, fresh.problem.sizes))
     heading = f"On {len(episodes)} fresh {'instance' if len(episodes) == 1 else 'instances'}"
     n_invalid = sum(not episode.valid for episode in episodes)
     if n_invalid:
@@ -31,7 +33,7 @@ def conclude(policy: Policy, validation: Validation, baselines: Baselines) -> st
     return f"{heading}: {label.name} {label.natural(costs.mean()):.5g}, {_compare(costs, baselines)}."
 
 
-def _compare(costs: np.ndarray, baselines: Baselines) -> str:
+def _compare(costs: Array, baselines: Baselines) -> str:
     """Return the score of these costs with its 95 % interval, and the verdict against the best rule."""
     if baselines.rule is None or not np.isfinite(baselines.fresh_costs[baselines.rule]).all():
         return "and no rule with a valid plan for each of them to compare it with"

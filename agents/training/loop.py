@@ -21,6 +21,7 @@ from matplotlib.figure import Figure
 from allocenv.agents.base import AgentBuilder, build_agent, is_due
 from allocenv.agents.config import ConfigError, RunConfig
 from allocenv.agents.runs import BASELINES_FOLDER, CHECKPOINTS_FOLDER, CONFIG_FILE
+from allocenv.agents.sb3.inference import without_torch
 from allocenv.agents.training import run_dir
 from allocenv.agents.training.baselines import Baselines
 from allocenv.agents.training.checkpoint import Checkpoints, Header, read_header, validate_header, validate_shapes
@@ -312,7 +313,7 @@ class Trainer:
             return False
 
         with preserve_rng_state():
-            policy = self.agent.policy()
+            policy = without_torch(self.agent.policy(), self.problem.sizes)
             metrics = {name: float(value) for name, value in self.evaluate_fn(policy).items()}
             if self._is_figure_due() and not isinstance(policy, SimulatedPolicy):
                 self.writer.record_figure("solved/instance", _render_solved_instance(self.problem, policy))

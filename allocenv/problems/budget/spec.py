@@ -12,7 +12,7 @@ SPEC = ProblemSpec(
     solvers=solvers_for,
     instance_sets=INSTANCE_SETS,
     instance_set_version=VERSION,
-    n_validation_instances=8,  # episodes are long, and methods differ by about as much on each
+    n_validation_instances=6,  # an episode has thousands of steps
     report=REPORT,
     observation_rules={RULE_NAME: TUNED_RULE},
 )

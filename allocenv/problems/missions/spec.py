@@ -15,6 +15,6 @@ SPEC = ProblemSpec(
     fitness=LinearFitness,
     instance_sets=INSTANCE_SETS,
     instance_set_version=VERSION,
-    n_validation_instances=64,
+    n_validation_instances=128,
     report=Report(baselines=lambda problem: BASELINES, published=lambda mission: mission.published),
 )

@@ -30,7 +30,7 @@ SPEC = ProblemSpec(
     fitness=TeamFitness,
     instance_sets=INSTANCE_SETS,
     instance_set_version=VERSION,
-    n_validation_instances=64,
+    n_validation_instances=32,
     report=Report(baselines=lambda problem: BASELINES, notes=notes),
     lower_bound=lambda problem, mission: -upper_bound(problem.rules, mission),
 )

@@ -23,6 +23,7 @@ SPEC = ProblemSpec(
     instance_sets=SAMPLED_SETS | {name: instances.description for name, instances in INSTANCE_SETS.items()},
     instance_set_params={name: instances.params for name, instances in INSTANCE_SETS.items()},
     instance_set_version=VERSION,
+    n_validation_instances=10,  # a step on 100 machines is slow, and the score varies little between clusters
     report=Report(baselines=baselines),
     observation_rules={"look_ahead": LookAhead()},
 )

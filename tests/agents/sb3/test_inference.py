@@ -1,0 +1,29 @@
+"""The compiled `SetPolicy` chooses the actions that torch does."""
+
+import numpy as np
+import pytest
+import torch
+
+from allocenv.agents.config import RunConfig
+from allocenv.agents.sb3.inference import FrozenSetPolicy, without_torch
+from allocenv.core.batch import Batch
+from allocenv.heuristics import first_fit
+from tests.support.training import SMALL_PARAMS, untrained_agent
+
+
+@pytest.mark.parametrize("name", ["vm", "budget", "voting"])
+def test_every_row_of_a_batch_gets_the_action_that_torch_chooses(name):
+    config = RunConfig.from_dict({"problem": name, "agent": "maskable_ppo", "params": SMALL_PARAMS[name]})
+    agent = untrained_agent(config.for_acting())
+    generator = torch.Generator().manual_seed(0)
+    agent.load_weights({key: 0.4 * torch.randn(old.shape, generator=generator) for key, old in agent.weights().items()})
+
+    policy = agent.policy()
+    compiled_policy = without_torch(policy, agent.problem.sizes)
+    assert isinstance(compiled_policy, FrozenSetPolicy)
+
+    batch = Batch(agent.problem, 8, seed=0)
+    batch.reset()
+    for _ in range(3):
+        np.testing.assert_array_equal(compiled_policy(batch), policy(batch))
+        batch.step(first_fit(batch))  # the random network may stop at once
