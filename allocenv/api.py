@@ -112,6 +112,8 @@ def train(
 
     if progress and result.baselines.metrics:
         conclusion = conclude(TrainedAgent.from_run(folder).policy(validation.problem), validation, result.baselines)
+        if run_config.source_paths:
+            conclusion += " The agent was trained on the same source, so test it on other data."
         report_console(stderr=True).print(conclusion, highlight=False, soft_wrap=True)
     return folder
 

@@ -22,10 +22,11 @@ class RecordingToy(Toy):
 
 
 def test_the_instances_are_always_the_same_and_a_larger_set_begins_with_them():
-    instances = Validation(Toy(), 5).instances
+    problem = VMRescheduling(n_pms=3)
+    instances = Validation(problem, 5).instances
 
-    np.testing.assert_array_equal(Validation(Toy(), 5).instances, instances)
-    np.testing.assert_array_equal(Validation(Toy(), 8).instances[:5], instances)
+    assert fingerprint(Validation(problem, 5).instances) == fingerprint(instances)
+    assert fingerprint(Validation(problem, 8).instances[:5]) == fingerprint(instances)
 
 
 def test_training_and_validation_use_different_generators():
