@@ -28,7 +28,8 @@ GUIDE = (DOCS / "problems.md").read_text()
 PACKING = "packing:Packing"
 FIT_PACKING = "fitting:FitPacking"  # a subclass with a solver of its own
 EIGHT_ITEMS = ("--set", "n_items=8")
-SHORT_TRAINING = ("--set", "train.total_steps=64", "--set", "train.n_envs=2", "--set", "agent_params.n_steps=32")
+SMALL_UPDATES = ("--set", "agent_params.n_steps=32", "--set", "agent_params.batch_size=64")
+SHORT_TRAINING = ("--set", "train.total_steps=64", "--set", "train.n_envs=2", *SMALL_UPDATES)
 
 # Three jobs must be done, and each adds 1 to the cost. An unfinished episode thus looks better than any plan.
 LATE_CODE = """
