@@ -18,34 +18,40 @@ from allocenv.utils.paths import cache_folder
 from allocenv.utils.spelling import did_you_mean
 
 _ALL_METHODS = "--against all --limit 1 --seconds 0.05"
-_ONE_UPDATE = "--no-progress --set train.total_steps=1 --set train.n_eval_episodes=1 --set train.figures=false"
+_ONE_UPDATE = "--no-progress --steps 1 --set train.n_eval_episodes=1 --set train.figures=false"
 _SMALL_CLUSTER = "--set n_pms=12 --set max_moves=4"
 _THEN = " && "
+
+
+def _trainings(problem: str) -> str:
+    return _THEN.join(f"train {problem}/{agent} {_ONE_UPDATE}" for agent in ("two_stage", "maskable_ppo"))
+
 
 #: The jobs of each problem. A job is one or more commands, which run in an empty folder.
 JOBS = {
     "vm": (
-        f"evaluate vm {_ALL_METHODS} {_SMALL_CLUSTER} && train vm/two_stage {_ONE_UPDATE}",
+        f"evaluate vm {_ALL_METHODS} {_SMALL_CLUSTER} && {_trainings('vm')}",
         "data generate vm --out cluster.json --machines 12"
         " && plan vm --input cluster.json --seconds 1"
         " && plan vm --input cluster.json --seconds 1 --objective empty"
+        " && plan vm --input cluster.json --seconds 1 --room cpu:64"
         " && plan vm --input cluster.json --seconds 1 --drain pm_1",
     ),
     "storage": (
-        f"evaluate storage {_ALL_METHODS} --set max_requests=500 && train storage/two_stage {_ONE_UPDATE}",
+        f"evaluate storage {_ALL_METHODS} --set max_requests=500 && {_trainings('storage')}",
         f"evaluate storage {_ALL_METHODS} --set max_requests=500 --set mode=migration",
         "data generate storage --out trace.csv --requests 2000 && plan storage --input trace.csv",
     ),
-    "task": (f"evaluate task {_ALL_METHODS} && train task/two_stage {_ONE_UPDATE}",),
+    "task": (f"evaluate task {_ALL_METHODS} && {_trainings('task')}",),
     "missions": (
-        f"evaluate missions {_ALL_METHODS} && train missions/two_stage {_ONE_UPDATE}",
+        f"evaluate missions {_ALL_METHODS} && {_trainings('missions')}",
         "data generate missions --out mission.json && plan missions --input mission.json --seconds 1",
     ),
     "budget": (
-        f"evaluate budget {_ALL_METHODS} --set prompts=64 && train budget/two_stage {_ONE_UPDATE}",
+        f"evaluate budget {_ALL_METHODS} --set prompts=64 && {_trainings('budget')}",
         "data generate budget --out log.csv --prompts 64 && plan budget --input log.csv",
     ),
-    "voting": (f"evaluate voting {_ALL_METHODS} && train voting/two_stage {_ONE_UPDATE}",),
+    "voting": (f"evaluate voting {_ALL_METHODS} && {_trainings('voting')}",),
 }
 
 

@@ -17,7 +17,7 @@ def train_command(
     config: Annotated[
         str,
         typer.Argument(
-            help="A problem such as vm, for its recommended config; a config such as vm/demo; a problem with any "
+            help="A problem such as vm, for its two-stage agent; a config such as vm/demo; a problem with any "
             "agent, such as vm/ppo or vm/stable_baselines3:DQN; or a TOML file."
         ),
     ],
@@ -57,7 +57,9 @@ def train_command(
     `--engine ray` trains two_stage, ppo and maskable_ppo with RLlib's PPO on a cluster. It writes the same files, and a
     run can switch engines. A run resumed on a cluster keeps its weights and optimiser state but starts fresh episodes.
     """
-    from allocenv.agents.config import RunConfig  # deferred, so that `--help` stays fast
+    # Deferred, so that `--help` stays fast.
+    from allocenv.agents.config import RunConfig
+    from allocenv.evaluation.from_runs import has_seen_all_its_data
 
     if steps is not None:
         overrides = [*(overrides or []), f"train.total_steps={steps}"]
@@ -88,38 +90,11 @@ def train_command(
         typer.echo(f"Finished: {run}")
 
     agent_folder = run.parent if seeds else run  # evaluating the parent folder includes every seed
-    command = _evaluate_command(run, agent_folder)
-    if OTHER_DATA in command:
+    command = shlex.join(["allocenv", "evaluate", str(agent_folder)])
+    if has_seen_all_its_data(RunConfig.load(run / "config.toml")):
+        command += f" --instances {OTHER_DATA}"
         typer.echo(
             f"The agent has seen all of its source. For {OTHER_DATA}, name another file or folder, or make one with "
             "`allocenv data generate` and another --seed."
         )
     typer.echo(f"Compare it with the baselines: {command}")
-
-
-def _evaluate_command(run: Path, agent_folder: Path) -> str:
-    """Return the command that evaluates a run on the problem that it was trained for."""
-    from allocenv.agents.config import RunConfig, format_assignments
-    from allocenv.evaluation.instances import is_ignored_by_source
-
-    config = RunConfig.load(run / "config.toml")
-    problem = config.make_problem()
-    arguments = ["allocenv", "evaluate", config.problem, "--agent", str(agent_folder)]
-
-    # The recommended config may train on smaller instances, but is meant for the problem as it is by default.
-    recommended_params = RunConfig.load(config.problem).params
-    params = {name: value for name, value in config.params.items() if recommended_params.get(name) != value}
-
-    # A file decides its own sizes, so `evaluate` would refuse those of the config.
-    for name in problem.sampling_params:
-        if name in params and is_ignored_by_source(problem, name, params[name]):
-            del params[name]
-
-    # Problems whose instances share data hold out a part of each file. The others train on all of it.
-    if config.source_paths and not problem.instances_share_data:
-        arguments += ["--instances", OTHER_DATA]
-        del params["source"]
-
-    for assignment in format_assignments(params):
-        arguments += ["--set", assignment]
-    return shlex.join(arguments)

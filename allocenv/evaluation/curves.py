@@ -7,9 +7,9 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.agents.config import RunConfig
-from allocenv.agents.runs import CONFIG_FILE, RESULTS_FILE, TENSORBOARD_FOLDER, group_names, group_seeds
-from allocenv.agents.training.run_dir import read_baselines, read_evaluations
-from allocenv.agents.training.tensorboard import evaluation_tag, read_scalars, with_problem
+from allocenv.agents.runs import CONFIG_FILE, RESULTS_FILE, group_names, group_seeds
+from allocenv.agents.training.run_dir import read_baselines, read_evaluations, read_setting
+from allocenv.agents.training.tensorboard import read_objectives
 from allocenv.agents.training.validation import INVALID, OBJECTIVE
 from allocenv.core.score import ObjectiveLabel, Scale
 from allocenv.evaluation.charts import LearningCurve
@@ -56,21 +56,20 @@ def read_training(folder: Path) -> TrainingRun:
         InputError: the folder holds no evaluations.
     """
     config = RunConfig.load(folder / CONFIG_FILE)
-    log_folder = folder / TENSORBOARD_FOLDER
-    objective_tag = with_problem(evaluation_tag(OBJECTIVE), config.problem)
+    setting = read_setting(folder)
+    if setting is None:
+        raise InputError(str(folder / RESULTS_FILE), "evaluations", 0, "at least one evaluation")
 
-    events = read_scalars(log_folder, objective_tag)
-    if not events:
-        raise InputError(str(log_folder), objective_tag, 0, "at least one evaluation")
-    minutes = {event.step: (event.wall_time - events[0].wall_time) / 60 for event in events}
+    seconds_by_step = {event.step: event.wall_time for event in read_objectives(folder, setting)}
+    start_seconds = min(seconds_by_step.values(), default=np.nan)
 
     evaluations = []
     for metrics in read_evaluations(folder):
         step = int(metrics["step"])
-        objective = np.nan if metrics.get(INVALID) else metrics[OBJECTIVE]
-        evaluations.append(CurvePoint(step, minutes.get(step, np.nan), objective))
+        minutes = (seconds_by_step.get(step, np.nan) - start_seconds) / 60
+        evaluations.append(CurvePoint(step, minutes, np.nan if metrics.get(INVALID) else metrics[OBJECTIVE]))
 
-    problem = config.make_problem()
+    problem = config.make_validation_problem()
     baselines = read_baselines(folder)
     naive, rules = scale_methods(problem)
     rule = min((name for name in rules if name in baselines), key=lambda name: baselines[name], default=None)

@@ -25,21 +25,23 @@ def names_runs(name: str) -> bool:
 
 def evaluation_params(config: RunConfig) -> dict[str, Any]:
     """Return the parameters that define a run's problem, without those that only shape its training."""
-    problem = config.make_problem()
-
-    # The recommended config may train on smaller instances, but is meant for the problem as it is by default.
-    recommended_params = RunConfig.load(config.problem).params
-    params = {name: value for name, value in config.params.items() if recommended_params.get(name) != value}
+    problem = config.make_validation_problem()
+    params = dict(config.params)
 
     # A file decides its own sizes, so `evaluate` would refuse those of the config.
     for name in problem.sampling_params:
         if name in params and is_ignored_by_source(problem, name, params[name]):
             del params[name]
 
-    # Problems whose instances share data hold out a part of each file. The others train on all of it.
-    if config.source_paths and not problem.instances_share_data:
+    if has_seen_all_its_data(config):
         del params["source"]
     return params
+
+
+def has_seen_all_its_data(config: RunConfig) -> bool:
+    """Return whether a run's problem is defined by files of which training holds out no part."""
+    has_own_files = bool(config.source_paths) and "source" not in config.train_params
+    return has_own_files and not PROBLEMS[config.problem].instances_share_data
 
 
 def setting_of_runs(

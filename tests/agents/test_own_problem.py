@@ -10,7 +10,7 @@ from gymnasium.utils.env_checker import check_env
 
 import allocenv
 from allocenv.agents.training.baselines import start_baselines
-from allocenv.agents.training.validation import Validation, validation_score
+from allocenv.agents.training.validation import Validation, ranking_cost
 from allocenv.core.batch import Batch
 from allocenv.core.rollout import PolicySolver
 from allocenv.core.solver import SolverSpec
@@ -28,7 +28,8 @@ GUIDE = (DOCS / "problems.md").read_text()
 PACKING = "packing:Packing"
 FIT_PACKING = "fitting:FitPacking"  # a subclass with a solver of its own
 EIGHT_ITEMS = ("--set", "n_items=8")
-SHORT_TRAINING = ("--set", "train.total_steps=64", "--set", "train.n_envs=2", "--set", "agent_params.n_steps=32")
+SMALL_UPDATES = ("--set", "agent_params.n_steps=32", "--set", "agent_params.batch_size=64")
+SHORT_TRAINING = ("--set", "train.total_steps=64", "--set", "train.n_envs=2", *SMALL_UPDATES)
 
 # Three jobs must be done, and each adds 1 to the cost. An unfinished episode thus looks better than any plan.
 LATE_CODE = """
@@ -164,7 +165,7 @@ def test_an_unfinished_episode_is_never_the_best_checkpoint():
     finished = validation(legal_policy)
 
     assert unfinished["objective"] < finished["objective"]
-    assert validation_score(finished) < validation_score(unfinished)
+    assert ranking_cost(finished) < ranking_cost(unfinished)
 
 
 def test_a_solver_that_leaves_episodes_unfinished_is_no_training_baseline():
@@ -176,7 +177,7 @@ def test_a_solver_that_leaves_episodes_unfinished_is_no_training_baseline():
 
     *_, baselines = start_baselines(Validation(LateWithSolver(), 2))
 
-    assert [metrics["objective"] for metrics in baselines.values()] == [3.0]
+    assert {metrics["objective"] for metrics in baselines.metrics.values()} == {3.0}
 
 
 def test_a_name_that_is_not_a_problem_is_refused(fails):

@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from allocenv.agents.config import RunConfig
+from allocenv.evaluation.from_runs import evaluation_params
 from allocenv.evaluation.result_files import read_results
 from allocenv.problems.storage.instances.sources import find_trace
 from allocenv.problems.storage.readers.write import write_trace
@@ -18,6 +19,10 @@ QUICK_EVALUATION = ("--limit", 1, "--against", "random", "--out", "out")
 
 def suggested_arguments(train_output):
     return shlex.split(train_output.partition(HINT)[2])
+
+
+def params_of(run):
+    return evaluation_params(RunConfig.load(Path(run, "config.toml")))
 
 
 @pytest.fixture
@@ -46,26 +51,35 @@ def test_the_suggested_command_evaluates_the_run_with_its_parameters(succeeds, t
     assert results.params == {"n_pms": "3", "max_moves": "4"}
 
 
-def test_the_recommended_config_is_evaluated_on_the_default_problem(hint_for):
-    assert hint_for("vm") == ["evaluate", "vm", "--agent", "runs/vm/two_stage/two_stage-seed0"]
+@pytest.mark.parametrize("agent", ["two_stage", "maskable_ppo"])
+def test_a_recommended_config_is_evaluated_on_the_default_problem(agent, hint_for):
+    assert hint_for(f"vm/{agent}") == ["evaluate", f"runs/vm/{agent}/{agent}-seed0"]
+    assert params_of(f"runs/vm/{agent}/{agent}-seed0") == {}
+
+
+def test_a_parameter_that_the_user_sets_is_evaluated_even_if_the_config_trains_with_it_anyway(hint_for):
+    n_pms = RunConfig.load("vm").train_params["n_pms"]
+    _, run = hint_for("vm", "--set", f"params.n_pms={n_pms}")
+
+    assert params_of(run) == {"n_pms": n_pms}
 
 
 def test_several_seeds_are_evaluated_together(hint_for):
-    assert hint_for("vm", "--seeds", 2) == ["evaluate", "vm", "--agent", "runs/vm/two_stage"]
+    assert hint_for("vm", "--seeds", 2) == ["evaluate", "runs/vm/two_stage"]
 
 
 def test_a_run_on_a_trace_is_evaluated_on_its_held_out_half(hint_for):
     write_trace(find_trace("phased").head(20_000), Path("my trace.csv"), "msr")
 
-    arguments = hint_for("storage", "--set", "params.source=my trace.csv")
+    _, run = hint_for("storage", "--set", "params.source=my trace.csv")
 
-    assert arguments[-2:] == ["--set", 'source="my trace.csv"']
+    assert params_of(run)["source"] == "my trace.csv"
 
 
 def test_a_run_on_a_snapshot_is_evaluated_on_other_data(hint_for):
     shutil.copy(DATA / "vm" / "bytedance.json", "snapshot.json")
 
-    arguments = hint_for("vm/maskable_ppo", "--set", "params.source=snapshot.json")
+    arguments = hint_for("vm/maskable_ppo", "--set", "params.source=snapshot.json", "--set", "params.n_pms=20")
 
-    # The config's `n_pms` is left out: it has no effect on a file, so `evaluate` would refuse it.
-    assert arguments[4:] == ["--instances", "OTHER_DATA", "--set", "max_moves=4"]
+    assert arguments[2:] == ["--instances", "OTHER_DATA"]
+    assert params_of(arguments[1]) == {}  # `n_pms` has no effect on a file, so `evaluate` would refuse it

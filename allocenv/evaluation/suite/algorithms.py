@@ -36,7 +36,7 @@ from allocenv.utils.source_files import file_fingerprint
 from allocenv.utils.spelling import did_you_mean
 
 #: The entries of a config that belong to the task, or to the benchmark.
-FIXED_KEYS = ("problem", "params", "name", "seed", "train.total_steps")
+FIXED_KEYS = ("problem", "params", "train_params", "name", "seed", "train.total_steps")
 
 
 class Training(NamedTuple):
@@ -90,6 +90,7 @@ class ConfigAlgorithm(Algorithm):
         for dotted_key, value in self.overrides.items():
             apply_override(tables, dotted_key, to_plain(value))
         tables |= {"problem": task.problem, "params": dict(task.params), "name": f"seed{seed}", "seed": seed}
+        tables.pop("train_params", None)
         tables.pop("search", None)
 
         config = RunConfig.from_dict(tables, f"{source} with overrides" if self.overrides else source)
@@ -290,7 +291,7 @@ def _decisions_per_step(config: RunConfig) -> float:
 
 def _validate_overrides(overrides: Mapping[str, Any]) -> None:
     for key in flatten_tables(overrides):
-        if key in FIXED_KEYS or key.startswith(PARAMS_PREFIX) or _is_problem_param(key):
+        if key in FIXED_KEYS or key.startswith((PARAMS_PREFIX, "train_params.")) or _is_problem_param(key):
             raise UserError(f"{key}: the benchmark fixes this, so that scores can be compared. Leave it out.")
 
 

@@ -12,6 +12,7 @@ SPEC = ProblemSpec(
     solvers=solvers_for,
     instance_sets=INSTANCE_SETS,
     instance_set_version=VERSION,
+    n_validation_instances=6,  # an episode has thousands of steps
     report=REPORT,
     observation_rules={RULE_NAME: TUNED_RULE},
 )
