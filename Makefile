@@ -46,8 +46,8 @@ trl: setup  ## install TRL, in which `make test-all` then runs `Allocator`, with
 
 demo: $(LIBRARY_MARK)  ## train an agent from rewards, compare it with rules and the optimum, plan for a synthetic cluster
 	$(BIN)/allocenv train vm/demo --out out/demo/runs --no-resume
-	$(BIN)/allocenv evaluate vm --agent out/demo/runs/vm/two_stage/demo --against greedy,look_ahead,ruin_recreate,exact \
-		--set n_pms=80 --set max_moves=16 --seconds 0.5 --limit 10 --out out/demo/evaluation
+	$(BIN)/allocenv evaluate out/demo/runs/vm/two_stage/demo --against greedy,look_ahead,ruin_recreate,exact \
+		--seconds 0.5 --limit 10 --out out/demo/evaluation
 	$(BIN)/allocenv data generate vm --out out/demo/cluster.json
 	$(BIN)/allocenv plan vm --input out/demo/cluster.json --out out/demo/plan --no-table
 	$(BIN)/allocenv compare out/demo/evaluation out/demo/runs/vm/two_stage/demo --html out/demo/report.html
