@@ -34,9 +34,9 @@ def conclusion_for(validation, naive_excess, rule_excess):
 @pytest.mark.parametrize(
     ("rule_excess", "ending"),
     [
-        (0.5, "score 2.000 [1.977, 2.023], better than rule."),
-        (0.005, "score 1.005 [0.993, 1.017], undecided against rule."),
-        (-1.0, "score 0.500 [0.494, 0.506], worse than rule."),
+        (0.5, "score 2.000 [1.970, 2.030], better than rule."),
+        (0.005, "score 1.005 [0.990, 1.020], undecided against rule."),
+        (-1.0, "score 0.500 [0.493, 0.507], worse than rule."),
     ],
 )
 def test_the_verdict_follows_the_interval(validation, rule_excess, ending):
