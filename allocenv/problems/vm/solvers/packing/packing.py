@@ -66,7 +66,7 @@ class Packing:
 
         # The contested resources. Placeholder resources are excluded, since no machine runs out of them.
         demand = cluster.demand[cluster.shape_of, cluster.variant_of]
-        is_contested = np.asarray(demand.any(axis=0))
+        is_contested = np.asarray(cluster.demand[np.unique(cluster.shape_of)].any(axis=(0, 1)))  # as any variant
         if is_waiting.any():
             is_contested[rules.term_resource] = False
         self.resources = np.flatnonzero(is_contested)
