@@ -7,6 +7,7 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.core import Array, BoolArray, LongArray
+from allocenv.problems.missions.readers.abilities import DEFAULT_ABILITY
 from allocenv.problems.missions.readers.records import Record
 from allocenv.problems.missions.readers.to_routing import RoutingMission
 from allocenv.problems.missions.routing.model import EPSILON, Routing, Schedule
@@ -96,13 +97,16 @@ def _suggest_start_times(
     is_available = (windows.min_start <= starts[:, None]) & (starts[:, None] <= windows.max_start)  # [starts, G]
     lacking = np.maximum(problem.need[task] - is_available @ problem.ability[gaps.entity], 0).sum(axis=1)
 
-    remedies = []
-    if (lacking == 0).any():
-        remedies.append(f"at {as_text(starts[lacking == 0][0])}")
-
     last_allowed = max(first_allowed, problem.latest_end[task] - problem.duration[task])
     is_allowed = (starts >= first_allowed) & (starts <= last_allowed)
     best = int(np.argmin(np.where(is_allowed, lacking, np.inf)))
+    if lacking[best] == 0:
+        return [f"at {as_text(starts[best])}"]
+
+    remedies = []
+    if (lacking == 0).any():
+        remedies.append(f"at {as_text(starts[lacking == 0][0])} (outside its time window)")
+
     available_entities = [mission.entities[entity] for entity in gaps.entity[is_available[best]]]
     remedies.append(f"at {as_text(starts[best])} with {_describe_missing(mission, task, available_entities)}")
     return remedies
@@ -135,11 +139,14 @@ def _describe_missing(mission: RoutingMission, task: int, available: Sequence[Re
     """Describe the entities and abilities that the task needs beyond the available entities."""
     record = mission.tasks[task]
     available_ids = {entity["id"] for entity in available}
-    missing = [short_name(name) for name in record["entity"] or () if name not in available_ids]
+    missing_ids = [name for name in record["entity"] or () if name not in available_ids]
+    missing = [short_name(name) for name in missing_ids]
 
+    # The entities that the task names bring their abilities along.
+    team = [*available, *(entity for entity in mission.entities if entity["id"] in missing_ids)]
     for k, name in enumerate(mission.file.abilities):
-        amounts = [entity["abilities"][k] for entity in available]
+        amounts = [entity["abilities"][k] for entity in team]
         shortfall = record["needs"][k] - sum(amount for amount in amounts if amount >= record["levels"][k])
         if shortfall > EPSILON:
-            missing.append(f"{shortfall:g} more {ability_label(name)}")
+            missing.append(f"{shortfall:g} more {'entity' if name == DEFAULT_ABILITY else ability_label(name)}")
     return " and ".join(missing)

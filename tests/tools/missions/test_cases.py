@@ -9,6 +9,10 @@ from hypothesis import strategies as st
 from typer.testing import CliRunner
 
 from allocenv.cli.app import app
+from allocenv.problems.missions.readers.mission import read_mission_file
+from allocenv.problems.missions.readers.to_routing import to_routing_mission
+from allocenv.problems.missions.routing.model import Schedule
+from allocenv.problems.missions.routing.planner import plan_routing
 from allocenv.tools.missions.document import plan_json
 from allocenv.tools.missions.figure import plan_figure
 from allocenv.tools.missions.pipeline import plan_missions
@@ -143,3 +147,31 @@ def test_each_route_has_its_own_colour_and_name_on_a_map(tmp_path):
 
     assert [text.get_text() for axes in maps for text in axes.get_legend().texts] == list(vans)
     assert [len({line.get_color() for line in axes.lines}) for axes in maps] == [6, 2]
+
+
+def test_a_lunch_that_is_dropped_needs_only_its_own_entity_and_a_high_value_keeps_it(tmp_path):
+    mission = read_case("lunch_busy")
+    reasons = {entry.task: entry.reason for entry in make_plan(mission, tmp_path).unserved}
+
+    assert reasons["lunchA"].endswith(" with A")
+    assert not any("more any" in reason for reason in reasons.values())
+
+    for lunch in mission["tasks"][-2:]:
+        lunch["value"] = 100
+    assert {"lunchA", "lunchB"} <= starts(make_plan(mission, tmp_path)).keys()
+
+
+def test_the_last_pass_swaps_a_served_task_for_a_more_valuable_one(tmp_path):
+    """No search runs, and inserting the tasks by value gives no more than the schedule to start from."""
+    sizes = {"long": (20, 4.5), "first": (10, 4), "second": (10, 4), "cheap": (10, 1), "dear": (10, 3)}
+    tasks = [{"id": name, "work": work, "value": value} for name, (work, value) in sizes.items()]
+    (tmp_path / "mission.json").write_text(json.dumps({"entities": [{"id": "van"}], "tasks": tasks}))
+    problem = to_routing_mission(read_mission_file(tmp_path / "mission.json", None, []), 30.0, None).problem
+
+    start = Schedule.empty(problem.n_tasks, problem.n_entities)
+    start.start[1:4] = (0, 10, 20)
+    start.team[1:4] = True
+    start.routes[0].extend((1, 2, 3))
+    schedule = plan_routing(problem, stop=lambda: True, start=start)
+
+    assert sorted(schedule.routes[0]) == [1, 2, 4]

@@ -259,7 +259,7 @@ def test_the_reason_for_an_unserved_task_suggests_remedies(tmp_path):
     people = [{"id": "Ana", "abilities": ["gas"], "available": [0, 140]}]
     message = reasons(checked_plan({"entities": people, "tasks": jobs}, tmp_path)[0])["b"]
 
-    assert message.endswith("it would fit at 60.00, or at 0.00 with 1 more gas")
+    assert message.endswith("it would fit at 60.00 (outside its time window), or at 0.00 with 1 more gas")
 
     jobs[1]["deadline"] = 500
     people[0]["available"] = [0, 100]

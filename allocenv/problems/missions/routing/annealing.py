@@ -22,7 +22,7 @@ from allocenv.jit.random import make_rng
 from allocenv.problems.missions.routing.data import ProblemData, problem_data
 from allocenv.problems.missions.routing.draws import RESOLUTION, random_index, uniform
 from allocenv.problems.missions.routing.insertion import InsertionParams, insert_pool
-from allocenv.problems.missions.routing.model import EPSILON, Precedence, Routing, Schedule
+from allocenv.problems.missions.routing.model import EPSILON, NO_TASK, Precedence, Routing, Schedule
 from allocenv.problems.missions.routing.objective import (
     LOST_VALUE,
     MEAN_TIME,
@@ -101,6 +101,7 @@ def anneal(
     max_iterations: int | None = None,
     stop: Callable[[], bool] = never,
     start: Schedule | None = None,
+    swap_seconds: float = 0.0,
 ) -> SearchResult:
     """Return the best schedule found.
 
@@ -112,6 +113,7 @@ def anneal(
             schedule, unless the time limit ends the search first.
         stop: a callback; the search ends once it returns True.
         start: a valid schedule to start from. The result is at least as good.
+        swap_seconds: the further time limit for a last pass that swaps served tasks for more valuable ones.
     """
     start_time = perf_counter()
     search = _Search(problem, seed)
@@ -152,6 +154,8 @@ def anneal(
         else:
             search.run(min(chunk_size, max_iterations - search.n_iterations), progress)
 
+    if swap_seconds:
+        search.swap_for_value(swap_seconds)
     return search.finish()
 
 
@@ -207,6 +211,49 @@ class _Search:
     def restart_from_best(self) -> None:
         for current_array, best_array in zip(self.current, self.best, strict=True):
             current_array[:] = best_array
+
+    def swap_for_value(self, seconds: float) -> None:
+        """Leave out one served task at a time for more valuable ones, until that gains nothing or the time is up.
+
+        The random search tries only a few unserved tasks in each iteration, so it misses such swaps on long days.
+        """
+        deadline = perf_counter() + seconds
+        lost_value = np.inf
+        while 0 < self.best.objectives[LOST_VALUE] < lost_value - TIE_TOLERANCE:
+            lost_value = self.best.objectives[LOST_VALUE]
+            for task in self.data.tasks_by_value[::-1].tolist():
+                previous_effort = self.effort
+                self._try_without(task)
+                if perf_counter((self.effort - previous_effort) / EFFORT_PER_SECOND) > deadline:
+                    return
+
+    def _try_without(self, task: int) -> None:
+        """Take the task out of the best schedule, insert more valuable ones, and keep any improvement."""
+        data = self.data
+        served = self.best.order[: self.best.n_served[0]]
+        is_unserved = np.ones(len(data.duration), np.bool_)
+        is_unserved[served] = False
+
+        successors = data.successors[task][data.successors[task] != NO_TASK]
+        can_leave = not is_unserved[task] and is_unserved[successors].all()
+        is_more_valuable = data.unserved_penalty > data.unserved_penalty[task]
+        if not can_leave or not (is_unserved & is_more_valuable).any():
+            return
+
+        self.restart_from_best()
+        self.current.order[: len(served) - 1] = served[served != task]
+        self.current.n_served[0] -= 1
+        self.current.objectives[:] = NO_SCHEDULE
+
+        # Only the task's own team has gained time, so tasks for one entity need not try the others. The tasks that are
+        # worth no more are skipped by a start that is always too late.
+        is_freed = np.zeros(len(data.shift_start), np.bool_)
+        is_freed[self.best.team[task, : self.best.team_size[task]]] = True
+        narrowed = data._replace(
+            is_candidate=data.is_candidate & (is_freed | ~data.needs_no_team[:, None]),
+            latest_start=np.where(is_unserved & ~is_more_valuable, -np.inf, data.latest_start),
+        )
+        _iterate(narrowed, self.solution, self.current, self.best, 1, Temperature(time=np.inf, value=1.0), True)
 
     def finish(self) -> SearchResult:
         """Return the best schedule, after inserting any tasks that still fit."""

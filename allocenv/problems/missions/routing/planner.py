@@ -4,12 +4,17 @@ import os
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextvars import copy_context
+from functools import partial
 
 from allocenv.core.clock import is_counted
 from allocenv.core.solver import never
 from allocenv.problems.missions.routing.annealing import anneal
 from allocenv.problems.missions.routing.model import Routing, Schedule
 from allocenv.utils.errors import UserError
+
+# The last pass, which swaps tasks for more valuable ones, may exceed the time limit by the larger of these.
+SWAP_FRACTION = 0.2
+MIN_SWAP_SECONDS = 1.0
 
 
 def plan_routing(
@@ -39,11 +44,12 @@ def plan_routing(
     if is_counted():
         workers = 1  # several threads would advance the counted clock in an unpredictable order
     n_workers = workers or os.cpu_count() or 1
+    search = partial(anneal, stop=stop, start=start, swap_seconds=max(SWAP_FRACTION * seconds, MIN_SWAP_SECONDS))
 
     with ThreadPoolExecutor(n_workers) as pool:
         # The context carries the choice of clock into the threads.
         futures = [
-            pool.submit(copy_context().run, anneal, problem, seconds, seed * n_workers + worker, stop=stop, start=start)
+            pool.submit(copy_context().run, search, problem, seconds, seed * n_workers + worker)
             for worker in range(n_workers)
         ]
         results = [future.result() for future in futures]
