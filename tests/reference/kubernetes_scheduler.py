@@ -35,6 +35,9 @@ GANG_LABELS = (
     "scheduling.x-k8s.io/pod-group",
     "training.kubeflow.org/job-name",
 )
+GPU_MODEL_LABELS = ("nvidia.com/gpu.product", "cloud.google.com/gke-accelerator")
+POD_GROUP_LABEL = "scheduling.x-k8s.io/pod-group"
+POD_GROUP_ANNOTATION = "scheduling.k8s.io/group-name"
 ZONE_LABELS = (
     "topology.kubernetes.io/zone",
     "topology.kubernetes.io/region",
@@ -226,6 +229,7 @@ class ReferenceScheduler:
     """A cluster in which pods are moved and placed, with a check of each step against the state at that time.
 
     `allowed` names the kinds of pods that the operator permits to evict: "memory-volumes", "local-volumes", "jobs".
+    With "gpu-models", a pod may move to another model of GPU.
     """
 
     def __init__(self, document: Json, allowed: Iterable[str] = ()) -> None:
@@ -239,6 +243,7 @@ class ReferenceScheduler:
         self.classes: dict[str, Json] = {}
         self.csi_nodes: dict[str, Json] = {}
         self.namespaces: dict[str, dict[str, str]] = {}
+        self.min_members: dict[str, int] = {}
         self.moved: set[str] = set()
         self._requests: dict[tuple[str, bool], dict[str, int]] = {}
         self.add(*document["items"])
@@ -260,6 +265,8 @@ class ReferenceScheduler:
                 self.namespaces[name] = labels(item)
             elif kind == "PodDisruptionBudget":
                 self.budgets.append(item)
+            elif kind == "PodGroup":
+                self.min_members[name_of(item)] = item["spec"]["minMember"]
             elif kind == "PersistentVolumeClaim":
                 self.claims[name_of(item)] = item
             elif kind == "Pod" and item.get("status", {}).get("phase") not in ("Succeeded", "Failed"):
@@ -580,10 +587,47 @@ class ReferenceScheduler:
         if target not in self.nodes or target == source:
             return f"{target} is not another node"
 
-        error = self.must_stay(pod) or self.refusal(pod, self.nodes[target])
+        error = self.must_stay(pod) or self.refusal(pod, self.nodes[target]) or self.model_change(pod, source, target)
         self.node_of[name] = target
         self.moved.add(name)
         return error and f"{name}: {source} -> {target}: {error}"
+
+    def model_change(self, pod: Json, source: str, target: str) -> str | None:
+        """Return an objection if the pod would get another model of GPU. The scheduler itself would not mind."""
+        if "gpu-models" in self.allowed or not self.request(pod, running=False).get("nvidia.com/gpu"):
+            return None
+        old_model, new_model = (
+            [labels(self.nodes[node]).get(key) for key in GPU_MODEL_LABELS] for node in (source, target)
+        )
+        return None if old_model == new_model else "another model of GPU"
+
+    def split_gangs(self) -> list[str]:
+        """Return the gangs of which the plan has placed some pods, but too few to start. By default they need all."""
+        members: dict[str, list[str]] = {}
+        for name, pod in self.pods.items():
+            group = labels(pod).get(POD_GROUP_LABEL) or annotations(pod).get(POD_GROUP_ANNOTATION)
+            if group and not pod["metadata"].get("deletionTimestamp"):
+                members.setdefault(f"{namespace_of(pod)}/{group}", []).append(name)
+
+        def has_room(name: str) -> bool:
+            return bool(self.node_of[name] or self.pods[name].get("status", {}).get("nominatedNodeName"))
+
+        return [
+            f"gang {gang} cannot start"
+            for gang, names in members.items()
+            if self.moved.intersection(names) and sum(map(has_room, names)) < self.min_members.get(gang, len(names))
+        ]
+
+    def other_nodes_for(self, name: str) -> list[str]:
+        """Return the nodes that would take the replacement of a running pod now."""
+        pod = self.pods[name]
+        source = self.node_of[name]
+        assert source is not None
+        return [
+            target
+            for target, node in self.nodes.items()
+            if target != source and not self.refusal(pod, node) and not self.model_change(pod, source, target)
+        ]
 
     def place(self, name: str, target: str) -> str | None:
         """Let a pending pod run; return what is wrong with it, or None."""

@@ -1,8 +1,9 @@
 """Plans for random Kubernetes clusters, every step checked by the reference scheduler.
 
-python -m tests.support.fuzz_kubernetes FIRST LAST [mutated]     (0.02 s a cluster; prints what the reference refuses)
+python -m tests.support.fuzz_kubernetes FIRST LAST [mutated|planner]   (prints what the reference refuses)
 
 `mutated`: one or two fields of each snapshot are missing, renamed or wrong; the answer may be a one-line error.
+`planner`: the whole planner drains a node or places gangs, and the reference also judges the reasons that it gives.
 """
 
 import json
@@ -22,11 +23,15 @@ from allocenv.problems.vm.problem import planning_problem
 from allocenv.problems.vm.readers.kubernetes.reader import read_kubernetes
 from allocenv.problems.vm.solvers.ruin_recreate import ruin_and_recreate
 from allocenv.tools.vm.assembly import make_plan
+from allocenv.tools.vm.check import check_plan
 from allocenv.tools.vm.document import Plan
+from allocenv.tools.vm.gangs import keep_startable
+from allocenv.tools.vm.gpu_models import keep_gpu_models
+from allocenv.tools.vm.planner import plan_snapshot
 from allocenv.tools.vm.scenarios import close_machines, evacuate, prepare_for_objective
 from tests.reference.kubernetes_scheduler import ReferenceScheduler
 from tests.support.fuzz_documents import mutated_json
-from tests.support.kubernetes_clusters import random_cluster
+from tests.support.kubernetes_clusters import random_cluster, random_gangs
 
 ALLOW_OPTIONS = ((), ("jobs",), ("memory-volumes",), ("local-volumes", "jobs"))
 MAX_MOVES = 20
@@ -45,7 +50,7 @@ def refused_steps(seed: int, counts: Counter[str], mutated: bool = False) -> lis
 
     counts["clusters"] += 1
     try:
-        snapshot = read_kubernetes(Path("x"), content, allow)
+        snapshot = keep_gpu_models(read_kubernetes(Path("x"), content, allow))
     except ValueError as error:
         counts["errors"] += 1
         is_one_clear_line = str(error).startswith("x: ") and "\n" not in str(error)
@@ -68,7 +73,7 @@ def refused_steps(seed: int, counts: Counter[str], mutated: bool = False) -> lis
     with counted():
         moves = ruin_and_recreate(search_cluster, search_rules, MAX_MOVES, SEARCH_SECONDS, np.random.default_rng(seed))
     moves = place_waiting_last(search_cluster, [tuple(move) for move in moves.tolist()])
-    plan = make_plan(cluster, rules, objective, moves)
+    plan = make_plan(cluster, rules, objective, keep_startable(cluster, rules, moves))
     counts["pods drained"] += sum(move.from_pm in drained for move in plan.moves)
 
     try:
@@ -83,6 +88,35 @@ def refused_steps(seed: int, counts: Counter[str], mutated: bool = False) -> lis
     return [refusal for refusal in refusals if refusal]
 
 
+def refused_plan(seed: int, counts: Counter[str]) -> list[str]:
+    """Return the reference's objections to what the planner does and says, and count what was checked in `counts`."""
+    document = random_cluster(seed)
+    drained = ("node-0",) if seed % 2 else ()
+    if not drained:
+        document["items"] += random_gangs(seed)
+
+    snapshot = read_kubernetes(Path("x"), json.dumps(document), drain=drained)
+    with counted():
+        plan = plan_snapshot(snapshot, max_moves=MAX_MOVES, seconds=SEARCH_SECONDS, drain_pms=drained).document
+
+    reference = ReferenceScheduler(document)
+    refusals = _check_plan(plan, reference, drained, counts)
+    counts["pods of gangs placed"] += sum(bool(entry.gang and entry.pm) for entry in plan.pending)
+
+    for vm, reason in plan.drain.get("node-0", {}).items():
+        if reason.startswith(("may run on no", "may not", "finds no room")):
+            counts["reasons"] += 1
+            open_nodes = [
+                node for node in reference.other_nodes_for(vm) if snapshot.active[snapshot.pm_ids.index(node)]
+            ]
+            refusals += [f"{vm} {reason}, but {node} takes it" for node in open_nodes]
+
+    _, remainder = check_plan(plan, snapshot)
+    if remainder.n_placed != plan.n_placed:
+        refusals.append(f"the check places {remainder.n_placed} pods, the plan {plan.n_placed}")
+    return [refusal for refusal in refusals if refusal]
+
+
 def _without_nulls(fields: dict) -> dict:
     return {name: value for name, value in fields.items() if value is not None}
 
@@ -92,11 +126,12 @@ def _check_plan(plan: Plan, reference: ReferenceScheduler, drained: tuple, count
     refusals = [reference.wave([move.vm for move in plan.moves if move.wave == wave]) for wave in waves]
     refusals += [reference.move(move.vm, move.from_pm, move.to_pm) for move in plan.moves]
     refusals += [reference.place(entry.vm, entry.pm) for entry in plan.pending if entry.pm is not None]
+    refusals += reference.split_gangs()
     refusals += [f"{node} holds {pods}" for node in plan.emptied if (pods := reference.holds(node))]
     refusals += [f"{move.vm} enters {move.to_pm}" for move in plan.moves if move.to_pm in drained]
 
     counts["moves of plans"] += len(plan.moves)
-    counts["pods placed"] += len(plan.pending)
+    counts["pods placed"] += plan.n_placed
     counts["nodes emptied"] += len(plan.emptied)
     return refusals
 
@@ -126,11 +161,11 @@ def _check_walk(
     return refusals
 
 
-def main(seeds: range, mutated: bool) -> None:
+def main(seeds: range, mutated: bool, planner: bool) -> None:
     counts: Counter[str] = Counter()
     for seed in seeds:
         try:
-            refusals = refused_steps(seed, counts, mutated)
+            refusals = refused_plan(seed, counts) if planner else refused_steps(seed, counts, mutated)
         except Exception:
             refusals = [traceback.format_exc()]
 
@@ -143,4 +178,4 @@ def main(seeds: range, mutated: bool) -> None:
 
 
 if __name__ == "__main__":
-    main(range(int(sys.argv[1]), int(sys.argv[2])), mutated="mutated" in sys.argv)
+    main(range(int(sys.argv[1]), int(sys.argv[2])), mutated="mutated" in sys.argv, planner="planner" in sys.argv)

@@ -3,9 +3,17 @@
 import random
 
 from benchmarks.kubernetes_objects import DRIVER, HOST, ZONE, Json, budget, claim, cluster, disk, node, pod, volume
-from tests.reference.kubernetes_scheduler import GANG_LABELS, ReferenceScheduler, name_of
+from tests.reference.kubernetes_scheduler import (
+    GANG_LABELS,
+    GPU_MODEL_LABELS,
+    POD_GROUP_LABEL,
+    ReferenceScheduler,
+    name_of,
+)
 
 REQUIRED = "requiredDuringSchedulingIgnoredDuringExecution"
+RACK = "example.com/rack"
+POWER = "example.com/power-feed"  # its domains cut across racks and zones
 APPS = ("web", "shop", "mail", "db")
 EVICTION_ANNOTATIONS = (
     ("cluster-autoscaler.kubernetes.io/safe-to-evict", "false"),
@@ -20,7 +28,7 @@ EVICTION_ANNOTATIONS = (
 def _pod_terms(rng: random.Random) -> list[Json]:
     term: Json = {
         "labelSelector": {"matchLabels": {"app": rng.choice(APPS)}},
-        "topologyKey": rng.choice((HOST, HOST, ZONE)),
+        "topologyKey": rng.choice((HOST, HOST, HOST, ZONE, RACK, POWER)),
     }
     if rng.random() < 0.2:
         term["namespaces"] = ["default", "prod"]
@@ -53,7 +61,7 @@ def _random_scheduling_rules(rng: random.Random, app: str, feature_rate: float) 
     if rng.random() < feature_rate:
         constraint = {
             "maxSkew": rng.choice((1, 1, 2)),
-            "topologyKey": rng.choice((HOST, ZONE)),
+            "topologyKey": rng.choice((HOST, ZONE, RACK, POWER)),
             "whenUnsatisfiable": "DoNotSchedule",
             "labelSelector": {"matchLabels": {"app": app}},
         }
@@ -130,7 +138,7 @@ def _random_pod(rng: random.Random, index: int, feature_rate: float) -> tuple[Js
     if sometimes(0.3):
         spec["resourceClaims"] = [{"name": "gpu", "resourceClaimName": "gpu-claim"}]
 
-    if sometimes(0.5):
+    if sometimes(2.0):
         options["extra"] = {"nvidia.com/gpu": rng.choice(("0", "1", "2"))}
     owner = rng.choice(("DaemonSet", "Job", "StatefulSet", None)) if sometimes(2.0) else "ReplicaSet"
     cpu = rng.choice(("0", "100m", "500m", "1", "1500m", "2"))
@@ -148,6 +156,12 @@ def _random_node(rng: random.Random, index: int) -> Json:
     labels = {}
     if rng.random() < 0.9:
         labels[ZONE] = rng.choice("ab")
+    if rng.random() < 0.9:
+        labels[RACK] = rng.choice("1234")
+    if rng.random() < 0.9:
+        labels[POWER] = rng.choice("xyz")
+    if rng.random() < 0.8:
+        labels[GPU_MODEL_LABELS[0]] = rng.choice(("A100", "T4"))
     if rng.random() < 0.8:
         labels["disk"] = rng.choice(("ssd", "ssd", "hdd"))
     if rng.random() < 0.7:
@@ -163,7 +177,7 @@ def _random_node(rng: random.Random, index: int) -> Json:
         labels=labels,
         taints=[taint] if rng.random() < 0.1 else None,
         unschedulable=rng.random() < 0.05,
-        extra={"nvidia.com/gpu": "2"} if rng.random() < 0.3 else {},
+        extra={"nvidia.com/gpu": "2"} if rng.random() < 0.6 else {},
     )
 
 
@@ -190,6 +204,32 @@ def _random_policies(rng: random.Random, node_names: list[str]) -> list[Json]:
                 items[-1]["metadata"]["generation"] = 2  # its status is out of date
             if rng.random() < 0.1:
                 items.append(budget(f"{app}-second", app, 1, namespace))
+    return items
+
+
+def random_gangs(seed: int) -> list[Json]:
+    """Return pending pods that depend on each other, as gangs or by their affinity, and most of their PodGroups."""
+    rng = random.Random(seed)
+    jobs = [f"job{index}" for index in range(rng.randint(1, 3))]
+
+    items = []
+    for job in jobs:
+        size = rng.randint(1, 5)
+        labels = {"app": job}
+        if rng.random() < 0.7:
+            labels[POD_GROUP_LABEL] = job
+        if rng.random() < 0.8:
+            items.append({"kind": "PodGroup", "metadata": {"name": job}, "spec": {"minMember": rng.randint(1, size)}})
+
+        spec: Json = {"priority": rng.choice((0, 100)), "affinity": {}}
+        for kind, rate in (("podAffinity", 0.5), ("podAntiAffinity", 0.2)):
+            if rng.random() < rate:
+                selector = {"matchLabels": {"app": rng.choice((job, rng.choice(jobs)))}}
+                term = {"labelSelector": selector, "topologyKey": rng.choice((HOST, ZONE, RACK))}
+                spec["affinity"][kind] = {REQUIRED: [term]}
+
+        cpu = rng.choice(("500m", "1", "2", "3"))
+        items += [pod(f"{job}-{index}", None, cpu, labels=labels, spec=spec) for index in range(size)]
     return items
 
 

@@ -29,6 +29,7 @@ class ToyKubernetes:
         broken: a regular expression for the requests that fail, such as "GET /api/v1/nodes".
         surprises: the number of evictions that a budget refuses although it allowed their dry run.
         lost: whether evictions take effect but are answered with a timeout.
+        gangs: the owners whose pods get their nodes only together, each with the number of its pods that have to.
     """
 
     def __init__(
@@ -45,6 +46,7 @@ class ToyKubernetes:
         }
         self.cores = cores or {}
         self.lost = False
+        self.gangs: dict[str, int] = {}
         self.budgets = budgets or {}
         self.broken = "-"
         self.surprises = 0
@@ -171,6 +173,13 @@ class ToyKubernetes:
         self.schedule()
 
     def schedule(self) -> None:
+        self.assign_nodes()
+        for owner, minimum in self.gangs.items():
+            members = [pod for pod in self.pods.values() if pod["owner"] == owner and pod["node"]]
+            for pod in members if len(members) < minimum else ():
+                pod["node"] = ""
+
+    def assign_nodes(self) -> None:
         for pod in self.pods.values():
             tolerated = {(toleration["key"], toleration["value"]) for toleration in pod["tolerations"]}
             candidates = [

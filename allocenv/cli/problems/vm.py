@@ -19,7 +19,8 @@ EXIT_INCOMPLETE = 3
 FORMATS_HELP = "bytedance, kubernetes, openb, openstack, proxmox, rvtools or table"
 STYLES_HELP = "kubectl, koordinator, virtctl, openstack or proxmox"
 ALLOW_HELP = (
-    "memory-volumes, local-volumes, jobs, offline (VMs that cannot migrate live) or replicas-together (on one node)"
+    "memory-volumes, local-volumes, jobs, offline (VMs that cannot migrate live), replicas-together (on one node), "
+    "gpu-models (moves to another model of GPU) or other-schedulers (moves for their pending pods)"
 )
 DEFAULT_OUT = Path("out/plan")
 
@@ -159,8 +160,8 @@ def check_command(
 ) -> None:
     """Replay a plan on a newer snapshot, and report which moves are done and which still hold.
 
-    The exit status is 0 if the plan still holds, 1 if a move fails, 3 if a machine to empty keeps VMs, and 2 if there
-    is an error.
+    The exit status is 0 if the plan still holds, 1 if a move fails, 3 if a machine to empty keeps VMs or a gang can no
+    longer start, and 2 if there is an error.
     """
     from allocenv.tools.vm.check_report import check_vm
 

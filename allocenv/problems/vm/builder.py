@@ -64,8 +64,8 @@ def build_cluster(
     vm_arrays = _build_vm_arrays(source, vms, pms, pm_index, schema)
     class_of, allowed = _build_classes(source, vms, pm_index)
 
-    racks = dict.fromkeys(pm.rack for pm in pms)
-    rack_index = {rack: i for i, rack in enumerate(racks)}
+    further_keys = list(dict.fromkeys(key for pm in pms for key in pm.domains))
+    scopes = ["host", "rack", *further_keys]
     prices = [pm.price for pm in pms]
 
     cluster = Cluster(
@@ -77,7 +77,8 @@ def build_cluster(
         vm_ids=tuple(vm_index),
         capacity=capacity,
         active=np.array([pm.active for pm in pms]),
-        rack_of=np.array([rack_index[pm.rack] for pm in pms], np.int32),
+        rack_of=_number_domains([pm.rack for pm in pms]),
+        further_domains=tuple(_number_domains([pm.domains.get(key, pm.id) for pm in pms]) for key in further_keys),
         shape_nodes=vm_arrays.shape_nodes,
         shape_demand=vm_arrays.shape_demand,
         shape_of=vm_arrays.shape_of,
@@ -87,8 +88,8 @@ def build_cluster(
         cost=_build_costs(source, vms),
         class_of=class_of,
         allowed=allowed,
-        group_of=_build_memberships(source, groups, vm_index),
-        group_scope=np.array([group.scope == "rack" for group in groups], np.int32),
+        group_of=_build_memberships(source, groups, vm_index, scopes),
+        group_scope=np.array([scopes.index(group.scope) for group in groups], np.int32),
         group_limit=np.array([group.limit for group in groups], np.int32),
         group_names=tuple(group.id or f"group {i}" for i, group in enumerate(groups)),
         vm_types=tuple(vm.type for vm in vms),
@@ -111,6 +112,12 @@ def _index_ids(source: str, field: str, ids: Sequence[str]) -> dict[str, int]:
             raise ClusterError(source, field, name, f"unique ids; {ids.count(name)} records have this one")
         index[name] = i
     return index
+
+
+def _number_domains(names: Sequence[str]) -> IntArray:
+    """Return the index of each machine's domain, [N], in order of first appearance."""
+    index: dict[str, int] = {}
+    return np.array([index.setdefault(name, len(index)) for name in names], np.int32)
 
 
 def _schema_of(source: str, pms: Sequence[PM]) -> _Schema:
@@ -240,9 +247,9 @@ def _build_classes(source: str, vms: Sequence[VM], pm_index: Mapping[str, int]) 
     return np.array(class_of, np.int32), allowed
 
 
-def _validate_group(source: str, label: str, group: Group, vm_index: Mapping[str, int]) -> None:
-    if group.scope not in ("host", "rack"):
-        raise ClusterError(source, f"{label}: scope", group.scope, "'host' or 'rack'")
+def _validate_group(source: str, label: str, group: Group, vm_index: Mapping[str, int], scopes: Sequence[str]) -> None:
+    if group.scope not in scopes:
+        raise ClusterError(source, f"{label}: scope", group.scope, " or ".join(map(repr, scopes)))
     if not 1 <= group.limit <= INT_MAX:
         raise ClusterError(source, f"{label}: limit", group.limit, f"from 1 to {INT_MAX}")
     for vm_id in group.members:
@@ -250,11 +257,13 @@ def _validate_group(source: str, label: str, group: Group, vm_index: Mapping[str
             raise ClusterError(source, f"{label}: member", vm_id, "the id of a VM")
 
 
-def _build_memberships(source: str, groups: Sequence[Group], vm_index: Mapping[str, int]) -> IntArray:
+def _build_memberships(
+    source: str, groups: Sequence[Group], vm_index: Mapping[str, int], scopes: Sequence[str]
+) -> IntArray:
     """Return `Cluster.group_of`."""
     memberships: list[list[int]] = [[] for _ in vm_index]
     for i, group in enumerate(groups):
-        _validate_group(source, f"group {group.id or i}", group, vm_index)
+        _validate_group(source, f"group {group.id or i}", group, vm_index, scopes)
         for vm_id in dict.fromkeys(group.members):
             memberships[vm_index[vm_id]].append(i)
 

@@ -43,6 +43,7 @@ class PM:
     active: bool = True  # an inactive machine keeps its VMs, accepts no others and does not count in the objective
     rack: str = ""
     price: float = 0.0  # per hour; 0 if unknown
+    domains: Mapping[str, str] = field(default_factory=dict)  # further topology key -> its domain; default: its own
 
 
 @dataclass(frozen=True)
@@ -64,10 +65,10 @@ class VM:
 
 @dataclass(frozen=True)
 class Group:
-    """A hard anti-affinity group: at most `limit` of its members may share one host or one rack."""
+    """A hard anti-affinity group: at most `limit` of its members may share one host, rack or other domain."""
 
     members: tuple[str, ...]  # VM ids
-    scope: str = "host"  # or "rack"
+    scope: str = "host"  # or "rack", or a key of `PM.domains`
     limit: int = 1
     id: str = ""
 
@@ -80,6 +81,16 @@ class Waiting:
     priority: int = 0
     reason: str = ""  # why migrating other VMs cannot help; empty if it may help
     retried: bool = True  # whether its scheduler will retry; if not, it is planned for only on explicit request
+
+
+@dataclass(frozen=True)
+class Gang:
+    """Waiting VMs that start only if enough of them get a machine."""
+
+    name: str
+    vms: tuple[str, ...]  # the ids of the members that can be planned for
+    n_needed: int  # how many of them have to start, besides the members that run already
+    scheduler: str = ""  # if set, its queues may hold the gang back, so no VM is moved to make room for it
 
 
 @dataclass(frozen=True, eq=False)
@@ -116,9 +127,10 @@ class Cluster:
     class_of: IntArray  # [M]  the VM's row of `allowed`
     allowed: BoolArray  # [classes, N]  permitted machines; row 0 permits all
     group_of: IntArray  # [M, groups per VM]  padded with NO_GROUP
-    group_scope: IntArray  # [G]  0 for host, 1 for rack
+    group_scope: IntArray  # [G]  the row of `domains`: 0 for host, 1 for rack
     group_limit: IntArray  # [G]
     group_names: tuple[str, ...] = ()
+    further_domains: tuple[IntArray, ...] = field(default=(), compare=False)  # like `rack_of`, for each further scope
 
     # Optional data that only some formats provide
     vm_types: tuple[str, ...] = ()
@@ -143,7 +155,11 @@ class Cluster:
     hard_rules: tuple[PlacementRule, ...] = field(default=(), compare=False)  # includes every violated rule
     spreads: tuple[PlacementRule, ...] = field(default=(), compare=False)  # checked move by move: `plan/repair.py`
     replicas: tuple[tuple[str, ...], ...] = field(default=(), compare=False)  # VMs to keep on at least two machines
+    gpu_models: Mapping[str, str] = field(default_factory=dict, compare=False)  # machine id -> the model that VMs keep
+    gangs: tuple[Gang, ...] = field(default=(), compare=False)
+    pending_affinities: tuple[PlacementRule, ...] = field(default=(), compare=False)  # checked as waiting VMs start
     tightened: tuple[str, ...] = field(default=(), compare=False)  # rules that are stricter here than in reality
+    tightened_vms: frozenset[str] = field(default=frozenset(), compare=False)  # the VMs that those rules confine
 
     @property
     def n_pms(self) -> int:
@@ -167,6 +183,11 @@ class Cluster:
     def cell_word(self) -> str:
         """The word for a cell in messages."""
         return "GPU" if self.cell_resources == ("gpu",) else "node"
+
+    @property
+    def domains(self) -> IntArray:
+        """The domain of each machine in each scope of groups, [scopes, N]: itself, its rack, and any further ones."""
+        return np.stack([np.arange(self.n_pms), self.rack_of, *self.further_domains], dtype=np.int32)
 
     @cached_property
     def variants(self) -> tuple[tuple[tuple[int, ...], ...], ...]:
@@ -272,14 +293,15 @@ class Cluster:
         new_index[pms] = np.arange(len(pms))
         if vms is None:  # a caller with many parts finds the VMs of all in one pass
             vms = np.flatnonzero(new_index[self.bin_of] >= 0)
-        _, rack_of = np.unique(self.rack_of[pms], return_inverse=True)
+        rack_of, *further_domains = (_renumbered(row[pms]) for row in (self.rack_of, *self.further_domains))
 
         return replace(
             self,
             pm_ids=tuple(self.pm_ids[pm] for pm in pms),
             capacity=self.capacity[:, pms],
             active=self.active[pms],
-            rack_of=rack_of.astype(np.int32),
+            rack_of=rack_of,
+            further_domains=tuple(further_domains),
             allowed=self.allowed[:, pms],
             price=self.price[pms] if len(self.price) else self.price,
             vm_ids=tuple(self.vm_ids[vm] for vm in vms),
@@ -298,6 +320,8 @@ class Cluster:
             hard_rules=(),
             spreads=(),
             replicas=(),
+            gangs=(),
+            pending_affinities=(),
         )
 
     def with_placement(self, bin_of: IntArray, variant_of: IntArray) -> "Cluster":
@@ -314,11 +338,17 @@ class Cluster:
         return self.with_placement(bin_of, variant_of)
 
 
+def _renumbered(labels: IntArray) -> IntArray:
+    """Return the labels as numbers from 0, without gaps."""
+    _, numbers = np.unique(labels, return_inverse=True)
+    return numbers.astype(np.int32)
+
+
 def broken_groups(cluster: Cluster) -> list[PlacementRule]:
     """Return, as rules, the anti-affinity groups that have too many members on some host or rack."""
     vms, columns = np.nonzero(cluster.group_of >= 0)
     groups = cluster.group_of[vms, columns]
-    domains_by_scope = np.stack([np.arange(cluster.n_pms), cluster.rack_of])
+    domains_by_scope = cluster.domains
     domains = domains_by_scope[cluster.group_scope[groups], cluster.bin_of[vms]]
 
     # Count the members for each pair of a group and a domain.

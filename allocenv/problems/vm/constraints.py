@@ -11,7 +11,7 @@ from allocenv.core import BoolArray, IntArray
 from allocenv.jit import by_address, inlined, kernel
 from allocenv.problems.vm.cluster import NO_GROUP, Cluster
 
-# The scopes of an anti-affinity group. A domain is one host or one rack.
+# The first scopes of anti-affinity groups, in which a domain is one host or one rack. Further ones may follow.
 HOST = 0
 RACK = 1
 
@@ -23,14 +23,14 @@ class Constraints(NamedTuple):
     class_of: IntArray  # [B, M]  VMs of one class have the same permitted machines; class 0 may run anywhere
     allowed: BoolArray  # [B, classes, N]  the active machines on which a class may run
     group_of: IntArray  # [B, M, groups per VM]  padded with NO_GROUP
-    group_scope: IntArray  # [B, G]  HOST or RACK
+    group_scope: IntArray  # [B, G]  HOST, RACK or a further scope
     group_limit: IntArray  # [B, G]  the maximum number of members in one domain
     group_count: IntArray  # [B, G, N]  the current number of members in each domain
-    domain_of: IntArray  # [B, 2, N]  the domain of each machine, by scope
+    domain_of: IntArray  # [B, scopes, N]  the domain of each machine, by scope
 
 
 def allocate_constraints(
-    n_rows: int, n_vms: int, n_pms: int, n_classes: int, n_groups: int, groups_per_vm: int
+    n_rows: int, n_vms: int, n_pms: int, n_classes: int, n_groups: int, groups_per_vm: int, n_scopes: int
 ) -> Constraints:
     """Return constraints with room for `n_rows` clusters."""
     return Constraints(
@@ -40,7 +40,7 @@ def allocate_constraints(
         group_scope=np.zeros((n_rows, n_groups), np.int32),
         group_limit=np.zeros((n_rows, n_groups), np.int32),
         group_count=np.zeros((n_rows, n_groups, n_pms), np.int32),
-        domain_of=np.zeros((n_rows, 2, n_pms), np.int32),
+        domain_of=np.zeros((n_rows, n_scopes, n_pms), np.int32),
     )
 
 
@@ -59,8 +59,8 @@ def load_constraints(constraints: Constraints, row: int, cluster: Cluster) -> No
     constraints.group_scope[row, :n_groups] = cluster.group_scope
     constraints.group_limit[row, :n_groups] = cluster.group_limit
 
-    constraints.domain_of[row, HOST, :n_pms] = np.arange(n_pms)
-    constraints.domain_of[row, RACK, :n_pms] = cluster.rack_of
+    domains = cluster.domains
+    constraints.domain_of[row, : len(domains), :n_pms] = domains
     recount_members(constraints, row, cluster.bin_of)
 
 
@@ -73,6 +73,7 @@ def constraints_of(cluster: Cluster) -> Constraints:
         n_classes=len(cluster.allowed),
         n_groups=len(cluster.group_scope),
         groups_per_vm=cluster.group_of.shape[1],
+        n_scopes=len(cluster.domains),
     )
     load_constraints(constraints, 0, cluster)
     return constraints

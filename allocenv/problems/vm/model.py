@@ -66,6 +66,7 @@ class Dimensions(NamedTuple):
     terms: int  # T
     loads: int  # L
     typical: int = 0  # Y
+    scopes: int = 2  # of anti-affinity groups: hosts, racks and any further ones
 
 
 @by_address
@@ -133,6 +134,7 @@ def dimensions_of(cluster: Cluster, vms: int | None = None, terms: int = 0, load
         groups_per_vm=cluster.group_of.shape[1],
         terms=terms,
         loads=loads,
+        scopes=len(cluster.domains),
     )
 
 
@@ -140,7 +142,9 @@ def allocate_state(n_rows: int, dims: Dimensions) -> State:
     """Return a state with room for `n_rows` episodes."""
     return State(
         alloc=empty_resource_state(n_rows, dims.vms, dims.pms, dims.resources, dims.shapes, dims.variants),
-        constraints=allocate_constraints(n_rows, dims.vms, dims.pms, dims.classes, dims.groups, dims.groups_per_vm),
+        constraints=allocate_constraints(
+            n_rows, dims.vms, dims.pms, dims.classes, dims.groups, dims.groups_per_vm, dims.scopes
+        ),
         active=np.zeros((n_rows, dims.pms), np.bool_),
         movable=np.zeros((n_rows, dims.vms), np.bool_),
         cost=np.zeros((n_rows, dims.vms), np.float32),

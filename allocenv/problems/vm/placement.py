@@ -92,7 +92,7 @@ class Placement:
     def obstacle(self, vm: int, pm: int, variant: int) -> Obstacle | None:
         """Return why the VM may not move to the machine as `variant`, or None if it may."""
         if _is_legal(self.state, 0, vm, pm, variant):
-            return self._spread_obstacle(vm, pm)
+            return self._spread_obstacle(vm, pm) or self._affinity_obstacle(vm, pm)
 
         cluster = self.cluster
         vm_id = cluster.vm_ids[vm]
@@ -138,7 +138,7 @@ class Placement:
         return [int(group) for group in self.cluster.group_of[vm] if group >= 0]
 
     def domain(self, group: int, pm: int) -> int:
-        """Return the index of the machine or of its rack, depending on the group's scope."""
+        """Return the index of the machine's domain in the group's scope."""
         return int(self.state.constraints.domain_of[0, self.cluster.group_scope[group], pm])
 
     def other_members(self, group: int, vm: int) -> LongArray:
@@ -187,7 +187,8 @@ class Placement:
         group = next(group for group in self.groups(vm) if self.other_members(group, vm)[pm] >= limits[group])
 
         pm_id = cluster.pm_ids[pm]
-        domain = f"the rack of {pm_id}" if cluster.group_scope[group] == constraints.RACK else pm_id
+        wider_domain = "topology domain" if cluster.format == "kubernetes" else "rack"
+        domain = pm_id if cluster.group_scope[group] == constraints.HOST else f"the {wider_domain} of {pm_id}"
         n_members = self.other_members(group, vm)[pm]
         detail = f"{domain} holds {n_members} of its anti-affinity group, at most {limits[group]}"
         return Obstacle(ANTI_AFFINITY, detail)
@@ -203,6 +204,24 @@ class Placement:
             pm_of = {name: cluster.pm_ids[self.bin_of[cluster.vm_index[name]]] for name in members}
             pm_of[vm_id] = pm_id
             if vm_id in rule.violations(pm_of):
+                return Obstacle(NOT_PERMITTED, f"{vm_id} on {pm_id} would break {rule.name}")
+        return None
+
+    def _affinity_obstacle(self, vm: int, pm: int) -> Obstacle | None:
+        """Check a waiting VM's affinity to other waiting VMs. The first VM of its kind may start anywhere."""
+        cluster = self.cluster
+        vm_id = cluster.vm_ids[vm]
+        pm_id = cluster.pm_ids[pm]
+
+        for rule in cluster.pending_affinities:
+            if vm_id not in rule.vms:
+                continue
+
+            others = [cluster.vm_index[name] for name in rule.neighbour_vms if name in cluster.vm_index]
+            started = [other for other in others if other != vm and self.bin_of[other] != cluster.bin_of[other]]
+            domains = {rule.domain_of.get(cluster.pm_ids[self.bin_of[other]]) for other in started}
+            is_first = not started and vm_id in rule.neighbour_vms
+            if not is_first and rule.domain_of.get(pm_id) not in domains:
                 return Obstacle(NOT_PERMITTED, f"{vm_id} on {pm_id} would break {rule.name}")
         return None
 

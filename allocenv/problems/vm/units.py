@@ -17,6 +17,11 @@ def is_gpu(resource: str) -> bool:
     return resource.lower().rpartition("/")[2] in ("gpu", "gpus")
 
 
+def is_on_gpu(resource: str) -> bool:
+    """Return whether the resource is GPUs or a part of them, such as `nvidia.com/mig-1g.5gb` or `gpu.intel.com/xe`."""
+    return "gpu" in resource.lower() or resource.startswith(("nvidia.com/", "habana.ai/"))
+
+
 def exact_resource_name(resource: str, step: int) -> str:
     """Return the name of a resource that counts another one in steps of `step` bytes.
 

@@ -115,6 +115,7 @@ def _to_pending(cluster: Cluster, effect: MoveEffect, has_moves: bool) -> Pendin
         pm=machine,
         reason=f"fits on {machine} {condition}",
         takes=total_demand(cluster, effect.vm),
+        gang=next((gang.name for gang in cluster.gangs if cluster.vm_ids[effect.vm] in gang.vms), ""),
     )
 
 

@@ -22,6 +22,8 @@ from allocenv.problems.vm.text import cells_text, singular
 from allocenv.tools.vm.assembly import make_plan
 from allocenv.tools.vm.document import REPAIR_PREFIX, Move, Pending, Plan
 from allocenv.tools.vm.drain import remaining_vms
+from allocenv.tools.vm.gangs import keep_startable
+from allocenv.tools.vm.gpu_models import SEE_SWITCH, keep_gpu_models, other_model_mask
 from allocenv.tools.vm.gpus import gpu_change
 from allocenv.tools.vm.planner import plan_snapshot
 from allocenv.tools.vm.repair import with_real_limits
@@ -78,7 +80,7 @@ def check_plan(plan: Plan, snapshot: Cluster, seconds: float = 0.0) -> tuple[lis
     Raises:
         InputError: the objective of the plan does not apply to this cluster.
     """
-    snapshot = with_real_limits(snapshot)
+    snapshot = with_real_limits(keep_gpu_models(snapshot))
     replay = _Replay(plan, snapshot)
     checks = [replay.check_move(position) for position in range(len(plan.moves))]
     still_pending = replay.place_pending_vms()
@@ -171,8 +173,13 @@ class _Replay:
     def place_pending_vms(self) -> list[Pending]:
         """Place the pending VMs where the plan does. Return those that stay pending, with the reason."""
         cluster = self.cluster
+        unplanned = {entry.vm.id: entry.reason for entry in self.snapshot.waiting if entry.reason}
         still_pending = []
         for entry in self.plan.pending:
+            if entry.gang and entry.vm in unplanned:
+                still_pending.append(replace(entry, pm=None, reason=unplanned[entry.vm]))
+                continue
+
             vm = cluster.vm_index.get(entry.vm)
             if vm is None or not is_placeholder(cluster, int(cluster.bin_of[vm])):
                 continue  # it is running by now, or is gone
@@ -186,7 +193,20 @@ class _Replay:
             legal_variants = (variant for variant in variants if self.placement.obstacle(vm, pm, variant) is None)
             if obstacle := self._try_transfer((vm, pm, next(legal_variants, 0))):
                 still_pending.append(replace(entry, pm=None, reason=obstacle.detail))
-        return still_pending
+        return still_pending + self._take_back_gangs()
+
+    def _take_back_gangs(self) -> list[Pending]:
+        """Undo the placements of gangs that can no longer start, and return their VMs."""
+        cluster = self.cluster
+        if not cluster.gangs:
+            return []
+
+        startable = keep_startable(cluster, self.rules, self.transfers)
+        lost_ids = {cluster.vm_ids[vm] for vm, _, _ in set(self.transfers).difference(startable)}
+        self.transfers = startable
+
+        reason = "too few of the pods that it starts with still have their place"
+        return [replace(entry, pm=None, reason=reason) for entry in self.plan.pending if entry.vm in lost_ids]
 
     def useful_transfers(self, legal_moves: Mapping[int, Move], repair_reasons: Mapping[int, str]) -> list[Transfer]:
         """Return the transfers made, without those that no longer help.
@@ -253,6 +273,8 @@ class _Replay:
             return Obstacle(NOT_MOVABLE, f"{obstacle.detail}: it {singular(self.snapshot.pin_reasons[move.vm])}")
         if obstacle.status == NOT_PERMITTED and not self.snapshot.active[target]:
             return Obstacle(HOST_DISABLED, f"{move.to_pm} takes no VMs now")
+        if obstacle.status == NOT_PERMITTED and other_model_mask(self.snapshot, vm)[target]:
+            return Obstacle(NOT_PERMITTED, f"{move.to_pm} is not known to have the GPU model of {move.vm} {SEE_SWITCH}")
         return obstacle
 
     def _try_transfer(self, transfer: Transfer) -> Obstacle | None:

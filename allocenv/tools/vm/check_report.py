@@ -31,7 +31,7 @@ class CheckReport:
 
     checks: Sequence[MoveCheck]  # one for each move of the plan
     remainder: Plan  # the moves that are still to be made
-    is_complete: bool  # whether the moves that hold still empty their machines and make the requested room
+    is_complete: bool  # whether the moves that hold still empty their machines, make the room and start the gangs
     lines: Sequence[str]
 
     @property
@@ -94,7 +94,8 @@ def check_vm(
         lines += written_lines(_write_remainder(remainder, Path(out), export))
 
     lacks_room = bool(document.room) and remainder.n_placed < len(remainder.pending)
-    is_complete = not (lacks_room or any(stranded_vms.values()) or terminating_notes)
+    has_lost_gang = any(entry.gang and entry.pm is None for entry in remainder.pending)
+    is_complete = not (lacks_room or has_lost_gang or any(stranded_vms.values()) or terminating_notes)
     return CheckReport(checks, remainder, is_complete, lines)
 
 
@@ -206,7 +207,9 @@ def _remarks(remainder: Plan, checks: Sequence[MoveCheck], stranded_vms: Mapping
     unexplained_vms = {}
     for machine, reasons in stranded_vms.items():
         unexplained_vms[machine] = {vm: reason for vm, reason in reasons.items() if vm not in explained_vms}
-    return remarks(replace(remainder, drain=unexplained_vms, pending=remainder.pending if remainder.room else ()))
+
+    pending = [entry for entry in remainder.pending if remainder.room or (entry.gang and entry.pm is None)]
+    return remarks(replace(remainder, drain=unexplained_vms, pending=tuple(pending)))
 
 
 def _extension_lines(remainder: Plan, extended_plan: Plan, printed_remarks: Sequence[str]) -> Iterator[str]:

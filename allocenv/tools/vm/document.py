@@ -43,6 +43,7 @@ class Pending:
     pm: str | None  # None: it stays pending
     reason: str
     takes: Mapping[str, int] = field(default_factory=dict)  # as in `Move.takes`; empty if the VM stays pending
+    gang: str = ""  # the name of the VMs that only start together with it, if any
 
 
 @dataclass(frozen=True)

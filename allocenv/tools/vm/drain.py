@@ -16,11 +16,14 @@ from allocenv.problems.vm.problem import planning_problem
 from allocenv.problems.vm.solvers.greedy import greedy
 from allocenv.problems.vm.text import singular
 from allocenv.problems.vm.units import amount_text, in_mib
+from allocenv.tools.vm.gpu_models import SEE_SWITCH, other_model_mask
 from allocenv.tools.vm.search import PortfolioSearch, SearchOutcome
 from allocenv.tools.vm.transfers import Transfer, replay_transfers, rules_for, total_demand
 
 N_ATTEMPTS = 4  # searches that share the time limit, each trying to move fewer other VMs
 BALANCING_MOVES_PER_VM = 4  # load-balancing move budget for each VM that leaves a drained machine
+
+UNKNOWN_PLACE = "found no place under simplified rules between pods; whether the real ones leave it one is not known"
 
 
 class _DrainScore(NamedTuple):
@@ -114,9 +117,14 @@ def _why_it_remains(final: Placement, vm: int, is_drained: BoolArray, is_open: B
     cluster = final.cluster
     if pin_reason := cluster.pin_reasons.get(cluster.vm_ids[vm]):
         return singular(pin_reason)
+
+    shape = cluster.shape_of[vm]
+    demands = cluster.demand[shape, : cluster.n_variants[shape]]
+    has_room = room_mask(demands, final.free).any(axis=0) & ~is_drained
+
     allowed = cluster.allowed[cluster.class_of[vm]]
     if not allowed.any():
-        return "may run on no other machine"
+        return _qualified("may run on no other machine", cluster, vm, has_room, is_drained)
 
     excluded_by = {  # reason -> mask of the machines that it excludes
         "has room only on machines that take no VMs now": ~is_open,
@@ -127,12 +135,10 @@ def _why_it_remains(final: Placement, vm: int, is_drained: BoolArray, is_open: B
         excluded_by[reason] = final.other_members(group, vm) >= cluster.group_limit[group]
     is_excluded = np.logical_or.reduce(list(excluded_by.values()))
 
-    shape = cluster.shape_of[vm]
-    demands = cluster.demand[shape, : cluster.n_variants[shape]]
-    has_room = room_mask(demands, final.free).any(axis=0) & ~is_drained
     if has_room.any() and is_excluded[has_room].all():
         sufficient_reasons = (reason for reason, excluded in excluded_by.items() if excluded[has_room].all())
-        return next(sufficient_reasons, "may run on no machine with room")
+        reason = next(sufficient_reasons, "may run on no machine with room")
+        return _qualified(reason, cluster, vm, has_room, is_drained) if is_open[has_room].any() else reason
 
     is_candidate = ~is_drained & is_open & allowed
     for resource, amount in total_demand(cluster, vm).items():
@@ -140,3 +146,16 @@ def _why_it_remains(final: Placement, vm: int, is_drained: BoolArray, is_open: B
         if not (room_mask(demands[:, rows], final.free[rows]) & is_candidate).any():
             return f"{default_reason}: no machine open to it has {amount_text(resource, amount)} free"
     return default_reason
+
+
+def _qualified(reason: str, cluster: Cluster, vm: int, has_room: BoolArray, is_drained: BoolArray) -> str:
+    """Return a reason that blames rules, put right where these may be the plan's own rather than the cluster's."""
+    if cluster.vm_ids[vm] in cluster.tightened_vms:
+        return UNKNOWN_PLACE
+    if (other_model_mask(cluster, vm) & ~is_drained).any():
+        return f"found no place while it keeps its model of GPU {SEE_SWITCH}"
+
+    is_overloaded = np.isin(cluster.pm_ids, [overload.pm for overload in cluster.overloads])
+    if (has_room & is_overloaded).any():
+        return "found no place on the machines that are not overloaded"
+    return reason

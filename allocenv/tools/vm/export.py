@@ -105,10 +105,19 @@ def _kubectl_lines(plan: Plan) -> Iterator[str]:
     template = Path(__file__).with_name("kubectl.sh").read_text("utf-8")
     yield re.sub("@([A-Z]+)@", lambda match: variables[match[1]], template)
 
+    for entry, _ in placements:
+        if entry.gang:
+            yield _kubectl_step("expect", entry.vm, (), {}, f"no pod is evicted for {entry.gang} without it")
     for move in plan.moves:
         yield _kubectl_step("move", move.vm, (move.from_pm, move.to_pm), move.takes, move.reason)
+
+    # No member of a gang gets its node before the others are let in, and later pods may have an affinity to it.
+    has_gang = False
     for entry, node in placements:
-        yield _kubectl_step("place", entry.vm, (node,), entry.takes, entry.reason)
+        has_gang |= bool(entry.gang)
+        yield _kubectl_step("join" if has_gang else "place", entry.vm, (node,), entry.takes, entry.reason)
+    if has_gang:
+        yield "await_joined"
     yield "finish"
 
 

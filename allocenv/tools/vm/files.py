@@ -15,7 +15,7 @@ The JSON document, version 1:
 | `moves` | the moves in order, each legal when its turn comes (below) |
 | `emptied` | machines that hold VMs now and none after the plan |
 | `pinned` | number of VMs that may not move, by reason; the reason is worded to follow "3 VMs" |
-| `pending` | pending VMs: `vm`, the `pm` that takes it after the moves (null: none), `reason`, and `takes` as below |
+| `pending` | pending VMs: `vm`, the `pm` that takes it after the moves (null: none), `reason`, `takes`, `gang` |
 | `room` | sizes of VMs to make room for, such as `cpu:64+memory:256`; then only these are in `pending` with a machine |
 | `avoid` | machines excluded as targets |
 | `drain` | machines that were to be emptied; for each, the VMs that stay there and why |
@@ -206,6 +206,7 @@ def _parse_pending(entry: Field) -> Pending:
         pm=entry.text("pm") or None,
         reason=entry.text("reason", max_length=MAX_TEXT_LENGTH),
         takes=_parse_demand(entry),
+        gang=entry.text("gang", max_length=MAX_TEXT_LENGTH),
     )
 
 

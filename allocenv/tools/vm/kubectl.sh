@@ -7,7 +7,8 @@
 #
 # One pod after the other: when its target has room, a taint closes all nodes to new pods, the pod is evicted, and its
 # replacement alone is let onto the target. Then the nodes open again, except those that the plan still needs. Pods that
-# wait for room are let in likewise. ALL OTHER NEW PODS WAIT until a replacement has its node: seconds, but for those of a
+# wait for room are let in likewise, those of gangs all at once.
+# ALL OTHER NEW PODS WAIT until a replacement has its node: seconds, but for those of a
 # StatefulSet as long as the old pod takes to end. Budgets are honoured. The script stops at the first surprise, opens
 # all nodes at its end, and may be run again. After a kill -9: kubectl taint nodes --all TAINT-
 # Its exit status is 0 if all moves are made and the pods that they make room for (or replicas of them) have a node,
@@ -28,7 +29,7 @@ KEPT=(@KEPT@)  # pods that stay on nodes to drain
 UNPLACED=(@UNPLACED@)  # pending pods for which the plan has no room
 declare -A stood_in  # those of them that have taken the room of a replica
 declare -A tried  # in a dry run: where pods would be, and nodes that they would have left
-step=0 gone=0 refused=0 waiting=()
+step=0 gone=0 refused=0 waiting=() joined=()
 
 k() { kubectl --context "$CONTEXT" --request-timeout=20s "$@"; }
 stop() { echo "STOPPED: $*" >&2; exit 1; }
@@ -280,6 +281,44 @@ place() {  # namespace pod node name=amount...: let a pending pod onto its node
   fi
   if [ -n "$node" ]; then echo "has a node now: $ns/$pod on $node"
   elif [ -n "$uid" ] && ! has_twin; then waiting+=("$ns/$pod"); fi
+}
+expect() {  # namespace pod: a member of a gang, which cannot start without it
+  local uid owner kind node
+  [ -n "$DRY_RUN" ] || find_pod "$1" "$2" || stop_gone
+}
+join() {  # namespace pod node name=amount...: like place, but the pod gets its node only together with the next ones
+  local ns=$1 pod=$2 to=$3 uid owner kind node output key
+  step=$((step + 1)) key=$PLAN-$(cksum <<<"$to" | cut -d' ' -f1)
+  find_pod "$ns" "$pod" || return 0
+  [ -z "$node" ] || { echo "has a node already: $ns/$pod on $node"; return; }
+  output=$(let_in "$ns" "$pod" "$key" --dry-run=server) || { refuse "$ns/$pod may not be patched: $output"; return; }
+  [ -z "$DRY_RUN" ] || { echo "may be let in: $ns/$pod"; return; }
+  await_room "$to" "${@:4}" || stop "the moves are made, but $to has no room for $ns/$pod; make a new plan"
+  joined+=("$ns $pod $to $key")
+}
+await_joined() {  # let in all pods that have joined, and wait for their nodes
+  local entry ns pod to key uid owner kind node output until since
+  [ ${#joined[@]} != 0 ] || return 0
+  close_nodes '*' || stop "the nodes could not be closed"
+  for entry in "${joined[@]}"; do
+    read -r ns pod to key <<<"$entry"
+    taint "$TAINT=$key:NoSchedule" "$to" || stop "the nodes could not be closed"
+    output=$(let_in "$ns" "$pod" "$key") || stop "$ns/$pod may not be patched: $output"
+  done
+  until=$((SECONDS + READY)) since=$SECONDS
+  for entry in "${joined[@]}"; do
+    read -r ns pod to key <<<"$entry"
+    while find_pod "$ns" "$pod" && [ -z "$node" ] && ((SECONDS < until && SECONDS <= since + REFUSED)); do
+      [ -z "$(ending_on "$to")" ] || since=$SECONDS
+      sleep 0.5
+    done
+    if [ -n "$node" ]; then echo "has a node now: $ns/$pod on $node"
+    elif [ -n "$uid" ]; then
+      echo "the scheduler keeps $ns/$pod off $to: $(why_pending "$ns" "$pod")"
+      waiting+=("$ns/$pod")
+    fi
+  done
+  close_needed || stop "the nodes could not be opened again"
 }
 stop_gone() {
   echo "STOPPED: a pod of the plan is gone, and its replacement may be anywhere or missing. Take a new snapshot, then" \

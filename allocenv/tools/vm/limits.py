@@ -1,10 +1,17 @@
 """Finding out whether one of the operator's own limits is all that stops a plan, by planning again without it."""
 
+from dataclasses import replace
 from typing import Any, NamedTuple, Protocol
 
 import numpy as np
 
+from allocenv.planner import OutOfTimeError
+from allocenv.problems.vm.cluster import Cluster
+from allocenv.problems.vm.readers.pinning import GPU_MODELS
+from allocenv.problems.vm.text import count_of
 from allocenv.tools.vm.document import Plan
+from allocenv.tools.vm.gpu_models import KEEPS_MODEL, count_model_changes
+from allocenv.tools.vm.gpus import gpu_count
 from allocenv.tools.vm.planner import SnapshotPlan
 from allocenv.tools.vm.summary import achievement, is_complete
 
@@ -59,6 +66,33 @@ def limiting_option(planned: SnapshotPlan, replan: Replanner, max_moves: int, wo
         if _is_better(other.document, plan):
             return f"--worth {worth:g} is in the way. With --worth 0: {achievement(other)}."
     return ""
+
+
+def gain_of_other_models(planned: SnapshotPlan, replan: Replanner, snapshot: Cluster) -> str:
+    """Return a sentence about a better plan that moves VMs to other models of GPU; empty if none is found.
+
+    Args:
+        snapshot: the snapshot as it was read.
+    """
+    plan = planned.document
+    has_fixed_aim = bool(plan.drain) or plan.objective == "pending" or planned.problem.goal is not None
+    if KEEPS_MODEL not in plan.tightened or (has_fixed_aim and is_complete(planned)):
+        return ""
+
+    try:
+        other = replan(snapshot=replace(snapshot, gpu_models={}), objective=plan.objective)
+    except OutOfTimeError:
+        return f"What --allow {GPU_MODELS} would gain is not known: there was no time to find out."
+
+    n_changes = count_model_changes(snapshot, other.document)
+    if not n_changes or not _is_better(other.document, plan):
+        return ""
+
+    outcome = achievement(other)
+    if planned.problem.rules.fill_weight and plan.gpus and other.document.gpus:
+        gain = gpu_count(plan.gpus.after.stranded - other.document.gpus.after.stranded)
+        outcome = f"{gain} more {'GPU' if gain == '1' else 'GPUs'} usable than with this plan"
+    return f"With --allow {GPU_MODELS}, and {count_of(n_changes, 'move')} to another model of GPU: {outcome}."
 
 
 def _first_gain(plan: Plan) -> dict[str, Any]:

@@ -88,7 +88,7 @@ def plan_vm(
         validate_style(export, snapshot.format)
     reading_seconds = perf_counter() - start_time
 
-    from allocenv.tools.vm.limits import limiting_option
+    from allocenv.tools.vm.limits import gain_of_other_models, limiting_option
     from allocenv.tools.vm.outputs import write_outputs
     from allocenv.tools.vm.planner import plan_snapshot
     from allocenv.tools.vm.result import VMPlan
@@ -102,7 +102,7 @@ def plan_vm(
 
     plan_fn = partial(
         plan_snapshot,
-        snapshot,
+        snapshot=snapshot,
         objective=objective,
         max_moves=max_moves,
         seed=seed,
@@ -123,7 +123,8 @@ def plan_vm(
     seconds_left = seconds - (perf_counter() - start_time)
     probe_seconds = min(max(seconds_left, MIN_PROBE_FRACTION * seconds), MAX_PROBE_SECONDS)
     replan = partial(plan_fn, seconds=probe_seconds)
-    limit = limiting_option(planned, replan, max_moves, worth)
+    limits = [limiting_option(planned, replan, max_moves, worth), gain_of_other_models(planned, replan, snapshot)]
+    limit = " ".join(filter(None, limits))
     suggestion = suggest_fill(planned, replan, max_moves)
     planned = planned._replace(document=replace(planned.document, allow=allow), limit=limit, suggestion=suggestion)
 

@@ -23,7 +23,9 @@ from allocenv.tools.vm.assembly import make_plan
 from allocenv.tools.vm.consolidation import empty_by_price, empty_by_size, machine_sizes
 from allocenv.tools.vm.document import DRAIN_PREFIX, HOST_CAP, WAVE_CAP, Pending, Plan
 from allocenv.tools.vm.drain import remaining_vms, search_drain
+from allocenv.tools.vm.gangs import GangSearch
 from allocenv.tools.vm.goals import default_objective, goal_value, validate_chunks, validate_fill
+from allocenv.tools.vm.gpu_models import keep_gpu_models
 from allocenv.tools.vm.gpus import gpu_change
 from allocenv.tools.vm.preferences import retarget_for_preferences
 from allocenv.tools.vm.repair import Repair, after_repairs, find_repairs, with_real_limits
@@ -57,7 +59,7 @@ class SnapshotPlan(NamedTuple):
     moves: list[Transfer]  # the document's moves as indices, followed by the placements of pending VMs
     snapshot: Cluster  # the input snapshot, plus the VMs to make room for
     savings: SavingsPlan | None = None  # set if machines have prices or differ in size
-    limit: str = ""  # a sentence about the option that is in the way of a better plan; see `limiting_option`
+    limit: str = ""  # sentences about the options that are in the way of a better plan; see `limits.py`
     suggestion: str = ""  # a sentence about what the objective `fill` would achieve; see `suggest_fill`
 
 
@@ -103,6 +105,7 @@ def plan_snapshot(
     drain_pms = _resolve_machines(snapshot, drain_pms, "--drain")
     avoid = _resolve_machines(snapshot, avoid, "--avoid")
 
+    snapshot = keep_gpu_models(snapshot)
     if room:
         snapshot = request_room(snapshot, room)
         objective = "pending"
@@ -131,15 +134,18 @@ def plan_snapshot(
         attempt = _Attempt(repairs, cluster, _empty_outcome())
     else:
         search = PortfolioSearch(agent, solvers, listener)
-        request = _Request(cluster, objective, max_moves, goal, drain_pms, min_savings_ratio, seed, search)
+        priorities = {entry.vm.id: entry.priority for entry in snapshot.waiting}
+        request = _Request(cluster, objective, max_moves, goal, drain_pms, min_savings_ratio, seed, search, priorities)
         attempt = request.solve(repairs, seconds)
 
-    if drain_pms and len(attempt.repairs) < len(repairs):
+    if drain_pms and (cluster.spreads or len(attempt.repairs) < len(repairs)):
         attempt = _with_late_repairs(attempt, cluster, problem.rules, max_moves, repair_seconds, drain_pms)
 
     outcome = attempt.outcome
     tightened_rules = attempt.start.tightened
-    result = without_proofs(outcome.result) if tightened_rules else outcome.result
+    is_proven = outcome.result.proven and not tightened_rules
+    has_unplanned_vms = objective == "pending" and not room and any(entry.reason for entry in snapshot.waiting)
+    result = without_proofs(outcome.result) if tightened_rules or has_unplanned_vms else outcome.result
     transfers = attempt.transfers
     all_repairs = [*attempt.repairs, *attempt.late_repairs]
     has_only_repairs = all_repairs and not outcome.transfers
@@ -157,7 +163,7 @@ def plan_snapshot(
     )
     document = replace(document, room=tuple(room), avoid=tuple(avoid), tightened=tightened_rules)
     document = replace(document, gpus=gpu_change(snapshot, cluster, transfers, drain_pms))
-    document = _with_unmet_requests(document, snapshot, attempt, drain_pms, result.proven, max_moves)
+    document = _with_unmet_requests(document, snapshot, attempt, drain_pms, is_proven, max_moves)
     return SnapshotPlan(document, result, problem, cluster, transfers, snapshot, outcome.savings)
 
 
@@ -188,6 +194,7 @@ class _Request:
     min_savings_ratio: float
     seed: int
     search: PortfolioSearch
+    priorities: Mapping[str, int]  # of the pending VMs, by id
 
     @property
     def must_place_vms(self) -> bool:
@@ -237,6 +244,9 @@ class _Request:
 
     def _optimise(self, problem: VMRescheduling, cluster: Cluster, max_moves: int, seconds: float) -> SearchOutcome:
         """Minimise the objective. For `empty`, machines are weighted by price or size if these differ."""
+        if self.objective == "pending" and (cluster.gangs or cluster.pending_affinities):
+            return GangSearch(self.search, cluster, problem.rules, max_moves, self.seed).run(self.priorities, seconds)
+
         if self.objective == "empty" and self.goal is None:
             if len(cluster.price):
                 return empty_by_price(problem, cluster, seconds, self.seed, self.min_savings_ratio)
@@ -273,7 +283,8 @@ def _with_late_repairs(
     drained = replace(cluster.after_moves(attempt.transfers), movable=cluster.movable & ~is_moved)
 
     moves_left = max_moves - _count_limited(cluster, attempt.transfers, drain_pms)
-    return attempt._replace(late_repairs=find_repairs(drained, rules, moves_left, seconds, drain_pms))
+    late_repairs = find_repairs(drained, rules, moves_left, seconds, drain_pms, is_after_drain=True)
+    return attempt._replace(late_repairs=late_repairs)
 
 
 def _resolve_machines(snapshot: Cluster, names: Sequence[str], option: str) -> list[str]:
@@ -295,8 +306,14 @@ def _with_unmet_requests(
 ) -> Plan:
     """Add the VMs that stay pending or stay on drained machines to the plan, each with the reason."""
     outcome = attempt.outcome
-    unplaced_vms = _unplaced_vms(snapshot, document, proven, max_moves)
-    no_room_reason = "finds no room elsewhere" if outcome.result.proven else "found no room elsewhere in time"
+    unplaced_vms = [
+        replace(entry, reason=outcome.pending_reasons.get(entry.vm, entry.reason))
+        for entry in _unplaced_vms(snapshot, document, proven, max_moves)
+    ]
+
+    no_room_reason = "found no room elsewhere in time"
+    if outcome.result.proven:
+        no_room_reason = "finds no room elsewhere" if proven else "found no room elsewhere"
     later_transfers = attempt.transfers[len(attempt.repairs) :]
     stranded_vms = remaining_vms(attempt.start, drain_pms, later_transfers, snapshot.active, no_room_reason)
     return replace(document, pending=(*document.pending, *unplaced_vms), drain=stranded_vms)

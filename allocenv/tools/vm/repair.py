@@ -121,7 +121,12 @@ def _confine_to_domains(cluster: Cluster) -> Cluster:
 
 
 def find_repairs(
-    cluster: Cluster, rules: Rules, max_moves: int, seconds: float, drain: Collection[str] = ()
+    cluster: Cluster,
+    rules: Rules,
+    max_moves: int,
+    seconds: float,
+    drain: Collection[str] = (),
+    is_after_drain: bool = False,
 ) -> list[Repair]:
     """Return legal moves that repair broken rules and overloaded machines, as far as a greedy search finds them.
 
@@ -132,12 +137,13 @@ def find_repairs(
         rules: the objective of the plan. If it empties machines, repairs prefer targets that are in use.
         drain: machines that will be emptied. Their VMs are tried first, since they have to move anyway, and do not
             count towards `max_moves`.
+        is_after_drain: whether the solvers have had their turn. Spread VMs that they left then try other domains.
     """
-    if not cluster.overloads and not cluster.hard_rules:
+    if not cluster.overloads and not cluster.hard_rules and not cluster.spreads:
         return []
 
     search = _RepairSearch(cluster, rules, max_moves, perf_counter() + seconds, drain)
-    search.evacuate_spread_vms()
+    search.evacuate_spread_vms(is_last_resort=is_after_drain)
 
     # Making room is slow, so it waits until all direct moves are made.
     for make_room in (False, True):
@@ -169,17 +175,25 @@ class _RepairSearch:
             for vm_id in {*preference.vms, *preference.neighbour_vms}:
                 self.preferences_of[vm_id].append(preference)
 
-    def evacuate_spread_vms(self) -> None:
-        """Move the VMs of broken spreads off the drained machines, to where they repair the most.
+    def evacuate_spread_vms(self, is_last_resort: bool) -> None:
+        """Move the VMs of spreads off the drained machines, to where they repair the most.
 
         The solvers could not move them to another domain, and a repair by other VMs would fill the domains they need.
+
+        Args:
+            is_last_resort: whether the solvers have failed to move them. Then the VMs of spreads that hold leave too,
+                to wherever the scheduler accepts them, even if the domain that they leave falls behind.
         """
         cluster = self.cluster
         leaving_vms = [vm for vm in cluster.spreads_of if self.is_drained[cluster.bin_of[vm]]]
+        if not is_last_resort:
+            leaving_vms = [
+                vm for vm in leaving_vms if any(rule.violations(self.pm_of) for rule in cluster.spreads_of[vm])
+            ]
 
         for vm in self._movable_vms(sorted(leaving_vms, key=lambda vm: -int(self.placement.demand(vm, 0).sum()))):
             spreads = cluster.spreads_of[vm]
-            transfer = self._best_transfer(vm, partial(self._departure_gain, spreads))
+            transfer = self._best_transfer(vm, partial(self._departure_gain, spreads), may_worsen=is_last_resort)
             if transfer is None:
                 continue
 
@@ -293,7 +307,7 @@ class _RepairSearch:
         order = np.lexsort((fullness, is_last_resort))
         return [int(pm) for pm in order[is_open[order]]]
 
-    def _best_transfer(self, vm: int, gain_fn: _GainFunction) -> Transfer | None:
+    def _best_transfer(self, vm: int, gain_fn: _GainFunction, may_worsen: bool = False) -> Transfer | None:
         """Return the VM's legal move with the highest gain, breaking ties by preferences; None if no move gains."""
         cluster = self.cluster
         shape = cluster.shape_of[vm]
@@ -311,7 +325,7 @@ class _RepairSearch:
                 continue
 
             worsens_spread = any(self._violation_decrease([rule], vm, pm) < 0 for rule in spreads)
-            if not worsens_spread:
+            if may_worsen or not worsens_spread:
                 preference_loss = min(self._violation_decrease(preferences, vm, pm), 0)
                 scores[vm, pm, variant] = (target_gain, preference_loss)
             if len(scores) == MAX_TARGETS_COMPARED:
@@ -320,7 +334,8 @@ class _RepairSearch:
 
     def _departure_gain(self, rules: Sequence[PlacementRule], vm: int, pm: int) -> float:
         """Gain function for a VM that has to leave: positive even if the move repairs nothing."""
-        return 1.0 + self._violation_decrease(rules, vm, pm)
+        decrease = self._violation_decrease(rules, vm, pm)
+        return 1.0 + decrease if decrease >= 0 else 1.0 / (1.0 - decrease)
 
     def _moves_left(self) -> int:
         return self.max_moves - sum(not self.is_drained[self.cluster.bin_of[repair.vm]] for repair in self.repairs)

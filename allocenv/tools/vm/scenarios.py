@@ -34,6 +34,8 @@ def prepare_for_objective(snapshot: Cluster, objective: str) -> Cluster:
             overloads=snapshot.overloads,
             hard_rules=snapshot.hard_rules,
             spreads=snapshot.spreads,
+            gangs=snapshot.gangs,
+            pending_affinities=snapshot.pending_affinities,
             tightened=snapshot.tightened,
         )
     if parsed_objective.empty and not parsed_objective.terms and not parsed_objective.fill:
@@ -73,6 +75,16 @@ def avoid_machines(cluster: Cluster, machines: Collection[str]) -> Cluster:
         allowed=np.vstack([anywhere, cluster.allowed & accepts_vms]),
         class_of=cluster.class_of + 1,
         with_placeholders=with_placeholders,
+    )
+
+
+def confine_vms(cluster: Cluster, vms: LongArray, machines: BoolArray) -> Cluster:
+    """Return the cluster in which these VMs may only move to the machines of a mask [N]."""
+    old_classes, class_numbers = np.unique(cluster.class_of[vms], return_inverse=True)
+    class_of = cluster.class_of.copy()
+    class_of[vms] = len(cluster.allowed) + class_numbers
+    return replace(
+        cluster, allowed=np.vstack([cluster.allowed, cluster.allowed[old_classes] & machines]), class_of=class_of
     )
 
 
@@ -256,6 +268,7 @@ def _move_to_placeholders(cluster: Cluster, vms: LongArray) -> Cluster:
         capacity=capacity.astype(np.int32),
         active=np.append(cluster.active, np.ones(n_waiting, np.bool_)),
         rack_of=np.append(cluster.rack_of, cluster.rack_of[cluster.bin_of[vms]]),
+        further_domains=tuple(np.append(row, row[cluster.bin_of[vms]]) for row in cluster.further_domains),
         shape_nodes=np.tile(cluster.shape_nodes, 2),
         shape_demand=shape_demand.astype(np.int32),
         shape_of=shape_of,

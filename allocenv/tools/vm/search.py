@@ -50,6 +50,7 @@ class SearchOutcome(NamedTuple):
     result: PlanResult  # the solver, the bound and the time
     transfers: list[Transfer]
     savings: SavingsPlan | None = None  # set if machines have prices or differ in size
+    pending_reasons: Mapping[str, str] = {}  # VM id -> why it stays pending, where the search knows
 
 
 @dataclass(frozen=True)

@@ -8,7 +8,7 @@ import numpy as np
 
 from allocenv.core import IntArray
 from allocenv.problems.vm.cluster import Cluster
-from allocenv.problems.vm.constraints import RACK
+from allocenv.problems.vm.constraints import HOST
 from allocenv.problems.vm.objective import PLACEHOLDER_RESOURCE, Objective, Rules, compile_rules
 from allocenv.problems.vm.placement import Placement
 from allocenv.problems.vm.solvers.large.division import chains_of
@@ -125,7 +125,7 @@ def _independent_chains(cluster: Cluster, transfers: Sequence[Transfer]) -> list
     moves = np.array(transfers, np.int32).reshape(-1, 3)
     chain_of = chains_of(cluster, moves)[moves[:, 1]]
 
-    in_rack_group = np.isin(cluster.group_of[moves[:, 0]], np.flatnonzero(cluster.group_scope == RACK)).any(axis=1)
+    in_rack_group = np.isin(cluster.group_of[moves[:, 0]], np.flatnonzero(cluster.group_scope != HOST)).any(axis=1)
     in_spread = np.isin(moves[:, 0], list(cluster.spreads_of))
     is_linked = np.isin(chain_of, chain_of[in_rack_group | in_spread])
     labels: list[int] = np.where(is_linked, -1, chain_of).tolist()
@@ -136,7 +136,7 @@ def _are_legal_without(placement: Placement, vm: int, later_transfers: Sequence[
     """Return whether the later transfers are legal if `vm` does not move first. The placement is left as it was."""
     cluster = placement.cluster
     source = placement.bin_of[vm]
-    has_rules = bool((cluster.group_scope[placement.groups(vm)] == RACK).any()) or vm in cluster.spreads_of
+    has_rules = bool((cluster.group_scope[placement.groups(vm)] != HOST).any()) or vm in cluster.spreads_of
     affects_later = any(later_vm == vm or target == source for later_vm, target, _ in later_transfers)
     if not has_rules and not affects_later:
         return True

@@ -226,3 +226,24 @@ def test_a_detour_passes_the_dry_run_and_is_made_once(tmp_path: Path) -> None:
 
     assert server.evicted == ["web-a", "web-new1"]
     assert server.pods["web-new2"]["node"] == "n3"
+
+
+def test_a_gang_is_let_in_together_and_nothing_is_evicted_once_a_member_is_gone(tmp_path: Path) -> None:
+    members = tuple(Pending(f"default/job-{i}", f"n{i}", "", {"cpu": 4000}, gang="default/job") for i in (1, 2))
+    plan = Plan("x", "pending", (2.0, 0.0), (move(1, "web-a", "n1", "n3"),), pending=members)
+
+    def server_with(pods: dict[str, str]) -> ToyKubernetes:
+        server = ToyKubernetes(["n1", "n2", "n3"], {"web-a": "n1", "x-1": "n3", **pods}, cores={"job": 4})
+        server.gangs = {"job": 2}
+        return server
+
+    server = server_with({"job-1": "", "job-2": ""})
+    process = run(server, plan, tmp_path, REFUSED="5")
+
+    assert process.returncode == 0, process.stderr
+    assert [server.pods[name]["node"] for name in ("job-1", "job-2")] == ["n1", "n2"]
+    assert not any(server.taints.values())
+
+    server = server_with({"job-1": ""})
+    assert run(server, plan, tmp_path).returncode == 2
+    assert server.evicted == []

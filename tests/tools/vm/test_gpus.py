@@ -8,6 +8,7 @@ import allocenv
 from allocenv.problems.vm.readers.registry import read_cluster
 from allocenv.problems.vm.stranding import FreeGPUs
 from allocenv.tools.vm.check import check_plan
+from allocenv.tools.vm.check_report import check_vm
 from allocenv.tools.vm.files import read_plan
 from allocenv.tools.vm.overview import draw_overview
 from benchmarks.kubernetes_objects import cluster, node, pod
@@ -92,3 +93,62 @@ def test_the_slots_of_a_device_scheduler_are_not_taken_for_gpus():
 
 def test_a_cluster_without_gpus_gets_no_line_about_them():
     assert "GPU" not in str(plan_for(CASES / "repair_blocks_drain.json", drain="n1"))
+
+
+def test_a_pod_keeps_its_model_of_gpu_and_the_report_tells_what_another_would_gain(tmp_path):
+    file = CASES / "gpu_model.json"
+    plan = plan_for(file, objective="fill")
+
+    assert plan.document.moves == ()
+    assert "With --allow gpu-models, and 1 move to another model of GPU: 1 more GPU usable" in str(plan)
+    assert "proven" not in str(plan)
+
+    allowed_plan = plan_for(file, objective="fill", allow="gpu-models", out=tmp_path).document
+    assert [move.to_pm for move in allowed_plan.moves] == ["t0"]
+    assert not check_vm(tmp_path, file).has_failed_move
+
+    (check,), _ = check_plan(allowed_plan, read_cluster(file))
+    assert "t0 is not known to have the GPU model" in check.detail
+
+
+INSTANCE_TYPE = "node.kubernetes.io/instance-type"
+
+
+@pytest.mark.parametrize(
+    ("resource", "label", "values"),
+    [
+        ("nvidia.com/mig-1g.5gb", "nvidia.com/gpu.product", ("A100", "A30", "A100")),
+        ("nvidia.com/gpu", "cloud.google.com/gke-accelerator", ("nvidia-l4", "nvidia-tesla-t4", "nvidia-l4")),
+        ("nvidia.com/gpu", "karpenter.k8s.aws/instance-gpu-memory", ("81920", "40960", "81920")),
+        ("nvidia.com/gpu", INSTANCE_TYPE, ("g5.xlarge", "g4dn.xlarge", "g5.2xlarge")),
+        ("amd.com/gpu", "amd.com/gpu.product-name", ("MI300X", "", "MI300X")),
+    ],
+)
+def test_a_drain_moves_a_pod_only_to_its_own_model(tmp_path, resource, label, values):
+    nodes = [
+        node(name, labels={label: value}, extra={resource: "1"}) for name, value in zip("abc", values, strict=True)
+    ]
+    pods = [pod("llm-1", "a", extra={resource: "1"}), pod("web-1", "a")]
+
+    plan = plan_for(snapshot_with(tmp_path, *nodes, *pods), drain="a").document
+    assert {move.vm: move.to_pm for move in plan.moves}["default/llm-1"] == "c"
+
+    plan = plan_for(snapshot_with(tmp_path, *nodes[:2], *pods), drain="a").document
+    assert list(plan.drain["a"]) == ["default/llm-1"]
+    assert "--allow gpu-models" in plan.drain["a"]["default/llm-1"]
+
+
+def test_no_pod_changes_its_model_to_make_room_for_a_pending_one(tmp_path):
+    nodes = [node(name, cpu, labels={INSTANCE_TYPE: name}, extra=ONE_GPU) for name, cpu in (("a", "8"), ("b", "2"))]
+    file = snapshot_with(tmp_path, *nodes, pod("llm-1", "a", extra=ONE_GPU), pod("big-1", None, "8"))
+
+    assert plan_for(file).document.moves == ()
+    assert plan_for(file, allow="gpu-models").is_complete
+
+
+def test_pods_of_openb_keep_their_model():
+    """The only other node with GPUs has another model. No pod uses its last GPU yet."""
+    staying_pods = plan_for(DATA / "vm" / "openb", drain="n1").document.drain["n1"]
+    with_switch = plan_for(DATA / "vm" / "openb", drain="n1", allow="gpu-models").document.drain["n1"]
+
+    assert set(with_switch) < set(staying_pods) == {"p1", "p2", "p3"}

@@ -9,6 +9,7 @@ the original paper, which fills the cluster pod by pod (Weng et al., "Beware of 
 """
 
 from collections.abc import Sequence
+from dataclasses import replace
 from os.path import isdir
 from pathlib import Path
 from typing import NamedTuple
@@ -82,7 +83,8 @@ def read_openb(path: str | Path) -> Cluster:
         )
         vms.append(vm)
 
-    return build_cluster(str(pod_list), [_to_pm(node) for node in nodes], vms)
+    cluster = build_cluster(str(pod_list), [_to_pm(node) for node in nodes], vms)
+    return replace(cluster, gpu_models={node.name: node.gpu_model for node in nodes if node.n_gpus})
 
 
 def is_openb(path: Path, header: set[str]) -> bool:

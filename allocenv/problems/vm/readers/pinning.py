@@ -16,8 +16,10 @@ TOPOLOGY_SPREAD = "have a topology spread constraint that a move might break"
 UNEVEN_SPREAD = "are spread unevenly, and move only to repair that"
 POD_NOT_READY = "are not ready, and may not become ready elsewhere either"
 
-# This switch lifts no pin reason. It lets all of a controller's pods end up on one node.
-REPLICAS_TOGETHER = "replicas-together"
+# These switches lift no pin reason.
+REPLICAS_TOGETHER = "replicas-together"  # all of a controller's pods may end up on one node
+GPU_MODELS = "gpu-models"  # a pod may move to another model of GPU
+OTHER_SCHEDULERS = "other-schedulers"  # pods may move to make room for the pending pods of any scheduler
 
 ALLOW_SWITCHES: dict[str, tuple[str, ...]] = {
     "jobs": (JOB,),
@@ -25,6 +27,8 @@ ALLOW_SWITCHES: dict[str, tuple[str, ...]] = {
     "local-volumes": (LOCAL_VOLUME, MEMORY_VOLUME),  # losing local data includes data in memory
     "offline": (SHUT_OFF, CONTAINER),
     REPLICAS_TOGETHER: (),
+    GPU_MODELS: (),
+    OTHER_SCHEDULERS: (),
 }
 
 

@@ -17,7 +17,7 @@ from allocenv.problems.vm.readers.detection import detect_format
 from allocenv.problems.vm.readers.kubernetes.reader import read_kubernetes
 from allocenv.problems.vm.readers.openb import read_openb
 from allocenv.problems.vm.readers.openstack import read_openstack
-from allocenv.problems.vm.readers.pinning import ALLOW_SWITCHES, REPLICAS_TOGETHER
+from allocenv.problems.vm.readers.pinning import ALLOW_SWITCHES, GPU_MODELS, REPLICAS_TOGETHER
 from allocenv.problems.vm.readers.proxmox import read_proxmox
 from allocenv.problems.vm.readers.rvtools import read_rvtools
 from allocenv.problems.vm.readers.table import read_table
@@ -88,6 +88,7 @@ def read_cluster(
         cluster,
         format=format,
         replicas=() if REPLICAS_TOGETHER in allow else cluster.replicas,
+        gpu_models={} if GPU_MODELS in allow else cluster.gpu_models,
         hard_rules=(*cluster.hard_rules, *broken_rules),
     )
 

@@ -12,7 +12,7 @@ from allocenv.core import Array, BoolArray, IntArray, LongArray
 from allocenv.core.clock import perf_counter
 from allocenv.core.resource_state import UNPLACED
 from allocenv.problems.vm.cluster import Cluster, Move
-from allocenv.problems.vm.constraints import RACK
+from allocenv.problems.vm.constraints import HOST
 from allocenv.problems.vm.objective import Rules, chunks_of, machine_gains, term_rows
 from allocenv.problems.vm.placement import Placement
 from allocenv.problems.vm.solvers.exact.solver import solve_exact
@@ -218,13 +218,13 @@ def pop(
 ) -> IntArray:
     """Divide the machines at random into equal parts, and solve each exactly with its share of the moves.
 
-    VMs in rack-scoped anti-affinity groups stay put. Source: Narayanan et al., "Solving Large-Scale Granular Resource
+    VMs in anti-affinity groups beyond hosts stay put. Source: Narayanan et al., "Solving Large-Scale Granular Resource
     Allocation Problems Efficiently with POP", SOSP 2021.
     """
     deadline = perf_counter() + seconds
     bin_of = cluster.bin_of.copy()
     variant_of = cluster.variant_of.copy()
-    rack_groups = np.flatnonzero(cluster.group_scope == RACK)
+    rack_groups = np.flatnonzero(cluster.group_scope != HOST)
     movable = cluster.movable & ~np.isin(cluster.group_of, rack_groups).any(axis=1)
 
     n_parts = max(1, min(parts, cluster.n_pms, max_moves))

@@ -12,7 +12,7 @@ from allocenv.core import Array, BoolArray, IntArray, LongArray
 from allocenv.core.resource_state import NO_ITEM, UNPLACED, has_room_in
 from allocenv.jit import by_address, kernel
 from allocenv.problems.vm.cluster import Cluster
-from allocenv.problems.vm.constraints import RACK, permits
+from allocenv.problems.vm.constraints import HOST, permits
 from allocenv.problems.vm.model import NO_VARIANT
 from allocenv.problems.vm.objective import Rules
 from allocenv.problems.vm.solvers.layout import (
@@ -53,7 +53,7 @@ class Profiles(NamedTuple):
 
     profile_of: LongArray  # [M]  a contiguous copy of the layout's column, which is faster to scan
     example_vm: LongArray  # [P]
-    in_rack_group: BoolArray  # [P]  the permitted machines then depend on the rack that the VM is leaving
+    in_rack_group: BoolArray  # [P]  the permitted machines then depend on the rack or zone that the VM is leaving
 
 
 @by_address
@@ -101,7 +101,7 @@ def greedy_moves(
 
 def _profiles_of(layout: Layout) -> Profiles:
     _, example_vm = np.unique(layout.vms[:, PROFILE], return_index=True)
-    has_rack_scope = np.append(layout.constraints.group_scope[0] == RACK, False)  # NO_GROUP selects the last entry
+    has_rack_scope = np.append(layout.constraints.group_scope[0] != HOST, False)  # NO_GROUP selects the last entry
     in_rack_group = has_rack_scope[layout.constraints.group_of[0, example_vm]].any(axis=1)
     return Profiles(layout.vms[:, PROFILE].copy(), example_vm, np.asarray(in_rack_group))
 

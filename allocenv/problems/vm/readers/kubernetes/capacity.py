@@ -7,6 +7,7 @@ from math import gcd
 from allocenv.problems.vm.cluster import INT_MAX, PM, VM
 from allocenv.problems.vm.placement_rules import Overload
 from allocenv.problems.vm.readers.fields import Field
+from allocenv.problems.vm.readers.kubernetes.labels import ZONE, label_scope
 from allocenv.problems.vm.readers.kubernetes.objects import (
     Node,
     NodeSet,
@@ -129,8 +130,13 @@ class NodeCapacity:
                 return f"it asks for {amount_text(resource, amount)}, the {node} has {amount_text(resource, largest)}"
         return ""
 
-    def to_pms(self, nodes: Sequence[Node], vms: Sequence[VM], rack_label: str, prices: Prices) -> list[PM]:
-        """Convert the nodes to machines, whose capacity excludes the resources of pods that are not among the `vms`."""
+    def to_pms(
+        self, nodes: Sequence[Node], vms: Sequence[VM], topology_keys: Sequence[str], prices: Prices
+    ) -> list[PM]:
+        """Convert the nodes to machines, whose capacity excludes the resources of pods that are not among the `vms`.
+
+        A machine's rack is its zone, and it has a domain for each of the further `topology_keys`.
+        """
         used_by_vms = defaultdict[str, Counter[str]](Counter)
         for vm in vms:
             _add(used_by_vms[vm.pm], vm.per_cell)
@@ -151,8 +157,9 @@ class NodeCapacity:
                 cells=({resource: capacity[resource] for resource in CELL_RESOURCES},),
                 per_host={resource: capacity[resource] for resource in resources.difference(CELL_RESOURCES)},
                 active=node.name not in self.closed_nodes,
-                rack=node.labels.get(rack_label, f"without {rack_label}: {node.name}"),
+                rack=_domain(node, ZONE),
                 price=node_price(node.labels, prices),
+                domains={label_scope(key): _domain(node, key) for key in topology_keys},
             )
             pms.append(pm)
         return pms
@@ -234,6 +241,11 @@ class NodeCapacity:
         return all(
             amount <= self._free(node, resource) + released_usage[resource] for resource, amount in demand.items()
         )
+
+
+def _domain(node: Node, key: str) -> str:
+    """Return the node's domain of a topology key. A node without the key is a domain of its own."""
+    return node.labels.get(key, f"without {key}: {node.name}")
 
 
 def _demand_key(pod: Pod) -> tuple[Template, bool]:

@@ -66,6 +66,7 @@ _POD_SPEC = _schema(
 _NODE_SPEC = _schema("taints", "unschedulable", "drivers")  # the last is a CSINode's
 _VOLUME_SPEC = _schema("accessModes", "csi", "hostPath", "local", "nodeAffinity", "storageClassName", "volumeName")
 _BUDGET_SPEC = _schema("selector")
+_GANG_SPEC = _schema("minMember", "minTaskMember", "subGroups", "schedulingPolicy", "podGroups")
 _STATUS = _schema(
     "allocatable",
     "disruptionsAllowed",
@@ -83,7 +84,7 @@ _OBJECT = _schema(
     "allowedTopologies",
     items=[Raw],  # an object may be a list itself
     metadata=_METADATA,
-    spec=_POD_SPEC | _NODE_SPEC | _VOLUME_SPEC | _BUDGET_SPEC,
+    spec=_POD_SPEC | _NODE_SPEC | _VOLUME_SPEC | _BUDGET_SPEC | _GANG_SPEC,
     status=_STATUS,
 )
 _LIST = _schema("kind", items=[Raw])

@@ -12,6 +12,7 @@ from math import inf
 from allocenv.problems.vm.readers.fields import Field
 from allocenv.problems.vm.readers.kubernetes import labels
 from allocenv.problems.vm.readers.kubernetes.budgets import Budgets
+from allocenv.problems.vm.readers.kubernetes.gangs import gang_of
 from allocenv.problems.vm.readers.kubernetes.node_filters import tolerates_all_taints
 from allocenv.problems.vm.readers.kubernetes.objects import (
     Pod,
@@ -56,7 +57,7 @@ def pin_reason(pod: Pod, volumes: Volumes, budgets: Budgets, allow: frozenset[st
         return NO_CONTROLLER
     if annotations.get(labels.SAFE_TO_EVICT) == "false" or _forbids_disruption(annotations):
         return PROTECTED
-    if _is_gang_member(pod, annotations):
+    if gang_of(pod) is not None or labels.RAY_CLUSTER in pod.labels:
         return GANG
     if is_virtual_machine(pod):  # live migration keeps its data, and its budget only blocks evictions
         return volumes.pin_reason(pod, migrates_live=True)
@@ -102,11 +103,6 @@ def is_virtual_machine(pod: Pod) -> bool:
     return controller_kinds(pod) == {"VirtualMachineInstance"}
 
 
-def has_gang_field(pod: Pod) -> bool:
-    """Return whether the pod uses native Kubernetes gang scheduling."""
-    return any(pod.spec.find(name) for name in labels.GANG_FIELDS)
-
-
 def is_protected_node(node: Field) -> bool:
     """Return whether the node is marked not to be disrupted or emptied, or serves the control plane only."""
     annotations = annotations_of(node)
@@ -131,12 +127,6 @@ def behind_unready_pods(pods: Iterable[Pod], is_ready: Callable[[Pod], bool]) ->
         first_unready = min((ordinal for ordinal, pod in members if not is_ready(pod)), default=inf)
         blocked_ids.update(pod.id for ordinal, pod in members if ordinal > first_unready)
     return blocked_ids
-
-
-def _is_gang_member(pod: Pod, annotations: Mapping[str, str]) -> bool:
-    has_gang_label = bool(pod.labels.keys() & labels.GANG_LABELS)
-    has_gang_annotation = bool(annotations.keys() & labels.GANG_ANNOTATIONS)
-    return has_gang_label or has_gang_annotation or has_gang_field(pod)
 
 
 def _forbids_disruption(annotations: Mapping[str, str]) -> bool:

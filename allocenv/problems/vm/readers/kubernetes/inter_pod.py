@@ -1,29 +1,29 @@
 """Translation of inter-pod rules: host ports, pod affinity and anti-affinity, topology spread.
 
 Kubernetes evaluates a pod against the current placement of all others. A `Cluster` can only express nodes closed to a
-VM, and groups with a maximum number of members per host or rack. Rules beyond that are made stricter, never looser, so
+VM, and groups with a maximum number of members per domain. Rules beyond that are made stricter, never looser, so
 that every plan is legal at each of its steps:
 
 - If one of two conflicting pods never moves, its nodes are closed to the other. This is exact.
 - Conflicting pods that both move form a group: pairs if there are few, otherwise one group of all of them.
 - A pod that others must run beside (pod affinity) stays in its topology domain. So do pods that a spread constraint
   counts, unless the constraint holds wherever they go.
-- Groups support the host and one other topology key, the one that most rules name. Pods under rules with a third key
-  stay in their domain of it.
 - A spread constraint that is broken already is not translated. Only repairs move its pods, checked by the rule itself.
+  The same holds for one that would keep a pod of a drained node in its domain.
+- Neither is the affinity of pending pods to pods that are all pending too. The planner checks the rule itself.
 
 The *subjects* of a rule are the pods that have it in their spec; its *matches* are the pods that it selects.
 
 Source: kubernetes.io/docs/concepts/scheduling-eviction (assign-pod-node, topology-spread-constraints).
 """
 
-from collections import Counter, defaultdict
+from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
 
 from allocenv.problems.vm.cluster import Group
 from allocenv.problems.vm.placement_rules import PlacementRule
-from allocenv.problems.vm.readers.kubernetes.labels import HOSTNAME, ZONE
+from allocenv.problems.vm.readers.kubernetes.labels import HOSTNAME, ZONE, label_scope
 from allocenv.problems.vm.readers.kubernetes.objects import Pod
 from allocenv.problems.vm.readers.kubernetes.pod_rules import (
     ANY_ADDRESS,
@@ -34,7 +34,7 @@ from allocenv.problems.vm.readers.kubernetes.pod_rules import (
     anti_affinity_terms,
     host_ports,
 )
-from allocenv.problems.vm.readers.kubernetes.restrictions import UNSUPPORTED_KEY, Restrictions
+from allocenv.problems.vm.readers.kubernetes.restrictions import Restrictions
 from allocenv.problems.vm.readers.kubernetes.selectors import selects
 from allocenv.problems.vm.readers.kubernetes.topology import NODE_KEY, Topology, ids_of
 from allocenv.problems.vm.readers.pinning import TOPOLOGY_SPREAD
@@ -47,21 +47,31 @@ class InterPodRules:
 
     Attributes:
         restrictions: the result of the translation.
-        rack_label: the node label that defines racks.
+        further_keys: the topology keys of groups besides the host and the zone.
         broken_rules: the rules that running pods break now.
         untranslated_spreads: the constraints that are left to repairs. The caller has to pin the pods that they count.
+        pending_affinities: the affinities among pending pods, one rule for each term.
     """
 
-    def __init__(self, topology: Topology, pinned_ids: Collection[str], background_ids: Collection[str]) -> None:
+    def __init__(
+        self,
+        topology: Topology,
+        pinned_ids: Collection[str],
+        background_ids: Collection[str],
+        drained_nodes: Collection[str],
+    ) -> None:
         """Translate the rules.
 
         Args:
             pinned_ids: the ids of running pods that never move.
             background_ids: the pinned pods that are not modelled as VMs, and so cannot be group members.
+            drained_nodes: the nodes to empty.
         """
         self.broken_rules: list[PlacementRule] = []
         self.untranslated_spreads: list[PlacementRule] = []
+        self.pending_affinities: list[PlacementRule] = []
         self._topology = topology
+        self._drained_nodes = drained_nodes
         self._background_ids = background_ids
         self._node_of = {pod.id: pod.node for pod in topology.pod_by_id.values() if pod.node and not pod.terminating}
 
@@ -69,9 +79,10 @@ class InterPodRules:
         self._affinities = topology.pods_by_rule(affinity_rules)
         self._spreads = topology.pods_by_rule(SpreadParser(topology.nodes).constraints_of)
 
-        host_keys = self._host_keys()
-        self.rack_label = self._most_used_key(excluding=host_keys)
-        scopes = {self.rack_label: "rack"} | dict.fromkeys(host_keys, "host")
+        scopes = {ZONE: "rack"} | dict.fromkeys(self._host_keys(), "host")
+        used_keys = {term.key for term in self._anti_affinities} | {spread.key for spread in self._spreads}
+        self.further_keys = sorted(used_keys - scopes.keys())
+        scopes |= {key: label_scope(key) for key in self.further_keys}
         self.restrictions = Restrictions(topology, pinned_ids, scopes)
         self._translate()
 
@@ -103,16 +114,6 @@ class InterPodRules:
         """Return the topology keys whose domains are single nodes."""
         hostnames = list(self._topology.domain_map(HOSTNAME).values())
         return {NODE_KEY, HOSTNAME} if len(set(hostnames)) == len(hostnames) else {NODE_KEY}
-
-    def _most_used_key(self, excluding: Collection[str]) -> str:
-        n_subjects = Counter({ZONE: 0})
-        for term, subjects in self._anti_affinities.items():
-            n_subjects[term.key] += len(subjects)
-        for spread, subjects in self._spreads.items():
-            n_subjects[spread.key] += len(subjects)
-
-        keys = sorted(key for key in n_subjects if key not in excluding)
-        return max(keys, key=lambda key: n_subjects[key])
 
     # --- Rules that are broken now ---
 
@@ -160,17 +161,30 @@ class InterPodRules:
     ) -> None:
         """Confine the subjects to the domains in which matches are anchored."""
         restrictions = self.restrictions
-        restrictions.is_tightened |= any(restrictions.can_move(pod) for pod in matches)
+        if any(restrictions.can_move(pod) or pod.id in restrictions.tightened_ids for pod in matches):
+            restrictions.tighten([*subjects, *matches])
 
+        labelled_nodes = self._topology.nodes_with(*(term.key for term in terms))
+        all_matches_wait = not any(pod.node for pod in matches)
+        followers = []
         for pod in filter(restrictions.can_move, subjects):
             other_matches = [match for match in matches if match is not pod]
-            if other_matches:
+            if not other_matches:  # the first pod of its kind may start anywhere
+                restrictions.confine(pod, labelled_nodes if matches else set())
+            elif all_matches_wait and not pod.node:
+                restrictions.confine(pod, labelled_nodes)
+                followers.append(pod)
+            else:
                 for term in terms:
                     restrictions.confine(pod, self._nodes_near_anchored(other_matches, term.key))
-            elif matches:  # the first pod of its kind may start anywhere
-                restrictions.confine(pod, self._topology.nodes_with(*(term.key for term in terms)))
-            else:
-                restrictions.confine(pod, set())
+
+        if followers:
+            self.pending_affinities += [self._pending_affinity(term.key, subjects, matches) for term in terms]
+
+    def _pending_affinity(self, key: str, subjects: Sequence[Pod], matches: Sequence[Pod]) -> PlacementRule:
+        pending_ids = ids_of(pod for pod in subjects if not pod.node)
+        domain_of = self._topology.domain_map(key)
+        return PlacementRule(f"pod affinity over {key}", pending_ids, domain_of, ids_of(matches), min_neighbours=1)
 
     def _nodes_near_anchored(self, pods: Iterable[Pod], key: str) -> set[str]:
         """Return the nodes of all domains in which one of the pods is anchored."""
@@ -189,11 +203,8 @@ class InterPodRules:
         certain_matches = possible_matches if term.namespace_selector is None else self._topology.matching(term)
 
         self._check_separation(name, subjects, certain_matches, term.key)
-        self.restrictions.is_tightened |= len(certain_matches) < len(possible_matches)
-
-        involved_pods = [*subjects, *possible_matches]
-        if term.key not in self.restrictions.scopes and len(set(involved_pods)) > 1:
-            self.restrictions.anchor(involved_pods, term.key, UNSUPPORTED_KEY)
+        if len(certain_matches) < len(possible_matches):
+            self.restrictions.tighten([*subjects, *possible_matches])
         self.restrictions.separate(subjects, possible_matches, term.key, name)
 
     def _translate_host_ports(self) -> None:
@@ -217,7 +228,10 @@ class InterPodRules:
     # --- Topology spread ---
 
     def _check_spreads(self) -> set[SpreadConstraint]:
-        """Return the constraints that are left to repairs: the broken ones, and others that count the same pods."""
+        """Return the constraints that are left to repairs.
+
+        These are the broken ones, those that would hinder a drain, and others that count the same pods.
+        """
         repairable_rules = {}
         uneven_pods: set[str] = set()
         for spread, subjects in self._spreads.items():
@@ -229,15 +243,22 @@ class InterPodRules:
             # Pending matches fill the emptiest domains once they run, which needs no eviction.
             if counts_itself and all(pod.node for pod in matches):
                 repairable_rules[spread] = replace(rule, vms=ids_of(pod for pod in subjects if not pod.terminating))
-                if is_broken:
+                if is_broken or self._hinders_drain(spread, matches):
                     uneven_pods.update(rule.neighbour_vms)
 
         untranslated_spreads = {
             spread: rule for spread, rule in repairable_rules.items() if uneven_pods.intersection(rule.neighbour_vms)
         }
         self.untranslated_spreads += untranslated_spreads.values()
-        self.restrictions.is_tightened |= bool(untranslated_spreads)
+        for rule in untranslated_spreads.values():
+            self.restrictions.tightened_ids.update(rule.neighbour_vms)
         return set(untranslated_spreads)
+
+    def _hinders_drain(self, spread: SpreadConstraint, matches: Sequence[Pod]) -> bool:
+        """Return whether a match has to leave its node, and no fixed limit per domain would let it leave its domain."""
+        if not any(pod.node in self._drained_nodes and self.restrictions.can_move(pod) for pod in matches):
+            return False
+        return max(self._count_by_domain(spread, matches).values(), default=0) > spread.max_skew
 
     def _spread_rule(
         self, spread: SpreadConstraint, subjects: Sequence[Pod], matches: Sequence[Pod], counts_itself: bool
@@ -274,8 +295,7 @@ class InterPodRules:
         anchored_matches = [pod for pod in matches if restrictions.is_anchored(pod, spread.key)]
         limit = _domain_limit(spread, self._count_by_domain(spread, anchored_matches))
 
-        has_background_match = any(pod.id in self._background_ids for pod in matches)
-        can_form_group = spread.key in restrictions.scopes and not has_background_match
+        can_form_group = not any(pod.id in self._background_ids for pod in matches)
         if not can_form_group or limit < max(counts.values(), default=0):
             self._anchor_spread_matches(spread, matches)
             limit = _domain_limit(spread, counts)
@@ -285,7 +305,8 @@ class InterPodRules:
         elif len(matches) > limit:
             # The real limit rises with the emptiest domain, and binds only the pods that have the constraint.
             highest_real_limit = spread.max_skew + (len(matches) - 1) // max(len(counts), 1)
-            restrictions.is_tightened |= highest_real_limit > limit or len(matches) > len(subjects)
+            if highest_real_limit > limit or len(matches) > len(subjects):
+                restrictions.tighten(matches)
             scope = restrictions.scopes[spread.key]
             restrictions.groups.append(Group(ids_of(matches), scope, limit, id=f"spread over {spread.key}"))
 
@@ -300,7 +321,9 @@ class InterPodRules:
         self, spread: SpreadConstraint, matches: Sequence[Pod], counts: Mapping[str, int], limit: int
     ) -> None:
         """Freeze the matches that are pending, or that run in a domain with more than `limit` pods."""
-        pending_reason = f"its spread over {spread.key} cannot be planned together with other rules"
+        pending_reason = (
+            f"its spread over {spread.key} counts pods that the plan does not model, so it is not planned for"
+        )
         for pod in matches:
             domain = self._topology.domain_of(pod, spread.key) or ""
             is_pending = not pod.node
@@ -333,7 +356,7 @@ class InterPodRules:
         """
         if spread.honours_taints and spread.min_domains > 1:
             matches = self._topology.select(spread.namespace, spread.selector)
-            self.restrictions.is_tightened = True
+            self.restrictions.tighten([*subjects, *matches])
             self.restrictions.separate(subjects, matches, NODE_KEY, f"spread over {spread.key}")
 
 

@@ -10,17 +10,35 @@ PREFERRED = "preferredDuringSchedulingIgnoredDuringExecution"
 # Fields of `spec.volumes` for cloud disks that have no PersistentVolume.
 INLINE_CLOUD_DISKS = ("awsElasticBlockStore", "gcePersistentDisk", "azureDisk", "cinder", "vsphereVolume")
 
-# Signs that a pod belongs to a gang: a group of pods that only run together.
-GANG_LABELS = (
-    "ray.io/cluster",  # the head has the state of all tasks
+# Labels or annotations that name a pod's gang: a group of pods that only run together. The first one found counts.
+POD_GROUP_KEYS = (  # these name a PodGroup, unless the pod states the minimum itself
+    "scheduling.x-k8s.io/pod-group",  # the coscheduling plugin
+    "pod-group.scheduling.sigs.k8s.io",
+    "pod-group.scheduling.sigs.k8s.io/name",
+    "scheduling.k8s.io/group-name",  # Volcano
+    "scheduling.volcano.sh/group-name",
+    "pod-group-name",  # KAI
+    "gang.scheduling.koordinator.sh/name",
+)
+WHOLE_GROUP_KEYS = (  # these groups need all their pods
     "kueue.x-k8s.io/pod-group-name",
-    "jobset.sigs.k8s.io/jobset-name",
     "leaderworkerset.sigs.k8s.io/group-key",
-    "scheduling.x-k8s.io/pod-group",
+    "jobset.sigs.k8s.io/jobset-name",
     "training.kubeflow.org/job-name",
 )
-GANG_ANNOTATIONS = ("scheduling.k8s.io/group-name", "yunikorn.apache.org/task-group-name", "pod-group-name")
+YUNIKORN_TASK_GROUP = "yunikorn.apache.org/task-group-name"  # the gang is the whole application
+YUNIKORN_APPLICATION_KEYS = ("yunikorn.apache.org/app-id", "applicationId", "spark-app-selector")
+GANG_KEYS = (*POD_GROUP_KEYS, *WHOLE_GROUP_KEYS, YUNIKORN_TASK_GROUP)
 GANG_FIELDS = ("schedulingGroup", "workloadRef")
+RAY_CLUSTER = "ray.io/cluster"  # its head has the state of all tasks, but its workers may start one by one
+
+# Labels or annotations that state how many pods a gang needs.
+GANG_MINIMUM_KEYS = (
+    "pod-group.scheduling.sigs.k8s.io/min-available",
+    "scheduling.volcano.sh/group-min-member",
+    "gang.scheduling.koordinator.sh/min-available",
+    "kueue.x-k8s.io/pod-group-total-count",
+)
 
 # Annotations that say what may be disrupted.
 SAFE_TO_EVICT = "cluster-autoscaler.kubernetes.io/safe-to-evict"
@@ -40,5 +58,12 @@ KNOWN_ANNOTATIONS = (
     MIRROR_POD,
     PREFER_NO_EVICTION,
     DELETION_COST,
-    *GANG_ANNOTATIONS,
+    *GANG_KEYS,
+    *GANG_MINIMUM_KEYS,
+    *YUNIKORN_APPLICATION_KEYS,
 )
+
+
+def label_scope(key: str) -> str:
+    """Return the `Group.scope` for a topology key. The prefix keeps a label apart from the scopes host and rack."""
+    return f"label {key}"

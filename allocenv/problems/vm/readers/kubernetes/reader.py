@@ -6,7 +6,8 @@ pods and terminating pods are *background* pods: they use resources but are not 
 being emptied. Finished pods use nothing.
 
 This module combines the others: `dump` loads the objects, `capacity` counts resources, `eviction` says whether a pod
-may move, `node_filters` and `volumes` where it may run, and `inter_pod` translates the rules between pods.
+may move, `node_filters` and `volumes` where it may run, and `inter_pod` translates the rules between pods. `gangs`
+finds the pods that only start together, and `gpu_models` tells the nodes' GPUs apart.
 """
 
 from collections import defaultdict
@@ -23,6 +24,8 @@ from allocenv.problems.vm.readers.kubernetes import eviction
 from allocenv.problems.vm.readers.kubernetes.budgets import Budgets
 from allocenv.problems.vm.readers.kubernetes.capacity import CELL_RESOURCES, NodeCapacity
 from allocenv.problems.vm.readers.kubernetes.dump import load_objects, validate_single_cluster
+from allocenv.problems.vm.readers.kubernetes.gangs import Gangs, gang_of
+from allocenv.problems.vm.readers.kubernetes.gpu_models import gpu_models, notes_on_unknown_models
 from allocenv.problems.vm.readers.kubernetes.inter_pod import InterPodRules
 from allocenv.problems.vm.readers.kubernetes.node_filters import permitted_nodes, tolerates_all_taints
 from allocenv.problems.vm.readers.kubernetes.objects import (
@@ -47,7 +50,7 @@ from allocenv.problems.vm.readers.kubernetes.preferences import replica_preferen
 from allocenv.problems.vm.readers.kubernetes.prices import Prices, read_prices
 from allocenv.problems.vm.readers.kubernetes.topology import Topology
 from allocenv.problems.vm.readers.kubernetes.volumes import Volumes
-from allocenv.problems.vm.readers.pinning import POD_NOT_READY, UNEVEN_SPREAD
+from allocenv.problems.vm.readers.pinning import OTHER_SCHEDULERS, POD_NOT_READY, UNEVEN_SPREAD
 from allocenv.problems.vm.text import resolve_machine_names, short_list
 from allocenv.utils.errors import InputError
 
@@ -55,6 +58,7 @@ KINDS = "nodes,pods,pvc,pv,pdb,csinodes,storageclasses,namespaces"
 
 # Reasons why pods may not move, worded to follow a count.
 NO_OTHER_NODE = "may run on no other node by their own rules"
+SIMPLIFIED_RULE = "are held by a simplified rule between pods; whether the real one allows a move is not known"
 NODE_NOT_READY = "run on a node that is not ready"
 NODE_PROTECTED = "run on a node that is marked to stay, or of the control plane"
 RESIZE_PENDING = "wait for a resize that their node cannot grant"
@@ -104,6 +108,7 @@ class _Converter:
         self, objects: ObjectsByKind, pods: Sequence[Pod], allow: Collection[str], drain: Collection[str]
     ) -> None:
         self.objects = objects
+        self.allows_other_schedulers = OTHER_SCHEDULERS in allow
         self.nodes = [parse_node(item) for item in objects["Node"]]
         self.node_names = {node.name for node in self.nodes}
         self.drained_nodes = resolve_machine_names(drain, self.node_names)
@@ -124,7 +129,8 @@ class _Converter:
 
         namespace_labels = {name_of(item): labels_of(item) for item in objects["Namespace"]}
         self.topology = Topology(self.nodes, self.pods, namespace_labels)
-        self.inter_pod = InterPodRules(self.topology, background_ids | self.pin_reasons.keys(), background_ids)
+        pinned_ids = background_ids | self.pin_reasons.keys()
+        self.inter_pod = InterPodRules(self.topology, pinned_ids, background_ids, set(self.drained_nodes))
         self.restrictions = self.inter_pod.restrictions
         self.pin_reasons |= self.restrictions.pin_reasons
         self.unevenly_spread_ids = {
@@ -138,10 +144,16 @@ class _Converter:
     def to_cluster(self, source: str, prices: Prices | None) -> Cluster:
         vms = [self._running_vm(pod) for pod in self.running_pods]
         pending_vms = [self._pending_vm(pod) for pod in self.pending_pods]
-        pms = self.capacity.to_pms(self.nodes, vms, self.inter_pod.rack_label, prices or {})
+        gangs = Gangs(self.objects, self.pods, pending_vms, self.allows_other_schedulers)
+        pending_vms = [
+            replace(entry, reason=entry.reason or gangs.reasons.get(entry.vm.id, "")) for entry in pending_vms
+        ]
+        pms = self.capacity.to_pms(self.nodes, vms, self.inter_pod.further_keys, prices or {})
         cluster = build_with_waiting(source, pms, vms, self.restrictions.groups, self.budgets.limits, pending_vms)
 
         notes = [*self._notes_on_missing_kinds(), *self._notes_on_pending(pending_vms), *self._other_notes()]
+        models = gpu_models(self.nodes, pms)
+        notes += [*gangs.notes, *notes_on_unknown_models(models)]
         n_unpriced = cluster.n_pms - int(np.count_nonzero(cluster.price))
         if prices is not None and n_unpriced:
             notes.append(f"{n_unpriced} of {cluster.n_pms} nodes are of no type in the price list: they count as free")
@@ -155,7 +167,11 @@ class _Converter:
             overloads=tuple(self.capacity.overloads(pms)),
             hard_rules=(*self.inter_pod.broken_rules, *self._broken_node_affinities()),
             spreads=tuple(self.inter_pod.untranslated_spreads),
-            tightened=("simplified spread or affinity rules",) if self.restrictions.is_tightened else (),
+            tightened=("simplified spread or affinity rules",) if self.restrictions.tightened_ids else (),
+            tightened_vms=frozenset(self.restrictions.tightened_ids),
+            gpu_models=models,
+            gangs=tuple(gangs.startable),
+            pending_affinities=tuple(self.inter_pod.pending_affinities),
             owner_of={pod.id: uid for pod in self.pods if (uid := controller_uid(pod))},
             largest_vm=dict.fromkeys(_tainted_nodes(self.nodes), 0),
         )
@@ -185,10 +201,13 @@ class _Converter:
         return {pod.id: reason for pod in self.running_pods if (reason := reason_for(pod))}
 
     def _running_vm(self, pod: Pod) -> VM:
-        allowed_nodes = self.restrictions.filter_nodes(pod, self._permitted_nodes(pod))
+        eligible_nodes = self._permitted_nodes(pod)
+        allowed_nodes = self.restrictions.filter_nodes(pod, eligible_nodes)
         pin_reason = self.pin_reasons.get(pod.id, "")
         if not pin_reason and allowed_nodes is not None and allowed_nodes <= {pod.node}:
-            pin_reason = NO_OTHER_NODE
+            has_other_node = eligible_nodes is None or bool(eligible_nodes - {pod.node})
+            is_uncertain = has_other_node and pod.id in self.restrictions.tightened_ids
+            pin_reason = SIMPLIFIED_RULE if is_uncertain else NO_OTHER_NODE
 
         vm = self._to_vm(pod, self.capacity.filter_nodes(pod, allowed_nodes), pin_reason)
         if vm.movable and pod.id in self.unevenly_spread_ids:
@@ -227,10 +246,10 @@ class _Converter:
 
         # Each of these is a reason why moving other pods cannot help.
         reason = (
-            _unschedulable_reason(pod)
+            _unschedulable_reason(pod, self.allows_other_schedulers)
             or _device_share_reason(self.capacity.unlisted_requests(pod))
             or self.volumes.pending_reason(pod)
-            or _no_node_reason(pod, eligible_nodes)
+            or _no_node_reason(pod, eligible_nodes, self.nodes)
             or self.restrictions.pending_reasons.get(pod.id)
             or self.capacity.oversize_reason(pod, eligible_nodes)
         )
@@ -365,18 +384,17 @@ def _tainted_nodes(nodes: Sequence[Node]) -> list[str]:
     return [node.name for node in nodes if node.taints]
 
 
-def _unschedulable_reason(pod: Pod) -> str:
-    """Return why the default scheduler would not place a pending pod even with room; empty if it would."""
+def _unschedulable_reason(pod: Pod, allows_other_schedulers: bool) -> str:
+    """Return why a pending pod may not start even with room; empty if it would. `Gangs` judges a gang's scheduler."""
     if gates := [gate.name("name") for gate in pod.spec.elements("schedulingGates")]:
         return f"it waits for the gate {', '.join(gates)}, not for room"
-    if not uses_default_scheduler(pod):
-        return f"it waits for the scheduler {pod.spec.text('schedulerName')}, which cannot be predicted"
+    if not (uses_default_scheduler(pod) or allows_other_schedulers or gang_of(pod)):
+        scheduler = pod.spec.text("schedulerName")
+        return f"it waits for the scheduler {scheduler}, which cannot be predicted (see --allow {OTHER_SCHEDULERS})"
     if pod.spec.elements("resourceClaims"):
         return "it claims devices, which plans do not model"
     if pod.terminating:
         return "it is being deleted"
-    if eviction.has_gang_field(pod):
-        return "it only runs together with its group, which plans do not model"
     if node := nominated_node(pod):
         return f"room is being made for it on {node} already"
     return ""
@@ -386,13 +404,13 @@ def _device_share_reason(resources: Sequence[str]) -> str:
     return f"it asks for {', '.join(resources)}, which only a device scheduler accounts for" if resources else ""
 
 
-def _no_node_reason(pod: Pod, eligible_nodes: NodeSet) -> str:
+def _no_node_reason(pod: Pod, eligible_nodes: NodeSet, nodes: Sequence[Node]) -> str:
     """Return why the pod's own rules permit no node; empty if they permit one."""
     has_eligible_node = eligible_nodes is None or len(eligible_nodes) > 0
     if has_eligible_node:
         return ""
 
-    node_selector = ", ".join(f"{key}={value}" for key, value in pod.spec.text_map("nodeSelector").items())
-    if node_selector:
-        return f"no node has {node_selector}"
+    required_labels = pod.spec.text_map("nodeSelector").items()
+    if not any(required_labels <= node.labels.items() for node in nodes):
+        return "no node has " + ", ".join(f"{key}={value}" for key, value in required_labels)
     return "no node matches its affinity, tolerations and volumes"

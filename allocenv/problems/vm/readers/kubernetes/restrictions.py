@@ -1,7 +1,7 @@
 """The restrictions that a `Cluster` can express, to which `inter_pod.py` translates the rules between pods.
 
-A pod can be pinned, confined to some nodes, or barred from some. Pods can form a group with a limit on members per host
-or rack. A pod is *anchored* in a topology domain if it can never leave it.
+A pod can be pinned, confined to some nodes, or barred from some. Pods can form a group with a limit on members per
+topology domain. A pod is *anchored* in a topology domain if it can never leave it.
 """
 
 from collections import defaultdict
@@ -14,18 +14,16 @@ from allocenv.problems.vm.readers.kubernetes.topology import Topology
 
 MAX_PAIRS = 64  # with more conflicting pod pairs, all the pods form one group, which is stricter
 
-UNSUPPORTED_KEY = "are under anti-affinity over a label that the plan cannot follow"
-
 
 class Restrictions:
     """The restrictions collected so far.
 
     Attributes:
-        scopes: the topology keys that groups can follow, each with "host" or "rack".
-        groups: sets of pods with a limit on members per host or rack.
+        scopes: the `Group.scope` of each topology key.
+        groups: sets of pods with a limit on members per domain.
         pin_reasons: the running pods that were pinned, with the reason.
         pending_reasons: the pending pods that no node can accept, with the reason.
-        is_tightened: whether the restrictions may forbid a move that Kubernetes allows.
+        tightened_ids: the pods to which the restrictions may forbid a move that Kubernetes allows.
     """
 
     def __init__(self, topology: Topology, pinned_ids: Collection[str], scopes: Mapping[str, str]) -> None:
@@ -34,7 +32,7 @@ class Restrictions:
         self.groups: list[Group] = []
         self.pin_reasons: dict[str, str] = {}
         self.pending_reasons: dict[str, str] = {}
-        self.is_tightened = False
+        self.tightened_ids: set[str] = set()
 
         self._topology = topology
         self._pinned_ids = set(pinned_ids)
@@ -61,6 +59,10 @@ class Restrictions:
         """Return whether the pod runs, and never leaves its domain of the key."""
         return bool(pod.node) and (pod.id in self._pinned_ids or key in self._anchored_keys[pod.id])
 
+    def tighten(self, pods: Iterable[Pod]) -> None:
+        """Record that these pods are under stricter rules than their real ones, unless they never move anyway."""
+        self.tightened_ids.update(pod.id for pod in pods if self.can_move(pod))
+
     def confine(self, pod: Pod, nodes: set[str]) -> None:
         """Let the pod go to these nodes only."""
         if pod.id in self._confined_to:
@@ -74,7 +76,7 @@ class Restrictions:
                 continue
 
             self._anchored_keys[pod.id].add(key)
-            self.is_tightened = True
+            self.tighten([pod])
             nodes = self._topology.nodes_in(key, self._topology.domain_of(pod, key))
             if len(nodes) > 1:
                 self.confine(pod, nodes)
@@ -83,7 +85,7 @@ class Restrictions:
 
     def freeze(self, pod: Pod, pin_reason: str, pending_reason: str) -> None:
         """Prevent a running pod from moving, or a pending one from being placed."""
-        self.is_tightened |= self.can_move(pod)
+        self.tighten([pod])
         if not pod.node:
             self.pending_reasons[pod.id] = pending_reason
             self._confined_to[pod.id] = set()
@@ -97,17 +99,8 @@ class Restrictions:
 
         free_left = [pod.id for pod in left if not self.is_anchored(pod, key)]
         free_right = [pod.id for pod in right if not self.is_anchored(pod, key)]
-        if not free_left or not free_right:
-            return
-
-        if key in self.scopes:
+        if free_left and free_right:
             self._add_groups(free_left, free_right, self.scopes[key], rule_name)
-            return
-
-        # The caller has anchored the running pods, so only pending ones are left.
-        pending_reason = f"its anti-affinity over {key} cannot be planned together with other rules"
-        for pod_id in sorted({*free_left, *free_right}):
-            self.freeze(self._topology.pod_by_id[pod_id], UNSUPPORTED_KEY, pending_reason)
 
     def _pin(self, pod: Pod, reason: str) -> None:
         self._pinned_ids.add(pod.id)
@@ -149,7 +142,8 @@ class Restrictions:
             self.groups += [Group(pair, scope, id=rule_name) for pair in product(left, right)]
             return
 
-        self.is_tightened |= set(left) != set(right)
         members = tuple(dict.fromkeys([*left, *right]))
+        if set(left) != set(right):
+            self.tightened_ids.update(members)
         if len(members) > 1:
             self.groups.append(Group(members, scope, id=rule_name))

@@ -15,7 +15,6 @@ from allocenv.core import Array, LongArray
 from allocenv.core.clock import perf_counter
 from allocenv.core.mip import run_cp_sat
 from allocenv.problems.vm.cluster import Cluster
-from allocenv.problems.vm.constraints import RACK
 from allocenv.problems.vm.objective import Coefficients, Rules, chunks_of, term_rows
 from allocenv.problems.vm.solvers.exact.kinds import FEW_PLACES, FIXED, Kinds
 from allocenv.utils.pause import paused
@@ -332,10 +331,10 @@ class Model:
                     self.model.add(self._weighted_sum(counts, demands) <= limit)
 
     def _add_groups(self) -> None:
-        """Require that no host or rack that receives a member of a group ends above the group's limit."""
+        """Require that no domain that receives a member of a group ends above the group's limit."""
         cluster = self.cluster
         for group, limit in enumerate(cluster.group_limit.tolist()):
-            domain_of = cluster.rack_of if cluster.group_scope[group] == RACK else np.arange(cluster.n_pms)
+            domain_of = cluster.domains[cluster.group_scope[group]]
             n_domains = int(domain_of.max()) + 1
 
             is_member = (cluster.group_of == group).any(axis=1)

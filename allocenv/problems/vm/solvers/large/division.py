@@ -15,7 +15,7 @@ import numpy as np
 from allocenv.core import BoolArray, IntArray, LongArray
 from allocenv.core.resource_state import room_mask
 from allocenv.problems.vm.cluster import Cluster
-from allocenv.problems.vm.constraints import RACK
+from allocenv.problems.vm.constraints import HOST, RACK
 
 MAX_POOL_FRACTION = 0.25  # VMs that may run on more of the machines find enough targets in a random part
 
@@ -46,13 +46,15 @@ class Divider:
         self.part_size = -(-cluster.n_pms // n_parts)
         self.pools = find_pools(cluster)
 
-        # The row of NO_GROUP is the last one. It has no full rack, and neither do the groups of hosts.
-        self.has_rack_scope = np.append(cluster.group_scope == RACK, False)
-        self.is_full = np.zeros((len(self.has_rack_scope), cluster.rack_of.max() + 1), np.bool_)  # [G + 1, racks]
-        vms, columns = np.nonzero(self.has_rack_scope[cluster.group_of])
-        memberships = np.stack([cluster.group_of[vms, columns], cluster.rack_of[cluster.bin_of[vms]]])
-        (groups, racks), n_members = np.unique(memberships, axis=1, return_counts=True)
-        self.is_full[groups, racks] = n_members >= cluster.group_limit[groups]
+        # The row of NO_GROUP is the last one. It has no full domain, and neither do the groups of hosts.
+        self.domains = cluster.domains
+        self.scope_of = np.append(cluster.group_scope, HOST)
+        self.is_full = np.zeros((len(self.scope_of), self.domains[RACK:].max() + 1), np.bool_)  # [G + 1, domains]
+        vms, columns = np.nonzero(self.scope_of[cluster.group_of] != HOST)
+        groups = cluster.group_of[vms, columns]
+        memberships = np.stack([groups, self.domains[self.scope_of[groups], cluster.bin_of[vms]]])
+        (groups, domains), n_members = np.unique(memberships, axis=1, return_counts=True)
+        self.is_full[groups, domains] = n_members >= cluster.group_limit[groups]
 
     def divide(self, moves: IntArray, rng: np.random.Generator) -> LongArray:
         """Return a random part for each machine, [N], such that none of the moves [n, 3] leaves its part."""
@@ -75,18 +77,20 @@ class Divider:
     def cut_out(self, part: Part) -> Cluster:
         """Return the part as a cluster of its own.
 
-        It cannot count the members of an anti-affinity group that are in the same rack but in another part. So its VMs
-        are barred from the racks in which one of their groups is at its limit.
+        It cannot count the members of an anti-affinity group that are in the same domain but in another part. So its
+        VMs are barred from the other racks or zones in which one of their groups is at its limit.
         """
         subcluster = self.cluster.subcluster(part.pms, part.vms)
-        vms = np.flatnonzero(self.has_rack_scope[subcluster.group_of].any(axis=1))
+        vms = np.flatnonzero((self.scope_of[subcluster.group_of] != HOST).any(axis=1))
         if len(vms) == 0:
             return subcluster
 
-        racks = self.cluster.rack_of[part.pms]
-        is_full = self.is_full[subcluster.group_of[vms, :, None], racks].any(axis=1)  # [these VMs, machines]
-        is_own_rack = racks[subcluster.bin_of[vms], None] == racks
-        permitted = subcluster.allowed[subcluster.class_of[vms]] & (is_own_rack | ~is_full)
+        permitted = subcluster.allowed[subcluster.class_of[vms]]  # [these VMs, machines]
+        for groups in subcluster.group_of[vms].T:
+            # For groups of hosts any scope will do, since none of their domains is full.
+            domains = self.domains[:, part.pms][np.maximum(self.scope_of[groups], RACK)]
+            own_domains = domains[np.arange(len(vms)), subcluster.bin_of[vms]]
+            permitted &= (domains == own_domains[:, None]) | ~self.is_full[groups[:, None], domains]
         new_classes, new_class_of = _distinct_rows(permitted)
 
         class_of = subcluster.class_of.copy()

@@ -69,6 +69,7 @@ def values(cluster: Cluster) -> dict[str, Any]:
     """Return the fields of a cluster in a form that can be compared."""
     found = {field.name: getattr(cluster, field.name) for field in fields(cluster)}
     found["with_placeholders"] = None if cluster.with_placeholders is None else values(cluster.with_placeholders)
+    found["further_domains"] = cluster.domains
     return {name: value.tolist() if isinstance(value, np.ndarray) else value for name, value in found.items()}
 
 
@@ -316,7 +317,7 @@ def test_anti_affinity_groups_carriers_and_what_they_select() -> None:
     assert len(read(*items).group_scope) == 0  # no selector selects nothing
 
 
-def test_the_topology_key_most_in_use_is_the_rack_and_pods_under_others_stay() -> None:
+def test_each_topology_key_gets_a_scope_of_its_own() -> None:
     items = [
         node("a", {"rack": "1", "zone": "x"}),
         node("b", {"rack": "2", "zone": "x"}),
@@ -326,9 +327,9 @@ def test_the_topology_key_most_in_use_is_the_rack_and_pods_under_others_stay() -
         pod("s", "b", {"app": "s"}),
     ]
     cluster = read(*items)
-    assert cluster.rack_of.tolist() == [0, 1]
-    assert cluster.group_of.tolist() == [[0], [0], [-1], [-1]]
-    assert cluster.movable.tolist() == [True, True, False, False]
+    assert cluster.domains[cluster.group_scope].tolist() == [[0, 1], [0, 0]]
+    assert cluster.group_of.tolist() == [[0], [0], [1], [1]]
+    assert cluster.movable.all()
 
 
 def test_a_node_that_ends_or_is_not_ready_or_too_full_takes_nobody() -> None:
