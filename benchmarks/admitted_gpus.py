@@ -1,15 +1,17 @@
 """Measure how many more GPUs new pods get after a plan, and write the tables of the VM problem's README.
 
-    python -m benchmarks.admitted_gpus [--rerun]
+    python -m benchmarks.admitted_gpus [--rerun [ROW ...]]
 
 New pods ask for as many GPUs as are free, and a best-fit scheduler places those that fit. The same pods arrive at the
 cluster with and without the plan. The tables come from results/admitted_gpus.json. With `--rerun`, that is computed
-again first, which needs `allocenv data get openb` and about three CPU minutes.
+again first, which needs `allocenv data get openb` and about four CPU minutes. A ROW such as "openb fill greedy" limits
+that to the rows that start with it.
 """
 
 import argparse
 import json
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
+from dataclasses import replace
 
 import numpy as np
 
@@ -22,6 +24,7 @@ from allocenv.problems.vm.cluster import Cluster, Move
 from allocenv.problems.vm.problem import VMRescheduling
 from allocenv.problems.vm.solvers.actions import moves_of
 from allocenv.problems.vm.stranding import measure_gpus
+from allocenv.tools.vm.gpu_models import keep_gpu_models
 from allocenv.tools.vm.planner import plan_snapshot
 from allocenv.tools.vm.transfers import replay_transfers
 from allocenv.utils.io import write_atomically
@@ -36,8 +39,11 @@ N_ARRIVALS = 10  # sequences of new pods per cluster and mix
 MAX_MOVES = 50
 SECONDS = 1.0  # in counted time
 
-#: (objective, method)
-PLANS = (("gpu:1", "planner"), ("fill", "greedy"), ("fill", "planner"))
+KEEPS_MODEL = "same"  # the last word of a plan in which each pod keeps its model of GPU
+
+#: The plans for each set, as "objective method". The nodes of `churn` have no models.
+ANY_MODEL_PLANS = ("gpu:1 planner", "fill greedy", "fill planner")
+PLANS = {"openb": (*ANY_MODEL_PLANS, "fill greedy same", "fill planner same"), "churn": ANY_MODEL_PLANS}
 COMPARED_PLANS = ("gpu:1 planner", "fill planner")  # for the other mixes
 
 SAME_MIX = "as in the trace"
@@ -63,8 +69,9 @@ def clusters_of(set_name: str) -> list[Cluster]:
     return [cluster for _, cluster in VMRescheduling().instance_set(set_name)]
 
 
-def make_moves(cluster: Cluster, objective: str, method: str) -> list[Move]:
+def make_moves(cluster: Cluster, objective: str, method: str, model: str = "any") -> list[Move]:
     """Return the moves of one solver, or for `planner` those of `allocenv plan vm`. They are checked to be legal."""
+    cluster = keep_gpu_models(cluster) if model == KEEPS_MODEL else replace(cluster, gpu_models={})
     problem = VMRescheduling.on(cluster, objective=objective, max_moves=MAX_MOVES)
     with counted():
         if method == "planner":
@@ -98,14 +105,17 @@ def measure(cluster: Cluster, index: int, moves: list[Move]) -> Record:
     return {name: round(value, 3) for name, value in record.items()}
 
 
-def run() -> Results:
-    results: Results = {}
-    for set_name in ("openb", "churn"):
-        clusters = list(enumerate(clusters_of(set_name)))
-        results[set_name] = {NO_PLAN: [measure(cluster, index, []) for index, cluster in clusters]}
-        for objective, method in PLANS:
-            records = [measure(cluster, index, make_moves(cluster, objective, method)) for index, cluster in clusters]
-            results[set_name][f"{objective} {method}"] = records
+def run(rows: Sequence[str]) -> Results:
+    """Return the stored results, with new ones for the rows whose "set plan" starts with one of `rows`."""
+    results = read_stored()
+    for set_name, plans in PLANS.items():
+        selected_plans = [plan for plan in (NO_PLAN, *plans) if f"{set_name} {plan}".startswith(tuple(rows))]
+        clusters = clusters_of(set_name) if selected_plans else []
+        for plan in selected_plans:
+            results[set_name][plan] = [
+                measure(cluster, index, [] if plan == NO_PLAN else make_moves(cluster, *plan.split()))
+                for index, cluster in enumerate(clusters)
+            ]
     return results
 
 
@@ -115,17 +125,30 @@ def tables(results: Results) -> dict[str, str]:
 
 
 def _plans_table(results: Results) -> str:
-    rows = [["clusters", "objective", "method", "moves", "stranded", "FGD's measure", "more GPUs for new pods"]]
+    rows = [
+        [
+            "clusters",
+            "objective",
+            "method",
+            "model of GPU",
+            "moves",
+            "stranded",
+            "FGD's measure",
+            "more GPUs for new pods",
+        ]
+    ]
     for set_name, by_plan in results.items():
         for plan, records in by_plan.items():
-            objective, _, method = plan.partition(" ")
-            names = ["no plan", ""] if plan == NO_PLAN else [f"`{objective}`", method]
+            names = ["no plan", "", ""]
+            if plan != NO_PLAN:
+                objective, method, *model = plan.split()
+                names = [f"`{objective}`", method, "the same" if model else "any"]
             means = [
                 f"{np.mean([record[key] for record in records]):.1f}" for key in ("moves", "stranded", "fragmented")
             ]
             gain = "" if plan == NO_PLAN else _gain(by_plan, plan, SAME_MIX)
             rows.append([f"`{set_name}`", *names, *means, gain])
-    return _markdown(rows, n_text_columns=3)
+    return _markdown(rows, n_text_columns=4)
 
 
 def _mixes_table(results: Results) -> str:
@@ -151,9 +174,9 @@ def read_stored() -> Results:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--rerun", action="store_true", help="compute the results again first")
-    if parser.parse_args().rerun:
-        write_atomically(RESULTS, json.dumps(run()) + "\n")
+    parser.add_argument("--rerun", nargs="*", metavar="ROW", help="compute these rows again first, or all")
+    if (rows := parser.parse_args().rerun) is not None:
+        write_atomically(RESULTS, json.dumps(run(rows or [""])) + "\n")
 
     for name, table in tables(read_stored()).items():
         replace_table(PAGE, name, table)
