@@ -134,7 +134,7 @@ def test_a_run_is_evaluated_and_compared_on_the_problem_and_its_subclass(run, pa
     out = succeeds("compare", "base", "subclass", run, "--latex", "table.tex")
     methods = re.findall(r"^ +(\w+) +(?:naive|rule|oracle) +\d", out, re.M)
     assert sorted(methods) == ["best_fit", "first_fit", "greedy", "oracle_planner", "random"]
-    assert out.count("bins used, lower is better") == 1
+    assert out.count("instances; bins used, lower is better") == 1
 
     latex = Path("table.tex").read_text()
     assert latex.startswith(f"% {PACKING}, test-v1: 2 instances")

@@ -303,7 +303,11 @@ def _validate_overrides(overrides: Mapping[str, Any]) -> None:
 
 
 def _is_problem_param(key: str) -> bool:
-    return "." not in key and any(key == field.name for problem in PROBLEMS.values() for field in fields(problem))
+    if "." in key:
+        return False
+
+    problem_classes: list[Any] = list(PROBLEMS.values())
+    return any(key == field.name for problem_class in problem_classes for field in fields(problem_class))
 
 
 def _validate_config_exists(name: str) -> None:
