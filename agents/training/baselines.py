@@ -121,7 +121,7 @@ def _solvers_by_kind(problem: Problem) -> _SolversByKind:
     naive, rules = scale_methods(problem)
 
     solvers: dict[str, dict[str, SolverSpec]] = {kind: {} for kind in KINDS}
-    solvers["naive"][naive] = specs.pop(naive, None) or GENERAL_SOLVERS[naive]
+    solvers["naive"][naive] = specs.pop(naive) if naive in specs else GENERAL_SOLVERS[naive]
     solvers["rule"] = {name: specs.pop(name) for name in rules}
 
     for name, spec in specs.items():
