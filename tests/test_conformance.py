@@ -386,6 +386,13 @@ def test_a_row_is_one_episode_and_its_sampled_twin_the_best_of_many():
     assert objectives["two_stage_sampled"] <= objectives["two_stage"]
 
 
+def test_the_best_of_many_episodes_has_at_least_one_whole_episode():
+    results = allocenv.evaluate("vm", against="two_stage,two_stage_sampled", limit=1, seconds=0.001, n_pms=20)
+    objectives = results.to_pandas().objective
+
+    assert objectives["two_stage_sampled"] <= objectives["two_stage"]
+
+
 def test_a_bound_is_printed_under_the_table_and_not_ranked():
     results = allocenv.evaluate("task", against="greedy", limit=2)
 

@@ -45,7 +45,8 @@ class TwoStageSolver:
                 return True
             return perf_counter(SECONDS_PER_STEP + SECONDS_PER_ROW * n_rows) - start_time >= options.seconds
 
-        must_finish = is_counted() and not problem.may_stop  # as in `PolicySolver`: a partial plan is invalid
+        # As in `PolicySolver`, a partial plan may be invalid. And the best of many episodes needs at least a whole one.
+        must_finish = is_counted() and (not problem.may_stop or self.trajectories is None)
         best = best_trajectory(self.network, problem, instance, 1, None, options.stop if must_finish else should_stop)
 
         n_tried = 1
