@@ -25,6 +25,8 @@ from allocenv.core import Array, BoolArray, Problem, Sizes
 from allocenv.utils.errors import InputError, UserError
 from allocenv.wrappers.spaces import n_choices, observation_space, two_step_space
 
+SCORE_TOLERANCE = 1e-5  # relative; actions whose scores are closer than this are tied
+
 
 class SB3Model(Agent):
     """The policy of an SB3 model. If its architecture allows, it also acts on instances of other sizes.
@@ -180,7 +182,11 @@ def _best_actions(network: BasePolicy, obs: Observations) -> Array:
     with torch.inference_mode():
         tensors = {key: torch.as_tensor(array, dtype=torch.float32, device=device) for key, array in obs.items()}
         scores = network.action_net(network.pi_features_extractor(tensors))  # type: ignore[operator]
-    actions: Array = scores.argmax(dim=1).cpu().numpy()
+
+    # Equal slots get scores that differ by rounding, in a way that depends on the batch. The first of them is taken.
+    values = scores.cpu().numpy()
+    best_values = values.max(axis=1, keepdims=True)
+    actions: Array = (values >= best_values - SCORE_TOLERANCE * np.maximum(np.abs(best_values), 1)).argmax(axis=1)
     return actions
 
 

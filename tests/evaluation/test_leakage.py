@@ -9,7 +9,7 @@ import pytest
 import allocenv
 from allocenv.agents.training_data import trained_on
 from allocenv.core.batch import Batch
-from allocenv.core.solver import Solution
+from allocenv.core.solver import Solution, SolverOptions
 from allocenv.evaluation.leakage import NOT_REPRODUCIBLE, READS_THE_FUTURE, leakage_warnings, reads_the_future
 from allocenv.evaluation.runner import evaluate_method
 from allocenv.heuristics import GENERAL_SOLVERS
@@ -113,7 +113,7 @@ def test_the_replay_finds_a_plan_that_the_environment_refuses():
     def use_the_full_bin(problem, instance, options):
         return plan_of([[0, 1]], objective=-9.0)
 
-    row = evaluate_method(Toy(), "label", np.array([1, 0]), "cheat", use_the_full_bin, options=None)
+    row = evaluate_method(Toy(), "label", np.array([1, 0]), "cheat", use_the_full_bin, SolverOptions(1.0, None))
 
     assert not row.legal
     assert row.objective == 0
