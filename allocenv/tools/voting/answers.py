@@ -4,6 +4,22 @@ import re
 
 BOX_START = "\\boxed{"
 
+# In each pattern, the first group is the answer without some punctuation around it.
+_PUNCTUATED = [
+    re.compile(pattern)
+    for pattern in (
+        r"(.*[^.\\])(?<!\\right)[.,;:。]",  # but no ellipsis, and no LaTeX command
+        r"(.*[^\W\d_]{3}|[Nn]o)[!?]",  # after a number or a variable, it would be a factorial
+        r"\*\*([^*]+)\*\*",
+        r"\$+([^$]+)\$+",
+        r"\\\(((?:(?!\\\)).)+)\\\)",
+        r"""["'`\u201c\u2018]([^"`\u201c\u201d]+)["'`\u201d\u2019]""",
+        r"\\text(?:bf)?\{([^{}]+)\}",
+        r"\(?([A-Z])\)",  # the letter of a choice
+    )
+]
+_PHRASE = re.compile(r"[^\W\d_]{3,}[,.]?(?: (?:[^\W\d_]|[,.'\u2019])+)+")  # several words, and no mathematics
+
 
 def extract_answer(response: str, pattern: re.Pattern[str] | None = None) -> str | None:
     """Return the last answer in a response, with its white space normalised, or None if there is none.
@@ -25,6 +41,16 @@ def extract_answer(response: str, pattern: re.Pattern[str] | None = None) -> str
 def normalise(answer: str) -> str | None:
     """Return the answer with single spaces between its words, or None if it is empty."""
     return " ".join(answer.split()) or None
+
+
+def without_punctuation(answer: str) -> str:
+    """Return the answer without the quotes, markup and punctuation that have no bearing on its value."""
+    while match := next(filter(None, (pattern.fullmatch(answer) for pattern in _PUNCTUATED)), None):
+        answer = match[1].strip()
+
+    if _PHRASE.fullmatch(answer):
+        return re.sub(r"[,.'\u2019]", "", answer)
+    return answer.replace("\N{MINUS SIGN}", "-")
 
 
 def _last_boxed(response: str) -> str:

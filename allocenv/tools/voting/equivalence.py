@@ -13,6 +13,8 @@ from importlib.util import find_spec
 from pathlib import Path
 from threading import Lock, Timer
 
+from allocenv.tools.voting.answers import without_punctuation
+
 COMPARISON_SECONDS = 5.0
 MAX_ANSWER_LENGTH = 500  # longer answers are compared as text
 PROBE = "0.5"  # an answer that cannot be compared with this in time is compared with nothing else
@@ -47,7 +49,14 @@ class AnswerComparer:
         """Return whether two answers are the same text, or are known to have the same value."""
         if first == second:
             return True
-        if not self.as_math or not _may_have_same_value(first, second):
+        if not self.as_math or max(len(first), len(second)) > MAX_ANSWER_LENGTH:
+            return False
+
+        first = without_punctuation(first)
+        second = without_punctuation(second)
+        if first == second:
+            return True
+        if not _may_have_same_value(first, second):
             return False
 
         with self._lock:
@@ -95,7 +104,10 @@ def _may_have_same_value(first: str, second: str) -> bool:
     """Return whether two different texts are a case for Math-Verify."""
     if _WHOLE_NUMBER.fullmatch(first) and _WHOLE_NUMBER.fullmatch(second):
         return False
-    if any(len(answer) > MAX_ANSWER_LENGTH or _NOT_ARITHMETIC.search(answer) for answer in (first, second)):
+    if any(_NOT_ARITHMETIC.search(answer) for answer in (first, second)):
+        return False
+
+    if first.count("'") != second.count("'"):  # Math-Verify drops primes
         return False
 
     # As products of their letters, `listen` and `silent` would be equal.

@@ -25,6 +25,8 @@ OPENAI_HOSTS = ("api.openai.com", ".openai.azure.com")
 
 #: The fields into which the reasoning parsers of vLLM, SGLang and others move text.
 REASONING_FIELDS = ("reasoning_content", "reasoning")
+#: The reasons for which a server ends a response before the model has.
+CUT_REASONS = ("length", "max_tokens", "content_filter", "abort")
 #: These statuses concern one request. Any other error would probably occur for the next question too.
 REJECTED_STATUSES = (HTTPStatus.BAD_REQUEST, HTTPStatus.REQUEST_ENTITY_TOO_LARGE, HTTPStatus.UNPROCESSABLE_ENTITY)
 
@@ -83,7 +85,11 @@ class ServerSampler:
         choice = completion.choices[0]
         response = self._hide_key(_text_of(choice.message))
         answer = extract_answer(response, self.settings.answer_pattern)
-        return Sample(answer, tokens, response, cut=choice.finish_reason == "length")
+
+        # Some gateways report `stop` for every response, and some have a lower token limit of their own.
+        is_still_thinking = response.rfind("<think>") > response.rfind("</think>")
+        is_cut = choice.finish_reason in CUT_REASONS or tokens >= max_tokens or is_still_thinking
+        return Sample(answer, tokens, response, cut=is_cut)
 
     def close(self) -> None:
         """Close the connections."""
