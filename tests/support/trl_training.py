@@ -37,6 +37,11 @@ def noise(completion_ids, **columns):
     return [float(tokens[-1]) for tokens in completion_ids]
 
 
+def penalty(completion_ids, **columns):
+    """A small penalty for length. A token's id stands for its characters, so that nearly all completions differ."""
+    return [-0.001 * sum(tokens) for tokens in completion_ids]
+
+
 def tiny_model():
     """Return a transformer with random weights, and a tokenizer of ten words."""
     words = ["<pad>", "<eos>", *"01234567"]

@@ -1,123 +1,195 @@
-"""Conversion of graded rewards to an equivalent number of correct rollouts, as GRPO sees them.
+"""Reading right and wrong answers from rewards of any scale, which may include penalties and format rewards.
 
-GRPO standardises the rewards within each group, so only their differences matter, and a group of equal rewards gives
-no gradient. The conversion follows from this and has nothing to tune:
+GRPO (arXiv 2402.03300) compares the rollouts of a group, so only the differences within a group matter. We take a
+reward to be a large step between wrong and right, plus smaller terms. Neither size is known in advance:
 
-- Each group is replaced by the unique two-valued distribution with the same mean, variance and skewness. The fraction
-  at the upper value counts as correct. Two-valued rewards, such as 0/1, -1/1 or 0.5/1.5, give the exact count.
-- A group of equal rewards counts as all wrong or all correct, depending on whether it is nearer the typical lower or
-  upper value of the other groups.
-- Near the midpoint (a constant credit of 0.5, say), a prompt keeps its previous label, initially "wrong". Switching
-  back and forth would make it look like a prompt whose rewards differ.
-- A group whose two values are unusually close is treated partly as a group of equal rewards.
+- A group's **gap** is the widest one between its sorted rewards. Its **rest** is what remains of their range.
+- The **step** is the typical one among the wide gaps of recent groups.
+- A group is **mixed** if its range is not much smaller than the step. The rollouts above the gap count as correct.
+  Smaller terms show in the rests of such groups. A range well above those rests is mixed too, because it must come from
+  a task that pays less.
+- Any other group is all correct or all wrong, if its level is that of the best or of the worst rollouts of mixed
+  groups. In between, a prompt keeps its previous label: switching would make it look like one with both outcomes.
 
-G groups are summarised by their "power sums", [4, G]: the count and the sums of reward, reward^2 and reward^3.
+Rewards of two values, such as 0/1 or -1/1, thus give the exact counts. The rewards are **noisy**, and the counts mean
+nothing, if nearly all groups have gaps that do not fall into small and large ones, or if many have steps at all levels.
 
-Source: derived from GRPO's advantage (arXiv 2402.03300).
+Axes: T rollouts, G groups.
 """
 
+import math
+from dataclasses import dataclass, field
 from typing import NamedTuple
 
 import numpy as np
 
 from allocenv.core import Array, BoolArray, LongArray
 
-N_POWER_SUMS = 4
-VARIANCE_TOLERANCE = 1e-12  # a variance below this fraction of the mean square is rounding noise
-COUNT_DECIMALS = 6  # counts are rounded, so that two-valued rewards give integers
+ROUNDING_TOLERANCE = 1e-12  # a gap below this fraction of the rewards is none
+BINARY_MIDPOINT = 0.5  # rewards are taken to be 0 or 1 until a group is mixed
+N_RECENT_GROUPS = 1024
+GAP_WEIGHT_POWER = 4  # so that a gap of half a step may be far more frequent than the step
+OUTLIER_FRACTION = 0.02  # wider gaps than the step may occur in this fraction of the groups
 
-# The "scale" of a group is the distance between its two values, and their midpoint.
-BINARY_SCALE = np.array([1.0, 0.5])  # the scale of 0/1 rewards; assumed until a group has differing rewards
-MAX_RECENT_SCALES = 256
-OUTLIER_FRACTION = 0.1  # the fraction of recent scales that is clipped at each end
+# The range from which a group is mixed
+MIXED_RANGE = 0.6  # in steps; DAPO's penalty for overlong answers reaches half a step
+MIN_MIXED_RANGE = 1e-4  # in steps; above the rounding errors of 32-bit rewards
+REST_MARGIN = 4.0  # in rests
+MIN_RESTS = 16  # fewer groups may hide a smaller term by chance
 
-# Thresholds for labelling a group of equal rewards, on a scale from the typical lower value (0) to the upper one (1)
-WRONG_THRESHOLD = 0.25
-CORRECT_THRESHOLD = 0.75
+LABEL_MAJORITY = 3.0  # how many times as many mixed groups must speak for a label as against it
 
+# Continuous noise has no valley between small and large gaps. The bands are in steps.
+UNCLEAR_GAPS = (0.45, 0.7)
+CLEAR_GAPS = (0.75, 1.25)
+MIN_CLEAR_RATIO = 2.0
+CLEAR_MARGIN = 4  # groups; the first few of a run may reach the ratio by chance
+MAX_EQUAL_FRACTION = 0.3  # of new prompts; if more have equal rewards, they can be told from the others
 
-class Conversion(NamedTuple):
-    """The result of `equivalent_correct`, including the updated `recent_scales` and `solved`."""
-
-    n_correct: Array  # [G]
-    recent_scales: Array  # [n, 2]
-    solved: Array  # [G]
-
-
-def power_sums_of_rewards(rewards: Array, groups: LongArray, n_groups: int) -> Array:
-    """Return the power sums, [4, G], of T rewards, given the group of each, [T]. NaN rewards are ignored."""
-    is_scored = ~np.isnan(rewards)
-    rewards = rewards[is_scored]
-    groups = groups[is_scored]
-
-    sums = [np.bincount(groups, weights=rewards**power, minlength=n_groups) for power in range(N_POWER_SUMS)]
-    return np.array(sums, np.float64)
+# Noise in whole numbers looks like a step, but is frequent, and has no level that divides wrong from right.
+MIN_WIDE_FRACTION = 0.35  # of all groups
+MAX_DIVIDED_FRACTION = 0.7  # of the groups with wide gaps
 
 
-def rewards_differ(power_sums: Array) -> BoolArray:
-    """Return whether the rewards within each group differ, [G]."""
-    n_rewards, reward_sum, square_sum, _ = power_sums
-    has_variance: BoolArray = n_rewards * square_sum - reward_sum**2 > VARIANCE_TOLERANCE * n_rewards * square_sum
-    return has_variance
+class Groups(NamedTuple):
+    """The rewards of G groups, in summary. All arrays are [G], and 0 for a group without rewards."""
+
+    size: Array  # the rollouts that have a reward
+    lowest: Array
+    highest: Array
+    gap: Array
+    n_above_gap: Array
+
+    @property
+    def range(self) -> Array:
+        """The distance between each group's lowest and highest reward."""
+        return self.highest - self.lowest
+
+    @property
+    def rest(self) -> Array:
+        """The range of each group's rewards, less its gap."""
+        return self.range - self.gap
 
 
-def equivalent_correct(power_sums: Array, recent_scales: Array, solved: Array) -> Conversion:
-    """Return the equivalent number of correct rollouts in each group.
+def summarise_groups(rewards: Array, group_of: LongArray, n_groups: int) -> Groups:
+    """Summarise T rewards, given the group of each, [T]. NaN rewards are ignored."""
+    order = np.lexsort((rewards, group_of))
+    order = order[~np.isnan(rewards[order])]
+    rewards = rewards[order]
+    group_of = group_of[order]
 
-    An outlier, such as a reward of 100 among 0 and 1, affects only its own group.
+    present, first, sizes = np.unique(group_of, return_index=True, return_counts=True)
+    last = first + sizes - 1
 
-    Args:
-        power_sums: the reward power sums, [4, G]. A group without rewards has no correct rollouts.
-        recent_scales: the scales of the latest groups with differing rewards, [n, 2].
-        solved: each prompt's previous label: 1 if equal rewards count as correct, otherwise 0, [G].
+    gap_below = np.diff(rewards, prepend=0.0)
+    gap_below[first] = 0.0
+    gap_below[gap_below <= ROUNDING_TOLERANCE * np.abs(rewards)] = 0.0
+    above_widest = np.lexsort((gap_below, group_of))[last]
+
+    columns = np.zeros((len(Groups._fields), n_groups))
+    columns[:, present] = sizes, rewards[first], rewards[last], gap_below[above_widest], last + 1 - above_widest
+    return Groups(*columns)
+
+
+@dataclass
+class RewardScale:
+    """What earlier groups have shown about a run's rewards.
+
+    Attributes:
+        recent: the latest groups with at least two rewards, as the rows of `Groups`, [5, n].
+        n_new: the groups that were the first of their prompt. Only they are a fair sample of the data set.
+        n_new_equal: those of them whose rewards were all equal.
     """
-    n_rewards, reward_sum, square_sum, cube_sum = power_sums
-    if (recent_scales == BINARY_SCALE).all() and (reward_sum == square_sum).all() and (reward_sum == cube_sum).all():
-        return _convert_binary(n_rewards, reward_sum, len(recent_scales), solved)
 
-    mean, mean_square, mean_cube = power_sums[1:] / np.maximum(n_rewards, 1)
-    has_variance = rewards_differ(power_sums)
+    recent: Array = field(default_factory=lambda: np.zeros((len(Groups._fields), 0)))
+    n_new: int = 0
+    n_new_equal: int = 0
 
-    # The two-valued distribution with the same three moments
-    deviation = np.sqrt(np.where(has_variance, mean_square - mean**2, 1.0))
-    skewness = np.where(has_variance, mean_cube - 3 * mean * mean_square + 2 * mean**3, 0.0) / deviation**3
-    upper_fraction = 0.5 - 0.5 * skewness / np.sqrt(4 + skewness**2)
-    distance = deviation / np.sqrt(upper_fraction * (1 - upper_fraction))
-    midpoint = mean + (0.5 - upper_fraction) * distance
+    def add(self, groups: Groups, is_new: BoolArray) -> None:
+        """Learn from G groups, given whether each is the first of its prompt, [G]."""
+        is_counted = is_new & (groups.size > 2)  # two rewards are often equal by chance
+        self.n_new += int(np.count_nonzero(is_counted))
+        self.n_new_equal += int(np.count_nonzero(is_counted & (groups.gap == 0)))
 
-    scales = np.concatenate([recent_scales, np.column_stack([distance, midpoint])[has_variance]])
-    typical_distance, typical_midpoint = _winsorised_mean(scales) if len(scales) else BINARY_SCALE
+        n_kept = max(N_RECENT_GROUPS, len(is_new))
+        self.recent = np.hstack([self.recent, np.array(groups)[:, groups.size > 1]])[:, -n_kept:]
 
-    position = 0.5 + (mean - typical_midpoint) / typical_distance
-    solved = _update_solved(solved, is_correct=position > CORRECT_THRESHOLD, is_wrong=position < WRONG_THRESHOLD)
+    def count_correct(self, groups: Groups, solved: Array) -> tuple[Array, Array]:
+        """Return the correct rollouts of G groups that have been added, and their prompts' new labels, both [G].
 
-    # The closer together its two values are, the more a group counts as one of equal rewards.
-    contrast = np.where(has_variance, np.minimum(distance / typical_distance, 1.0), 0.0)
-    n_correct = n_rewards * (contrast * upper_fraction + (1 - contrast) * solved)
-    n_correct = np.clip(np.round(n_correct, COUNT_DECIMALS), 0.0, n_rewards)
-    return Conversion(n_correct, scales[-MAX_RECENT_SCALES:], solved)
+        Args:
+            groups: the groups.
+            solved: each prompt's previous label: 1 if a group that is not mixed counts as correct, otherwise 0, [G].
+        """
+        recent = Groups(*self.recent)
+        mixed_range = _mixed_range(recent)
+        is_mixed = groups.range >= mixed_range
+
+        is_correct, is_wrong = _compare_levels((groups.lowest + groups.highest) / 2, recent, mixed_range)
+        has_level = ~is_mixed & (groups.size > 0)
+        solved = np.where(has_level & (is_correct | is_wrong), is_correct, solved)
+        return np.where(is_mixed, groups.n_above_gap, solved * groups.size), solved
+
+    def is_noisy(self) -> bool:
+        """Return whether groups with both outcomes cannot be told from the others."""
+        recent = Groups(*self.recent)
+        if not recent.gap.any():
+            return False
+
+        gaps = recent.gap / _step(recent)
+        has_equal_groups = self.n_new_equal > MAX_EQUAL_FRACTION * self.n_new
+        return _has_steps_at_all_levels(recent, gaps) or not (has_equal_groups or _has_valley(recent, gaps))
 
 
-def _convert_binary(n_rewards: Array, n_correct: Array, n_recent_scales: int, solved: Array) -> Conversion:
-    """A ten times faster path for `equivalent_correct`, for when all rewards so far were 0 or 1."""
-    n_differing = int(np.count_nonzero((n_correct > 0) & (n_correct < n_rewards)))
-    n_scales = min(n_recent_scales + n_differing, MAX_RECENT_SCALES)
-
-    solved = _update_solved(solved, is_correct=n_correct == n_rewards, is_wrong=n_correct == 0)
-    return Conversion(n_correct.copy(), np.tile(BINARY_SCALE, (n_scales, 1)), solved)
-
-
-def _update_solved(solved: Array, is_correct: BoolArray, is_wrong: BoolArray) -> Array:
-    solved = np.where(is_wrong, 0.0, solved)
-    return np.where(is_correct, 1.0, solved)
+def _has_valley(recent: Groups, gaps: Array) -> bool:
+    """Return whether few groups lie between the mixed ones and the others, given their gaps in steps."""
+    has_two_levels = recent.rest < recent.gap
+    is_unclear = (gaps >= UNCLEAR_GAPS[0]) & ((gaps < UNCLEAR_GAPS[1]) | ~has_two_levels)
+    is_clear = (gaps >= CLEAR_GAPS[0]) & (gaps < CLEAR_GAPS[1]) & has_two_levels
+    return bool(not is_unclear.any() or is_clear.sum() >= MIN_CLEAR_RATIO * is_unclear.sum() + CLEAR_MARGIN)
 
 
-def _winsorised_mean(scales: Array) -> Array:
-    """Return the mean of each column after clipping outliers to the nearest non-outlier."""
-    if len(scales) > 2:  # with only two values, either could be the outlier
-        lowest = np.quantile(scales, OUTLIER_FRACTION, axis=0, method="higher")
-        highest = np.quantile(scales, 1 - OUTLIER_FRACTION, axis=0, method="lower")
-        scales = np.clip(scales, lowest, highest)
+def _has_steps_at_all_levels(recent: Groups, gaps: Array) -> bool:
+    """Return whether many groups have wide gaps, in steps, and no one level divides the rewards of most of them."""
+    is_wide = gaps >= MIXED_RANGE
+    lowest = recent.lowest[is_wide]
+    highest = recent.highest[is_wide]
 
-    mean: Array = scales.mean(axis=0)
-    return mean
+    level = np.quantile((lowest + highest) / 2, 0.5, method="lower")
+    is_divided = (lowest < level) & (level < highest)
+    return bool(is_wide.mean() > MIN_WIDE_FRACTION and is_divided.mean() < MAX_DIVIDED_FRACTION)
+
+
+def _step(recent: Groups) -> float:
+    """Return the median of the gaps, weighted so that many small gaps count for little."""
+    gaps = np.sort(recent.gap[recent.gap > 0])
+    n_outliers = min(math.ceil(OUTLIER_FRACTION * len(recent.gap)), (len(gaps) - 1) // 2)
+    gaps = gaps[: len(gaps) - n_outliers]
+
+    cumulative_weights = np.cumsum((gaps / gaps[-1]) ** GAP_WEIGHT_POWER)
+    return float(gaps[np.searchsorted(cumulative_weights, cumulative_weights[-1] / 2)])
+
+
+def _mixed_range(recent: Groups) -> float:
+    """Return the range from which a group is mixed. It is infinite if no group has a gap."""
+    if not recent.gap.any():
+        return math.inf
+
+    step = _step(recent)
+    rests = recent.rest[(recent.gap >= MIXED_RANGE * step) & (recent.size > 2)]
+    if len(rests) < MIN_RESTS:
+        return MIXED_RANGE * step
+    return float(np.clip(REST_MARGIN * rests.max(), MIN_MIXED_RANGE * step, MIXED_RANGE * step))
+
+
+def _compare_levels(levels: Array, recent: Groups, mixed_range: float) -> tuple[BoolArray, BoolArray]:
+    """Return whether each of G rewards is that of a correct rollout, and whether it is that of a wrong one."""
+    is_mixed = recent.range >= mixed_range
+    if not is_mixed.any():
+        return levels > BINARY_MIDPOINT, levels < BINARY_MIDPOINT
+
+    highest = np.sort(recent.highest[is_mixed])
+    lowest = np.sort(recent.lowest[is_mixed])
+    n_for_correct = np.searchsorted(highest, levels + mixed_range / 2)
+    n_for_wrong = len(lowest) - np.searchsorted(lowest, levels - mixed_range / 2)
+    return n_for_correct > LABEL_MAJORITY * n_for_wrong, n_for_wrong > LABEL_MAJORITY * n_for_correct

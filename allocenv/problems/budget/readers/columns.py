@@ -13,6 +13,7 @@ from allocenv.utils.spelling import closest_name
 OUTCOME_FIELDS = ("correct", "pass_rate", "rollouts", "reward")
 FIELDS = ("prompt_id", *OUTCOME_FIELDS, "step", "tokens", "source")
 VALID_OUTCOME_SETS = ({"correct", "rollouts"}, {"pass_rate", "rollouts"}, {"reward"}, {"correct"})
+TERM_SEPARATOR = "+"  # as in `--columns reward=math+code`
 
 # Column names in trainer logs
 PROMPT_TEXT_COLUMNS = ("prompt", "input")  # used by TRL and verl, respectively
@@ -38,6 +39,8 @@ class Header(NamedTuple):
 
     columns: list[str]
     column_of: dict[str, str]  # field -> column
+    reward_terms: tuple[str, ...] = ()  # the columns whose sum is the reward, in place of a single column
+    is_one_term_per_line: bool = False  # if the user has not asked for the sum, a line may fill only one of them
 
 
 def parse_columns_option(text: str | None) -> dict[str, str]:
@@ -74,7 +77,9 @@ def match_columns(source: str, line: int, columns: list[str], overrides: Mapping
         InputError: the columns do not give a prompt id and one of the VALID_OUTCOME_SETS.
     """
     location = f"line {line}, columns"
-    for column in overrides.values():
+    reward_terms = _named_reward_terms(columns, overrides)
+    named_columns = [column for field, column in overrides.items() if field != "reward" or not reward_terms]
+    for column in (*named_columns, *reward_terms):
         if column not in columns:
             raise InputError(source, location, ", ".join(columns), f"{column}, which --columns names")
 
@@ -90,12 +95,21 @@ def match_columns(source: str, line: int, columns: list[str], overrides: Mapping
         column_of.setdefault("source", VERL_SOURCE_COLUMN)
 
     _match_verl_reward(columns, column_of, overrides)
-    _match_trl_reward(source, location, columns, column_of)
+    reward_functions = _trl_reward_functions(columns, column_of)
+    if reward_functions:
+        column_of["reward"] = TERM_SEPARATOR.join(reward_functions)
 
     if "prompt_id" not in column_of or _outcomes(column_of) not in VALID_OUTCOME_SETS:
         expected = "prompt_id plus either correct and rollouts, pass_rate and rollouts, or the reward of each rollout"
         raise InputError(source, location, ", ".join(columns) or "nothing", expected + _suggestion(columns, column_of))
-    return Header(columns, column_of)
+    return Header(columns, column_of, reward_terms or reward_functions, is_one_term_per_line=bool(reward_functions))
+
+
+def _named_reward_terms(columns: Sequence[str], overrides: Mapping[str, str]) -> tuple[str, ...]:
+    """Return the columns of a sum that `--columns` gives as the reward, if it does."""
+    reward = overrides.get("reward", "")
+    is_sum = TERM_SEPARATOR in reward and reward not in columns
+    return tuple(reward.split(TERM_SEPARATOR)) if is_sum else ()
 
 
 def _match_verl_reward(columns: Sequence[str], column_of: dict[str, str], overrides: Mapping[str, str]) -> None:
@@ -106,18 +120,12 @@ def _match_verl_reward(columns: Sequence[str], column_of: dict[str, str], overri
         column_of["reward"] = VERL_ACCURACY_COLUMN
 
 
-def _match_trl_reward(source: str, location: str, columns: Sequence[str], column_of: dict[str, str]) -> None:
-    """Map the reward field to a TRL log's only reward function column. Updates `column_of` in place."""
+def _trl_reward_functions(columns: Sequence[str], column_of: Mapping[str, str]) -> tuple[str, ...]:
+    """Return the columns of a TRL log's reward functions, unless the outcomes have been matched already."""
     is_trl_log = set(TRL_COLUMNS) <= set(columns)
     if not is_trl_log or _outcomes(column_of):
-        return
-
-    reward_functions = [column for column in columns if column not in (*TRL_COLUMNS, *column_of.values())]
-    if len(reward_functions) > 1:
-        expected = f"one reward: choose it with --columns, such as reward={reward_functions[0]}"
-        raise InputError(source, location, ", ".join(reward_functions), expected)
-    if reward_functions:
-        column_of["reward"] = reward_functions[0]
+        return ()
+    return tuple(column for column in columns if column not in (*TRL_COLUMNS, *column_of.values()))
 
 
 def reward_column_notes(source: str, headers: Sequence[Header]) -> list[str]:
@@ -137,7 +145,7 @@ def reward_column_notes(source: str, headers: Sequence[Header]) -> list[str]:
 
     unused_columns: set[str] = set()
     for header in headers:
-        unused_columns |= set(header.columns) - set(header.column_of.values())
+        unused_columns |= set(header.columns) - {*header.column_of.values(), *header.reward_terms}
 
     candidates = sorted(column for column in unused_columns if CORRECTNESS_PATTERN.search(column))
     if not reward_columns or not candidates:

@@ -18,6 +18,7 @@ Other columns:
 Rollouts with an empty or NaN reward are skipped. Trainer log folders, with one file per step, can be read directly:
 
 - TRL's `log_completions`: Parquet files with step, prompt, completion, advantage and a column per reward function.
+  Each function may score only its own task's prompts. If several score one rollout, `--columns` has to choose.
 - verl's `rollout_data_dir`: JSON lines with input, output, gts, score and step.
 
 If a log has `acc` as well as a reward, `acc` is used, because the reward may include length or format penalties.
@@ -26,6 +27,7 @@ If a log has `acc` as well as a reward, `acc` is used, because the reward may in
 
 import os
 from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import NamedTuple
 
@@ -42,10 +44,15 @@ from allocenv.problems.budget.readers.columns import (
 from allocenv.problems.budget.readers.formats import SUFFIXES, read_lines
 from allocenv.problems.budget.readers.questions import Question, merged_group_notes, name_questions
 from allocenv.problems.budget.readers.record import Record
-from allocenv.problems.budget.rewards import equivalent_correct
+from allocenv.problems.budget.rewards import RewardScale, summarise_groups
 from allocenv.utils.errors import InputError
 
 NO_SOURCE = ""
+NOISY_REWARDS_NOTE = (
+    "Warning: the rewards vary within nearly every group, with no clear step between wrong and right. Success rates "
+    "read from them mean little, and prompts chosen by them may be worse than random ones. Log correctness alone, and "
+    "pass --columns reward=NAME."
+)
 
 
 class History(NamedTuple):
@@ -54,7 +61,7 @@ class History(NamedTuple):
     ids: list[str]  # [P]  in the order of their first visit
     sources: list[str]  # [P]  NO_SOURCE if the log names none
     prompt: LongArray  # [G]  an index into `ids`
-    correct: Array  # [G]  fractional if the rewards are graded
+    correct: Array  # [G]  fractional if the log gives partial credit or pass rates
     rollouts: LongArray  # [G]
     tokens: LongArray  # [G]  the total over the visit's rollouts, or 0 if unknown
     step: Array  # [G]  ascending; all 0 if the log has no steps
@@ -101,6 +108,16 @@ class _VisitKey(NamedTuple):
     serial: int  # a unique number for each per-visit line in a log without steps; otherwise 0
 
 
+@dataclass
+class _Visit:
+    """The sums over the lines of one visit."""
+
+    rewards: list[float] = field(default_factory=list)  # from lines that describe one rollout
+    n_correct: float = 0.0  # from lines that describe a whole group
+    n_rollouts: int = 0  # from both
+    tokens: float = 0.0  # NaN if any line has none
+
+
 class _HistoryReader:
     """Adds up the lines of one or more files by visit.
 
@@ -118,8 +135,7 @@ class _HistoryReader:
         self.source_of: dict[int, str] = {}  # by question; its first line decides
         self.has_steps: bool | None = None  # the first line decides
 
-        self.power_sums: dict[_VisitKey, Array] = {}  # the power sums of each visit's rewards, [4]; see `rewards.py`
-        self.tokens: dict[_VisitKey, float] = {}  # NaN if any line of the visit has none
+        self.visits: dict[_VisitKey, _Visit] = {}
         self.distinct_rewards: set[float] = set()
         self.n_unscored = 0
 
@@ -132,32 +148,33 @@ class _HistoryReader:
             self._add(record)
 
     def finish(self) -> History:
-        if not self.power_sums:
+        if not self.visits:
             raise InputError(self.source, "file", "no visits", "at least one line with a prompt")
 
         question_names, notes = name_questions(list(self.question_index))
         notes += self._column_notes()
 
-        visits = list(self.power_sums)
+        keys = list(self.visits)
         if self.has_steps:
             # Line order within a step is arbitrary, so prompts are sorted by name, with q2 before q10.
             sort_keys = [(len(name), name) for name in question_names]
-            visits.sort(key=lambda visit: (visit.step, sort_keys[visit.question]))
+            keys.sort(key=lambda key: (key.step, sort_keys[key.question]))
 
-        power_sums = np.array([self.power_sums[visit] for visit in visits]).T
-        self._reject_group_means(power_sums)
-        conversion = equivalent_correct(power_sums, recent_scales=np.zeros((0, 2)), solved=np.zeros(len(visits)))
+        visits = [self.visits[key] for key in keys]
+        self._reject_group_means()
+        n_correct, reward_notes = _count_correct(visits)
+        notes += reward_notes
 
         prompt_of: dict[int, int] = {}  # by question, in the order of first visits
-        prompts = [prompt_of.setdefault(visit.question, len(prompt_of)) for visit in visits]
+        prompts = [prompt_of.setdefault(key.question, len(prompt_of)) for key in keys]
         return History(
             ids=[question_names[question] for question in prompt_of],
             sources=[self.source_of[question] for question in prompt_of],
             prompt=np.array(prompts, np.int64),
-            correct=conversion.n_correct,
-            rollouts=power_sums[0].astype(np.int64),
-            tokens=np.nan_to_num([self.tokens[visit] for visit in visits]).astype(np.int64),
-            step=np.array([visit.step for visit in visits]),
+            correct=n_correct,
+            rollouts=np.array([visit.n_rollouts for visit in visits], np.int64),
+            tokens=np.nan_to_num([visit.tokens for visit in visits]).astype(np.int64),
+            step=np.array([key.step for key in keys]),
             distinct_rewards=tuple(sorted(self.distinct_rewards)),
             n_unscored=self.n_unscored,
             has_steps=bool(self.has_steps),
@@ -178,20 +195,22 @@ class _HistoryReader:
         self.source_of.setdefault(question, str(record.fields["source"]) if record.has_value("source") else NO_SOURCE)
 
         if "rollouts" in record.fields:
-            power_sums = self._read_group(record)
-            visit = _VisitKey(question, step, serial=0 if self.has_steps else len(self.power_sums) + 1)
+            n_correct, n_rollouts = self._read_group(record)
+            key = _VisitKey(question, step, serial=0 if self.has_steps else len(self.visits) + 1)
+            visit = self.visits.setdefault(key, _Visit())
+            visit.n_correct += n_correct
+            visit.n_rollouts += n_rollouts
         else:
             reward = record.reward()
             if reward is None:
                 self.n_unscored += 1
                 return
             self.distinct_rewards.add(reward)
-            power_sums = np.array([1, reward, reward**2, reward**3])
-            visit = _VisitKey(question, step, serial=0)
+            visit = self.visits.setdefault(_VisitKey(question, step, serial=0), _Visit())
+            visit.rewards.append(reward)
+            visit.n_rollouts += 1
 
-        tokens = record.count("tokens") if record.has_value("tokens") else np.nan
-        self.power_sums[visit] = self.power_sums.get(visit, 0.0) + power_sums
-        self.tokens[visit] = self.tokens.get(visit, 0.0) + tokens
+        visit.tokens += record.count("tokens") if record.has_value("tokens") else np.nan
 
     def _read_step(self, record: Record) -> float:
         has_step = record.has_value("step")
@@ -203,8 +222,8 @@ class _HistoryReader:
             raise record.error("step", value, "a step on every line, or on none")
         return record.step() if has_step else 0.0
 
-    def _read_group(self, record: Record) -> Array:
-        """Return the power sums, [4], of a line that describes a whole group."""
+    def _read_group(self, record: Record) -> tuple[float, int]:
+        """Return the correct and total rollouts of a line that describes a whole group."""
         n_rollouts = record.count("rollouts")
         n_correct = record.n_correct(n_rollouts)
 
@@ -214,7 +233,7 @@ class _HistoryReader:
                 expected = "the number of correct rollouts; fractions belong in a pass_rate column"
                 self.fractional_count_error = record.error("correct", n_correct, expected)
 
-        return np.array([n_rollouts, n_correct, n_correct, n_correct], np.float64)
+        return n_correct, n_rollouts
 
     def _column_notes(self) -> list[str]:
         notes = []
@@ -223,10 +242,10 @@ class _HistoryReader:
 
         ids_are_texts = self.headers[0].column_of["prompt_id"] in PROMPT_TEXT_COLUMNS
         if ids_are_texts and self.has_steps and self.distinct_rewards:
-            notes += merged_group_notes([int(sums[0]) for sums in self.power_sums.values()])
+            notes += merged_group_notes([visit.n_rollouts for visit in self.visits.values()])
         return notes
 
-    def _reject_group_means(self, power_sums: Array) -> None:
+    def _reject_group_means(self) -> None:
         """Raise InputError if the correct counts or per-rollout rewards look like group means."""
         if self.max_correct is not None:
             # Summed partial credit is fractional too, but it would exceed 1 somewhere.
@@ -234,8 +253,18 @@ class _HistoryReader:
                 raise self.fractional_count_error
             return
 
-        group_sizes = power_sums[0]
-        reward_sums = power_sums[1]
-        if (group_sizes == 1).all() and len(np.unique(reward_sums)) > 2:
+        if all(visit.n_rollouts == 1 for visit in self.visits.values()) and len(self.distinct_rewards) > 2:
             expected = "one reward per rollout; group means belong in a pass_rate column, with a rollouts column"
             raise InputError(self.source, "field reward", "a single graded reward per prompt and step", expected)
+
+
+def _count_correct(visits: list[_Visit]) -> tuple[Array, list[str]]:
+    """Return the correct rollouts of each visit, [G], and a warning if the rewards do not show them."""
+    rewards = np.array([reward for visit in visits for reward in visit.rewards])
+    visit_of = np.repeat(np.arange(len(visits)), [len(visit.rewards) for visit in visits])
+    groups = summarise_groups(rewards, visit_of, len(visits))
+
+    scale = RewardScale()
+    scale.add(groups, is_new=np.ones(len(visits), bool))
+    n_correct, _ = scale.count_correct(groups, solved=np.zeros(len(visits)))
+    return n_correct + [visit.n_correct for visit in visits], [NOISY_REWARDS_NOTE] if scale.is_noisy() else []

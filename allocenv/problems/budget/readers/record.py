@@ -26,8 +26,10 @@ class Record:
     def __init__(self, source: str, line: int, cells: Mapping[str, object], header: Header) -> None:
         self.source = source
         self.line = line
-        self.fields = {field: cells[column] for field, column in header.column_of.items()}
+        self.fields = {field: cells.get(column) for field, column in header.column_of.items()}
         self.details = question_details(cells)
+        self._cells = cells
+        self._header = header
 
     def has_value(self, field: str) -> bool:
         """Return whether the line has this field, and its cell is not empty."""
@@ -77,21 +79,42 @@ class Record:
 
     def reward(self) -> float | None:
         """Return the reward on a line that describes one rollout, or None if it has none."""
-        field = "reward" if "reward" in self.fields else "correct"
-        text = str(self.fields[field]).lower()
-        if not self.has_value(field) or text == "nan":
-            return None
-        if text in BOOLEANS:
-            return BOOLEANS[text]
+        if self._header.reward_terms:
+            return self._sum_of_terms()
 
-        reward = self._number(field, -MAX_MAGNITUDE, MAX_MAGNITUDE)
-        if field == "correct" and reward not in (0, 1):
+        field = "reward" if "reward" in self.fields else "correct"
+        reward = self._reward_in(field, self.fields[field])
+        if field == "correct" and reward not in (None, 0, 1):
             expected = "true or false for one rollout, or a rollouts column with the group size"
             raise self.error(field, self.fields[field], expected)
         return reward
 
+    def _sum_of_terms(self) -> float | None:
+        """Return the sum of the reward functions that have scored this rollout, or None if none has."""
+        terms = {column: self._reward_in(column, self._cells[column]) for column in self._header.reward_terms}
+        rewards = {column: reward for column, reward in terms.items() if reward is not None}
+
+        # The log holds neither the weights of the functions, nor which of them measure correctness.
+        if len(rewards) > 1 and self._header.is_one_term_per_line:
+            expected = (
+                f"one reward: choose it with --columns, such as reward={next(iter(rewards))}, or reward=A+B if each "
+                "task has its own"
+            )
+            raise self.error("reward", ", ".join(rewards), expected)
+        return sum(rewards.values()) if rewards else None
+
+    def _reward_in(self, field: str, value: object) -> float | None:
+        text = str(value).lower()
+        if value in EMPTY_CELLS or text == "nan":
+            return None
+        if text in BOOLEANS:
+            return BOOLEANS[text]
+        return self._as_number(field, value, -MAX_MAGNITUDE, MAX_MAGNITUDE)
+
     def _number(self, field: str, minimum: int, maximum: int, hint: str = "") -> float:
-        value = self.fields[field]
+        return self._as_number(field, self.fields[field], minimum, maximum, hint)
+
+    def _as_number(self, field: str, value: object, minimum: int, maximum: int, hint: str = "") -> float:
         number = _parse_number(value)
         if number is None or not minimum <= number <= maximum:
             raise self.error(field, value, f"a number from {minimum} to {maximum}{hint}")

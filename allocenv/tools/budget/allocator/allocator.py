@@ -14,7 +14,6 @@ rich or torch, even indirectly.
 
 import json
 import os
-import warnings
 from collections.abc import Mapping
 from typing import Any
 
@@ -27,12 +26,13 @@ from allocenv.jit import kernel
 from allocenv.problems.budget.beliefs import Beliefs, allocate_beliefs, estimate, record_group, reset_beliefs
 from allocenv.problems.budget.model import N_RECENT_REWARDS
 from allocenv.problems.budget.observation import SLOT_FEATURES, describe_prompt
-from allocenv.problems.budget.rewards import equivalent_correct, power_sums_of_rewards, rewards_differ
+from allocenv.problems.budget.rewards import Groups, RewardScale, summarise_groups
 from allocenv.problems.budget.solvers.knapsack_rl import MAX_ROLLOUTS, knapsack_rl
 from allocenv.problems.budget.solvers.value_per_token import TUNED_RULE
 from allocenv.problems.budget.value import DEFAULT_REPEAT_DISCOUNT, MIN_GROUP
 from allocenv.tools.budget.allocator import serialization, validation
 from allocenv.tools.budget.allocator.agent_ranking import agent_priorities, load_agent
+from allocenv.tools.budget.allocator.diagnosis import Diagnosis
 from allocenv.tools.budget.allocator.selection import ShuffledRows, SourceQuotas
 from allocenv.tools.budget.allocator.serialization import SavedState
 from allocenv.utils.errors import UserError
@@ -43,10 +43,9 @@ RULES = (VALUE_PER_TOKEN, KNAPSACK_RL)
 
 DEFAULT_GROUP_SIZE = 3  # the most value per rollout, for nearly any success rate
 DEFAULT_MIN_SHARE = 0.5
-SOLVED_STREAK_FOR_WARNING = 256  # consecutive groups without a wrong answer
 
 ROW = 0  # the allocator's beliefs have a single row
-STATE_FORMAT = "3"
+STATE_FORMAT = "4"
 MALFORMED_STATE_ERRORS = (KeyError, TypeError, AttributeError, IndexError, json.JSONDecodeError)
 
 
@@ -60,6 +59,8 @@ class Allocator:
     Args:
         n_prompts: the size of the data set.
         sources: each row's data set or kind of question, as strings or integers, [n_prompts].
+        ids: each row's question, as strings or integers, [n_prompts], if the data set repeats questions. Rows with the
+            same id share what is learned about them, and a batch avoids taking two of them.
         group_size: the rollouts per chosen prompt.
         rule: `value_per_token` chooses prompts for equal groups. `knapsack_rl` (arXiv 2509.25849) takes all prompts in
             turn and gives them unequal groups, whose mean is `group_size`.
@@ -78,6 +79,7 @@ class Allocator:
         n_prompts: int,
         sources: ArrayLike | None = None,
         *,
+        ids: ArrayLike | None = None,
         group_size: int = DEFAULT_GROUP_SIZE,
         rule: str = VALUE_PER_TOKEN,
         agent: object = None,
@@ -99,16 +101,20 @@ class Allocator:
         self._beliefs = allocate_beliefs(1, self.n_prompts, n_sources, N_RECENT_REWARDS if rule == KNAPSACK_RL else 0)
         reset_beliefs(self._beliefs, ROW, source, guessed_length=1.0)
 
+        # A question's beliefs are kept under the first of its rows.
+        self._first_row = validation.first_rows(ids, self.n_prompts)
+        self._n_questions = int(np.count_nonzero(self._first_row == np.arange(self.n_prompts)))
+
         self._agent = None if agent is None else load_agent(agent)
         self._loader = ShuffledRows(self.n_prompts, validation.whole_number("seed", seed, 0))
         self._quotas = SourceQuotas(n_sources, float(min_share))
 
-        # What `equivalent_correct` needs to know of earlier graded rewards
-        self._solved = np.zeros(self.n_prompts)
-        self._reward_scales: Array = np.zeros((0, 2))
+        self._reward_scale = RewardScale()
+        self._solved = np.zeros(self.n_prompts)  # see `RewardScale.count_correct`
+        self._is_shuffling = False  # while the rewards do not tell informative prompts from others
 
-        self._solved_streak = 0
-        self._stats = {"rollouts": 0.0, "tokens": 0.0}
+        self._diagnosis = Diagnosis()
+        self._stats = {"rollouts": 0.0, "unscored_rollouts": 0.0, "tokens": 0.0}
 
     # The training loop
 
@@ -135,11 +141,14 @@ class Allocator:
 
         if self.rule == KNAPSACK_RL:
             rows = self._loader.take(n_groups) if candidates is None else candidates[:n_groups]
-            return np.repeat(rows, knapsack_rl(self._beliefs.recent_rewards[ROW, rows], self.group_size))
+            recent_rewards = self._beliefs.recent_rewards[ROW, self._first_row[rows]]
+            sizes = self.group_size if self._is_shuffling else knapsack_rl(recent_rewards, self.group_size)
+            return np.repeat(rows, sizes)
 
         if candidates is None:
-            candidates = self._loader.take(min(n_groups * self.group_size, self.n_prompts))
-        ranked_rows = candidates[np.argsort(-self._priorities(candidates, n_groups), kind="stable")]
+            n_candidates = n_groups if self._is_shuffling else min(n_groups * self.group_size, self.n_prompts)
+            candidates = self._loader.take(n_candidates)
+        ranked_rows = self._rank(candidates, n_groups)
         ranked_sources = self._beliefs.source[ROW, ranked_rows]
 
         n_groups = self._n_affordable(ranked_rows[:n_groups], max_tokens)
@@ -151,12 +160,15 @@ class Allocator:
     def observe(self, rows: ArrayLike, rewards: ArrayLike, tokens: ArrayLike | None = None) -> None:
         """Learn from T rollouts, in any order. Those of one row form a group. The state is unchanged on error.
 
-        As in GRPO, only the differences between the rewards of a group matter, so they may be graded on any scale. If a
-        format reward is added to correctness, report correctness alone.
+        The rewards may have any scale, and may include terms for length or format that are smaller than the difference
+        between a wrong and a right answer. If they show no such difference, as with a noisy reward model, or if all
+        groups have a single rollout, the allocator warns and chooses at random while that lasts. It also warns if many
+        groups in a row are all wrong or all right.
 
         Args:
             rows: the row of each rollout, [T].
-            rewards: the reward of each rollout, [T]. NaN marks a rollout without a reward, which is ignored.
+            rewards: the reward of each rollout, [T]. None or NaN marks a rollout without a reward, whose tokens still
+                count. A group without any reward gives no gradient, so it counts like one of equal rewards.
             tokens: the generated tokens of each rollout, [T]. Give them always or never.
 
         Raises:
@@ -166,21 +178,34 @@ class Allocator:
         rewards = validation.rewards(rewards, len(rows))
         tokens = np.ones(len(rows)) if tokens is None else validation.amounts("tokens", tokens, len(rows))
 
-        is_scored = ~np.isnan(rewards)
-        prompts, groups = np.unique(rows[is_scored], return_inverse=True)
-        if len(prompts) == 0:
+        if len(rows) == 0:
             return
 
-        power_sums = power_sums_of_rewards(rewards[is_scored], groups, len(prompts))
-        n_correct, self._reward_scales, self._solved[prompts] = equivalent_correct(
-            power_sums, self._reward_scales, self._solved[prompts]
-        )
-        n_rollouts = np.bincount(groups)
-        self.observe_groups(prompts, n_correct, n_rollouts, np.bincount(groups, weights=tokens[is_scored]))
+        group_rows, group_of, sizes = np.unique(rows, return_inverse=True, return_counts=True)
+        prompts = self._first_row[group_rows]
+        groups = summarise_groups(rewards, group_of, len(prompts))
+        self._reward_scale.add(groups, is_new=self._beliefs.n_visits[ROW, prompts] == 0)
+        n_correct, solved = self._reward_scale.count_correct(groups, self._solved[prompts])
 
-        self._stats["mean_reward"] = float(rewards[is_scored].mean())
-        self._stats["mixed_groups"] = float(rewards_differ(power_sums).mean())
-        self._warn_if_all_solved(n_correct, n_rollouts)
+        # Without a record, a prompt that is never scored would stay untried, and be chosen again and again. It gets
+        # the outcome that was expected of it, since a surprise would raise its priority.
+        alpha, beta, _ = self.estimates(prompts)
+        has_reward = groups.size > 0
+        n_rollouts = np.where(has_reward, groups.size, sizes).astype(np.int64)
+        n_correct = np.where(has_reward, n_correct, (alpha > beta) * sizes)
+
+        is_noisy = self._reward_scale.is_noisy()
+        has_only_singles = bool((sizes == 1).all())
+        self._is_shuffling = is_noisy or has_only_singles
+        if self._is_shuffling:
+            # The outcomes would mislead once the rewards become clear, but `max_tokens` needs a length.
+            self._beliefs.guessed_length[ROW] = max(tokens.mean(), 1.0)
+        else:
+            self._solved[prompts] = solved
+            self._record(prompts, n_correct, n_rollouts, np.bincount(group_of, weights=tokens) * (n_rollouts / sizes))
+
+        self._update_stats(rewards, tokens, groups)
+        self._diagnosis.check(n_correct, n_rollouts, is_noisy, has_only_singles)
 
     def observe_groups(
         self, rows: ArrayLike, n_correct: ArrayLike, n_rollouts: ArrayLike, tokens: ArrayLike | None = None
@@ -200,8 +225,7 @@ class Allocator:
         n_correct, n_rollouts = validation.outcomes(n_correct, n_rollouts, len(rows))
         tokens = validation.amounts("tokens", n_rollouts if tokens is None else tokens, len(rows))
 
-        # An empty completion still costs something.
-        _record_groups(self._beliefs, ROW, rows, n_correct, n_rollouts, np.maximum(tokens, n_rollouts))
+        self._record(self._first_row[rows], n_correct, n_rollouts, tokens)
         self._stats["rollouts"] += float(n_rollouts.sum())
         self._stats["tokens"] += float(tokens.sum())
 
@@ -211,7 +235,7 @@ class Allocator:
         """Return alpha and beta of the posterior of each row's success rate, and its tokens per rollout, all [M]."""
         rows = validation.rows(rows, self.n_prompts)
         columns = np.zeros((3, len(rows)))
-        _write_estimates(self._beliefs, ROW, rows, columns)
+        _write_estimates(self._beliefs, ROW, self._first_row[rows], columns)
 
         alpha, beta, lengths = columns
         return alpha, beta, lengths
@@ -219,11 +243,13 @@ class Allocator:
     def stats(self) -> dict[str, float]:
         """Return metrics to log.
 
-        - `rollouts`, `tokens`: the totals observed so far.
-        - `tried_prompts`: the fraction of the data set that has had a group.
+        - `rollouts`, `unscored_rollouts`, `tokens`: the totals observed so far.
+        - `tried_prompts`: the fraction of the data set's questions from whose rewards the allocator has learned.
+        - `shuffling`: 1 while prompts are chosen at random, because the rewards do not tell them apart; otherwise 0.
         - `mean_reward`, `mixed_groups`: of the last batch. Mixed groups have unequal rewards, so they give a gradient.
         """
-        return {**self._stats, "tried_prompts": np.count_nonzero(self._beliefs.n_visits) / self.n_prompts}
+        tried_prompts = np.count_nonzero(self._beliefs.n_visits) / self._n_questions
+        return {**self._stats, "tried_prompts": tried_prompts, "shuffling": float(self._is_shuffling)}
 
     # Saving and loading
 
@@ -260,7 +286,7 @@ class Allocator:
 
     def arrays(self) -> SavedState:
         """Return a copy of the state as arrays and strings, for a file format of your own."""
-        progress = [self._loader.seed, self._loader.epoch, self._loader.position, self._solved_streak]
+        progress = [self._loader.seed, self._loader.epoch, self._loader.position, self._is_shuffling]
         return {
             "format": STATE_FORMAT,
             "rule": self.rule,
@@ -268,7 +294,9 @@ class Allocator:
             "stats": json.dumps(self._stats),
             "owed": self._quotas.owed.copy(),
             "solved": self._solved.copy(),
-            "reward_scales": self._reward_scales.copy(),
+            "recent_groups": self._reward_scale.recent.copy(),
+            "new_groups": json.dumps([self._reward_scale.n_new, self._reward_scale.n_new_equal]),
+            "first_row": self._first_row.copy(),
             **{name: array.copy() for name, array in self._beliefs._asdict().items()},
         }
 
@@ -285,27 +313,43 @@ class Allocator:
                 raise UserError(f"Expected a state with the {name} {expected}, got {state[name]!r}.")
         if not np.array_equal(state["source"], self._beliefs.source):
             raise UserError(f"Expected the state of this data set, with {self.n_prompts} prompts and the same sources.")
+        if not np.array_equal(state["first_row"], self._first_row):
+            raise UserError("Expected the state of this data set, in which the same rows share an id.")
 
         # Everything is decoded before anything is replaced, so that an error leaves the allocator as it was.
         beliefs = Beliefs._make(map(np.empty_like, self._beliefs))
         load_arrays(beliefs, {name: np.asarray(state[name]) for name in Beliefs._fields})
         owed = validation.amounts("owed", state["owed"], len(self._quotas.owed))
         solved = validation.amounts("solved", state["solved"], self.n_prompts)
-        reward_scales = np.array(state["reward_scales"], np.float64).reshape(-1, 2)
-        seed, epoch, position, solved_streak = json.loads(str(state["progress"]))
+        recent_groups = np.array(state["recent_groups"], np.float64).reshape(len(Groups._fields), -1)
+        n_new, n_new_equal = json.loads(str(state["new_groups"]))
+        seed, epoch, position, is_shuffling = json.loads(str(state["progress"]))
         stats = dict(json.loads(str(state["stats"])))
 
         self._loader = ShuffledRows(self.n_prompts, seed, epoch, position)
         self._beliefs = beliefs
         self._quotas.owed = owed
         self._solved = solved
-        self._reward_scales = reward_scales
-        self._solved_streak = solved_streak
+        self._reward_scale = RewardScale(recent_groups, n_new, n_new_equal)
+        self._is_shuffling = is_shuffling
         self._stats = stats
 
     # Helpers
 
+    def _rank(self, candidates: LongArray, n_groups: int) -> LongArray:
+        """Return the candidates from best to worst. Further rows of a question come last."""
+        priorities = self._priorities(self._first_row[candidates], n_groups)
+        ranked_rows = candidates[np.argsort(-priorities, kind="stable")]
+
+        _, first_places = np.unique(self._first_row[ranked_rows], return_index=True)
+        is_repeat = np.ones(len(ranked_rows), bool)
+        is_repeat[first_places] = False
+        return ranked_rows[np.argsort(is_repeat, kind="stable")]
+
     def _priorities(self, candidates: LongArray, n_groups: int) -> Array:
+        if self._is_shuffling:
+            return np.random.default_rng([self._loader.seed, int(self._stats["rollouts"])]).random(len(candidates))
+
         features = np.zeros((len(candidates), len(SLOT_FEATURES)), np.float32)
         _describe_prompts(self._beliefs, ROW, candidates, features)
 
@@ -321,17 +365,19 @@ class Allocator:
         _, _, lengths = self.estimates(rows)
         return max(int(np.searchsorted(np.cumsum(self.group_size * lengths), max_tokens, side="right")), 1)
 
-    def _warn_if_all_solved(self, n_correct: Array, n_rollouts: LongArray) -> None:
-        previous_streak = self._solved_streak
-        self._solved_streak = previous_streak + len(n_correct) if (n_correct == n_rollouts).all() else 0
+    def _record(self, prompts: LongArray, n_correct: Array, n_rollouts: LongArray, tokens: Array) -> None:
+        # An empty completion still costs something.
+        _record_groups(self._beliefs, ROW, prompts, n_correct, n_rollouts, np.maximum(tokens, n_rollouts))
 
-        if previous_streak < SOLVED_STREAK_FOR_WARNING <= self._solved_streak:
-            warnings.warn(
-                f"The last {self._solved_streak} groups all appear solved: their rewards are all equal and high. Such "
-                "groups give no gradient, and their prompts cannot be told apart. If a format reward is added to "
-                "correctness, report correctness alone.",
-                stacklevel=3,
-            )
+    def _update_stats(self, rewards: Array, tokens: Array, groups: Groups) -> None:
+        is_scored = ~np.isnan(rewards)
+        self._stats["rollouts"] += len(rewards)
+        self._stats["unscored_rollouts"] += int(np.count_nonzero(~is_scored))
+        self._stats["tokens"] += float(tokens.sum())
+
+        self._stats["mixed_groups"] = float((groups.gap > 0).mean())
+        if is_scored.any():
+            self._stats["mean_reward"] = float(rewards[is_scored].mean())
 
 
 @kernel

@@ -2,6 +2,7 @@
 
 import math
 import reprlib
+from contextlib import suppress
 from typing import Any
 
 import numpy as np
@@ -27,16 +28,20 @@ def source_numbers(sources: ArrayLike | None, n_prompts: int) -> IntArray:
     if sources is None:
         return np.zeros(n_prompts, np.int32)
 
-    # A dictionary needs far less memory than an array of a million long strings would.
-    numbers: dict[object, int] = {}
-    try:
-        source = np.array([numbers.setdefault(label, len(numbers)) for label in _as_list(sources)], np.int32)
-    except TypeError:
-        raise UserError(f"Expected sources: a list of strings or integers, got {reprlib.repr(sources)}.") from None
+    return _label_numbers("sources", sources, n_prompts)
 
-    if len(source) != n_prompts:
-        raise UserError(f"Expected sources: one for each of {n_prompts} prompts, got {len(source)}.")
-    return source
+
+def first_rows(ids: ArrayLike | None, n_prompts: int) -> LongArray:
+    """Return the first row that has the same id as each row, [n_prompts]."""
+    if ids is None:
+        return np.arange(n_prompts)
+
+    numbers = _label_numbers("ids", ids, n_prompts)
+    if None in _as_list(ids):
+        raise UserError(f"Expected ids: one for every row, got None at index {_as_list(ids).index(None)}.")
+
+    _, first_row_of_id = np.unique(numbers, return_index=True)
+    return first_row_of_id[numbers]
 
 
 def rows(values: ArrayLike, n_prompts: int) -> LongArray:
@@ -57,9 +62,15 @@ def distinct_rows(values: ArrayLike, n_prompts: int) -> LongArray:
 
 
 def rewards(values: ArrayLike, length: int) -> Array:
-    """Return rewards as an array. NaN is allowed, infinity is not."""
+    """Return rewards as an array. None becomes NaN, which is allowed. Infinity is not."""
+    is_numeric_array = isinstance(values, np.ndarray) and values.dtype.kind in NUMBER_KINDS
+    if not is_numeric_array:
+        with suppress(TypeError):  # reported below
+            entries: list[Any] = [math.nan if value is None else value for value in _as_list(values)]
+            values = entries
+
     array = _numbers("rewards", values, length)
-    _require("rewards", array, ~np.isinf(array), "finite numbers, or NaN for none")
+    _require("rewards", array, ~np.isinf(array), "finite numbers, or NaN or None for no reward")
     return array
 
 
@@ -77,6 +88,19 @@ def outcomes(n_correct: ArrayLike, n_rollouts: ArrayLike, length: int) -> tuple[
     _require("n_rollouts", n_rollouts, n_rollouts % 1 == 0, "whole numbers")
     _require("n_correct", n_correct, n_correct <= n_rollouts, "at most n_rollouts")
     return n_correct, n_rollouts.astype(np.int64)
+
+
+def _label_numbers(name: str, labels: ArrayLike, n_prompts: int) -> IntArray:
+    # A dictionary needs far less memory than an array of a million long strings would.
+    number_of: dict[object, int] = {}
+    try:
+        numbers = np.array([number_of.setdefault(label, len(number_of)) for label in _as_list(labels)], np.int32)
+    except TypeError:
+        raise UserError(f"Expected {name}: a list of strings or integers, got {reprlib.repr(labels)}.") from None
+
+    if len(numbers) != n_prompts:
+        raise UserError(f"Expected {name}: one for each of {n_prompts} prompts, got {len(numbers)}.")
+    return numbers
 
 
 def _numbers(name: str, values: ArrayLike, length: int) -> Array:

@@ -101,11 +101,9 @@ def describe_rewards(history: History) -> str:
 
     if len(rewards) > 2:
         return (
-            f"Rewards are graded, from {rewards[0]:g} to {rewards[-1]:g}. Only differences between the rollouts of a "
-            "prompt give a gradient, so each group is treated as having two reward values with the same mean, variance "
-            "and skewness. Its success rate is the fraction at the higher value. Length or format penalties make "
-            "unsolved prompts look half solved: if there are any, select a correctness column with --columns "
-            "reward=NAME."
+            f"Rewards are graded, from {rewards[0]:g} to {rewards[-1]:g}. The large difference that recurs within "
+            "groups is taken for that between wrong and right, and smaller ones for penalties. If the log has a column "
+            "of correctness alone, select it with --columns reward=NAME."
         )
 
     if (history.correct % 1).any():

@@ -100,7 +100,7 @@ class ChosenPrompts(_Trainer):  # type: ignore[misc]
     Set the first three attributes in your subclass, or before training.
 
     Attributes:
-        allocator_options: keyword arguments of `Allocator`, such as `agent` or `min_share`.
+        allocator_options: keyword arguments of `Allocator`, such as `ids` or `min_share`.
         correctness: the name of the reward function that defines success. Defaults to the weighted sum of all reward
             functions, which GRPO trains on.
         source_column: the column that names each prompt's source. Defaults to `data_source`, if the data set has it.
@@ -164,7 +164,9 @@ class ChosenPrompts(_Trainer):  # type: ignore[misc]
             success = rewards_per_function[:, self.reward_func_names.index(self.correctness)]
         self.allocator.observe(self._batch_rows, success, lengths)
 
-        self._metrics["train"]["allocator/tried_prompts"].append(self.allocator.stats()["tried_prompts"])
+        stats = self.allocator.stats()
+        for name in ("tried_prompts", "shuffling"):
+            self._metrics["train"][f"allocator/{name}"].append(stats[name])
         return rewards
 
     def _save_checkpoint(self, model: Any, trial: Any) -> None:

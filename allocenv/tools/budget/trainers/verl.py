@@ -56,9 +56,9 @@ class ChosenPrompts(_Trainer):  # type: ignore[misc]
     Set the first two attributes in your subclass.
 
     Attributes:
-        allocator_options: keyword arguments of `Allocator`, such as `agent`, `min_share` or `rule`.
+        allocator_options: keyword arguments of `Allocator`, such as `ids`, `min_share` or `rule`.
         correctness: the entry of the reward function's result that defines success, such as `acc`. By default, it is
-            the score on which GRPO trains. Set it if that score also rewards the format.
+            the score on which GRPO trains. Set it if that score has large terms besides correctness.
         allocator: the allocator, once the data has been loaded.
     """
 
@@ -121,7 +121,7 @@ class ChosenPrompts(_Trainer):  # type: ignore[misc]
             rewards = data[reward_field].sum(dim=1).tolist()
         else:
             extra_fields = _column_to_list(data[reward_field])
-            rewards = [float(fields["reward_extra_info"][self.correctness]) for fields in extra_fields]
+            rewards = [fields["reward_extra_info"][self.correctness] for fields in extra_fields]
 
         tokens = [sum(turns.values()) for turns in turns_of.values()]
         self.allocator.observe(_column_to_list(data[ROW_FIELD]), rewards, tokens)

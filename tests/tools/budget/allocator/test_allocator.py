@@ -135,19 +135,120 @@ def test_an_outlier_changes_only_the_estimate_of_its_own_prompt(outlier, outlier
     assert alpha / (alpha + beta) == pytest.approx([1, 0], abs=0.15)
 
 
-def test_rollouts_may_come_in_any_order_as_tensors_and_without_a_reward():
+def share_of_open_prompts(reward_of, seed=0, **options):
+    """Return the share of the choices that ten open prompts get, among ninety that are solved and half as long."""
+    rng = np.random.default_rng(seed)
+    rates = np.repeat([0.5, 1.0], [10, 90])
+    lengths = np.repeat([2000, 1000], [10, 90])
+    allocator = Allocator(100, **options)
+
+    batches = []
+    for _ in range(40):
+        rows = allocator.choose(10)
+        tokens = lengths[rows] * rng.uniform(0.8, 1.2, len(rows))
+        allocator.observe(rows, reward_of(rng.random(len(rows)) < rates[rows], tokens), tokens)
+        batches.append(rows)
+    return (np.array(batches) < 10).mean()
+
+
+@pytest.mark.parametrize("penalty", [1e-9, 1e-6, 1e-4])
+def test_a_length_penalty_does_not_make_solved_prompts_look_informative(penalty):
+    for seed in range(5):  # with some, the first batches have only solved prompts
+        plain = share_of_open_prompts(lambda is_correct, tokens: is_correct, seed)
+        penalised = share_of_open_prompts(lambda is_correct, tokens: is_correct - penalty * tokens, seed)
+        assert penalised > 0.8 * plain > 0.15
+
+
+@pytest.mark.parametrize("rule", ["value_per_token", "knapsack_rl"])
+def test_with_a_noisy_reward_model_it_warns_and_shuffles(rule):
+    rng = np.random.default_rng(1)
+    with pytest.warns(UserWarning, match="chosen at random"):
+        share = share_of_open_prompts(lambda is_correct, tokens: rng.normal(is_correct, 0.5), rule=rule)
+    assert share == pytest.approx(0.1, abs=0.01)
+
+
+def test_it_shuffles_given_candidates_too_and_only_while_the_rewards_are_noisy():
+    rng = np.random.default_rng(1)
+    allocator = Allocator(600)
+    train(allocator, RATES, 10, reward_of=lambda is_correct: 0.01 * rng.normal(size=len(is_correct)))
+    assert allocator.stats()["shuffling"] == 1
+    assert allocator.choose(100, candidates=np.arange(600)).mean() == pytest.approx(300, abs=50)
+
+    batches = train(allocator, RATES, 100, reward_of=lambda is_correct: rng.normal(is_correct, 0.01))
+    assert allocator.stats()["shuffling"] == 0
+    assert (RATES[batches[60:]] == 0.5).mean() > 0.7
+
+
+def test_rollouts_may_come_in_any_order_and_as_tensors():
     plain = Allocator(3)
-    plain.observe([0, 0, 1, 1], [1, 0, 1, 1], [5, 6, 7, 8])
+    plain.observe([0, 0, 0, 1, 1], [1, 0, NAN, 1, 1], [5, 6, 9, 7, 8])
 
     shuffled = Allocator(3)
-    shuffled.observe(*map(torch.tensor, ([1, 0, 2, 1, 0, 0], [1, 0, NAN, 1, 1, NAN], [8, 6, 9, 7, 5, 9])))
-    shuffled.observe([2], [NAN])
+    shuffled.observe(*map(torch.tensor, ([1, 0, 1, 0, 0], [1, 0, 1, 1, NAN], [8, 6, 7, 5, 9])))
     assert shuffled.state_dict() == plain.state_dict()
+
+
+@pytest.mark.parametrize("rewards", [[1.0, None, 0.0], np.array([True, None, False]), [1, NAN, 0]])
+def test_a_rollout_without_a_reward_is_neither_right_nor_wrong(rewards):
+    plain = Allocator(4)
+    plain.observe([1, 1], [1, 0])
+
+    allocator = Allocator(4)
+    allocator.observe([1, 1, 1], rewards)
+    np.testing.assert_equal(allocator.estimates([1]), plain.estimates([1]))
+
+
+def test_a_prompt_without_rewards_costs_its_tokens_and_loses_priority():
+    allocator = Allocator(4)
+    allocator.observe([1, 1, 1], [NAN] * 3, [8000] * 3)
+
+    assert (allocator.stats()["tokens"], allocator.stats()["unscored_rollouts"]) == (24000, 3)
+    assert allocator.choose(1, candidates=[1, 2]).tolist() == [2, 2, 2]
+
+
+def test_a_missing_reward_is_no_surprise_among_solved_prompts():
+    allocator = Allocator(100)
+    train(allocator, np.full(100, 0.9), 1, n_groups=30, lengths=np.ones(100))
+    unscored, untried = np.flatnonzero(allocator.arrays()["n_visits"][0] == 0)[:2]
+    allocator.observe([unscored] * 3, [None] * 3)
+
+    assert allocator.choose(1, candidates=[unscored, untried])[0] == untried
+
+
+def test_a_batch_keeps_to_its_tokens_while_shuffling():
+    allocator = Allocator(600)
+    train(allocator, RATES, 5, lengths=np.full(600, 100), reward_of=np.random.default_rng(0).normal)
+    assert len(allocator.choose(50, max_tokens=6000)) == 60
+
+
+def test_rows_with_the_same_id_are_one_question():
+    ids = np.tile(np.arange(60), 100)
+    allocator = Allocator(len(ids), ids=ids)
+    batches = ids[train(allocator, RATES[ids], 40, n_groups=10)]
+
+    assert (RATES[batches[20:]] == 0.5).mean() > 0.65
+    assert all(len(set(questions)) == 10 for questions in batches.tolist())
+    assert allocator.stats()["tried_prompts"] > 0.9
 
 
 def test_it_warns_if_every_prompt_seems_solved():
     with pytest.warns(UserWarning, match="report correctness alone"):
         train(Allocator(600), np.ones(600), 15)
+
+
+@pytest.mark.parametrize("reward", [0.0, -1.0, NAN])
+def test_it_warns_once_if_nothing_is_solved(reward):
+    allocator = Allocator(1000)
+    with pytest.warns(UserWarning, match="token limit.*reward function") as caught:
+        train(allocator, np.zeros(1000), 20, n_groups=32, reward_of=lambda is_correct: is_correct + reward)
+    assert len(caught) == 1
+
+
+def test_it_warns_about_groups_of_one_and_shuffles():
+    allocator = Allocator(4)
+    with pytest.warns(UserWarning, match="single rollout"):
+        allocator.observe([0, 1, 2], [1, 0, 1])
+    assert allocator.stats()["shuffling"] == 1
 
 
 # Resuming
@@ -182,6 +283,17 @@ def test_a_restored_allocator_continues_exactly(transfer, rule, tmp_path):
     np.testing.assert_equal(restored.arrays(), allocator.arrays())
 
 
+def test_a_restored_allocator_goes_on_shuffling(tmp_path):
+    rng = np.random.default_rng(0)
+    allocator = Allocator(600)
+    train(allocator, RATES, 5, reward_of=rng.normal)
+
+    restored = Allocator(600)
+    through_json(allocator, restored, tmp_path)
+    assert restored.stats()["shuffling"] == 1
+    np.testing.assert_array_equal(restored.choose(20), allocator.choose(20))
+
+
 # Errors
 
 
@@ -204,6 +316,8 @@ def test_a_restored_allocator_continues_exactly(transfer, rule, tmp_path):
         (lambda allocator: allocator.load("nowhere.npz"), "nowhere.npz"),
         (lambda allocator: Allocator(0), "n_prompts"),
         (lambda allocator: Allocator(4, ["a"]), "one for each of 4 prompts"),
+        (lambda allocator: Allocator(2, ids=["a", None]), "ids: one for every row, got None at index 1"),
+        (lambda allocator: allocator.load_state_dict(Allocator(4, ids=[1, 1, 2, 3]).state_dict()), "share an id"),
         (lambda allocator: Allocator(4, group_size=1), "group_size: a whole number from 2 to 128"),
         (lambda allocator: Allocator(4, rule="best"), "value_per_token, knapsack_rl"),
         (lambda allocator: Allocator(4, min_share=2), "min_share"),

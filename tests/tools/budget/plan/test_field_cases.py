@@ -2,6 +2,7 @@
 
 import json
 
+import numpy as np
 import pytest
 
 from allocenv.problems.budget.readers.history import read_history
@@ -51,6 +52,27 @@ def test_length_penalties_are_not_taken_for_success(tmp_path):
 def test_other_columns_of_correctness_are_pointed_to(column, tmp_path):
     (note,) = read_history(renamed("overlong_penalty.jsonl", "acc", column, tmp_path)).notes
     assert f"--columns reward={column}" in note
+
+
+@pytest.mark.parametrize("columns", [None, "reward=math_reward+code_reward"])
+def test_each_reward_function_may_score_only_its_own_task(columns):
+    pytest.importorskip("pyarrow")
+    history = read_history(CASES / "two_tasks" / "completions", columns)
+    rates = np.bincount(history.prompt, history.correct) / np.bincount(history.prompt, history.rollouts)
+
+    assert sorted(rates) == [0, 0, 0.5, 0.5, 1, 1]
+    assert (history.n_unscored, history.notes) == (0, ())
+
+
+@pytest.mark.parametrize(("noise", "n_notes"), [(0.01, 0), (1.0, 1)])
+def test_a_log_of_noisy_rewards_gets_a_warning(noise, n_notes, tmp_path):
+    rng = np.random.default_rng(0)
+    rewards = rng.normal(rng.random(400) < 0.8, noise)
+    lines = [f"p{rollout // 4},{reward}" for rollout, reward in enumerate(rewards)]
+    (tmp_path / "log.csv").write_text("\n".join(["prompt_id,reward", *lines]))
+
+    notes = read_history(tmp_path / "log.csv").notes
+    assert sum("no clear step" in note for note in notes) == n_notes
 
 
 def test_scores_and_accuracies_are_never_mixed(tmp_path):

@@ -37,11 +37,11 @@ def assert_advantages_cancel_within_groups(questions, advantages):
     assert np.abs(np.bincount(questions, weights=advantages)).max() < 1e-3
 
 
-@pytest.mark.parametrize("has_noisy_reward", [False, True])
-def test_prompts_whose_rewards_differ_are_chosen_in_equal_groups(training, tmp_path, has_noisy_reward):
-    rewards = [training.noise, training.correct] if has_noisy_reward else training.correct
+@pytest.mark.parametrize(("other_reward", "correctness"), [(None, None), ("noise", "correct"), ("penalty", None)])
+def test_prompts_whose_rewards_differ_are_chosen_in_equal_groups(training, tmp_path, other_reward, correctness):
+    rewards = [getattr(training, other_reward), training.correct] if other_reward else training.correct
     trainer = training.make_trainer(tmp_path, rewards=rewards, max_steps=16, save_strategy="no")
-    trainer.correctness = "correct" if has_noisy_reward else None
+    trainer.correctness = correctness
     trainer.train()
 
     groups = np.array([batch["questions"] for batch in trainer.batches]).reshape(16, 4, 4)
