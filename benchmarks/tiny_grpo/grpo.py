@@ -5,11 +5,12 @@ import time
 from collections import Counter
 from collections.abc import Iterator
 from pathlib import Path
-from typing import NamedTuple, Protocol, TypedDict
+from typing import NamedTuple, Protocol
 
 import numpy as np
 import torch
 from torch import Tensor
+from typing_extensions import NotRequired, TypedDict
 
 import allocenv
 from allocenv.core import Array, LongArray
@@ -43,12 +44,15 @@ class Run(NamedTuple):
     steps: int
     learning_rate: float
     seed: int
+    start: int = 0  # each number has its own supervised start and its own training data
 
 
 class Outcome(TypedDict):
-    """What a run has spent and learned."""
+    """What a run has spent and learned. Some stored runs have measured only the sampled accuracy."""
 
-    accuracy: list[float]  # on held-out questions of each kind
+    accuracy: list[float]  # the chance that one sample is correct, on held-out questions of each kind
+    greedy: NotRequired[list[float]]  # that the greedy answer is
+    pass_at_8: NotRequired[list[float]]  # that at least one of 8 samples is
     rollouts: list[int]  # spent on each kind
     tokens: int  # generated
     cpu_seconds: float  # of sampling, choosing and learning
@@ -85,9 +89,16 @@ class EqualGroups:
 
 
 def make_sampler(method: str, data: Questions, seed: int) -> Sampler:
-    """Return the sampler of `equal_N`, `allocator` (the default), `knapsack_rl` or `agent` (the pretrained one)."""
+    """Return the sampler of a method.
+
+    The methods are `equal_N`, `allocator` (with its defaults), `min_share_X` (the allocator with that `min_share`),
+    `knapsack_rl` and `agent` (the pretrained one).
+    """
     if method.startswith("equal_"):
         return EqualGroups(len(data.kinds), int(method.removeprefix("equal_")), seed)
+    if method.startswith("min_share_"):
+        min_share = float(method.removeprefix("min_share_"))
+        return allocenv.Allocator(len(data.kinds), sources=data.kinds, min_share=min_share, seed=seed)
 
     options = {
         "allocator": {},
@@ -97,26 +108,26 @@ def make_sampler(method: str, data: Questions, seed: int) -> Sampler:
     return allocenv.Allocator(len(data.kinds), sources=data.kinds, seed=seed, **options[method])
 
 
-def training_data(setting: str, train: Questions) -> Questions:
+def training_data(setting: str, train: Questions, start: int) -> Questions:
     """Return the data set of a setting. The pool's questions are distinct; in one epoch, small kinds repeat texts."""
-    rows = draw_rows(train, ONE_EPOCH_SIZE, np.random.default_rng(0))
+    rows = draw_rows(train, ONE_EPOCH_SIZE, np.random.default_rng(2 * start))
     if setting == POOL:
         _, first_draws = np.unique(rows, return_index=True)
         rows = rows[np.sort(first_draws)[:POOL_SIZE]]
     return train.select(rows)
 
 
-def supervised_start(path: Path, splits: Splits, n_steps: int = SUPERVISED_STEPS) -> dict[str, Tensor]:
+def supervised_start(path: Path, splits: Splits, start: int, n_steps: int = SUPERVISED_STEPS) -> dict[str, Tensor]:
     """Return the weights in `path`. If the file does not exist, train them on correct answers first."""
     if path.exists():
         return torch.load(path, weights_only=True)
 
-    torch.manual_seed(0)
+    torch.manual_seed(start)
     model = Transformer()
     optimizer = torch.optim.AdamW(model.parameters(), SUPERVISED_LEARNING_RATE, fused=True)
     schedule = torch.optim.lr_scheduler.OneCycleLR(optimizer, SUPERVISED_LEARNING_RATE, total_steps=n_steps)
 
-    rows = draw_rows(splits.train, n_steps * SUPERVISED_BATCH_SIZE, np.random.default_rng(1))
+    rows = draw_rows(splits.train, n_steps * SUPERVISED_BATCH_SIZE, np.random.default_rng(2 * start + 1))
     for batch in map(splits.train.select, np.split(rows, n_steps)):
         loss = -model.log_probabilities(batch.prompts, batch.answers).sum() / answer_mask(batch.answers).sum()
         optimizer.zero_grad()
@@ -164,8 +175,11 @@ def train(run: Run, start: dict[str, Tensor], data: Questions, held_out: Questio
         n_tokens += int(tokens.sum())
 
     cpu_seconds = time.process_time() - start_time
+    sampled, greedy, pass_at_8 = accuracies_by_kind(model, held_out).round(5).tolist()
     return Outcome(
-        accuracy=accuracy_by_kind(model, held_out).round(5).tolist(),
+        accuracy=sampled,
+        greedy=greedy,
+        pass_at_8=pass_at_8,
         rollouts=rollouts.tolist(),
         tokens=n_tokens,
         cpu_seconds=round(cpu_seconds, 2),
@@ -198,10 +212,14 @@ def learn(
 
 
 @torch.no_grad()
-def accuracy_by_kind(model: Transformer, questions: Questions) -> Array:
-    """Return the exact probability that a sample is correct, averaged over the questions of each kind."""
-    probabilities = model.log_probabilities(questions.prompts, questions.answers).exp().numpy()
-    return np.bincount(questions.kinds, weights=probabilities) / np.bincount(questions.kinds)
+def accuracies_by_kind(model: Transformer, questions: Questions) -> Array:
+    """Return the exact sampled accuracy, greedy accuracy and pass@8 on each kind of question, [3, kinds]."""
+    sampled = model.log_probabilities(questions.prompts, questions.answers).exp().numpy()
+    greedy = model.is_greedy(questions.prompts, questions.answers)
+    pass_at_8 = 1 - (1 - sampled) ** 8
+
+    sums = [np.bincount(questions.kinds, weights=measure) for measure in (sampled, greedy, pass_at_8)]
+    return np.array(sums) / np.bincount(questions.kinds)
 
 
 def _learning_rates(run: Run) -> Iterator[float]:

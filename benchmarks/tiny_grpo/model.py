@@ -13,7 +13,7 @@ import torch
 from torch import Tensor, nn
 
 from allocenv.core import BoolArray, LongArray
-from benchmarks.tiny_grpo.arithmetic import ALPHABET, ANSWER_LENGTH, END_TOKEN, PROMPT_LENGTH, answer_mask
+from benchmarks.tiny_grpo.arithmetic import ALPHABET, ANSWER_LENGTH, END_TOKEN, PROMPT_LENGTH, answer_mask, is_correct
 from benchmarks.tiny_grpo.attention import HEAD_WIDTH, N_HEADS, NO_NODE, tree_attention
 
 WIDTH = N_HEADS * HEAD_WIDTH
@@ -111,14 +111,15 @@ class Transformer(nn.Module):
 
     def log_probabilities(self, prompts: LongArray, completions: LongArray) -> Tensor:
         """Return the log-probability of each of T completions up to its full stop, [T]."""
-        mask = answer_mask(completions)
-        is_used = np.hstack([np.ones_like(prompts[:, 1:], bool), mask])
-        tree = PrefixTree(len(prompts))
-        log_probs, _ = self(tree.extend(np.hstack([prompts, completions]), is_used, range(N_POSITIONS)))
-
-        rows = np.where(mask, tree.node_of[:, PROMPT_LENGTH - 1 :] - (tree.n_nodes - len(log_probs)), 0)
+        log_probs, rows = self._predict(prompts, completions)
         token_log_probs = log_probs[torch.from_numpy(rows), torch.from_numpy(completions)]
-        return (token_log_probs * torch.from_numpy(mask)).sum(dim=1)
+        return (token_log_probs * torch.from_numpy(answer_mask(completions))).sum(dim=1)
+
+    @torch.no_grad()
+    def is_greedy(self, prompts: LongArray, completions: LongArray) -> BoolArray:
+        """Return whether greedy decoding gives each of T completions, [T]."""
+        log_probs, rows = self._predict(prompts, completions)
+        return is_correct(log_probs.argmax(dim=1).numpy()[rows], completions)
 
     @torch.no_grad()
     def sample(self, prompts: LongArray, rng: np.random.Generator) -> LongArray:
@@ -141,3 +142,13 @@ class Transformer(nn.Module):
             cumulative = log_probs.exp().cumsum(dim=1).numpy()[rows]
             tokens[running, position] = (cumulative[:, :-1] < rng.random((len(running), 1))).sum(axis=1)
         return tokens[:, PROMPT_LENGTH:]
+
+    def _predict(self, prompts: LongArray, completions: LongArray) -> tuple[Tensor, LongArray]:
+        """Return next-token log-probabilities, and the row that predicts each completion token, [T, ANSWER_LENGTH]."""
+        mask = answer_mask(completions)
+        is_used = np.hstack([np.ones_like(prompts[:, 1:], bool), mask])
+        tree = PrefixTree(len(prompts))
+        log_probs, _ = self(tree.extend(np.hstack([prompts, completions]), is_used, range(N_POSITIONS)))
+
+        rows = np.where(mask, tree.node_of[:, PROMPT_LENGTH - 1 :] - (tree.n_nodes - len(log_probs)), 0)
+        return log_probs, rows

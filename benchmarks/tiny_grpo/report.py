@@ -19,7 +19,7 @@ from allocenv.utils.plotting import to_png
 from benchmarks.pages import ROOT, replace_table
 from benchmarks.tiny_grpo.arithmetic import KINDS
 from benchmarks.tiny_grpo.grpo import ONE_EPOCH, POOL, ROLLOUTS_PER_STEP, Outcome, Run
-from benchmarks.tiny_grpo.run import FIRST_TUNING_SEED, STORED_RUNS, read_runs
+from benchmarks.tiny_grpo.run import FIRST_TUNING_SEED, MEASURES, STORED_RUNS, has_all_measures, read_runs
 
 PAGE = ROOT / "allocenv" / "problems" / "budget" / "README.md"
 FIGURE = ROOT / "docs" / "pictures" / "tiny_grpo.png"
@@ -27,7 +27,8 @@ FIGURE = ROOT / "docs" / "pictures" / "tiny_grpo.png"
 ALLOCATOR = "allocator"
 SETTING_NAMES = {POOL: "8,192 prompts", ONE_EPOCH: "one epoch"}
 MAIN_STEPS = {POOL: 400, ONE_EPOCH: 200}  # the allocator's budget, with which the other methods are compared
-MIN_SEEDS = 3  # a result with fewer counts only for the rank correlation
+MIN_SEEDS = 3  # for the tables of sampled accuracy, which have intervals
+START_NAMES = ("first", "second")
 
 
 class Result(NamedTuple):
@@ -41,17 +42,22 @@ class Result(NamedTuple):
 
     @property
     def accuracies(self) -> Array:
-        """The accuracy of each seed on each kind of question, in percent."""
+        """The sampled accuracy of each seed on each kind of question, in percent."""
         return 100 * np.array([outcome["accuracy"] for outcome in self.outcomes])
 
     @property
     def accuracy(self) -> float:
-        """The mean accuracy, in percent."""
+        """The mean sampled accuracy, in percent."""
         return float(self.accuracies.mean())
 
     def mean(self, name: str) -> float:
         """Return the mean over the seeds of what a run has spent: `rollouts`, `tokens` or `cpu_seconds`."""
         return float(np.mean([np.sum(outcome[name]) for outcome in self.outcomes]))
+
+
+def of_first_start(runs: dict[Run, Outcome]) -> dict[Run, Outcome]:
+    """Return the runs from the first supervised start."""
+    return {run: outcome for run, outcome in runs.items() if run.start == 0}
 
 
 def averaged_results(runs: dict[Run, Outcome]) -> list[Result]:
@@ -70,14 +76,43 @@ def start_of(runs: dict[Run, Outcome]) -> Result:
 
 def tables(runs: dict[Run, Outcome]) -> dict[str, str]:
     """Return the page's tables by the names of their marks."""
+    measures_table = _measures_table(runs)
+    runs = of_first_start(runs)
     results = averaged_results(runs)
     return {
+        "tiny_grpo_measures": measures_table,
         "tiny_grpo": _accuracy_table(results),
         "tiny_grpo_savings": _savings_table(results),
         "tiny_grpo_sources": _sources_table(start_of(runs), results),
         "tiny_grpo_rates": _learning_rates_table(runs),
         "tiny_grpo_value": _correlation_table(runs),
     }
+
+
+def _measures_table(runs: dict[Run, Outcome]) -> str:
+    """Show the runs on the test questions that have all three measures, however few their seeds."""
+    outcomes = defaultdict(list)
+    for run, outcome in runs.items():
+        if run.seed < FIRST_TUNING_SEED and has_all_measures(outcome):
+            outcomes[run.setting, run.start, run.steps, run.method, run.learning_rate].append(outcome)
+
+    rows = []
+    for (setting, start, steps, method, learning_rate), of_seeds in sorted(outcomes.items()):
+        data = START_NAMES[start] if setting == POOL else f"{START_NAMES[start]}, {SETTING_NAMES[setting]}"
+        training = (f"`{method}`", f"{steps * ROLLOUTS_PER_STEP:,}", f"{learning_rate:g}", len(of_seeds))
+        cells = [_mean_and_range([_percent(outcome, measure) for outcome in of_seeds]) for measure in MEASURES]
+        rows.append((data, *(training if steps else ("before GRPO", 0, "", "")), *cells))
+    return _markdown(("start", "method", "rollouts", "rate", "seeds", *MEASURES.values()), rows, n_text_columns=2)
+
+
+def _percent(outcome: Outcome, measure: str) -> float:
+    return 100 * float(np.mean(outcome[measure]))
+
+
+def _mean_and_range(values: Sequence[float]) -> str:
+    """Return the mean of some seeds and, if there are several, the distance between the best and the worst."""
+    mean = f"{np.mean(values):.1f}"
+    return mean if len(values) == 1 else f"{mean} (range {np.ptp(values):.1f})"
 
 
 def _accuracy_table(results: Sequence[Result]) -> str:
@@ -94,7 +129,7 @@ def _accuracy_table(results: Sequence[Result]) -> str:
         for result in results
     ]
     return _markdown(
-        ("data", "method", "rollouts", "learning rate", "seeds", "accuracy %", "CPU s"), rows, n_text_columns=2
+        ("data", "method", "rollouts", "learning rate", "seeds", "sampled %", "CPU s"), rows, n_text_columns=2
     )
 
 
@@ -139,9 +174,8 @@ def _learning_rates_table(runs: dict[Run, Outcome]) -> str:
     accuracies: dict[tuple[str, str], dict[float, str]] = defaultdict(dict)
     for run, outcome in sorted(runs.items()):
         if run.seed == FIRST_TUNING_SEED:
-            accuracies[SETTING_NAMES[run.setting], f"`{run.method}`"][run.learning_rate] = (
-                f"{100 * np.mean(outcome['accuracy']):.1f}"
-            )
+            cell = " / ".join(f"{_percent(outcome, measure):.1f}" for measure in MEASURES if measure in outcome)
+            accuracies[SETTING_NAMES[run.setting], f"`{run.method}`"][run.learning_rate] = cell
 
     rates = sorted({rate for by_rate in accuracies.values() for rate in by_rate})
     rows = [(*names, *(by_rate.get(rate, "") for rate in rates)) for names, by_rate in accuracies.items()]
@@ -185,14 +219,14 @@ def _markdown(headers: Sequence[str], rows: Sequence[Sequence[object]], n_text_c
 
 
 def draw(runs: dict[Run, Outcome]) -> None:
-    """Draw the accuracy against rollouts and against CPU time. Each marker is the end of separate runs."""
+    """Draw the sampled accuracy against rollouts and against CPU time. Each marker is the end of separate runs."""
     start = start_of(runs)
     curves = defaultdict(lambda: [start])
     for result in averaged_results(runs):
         curves[result.setting, result.method].append(result)
     methods = sorted({method for _, method in curves})
 
-    figure, charts = panels("GRPO on a tiny transformer: accuracy on unseen questions, means over seeds", 2)
+    figure, charts = panels("GRPO on a tiny transformer: sampled accuracy on unseen questions, means over seeds", 2)
     for axes, cost, label in zip(charts, ("rollouts", "cpu_seconds"), ("rollouts", "CPU seconds"), strict=True):
         for (setting, method), curve in curves.items():
             axes.plot(
@@ -202,7 +236,7 @@ def draw(runs: dict[Run, Outcome]) -> None:
                 color=COLOURS[methods.index(method)],
                 label=f"{method}, {SETTING_NAMES[setting]}",
             )
-        axes.set(xlabel=label, ylabel="accuracy (%)")
+        axes.set(xlabel=label, ylabel="sampled accuracy (%)")
         axes.xaxis.set_major_formatter("{x:,.0f}")
 
     charts[0].legend(frameon=False, fontsize=8)
@@ -214,7 +248,7 @@ def main() -> None:
     for name, table in tables(runs).items():
         replace_table(PAGE, name, table)
         print(table)
-    draw(runs)
+    draw(of_first_start(runs))
 
 
 if __name__ == "__main__":

@@ -70,11 +70,29 @@ def test_completions_are_sampled_with_their_probabilities(model, splits):
     np.testing.assert_allclose(counts / 3000, probabilities, atol=0.03)
 
 
+def test_the_three_measures_agree_with_sampling(model, splits):
+    model.head.weight.data *= 8  # so that some completions are frequent
+    prompts = splits.train.prompts[::200]
+    rng = np.random.default_rng(0)
+    questions = arithmetic.Questions(prompts, model.sample(prompts, rng), kinds=np.zeros(len(prompts), np.int64))
+    sampled, greedy, pass_at_8 = grpo.accuracies_by_kind(model, questions)[:, 0]
+
+    repeated = questions.select(np.repeat(np.arange(len(prompts)), 400))
+    is_correct = arithmetic.is_correct(model.sample(repeated.prompts, rng), repeated.answers)
+    assert sampled == pytest.approx(is_correct.mean(), abs=0.02)
+    assert pass_at_8 == pytest.approx(is_correct.reshape(-1, 8).any(axis=1).mean(), abs=0.04)
+
+    model.head.weight.data *= 1e4  # a temperature near 0
+    model.head.bias.data *= 1e4
+    assert 0 < greedy == arithmetic.is_correct(model.sample(prompts, rng), questions.answers).mean() < 1
+
+
 def test_held_out_questions_are_never_trained_on(splits):
     texts = [bytes(prompt) for questions in splits for prompt in questions.prompts]
     assert len(set(texts)) == len(texts)
 
 
+@pytest.mark.filterwarnings("ignore:.*no right answer")  # the model is untrained
 @pytest.mark.parametrize("method", ["equal_8", "allocator", "knapsack_rl"])
 def test_a_run_repeats_exactly_and_keeps_to_its_budget(model, splits, method):
     run = grpo.Run(grpo.POOL, method, steps=2, learning_rate=1e-3, seed=0)
