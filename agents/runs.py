@@ -33,6 +33,7 @@ class CheckpointInfo:
     step: int
     last_step: int  # how far the run has come
     total_steps: int  # how far it is meant to go
+    is_problem_edited: bool = False  # the code of the user's problem has changed since the run began
 
 
 def is_run(folder: Path) -> bool:

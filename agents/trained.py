@@ -16,7 +16,7 @@ from allocenv.agents.runs import CONFIG_FILE, CheckpointInfo
 from allocenv.agents.shapes import describe_problem_shapes, describe_shapes, feature_counts, shape_mismatch
 from allocenv.agents.training.checkpoint import read_checkpoint, read_header, step_of
 from allocenv.agents.training.random_state import preserve_rng_state
-from allocenv.agents.training.run_dir import find_checkpoint
+from allocenv.agents.training.run_dir import find_checkpoint, is_problem_edited
 from allocenv.agents.training_data import trained_on
 from allocenv.agents.weights import match_weights, read_exported
 from allocenv.core import Array, Instance, Problem
@@ -72,6 +72,7 @@ class TrainedAgent(Agent):
             step=step_of(folder),
             last_step=step_of(find_checkpoint(run, "last")),
             total_steps=_total_steps(config),
+            is_problem_edited=is_problem_edited(run, config),
         )
         return agent
 

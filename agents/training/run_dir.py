@@ -162,10 +162,15 @@ def validate_same_run(folder: Path, config: RunConfig) -> None:
             expected = f"the same data as in the run to be resumed ({RESTART_ADVICE})"
             raise ConfigError(str(config_file), "params.source", f"a change to {changed_file}", expected)
 
-    stored_code = _read_if_intact(folder / MANIFEST_FILE).get("problem_code")
-    if stored_code is not None and stored_code != _problem_code(config):
+    if is_problem_edited(folder, config):
         statement = f"the code of {config.problem} has changed since this run began, so it cannot be resumed"
         raise ConfigError.saying(str(folder), f"{statement}. Undo the edit, {RESTART_ADVICE}")
+
+
+def is_problem_edited(folder: Path, config: RunConfig) -> bool:
+    """Return whether the code of a user's problem has changed since the run began."""
+    stored_code = _read_if_intact(folder / MANIFEST_FILE).get("problem_code")
+    return stored_code is not None and stored_code != _problem_code(config)
 
 
 def remove_run(folder: Path) -> None:

@@ -14,6 +14,7 @@ from allocenv.core.instance_sets import SAMPLED_SETS, full_name
 from allocenv.evaluation.instances import is_ignored_by_source
 from allocenv.problems.registry import PROBLEMS, spec_of
 from allocenv.utils.errors import UserError
+from allocenv.utils.spelling import did_you_mean
 
 
 def names_runs(name: str) -> bool:
@@ -62,6 +63,8 @@ def setting_of_runs(
         UserError: there is no run, or the runs were trained for different problems or parameters.
     """
     files = find_agent_files(path)
+    if files is None and not Path(path).expanduser().exists():
+        raise UserError(f"{path}: expected a run, but there is no such folder{_similar_path(Path(path))}.")
     if not (find_runs(Path(path).expanduser()) if files is None else files.kind != "sb3"):
         advice = "For any other agent, name the problem first"
         raise UserError(f"{path}: expected a problem ({', '.join(PROBLEMS)}) or a run, but found no run. {advice}.")
@@ -83,6 +86,12 @@ def setting_of_runs(
     params_by_config = [_params_on(instances, config, params) for config in configs]
     _validate_same_params(path, params_by_config)
     return problem_name, params_by_config[0], {**groups, **other_groups}
+
+
+def _similar_path(path: Path) -> str:
+    """Return a hint with an existing folder whose name is like that of the path; empty if there is none."""
+    siblings = [str(sibling) for sibling in path.parent.glob("*") if sibling.is_dir()]
+    return did_you_mean(str(path), siblings)
 
 
 def _params_on(

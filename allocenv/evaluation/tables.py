@@ -150,7 +150,7 @@ def footnotes(results: ResultData) -> list[str]:
 
 
 def describe_warnings(results: ResultData) -> list[str]:
-    """Return a sentence for each invalid method, and for each agent that is untrained or from an unfinished run."""
+    """Return a sentence for each invalid method, and for each agent that is untrained, unfinished or outdated."""
     sentences = [f"{method}: {warning.lower()}; it is not ranked." for method, warning in results.warnings.items()]
 
     for method in results.methods:
@@ -177,6 +177,9 @@ def _checkpoint_warnings(results: ResultData) -> list[str]:
         if shortest.last_step < shortest.total_steps:
             progress = f"step {shortest.last_step:,} of {shortest.total_steps:,}"
             sentences.append(f"{method}: {run} is unfinished, at {progress}. The same `train` command resumes it.")
+
+        if any(checkpoint.is_problem_edited for checkpoint in checkpoints):
+            sentences.append(f"{method}: the problem's code has been edited since {run} began.")
 
         earliest = min(checkpoints, key=lambda checkpoint: checkpoint.step)
         if earliest.step == 0:
