@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from allocenv.agents.training.validation import Validation
+from allocenv.core import Problem
 from allocenv.core.rollout import rollout
 from allocenv.problems.voting.problem import Voting
 from allocenv.problems.voting.solvers import rules
@@ -116,6 +116,7 @@ def test_the_fitness_is_the_return_in_the_environment():
 
 def test_the_pretrained_network_reproduces_the_costs_recorded_after_its_training():
     problem = Voting()
-    episodes = rollout(problem, Validation(problem, 3).instances, policies_for(problem)["network"])
+    instances = Problem.validation_instances(problem, 3)  # those of its training; voting now has its own
+    episodes = rollout(problem, instances, policies_for(problem)["network"])
 
     assert [episode.cost for episode in episodes] == pytest.approx(COSTS_AFTER_TRAINING)
