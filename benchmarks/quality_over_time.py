@@ -16,6 +16,7 @@ METHODS = {  # name -> label and marker
     "greedy": ("rule: greedy", "v"),
     "look_ahead": ("rule: look_ahead", "^"),
     "two_stage": ("agent, one episode", "*"),
+    "ruin_recreate": ("search: ruin_recreate", "s"),
     "exact": ("exact solver", "D"),
     "planner": ("planner", "o"),
 }

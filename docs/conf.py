@@ -93,12 +93,13 @@ CHANGELOG
 def draw_episode(problem):
     """Return a figure of an episode, halfway through the plan of the best rule, or else a random one."""
     rng = np.random.default_rng(0)
-    instance = problem.sample_instance(rng)
+    (instance,) = problem.validation_instances(1)
     options = SolverOptions(np.inf, rng)
 
     _, (rule,) = scale_methods(problem)
     actions = solvers_of(problem)[rule].solver(problem, instance, options).actions
-    if len(actions) == 0:  # the rule runs inside the simulator
+    if len(actions) == 0:  # the rule runs inside the simulator, on whole traces
+        instance = problem.sample_instance(rng)
         actions = GENERAL_SOLVERS["random"].solver(problem, instance, options).actions
 
     batch = Batch(problem, 1)
