@@ -51,7 +51,7 @@ def test_a_run_is_evaluated_beside_a_baseline(cli, tmp_path):
     assert err == ""
 
     table = (tmp_path / "out" / "table.md").read_text()
-    assert "| run | " in table
+    assert "| run (" in table
     assert "| greedy | " in table
     assert "ILLEGAL" not in table
 
