@@ -19,7 +19,7 @@ from allocenv.utils.errors import UserError
 from allocenv.wrappers.conversion import as_dict, as_pairs, one_slot_choices
 from allocenv.wrappers.single import AllocEnv, make
 from allocenv.wrappers.spaces import PLACEMENT
-from allocenv.wrappers.two_step import NO_CHOICE, TwoStepBatch, is_two_step
+from allocenv.wrappers.two_step import TwoStepBatch, is_two_step
 
 #: A batch of observations from B environments: every array has B rows.
 Observations: TypeAlias = Mapping[str, Array]
@@ -165,8 +165,7 @@ class ObservationPolicy:
         two_step_batch = TwoStepBatch(batch)
 
         slots = self._act(two_step_batch.observe())
-        in_range = (slots >= 0) & (slots < batch.problem.sizes.slots)
-        two_step_batch.chosen = np.where(in_range, slots, NO_CHOICE).astype(np.int32)
+        two_step_batch.chosen = two_step_batch.accepted_slots(slots)
 
         two_step_batch.stage[:] = PLACEMENT
         placements = self._act(two_step_batch.observe())

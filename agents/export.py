@@ -102,14 +102,10 @@ def _requirements(config: RunConfig, required_params: Sequence[str]) -> Requirem
         if not hasattr(problem, name):
             raise UserError(f"--only: expected a parameter of {config.problem}, got {name!r}.")
 
-    required_sizes = list(FEATURE_SIZES)
-    if config.agent != "two_stage":  # a set policy has an embedding for each variant
-        required_sizes.insert(0, "variants")
-
     return Requirements(
         minimises=problem.minimises,
         params={name: getattr(problem, name) for name in required_params},
-        sizes={name: getattr(problem.sizes, name) for name in required_sizes},
+        sizes={name: getattr(problem.sizes, name) for name in FEATURE_SIZES},
     )
 
 

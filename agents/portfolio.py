@@ -4,7 +4,7 @@ import logging
 from collections.abc import Mapping
 
 from allocenv.agents.acting import Agent
-from allocenv.agents.pretrained.solvers import pretrained_solvers
+from allocenv.agents.pretrained.solvers import pretrained_starts
 from allocenv.core import Problem
 from allocenv.core.solver import SolverSpec
 from allocenv.problems.registry import solvers_of, spec_of
@@ -33,7 +33,7 @@ def portfolio_with(agent: Agent, problem: Problem) -> Mapping[str, SolverSpec]:
 def _default_solvers(problem: Problem) -> dict[str, SolverSpec]:
     solvers = dict(solvers_of(problem))
     if any(spec.role == "start" for spec in solvers.values()):
-        solvers |= {name: spec for name, spec in pretrained_solvers(problem).items() if spec.role == "start"}
+        solvers |= pretrained_starts(problem)
     return solvers
 
 

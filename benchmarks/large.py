@@ -23,7 +23,7 @@ from typing import Any, NamedTuple, TypeVar
 import numpy as np
 
 import allocenv
-from allocenv.agents.pretrained.solvers import pretrained_solvers
+from allocenv.agents.pretrained.solvers import pretrained_starts
 from allocenv.core.charts import COLOURS, add_legend, panels
 from allocenv.core.clock import FOREVER
 from allocenv.core.solver import SolverOptions
@@ -264,7 +264,7 @@ def measure_agent(n_pms: int, is_divided: bool) -> Measurement:
     """Measure the pretrained agent without a time limit."""
     cluster = cluster_of(n_pms)
     problem = VMRescheduling.on(cluster, max_moves=n_pms // PMS_PER_MOVE)
-    agent = pretrained_solvers(problem)["two_stage_pruned"].solver
+    agent = pretrained_starts(problem)["two_stage"].solver
     solver = Divided(agent, max_rounds=1) if is_divided else agent
 
     options = SolverOptions(FOREVER, np.random.default_rng(0), workers=N_CORES)

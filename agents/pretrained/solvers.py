@@ -1,5 +1,6 @@
 """The pretrained agents that fit a problem, as solvers. Torch takes seconds to import, so it is loaded on first use."""
 
+from collections.abc import Iterator
 from dataclasses import replace
 from functools import cached_property
 from typing import Any
@@ -22,13 +23,8 @@ PREASSIGN_TRIES = 16  # attempts per round in the row `preassign_sampled`
 def pretrained_solvers(problem: Problem) -> dict[str, SolverSpec]:
     """Return the solvers of all pretrained agents that are meant for the problem, by name."""
     solvers: dict[str, SolverSpec] = {}
-    for name, card in model_cards().items():
-        requirements = requirements_for(card, built_in(type(problem)))
-        if requirements is None or not _meets(problem, requirements):
-            continue
-
-        # The two-stage solvers keep the best of several plans. With a hidden future, that would be hindsight.
-        if card["agent"] == "two_stage" and problem.fully_observable:
+    for name, card, requirements in _suitable_agents(problem):
+        if _may_choose_among_plans(card, problem):
             specs = _two_stage_solvers(name, card)
         else:
             interface = _interface(problem, requirements)
@@ -40,6 +36,16 @@ def pretrained_solvers(problem: Problem) -> dict[str, SolverSpec]:
         trained_for = requirements.get("minimises", "")
         solvers |= {solver_name: spec._replace(trained_for=trained_for) for solver_name, spec in specs.items()}
     return solvers
+
+
+def pretrained_starts(problem: Problem) -> dict[str, SolverSpec]:
+    """Return the solvers that give the planner a start: a two-stage agent's episode, cut at its best step."""
+    starts = {}
+    for name, card, _ in _suitable_agents(problem):
+        if _may_choose_among_plans(card, problem):
+            solver = TwoStageSolver(load_two_stage_network(name), trajectories=1)
+            starts[solver.name] = SolverSpec(solver, role="start", learned=True)
+    return starts
 
 
 def needed_params(agent: str, problem: Problem) -> dict[str, Any]:
@@ -84,6 +90,19 @@ def load_two_stage_network(name: str, problem: str = "") -> FrozenNetwork:
     return FrozenNetwork.of(weights)
 
 
+def _suitable_agents(problem: Problem) -> Iterator[tuple[str, ModelCard, Requirements]]:
+    """Yield the name, the card and the requirements of each pretrained agent that is meant for the problem."""
+    for name, card in model_cards().items():
+        requirements = requirements_for(card, built_in(type(problem)))
+        if requirements is not None and _meets(problem, requirements):
+            yield name, card, requirements
+
+
+def _may_choose_among_plans(card: ModelCard, problem: Problem) -> bool:
+    """Return whether the agent can keep the best of several plans. With a hidden future, that would be hindsight."""
+    return card["agent"] == "two_stage" and problem.fully_observable
+
+
 def _solver_name(name: str, card: ModelCard) -> str:
     """Return a pretrained agent's name in tables, which leaves out the problem."""
     return name.removeprefix(f"{card['problem']}_")
@@ -113,21 +132,14 @@ def _unmet_params(problem: Problem, requirements: Requirements) -> dict[str, Any
 
 
 def _two_stage_solvers(name: str, card: ModelCard) -> dict[str, SolverSpec]:
-    """Return the ways to plan with a two-stage network.
-
-    - `two_stage` plays one episode with the most likely actions.
-    - `two_stage_pruned` also does, but never moves an item twice and stops at its best step. It seeds the planner.
-    - `two_stage_sampled` keeps the best of many episodes.
-    """
+    """Return a two-stage network's rows: one episode of its most likely actions, and the best of many episodes."""
     network = load_two_stage_network(name)
     temperature = card["config"]["agent_params"].get("sampling_temperature", 1.0)
     one_episode = PolicySolver(lambda problem, rng: TwoStagePolicy(network), "two_stage")
-    pruned = TwoStageSolver(network, trajectories=1, name="two_stage_pruned")
     sampled = TwoStageSolver(network, name="two_stage_sampled", temperature=temperature)
 
     return {
         "two_stage": SolverSpec(one_episode, role="none", learned=True),
-        "two_stage_pruned": SolverSpec(pruned, role="start", learned=True),
         "two_stage_sampled": SolverSpec(sampled, role="none", learned=True),
     }
 

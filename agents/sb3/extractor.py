@@ -2,7 +2,8 @@
 
 One small MLP embeds each slot, and another each bin. The embeddings are pooled (mean and maximum) and combined with the
 context into a summary. Each slot and each placement is then scored from its own embedding and the summary, so the
-scores are equivariant to permutations of the slots and of the bins.
+scores are equivariant to permutations of the slots and of the bins. The variants of a bin differ only in their
+placement features, so no weight depends on the size of an instance.
 
 Most slots of a batch are equal to others, and most actions are illegal. So each distinct row is embedded once, and only
 legal actions are scored.
@@ -59,8 +60,8 @@ class SetExtractor(BaseFeaturesExtractor):
 
         shapes = {key: space.shape or () for key, space in observation_space.items()}
         _, n_slot_features = shapes["slots"]
-        n_bins, n_bin_features = shapes["bins"]
-        n_placements, n_placement_features = shapes["placements"]
+        _, n_bin_features = shapes["bins"]
+        _, n_placement_features = shapes["placements"]
         (n_context_features,) = shapes["context"]
         (n_actions,) = shapes["action_mask"]
 
@@ -76,7 +77,6 @@ class SetExtractor(BaseFeaturesExtractor):
         self.slot_score = ScoreHead(width, n_inputs=3)
         self.placement_score = ScoreHead(width, n_inputs=3)
 
-        self.of_variant = nn.Embedding(n_placements // n_bins, width)
         with warnings.catch_warnings():  # a problem need not have placement features
             warnings.filterwarnings("ignore", "Initializing zero-element")
             self.of_placement = nn.Linear(n_placement_features, width)
@@ -109,8 +109,10 @@ class SetExtractor(BaseFeaturesExtractor):
             scores[rows, actions] = self._score_slots(rows, actions, holders, slots, bins, summary)
 
         rows, actions = is_placement_scored.nonzero(as_tuple=True)
+        n_variants = n_placements // obs["bins"].shape[1]
+        targets = actions // n_variants
         features = obs["placements"][rows, actions]
-        scores[rows, actions] = self._score_placements(rows, actions, features, chosen_slot, bins, summary)
+        scores[rows, actions] = self._score_placements(rows, targets, features, chosen_slot, bins, summary)
 
         return torch.cat([summary, scores], dim=1)
 
@@ -140,32 +142,29 @@ class SetExtractor(BaseFeaturesExtractor):
         return scores
 
     def _score_placements(
-        self, rows: Tensor, actions: Tensor, features: Tensor, chosen_slot: Tensor, bins: EmbeddedSet, summary: Tensor
+        self, rows: Tensor, targets: Tensor, features: Tensor, chosen_slot: Tensor, bins: EmbeddedSet, summary: Tensor
     ) -> Tensor:
         """Score placements of the chosen slots, [C].
 
         Args:
             rows: the environment of each placement to score, [C].
-            actions: the index of the placement, [C].
+            targets: the index of the placement's bin, [C].
             features: the placement's features, [C, P].
             chosen_slot: the embedding of each environment's chosen slot, [B, W].
             bins: the bin embeddings.
             summary: the pooled summary, [B, W].
         """
         placement_layer, slot_layer, summary_layer = self.placement_score.first
-        n_variants = self.of_variant.num_embeddings
 
-        # A placement's embedding is the sum of those of its features, its bin and its variant. The layer is linear, so
-        # it is applied to each of the three before they are repeated.
+        # A placement's embedding is the sum of those of its features and its bin. The layer is linear, so it is applied
+        # to each of the two before they are repeated.
         layer_weight = cast(nn.Linear, placement_layer).weight
         feature_weight = layer_weight @ self.of_placement.weight  # [W, P]
-        bin_terms = linear(bins.table, layer_weight)  # [K, W]
-        variant_terms = placement_layer(self.of_variant.weight + self.of_placement.bias)  # [V, W]
+        bin_terms = placement_layer(bins.table + self.of_placement.bias)  # [K, W]
         shared_terms = slot_layer(chosen_slot) + summary_layer(summary)  # [B, W]
 
         hidden = linear(features, feature_weight)
-        hidden += bin_terms.index_select(0, bins.entry[rows, actions // n_variants])
-        hidden += variant_terms.index_select(0, actions % n_variants)
+        hidden += bin_terms.index_select(0, bins.entry[rows, targets])
         hidden += shared_terms.index_select(0, rows)
         scores: Tensor = self.placement_score(hidden)
         return scores

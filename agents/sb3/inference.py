@@ -1,6 +1,6 @@
 """The forward pass of `SetExtractor` as a kernel, for the most likely actions.
 
-Shapes: B rows, S slots, N bins, V variants, L placements, W width; F, G, C and P features of a slot, a bin, the context
+Shapes: B rows, S slots, N bins, L placements, W width; F, G, C and P features of a slot, a bin, the context
 and a placement.
 """
 
@@ -33,7 +33,6 @@ class FrozenSetNetwork(NamedTuple):
     summary_out: FloatArray
     slot_head: FloatArray  # [3, W + 1, W]  from the slot, its bin and the summary
     slot_score: FloatArray  # [W + 1]
-    variants: FloatArray  # [V, W]
     placement_in: FloatArray  # P -> W
     placement_head: FloatArray  # [3, W + 1, W]  from the placement, the chosen slot and the summary
     placement_score: FloatArray  # [W + 1]
@@ -47,19 +46,22 @@ class FrozenSetNetwork(NamedTuple):
             *_matrices(extractor.of_all),
             np.stack(_matrices(extractor.slot_score.first)),
             _matrices(extractor.slot_score.last)[0].ravel(),
-            extractor.of_variant.weight.detach().cpu().numpy().copy(),
             *_matrices(extractor.of_placement),
             np.stack(_matrices(extractor.placement_score.first)),
             _matrices(extractor.placement_score.last)[0].ravel(),
         ]
         return cls._make(arrays)
 
+    @property
+    def width(self) -> int:
+        """The number of units per hidden layer, W."""
+        return len(self.slot_score) - 1
+
     def fits(self, sizes: Sizes) -> bool:
         """Return whether the weights suit observations of these sizes. The kernel does not check that."""
-        width = self.variants.shape[1]
         n_inputs = [len(layer) - 1 for layer in (self.slot_in, self.bin_in, self.summary_in, self.placement_in)]
-        expected = [sizes.slot_features, sizes.bin_features, 4 * width + sizes.context, sizes.placement_features]
-        return n_inputs == expected and len(self.variants) == sizes.variants
+        expected = [sizes.slot_features, sizes.bin_features, 4 * self.width + sizes.context, sizes.placement_features]
+        return n_inputs == expected
 
     def chooser(self, live: LiveObservation) -> Chooser:
         """Bind the network to an observation."""
@@ -109,7 +111,7 @@ class _Buffers(NamedTuple):
 
     @classmethod
     def zeros(cls, network: FrozenSetNetwork, obs: Observation) -> "_Buffers":
-        width = network.variants.shape[1]
+        width = network.width
         return cls(
             slots=np.zeros((*obs.slots.shape[:2], width), np.float32),
             bins=np.zeros((*obs.bins.shape[:2], width), np.float32),
@@ -232,7 +234,7 @@ def _best_placement(
     slots = buffers.slots[row]
     summary = buffers.summaries[row]
     hidden, shared, term, embedding = buffers.vectors
-    n_variants = len(network.variants)
+    n_variants = len(mask) // buffers.bins.shape[1]
     n_slot_inputs = len(summary) if len(slots) > 1 else 0  # the summary already describes a single slot
     linear(term, slots[slot, :n_slot_inputs], network.placement_head[1])
     linear(shared, summary, network.placement_head[2])
@@ -243,7 +245,6 @@ def _best_placement(
         if mask[placement]:
             linear(embedding, features[placement], network.placement_in)
             add(embedding, buffers.bins[row, placement // n_variants], ONE)
-            add(embedding, network.variants[placement % n_variants], ONE)
 
             linear(hidden, embedding, network.placement_head[0])
             score = _score(hidden, term, shared, network.placement_score)

@@ -61,7 +61,6 @@ class TwoStagePolicy:
         slot_choices: the number of most likely slots to sample from.
         placement_choices: the number of most likely placements to sample from.
         temperature: the softmax temperature for sampling.
-        excluded_slots: a mask of slots that must not be chosen, [B, S].
     """
 
     network: Decodable
@@ -69,7 +68,6 @@ class TwoStagePolicy:
     slot_choices: int = 12
     placement_choices: int = 8
     temperature: float = 1.0
-    excluded_slots: BoolArray | None = None
     _scorer: LogitScorer | None = field(default=None, repr=False)
 
     def __call__(self, batch: Batch) -> IntArray:
@@ -78,8 +76,6 @@ class TwoStagePolicy:
             self._scorer = self.network.scorer(obs)
 
         slot_logits = self._scorer.slot_logits(obs)
-        if self.excluded_slots is not None:
-            slot_logits[self.excluded_slots] = FORBIDDEN
         if batch.problem.has_stop_slot:
             _mask_unlikely_stop(slot_logits, batch.problem.noop_action[0])
         slots = self._pick(slot_logits, self.slot_choices)
@@ -91,8 +87,7 @@ class TwoStagePolicy:
 
     def compiled_network(self, sizes: Sizes) -> FrozenNetwork | None:
         """Return the network if it is the built-in one, and the policy takes its most likely actions."""
-        is_greedy = self.rng is None and self.excluded_slots is None
-        return self.network if is_greedy and isinstance(self.network, FrozenNetwork) else None
+        return self.network if self.rng is None and isinstance(self.network, FrozenNetwork) else None
 
     def _pick(self, logits: FloatArray, top_k: int) -> IntArray:
         """Choose one option per row, [B]. With a generator, all rows but the first sample from the `top_k` options."""

@@ -87,12 +87,7 @@ def best_trajectory(
     """
     batch = Batch(problem, n_rows)
     batch.load([instance] * n_rows)
-
-    # The choice depends only on the state, so a policy that may act on an item twice could go in circles.
     policy = TwoStagePolicy(network, rng, temperature=temperature)
-    acted_on = np.zeros((n_rows, problem.sizes.slots), np.bool_)
-    if problem.slots_persist and problem.may_stop:
-        policy.excluded_slots = acted_on
 
     cost_history = [np.where(problem.may_stop, batch.costs(), np.inf)]
     action_history = []
@@ -106,10 +101,7 @@ def best_trajectory(
         is_valid_plan = ~(has_ended | outcome.illegal) & (outcome.terminated | problem.may_stop)
         cost_history.append(np.where(is_valid_plan, batch.costs(), np.inf))
         action_history.append(actions)
-
         has_ended |= outcome.terminated | outcome.truncated | outcome.illegal
-        acted_on[np.arange(n_rows), actions[:, 0]] = True
-        acted_on[:, problem.noop_action[0]] = False
 
     costs = np.array(cost_history)  # [steps + 1, n_rows]
     length, row = np.unravel_index(int(costs.argmin()), costs.shape)

@@ -124,7 +124,7 @@ class Episode:
             seen = f"`slot_mask` offers slot {slot} {self._when}, but `placement_mask` gives it no legal placement"
             raise fault(self.problem, "observe", seen, SLOT_MASK_ADVICE)
 
-        if has_placement and not is_offered:
+        if has_placement and not is_offered and not self.problem.shortlists_slots:
             seen = f"it allows a placement of slot {slot} {self._when}, but `observe` leaves it out of `slot_mask`"
             raise fault(self.problem, "placement_mask", seen, "Let both masks apply the same conditions")
 

@@ -47,7 +47,7 @@ class Observation(NamedTuple):
     slots: FloatArray  # [B, S, F]
     bins: FloatArray  # [B, N, G]
     context: FloatArray  # [B, C]
-    slot_mask: BoolArray  # [B, S]  the slots with at least one legal placement
+    slot_mask: BoolArray  # [B, S]  the slots with a legal placement, or a shortlist of them
     slot_bin: IntArray  # [B, S]  the bin that holds the slot's item, or NO_BIN
 
     @classmethod

@@ -70,6 +70,9 @@ class Problem(Immutable, ABC, Generic[StateT, InstanceT]):
     #: Whether an agent sees the whole instance from the start. If not, keeping the best of several plans for one
     #: instance counts as hindsight.
     fully_observable: ClassVar[bool] = False
+    #: Whether `slot_mask` is a shortlist, which leaves out legal slots that are not worth an agent's choice. The
+    #: two-step environment refuses those slots, so that its mask stays exact. `step` accepts them, for solvers.
+    shortlists_slots: ClassVar[bool] = False
     #: Whether different instances can share data, like windows of the same trace. See `overlap`.
     instances_share_data: ClassVar[bool] = False
     #: If `cost` is minus a gain, the name of that gain, such as "value packed". Results then show it with its own sign.

@@ -39,7 +39,7 @@ REGISTRY = {
     "vm": BuiltInProblem(
         class_path="allocenv.problems.vm.problem:VMRescheduling",
         spec_path="allocenv.problems.vm.spec:SPEC",
-        env_name="VMRescheduling-v2",
+        env_name="VMRescheduling-v3",
         summary="Migrate a few VMs so that the free cores come in usable chunks.",
     ),
     "storage": BuiltInProblem(

@@ -18,7 +18,7 @@ OBSERVATION_KEYS = {
     "slots": "one row of features per slot",
     "bins": "one row of features per bin",
     "context": "features of the whole instance",
-    "slot_mask": "1 if the slot has a legal placement",
+    "slot_mask": "1 if the slot may be chosen",
     "slot_bin": "the bin that holds the slot's item, or -1",
     "placements": "one row of features per placement of the chosen slot",
     "action_mask": "1 for each legal action, as `action_masks()`",

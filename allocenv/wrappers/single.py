@@ -31,8 +31,8 @@ class AllocEnv(gymnasium.Env[ObsDict, Any]):
 
     - `illegal`: bool, shape ().
     - `metrics/objective` and the problem's other metrics: float64.
-    - `slot_mask`: int8 [S], the slots with at least one legal placement. A problem with one slot has `action_mask`
-      instead, int8 [N * V]; its observation then has the keys of `TwoStepEnv`.
+    - `slot_mask`: int8 [S], the slots that may be chosen. A problem with one slot has `action_mask` instead,
+      int8 [N * V]; its observation then has the keys of `TwoStepEnv`.
 
     `reset(seed=s)` starts the same episode as row 0 of any `Batch` with seed s. `copy.deepcopy` and `pickle` give
     an independent environment that continues from the same state.

@@ -14,7 +14,7 @@ from allocenv.core.batch import Batch
 from allocenv.wrappers.conversion import ObsDict, as_dict, as_indices
 from allocenv.wrappers.spaces import PLACEMENT, SLOT, n_choices
 
-NO_CHOICE = -1  # nothing has been chosen yet, or the choice was out of range
+NO_CHOICE = -1  # nothing has been chosen yet, or the choice was refused
 
 
 def is_two_step(problem: Problem, two_step: bool | None = None) -> bool:
@@ -26,7 +26,7 @@ class TwoStepBatch:
     """A batch that takes the slot and the placement of an action in two steps.
 
     An illegal slot is accepted, but then no placement is legal. The penalty comes with the second step, like every
-    reward, so each episode has an even number of steps.
+    reward, so each episode has an even number of steps. A slot off the problem's shortlist is illegal too.
 
     Attributes:
         stage: SLOT or PLACEMENT for each row, [B].
@@ -38,6 +38,7 @@ class TwoStepBatch:
         self.stage: IntArray = np.full(batch.n, SLOT, np.int32)
         self.chosen: IntArray = np.full(batch.n, NO_CHOICE, np.int32)
         self._sizes = batch.problem.sizes
+        self._observed_slot_mask: BoolArray | None = None  # of the present state, if it has been observed
 
     def reset(self, seed: int | None = None) -> None:
         """Start a new episode in every row."""
@@ -60,6 +61,7 @@ class TwoStepBatch:
         rows = list(rows)
         self.stage[rows] = SLOT
         self.chosen[rows] = NO_CHOICE
+        self._observed_slot_mask = None
 
     def step(self, choices: ArrayLike) -> Outcome:
         """Take one choice per row, [B]: a slot, or the placement that completes the action.
@@ -70,18 +72,30 @@ class TwoStepBatch:
         if choices.shape != (self.batch.n,):
             raise ValueError(f"Expected one choice per row, shape ({self.batch.n},), got {choices.shape}.")
 
+        slots = self.accepted_slots(choices)
         placements = _within_range(choices, self._sizes.placements)
         actions = np.stack([self.chosen, placements], axis=1)
         outcome = self.batch.step_rows(actions, np.flatnonzero(self.stage == PLACEMENT))
+        self._observed_slot_mask = None
 
-        slots = _within_range(choices, self._sizes.slots)
         self.chosen = np.where(self.stage == SLOT, slots, NO_CHOICE).astype(np.int32)
         self.stage = np.where(self.stage == SLOT, PLACEMENT, SLOT).astype(np.int32)
         return outcome
 
+    def accepted_slots(self, choices: Array) -> IntArray:
+        """Return the choices [B] as slots, with NO_CHOICE for those that are out of range or off the shortlist."""
+        slots = _within_range(choices, self._sizes.slots)
+        if not self.batch.problem.shortlists_slots:
+            return slots
+
+        slot_mask = self.batch.observe().slot_mask if self._observed_slot_mask is None else self._observed_slot_mask
+        slots[~slot_mask[np.arange(self.batch.n), slots]] = NO_CHOICE
+        return slots
+
     def observe(self) -> ObsDict:
         """Return the observation in new arrays with B rows, under the keys of `spaces.two_step_space`."""
         observation = self.batch.observe()
+        self._observed_slot_mask = observation.slot_mask.copy()  # the caller may change its own
         return {
             **as_dict(observation),
             "stage": self.stage[:, None].astype(np.int8),
@@ -103,6 +117,7 @@ class TwoStepBatch:
         self.batch.load_state_dict(saved["batch"])
         self.stage[:] = saved["stage"]
         self.chosen[:] = saved["chosen"]
+        self._observed_slot_mask = None
 
     def _placement_features(self) -> FloatArray:
         """Return the features of each placement of the chosen slots, [B, N * V, P]; zeros in rows without a slot."""

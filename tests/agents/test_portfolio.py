@@ -44,7 +44,7 @@ def test_the_planner_is_no_worse_than_its_starts_where_the_exact_model_is_too_la
         }
         result = run_portfolio(problem, cluster, portfolio, seconds=0.5)
 
-    assert result.solution.objective <= min(alone["two_stage_pruned"].objective, alone["look_ahead"].objective)
+    assert result.solution.objective <= min(alone["two_stage"].objective, alone["look_ahead"].objective)
     assert result.solution.objective < 0.5 * alone["greedy"].objective
     assert alone["exact"].bound == -np.inf
     assert result.seconds > 0.45  # the time that the exact solver left went to the search

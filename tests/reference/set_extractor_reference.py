@@ -26,9 +26,9 @@ def _extract_row(extractor: SetExtractor, obs: dict[str, Tensor]) -> Tensor:
             scores[slot] = _score(extractor.slot_score, slots[slot], holding_bin, summary)
     else:
         chosen_slot = slots[max(int(obs["chosen"]), 0)] if len(slots) > 1 else nothing
+        n_variants = len(obs["placements"]) // len(bins)
         for placement, features in enumerate(obs["placements"]):
-            bin_index, variant = divmod(placement, extractor.of_variant.num_embeddings)
-            embedding = bins[bin_index] + extractor.of_variant.weight[variant] + extractor.of_placement(features)
+            embedding = bins[placement // n_variants] + extractor.of_placement(features)
             scores[placement] = _score(extractor.placement_score, embedding, chosen_slot, summary)
 
     if obs["action_mask"].any():

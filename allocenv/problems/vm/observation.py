@@ -39,8 +39,9 @@ from allocenv.problems.vm.look_ahead import (
     update_outlook,
     value_after,
 )
-from allocenv.problems.vm.model import NO_VARIANT, Dimensions, State, has_legal_move, is_legal
+from allocenv.problems.vm.model import NO_VARIANT, Dimensions, State, is_legal
 from allocenv.problems.vm.objective import ON_HOST, Rules
+from allocenv.problems.vm.shortlist import write_shortlist
 
 MAX_GAIN = 2.0  # in units of reward; larger gains and losses are clipped, and an impossible move counts as this loss
 SCARCE_CHUNKS_PER_STEP = 1.25
@@ -250,7 +251,8 @@ def _observe(rules: Rules, scale: Scale, state: State, cache: FeatureCache, out:
         )
         _describe_scarcity(scale, cache.remainder[row], state.steps_left[row], cache.slots[row])
         _describe_cluster(scale, rules.goal, state, cache.remainder, row, out.context[row])
-        _describe_slots(state, row, out.slot_mask[row], out.slot_bin[row])
+        _describe_holders(state.alloc, row, out.slot_bin[row])
+        write_shortlist(rules, state, cache.outlook, row, out.slot_mask[row])
 
 
 @kernel
@@ -275,11 +277,9 @@ def _describe_changed(
 
 
 @kernel
-def _describe_slots(state: State, row: int, slot_mask: BoolArray, slot_bin: IntArray) -> None:
-    for vm in range(state.alloc.n_items[row]):
-        slot_mask[vm] = has_legal_move(state, row, vm)
-        slot_bin[vm] = state.alloc.bin_of[row, vm]
-    slot_mask[-1] = True  # the stop slot
+def _describe_holders(alloc: ResourceState, row: int, slot_bin: IntArray) -> None:
+    for vm in range(alloc.n_items[row]):
+        slot_bin[vm] = alloc.bin_of[row, vm]
 
 
 # VMs

@@ -54,7 +54,8 @@ class VMRescheduling(Problem[Episode, Cluster]):
     """VM rescheduling: migrate at most `max_moves` VMs so that the free cores come in usable chunks.
 
     Action: (VM, machine * variants + variant): the VM migrates to that machine and NUMA node. The last slot with
-        placement 0 stops the episode. An illegal migration does nothing, uses up a step and is penalised.
+        placement 0 stops the episode. An illegal migration does nothing, uses up a step and is penalised. An agent
+        chooses from a shortlist: it moves no VM twice, and a VM made of whole chunks only to make room for another.
 
     Observation: slots are VMs, bins are machines, and a cell is a NUMA node or a GPU. Gains are in units of reward,
         shown as signed square roots. Amounts are in chunks of the objective's first term (16 cores by default) or
@@ -86,6 +87,7 @@ class VMRescheduling(Problem[Episode, Cluster]):
 
     may_stop = True
     fully_observable = True
+    shortlists_slots = True
     sampling_params = ("source", "n_pms")
     scratch_fields = ("obs_cache", "model.changed", "model.trial_free")
 

@@ -6,8 +6,11 @@ import torch
 
 from allocenv.agents.config import RunConfig
 from allocenv.agents.sb3.inference import FrozenSetPolicy, without_torch
+from allocenv.agents.trained import TrainedAgent
 from allocenv.core.batch import Batch
+from allocenv.core.rollout import rollout
 from allocenv.heuristics import first_fit
+from allocenv.problems.vm.problem import VMRescheduling
 from tests.support.training import SMALL_PARAMS, untrained_agent
 
 
@@ -27,3 +30,15 @@ def test_every_row_of_a_batch_gets_the_action_that_torch_chooses(name):
     for _ in range(3):
         np.testing.assert_array_equal(compiled_policy(batch), policy(batch))
         batch.step(first_fit(batch))  # the random network may stop at once
+
+
+def test_the_same_weights_act_on_machines_with_another_number_of_cells():
+    config = RunConfig.from_dict({"problem": "vm", "agent": "maskable_ppo", "params": SMALL_PARAMS["vm"]})
+    on_numa_nodes = untrained_agent(config.for_acting())
+    problem = VMRescheduling("gridlocked", n_pms=6, objective="gpu:1", max_moves=3)
+    assert problem.sizes.variants != on_numa_nodes.problem.sizes.variants
+
+    policy = TrainedAgent(config, on_numa_nodes.weights(), "agent").policy(problem)
+    (episode,) = rollout(problem, problem.validation_instances(1), policy)
+
+    assert episode.valid

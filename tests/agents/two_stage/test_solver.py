@@ -7,6 +7,7 @@ from allocenv.agents.two_stage import TwoStagePolicy, TwoStageSolver
 from allocenv.agents.two_stage.solver import best_trajectory
 from allocenv.core.batch import Batch
 from allocenv.core.replay import replay
+from allocenv.core.rollout import rollout
 from allocenv.core.solver import Solution, SolverOptions, never
 
 
@@ -39,36 +40,16 @@ def options(seconds=60, seed=0, **fields):
     return SolverOptions(seconds, np.random.default_rng(seed), **fields)
 
 
-def greedy_episode(problem, instance, network):
-    """Return all actions of the greedy episode that moves no item twice."""
-    stop_slot, _ = problem.noop_action
-    policy = TwoStagePolicy(network)
-    policy.excluded_slots = np.zeros((1, problem.sizes.slots), np.bool_)
-    batch = Batch(problem, 1)
-    batch.load([instance])
-
-    actions = []
-    for _ in range(problem.max_steps):
-        (action,) = policy(batch)
-        actions.append(action)
-        policy.excluded_slots[0, action[0]] = action[0] != stop_slot
-
-        outcome = batch.step(action[None])
-        if outcome.terminated[0] or outcome.truncated[0]:
-            break
-    return np.array(actions)
-
-
 @pytest.mark.parametrize("seed", range(4))
 def test_a_trajectory_is_cut_at_its_best_step(problem, network, seed):
     instance = problem.sample_instance(np.random.default_rng(seed))
-    all_actions = greedy_episode(problem, instance, network)
-    costs = replay(problem, instance, all_actions).costs
+    (episode,) = rollout(problem, [instance], TwoStagePolicy(network))
+    costs = replay(problem, instance, episode.actions).costs
 
     trajectory = best_trajectory(network, problem, instance, n_rows=1, rng=None, stop=never)
 
     assert trajectory.objective == costs.min()
-    assert np.array_equal(trajectory.actions, all_actions[: costs.argmin()])
+    assert np.array_equal(trajectory.actions, episode.actions[: costs.argmin()])
 
 
 def test_no_item_is_moved_twice(problem, instance, network, stepped_slots):

@@ -31,7 +31,7 @@ SECONDS_PER_KEPT_MOVE = 1e-4  # `Completion` repeats the move, and looks ahead f
 
 @dataclass(frozen=True)
 class LookAhead:
-    """A policy that scores the VMs, then the targets of the best VM. It moves no VM twice.
+    """A policy that scores the VMs, then the targets of the best VM. It has the same shortlist as an agent.
 
     A VM scores the gain per move of its bundle, or the weighted room that it makes if that is more. A target scores
     twice the gain of the move. The other weights add to these; `python -m benchmarks.tune_rules vm` tunes them all.
@@ -92,9 +92,9 @@ class LookAhead:
             + self.fill_weight * slots[..., columns.VM_FILLS_REMAINDER]
         )
 
-        # The rule stops once only VMs are left that have migrated, or whose move loses for nothing.
+        # The rule stops once only VMs are left whose move loses for nothing.
         only_loses = (bundle_gain < 0) & (room_gain == 0)
-        scores -= PRIORITY * (only_loses + slots[..., columns.VM_HAS_MIGRATED])
+        scores -= PRIORITY * only_loses
         scores -= PRIORITY / 2 * slots[..., columns.IS_STOP_SLOT]
         return scores
 

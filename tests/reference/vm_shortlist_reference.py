@@ -1,0 +1,25 @@
+"""The VMs that `shortlist.py` leaves out, from the definition and the records of a snapshot."""
+
+from tests.reference.vm_episode_reference import UNITS, ReferenceEpisode
+from tests.reference.vm_look_ahead_reference import TOLERANCE, ReferenceOutlook
+
+
+def shortlist(episode: ReferenceEpisode, outlook: ReferenceOutlook) -> list[bool]:
+    """Return whether each slot may be chosen. The last one stops the episode."""
+    is_listed = episode.slot_mask()
+    for slot, vm in enumerate(episode.vms.values()):
+        if slot not in outlook.unmoved_vms:
+            is_listed[slot] = False
+        elif is_listed[slot] and _is_whole_chunks(vm, episode.objective):
+            room_gain = max(outlook.room_made(slot), outlook.room_for_blocker(slot))
+            is_listed[slot] = outlook.leave_gain(slot) + outlook.price(slot) + room_gain > TOLERANCE
+    return is_listed
+
+
+def _is_whole_chunks(vm, objective) -> bool:
+    if objective.description != "fragment rate":
+        return False
+
+    (term,) = objective.terms
+    size = (vm.per_cell | vm.per_host).get(term.resource, 0)
+    return size > 0 and size % (term.chunk * UNITS[term.resource]) == 0
