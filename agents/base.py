@@ -41,6 +41,11 @@ class Trainable(ABC):
         self.logger = logger
 
     @classmethod
+    def default_settings(cls, agent_params: Any) -> dict[str, Any]:
+        """Return the [train] keys whose defaults, for an agent with these `Params`, are not those of `TrainConfig`."""
+        return {}
+
+    @classmethod
     def decisions_per_step(cls, problem: Problem) -> float:
         """Return the most decisions, each a slot with its placement, that one of the agent's training steps takes."""
         return 1.0

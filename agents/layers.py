@@ -8,6 +8,9 @@ import numpy as np
 from allocenv.core import FloatArray
 from allocenv.jit import kernel
 
+# The units per hidden layer. On VMs, this many learn as much per step as twice as many, in about half the time.
+DEFAULT_WIDTH = 32
+
 # Python's literals would make the kernels compute in float64.
 ZERO = np.float32(0)
 ONE = np.float32(1)

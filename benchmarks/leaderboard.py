@@ -22,7 +22,6 @@ from benchmarks.pages import ROOT, replace_table
 
 SEEDS_BY_ALGORITHM = {
     "two_stage": 3,
-    "benchmark/one_setting": 1,
     "maskable_ppo": 1,
     "allocenv.examples.single_file_ppo:train": 1,
     "random": 1,

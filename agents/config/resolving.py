@@ -17,6 +17,7 @@ from allocenv.utils.imports import is_import_path
 
 DEFAULT_AGENT = "two_stage"
 LENDING_AGENT = "maskable_ppo"  # every built-in problem has a config for it
+PPO_PARAMETER = "clip_range"  # the hyperparameter by which a variant of PPO is recognised
 
 
 class ConfigTables(NamedTuple):
@@ -52,9 +53,9 @@ def resolve_config(name: str, agent: str | None = None) -> ConfigTables:
 
 
 def with_agent(config: ConfigTables, agent: str | None) -> ConfigTables:
-    """Return the config for another agent, which keeps the hyperparameters only if it has all of them.
+    """Return the config for another agent, which keeps the hyperparameters only if it is a PPO that has all of them.
 
-    A variant of PPO thus inherits PPO's. For DQN they would be harmful, even those with a name that it shares.
+    For DQN they would be harmful, even those with a name that it shares.
     Settings under [train] that the agent does not use are dropped, because training would refuse them.
     """
     if agent is None or agent == config.tables.get("agent") or not is_agent(agent):
@@ -62,16 +63,18 @@ def with_agent(config: ConfigTables, agent: str | None) -> ConfigTables:
 
     trainable_class = agent_class(agent)
     tables = config.tables | {"agent": agent}
-
-    settings = tables.get("train")
-    if isinstance(settings, Mapping):
-        tables["train"] = {name: settings[name] for name in settings if name not in trainable_class.unused_settings}
+    dropped_settings = set(trainable_class.unused_settings)
 
     hyperparameters = tables.get("agent_params")
     known_names = {field.name for field in fields(trainable_class.Params)}
-    if isinstance(hyperparameters, Mapping) and not known_names.issuperset(hyperparameters):
+    if isinstance(hyperparameters, Mapping) and not known_names.issuperset([*hyperparameters, PPO_PARAMETER]):
         del tables["agent_params"]
         tables.pop("search", None)
+        dropped_settings.add("learning_rate")  # it was chosen for another optimiser
+
+    settings = tables.get("train")
+    if isinstance(settings, Mapping):
+        tables["train"] = {name: settings[name] for name in settings if name not in dropped_settings}
     return config._replace(tables=tables)
 
 

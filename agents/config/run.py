@@ -152,14 +152,16 @@ class RunConfig:
         problem = _read_problem_name(tables["problem"], source)
         agent = _read_agent_name(tables["agent"], source)
         problem_class = PROBLEMS[problem]
-        params_class = agent_class(agent).Params
+        trainable_class = agent_class(agent)
+        params_class = trainable_class.Params
 
         params = read_problem_params(get_table(tables, "params", source), problem_class, source)
         train_params = read_problem_params(
             get_table(tables, "train_params", source), problem_class, source, "train_params"
         )
-        train = read_table(get_table(tables, "train", source), TrainConfig, source, "train")
         agent_params = read_table(get_table(tables, "agent_params", source), params_class, source, "agent_params")
+        settings = {**trainable_class.default_settings(agent_params), **get_table(tables, "train", source)}
+        train = read_table(settings, TrainConfig, source, "train")
 
         table_classes = {
             "params": problem_class,

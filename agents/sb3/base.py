@@ -16,6 +16,7 @@ from stable_baselines3.common.utils import LinearSchedule, set_random_seed
 from allocenv.agents.acting import Agent
 from allocenv.agents.base import Trainable, Weights
 from allocenv.agents.config import ConfigError, RunConfig
+from allocenv.agents.optimizers import default_learning_rate
 from allocenv.agents.sb3.model import SB3Model
 from allocenv.agents.sb3.params import algorithm_parameters
 from allocenv.agents.sb3.policy_choice import choose_policy
@@ -26,6 +27,8 @@ from allocenv.wrappers.sb3 import AllocVecEnv, make_sb3
 from allocenv.wrappers.two_step import is_two_step
 
 AlgorithmT = TypeVar("AlgorithmT", bound=BaseAlgorithm)
+
+DEFAULT_SETTINGS = {"total_steps": 200_000, "n_envs": 32, "learning_rate_decay": True}
 
 #: SB3's record of a finished episode: the three keys below, and the problem's metrics.
 EpisodeInfo: TypeAlias = dict[str, float]
@@ -83,6 +86,11 @@ class SB3Agent(Trainable, Generic[AlgorithmT]):
             if name in accepted_names and value is not None:
                 kwargs[name] = value
         return kwargs
+
+    @classmethod
+    def default_settings(cls, agent_params: Any) -> dict[str, Any]:
+        learning_rate = default_learning_rate(agent_params.optimizer)
+        return {**DEFAULT_SETTINGS, "learning_rate": learning_rate}
 
     @classmethod
     def decisions_per_step(cls, problem: Problem) -> float:

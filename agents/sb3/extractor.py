@@ -21,12 +21,12 @@ from torch import Tensor, nn
 from torch.nn.functional import linear, pad
 
 from allocenv.agents.equal_rows import distinct_rows
+from allocenv.agents.layers import DEFAULT_WIDTH
 from allocenv.agents.shapes import validate_indices
 from allocenv.utils.errors import UserError
 from allocenv.wrappers.spaces import PLACEMENT, SLOT
 
 FORBIDDEN = -1e8  # the score of an illegal action
-DEFAULT_WIDTH = 32
 MAX_MODE = 2  # of `torch.embedding_bag`
 
 

@@ -11,8 +11,8 @@ from stable_baselines3.common.base_class import BaseAlgorithm
 from stable_baselines3.common.off_policy_algorithm import OffPolicyAlgorithm
 
 from allocenv.agents.config.bounds import Coefficient, Size, Threshold, UnitInterval
+from allocenv.agents.layers import DEFAULT_WIDTH
 
-DEFAULT_CONFIG_WIDTH = 64
 DEFAULT_BUFFER_SIZE = 50_000  # SB3's default, a million observations, would take 60 GB for a cluster
 DEFAULT_STEPS_PER_ITERATION = 1_000  # off-policy only: steps between opportunities to evaluate or save
 
@@ -57,20 +57,21 @@ _RESERVED_ARGUMENTS = frozenset(
 
 @dataclass(frozen=True)
 class PPOParams:
-    """PPO's hyperparameters under SB3's names, and the `width` of the network's hidden layers."""
+    """PPO's hyperparameters under SB3's names, the `width` of the network's hidden layers, and the `optimizer`."""
 
-    n_steps: _RolloutLength = 128
+    n_steps: _RolloutLength = 64
     batch_size: _BatchSize = 256
-    n_epochs: _EpochCount = 4
+    n_epochs: _EpochCount = 2
     gamma: UnitInterval = 0.99
     gae_lambda: UnitInterval = 0.95
     clip_range: Threshold = 0.2
     normalize_advantage: bool = True
-    ent_coef: Coefficient = 0.0
+    ent_coef: Coefficient = 0.01
     vf_coef: Coefficient = 0.5
-    max_grad_norm: _GradientNorm = 0.5
-    target_kl: Threshold | None = None
-    width: Width = DEFAULT_CONFIG_WIDTH
+    max_grad_norm: _GradientNorm = 1.0
+    target_kl: Threshold | None = 0.1
+    width: Width = DEFAULT_WIDTH
+    optimizer: str = "soap"
 
 
 @dataclass(frozen=True)
@@ -79,17 +80,19 @@ class PolicyParams:
 
     Args:
         width: the number of units per hidden layer.
+        optimizer: `soap`, `adam` or a torch optimiser as `module:Class`; None for the algorithm's own.
         policy: an SB3 policy class as `module:Class`, or one of SB3's aliases, such as `MultiInputPolicy`.
         policy_kwargs: the policy's constructor arguments. Classes are written as `module:Class`.
     """
 
-    width: Width = DEFAULT_CONFIG_WIDTH
+    width: Width = DEFAULT_WIDTH
+    optimizer: str | None = None
     policy: str | None = None
     policy_kwargs: dict[str, Any] = field(default_factory=dict)
 
 
 @dataclass(frozen=True)
-class SetPPOParams(PolicyParams, PPOParams):
+class SetPPOParams(PPOParams, PolicyParams):  # type: ignore[misc]
     """The hyperparameters of the `ppo` and `maskable_ppo` agents."""
 
 
@@ -124,6 +127,8 @@ def algorithm_parameters(algorithm: type[BaseAlgorithm]) -> dict[str, inspect.Pa
 def make_params_class(algorithm: type[BaseAlgorithm]) -> type[PolicyParams]:
     """Return a dataclass for [agent_params] with a field for each argument of the algorithm."""
     fields = [_field_for(parameter) for parameter in algorithm_parameters(algorithm).values()]
+    if issubclass(algorithm, PPO | MaskablePPO):
+        fields.append(("optimizer", str, PPOParams.optimizer))
     if issubclass(algorithm, OffPolicyAlgorithm):
         fields.append(("steps_per_iteration", Size, DEFAULT_STEPS_PER_ITERATION))
 

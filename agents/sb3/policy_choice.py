@@ -8,9 +8,11 @@ from sb3_contrib.qrdqn.policies import QRDQNPolicy
 from stable_baselines3.common.base_class import BaseAlgorithm
 from stable_baselines3.common.policies import ActorCriticPolicy, BasePolicy
 from stable_baselines3.dqn.policies import DQNPolicy
-from torch import nn, optim
+from torch import nn
 
-from allocenv.agents.sb3.params import DEFAULT_CONFIG_WIDTH, PolicyParams
+from allocenv.agents.layers import DEFAULT_WIDTH
+from allocenv.agents.optimizers import find_optimizer
+from allocenv.agents.sb3.params import PolicyParams
 from allocenv.agents.sb3.policies import SetPolicy, SetQPolicy, SetQuantilePolicy
 from allocenv.utils.errors import UserError
 from allocenv.utils.imports import import_subclass, is_import_path
@@ -28,17 +30,22 @@ def choose_policy(algorithm: type[BaseAlgorithm], params: PolicyParams) -> tuple
     """Return the policy class that the config asks for, and its `policy_kwargs`.
 
     Raises:
-        UserError: the policy is unknown, or `width` is given for a policy that has none.
+        UserError: the policy or the optimiser is unknown, or `width` is given for a policy that has none.
     """
+    if "optimizer_class" in params.policy_kwargs:  # it would get the learning rate of another one
+        raise UserError("agent_params.policy_kwargs.optimizer_class: name it as agent_params.optimizer instead.")
+
     policy_class = _find_policy_class(algorithm, params.policy)
     policy_kwargs = {name: _import_if_class_path(value) for name, value in params.policy_kwargs.items()}
+    if params.optimizer is not None:
+        policy_kwargs = find_optimizer(params.optimizer).policy_kwargs() | policy_kwargs
 
     is_set_policy = issubclass(policy_class, tuple(SET_POLICIES.values()))
     takes_width = is_set_policy or "width" in inspect.signature(policy_class).parameters
     if takes_width:
         return policy_class, {"width": params.width, **policy_kwargs}
 
-    if params.width != DEFAULT_CONFIG_WIDTH:
+    if params.width != DEFAULT_WIDTH:
         raise UserError(
             f"agent_params.width: found {params.width}, but {policy_class.__name__} takes no width. "
             "Leave it out, and set the size in agent_params.policy_kwargs."
@@ -68,7 +75,7 @@ def _find_policy_class(algorithm: type[BaseAlgorithm], name: str | None) -> type
 
 
 def _import_if_class_path(value: object) -> object:
-    """Resolve a `module:Class` string to a torch module or optimiser class. Other values are returned unchanged."""
+    """Resolve a `module:Class` string to a torch module's class. Other values are returned unchanged."""
     if isinstance(value, str) and is_import_path(value):
-        return import_subclass(value, nn.Module, optim.Optimizer)
+        return import_subclass(value, nn.Module)
     return value

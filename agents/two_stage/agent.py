@@ -17,13 +17,14 @@ from stable_baselines3.common.logger import Logger
 from allocenv.agents.acting import Agent
 from allocenv.agents.base import is_due
 from allocenv.agents.config import ConfigError, RunConfig
-from allocenv.agents.config.bounds import Coefficient, Size, Threshold, UnitInterval
+from allocenv.agents.config.bounds import Coefficient, Size, UnitInterval
+from allocenv.agents.optimizers import find_optimizer
 from allocenv.agents.sb3.on_policy import OnPolicyAgent
-from allocenv.agents.sb3.params import PPOParams, Width
+from allocenv.agents.sb3.params import PPOParams
 from allocenv.agents.two_stage.base_network import BaseTwoStageNetwork, Widths, initialise_orthogonally
 from allocenv.agents.two_stage.decoding import TwoStageActor, TwoStagePolicy
 from allocenv.agents.two_stage.episode_groups import GroupBuffer, GroupVecEnv, collect_groups
-from allocenv.agents.two_stage.network import DEFAULT_N_QUERIES, DEFAULT_WIDTH, TwoStageNetwork
+from allocenv.agents.two_stage.network import DEFAULT_N_QUERIES, TwoStageNetwork
 from allocenv.agents.two_stage.ppo import StepInputs, TwoStageActorCritic, TwoStageBuffer
 from allocenv.core import Problem
 from allocenv.core.rollout import Policy
@@ -41,8 +42,8 @@ class TwoStageParams(PPOParams):
         network: a subclass of `allocenv.BaseTwoStageNetwork` as `module:Class`, in place of the built-in one. It is
             built with `network_kwargs`, and with `width` and `n_queries` if it has such arguments.
         ortho_init: whether the linear layers start with orthogonal weights, in place of the network's own.
-        output_gain: with `ortho_init`, the initial norm of the output layers. A large one lets the logits move fast
-            at a low learning rate, where a high rate would saturate the hidden units and leave a linear policy.
+        output_gain: with `ortho_init`, the initial norm of the output layers. With Adam, a large one lets the logits
+            move fast at a low learning rate, where a high rate would saturate the hidden units.
         group_size: how many of the `train.n_envs` environments play the same instance, as each other's baseline; see
             `episode_groups.py`. With groups, a rollout ends early once all its episodes have ended.
         critic: whether to learn a value function. Without one, `group_size` must be above 1 and `n_steps` should cover
@@ -59,18 +60,15 @@ class TwoStageParams(PPOParams):
     """
 
     gamma: UnitInterval = 1.0  # episodes are short and their return is the objective
-    clip_range: Threshold = 0.1
-    vf_coef: Coefficient = 0.02  # values are in units of reward, up to dozens
-    target_kl: Threshold | None = 0.02
-    width: Width = DEFAULT_WIDTH
+    vf_coef: Coefficient = 0.2
     n_queries: Size = DEFAULT_N_QUERIES
     network: str | None = None
     network_kwargs: dict[str, Any] = field(default_factory=dict)
-    ortho_init: bool = False
-    output_gain: Coefficient = 0.01  # as in SB3
+    ortho_init: bool = True
+    output_gain: Coefficient = 1.0
     group_size: Size = 1
     critic: bool = True
-    macro_credit: bool = True
+    macro_credit: bool = False
     sequence_length: Size = 1
     sampling_temperature: Annotated[float, Meta(gt=0)] = 1.0
     ppo_variants: tuple[dict[str, Any], ...] = ()
@@ -169,7 +167,8 @@ class TwoStageAgent(OnPolicyAgent):
         return GroupVecEnv(self.problem, train.n_envs, group_size, self.config.seed, train.env_threads)
 
     def choose_policy(self) -> tuple[Any, dict[str, Any]]:
-        return TwoStageActorCritic, {"inputs": self.inputs, "network": self.network}
+        optimizer = find_optimizer(self.config.agent_params.optimizer)
+        return TwoStageActorCritic, {"inputs": self.inputs, "network": self.network, **optimizer.policy_kwargs()}
 
     def algorithm_kwargs(self) -> dict[str, Any]:
         params = self.config.agent_params

@@ -23,7 +23,7 @@ from allocenv.agents.shapes import describe_problem_shapes, shape_mismatch
 from allocenv.agents.training.tensorboard import ProblemLogger, evaluation_tag
 from allocenv.agents.training.validation import OBJECTIVE, Validation
 from allocenv.agents.two_stage.agent import TwoStageAgent
-from allocenv.agents.two_stage.base_network import Widths
+from allocenv.agents.two_stage.base_network import Widths, initialise_orthogonally
 from allocenv.agents.two_stage.decoding import TwoStageActor, TwoStagePolicy
 from allocenv.agents.two_stage.inference import TRUNK
 from allocenv.agents.two_stage.network import TwoStageNetwork
@@ -128,6 +128,8 @@ class GeneralistAgent(Trainable):
         """Return a network for the problem that shares all weights outside its adapter with the others."""
         params = self.configs[problem].agent_params
         network = TwoStageNetwork(Widths.of(self.problems[problem].sizes), params.width, params.n_queries)
+        if params.ortho_init:
+            initialise_orthogonally(network, params.output_gain)
         network.view[0] = _SplitLinear(cast(nn.Linear, network.view[0]), network.widths.context)
 
         for name, weight in list(network.named_parameters()):

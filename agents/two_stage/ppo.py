@@ -86,7 +86,7 @@ class TwoStageActorCritic(ActorCriticPolicy):
         self.inputs, self.network = self._build_arguments
         self._scorer: LogitScorer | None = None
         self.features_extractor = torch.nn.Identity()  # type: ignore[assignment]
-        optimizer_kwargs = {"lr": lr_schedule(1), "fused": True, **self.optimizer_kwargs}
+        optimizer_kwargs = {"lr": lr_schedule(1), **self.optimizer_kwargs}
         self.optimizer = self.optimizer_class(self.network.parameters(), **optimizer_kwargs)
 
     def set_training_mode(self, mode: bool) -> None:

@@ -1,8 +1,11 @@
 """`PROBLEM/AGENT` and `--set agent=...`: what a config keeps when its agent is replaced."""
 
+from dataclasses import replace
+
 import pytest
 
 from allocenv.agents.config import ConfigError, RunConfig, TrainConfig
+from allocenv.agents.optimizers import ADAM_LEARNING_RATE
 from allocenv.agents.registry import agent_class
 
 DQN = "stable_baselines3:DQN"
@@ -27,7 +30,7 @@ def test_an_agent_that_lacks_a_hyperparameter_starts_from_its_own_defaults(origi
     assert config.agent_params == agent_class(DQN).Params()  # also for `gamma` and `batch_size`, which it has
     assert config.search == {}
     assert config.train_params == original.train_params != {}
-    assert config.train == original.train
+    assert config.train == replace(original.train, learning_rate=ADAM_LEARNING_RATE)
 
 
 def test_a_dictionary_changes_its_agent_as_a_file_does(original):
@@ -47,7 +50,7 @@ def test_an_agent_without_a_config_borrows_the_environment_and_names_the_run(ori
     config = RunConfig.load(f"vm/{DQN}")
 
     assert config.train_params == original.train_params != {}
-    assert config.train == original.train
+    assert config.train == replace(original.train, learning_rate=ADAM_LEARNING_RATE)
     assert config.folder().as_posix() == "runs/vm/DQN/DQN-seed0"
 
 

@@ -29,7 +29,7 @@ def file(tmp_path):
 def test_entries_that_a_file_leaves_out_have_their_defaults(file):
     config = RunConfig.load(file)
 
-    assert config.train == TrainConfig(learning_rate=1.0)
+    assert config.train == TrainConfig(200_000, n_envs=32, learning_rate=1.0, learning_rate_decay=True)
     assert isinstance(config.train.learning_rate, float)
     assert config.agent_params.n_steps == 64
     assert config.agent_params.batch_size == 256
