@@ -178,13 +178,13 @@ def test_decisions_beyond_the_budget_are_counted_and_shown(monkeypatch):
 @pytest.mark.usefixtures("small_test_sets")
 def test_the_runs_of_a_config_can_be_tested_again_as_trained_agents():
     options = {"tasks": "budget", "quick": True}
-    allocenv.benchmark("benchmark/one_setting", overrides={"train.n_envs": 8}, **options)
+    allocenv.benchmark("two_stage", overrides={"train.n_envs": 8}, **options)
 
-    results = allocenv.benchmark(agents={"again": "benchmark/quick/one_setting/{task}/seed{seed}"}, **options)
+    results = allocenv.benchmark(agents={"again": "benchmark/quick/two_stage/{task}/seed{seed}"}, **options)
 
-    assert results.scores()["again"] == results.scores()["one_setting"]
+    assert results.scores()["again"] == results.scores()["two_stage"]
     assert results.cpu_minutes("again") is None
-    assert results.cpu_minutes("one_setting") > 0
+    assert results.cpu_minutes("two_stage") > 0
 
 
 @pytest.mark.usefixtures("small_test_sets")
