@@ -1,6 +1,7 @@
 """Export of a run as pretrained weights: a safetensors file and its model card. See `model_cards.py`."""
 
 import json
+import shlex
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
@@ -9,9 +10,10 @@ import torch
 from safetensors.torch import save
 
 from allocenv.agents.base import Trainable, Weights
-from allocenv.agents.config import RunConfig, configs_for_problem
+from allocenv.agents.config import RunConfig, configs_for_problem, format_assignments
+from allocenv.agents.config.overrides import flatten_tables
 from allocenv.agents.model_cards import ModelCard, Requirements
-from allocenv.agents.runs import MANIFEST_FILE
+from allocenv.agents.runs import CONFIG_FILE, MANIFEST_FILE, without_seed
 from allocenv.agents.trained import TrainedAgent
 from allocenv.agents.training.checkpoint import read_header, step_of
 from allocenv.agents.training.run_dir import find_checkpoint, read_evaluations
@@ -58,7 +60,7 @@ def export_run(run: Path, which: str, name: str, folder: Path, only: Sequence[st
         "checkpoint": which,
         "step": step,
         "seed": config.seed,
-        "command": f"allocenv train {_built_in_name(config)}",
+        "command": _training_command(config, run),
         "config": config.to_dict(),
         "trained_with": _session_of(run, step),
         "validation": evaluation_by_step.get(step, {}),
@@ -80,11 +82,20 @@ def _session_of(run: Path, step: int) -> dict[str, Any]:
     return dict(candidates[-1])
 
 
-def _built_in_name(config: RunConfig) -> str:
-    """Return the name of the run's config. Its folder may be that of a related problem, as in `task/missions`."""
-    stem = config.name.partition("-seed")[0]
-    names = [name for name in configs_for_problem(config.problem) if name.endswith(f"/{stem}")]
-    return names[0] if names else f"{config.problem}/{stem}"
+def _training_command(config: RunConfig, run: Path) -> str:
+    """Return a command that repeats the training: a built-in config with its changes, or else the run's own file."""
+    name = f"{config.problem}/{without_seed(config.name)}"
+    if name not in configs_for_problem(config.problem):
+        name = f"{config.problem}/{config.agent}"
+
+    entries = flatten_tables(config.to_dict() | {"name": None})
+    defaults = flatten_tables(RunConfig.load(name, seed=config.seed).to_dict())
+    changes = {key: value for key, value in entries.items() if defaults.get(key) != value}
+    if RunConfig.load(name, changes, config.seed).recipe != config.recipe:  # `--set` cannot remove an entry
+        return shlex.join(["allocenv", "train", str(run / CONFIG_FILE)])
+
+    options = [word for assignment in format_assignments(changes) for word in ("--set", assignment)]
+    return shlex.join(["allocenv", "train", name, "--seed", str(config.seed), *options])
 
 
 def _reference_objectives(trainable: Trainable, problem: Problem) -> list[float]:

@@ -85,7 +85,8 @@ def train_command(
                 learners=learners,
             )
         except KeyboardInterrupt as interrupt:
-            typer.echo(str(interrupt))
+            if not progress:  # which has said how to resume
+                typer.echo(str(interrupt))
             raise typer.Exit(EXIT_INTERRUPTED) from None
         typer.echo(f"Finished: {run}")
 

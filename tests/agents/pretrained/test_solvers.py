@@ -1,11 +1,13 @@
 """Pretrained agents join an evaluation wherever their weights fit, act legally, and beat random play."""
 
-from itertools import islice
+import shlex
+from itertools import islice, pairwise
 
 import numpy as np
 import pytest
 
 import allocenv
+from allocenv.agents.config import RunConfig
 from allocenv.agents.model_cards import model_cards
 from allocenv.agents.pretrained.solvers import _solver_name, pretrained_solvers
 from allocenv.core.replay import replay
@@ -32,6 +34,19 @@ def mean_objective(solver, problem, instances):
 
 def test_every_model_card_names_a_known_problem():
     assert {card["problem"] for card in SINGLE_PROBLEM_CARDS.values()} <= set(PROBLEMS)
+
+
+@pytest.mark.parametrize("name", model_cards())
+def test_a_model_card_names_a_command_that_trains_its_agent(name):
+    card = model_cards()[name]
+    program, command, config_name, *options = shlex.split(card["command"])
+    assignments = [value for option, value in pairwise(options) if option == "--set"]
+
+    config = RunConfig.load(config_name, assignments)
+
+    assert (program, command) == ("allocenv", "train")
+    assert config.agent_params == RunConfig.from_dict(card["config"]).agent_params
+    assert card["trained_with"].get("command", card["command"]).startswith("allocenv train ")
 
 
 @pytest.mark.slow

@@ -1,10 +1,12 @@
 """A run's config, manifest and model card describe what happened. A command that does no work changes nothing."""
 
 import json
+import shlex
 from pathlib import Path
 
 import pytest
 
+from allocenv.agents.config import RunConfig
 from tests.support.own_files import copy_own_files
 
 TRAIN = ("train", "packing.toml")
@@ -62,3 +64,12 @@ def test_a_card_describes_its_own_checkpoint_and_not_a_later_session(cli):
     assert (second["step"], second["validation"]["step"]) == (12, 12)
     assert first["trained_with"]["command"] == "allocenv train packing.toml"
     assert second["trained_with"]["command"].endswith("train.total_steps=12")
+
+
+def test_the_command_on_a_card_gives_the_config_of_its_run(cli):
+    card = card_of(cli, "last")
+    _, _, name, _, seed, *options = shlex.split(card["command"])
+
+    config = RunConfig.load(name, options[1::2], int(seed))
+
+    assert config.recipe == RunConfig.from_dict(card["config"]).recipe

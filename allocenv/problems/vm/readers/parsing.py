@@ -52,6 +52,11 @@ def read_json(path: str | Path, content: str | bytes | None = None, schema: Sche
         value = _select(json.loads(text, parse_constant=_reject_constant), schema)
     except RecursionError:
         raise InputError(source, "JSON", "lists within lists", "less deep nesting") from None
+    except json.JSONDecodeError as error:
+        place = f"line {error.lineno}, column {error.colno}"
+        if error.pos >= len(text.rstrip()) or error.msg.startswith("Unterminated"):
+            raise InputError.saying(source, f"the JSON breaks off at {place}. Export the file again", "JSON") from None
+        raise InputError.saying(source, f"{place}: expected a single JSON document ({error.msg})", "JSON") from None
     except ValueError as error:
         raise InputError(source, "JSON", str(error), "a single JSON document") from None
     return Field(source, ("document",), value)

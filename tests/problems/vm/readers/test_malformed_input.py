@@ -39,6 +39,8 @@ def test_the_format_is_detected_from_the_content_and_not_from_the_name(tmp_path:
         (b"", "content: found ''"),
         (b"hello,world\n", "content: found 'hello,world"),
         (b'{"a": 1}', "content: found 'other JSON'"),
+        (b'{"items": [{"kind": "No', "the JSON breaks off at line 1, column 21. Export the file again"),
+        (b'{"items": []} {}', "line 1, column 15: expected a single JSON document"),
         (b"[]", "content: found '[]'"),
         (b"apiVersion: v1\nitems:\n- kind: Node\n", "found 'YAML', expected JSON"),
     ],
