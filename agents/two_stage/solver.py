@@ -12,9 +12,11 @@ from allocenv.core.batch import Batch
 from allocenv.core.clock import is_counted, perf_counter
 from allocenv.core.solver import Solution, SolverOptions
 
-# The cost of one decoding step, as charged to the counted clock.
-SECONDS_PER_STEP = 4e-4
-SECONDS_PER_ROW = 4e-4
+# The cost of one decoding step, as charged to the counted clock in addition to `Problem.step_seconds`
+SECONDS_PER_STEP = 3e-4
+SECONDS_PER_ROW = 3e-5
+SECONDS_PER_SLOT = 2.8e-7  # in each row
+SECONDS_PER_PLACEMENT = 3e-8
 
 BATCH_ROWS = 24  # parallel trajectories: enough to share the cost of a step, few enough for the CPU caches
 
@@ -39,11 +41,12 @@ class TwoStageSolver:
 
     def __call__(self, problem: Problem, instance: Instance, options: SolverOptions) -> Solution:
         start_time = perf_counter()
+        row_seconds = _row_seconds(problem, instance)
 
         def should_stop(n_rows: int = 1) -> bool:
             if options.stop():
                 return True
-            return perf_counter(SECONDS_PER_STEP + SECONDS_PER_ROW * n_rows) - start_time >= options.seconds
+            return perf_counter(SECONDS_PER_STEP + row_seconds * n_rows) - start_time >= options.seconds
 
         # As in `PolicySolver`, a partial plan may be invalid. And the best of many episodes needs at least a whole one.
         must_finish = is_counted() and (not problem.may_stop or self.trajectories is None)
@@ -61,6 +64,13 @@ class TwoStageSolver:
         if options.start is not None and options.start.objective <= best.objective:
             return options.start
         return Solution(best.actions, best.objective, found_by=self.name, seconds=perf_counter() - start_time)
+
+
+def _row_seconds(problem: Problem, instance: Instance) -> float:
+    """Return about how long one step of one trajectory takes."""
+    sizes = problem.sizes
+    network_seconds = SECONDS_PER_ROW + SECONDS_PER_SLOT * sizes.slots + SECONDS_PER_PLACEMENT * sizes.placements
+    return network_seconds + problem.step_seconds(instance)
 
 
 def best_trajectory(
@@ -86,7 +96,7 @@ def best_trajectory(
         temperature: the softmax temperature for sampling.
     """
     batch = Batch(problem, n_rows)
-    batch.load([instance] * n_rows)
+    batch.load_copies(instance)
     policy = TwoStagePolicy(network, rng, temperature=temperature)
 
     cost_history = [np.where(problem.may_stop, batch.costs(), np.inf)]

@@ -8,7 +8,7 @@ from typing import Any, Generic
 import numpy as np
 from typing_extensions import TypeVar
 
-from allocenv.core.arrays import copy_arrays, load_arrays
+from allocenv.core.arrays import copy_arrays, load_arrays, named_arrays
 from allocenv.core.observation import Observation
 from allocenv.core.problem import Outcome, Problem
 from allocenv.core.types import Array, BoolArray, FloatArray, Instance, IntArray, State
@@ -87,6 +87,14 @@ class Batch(Generic[ProblemT]):
                 hint = "problem.for_instances([instance]) has room for one of another size"
                 error_class = UserError if isinstance(error, UserError) else ValueError  # which may be a bug
                 raise error_class(f"Expected an instance of this problem: {hint} ({error}).") from error
+
+    def load_copies(self, instance: Instance) -> None:
+        """Start the same episode in every row. Loading it and filling the caches of its observation happen once."""
+        self.problem.reset_row(self.state, 0, instance)
+        self.problem.observe(self.state, Observation.zeros(1, self.problem.sizes), 0, 1)
+
+        for _, array in named_arrays(self.state):
+            array[1:] = array[0]
 
     def step(self, actions: IntArray) -> Outcome:
         """Apply one action (slot, placement) per row, [B, 2]. The next step overwrites the returned arrays."""

@@ -2,7 +2,7 @@
 
 from typing import TYPE_CHECKING, Any
 
-from allocenv.core.clock import SECONDS_PER_CHECK, is_counted, on_interrupt, perf_counter
+from allocenv.core.clock import is_counted, on_interrupt, perf_counter
 from allocenv.core.types import Array
 from allocenv.utils.c_stdout import silence_c_stdout
 
@@ -12,7 +12,12 @@ if TYPE_CHECKING:
 
 MIN_SECONDS = 0.01
 MAX_WALL_SECONDS = 3_600.0  # wall-time safeguard under the counted clock, which only limits work
-NODES_PER_SECOND = 200.0  # branch-and-bound speed on the counted clock
+
+# The costs that the counted clock charges
+SECONDS_PER_DETERMINISTIC_UNIT = 2.5  # CP-SAT's own unit of work
+NODES_PER_SECOND = 200.0  # of branch and bound
+ROOT_SECONDS = 3e-3  # of any integer program, besides its variables
+ROOT_SECONDS_PER_VARIABLE = 4e-5  # typical; a hard root takes many times longer
 
 
 def run_cp_sat(solver: "CpSolver", model: "CpModel", seconds: float) -> Any:
@@ -23,7 +28,7 @@ def run_cp_sat(solver: "CpSolver", model: "CpModel", seconds: float) -> Any:
     seconds = max(seconds, MIN_SECONDS)
     if is_counted():
         solver.parameters.max_time_in_seconds = MAX_WALL_SECONDS
-        solver.parameters.max_deterministic_time = seconds
+        solver.parameters.max_deterministic_time = seconds / SECONDS_PER_DETERMINISTIC_UNIT
         solver.parameters.num_workers = 1  # several workers are not deterministic
     else:
         solver.parameters.max_time_in_seconds = seconds
@@ -31,7 +36,7 @@ def run_cp_sat(solver: "CpSolver", model: "CpModel", seconds: float) -> Any:
     with on_interrupt(solver.stop_search):
         status = solver.solve(model)
 
-    perf_counter(float(solver.response_proto.deterministic_time))
+    perf_counter(SECONDS_PER_DETERMINISTIC_UNIT * float(solver.response_proto.deterministic_time))
     return status
 
 
@@ -54,5 +59,6 @@ def run_milp(cost: Array, seconds: float, **arguments: Any) -> "OptimizeResult":
     with silence_c_stdout():  # HiGHS prints output that no option disables
         result = milp(cost, options=options, **arguments)
 
-    perf_counter((result.mip_node_count or 0) / NODES_PER_SECOND + SECONDS_PER_CHECK)
+    root_seconds = ROOT_SECONDS + ROOT_SECONDS_PER_VARIABLE * len(cost)
+    perf_counter(root_seconds + (result.mip_node_count or 0) / NODES_PER_SECOND)
     return result

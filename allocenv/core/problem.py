@@ -31,6 +31,7 @@ if TYPE_CHECKING:
     from matplotlib.figure import Figure
 
 ILLEGAL_REWARD = -1.0
+PYTHON_STEP_SECONDS = 3e-4  # a guess for a problem that is not compiled
 
 StateT = TypeVar("StateT", default=Any)
 InstanceT = TypeVar("InstanceT", default=Any)
@@ -172,6 +173,10 @@ class Problem(Immutable, ABC, Generic[StateT, InstanceT]):
     def noop_action(self) -> tuple[int, int]:
         """The action that does nothing. With `may_stop`, it is how an agent waits or ends the episode."""
         return 0, 0
+
+    def step_seconds(self, instance: InstanceT, /) -> float:
+        """Return about how long it takes to observe and step one row of this instance, for the counted clock."""
+        return PYTHON_STEP_SECONDS
 
     def check(self, state: StateT, row: int, /) -> None:
         """Raise ValueError if the row breaks an invariant. `check_problem` calls this after every episode."""

@@ -34,6 +34,7 @@ MAX_GENERATED_SIZE = 10_000
 GENERATOR_PARAMS = ("preset", "n_entities", "n_tasks")
 FILE_SETTINGS = ("horizon", "speed", "return_home", "objective")
 FILE_PARAMS = ("task_table", "carry", *FILE_SETTINGS)
+SECONDS_PER_PAIR = 7e-8  # of a task and an entity in one step, as charged to the counted clock
 
 
 @dataclass(frozen=True)
@@ -195,6 +196,9 @@ class Missions(Problem[State, MissionInstance]):
     def reset_row(self, state: State, row: int, instance: MissionInstance) -> None:
         load_mission(state, row, instance)
         model.restart(state, row)
+
+    def step_seconds(self, instance: MissionInstance) -> float:
+        return SECONDS_PER_PAIR * instance.routing.n_tasks * instance.routing.n_entities
 
     def placement_mask(self, state: State, slots: IntArray, out: BoolArray, lo: int, hi: int) -> None:
         model.placement_mask(state, slots, out, lo, hi)

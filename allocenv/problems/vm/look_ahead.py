@@ -40,6 +40,12 @@ VALUE_GRID = 2.0**36  # values are multiples of its inverse, so that equal gains
 MAX_KINDS = 1_024
 MAX_VACANCY_KINDS = 128  # the kinds for which room is made
 
+# The cost of an update after one move, as charged to the counted clock
+SECONDS_PER_VM = 1e-7
+SECONDS_PER_PARTNER = 6e-7  # for each pair of VMs on one machine, and each cell
+SECONDS_PER_ARRIVAL = 9e-9  # for each VM of one machine, each variant of each shape, and each cell
+FILL_SLOWDOWN = 6.0  # of these two, because the value of a machine then depends on all typical pods
+
 IMPOSSIBLE = -np.inf  # the gain of a move for which there is no room
 NO_KIND = -1
 NO_PM = -1
@@ -121,6 +127,14 @@ def reset_outlook(outlook: Outlook, row: int, cluster: Cluster) -> None:
     outlook.kind_of[row, vms] = kind_of_label[labels]
     outlook.example_vm[row, : len(kept_labels)] = vms[first[kept_labels]]
     outlook.n_kinds[row] = len(kept_labels)
+
+
+def update_seconds(rules: Rules, cluster: Cluster) -> float:
+    """Return about how long it takes to make a move and observe its result."""
+    vms_per_pm = cluster.n_vms / max(cluster.n_pms, 1)
+    seconds_per_cell = vms_per_pm * (SECONDS_PER_PARTNER * vms_per_pm + SECONDS_PER_ARRIVAL * cluster.n_variants.sum())
+    slowdown = FILL_SLOWDOWN if rules.fill_weight else 1.0
+    return float(SECONDS_PER_VM * cluster.n_vms + slowdown * max(cluster.n_cells, 1) * seconds_per_cell)
 
 
 @kernel

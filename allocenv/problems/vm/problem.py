@@ -20,7 +20,7 @@ from allocenv.core import (
     resource_state,
 )
 from allocenv.core.instance_sets import SAMPLED_SETS, TEST
-from allocenv.problems.vm import model, observation, render
+from allocenv.problems.vm import look_ahead, model, observation, render
 from allocenv.problems.vm.cluster import MAX_COST, Cluster
 from allocenv.problems.vm.instances.sets import named_set
 from allocenv.problems.vm.instances.sources import FixedSource, Source, find_source
@@ -202,6 +202,9 @@ class VMRescheduling(Problem[Episode, Cluster]):
 
     def step(self, state: Episode, actions: IntArray, out: Outcome, lo: int, hi: int) -> None:
         model.step(self.rules, state.model, actions, out, lo, hi)
+
+    def step_seconds(self, instance: Cluster) -> float:
+        return look_ahead.update_seconds(self.rules, instance)
 
     def placement_mask(self, state: Episode, slots: IntArray, out: BoolArray, lo: int, hi: int) -> None:
         model.placement_mask(state.model, slots, out, lo, hi)

@@ -172,7 +172,7 @@ def _best_for_team(
             best_cost = cost
             best_position = position
             _write_team(solution, task, n_candidates)
-        solution.effort[0] += 3 * n_candidates
+        solution.effort[0] += n_candidates * (data.need.shape[1] + 1) // 2  # more skills take longer to cover
 
     solution.effort[0] += solution.n_served[0]
     return best_position

@@ -23,9 +23,8 @@ PRIORITY = 100.0  # a weight that outranks all tuned ones
 
 MAX_BONUS = 0.5  # for `Completion`
 
-# The cost of one step, as charged to the counted clock
-SECONDS_PER_STEP = 2e-4
-SECONDS_PER_SLOT = 1.5e-7
+# The costs that the counted clock charges
+SECONDS_PER_STEP = 2e-4  # in addition to `Problem.step_seconds`
 SECONDS_PER_KEPT_MOVE = 1e-4  # `Completion` repeats the move, and looks ahead from its machines again
 
 
@@ -114,7 +113,7 @@ class LookAhead:
     def solve(self, problem: Problem, instance: Instance, options: SolverOptions) -> Solution:
         """Follow the rule for one episode or until the time is up, and drop trailing moves that do not pay off."""
         start_time = perf_counter()
-        step_seconds = _step_seconds(problem)
+        step_seconds = SECONDS_PER_STEP + problem.step_seconds(instance)
 
         def should_stop() -> bool:
             return options.stop() or perf_counter(step_seconds) - start_time > options.seconds
@@ -131,6 +130,7 @@ class Completion:
     def __init__(self, problem: VMRescheduling, cluster: Cluster, rng: np.random.Generator) -> None:
         self.problem = problem
         self.rng = rng
+        self.step_seconds = SECONDS_PER_STEP + problem.step_seconds(cluster)
 
         # After the first observation, looking ahead only has to examine the machines that a plan changes.
         self.batch = Batch(problem, 1)
@@ -150,13 +150,9 @@ class Completion:
         bonus = MAX_BONUS * self.rng.random() * self.rng.random(problem.sizes.slots)
         actions = []
         for _ in range(problem.max_moves - len(moves)):
-            if perf_counter(_step_seconds(problem)) > deadline:
+            if perf_counter(self.step_seconds) > deadline:
                 break
             actions.append(rule(self.batch, bonus))
             if self.batch.step(actions[-1]).terminated[0]:
                 break
         return moves_of(problem, np.array(actions, np.int32).reshape(-1, 2))
-
-
-def _step_seconds(problem: Problem) -> float:
-    return SECONDS_PER_STEP + SECONDS_PER_SLOT * problem.sizes.slots

@@ -37,8 +37,8 @@ PRICE_STEP = 2.0**-20
 TOLERANCE = 1e-9
 
 # What the steps take on the reference machine, for the counted clock
-SECONDS_PER_LP = 3e-3
-SECONDS_PER_LP_COLUMN = 6e-6
+SECONDS_PER_LP = 4.5e-3
+SECONDS_PER_LP_COLUMN = 9e-6
 SECONDS_PER_KIND = 1.2e-7  # to check one kind of VM in one new column
 SECONDS_PER_LEVEL = 4e-9  # to price one kind of VM at one level of one type of machine
 

@@ -96,7 +96,8 @@ def solve_model(
         model.minimise_cost_to_goal(goal, bound)
     if np.isfinite(budget):
         model.limit_cost(budget)
-    result = model.solve(deadline - perf_counter() - build_seconds / 2, hint, workers)
+    now = perf_counter(build_seconds)
+    result = model.solve(deadline - now - build_seconds / 2, hint, workers)
 
     # Among the optimal plans of a small cluster, prefer the shortest.
     moves_are_free = goal is None and coefficients.move_price == 0

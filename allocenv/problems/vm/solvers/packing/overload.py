@@ -71,6 +71,16 @@ class Subproblem(NamedTuple):
     rng: KernelRng
 
 
+class _Trial(NamedTuple):
+    """The effect that a relocation or a swap would have on its two machines and on the cost."""
+
+    source: int
+    source_overload: float
+    target: int
+    target_overload: float
+    extra_cost: float
+
+
 @kernel
 def compute_insertion_overloads(
     layout: Layout, subproblem: Subproblem, vm: int, overloads: Array, variants: LongArray
@@ -202,20 +212,13 @@ def _try_relocation(
     extra_cost = _extra_cost(layout, subproblem, vm, pm, variant)
     source_overload = _overload_after(layout, subproblem, source, (shape, layout.vms[vm, VARIANT]), NO_CHANGE)
     target_overload = _overload_after(layout, subproblem, pm, NO_CHANGE, (shape, variant))
-    delta = (
-        move_penalty * extra_cost
-        + source_overload
-        + target_overload
-        - subproblem.overload[source]
-        - subproblem.overload[pm]
-    )
+    trial = _Trial(source, source_overload, pm, target_overload, extra_cost)
+    delta = _penalty_change(subproblem, trial, move_penalty)
     if delta > accept_threshold or not is_permitted(layout, vm, pm):
         return False
 
     relocate(layout, vm, pm, variant)
-    _set_overload(subproblem, source, source_overload)
-    _set_overload(subproblem, pm, target_overload)
-    subproblem.cost[CURRENT] += extra_cost
+    _update_totals(subproblem, trial)
     return True
 
 
@@ -242,22 +245,31 @@ def _try_swap(
     partner_before = (partner_shape, layout.vms[partner, VARIANT])
     source_overload = _overload_after(layout, subproblem, source, vm_before, (partner_shape, partner_variant))
     target_overload = _overload_after(layout, subproblem, pm, partner_before, (shape, variant))
-    delta = (
-        move_penalty * extra_cost
-        + source_overload
-        + target_overload
-        - subproblem.overload[source]
-        - subproblem.overload[pm]
-    )
+    trial = _Trial(source, source_overload, pm, target_overload, extra_cost)
+    delta = _penalty_change(subproblem, trial, move_penalty)
     if delta > accept_threshold or not is_permitted(layout, vm, pm) or not is_permitted(layout, partner, source):
         return False
 
     relocate(layout, partner, source, partner_variant)
     relocate(layout, vm, pm, variant)
-    _set_overload(subproblem, source, source_overload)
-    _set_overload(subproblem, pm, target_overload)
-    subproblem.cost[CURRENT] += extra_cost
+    _update_totals(subproblem, trial)
     return True
+
+
+@kernel
+def _penalty_change(subproblem: Subproblem, trial: _Trial, move_penalty: float) -> float:
+    """Return how much the trial would raise the overload plus the penalty for moves."""
+    total_after = move_penalty * trial.extra_cost + trial.source_overload + trial.target_overload
+    change: float = total_after - subproblem.overload[trial.source] - subproblem.overload[trial.target]
+    return change
+
+
+@kernel
+def _update_totals(subproblem: Subproblem, trial: _Trial) -> None:
+    """Record the overloads and the cost of an accepted trial."""
+    _set_overload(subproblem, trial.source, trial.source_overload)
+    _set_overload(subproblem, trial.target, trial.target_overload)
+    subproblem.cost[CURRENT] += trial.extra_cost
 
 
 @kernel

@@ -33,6 +33,7 @@ SEARCH_TIME_FRACTION = 0.25  # the packing search's fraction of the time limit, 
 SMALL_SEARCH_SECONDS = 0.05  # the cap on that time for small clusters, whose model needs no warm start
 MODEL_PLACES_PER_SECOND = 10_000  # (VM, place) pairs that the full model can handle per second
 RELAXATION_SECONDS = 0.2
+SECONDS_PER_ATTEMPT = 1e-3  # to set up the emptying of one machine, as charged to the counted clock
 
 # Trials per temperature
 TRIALS_FOR_ONE_MACHINE = 300
@@ -309,6 +310,7 @@ class _SavingsSearch:
 
     def _empty_one(self, draft: _Draft, pm: int, deadline: float) -> _Draft | None:
         """Return the draft with one more machine emptied, or None if its VMs find no room."""
+        perf_counter(SECONDS_PER_ATTEMPT)
         draft = draft.copy()
         draft.is_closed[pm] = True
         draft.emptied.append(pm)
