@@ -39,8 +39,6 @@ def test_the_format_is_detected_from_the_content_and_not_from_the_name(tmp_path:
         (b"", "content: found ''"),
         (b"hello,world\n", "content: found 'hello,world"),
         (b'{"a": 1}', "content: found 'other JSON'"),
-        (b'{"items": [{"kind": "No', "the JSON breaks off at line 1, column 21. Export the file again"),
-        (b'{"items": []} {}', "line 1, column 15: expected a single JSON document"),
         (b"[]", "content: found '[]'"),
         (b"apiVersion: v1\nitems:\n- kind: Node\n", "found 'YAML', expected JSON"),
     ],
@@ -53,6 +51,20 @@ def test_unknown_content_lists_the_formats(tmp_path: Path, content: bytes, messa
 
     assert message in str(caught.value)
     assert "kubectl get nodes,pods" in str(caught.value)
+
+
+@pytest.mark.parametrize(
+    ("content", "message"),
+    [
+        (b'{"items": [{"kind": "No', "the JSON breaks off at line 1, column 21. Export the file again"),
+        (b'{"items": []} {}', "line 1, column 15: expected a single JSON document"),
+    ],
+)
+def test_broken_json_is_reported_with_its_place(tmp_path: Path, content: bytes, message: str) -> None:
+    (tmp_path / "x").write_bytes(content)
+
+    with pytest.raises(InputError, match=message):
+        read_cluster(tmp_path / "x")
 
 
 def test_a_folder_without_known_files_is_refused(tmp_path: Path) -> None:
