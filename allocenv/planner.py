@@ -24,7 +24,8 @@ from allocenv.core.replay import replay
 from allocenv.core.solver import BOUND_TOLERANCE, Solution, Solver, SolverOptions, SolverSpec
 from allocenv.utils.errors import UserError, is_bug, one_line
 
-MIN_EXACT_SECONDS = 0.5  # with a shorter time limit, an exact solver is not worth starting
+MIN_EXACT_SECONDS = 0.5  # with a shorter time limit, an exact solver is not worth starting...
+MIN_EXACT_SECONDS_WITH_STARTS = 0.1  # ...unless `start` solvers give a good plan without any search
 WARM_START_FRACTION = 0.15  # fraction of the time limit spent on search before the exact solver starts
 MAX_WARM_START_SECONDS = 1.0
 FIRST_ATTEMPT_FRACTION = 0.2  # fraction of the time limit for the exact solver's attempt before the `start` solvers
@@ -171,9 +172,12 @@ class _Portfolio:
         for name in self._solvers_with_role("quick"):
             self._solve(_Job(name, 0, self._seconds_left(), self.workers))
 
-        exact_solvers = self._solvers_with_role("exact") if self.time_limit >= MIN_EXACT_SECONDS else []
-        if exact_solvers:
+        exact_solvers = self._solvers_with_role("exact")
+        if exact_solvers and self.time_limit >= MIN_EXACT_SECONDS:
             self._solve_with_proof(exact_solvers[0])
+        elif exact_solvers and self._solvers_with_role("start") and self.time_limit >= MIN_EXACT_SECONDS_WITH_STARTS:
+            self._find_starts()
+            self._solve_exactly_beside_search(exact_solvers[0])
         else:
             self._find_starts()
             self._search(self._seconds_left())
@@ -219,6 +223,10 @@ class _Portfolio:
         if quick_seconds < warm_start_seconds:
             self._search(min(warm_start_seconds, self._seconds_left()))
 
+        self._solve_exactly_beside_search(exact_solver)
+
+    def _solve_exactly_beside_search(self, exact_solver: str) -> None:
+        """Run the exact solver for the rest of the time, and a search beside it if there is a second worker."""
         tasks: list[Callable[[], None]] = [partial(self._solve_exactly_then_search, exact_solver)]
         if self.workers > 1:
             tasks.append(partial(self._search_until_the_end, SEARCH_BESIDE_EXACT_STREAM))

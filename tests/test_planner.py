@@ -267,6 +267,14 @@ def test_the_exact_solver_is_skipped_if_time_is_short():
     assert exact.time_limits == []
 
 
+def test_a_short_time_limit_goes_to_the_exact_solver_once_there_is_a_start():
+    exact = FakeSolver(3)
+
+    run(MIN_EXACT_SECONDS / 2, start=(FakeSolver(1), "start"), exact=(exact, "exact"))
+
+    assert exact.time_limits == [pytest.approx(MIN_EXACT_SECONDS / 2, abs=0.01)]
+
+
 def test_the_search_continues_from_the_best_start():
     search = FakeSolver(1)
 

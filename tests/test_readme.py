@@ -12,7 +12,7 @@ from allocenv.cli.app import app
 from allocenv.evaluation.result_files import read_results
 from allocenv.evaluation.tables import markdown_table
 from allocenv.problems.registry import make_problem
-from benchmarks import admitted_gpus, large, leaderboard
+from benchmarks import admitted_gpus, large, leaderboard, sampling
 from benchmarks.gpu_trace import churned_cluster
 from benchmarks.pages import ROOT, STORED, replace_table
 from benchmarks.storage_tables import TABLES as STORAGE_TABLES
@@ -129,6 +129,10 @@ def test_a_table_replaces_only_the_text_between_its_marks(tmp_path):
 def test_the_tables_of_the_benchmark_are_what_the_leaderboard_gives():
     for (page, name), table in leaderboard.tables().items():
         assert f"<!-- {name}:start -->\n{table}<!-- {name}:end -->" in page.read_text()
+
+
+def test_the_table_of_sampling_against_search_is_that_of_the_stored_results():
+    assert f"<!-- sampling:start -->\n{sampling.table()}<!-- sampling:end -->" in sampling.PAGE.read_text()
 
 
 @pytest.mark.slow

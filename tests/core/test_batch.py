@@ -8,6 +8,8 @@ import pytest
 from allocenv import make_problem
 from allocenv.core import Observation, Sizes
 from allocenv.core.batch import Batch
+from allocenv.heuristics import random_legal
+from tests.support.training import SMALL_PARAMS
 
 
 class Count(NamedTuple):
@@ -54,6 +56,23 @@ def batch_of(n_rows, **options):
     batch = Batch(Countdown(), n_rows, **options)
     batch.reset()
     return batch
+
+
+@pytest.mark.parametrize("name", ["vm", "missions"])
+def test_copies_of_an_instance_play_as_if_each_had_been_loaded(name):
+    problem = make_problem(name, **SMALL_PARAMS[name])
+    instance = problem.sample_instance(np.random.default_rng(0))
+    loaded = Batch(problem, 3)
+    loaded.load([instance] * 3)
+    copied = Batch(problem, 3)
+    copied.reset()  # so that every row holds another instance
+    copied.load_copies(instance)
+    policy = random_legal(np.random.default_rng(0))
+
+    for _ in range(3):
+        actions = policy(loaded)
+        np.testing.assert_equal(copied.observe(), loaded.observe())
+        np.testing.assert_equal(copied.step(actions), loaded.step(actions))
 
 
 def test_the_instance_of_a_row_does_not_depend_on_the_batch_size():

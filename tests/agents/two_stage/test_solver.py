@@ -4,7 +4,7 @@ import numpy as np
 import pytest
 
 from allocenv.agents.two_stage import TwoStagePolicy, TwoStageSolver
-from allocenv.agents.two_stage.solver import best_trajectory
+from allocenv.agents.two_stage.solver import BATCH_ROWS, best_trajectory
 from allocenv.core.batch import Batch
 from allocenv.core.replay import replay
 from allocenv.core.rollout import rollout
@@ -104,6 +104,16 @@ def test_the_plan_is_never_worse_than_the_warm_start(problem, instance, network)
 def test_sampling_ends_at_the_limit_of_the_counted_clock(problem, instance, network):
     solution = TwoStageSolver(network)(problem, instance, options(seconds=0.2))
     assert 0.2 <= solution.seconds < 0.3
+
+
+def test_slow_steps_leave_time_for_fewer_of_them(problem, instance, network, stepped_slots, monkeypatch):
+    step_seconds = 0.01
+    monkeypatch.setattr(type(problem), "step_seconds", lambda problem, instance: step_seconds)
+
+    TwoStageSolver(network)(problem, instance, options(seconds=2.0))
+
+    n_row_steps = sum(map(len, stepped_slots))
+    assert n_row_steps == pytest.approx(2.0 / step_seconds, abs=BATCH_ROWS + 3)
 
 
 @pytest.mark.parametrize("n_steps", [0, 3, 20])
