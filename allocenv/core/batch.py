@@ -91,7 +91,7 @@ class Batch(Generic[ProblemT]):
     def load_copies(self, instance: Instance) -> None:
         """Start the same episode in every row. Loading it and filling the caches of its observation happen once."""
         self.problem.reset_row(self.state, 0, instance)
-        self.problem.observe(self.state, Observation.zeros(1, self.problem.sizes), 0, 1)
+        self.problem.observe(self.state, Observation.zeros(self.n, self.problem.sizes), 0, 1)
 
         for _, array in named_arrays(self.state):
             array[1:] = array[0]
