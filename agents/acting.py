@@ -11,7 +11,7 @@ import numpy as np
 
 from allocenv.agents.runs import CheckpointInfo
 from allocenv.agents.shapes import INDEX_KEYS, validate_indices
-from allocenv.core import Array, Instance, IntArray, Problem, Sizes
+from allocenv.core import Array, BoolArray, Instance, IntArray, Problem, Sizes
 from allocenv.core.batch import Batch
 from allocenv.core.compiled import CompiledNetwork
 from allocenv.core.rollout import Policy
@@ -141,12 +141,17 @@ class Agent(ABC):
 
 
 class ObservationPolicy:
-    """A `Batch` policy that gives an agent the same observations as its Gymnasium environment. Use one per episode."""
+    """A `Batch` policy that gives an agent the same observations as its Gymnasium environment. Use one per episode.
+
+    The agent is never shown an episode that has ended. An idle row shows a running episode instead of being left out,
+    because the agent's state has an entry for each row.
+    """
 
     def __init__(self, agent: Agent, deterministic: bool = True) -> None:
         self.agent = agent
         self.deterministic = deterministic
         self._state: AgentState = None
+        self._has_acted = False
 
     def __call__(self, batch: Batch) -> IntArray:
         """Return the action (slot, placement) of each row, [B, 2]."""
@@ -154,7 +159,7 @@ class ObservationPolicy:
             return self._act_in_two_steps(batch)
 
         obs = as_dict(batch.observe()) | one_slot_choices(batch)
-        return as_pairs(self._act(obs), batch.n, batch.problem.sizes)
+        return as_pairs(self._act(obs, batch.is_idle), batch.n, batch.problem.sizes)
 
     def compiled_network(self, sizes: Sizes) -> CompiledNetwork | None:
         """Return the agent's compiled network, unless the policy samples."""
@@ -164,15 +169,23 @@ class ObservationPolicy:
         """Ask the agent for a slot, and then for its placement."""
         two_step_batch = TwoStepBatch(batch)
 
-        slots = self._act(two_step_batch.observe())
+        slots = self._act(two_step_batch.observe(), batch.is_idle)
         in_range = (slots >= 0) & (slots < batch.problem.sizes.slots)
         two_step_batch.chosen = np.where(in_range, slots, NO_CHOICE).astype(np.int32)
 
         two_step_batch.stage[:] = PLACEMENT
-        placements = self._act(two_step_batch.observe())
+        placements = self._act(two_step_batch.observe(), batch.is_idle)
 
         return np.stack([two_step_batch.chosen, placements], axis=1).astype(np.int32)
 
-    def _act(self, obs: Observations) -> Array:
-        actions, self._state = self.agent.act(obs, self._state, None, self.deterministic)
+    def _act(self, obs: Observations, is_idle: BoolArray) -> Array:
+        if is_idle.any():
+            running_row = is_idle.argmin()
+            for array in obs.values():
+                array[is_idle] = array[running_row]
+
+        episode_start = np.full(len(is_idle), not self._has_acted)
+        self._has_acted = True
+
+        actions, self._state = self.agent.act(obs, self._state, episode_start, self.deterministic)
         return actions

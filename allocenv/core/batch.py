@@ -30,7 +30,7 @@ class Batch(Generic[ProblemT]):
         threads: the number of threads to split the rows across. Only compiled problems benefit from more than one.
 
     Attributes:
-        n_actions: the number of actions applied so far, over all rows.
+        is_idle: the rows whose actions the caller discards, [B]. `rollout` marks those whose episodes have ended.
     """
 
     def __init__(self, problem: ProblemT, n: int, seed: int = 0, threads: int = 1) -> None:
@@ -43,7 +43,7 @@ class Batch(Generic[ProblemT]):
         self.n = n
         self.state: State = problem.allocate_state(n)
         self.outcome = Outcome.zeros(n)
-        self.n_actions = 0
+        self.is_idle: BoolArray = np.zeros(n, np.bool_)
 
         # Check this early: the planner would report an error in `step` as a failure of every solver.
         uses_default_step = type(problem).step is Problem.step
@@ -95,7 +95,6 @@ class Batch(Generic[ProblemT]):
             raise ValueError(f"Expected actions of shape ({self.n}, 2), got {actions.shape}.")
 
         self._for_all_rows(self.problem.step, self.state, actions, self.outcome)
-        self.n_actions += self.n
         return self.outcome
 
     def step_rows(self, actions: IntArray, rows: Array) -> Outcome:
@@ -111,7 +110,6 @@ class Batch(Generic[ProblemT]):
         gaps = np.flatnonzero(np.diff(rows) > 1) + 1
         for block in np.split(rows, gaps):
             self.problem.step(self.state, actions, self.outcome, int(block[0]), int(block[-1]) + 1)
-        self.n_actions += len(rows)
         return self.outcome
 
     def observe(self) -> Observation:

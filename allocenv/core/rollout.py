@@ -120,6 +120,7 @@ def rollout(
         ended = running & (outcome.terminated | outcome.truncated)
         record_episodes(ended)
         running &= ~ended
+        batch.is_idle = ~running
 
     record_episodes(running)
     return [episodes[row] for row in range(batch.n)]

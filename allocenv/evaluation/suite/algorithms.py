@@ -10,9 +10,7 @@ from functools import cached_property, partial
 from pathlib import Path
 from typing import Any, ClassVar, NamedTuple
 
-import numpy as np
-
-from allocenv.agents.acting import Agent, AgentState, Observations
+from allocenv.agents.acting import Agent
 from allocenv.agents.config import RunConfig
 from allocenv.agents.config.catalog import find_config
 from allocenv.agents.config.overrides import PARAMS_PREFIX, apply_override, flatten_tables, to_plain
@@ -22,12 +20,11 @@ from allocenv.agents.loading import load
 from allocenv.agents.registry import AGENTS, agent_class
 from allocenv.agents.trained import TrainedAgent
 from allocenv.agents.training import loop
-from allocenv.core import Array, Problem
-from allocenv.core.rollout import Policy
 from allocenv.evaluation.baselines import RANDOM
+from allocenv.evaluation.suite.meter import Meter
+from allocenv.evaluation.suite.random_agent import RandomAgent
 from allocenv.evaluation.suite.task import Task
 from allocenv.evaluation.suite.training_task import TrainingTask
-from allocenv.heuristics import random_legal
 from allocenv.problems.registry import PROBLEMS, make_problem
 from allocenv.utils.errors import ArgumentError, InputError, UserError
 from allocenv.utils.hashing import checksum
@@ -43,7 +40,7 @@ class Training(NamedTuple):
     """The outcome of training on one task."""
 
     agent: Agent
-    decisions: int | None  # how many it took; None if that is unknown
+    decisions: int = 0  # as the trainer counts them, which includes those in kernels that no meter sees
 
 
 class Algorithm(ABC):
@@ -58,7 +55,7 @@ class Algorithm(ABC):
         return True
 
     @abstractmethod
-    def train(self, task: Task, seed: int, folder: Path) -> Training:
+    def train(self, task: Task, seed: int, folder: Path, meter: Meter) -> Training:
         """Return the agent for a task. The run's files, if any, go into `folder`."""
 
     @abstractmethod
@@ -99,7 +96,7 @@ class ConfigAlgorithm(Algorithm):
             config.to_dict(), {"train.total_steps": total_steps, "train.checkpoint_every": total_steps}
         )
 
-    def train(self, task: Task, seed: int, folder: Path) -> Training:
+    def train(self, task: Task, seed: int, folder: Path, meter: Meter) -> Training:
         # There is no validation: choosing the best of several checkpoints would take decisions beyond the budget.
         config = self.config(task, seed)
         result = loop.train(config, folder, progress=False, resume=False)
@@ -132,12 +129,11 @@ class FunctionAlgorithm(Algorithm):
 
     function: Callable[[TrainingTask, int], object]
 
-    def train(self, task: Task, seed: int, folder: Path) -> Training:
-        training_task = TrainingTask(task)
-        agent = self.function(training_task, seed)
+    def train(self, task: Task, seed: int, folder: Path, meter: Meter) -> Training:
+        agent = self.function(TrainingTask(task, meter), seed)
         if agent is None:
             raise UserError("The training function returned None. Let it return its model, network or policy.")
-        return Training(load(agent), training_task.decisions_taken or None)
+        return Training(load(agent))
 
     def key(self, task: Task, seed: int) -> str | None:
         return self._code_key
@@ -175,8 +171,8 @@ class TrainedAgents(Algorithm):
     def has_seeds(self) -> bool:
         return isinstance(self.source, str | os.PathLike) and "{seed}" in os.fspath(self.source)
 
-    def train(self, task: Task, seed: int, folder: Path) -> Training:
-        return Training(self._load(task, seed), decisions=None)
+    def train(self, task: Task, seed: int, folder: Path, meter: Meter) -> Training:
+        return Training(self._load(task, seed))
 
     def key(self, task: Task, seed: int) -> str | None:
         return None  # testing an agent again costs little
@@ -201,27 +197,11 @@ class RandomPlay(Algorithm):
 
     is_trained_here = False
 
-    def train(self, task: Task, seed: int, folder: Path) -> Training:
-        return Training(_RandomAgent(seed), decisions=None)
+    def train(self, task: Task, seed: int, folder: Path, meter: Meter) -> Training:
+        return Training(RandomAgent(seed))
 
     def key(self, task: Task, seed: int) -> str | None:
         return RANDOM
-
-
-class _RandomAgent(Agent):
-    """The baseline `random` as an agent."""
-
-    def __init__(self, seed: int) -> None:
-        super().__init__(RANDOM)
-        self.seed = seed
-
-    def policy(self, problem: Problem) -> Policy:
-        return random_legal(np.random.default_rng(self.seed))
-
-    def act(
-        self, obs: Observations, state: AgentState, episode_start: Array | None, deterministic: bool
-    ) -> tuple[Array, AgentState]:
-        raise NotImplementedError("The benchmark calls only `policy`.")
 
 
 def as_algorithm(source: Any, overrides: Mapping[str, Any]) -> Algorithm:
@@ -281,6 +261,11 @@ def validate_configs(algorithms: Sequence[Algorithm], tasks: Sequence[Task], ove
                 raise ArgumentError(
                     f"{algorithm.source} learns several problems at once, so it cannot keep to the budget of one. "
                     "Train it, and pass it under `agents`."
+                )
+            if config.init is not None:
+                raise ArgumentError(
+                    f"init: found {config.init!r}, whose decisions cannot be counted. Leave it out, or train the "
+                    "agent and pass it under `agents`."
                 )
 
 

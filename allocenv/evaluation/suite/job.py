@@ -7,24 +7,20 @@ from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
 from typing import Any, NamedTuple
 
-import numpy as np
 import torch
 from stable_baselines3.common.utils import set_random_seed
 
-from allocenv.agents.acting import Agent, ObservationPolicy
-from allocenv.agents.solvers import episode_solver
-from allocenv.core import Instance, Problem
-from allocenv.core.rollout import rollout
-from allocenv.evaluation.leakage import TRAINED_ON_THESE, leakage_warnings
+from allocenv.agents.acting import Agent
+from allocenv.agents.config.run import MAX_SEED
 from allocenv.evaluation.runner import MAX_ERROR_LENGTH
-from allocenv.evaluation.setting import problem_for
 from allocenv.evaluation.suite.algorithms import Algorithm
 from allocenv.evaluation.suite.anchors import stored_anchors, validate_anchors_hold
+from allocenv.evaluation.suite.exam import Exam
+from allocenv.evaluation.suite.meter import Meter, metering
 from allocenv.evaluation.suite.records import TRAINING, Record, run_folder
-from allocenv.evaluation.suite.task import SYNTHETIC, Task
+from allocenv.evaluation.suite.task import Task
+from allocenv.problems.registry import PROBLEMS
 from allocenv.utils.errors import UserError, WriteError, is_bug, one_line
-
-EPISODES_PER_BATCH = 256  # limits the memory of a test
 
 
 class Run(NamedTuple):
@@ -52,7 +48,7 @@ class SuiteJob:
     tasks: Mapping[str, Task]
     tracks: Sequence[str]
     out: Path
-    _test_sets: dict[tuple[str, str], tuple[Problem, list[Instance]]] = field(default_factory=dict)
+    _exams: dict[tuple[str, str], Exam] = field(default_factory=dict)
 
     def prepare(self) -> "SuiteJob":
         """Return the job itself. Each worker loads a test set when it first needs it."""
@@ -68,76 +64,67 @@ class SuiteJob:
             torch.set_num_threads(n_threads)
 
     def _run(self, run: Run) -> Record:
-        algorithm = self.algorithms[run.algorithm]
         task = self.tasks[run.task]
-        record = Record(*run, algorithm_key=algorithm.key(task, run.seed), task_key=task.key)
+        record = Record(*run, algorithm_key=self.algorithms[run.algorithm].key(task, run.seed), task_key=task.key)
 
         try:
-            self._test_set(task, SYNTHETIC)  # also compiles the environment, which is no part of the training time
-            set_random_seed(run.seed)  # so that a run does not depend on those before it in the same process
-
-            start_time = time.process_time()
-            agent, decisions = algorithm.train(task, run.seed, run_folder(self.out, *run))
-            if algorithm.is_trained_here:
-                record = replace(record, decisions=decisions, cpu_seconds=time.process_time() - start_time)
+            # Loading also compiles the environment, which is no part of the training time.
+            exams = {track: self._exam(task, track) for track in self.tracks if track in task.test_sets}
+            with metering(PROBLEMS[task.problem]) as meter:
+                return self._trained_and_tested(record, exams, meter)
         except WriteError:
             raise
         except (Exception, SystemExit) as error:
             return _with_error(record, TRAINING, error)
 
-        for track in self.tracks:
-            if track in task.test_sets:
-                record = self._tested(record, agent, task, track)
-        return record
+    def _trained_and_tested(self, record: Record, exams: Mapping[str, Exam], meter: Meter) -> Record:
+        """Return the record with the results. Raises UserError if the entry has played a test instance itself."""
+        algorithm = self.algorithms[record.algorithm]
+        folder = run_folder(self.out, record.algorithm, record.task, record.seed)
+        set_random_seed(record.seed)  # so that a run does not depend on those before it in the same process
 
-    def _tested(self, record: Record, agent: Agent, task: Task, track: str) -> Record:
-        """Return the record with the agent's score on a track, or with the reason why it has none."""
-        try:
-            objective = _mean_objective(agent, *self._test_set(task, track))
-        except Exception as error:
-            return _with_error(record, track, error)
+        start_time = time.process_time()
+        agent, decisions = algorithm.train(self.tasks[record.task], record.seed, folder, meter)
+        cpu_seconds = time.process_time() - start_time
 
-        score = stored_anchors()[task.name][track].score(objective)
-        return replace(record, scores=record.scores | {track: score}, objectives=record.objectives | {track: objective})
+        for track, exam in exams.items():
+            record = _tested(record, agent, track, exam, meter)
 
-    def _test_set(self, task: Task, track: str) -> tuple[Problem, list[Instance]]:
-        if (task.name, track) not in self._test_sets:
-            problem, instances = task.test_sets[track].load(task.problem)
-            validate_anchors_hold(task, track, problem, instances)
-            self._test_sets[task.name, track] = (problem, instances)
-        return self._test_sets[task.name, track]
+        # The meter is read only now, because an agent could go on training while it is tested.
+        played_instances = meter.instance_fingerprints
+        if n_played := sum(len(played_instances & exam.fingerprints) for exam in exams.values()):
+            raise UserError(
+                f"It has started episodes on {n_played} of the instances that it is scored on. "
+                f"Seed its environments with numbers up to {MAX_SEED:,}."
+            )
 
+        if not algorithm.is_trained_here:
+            return record
+        return replace(record, decisions=max(decisions, meter.decisions), cpu_seconds=cpu_seconds)
 
-def _mean_objective(agent: Agent, problem: Problem, instances: Sequence[Instance]) -> float:
-    """Play one episode on each instance with the agent's most likely actions, and return the mean objective.
-
-    Raises:
-        UserError: the agent does not fit the problem, or its result would not be honest.
-    """
-    problem = problem_for(agent, problem)
-    _validate_no_leakage(agent, problem, instances)
-
-    episodes = []
-    for first in range(0, len(instances), EPISODES_PER_BATCH):
-        episodes += rollout(problem, instances[first : first + EPISODES_PER_BATCH], agent.policy(problem))
-
-    if n_invalid := sum(not episode.valid for episode in episodes):
-        raise UserError(
-            f"{n_invalid} of {len(episodes)} test episodes have an illegal action or do not end. "
-            "Let the agent choose only among obs['action_mask']."
-        )
-    return float(np.mean([episode.cost for episode in episodes]))
+    def _exam(self, task: Task, track: str) -> Exam:
+        if (task.name, track) not in self._exams:
+            exam = Exam(task.problem, task.test_sets[track], stored_anchors()[task.name][track])
+            validate_anchors_hold(task, track, exam.problem, exam.instances)
+            self._exams[task.name, track] = exam
+        return self._exams[task.name, track]
 
 
-def _validate_no_leakage(agent: Agent, problem: Problem, instances: Sequence[Instance]) -> None:
-    warnings = {}
-    if not isinstance(agent.policy(problem), ObservationPolicy):  # which gives an agent nothing but observations
-        warnings = leakage_warnings(problem, instances, {"agent": episode_solver(agent)})
-    if agent.was_trained_on(problem, instances):
-        warnings["agent"] = TRAINED_ON_THESE
+def _tested(record: Record, agent: Agent, track: str, exam: Exam, meter: Meter) -> Record:
+    """Return the record with the agent's score on a track, or with the reason why it has none."""
+    try:
+        objectives = exam.objectives(agent, meter)
+        if exam.was_in_training_of(agent):
+            raise UserError("The agent was trained on these instances.")
+    except Exception as error:
+        return _with_error(record, track, error)
 
-    if warnings:
-        raise UserError(f"The agent has failed the check for leakage: {warnings['agent'].lower()}.")
+    objective = float(objectives.mean())
+    return replace(
+        record,
+        scores=record.scores | {track: exam.anchors.score(objective)},
+        objectives=record.objectives | {track: objective},
+    )
 
 
 def _with_error(record: Record, stage: str, error: BaseException) -> Record:

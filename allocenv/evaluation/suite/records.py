@@ -28,7 +28,7 @@ class Record:
         objectives: the mean objective behind each score.
         errors: why there is no score, by track, or under `TRAINING` for all tracks.
         traceback: the traceback of the first error that was a bug.
-        decisions: the decisions taken in training; None if they could not be counted.
+        decisions: the decisions taken in training; None for an agent that came trained.
         cpu_seconds: the CPU time of the training; None for an agent that came trained.
     """
 

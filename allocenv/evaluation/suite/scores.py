@@ -7,6 +7,7 @@ import numpy as np
 
 from allocenv.core import Array
 from allocenv.core.statistics import Interval, interquartile_mean
+from allocenv.evaluation.baselines import RANDOM
 from allocenv.evaluation.suite.aggregates import iqm_of_scores, probability_of_higher_score
 from allocenv.evaluation.suite.records import TRAINING, Record
 from allocenv.evaluation.suite.task import REAL, SYNTHETIC, Task
@@ -62,18 +63,20 @@ class BenchmarkScores:
     def scores(self, track: str = SYNTHETIC) -> dict[str, Array]:
         """Return each algorithm's scores, [seeds, tasks], as rliable takes them. The best algorithm comes first.
 
-        An algorithm is left out if a run has failed, since the others alone would flatter it. Seeds that have not yet
-        been run on every task are left out too.
+        An algorithm is left out if a run has failed, since the others alone would flatter it, or has exceeded its
+        budget. Seeds that have not yet been run on every task are left out too. Agents that came trained are last.
         """
         matrices = {}
         for algorithm in self.algorithms:
             columns = [self.task_scores(algorithm, task.name, track) for task in self.tasks_of(track)]
             seeds = sorted(set.intersection(*map(set, columns))) if columns else []
-            if seeds and not self._has_failed(algorithm, track):
+            if seeds and not self._has_failed(algorithm, track) and not self.budget_excess(algorithm):
                 matrices[algorithm] = np.array([[column[seed] for column in columns] for seed in seeds])
 
-        ranking = sorted(matrices, key=lambda name: -interquartile_mean(matrices[name].reshape(-1), axis=0))
-        return {algorithm: matrices[algorithm] for algorithm in ranking}
+        def rank(algorithm: str) -> tuple[bool, float]:
+            return self.came_trained(algorithm), -float(interquartile_mean(matrices[algorithm].reshape(-1), axis=0))
+
+        return {algorithm: matrices[algorithm] for algorithm in sorted(matrices, key=rank)}
 
     def iqm(self, algorithm: str, track: str = SYNTHETIC) -> Interval:
         """Return the interquartile mean of an algorithm's scores, with its 95 % stratified bootstrap interval."""
@@ -96,6 +99,9 @@ class BenchmarkScores:
 
     def budget_excess(self, algorithm: str) -> dict[str, float]:
         """Return the tasks on which an algorithm took more decisions than allowed, each with the factor."""
+        if self.is_quick:  # one rollout may exceed so small a budget
+            return {}
+
         budgets = {task.name: task.decisions for task in self.tasks}
 
         factors: dict[str, float] = {}
@@ -104,6 +110,13 @@ class BenchmarkScores:
             if record.algorithm == algorithm and factor > factors.get(record.task, BUDGET_TOLERANCE):
                 factors[record.task] = factor
         return factors
+
+    def came_trained(self, algorithm: str) -> bool:
+        """Return whether an algorithm has a score without any decision counted, so that no budget has limited it."""
+        return any(
+            record.algorithm == algorithm and record.scores and not record.decisions and record.algorithm_key != RANDOM
+            for record in self.records
+        )
 
     def _has_failed(self, algorithm: str, track: str) -> bool:
         task_names = {task.name for task in self.tasks_of(track)}
@@ -116,7 +129,7 @@ class BenchmarkScores:
         matrices = self.scores(track)
         if algorithm not in matrices:
             raise UserError(
-                f"{algorithm}: expected an algorithm with scores on all {track} tasks "
+                f"{algorithm}: expected an algorithm with scores on all {track} tasks, within the budget "
                 f"({', '.join(matrices) or 'there is none'}){did_you_mean(algorithm, matrices)}."
             )
         return matrices[algorithm]

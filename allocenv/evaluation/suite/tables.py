@@ -7,7 +7,6 @@ import numpy as np
 from rich.console import Console
 
 from allocenv.core.statistics import Interval
-from allocenv.evaluation.baselines import RANDOM
 from allocenv.evaluation.suite.anchors import stored_anchors
 from allocenv.evaluation.suite.scores import BenchmarkScores
 from allocenv.evaluation.suite.task import REAL, Task
@@ -85,7 +84,7 @@ def ranking_grid(results: BenchmarkScores, track: str) -> Grid:
         minutes = results.cpu_minutes(algorithm)
         rows.append(
             [
-                algorithm + ("*" if _budget_excess(results, algorithm) else ""),
+                algorithm + ("*" if results.came_trained(algorithm) else ""),
                 str(len(scores)),
                 _interval_text(results.iqm(algorithm, track), len(scores)),
                 f"{scores.mean(axis=0).min():.2f}",
@@ -111,17 +110,13 @@ def notes(results: BenchmarkScores) -> list[str]:
         lines.append("A smoke test trains only briefly. It shows that an algorithm runs, not how good it is.")
 
     for algorithm in results.algorithms:
-        if factors := _budget_excess(results, algorithm):
+        if results.came_trained(algorithm):
+            lines.append(f"* {algorithm} came trained, or took no counted decision, so it was not held to the budget.")
+
+        if factors := results.budget_excess(algorithm):
             tasks = ", ".join(f"{task} ({factor:.1f} x)" for task, factor in factors.items())
-            lines.append(f"* {algorithm} took more decisions than the budget allows, on {tasks}.")
-
-        records = [record for record in results.records if record.algorithm == algorithm and record.scores]
-        if any(record.cpu_seconds is None for record in records) and records[0].algorithm_key != RANDOM:
-            lines.append(f"{algorithm} came trained, so it was not held to the budget.")
-        elif any(record.cpu_seconds is not None and record.decisions is None for record in records):
-            lines.append(f"{algorithm} did not use the task's environments, so its decisions were not counted.")
-
-        if algorithm not in results.scores():
+            lines.append(f"{algorithm} is not ranked: it took more decisions than the budget allows, on {tasks}.")
+        elif algorithm not in results.scores():
             lines.append(
                 f"{algorithm} is not ranked, because it lacks a score on some tasks. Delete its folder to hide it."
             )
@@ -167,10 +162,6 @@ def _interval_text(interval: Interval, n_seeds: int) -> str:
     if n_seeds < 2:
         return f"{interval.mean:.2f}"
     return f"{interval.mean:.2f} [{interval.low:.2f}, {interval.high:.2f}]"
-
-
-def _budget_excess(results: BenchmarkScores, algorithm: str) -> dict[str, float]:
-    return {} if results.is_quick else results.budget_excess(algorithm)  # one rollout may exceed so small a budget
 
 
 def _failure_lines(results: BenchmarkScores) -> list[str]:

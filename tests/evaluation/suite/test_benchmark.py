@@ -11,10 +11,10 @@ import pytest
 
 import allocenv
 from allocenv.agents.rules import load_rule
-from allocenv.evaluation.suite import tasks
 from allocenv.evaluation.suite.anchors import stored_anchors
 from allocenv.evaluation.suite.records import record_files
 from allocenv.evaluation.suite.task import SYNTHETIC
+from tests.support.benchmark_entries import FixedChoice
 from tests.support.waiting import wait_until
 
 ONE_TASK = ("--tasks", "budget", "--quick")
@@ -28,33 +28,6 @@ class FirstLegal(allocenv.Agent):
 def train(task, seed):
     return FirstLegal("first")
 """
-
-
-class FixedChoice(allocenv.Agent):
-    """Takes the first legal action, or always the same action."""
-
-    def __init__(self, action=None):
-        super().__init__("fixed")
-        self.action = action
-
-    def act(self, obs, state, episode_start, deterministic):
-        first_legal = obs["action_mask"].argmax(axis=1)
-        return first_legal if self.action is None else np.full_like(first_legal, self.action), None
-
-
-@pytest.fixture(autouse=True)
-def _empty_folder(tmp_path, monkeypatch):
-    monkeypatch.chdir(tmp_path)
-    monkeypatch.syspath_prepend(tmp_path)
-
-
-@pytest.fixture
-def small_test_sets(monkeypatch):
-    """Test on a few instances. Scores then differ from the benchmark's, but are quick."""
-    small_tasks = [
-        replace(task, test_sets={SYNTHETIC: replace(task.test_sets[SYNTHETIC], size=4)}) for task in tasks.TASKS
-    ]
-    monkeypatch.setattr(tasks, "TASKS", small_tasks)
 
 
 def test_the_best_rule_scores_1():
@@ -158,24 +131,6 @@ def test_an_agent_that_acts_illegally_gets_no_score():
 
 @pytest.mark.slow
 @pytest.mark.usefixtures("small_test_sets")
-def test_decisions_beyond_the_budget_are_counted_and_shown(monkeypatch):
-    monkeypatch.setattr(tasks, "TASKS", [replace(task, decisions=8) for task in tasks.TASKS])
-
-    def train(task, seed):
-        envs = task.make_vec(2, autoreset_mode="SameStep")
-        obs, _ = envs.reset(seed=seed)
-        for _ in range(task.total_steps):  # forgets that each step counts twice
-            obs, *_ = envs.step(obs["action_mask"].argmax(axis=1))
-        return FixedChoice()
-
-    results = allocenv.benchmark({"greedy": train}, tasks="budget", seeds=1)
-
-    assert results.records[0].decisions == 16
-    assert "greedy took more decisions than the budget allows, on budget (2.0 x)" in str(results)
-
-
-@pytest.mark.slow
-@pytest.mark.usefixtures("small_test_sets")
 def test_the_runs_of_a_config_can_be_tested_again_as_trained_agents():
     options = {"tasks": "budget", "quick": True}
     allocenv.benchmark("benchmark/one_setting", overrides={"train.n_envs": 8}, **options)
@@ -247,6 +202,7 @@ def test_the_leaderboard_is_shown_without_any_training(cli):
         (["../up=random"], "expected a name"),
         (["os:getcwd"], "expected a training function with the arguments (task, seed)"),
         (["two_stage", "--set", "train.total_steps=5"], "the benchmark fixes this"),
+        (["two_stage", "--set", "init=vm_two_stage"], "whose decisions cannot be counted"),
         (["two_stage", "--set", "agent_params.gama=0.5"], "gamma"),
         (["random", "--set", "train.n_envs=4"], "only agents and configs have settings"),
         (["random", "--quick", "--leaderboard"], "--leaderboard: cannot be combined with --quick"),

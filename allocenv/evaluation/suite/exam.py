@@ -1,0 +1,93 @@
+"""Playing an agent on held-out instances, so that it sees nothing but observations."""
+
+import numpy as np
+
+from allocenv.agents.acting import Agent, ObservationPolicy
+from allocenv.agents.trained import TrainedAgent
+from allocenv.core import Array, Problem
+from allocenv.core.rollout import Policy, rollout
+from allocenv.evaluation.instances import with_room_for
+from allocenv.evaluation.setting import problem_for
+from allocenv.evaluation.suite.anchors import Anchors
+from allocenv.evaluation.suite.meter import Meter, instance_fingerprint
+from allocenv.evaluation.suite.random_agent import RandomAgent
+from allocenv.evaluation.suite.task import TestSet
+from allocenv.problems.registry import make_problem
+from allocenv.utils.errors import UserError
+
+EPISODES_PER_BATCH = 256  # limits the memory of a test
+
+#: Only these classes, whose code is allocenv's own, are shown the problem and the batch. Both hold the hidden future.
+BUILT_IN_AGENTS = (TrainedAgent, RandomAgent)
+
+
+class Exam:
+    """A test set that has been loaded. Create it before a meter runs, since that starts episodes.
+
+    Args:
+        problem_name: the name of the problem.
+        test_set: the description of the instances.
+        anchors: the baselines' results on them.
+
+    Attributes:
+        problem: the problem, sized to fit the instances.
+        instances: the instances.
+        fingerprints: their fingerprints, as a meter notes them.
+    """
+
+    def __init__(self, problem_name: str, test_set: TestSet, anchors: Anchors) -> None:
+        self.anchors = anchors
+        self.problem, self.instances = test_set.load(problem_name)
+        self.fingerprints = {instance_fingerprint(instance) for instance in self.instances}
+
+        # The arrays that these parameters give in training too, if the instances fit into them.
+        self._padded_problem = self.problem
+        if test_set.instances is None:
+            self._padded_problem = with_room_for(make_problem(problem_name, **test_set.params), self.instances)
+
+    def objectives(self, agent: Agent, meter: Meter) -> Array:
+        """Play one episode on each instance with the agent's most likely actions, and return their objectives.
+
+        The meter does not count these episodes. It does count any that the agent plays on its own meanwhile.
+
+        Raises:
+            UserError: the agent does not fit the problem, asks for more than observations, or acts illegally.
+        """
+        problem = self._problem_for(agent)
+        meter.exempt(problem)
+
+        episodes = []
+        for first in range(0, len(self.instances), EPISODES_PER_BATCH):
+            instances = self.instances[first : first + EPISODES_PER_BATCH]
+            episodes += rollout(problem, instances, _policy(agent, problem))
+
+        if n_invalid := sum(not episode.valid for episode in episodes):
+            raise UserError(
+                f"{n_invalid} of {len(episodes)} test episodes have an illegal action or do not end. "
+                "Let the agent choose only among obs['action_mask']."
+            )
+        return np.array([episode.cost for episode in episodes])
+
+    def was_in_training_of(self, agent: Agent) -> bool:
+        """Return whether the config of an agent of `allocenv.train` shows that it has seen these instances."""
+        return type(agent) is TrainedAgent and agent.was_trained_on(self.problem, self.instances)
+
+    def _problem_for(self, agent: Agent) -> Problem:
+        """Return the problem to play on. It is padded for any agent that may be a flat network."""
+        if type(agent) not in BUILT_IN_AGENTS:
+            return self._padded_problem
+
+        training_problem = agent.config.make_problem() if isinstance(agent, TrainedAgent) else self.problem
+        return problem_for(agent, self._padded_problem if agent.has_fixed_sizes(training_problem) else self.problem)
+
+
+def _policy(agent: Agent, problem: Problem) -> Policy:
+    if type(agent) in BUILT_IN_AGENTS:
+        return agent.policy(problem)
+
+    if getattr(agent.policy, "__func__", None) is not Agent.policy:
+        raise UserError(
+            f"{type(agent).__name__} replaces `policy`, which would show it the simulator and the hidden future. "
+            "The benchmark calls only `act`: choose the actions there, and give your `policy` another name."
+        )
+    return ObservationPolicy(agent)

@@ -1,0 +1,26 @@
+"""The benchmark's tests run in an empty folder, and most of them on a few instances."""
+
+from dataclasses import replace
+
+import pytest
+
+from allocenv.evaluation.suite import tasks
+from allocenv.evaluation.suite.task import SYNTHETIC
+
+N_INSTANCES = 4
+
+
+@pytest.fixture(autouse=True)
+def _empty_folder(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.syspath_prepend(tmp_path)
+
+
+@pytest.fixture
+def small_test_sets(monkeypatch):
+    """Test on a few instances. Scores then differ from the benchmark's, but are quick."""
+    small_tasks = [
+        replace(task, test_sets={SYNTHETIC: replace(task.test_sets[SYNTHETIC], size=N_INSTANCES)})
+        for task in tasks.TASKS
+    ]
+    monkeypatch.setattr(tasks, "TASKS", small_tasks)
