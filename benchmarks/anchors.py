@@ -7,21 +7,12 @@ If a figure changes, all scores of that task change with it: raise `VERSION` in 
 
 import json
 import sys
-from dataclasses import asdict
+from dataclasses import asdict, replace
 
-from scipy.stats import sem
-
-from allocenv.evaluation.suite.anchors import (
-    ANCHORS_FILE,
-    N_PROBES,
-    N_RULE_PROBES,
-    Anchors,
-    baseline_objectives,
-    stored_anchors,
-)
+from allocenv.evaluation.suite.anchors import ANCHORS_FILE, Anchors, baseline_objectives
 from allocenv.evaluation.suite.task import Task
 from allocenv.evaluation.suite.tasks import TASKS, choose_tasks
-from allocenv.utils.io import write_atomically
+from allocenv.utils.io import read_json_object, write_atomically
 
 # A search is slow, so it runs only on the first instances.
 SEARCH_SECONDS = 0.5
@@ -40,25 +31,20 @@ def measure(task: Task, track: str) -> Anchors:
     ceiling = baseline_objectives(problem, instances[:n_ceilings], task.ceiling, SEARCH_SECONDS)
     lead_over_rule = (rule[:n_ceilings] - ceiling).mean()
 
-    return Anchors(
-        naive=float(naive.mean()),
-        rule=float(rule.mean()),
-        standard_errors=float(gaps.mean() / sem(gaps)),
-        ceiling=float(1 + lead_over_rule / gaps.mean()),
-        probes=tuple(naive[:N_PROBES].tolist()),
-        rule_probes=tuple(rule[:N_RULE_PROBES].tolist()),
-    )
+    return replace(Anchors.of(naive, rule), ceiling=float(1 + lead_over_rule / gaps.mean()))
 
 
 def main() -> None:
-    anchors = dict(stored_anchors())
+    stored = read_json_object(ANCHORS_FILE)
 
     for task in choose_tasks(sys.argv[1:] or "all"):
-        anchors[task.name] = {track: measure(task, track) for track in task.test_sets}
-        print(task.name, anchors[task.name], flush=True)
+        stored[task.name] = {}
+        for track in task.test_sets:
+            anchors = measure(task, track)
+            stored[task.name][track] = asdict(anchors)
+            print(f"{task.name}, {track}: {anchors.standard_errors:.0f} s.e. apart, ceiling {anchors.ceiling:.2f}")
 
-        names = [task.name for task in TASKS if task.name in anchors]
-        document = {name: {track: asdict(values) for track, values in anchors[name].items()} for name in names}
+        document = {task.name: stored[task.name] for task in TASKS if task.name in stored}
         write_atomically(ANCHORS_FILE, json.dumps(document, indent=1) + "\n")
 
 

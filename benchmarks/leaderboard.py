@@ -54,7 +54,7 @@ def tables() -> dict[tuple[Path, str], str]:
     machine = read_json_object(LEADERBOARD_FILE)["provenance"]["machine"]
     footer = f"Written by `python -m benchmarks.leaderboard`; {machine}."
 
-    ranking = markdown_grid(*ranking_grid(results, SYNTHETIC))
+    ranking = markdown_grid(*ranking_grid(results))
     return {
         (FRONT_PAGE, "ranking"): f"{ranking}\n\nThe data is synthetic, and the time is one seed's training. {footer}\n",
         (PAGE, "leaderboard"): f"{markdown_results(results)}\n{footer}\n",

@@ -15,14 +15,14 @@ from allocenv.core.interface import with_interface
 from allocenv.core.score import Scale
 from allocenv.evaluation.baselines import available_baselines, takes_one_pass
 from allocenv.evaluation.runner import Method, run_methods
+from allocenv.evaluation.suite.packing import pack, unpack
 from allocenv.evaluation.suite.task import Task
 from allocenv.utils.errors import UserError
 from allocenv.utils.io import read_json_object
 from allocenv.utils.validation import convert
 
 ANCHORS_FILE = Path(__file__).with_name("anchors.json")
-N_PROBES = 2
-N_RULE_PROBES = 4  # more, because a small change to a rule leaves many results as they were
+N_PROBES = 2  # the instances on which every run checks the naive method
 PROBE_TOLERANCE = 1e-4  # relative; processors round differently
 
 
@@ -33,22 +33,46 @@ class Anchors:
     Args:
         naive: the mean objective of the naive method.
         rule: the mean objective of the best rule.
-        standard_errors: the distance between the two, in standard errors of their paired difference.
-        ceiling: the score of the search or oracle.
-        probes: the naive method's objective on the first `N_PROBES` instances.
-        rule_probes: the rule's objective on the first `N_RULE_PROBES` instances, by which tests notice a changed rule.
+        naive_objectives: the naive method's objective on each instance, as `pack` writes them.
+        rule_objectives: the same of the rule.
+        ceiling: the score of the search or oracle; None if it has not been measured.
     """
 
     naive: float
     rule: float
-    standard_errors: float
-    ceiling: float
-    probes: tuple[float, ...]
-    rule_probes: tuple[float, ...]
+    naive_objectives: str
+    rule_objectives: str
+    ceiling: float | None = None
+
+    @classmethod
+    def of(cls, naive_objectives: Array, rule_objectives: Array) -> "Anchors":
+        """Return the anchors, given the two methods' objectives on each instance."""
+        means = float(naive_objectives.mean()), float(rule_objectives.mean())
+        return cls(*means, pack(naive_objectives), pack(rule_objectives))
+
+    @property
+    def standard_errors(self) -> float:
+        """The distance between the two anchors, in standard errors of their paired difference."""
+        gaps = unpack(self.naive_objectives) - unpack(self.rule_objectives)
+        return float(gaps.mean() / gaps.std(ddof=1) * np.sqrt(len(gaps)))
 
     def score(self, mean_objective: float) -> float:
         """Return the score of a mean objective."""
         return Scale(self.naive, self.rule).score(mean_objective)
+
+    def score_deviations(self, objectives: Array) -> Array:
+        """Return how much each instance raises the score of these objectives [I]. The deviations' mean is zero.
+
+        A score is a ratio of two means. On another choice of instances, both change, and to first order the score
+        changes by the mean of their deviations (the delta method).
+        """
+        naive_objectives = unpack(self.naive_objectives)
+        leads = naive_objectives - objectives
+        gaps = naive_objectives - unpack(self.rule_objectives)
+
+        residuals = leads - self.score(float(objectives.mean())) * gaps
+        deviations: Array = (residuals - residuals.mean()) / (self.naive - self.rule)
+        return deviations
 
 
 @cache
@@ -75,7 +99,7 @@ def validate_anchors_hold(task: Task, track: str, problem: Problem, instances: S
 
     NumPy does not promise the same random numbers in every version, and a data file may have been replaced.
     """
-    expected = stored_anchors()[task.name][track].probes
+    expected = unpack(stored_anchors()[task.name][track].naive_objectives)[:N_PROBES]
     actual = baseline_objectives(problem, instances[:N_PROBES], task.naive)
 
     if len(instances) != task.test_sets[track].size or not np.allclose(actual, expected, rtol=PROBE_TOLERANCE):

@@ -1,4 +1,4 @@
-"""The benchmark's plot: the scores on each task, their interquartile means, and their performance profiles."""
+"""The benchmark's plot: the scores on each task, their means, and their performance profiles."""
 
 import itertools
 from collections.abc import Mapping
@@ -12,9 +12,9 @@ from allocenv.core.charts import GREY
 from allocenv.evaluation.baselines import RANDOM
 from allocenv.evaluation.charts import COLOURS, MARKERS
 from allocenv.evaluation.suite.aggregates import score_profile
-from allocenv.evaluation.suite.anchors import stored_anchors
 from allocenv.evaluation.suite.scores import BenchmarkScores
-from allocenv.evaluation.suite.tables import title
+from allocenv.evaluation.suite.tables import in_order, title
+from allocenv.evaluation.suite.task import SYNTHETIC
 from allocenv.utils.escaping import chart_text
 
 # The axis reaches as low as the learners' scores, within these limits. Random play can score -30, which would squeeze
@@ -28,47 +28,47 @@ ROW_SPREAD = 0.6  # the share of a task's row over which the algorithms are spre
 Styles = Mapping[str, Mapping[str, Any]]
 
 
-def plot_results(results: BenchmarkScores, track: str) -> Figure:
-    """Return the plot of one track."""
-    algorithms = list(dict.fromkeys([*results.scores(), *results.algorithms]))  # the same colours on both tracks
+def plot_results(results: BenchmarkScores) -> Figure:
+    """Return the plot of the synthetic track."""
+    algorithms = in_order(results)
     looks = zip(algorithms, itertools.cycle(COLOURS), itertools.cycle(MARKERS), strict=False)
     styles = {algorithm: {"color": colour, "marker": marker} for algorithm, colour, marker in looks}
 
     figure = Figure(figsize=(10.5, 5.6), layout="constrained")
     charts = figure.subplot_mosaic([["tasks", "means"], ["tasks", "profiles"]])
-    figure.suptitle(f"{title(results, track)}: 0 is the naive method, and 1 the best rule", fontsize=11)
+    figure.suptitle(f"{title(results, SYNTHETIC)}: 0 is the naive method, and 1 the best rule", fontsize=11)
 
     learners = [record for record in results.records if record.algorithm_key != RANDOM]
-    worst_score = min((record.scores.get(track, 0.0) for record in learners), default=0.0)
+    worst_score = min((record.scores.get(SYNTHETIC, 0.0) for record in learners), default=0.0)
     for axes in charts.values():
         _draw_scale(axes, lowest_score=float(np.clip(worst_score - MARGIN, *LOWEST_SCORE_LIMITS)))
 
-    _plot_tasks(charts["tasks"], results, track, styles)
-    _plot_means(charts["means"], results, track, styles)
-    _plot_profiles(charts["profiles"], results, track, styles)
+    _plot_tasks(charts["tasks"], results, styles)
+    _plot_means(charts["means"], results, styles)
+    _plot_profiles(charts["profiles"], results, styles)
 
     figure.legend(loc="outside lower center", ncols=4, frameon=False, fontsize=9)
     return figure
 
 
-def _plot_tasks(axes: Axes, results: BenchmarkScores, track: str, styles: Styles) -> None:
-    tasks = results.tasks_of(track)
+def _plot_tasks(axes: Axes, results: BenchmarkScores, styles: Styles) -> None:
+    tasks = results.tasks
     offsets = ROW_SPREAD * ((np.arange(len(styles)) + 0.5) / len(styles) - 0.5)
 
     for (algorithm, style), offset in zip(styles.items(), offsets, strict=True):
         axes.plot([], [], linestyle="", label=chart_text(algorithm), **style)
         for row, task in enumerate(tasks):
-            scores = list(results.task_scores(algorithm, task.name, track).values())
+            scores = list(results.task_scores(algorithm, task.name).values())
             if scores:
                 _draw_range(axes, row + offset, float(np.mean(scores)), min(scores), max(scores), style)
 
-    ceilings = np.array([stored_anchors()[task.name][track].ceiling for task in tasks])
+    ceilings = np.array([results.anchors[task.name][SYNTHETIC].ceiling for task in tasks], float)  # NaN for None
     rows = np.arange(len(tasks))
     is_shown = ceilings <= HIGHEST_SCORE
     axes.vlines(
         ceilings[is_shown], rows[is_shown] - 0.35, rows[is_shown] + 0.35, "black", label="ceiling: search or an oracle"
     )
-    for row in rows[~is_shown]:
+    for row in rows[ceilings > HIGHEST_SCORE]:
         axes.text(HIGHEST_SCORE + MARGIN, row + 0.3, f"{ceilings[row]:.1f} →", ha="right", fontsize=8)
 
     for row in rows[::2]:
@@ -78,10 +78,10 @@ def _plot_tasks(axes: Axes, results: BenchmarkScores, track: str, styles: Styles
     axes.set_xlabel("score (line: range of the seeds; hollow: beyond the axis)")
 
 
-def _plot_means(axes: Axes, results: BenchmarkScores, track: str, styles: Styles) -> None:
-    algorithms = list(results.scores(track))
+def _plot_means(axes: Axes, results: BenchmarkScores, styles: Styles) -> None:
+    algorithms = list(results.scores())
     for row, algorithm in enumerate(algorithms):
-        mean, low, high = results.iqm(algorithm, track)
+        mean, low, high = results.mean_score(algorithm)
         _draw_range(axes, row, mean, low, high, styles[algorithm])
 
         x = np.clip(high, *_score_range(axes))
@@ -89,13 +89,13 @@ def _plot_means(axes: Axes, results: BenchmarkScores, track: str, styles: Styles
 
     axes.set_yticks(range(len(algorithms)), [chart_text(algorithm) for algorithm in algorithms])
     axes.set_ylim(max(len(algorithms), 1) - 0.5, -0.5)
-    axes.set_title("interquartile mean (line: 95 % interval over seeds)", fontsize=9)
+    axes.set_title("mean of the scores cut at 0 (line: 95 % interval)", fontsize=9)
 
 
-def _plot_profiles(axes: Axes, results: BenchmarkScores, track: str, styles: Styles) -> None:
+def _plot_profiles(axes: Axes, results: BenchmarkScores, styles: Styles) -> None:
     thresholds = np.linspace(*_score_range(axes), N_THRESHOLDS)
-    for algorithm, scores in results.scores(track).items():
-        fractions, low, high = score_profile(scores, thresholds)
+    for algorithm in results.scores():
+        fractions, low, high = score_profile(results.sample(algorithm), thresholds)
         colour = styles[algorithm]["color"]
         axes.plot(thresholds, 100 * fractions, color=colour, linewidth=1.5)
         axes.fill_between(thresholds, 100 * low, 100 * high, color=colour, alpha=0.15, linewidth=0)

@@ -12,7 +12,7 @@ import numpy as np
 from allocenv.evaluation.suite.records import Record, read_record, record_files
 from allocenv.evaluation.suite.results import BenchmarkResults
 from allocenv.evaluation.suite.tables import markdown_results
-from allocenv.evaluation.suite.task import REAL, SYNTHETIC, Task
+from allocenv.evaluation.suite.task import REAL, Task
 from allocenv.evaluation.suite.tasks import VERSION
 from allocenv.utils.errors import ArgumentError, InputError
 from allocenv.utils.io import read_json_object, write_together
@@ -61,7 +61,7 @@ def folder_records(out: Path, tasks: Sequence[Task]) -> list[Record]:
             _log.warning("Warning: left out. %s", error)
             continue
 
-        if task_keys.get(record.task) == record.task_key:
+        if task_keys.get(record.task) == record.task_key and all(map(record.has_result, record.scores)):
             records.append(record)
         elif record.task in task_keys:
             _log.warning("Warning: left out %s, which is from another version of the benchmark.", file)
@@ -83,7 +83,7 @@ def leaderboard_records(tasks: Sequence[Task], taken_names: Sequence[str] = ()) 
 
 
 def write_results(results: BenchmarkResults, out: Path) -> None:
-    """Write the records, the tables, and for each track a plot and the scores as rliable takes them."""
+    """Write the records, the tables, the plot, and the scores as rliable takes them."""
     document = {
         "version": VERSION,
         "is_quick": results.is_quick,
@@ -91,20 +91,18 @@ def write_results(results: BenchmarkResults, out: Path) -> None:
         "provenance": provenance(),
         "records": [asdict(record) for record in results.records],
     }
-    contents: dict[Path, str | bytes] = {
-        out / RESULTS_FILE: json.dumps(document, indent=1) + "\n",
-        out / "table.md": markdown_results(results),
-    }
 
-    for track in results.tracks:
-        suffix = "" if track == SYNTHETIC else f"_{track}"
-        contents[out / f"scores{suffix}.png"] = to_png(results.figure(track))
+    archive = io.BytesIO()
+    np.savez(archive, **results.scores())  # type: ignore[arg-type]
 
-        archive = io.BytesIO()
-        np.savez(archive, **results.scores(track))  # type: ignore[arg-type]
-        contents[out / f"scores{suffix}.npz"] = archive.getvalue()
-
-    write_together(contents)
+    write_together(
+        {
+            out / RESULTS_FILE: json.dumps(document, indent=1) + "\n",
+            out / "table.md": markdown_results(results),
+            out / "scores.png": to_png(results.figure()),
+            out / "scores.npz": archive.getvalue(),
+        }
+    )
 
 
 def _without_real_track(record: Record) -> Record:
@@ -112,5 +110,6 @@ def _without_real_track(record: Record) -> Record:
         record,
         scores={track: score for track, score in record.scores.items() if track != REAL},
         objectives={track: objective for track, objective in record.objectives.items() if track != REAL},
+        instance_objectives={track: text for track, text in record.instance_objectives.items() if track != REAL},
         errors={stage: message for stage, message in record.errors.items() if stage != REAL},
     )

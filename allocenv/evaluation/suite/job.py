@@ -17,6 +17,7 @@ from allocenv.evaluation.suite.algorithms import Algorithm
 from allocenv.evaluation.suite.anchors import stored_anchors, validate_anchors_hold
 from allocenv.evaluation.suite.exam import Exam
 from allocenv.evaluation.suite.meter import Meter, metering
+from allocenv.evaluation.suite.packing import pack
 from allocenv.evaluation.suite.records import TRAINING, Record, run_folder
 from allocenv.evaluation.suite.task import Task
 from allocenv.problems.registry import PROBLEMS
@@ -124,6 +125,7 @@ def _tested(record: Record, agent: Agent, track: str, exam: Exam, meter: Meter) 
         record,
         scores=record.scores | {track: exam.anchors.score(objective)},
         objectives=record.objectives | {track: objective},
+        instance_objectives=record.instance_objectives | {track: pack(objectives)},
     )
 
 

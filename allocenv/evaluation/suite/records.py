@@ -26,6 +26,7 @@ class Record:
         task_key: the `Task.key`.
         scores: the score on each track that could be tested.
         objectives: the mean objective behind each score.
+        instance_objectives: the objective on each instance, as `pack` writes them.
         errors: why there is no score, by track, or under `TRAINING` for all tracks.
         traceback: the traceback of the first error that was a bug.
         decisions: the decisions taken in training; None for an agent that came trained.
@@ -39,10 +40,15 @@ class Record:
     task_key: str
     scores: dict[str, float] = field(default_factory=dict)
     objectives: dict[str, float] = field(default_factory=dict)
+    instance_objectives: dict[str, str] = field(default_factory=dict)
     errors: dict[str, str] = field(default_factory=dict)
     traceback: str = ""
     decisions: int | None = None
     cpu_seconds: float | None = None
+
+    def has_result(self, track: str) -> bool:
+        """Return whether it holds all that the tables need of a track."""
+        return track in self.scores and track in self.instance_objectives
 
 
 def run_folder(out: Path, algorithm: str, task: str, seed: int) -> Path:

@@ -5,7 +5,6 @@ from typing import TYPE_CHECKING
 
 from allocenv.evaluation.suite.scores import BenchmarkScores
 from allocenv.evaluation.suite.tables import print_results
-from allocenv.evaluation.suite.task import SYNTHETIC
 from allocenv.utils.console import printed_text
 
 if TYPE_CHECKING:
@@ -17,18 +16,17 @@ if TYPE_CHECKING:
 class BenchmarkResults(BenchmarkScores):
     """The scores of algorithms on the benchmark. `print` shows their tables.
 
-    A score of 0 is the naive method of a task, and 1 its best rule. The argument `track` of the methods is
-    `"synthetic"` or `"real"`.
+    A score of 0 is the naive method of a task, and 1 its best rule. A `track` is `"synthetic"` or `"real"`.
     """
 
     def __repr__(self) -> str:
         return printed_text(lambda console: print_results(self, console))
 
-    def figure(self, track: str = SYNTHETIC) -> "Figure":
-        """Return the plot of the scores on each task, their interquartile means and their performance profiles."""
+    def figure(self) -> "Figure":
+        """Return the plot of the scores on each task, their means and their performance profiles."""
         from allocenv.evaluation.suite.chart import plot_results  # imports matplotlib
 
-        return plot_results(self, track)
+        return plot_results(self)
 
     def to_pandas(self) -> "pd.DataFrame":
         """Return a table with a row for each algorithm, task, seed and track that has a score."""

@@ -1,15 +1,25 @@
 """The scores of several algorithms on the benchmark, and their statistics."""
 
-from collections.abc import Sequence
-from dataclasses import dataclass
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from functools import cached_property
 
 import numpy as np
 
 from allocenv.core import Array
-from allocenv.core.statistics import Interval, interquartile_mean
+from allocenv.core.statistics import Interval
 from allocenv.evaluation.baselines import RANDOM
-from allocenv.evaluation.suite.aggregates import iqm_of_scores, probability_of_higher_score
-from allocenv.evaluation.suite.records import TRAINING, Record
+from allocenv.evaluation.suite.aggregates import (
+    ScoreSample,
+    cut_means,
+    iqm_of_scores,
+    mean_of_cut_scores,
+    probability_of_higher_score,
+    resampled_means,
+)
+from allocenv.evaluation.suite.anchors import Anchors, stored_anchors
+from allocenv.evaluation.suite.packing import unpack
+from allocenv.evaluation.suite.records import Record
 from allocenv.evaluation.suite.task import REAL, SYNTHETIC, Task
 from allocenv.utils.errors import UserError
 from allocenv.utils.spelling import did_you_mean
@@ -26,12 +36,15 @@ class BenchmarkScores:
         records: one for each algorithm, task and seed.
         is_quick: whether the budgets were those of a smoke test.
         reference: the algorithm that tables compare the others with; by default the best.
+        anchors: the anchors by task and track.
     """
 
     tasks: Sequence[Task]
     records: Sequence[Record]
     is_quick: bool = False
     reference: str | None = None
+    anchors: Mapping[str, Mapping[str, Anchors]] = field(default_factory=stored_anchors)
+    _samples: dict[str, ScoreSample] = field(default_factory=dict, init=False, compare=False)
 
     @property
     def algorithms(self) -> list[str]:
@@ -60,31 +73,49 @@ class BenchmarkScores:
         records = [record for record in self.records if (record.algorithm, record.task) == (algorithm, task)]
         return {record.seed: record.scores[track] for record in records if track in record.scores}
 
-    def scores(self, track: str = SYNTHETIC) -> dict[str, Array]:
-        """Return each algorithm's scores, [seeds, tasks], as rliable takes them. The best algorithm comes first.
+    def scores(self) -> dict[str, Array]:
+        """Return each ranked algorithm's scores, [seeds, tasks], as rliable takes them. The best comes first.
 
         An algorithm is left out if a run has failed, since the others alone would flatter it, or has exceeded its
         budget. Seeds that have not yet been run on every task are left out too. Agents that came trained are last.
+        The real track is not ranked; `task_scores` has its scores.
         """
-        matrices = {}
-        for algorithm in self.algorithms:
-            columns = [self.task_scores(algorithm, task.name, track) for task in self.tasks_of(track)]
-            seeds = sorted(set.intersection(*map(set, columns))) if columns else []
-            if seeds and not self._has_failed(algorithm, track) and not self.budget_excess(algorithm):
-                matrices[algorithm] = np.array([[column[seed] for column in columns] for seed in seeds])
+        matrices = {
+            algorithm: np.array([[record.scores[SYNTHETIC] for record in row] for row in rows])
+            for algorithm, rows in self._ranked_records.items()
+        }
+        ranking = sorted(matrices, key=lambda name: (self.came_trained(name), -cut_means(matrices[name])))
+        return {algorithm: matrices[algorithm] for algorithm in ranking}
 
-        def rank(algorithm: str) -> tuple[bool, float]:
-            return self.came_trained(algorithm), -float(interquartile_mean(matrices[algorithm].reshape(-1), axis=0))
+    def mean_score(self, algorithm: str) -> Interval:
+        """Return the mean of an algorithm's scores, with those below 0 counted as 0. The ranking is by this.
 
-        return {algorithm: matrices[algorithm] for algorithm in sorted(matrices, key=rank)}
+        Like all 95 % intervals here, it comes from a bootstrap over the seeds and the test instances of each task.
+        """
+        return mean_of_cut_scores(self.sample(algorithm))
 
-    def iqm(self, algorithm: str, track: str = SYNTHETIC) -> Interval:
-        """Return the interquartile mean of an algorithm's scores, with its 95 % stratified bootstrap interval."""
-        return iqm_of_scores(self._matrix(algorithm, track))
+    def iqm(self, algorithm: str) -> Interval:
+        """Return the interquartile mean of an algorithm's scores."""
+        return iqm_of_scores(self.sample(algorithm))
 
-    def probability_of_improvement(self, algorithm: str, other: str, track: str = SYNTHETIC) -> Interval:
+    def probability_of_improvement(self, algorithm: str, other: str) -> Interval:
         """Return the probability that a run of one algorithm beats a run of another, on a task drawn at random."""
-        return probability_of_higher_score(self._matrix(algorithm, track), self._matrix(other, track))
+        return probability_of_higher_score(self.sample(algorithm), self.sample(other))
+
+    def sample(self, algorithm: str) -> ScoreSample:
+        """Return an algorithm's scores for the bootstrap. Raises UserError unless it is ranked."""
+        if algorithm not in self._ranked_records:
+            names = list(self.scores())
+            raise UserError(
+                f"{algorithm}: expected an algorithm with scores on all tasks, within the budget "
+                f"({', '.join(names) or 'there is none'}){did_you_mean(algorithm, names)}."
+            )
+
+        if algorithm not in self._samples:
+            columns = zip(*self._ranked_records[algorithm], strict=True)
+            resampled = [self._on_resampled_instances(records, seed) for seed, records in enumerate(columns)]
+            self._samples[algorithm] = ScoreSample(self.scores()[algorithm], np.stack(resampled, axis=2))
+        return self._samples[algorithm]
 
     def cpu_minutes(self, algorithm: str) -> float | None:
         """Return the CPU time that one seed takes to train on all tasks; None for agents that came trained."""
@@ -118,18 +149,26 @@ class BenchmarkScores:
             for record in self.records
         )
 
-    def _has_failed(self, algorithm: str, track: str) -> bool:
-        task_names = {task.name for task in self.tasks_of(track)}
-        return any(
-            record.algorithm == algorithm and record.task in task_names and {TRAINING, track} & record.errors.keys()
-            for record in self.records
-        )
+    @cached_property
+    def _ranked_records(self) -> dict[str, list[list[Record]]]:
+        """The records of each algorithm that is ranked, [seeds][tasks]."""
+        ranked_records = {}
+        for algorithm in self.algorithms:
+            records = {(record.seed, record.task): record for record in self.records if record.algorithm == algorithm}
+            if self.budget_excess(algorithm) or any(SYNTHETIC not in record.scores for record in records.values()):
+                continue
 
-    def _matrix(self, algorithm: str, track: str) -> Array:
-        matrices = self.scores(track)
-        if algorithm not in matrices:
-            raise UserError(
-                f"{algorithm}: expected an algorithm with scores on all {track} tasks, within the budget "
-                f"({', '.join(matrices) or 'there is none'}){did_you_mean(algorithm, matrices)}."
-            )
-        return matrices[algorithm]
+            seeds = sorted({seed for seed, _ in records})
+            whole_seeds = [seed for seed in seeds if all((seed, task.name) in records for task in self.tasks)]
+            if whole_seeds:
+                ranked_records[algorithm] = [[records[seed, task.name] for task in self.tasks] for seed in whole_seeds]
+        return ranked_records
+
+    def _on_resampled_instances(self, records: Sequence[Record], seed: int) -> Array:
+        """Return the scores of a task's runs in each draw of its instances. A seed gives all algorithms the same."""
+        anchors = self.anchors[records[0].task][SYNTHETIC]
+        deviations = [anchors.score_deviations(unpack(record.instance_objectives[SYNTHETIC])) for record in records]
+
+        scores = np.array([record.scores[SYNTHETIC] for record in records])
+        resampled_scores: Array = scores + resampled_means(np.stack(deviations), seed)
+        return resampled_scores

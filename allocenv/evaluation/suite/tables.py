@@ -7,9 +7,8 @@ import numpy as np
 from rich.console import Console
 
 from allocenv.core.statistics import Interval
-from allocenv.evaluation.suite.anchors import stored_anchors
 from allocenv.evaluation.suite.scores import BenchmarkScores
-from allocenv.evaluation.suite.task import REAL, Task
+from allocenv.evaluation.suite.task import REAL, SYNTHETIC, Task
 from allocenv.evaluation.suite.tasks import VERSION
 from allocenv.evaluation.tables import markdown_grid
 from allocenv.utils.console import print_lines, summary_table
@@ -29,12 +28,12 @@ class Grid(NamedTuple):
 
 
 def print_results(results: BenchmarkScores, console: Console) -> None:
-    """Print each track's scores by task and its ranking, followed by what the reader must know about them."""
+    """Print each track's scores by task, the ranking, and what the reader must know about them."""
     for track in results.tracks:
-        for algorithms in _column_groups(_in_order(results, track)):
+        for algorithms in _column_groups(in_order(results)):
             console.print(summary_table(title(results, track), *task_grid(results, track, algorithms)))
-        if results.scores(track):
-            console.print(summary_table("", *ranking_grid(results, track)))
+        if track == SYNTHETIC and results.scores():
+            console.print(summary_table("", *ranking_grid(results)))
 
     print_lines(console, notes(results))
 
@@ -44,8 +43,8 @@ def markdown_results(results: BenchmarkScores) -> str:
     blocks = []
     for track in results.tracks:
         blocks += [f"**{title(results, track)}**", markdown_grid(*task_grid(results, track))]
-        if results.scores(track):
-            blocks.append(markdown_grid(*ranking_grid(results, track)))
+        if track == SYNTHETIC and results.scores():
+            blocks.append(markdown_grid(*ranking_grid(results)))
 
     blocks.append(markdown_text(" ".join(notes(results))))
     return "\n\n".join(blocks) + "\n"
@@ -60,25 +59,26 @@ def title(results: BenchmarkScores, track: str) -> str:
 
 def task_grid(results: BenchmarkScores, track: str, algorithms: Sequence[str] | None = None) -> Grid:
     """Return the mean score of each algorithm on each task."""
-    algorithms = algorithms or _in_order(results, track)
+    algorithms = algorithms or in_order(results)
 
     rows = []
     for task in results.tasks_of(track):
         cells = [_task_cell(results, algorithm, task, track) for algorithm in algorithms]
-        rows.append([task.name, *cells, f"{stored_anchors()[task.name][track].ceiling:.2f}"])
+        ceiling = results.anchors[task.name][track].ceiling
+        rows.append([task.name, *cells, NO_VALUE if ceiling is None else f"{ceiling:.2f}"])
     return Grid(["task", *algorithms, "ceiling"], rows)
 
 
-def ranking_grid(results: BenchmarkScores, track: str) -> Grid:
-    """Return the statistics over all tasks, for the algorithms that have a score on each."""
-    matrices = results.scores(track)
+def ranking_grid(results: BenchmarkScores) -> Grid:
+    """Return the statistics over all tasks of the synthetic track, for the algorithms that are ranked."""
+    matrices = results.scores()
     reference = results.reference if results.reference in matrices else next(iter(matrices))
 
     rows = []
     for algorithm, scores in matrices.items():
         improvement = ""
         if algorithm != reference:
-            probability = results.probability_of_improvement(algorithm, reference, track)
+            probability = results.probability_of_improvement(algorithm, reference)
             improvement = _interval_text(probability, min(len(scores), len(matrices[reference])))
 
         minutes = results.cpu_minutes(algorithm)
@@ -86,14 +86,15 @@ def ranking_grid(results: BenchmarkScores, track: str) -> Grid:
             [
                 algorithm + ("*" if results.came_trained(algorithm) else ""),
                 str(len(scores)),
-                _interval_text(results.iqm(algorithm, track), len(scores)),
+                _interval_text(results.mean_score(algorithm), len(scores)),
+                f"{results.iqm(algorithm).mean:.2f}",
                 f"{scores.mean(axis=0).min():.2f}",
                 improvement,
                 NO_VALUE if minutes is None else f"{minutes:.1f}",
             ]
         )
 
-    headers = ["algorithm", "seeds", "interquartile mean (95 %)", "worst task", f"P(beats {reference})", "CPU minutes"]
+    headers = ["algorithm", "seeds", "mean (95 %)", "IQM", "worst task", f"P(beats {reference})", "CPU minutes"]
     return Grid(headers, rows)
 
 
@@ -101,11 +102,13 @@ def notes(results: BenchmarkScores) -> list[str]:
     """Return the explanation of the tables, and a line for everything that makes a score less than it seems."""
     lines = [
         "On each task, the naive method scores 0 and the best rule 1. The ceiling is search or an oracle.",
-        "The interquartile mean is that of the middle half of all scores. P(beats X) is the chance of a",
-        "higher score than X on a random task, however small the lead.",
-        "Intervals are over seeds, and need at least two. With three or fewer, they are too narrow to show",
-        "a difference. CPU minutes are the training time of one seed.",
+        "The ranking is by the mean of all scores, where those below 0 count as 0. IQM, the interquartile",
+        "mean, is that of their middle half. P(beats X) is the chance of a higher score than X on a random",
+        "task, however small the lead. Intervals are over seeds and test instances. They need two seeds,",
+        "and are too narrow with three or fewer. CPU minutes are the training time of one seed.",
     ]
+    if REAL in results.tracks:
+        lines.append("The real track is not ranked: its test sets are small, and seeds differ widely on them.")
     if results.is_quick:
         lines.append("A smoke test trains only briefly. It shows that an algorithm runs, not how good it is.")
 
@@ -133,9 +136,9 @@ def tasks_grid(tasks: Sequence[Task]) -> Grid:
     return Grid(["task", "decisions", "score 0", "score 1", "ceiling", "real data"], rows)
 
 
-def _in_order(results: BenchmarkScores, track: str) -> list[str]:
+def in_order(results: BenchmarkScores) -> list[str]:
     """Return all algorithms: the ranked ones, best first, and then the others."""
-    return list(dict.fromkeys([*results.scores(track), *results.algorithms]))
+    return list(dict.fromkeys([*results.scores(), *results.algorithms]))
 
 
 def _column_groups(algorithms: Sequence[str]) -> list[list[str]]:

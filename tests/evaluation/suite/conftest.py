@@ -5,6 +5,8 @@ from dataclasses import replace
 import pytest
 
 from allocenv.evaluation.suite import tasks
+from allocenv.evaluation.suite.anchors import stored_anchors
+from allocenv.evaluation.suite.packing import pack, unpack
 from allocenv.evaluation.suite.task import SYNTHETIC
 
 N_INSTANCES = 4
@@ -24,3 +26,12 @@ def small_test_sets(monkeypatch):
         for task in tasks.TASKS
     ]
     monkeypatch.setattr(tasks, "TASKS", small_tasks)
+
+    for anchors_by_track in stored_anchors().values():
+        anchors = anchors_by_track[SYNTHETIC]
+        small_anchors = replace(
+            anchors,
+            naive_objectives=pack(unpack(anchors.naive_objectives)[:N_INSTANCES]),
+            rule_objectives=pack(unpack(anchors.rule_objectives)[:N_INSTANCES]),
+        )
+        monkeypatch.setitem(anchors_by_track, SYNTHETIC, small_anchors)

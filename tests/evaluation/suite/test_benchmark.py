@@ -12,6 +12,7 @@ import pytest
 import allocenv
 from allocenv.agents.rules import load_rule
 from allocenv.evaluation.suite.anchors import stored_anchors
+from allocenv.evaluation.suite.packing import pack
 from allocenv.evaluation.suite.records import record_files
 from allocenv.evaluation.suite.task import SYNTHETIC
 from tests.support.benchmark_entries import FixedChoice
@@ -145,7 +146,7 @@ def test_the_runs_of_a_config_can_be_tested_again_as_trained_agents():
 @pytest.mark.usefixtures("small_test_sets")
 def test_other_instances_than_those_of_the_anchors_get_no_score(monkeypatch):
     anchors = stored_anchors()["budget"]
-    monkeypatch.setitem(anchors, SYNTHETIC, replace(anchors[SYNTHETIC], probes=(1.0, 2.0)))
+    monkeypatch.setitem(anchors, SYNTHETIC, replace(anchors[SYNTHETIC], naive_objectives=pack(np.array([1.0, 2.0]))))
 
     results = allocenv.benchmark("random", tasks="budget", seeds=1)
 

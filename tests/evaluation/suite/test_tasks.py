@@ -6,11 +6,14 @@ import numpy as np
 import pytest
 
 from allocenv.evaluation.suite.algorithms import as_algorithm
-from allocenv.evaluation.suite.anchors import N_PROBES, N_RULE_PROBES, baseline_objectives, stored_anchors
+from allocenv.evaluation.suite.anchors import N_PROBES, baseline_objectives, stored_anchors
 from allocenv.evaluation.suite.files import collect_results
+from allocenv.evaluation.suite.packing import unpack
 from allocenv.evaluation.suite.task import REAL, SYNTHETIC
 from allocenv.evaluation.suite.tasks import TASKS, choose_tasks
 from allocenv.problems.registry import REGISTRY, make_problem, scale_methods
+
+N_RULE_PROBES = 4  # more than N_PROBES, because a small change to a rule leaves many results as they were
 
 EACH_TASK = pytest.mark.parametrize("task", TASKS, ids=lambda task: task.name)
 EACH_TEST_SET = [
@@ -53,7 +56,8 @@ def test_the_anchors_were_measured_on_these_instances(task, track):
 
     objectives = baseline_objectives(problem, instances, task.naive)
 
-    np.testing.assert_allclose(objectives, stored_anchors()[task.name][track].probes, rtol=1e-6)
+    expected = unpack(stored_anchors()[task.name][track].naive_objectives)[:N_PROBES]
+    np.testing.assert_allclose(objectives, expected, rtol=1e-6)
 
 
 @pytest.mark.parametrize(("task", "track"), EACH_TEST_SET)
@@ -62,7 +66,16 @@ def test_the_anchors_were_measured_with_this_rule(task, track):
 
     objectives = baseline_objectives(problem, instances, task.rule)
 
-    np.testing.assert_allclose(objectives, stored_anchors()[task.name][track].rule_probes, rtol=1e-6)
+    expected = unpack(stored_anchors()[task.name][track].rule_objectives)[:N_RULE_PROBES]
+    np.testing.assert_allclose(objectives, expected, rtol=1e-6)
+
+
+@EACH_TASK
+def test_the_anchors_hold_the_objective_of_every_instance(task):
+    for track, anchors in stored_anchors()[task.name].items():
+        for mean, objectives in [(anchors.naive, anchors.naive_objectives), (anchors.rule, anchors.rule_objectives)]:
+            assert len(unpack(objectives)) == task.test_sets[track].size
+            assert unpack(objectives).mean() == pytest.approx(mean, rel=1e-6)
 
 
 def test_the_leaderboard_is_of_these_tasks_and_anchors(leaderboard):
