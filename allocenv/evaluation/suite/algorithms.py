@@ -58,6 +58,10 @@ class Algorithm(ABC):
     def train(self, task: Task, seed: int, folder: Path, meter: Meter) -> Training:
         """Return the agent for a task. The run's files, if any, go into `folder`."""
 
+    def stored_agent(self, folder: Path) -> Agent | None:
+        """Return the agent that `train` has left in a folder, or None if it has to be trained again."""
+        return None
+
     @abstractmethod
     def key(self, task: Task, seed: int) -> str | None:
         """Return a hash that changes with the algorithm's code or settings; None if there is no way to tell."""
@@ -105,6 +109,15 @@ class ConfigAlgorithm(Algorithm):
 
         agent = TrainedAgent.from_run(folder, "last")
         return Training(agent, round(result.step * _decisions_per_step(config)))
+
+    def stored_agent(self, folder: Path) -> Agent | None:
+        try:
+            agent = TrainedAgent.from_run(folder, "last")
+        except UserError:  # the folder was deleted, is damaged, or lies on another machine
+            return None
+
+        checkpoint = agent.checkpoint
+        return agent if checkpoint is not None and checkpoint.step >= checkpoint.total_steps else None
 
     def key(self, task: Task, seed: int) -> str | None:
         config = self.config(task, seed)

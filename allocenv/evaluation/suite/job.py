@@ -18,7 +18,7 @@ from allocenv.evaluation.suite.anchors import stored_anchors, validate_anchors_h
 from allocenv.evaluation.suite.exam import Exam
 from allocenv.evaluation.suite.meter import Meter, metering
 from allocenv.evaluation.suite.packing import pack
-from allocenv.evaluation.suite.records import TRAINING, Record, run_folder
+from allocenv.evaluation.suite.records import TRAINING, Record, read_record, record_file, run_folder
 from allocenv.evaluation.suite.task import Task
 from allocenv.problems.registry import PROBLEMS
 from allocenv.utils.errors import UserError, WriteError, is_bug, one_line
@@ -80,14 +80,7 @@ class SuiteJob:
 
     def _trained_and_tested(self, record: Record, exams: Mapping[str, Exam], meter: Meter) -> Record:
         """Return the record with the results. Raises UserError if the entry has played a test instance itself."""
-        algorithm = self.algorithms[record.algorithm]
-        folder = run_folder(self.out, record.algorithm, record.task, record.seed)
-        set_random_seed(record.seed)  # so that a run does not depend on those before it in the same process
-
-        start_time = time.process_time()
-        agent, decisions = algorithm.train(self.tasks[record.task], record.seed, folder, meter)
-        cpu_seconds = time.process_time() - start_time
-
+        record, agent = self._restored(record) or self._trained(record, meter)
         for track, exam in exams.items():
             record = _tested(record, agent, track, exam, meter)
 
@@ -99,9 +92,35 @@ class SuiteJob:
                 f"Seed its environments with numbers up to {MAX_SEED:,}."
             )
 
-        if not algorithm.is_trained_here:
+        if record.decisions is None:
             return record
-        return replace(record, decisions=max(decisions, meter.decisions), cpu_seconds=cpu_seconds)
+        return replace(record, decisions=max(record.decisions, meter.decisions))
+
+    def _restored(self, record: Record) -> tuple[Record, Agent] | None:
+        """Return the record with the facts of an earlier training of this run, and its agent; None without one."""
+        file = record_file(self.out, record)
+        if not file.is_file():  # `run_suite` has deleted it, unless it is of the same code and lacks only a test
+            return None
+
+        earlier = read_record(file)
+        agent = self.algorithms[record.algorithm].stored_agent(self._folder(record))
+        if agent is None:
+            return None
+        return replace(record, decisions=earlier.decisions, cpu_seconds=earlier.cpu_seconds), agent
+
+    def _trained(self, record: Record, meter: Meter) -> tuple[Record, Agent]:
+        """Train the algorithm. Return the record with the facts of the training, and the agent."""
+        algorithm = self.algorithms[record.algorithm]
+        set_random_seed(record.seed)  # so that a run does not depend on those before it in the same process
+
+        start_time = time.process_time()
+        agent, decisions = algorithm.train(self.tasks[record.task], record.seed, self._folder(record), meter)
+        if algorithm.is_trained_here:
+            record = replace(record, decisions=decisions, cpu_seconds=time.process_time() - start_time)
+        return record, agent
+
+    def _folder(self, record: Record) -> Path:
+        return run_folder(self.out, record.algorithm, record.task, record.seed)
 
     def _exam(self, task: Task, track: str) -> Exam:
         if (task.name, track) not in self._exams:

@@ -147,7 +147,7 @@ def _finished_runs(job: SuiteJob, all_tasks: Sequence[Task], resume: bool, log: 
                 f"{job.out / record.algorithm} holds results from other code or settings. To compare with them, give "
                 "the new version a name of its own, as in mine=ALGORITHM. To replace them, use `resume=False`."
             )
-        elif all(track in record.scores for track in job.tracks if track in task.test_sets):
+        elif all(record.has_result(track) for track in job.tracks if track in task.test_sets):
             finished_runs.add(Run(record.algorithm, record.task, record.seed))
 
     for file in stale_files:

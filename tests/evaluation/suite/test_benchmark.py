@@ -1,6 +1,7 @@
 """`allocenv benchmark`: what it takes, what it reports, and how it survives failures."""
 
 import json
+import shutil
 import subprocess
 import sys
 from dataclasses import replace
@@ -13,7 +14,7 @@ import allocenv
 from allocenv.agents.rules import load_rule
 from allocenv.evaluation.suite.anchors import stored_anchors
 from allocenv.evaluation.suite.packing import pack
-from allocenv.evaluation.suite.records import record_files
+from allocenv.evaluation.suite.records import record_files, write_record
 from allocenv.evaluation.suite.task import SYNTHETIC
 from tests.support.benchmark_entries import FixedChoice
 from tests.support.waiting import wait_until
@@ -141,6 +142,22 @@ def test_the_runs_of_a_config_can_be_tested_again_as_trained_agents():
     assert results.scores()["again"] == results.scores()["one_setting"]
     assert results.cpu_minutes("again") is None
     assert results.cpu_minutes("one_setting") > 0
+
+
+@pytest.mark.slow
+@pytest.mark.usefixtures("small_test_sets")
+def test_a_run_that_lacks_a_test_is_trained_again_only_if_its_agent_is_gone():
+    def run_without_the_test():
+        write_record(Path("benchmark/quick"), replace(record, instance_objectives={}, cpu_seconds=1234.0))
+        return allocenv.benchmark("two_stage", tasks="budget", quick=True).records[0]
+
+    (record,) = allocenv.benchmark("two_stage", tasks="budget", quick=True).records
+    assert run_without_the_test() == replace(record, cpu_seconds=1234.0)
+
+    shutil.rmtree("benchmark/quick/two_stage/budget/seed0")
+    retrained = run_without_the_test()
+    assert retrained.cpu_seconds != 1234.0
+    assert retrained.instance_objectives == record.instance_objectives
 
 
 @pytest.mark.usefixtures("small_test_sets")
