@@ -239,6 +239,7 @@ def benchmark(
     seed: int = 0,
     overrides: Mapping[str, Any] | Sequence[str] | None = None,
     real: bool = False,
+    validation: bool = False,
     quick: bool = False,
     leaderboard: bool = False,
     reference: str | None = None,
@@ -268,6 +269,8 @@ def benchmark(
         seed: the first seed.
         overrides: changes to the configs, such as `{"train.learning_rate": 1e-3}`.
         real: whether to test the agents on real data too, which `allocenv data get` downloads.
+        validation: whether to score on validation instances instead of the test sets, in `OUT/validation`. Tune on
+            these scores.
         quick: whether to run a smoke test instead: one seed and a fiftieth of each budget, in `OUT/quick`.
         leaderboard: whether to show the published scores beside these.
         reference: the algorithm for the probability of improvement; by default the best.
@@ -283,7 +286,7 @@ def benchmark(
 
     Source: Agarwal et al., "Deep reinforcement learning at the edge of the statistical precipice", NeurIPS 2021.
     """
-    from allocenv.evaluation.suite.files import collect_results, write_results
+    from allocenv.evaluation.suite.files import collect_results, results_folder, write_results
     from allocenv.evaluation.suite.task import REAL, SYNTHETIC
     from allocenv.evaluation.suite.tasks import choose_tasks
 
@@ -292,11 +295,13 @@ def benchmark(
         raise ArgumentError(f"`seed`: expected seeds from 0 to {MAX_SEED}, got {seed} to {seed + seeds - 1}.")
     if quick and leaderboard:
         raise ArgumentError("`leaderboard`: cannot be combined with `quick`, whose budgets are smaller.")
+    if validation and (real or leaderboard):
+        raise ArgumentError("`validation`: cannot be combined with `real` or `leaderboard`, which show test scores.")
 
     engine_options = EngineOptions(engine, address, processes)
-    chosen_tasks = choose_tasks(tasks, quick)
+    chosen_tasks = choose_tasks(tasks, quick, validation)
     validate_folder(Path(out))
-    folder = Path(out) / "quick" if quick else Path(out)
+    folder = results_folder(Path(out), quick, validation)
 
     if algorithms or agents:
         from allocenv.evaluation.suite.job import SuiteJob  # imports torch
@@ -313,7 +318,7 @@ def benchmark(
             raise ArgumentError(f"`reference`: expected one of these algorithms or of {folder}; got {reference!r}.")
 
         run_seeds = range(seed, seed + (1 if quick else seeds))
-        run_suite(job, run_seeds, engine_options, resume, all_tasks=choose_tasks("all", quick))
+        run_suite(job, run_seeds, engine_options, resume, all_tasks=choose_tasks("all", quick, validation))
 
     results = collect_results(folder, chosen_tasks, quick, leaderboard, real, reference)
     write_results(results, folder)

@@ -34,6 +34,9 @@ def benchmark_command(
     seed: options.Seed = 0,
     overrides: options.Overrides = None,
     real: Annotated[bool, typer.Option("--real", help="Also test on real data, from `allocenv data get`.")] = False,
+    validation: Annotated[
+        bool, typer.Option("--validation", help="Score on validation instances, for tuning, in OUT/validation.")
+    ] = False,
     quick: Annotated[
         bool, typer.Option("--quick", help="A smoke test: one seed, and a fiftieth of each budget.")
     ] = False,
@@ -54,6 +57,7 @@ def benchmark_command(
     the folder --out, so you can add one at a time. After an interruption, the same command goes on with the missing
     runs. The exit status is 1 if a run of the named algorithms has failed.
     """
+    from allocenv.evaluation.suite.files import results_folder
     from allocenv.evaluation.suite.tables import print_results, tasks_grid
     from allocenv.evaluation.suite.tasks import VERSION, choose_tasks
     from allocenv.utils.console import report_console, summary_table
@@ -74,6 +78,7 @@ def benchmark_command(
             seed=seed,
             overrides=overrides,
             real=real,
+            validation=validation,
             quick=quick,
             leaderboard=leaderboard,
             reference=reference,
@@ -94,7 +99,7 @@ def benchmark_command(
         typer.echo(traceback, err=True)
 
     print_results(results, console)
-    folder = out / "quick" if quick else out
+    folder = results_folder(out, quick, validation)
     typer.echo(f"Written in {folder}: the plot scores.png, table.md, results.json, and scores.npz for rliable.")
     if tasks != "all":
         typer.echo(

@@ -1,6 +1,7 @@
 """The anchors of the benchmark's scale: on each test set, the naive method scores 0 and the best rule scores 1.
 
 They are stored in `anchors.json`, which `python -m benchmarks.anchors` writes, so that no user has to compute them.
+Those of the validation sets are computed when they are first needed, and cached in the benchmark's folder.
 """
 
 from collections.abc import Sequence
@@ -16,12 +17,17 @@ from allocenv.core.score import Scale
 from allocenv.evaluation.baselines import available_baselines, takes_one_pass
 from allocenv.evaluation.runner import Method, run_methods
 from allocenv.evaluation.suite.packing import pack, unpack
-from allocenv.evaluation.suite.task import Task
+from allocenv.evaluation.suite.task import SYNTHETIC, Task
+from allocenv.problems.registry import make_problem, problem_fingerprint
 from allocenv.utils.errors import UserError
+from allocenv.utils.hashing import fingerprint
 from allocenv.utils.io import read_json_object
+from allocenv.utils.pool import local_pool
+from allocenv.utils.task_cache import ResultCache, run_resumable
 from allocenv.utils.validation import convert
 
 ANCHORS_FILE = Path(__file__).with_name("anchors.json")
+CACHE_FOLDER = "anchors"
 N_PROBES = 2  # the instances on which every run checks the naive method
 PROBE_TOLERANCE = 1e-4  # relative; processors round differently
 
@@ -79,6 +85,26 @@ class Anchors:
 def stored_anchors() -> dict[str, dict[str, Anchors]]:
     """Return the anchors by task and track."""
     return convert(read_json_object(ANCHORS_FILE), dict[str, dict[str, Anchors]], str(ANCHORS_FILE))
+
+
+def anchors_of(task: Task, out: Path) -> dict[str, Anchors]:
+    """Return a task's anchors by track. Those of a validation set are cached in the benchmark's folder `out`."""
+    if not task.is_for_validation:
+        return stored_anchors()[task.name]
+
+    test_set = task.test_sets[SYNTHETIC]
+    code_key = problem_fingerprint(make_problem(task.problem, **test_set.params))
+    cache = ResultCache(out / CACHE_FOLDER, fingerprint((task.key, code_key)), log=lambda message: None)
+
+    def measure(method: str) -> list[float]:
+        objectives: list[float] = baseline_objectives(*test_set.load(task.problem), method).tolist()
+        return objectives
+
+    objectives = {}
+    with local_pool(measure) as pool:
+        for results in run_resumable(pool, [task.naive, task.rule], cache):
+            objectives.update(results)
+    return {SYNTHETIC: Anchors.of(np.array(objectives[task.naive]), np.array(objectives[task.rule]))}
 
 
 def baseline_objectives(problem: Problem, instances: Sequence[Instance], name: str, seconds: float = 1.0) -> Array:

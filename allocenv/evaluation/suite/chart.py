@@ -8,6 +8,7 @@ import numpy as np
 from matplotlib.axes import Axes
 from matplotlib.figure import Figure
 
+from allocenv.core import Array
 from allocenv.core.charts import GREY
 from allocenv.evaluation.baselines import RANDOM
 from allocenv.evaluation.charts import COLOURS, MARKERS
@@ -62,14 +63,9 @@ def _plot_tasks(axes: Axes, results: BenchmarkScores, styles: Styles) -> None:
             if scores:
                 _draw_range(axes, row + offset, float(np.mean(scores)), min(scores), max(scores), style)
 
-    ceilings = np.array([results.anchors[task.name][SYNTHETIC].ceiling for task in tasks], float)  # NaN for None
     rows = np.arange(len(tasks))
-    is_shown = ceilings <= HIGHEST_SCORE
-    axes.vlines(
-        ceilings[is_shown], rows[is_shown] - 0.35, rows[is_shown] + 0.35, "black", label="ceiling: search or an oracle"
-    )
-    for row in rows[ceilings > HIGHEST_SCORE]:
-        axes.text(HIGHEST_SCORE + MARGIN, row + 0.3, f"{ceilings[row]:.1f} →", ha="right", fontsize=8)
+    if not results.is_validation:
+        _draw_ceilings(axes, np.array([results.anchors[task.name][SYNTHETIC].ceiling for task in tasks]))
 
     for row in rows[::2]:
         axes.axhspan(row - 0.5, row + 0.5, color="#f3f3f3", zorder=0)
@@ -104,6 +100,16 @@ def _plot_profiles(axes: Axes, results: BenchmarkScores, styles: Styles) -> None
     axes.set_title("performance profile", fontsize=9)
     axes.set_xlabel("score")
     axes.set_ylabel("% of the runs that\nscore higher")
+
+
+def _draw_ceilings(axes: Axes, ceilings: Array) -> None:
+    rows = np.arange(len(ceilings))
+    is_shown = ceilings <= HIGHEST_SCORE
+    axes.vlines(
+        ceilings[is_shown], rows[is_shown] - 0.35, rows[is_shown] + 0.35, "black", label="ceiling: search or an oracle"
+    )
+    for row in rows[~is_shown]:
+        axes.text(HIGHEST_SCORE + MARGIN, row + 0.3, f"{ceilings[row]:.1f} →", ha="right", fontsize=8)
 
 
 def _draw_range(axes: Axes, row: float, mean: float, low: float, high: float, style: Mapping[str, Any]) -> None:

@@ -5,6 +5,7 @@ import numpy as np
 from allocenv.agents.acting import Agent, ObservationPolicy
 from allocenv.agents.trained import TrainedAgent
 from allocenv.core import Array, Problem
+from allocenv.core.instance_sets import VALIDATION
 from allocenv.core.rollout import Policy, rollout
 from allocenv.evaluation.instances import with_room_for
 from allocenv.evaluation.setting import problem_for
@@ -42,7 +43,7 @@ class Exam:
 
         # The arrays that these parameters give in training too, if the instances fit into them.
         self._padded_problem = self.problem
-        if test_set.instances is None:
+        if test_set.instances in (None, VALIDATION):
             self._padded_problem = with_room_for(make_problem(problem_name, **test_set.params), self.instances)
 
     def objectives(self, agent: Agent, meter: Meter) -> Array:

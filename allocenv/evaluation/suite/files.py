@@ -9,6 +9,8 @@ from pathlib import Path
 
 import numpy as np
 
+from allocenv.core.instance_sets import VALIDATION
+from allocenv.evaluation.suite.anchors import anchors_of
 from allocenv.evaluation.suite.records import Record, read_record, record_files
 from allocenv.evaluation.suite.results import BenchmarkResults
 from allocenv.evaluation.suite.tables import markdown_results
@@ -24,6 +26,12 @@ RESULTS_FILE = "results.json"
 LEADERBOARD_FILE = Path(__file__).with_name("leaderboard.json")  # the `RESULTS_FILE` of the published runs
 
 _log = logging.getLogger(__name__)
+
+
+def results_folder(out: Path, is_quick: bool, is_validation: bool) -> Path:
+    """Return the folder within `out` for runs of this kind. Their scores cannot be compared with those of others."""
+    folder = out / VALIDATION if is_validation else out
+    return folder / "quick" if is_quick else folder
 
 
 def collect_results(
@@ -42,7 +50,11 @@ def collect_results(
 
     if not real:
         records = [_without_real_track(record) for record in records]
-    results = BenchmarkResults(tasks, records, is_quick, reference)
+    scored_tasks = {record.task for record in records if record.scores}
+    anchors = {
+        task.name: anchors_of(task, out) for task in tasks if task.name in scored_tasks or not task.is_for_validation
+    }
+    results = BenchmarkResults(tasks, records, is_quick, reference, anchors)
 
     if reference is not None and reference not in results.algorithms:
         raise ArgumentError(f"`reference`: expected one of {', '.join(results.algorithms)}; got {reference!r}.")
@@ -87,6 +99,7 @@ def write_results(results: BenchmarkResults, out: Path) -> None:
     document = {
         "version": VERSION,
         "is_quick": results.is_quick,
+        "is_validation": results.is_validation,
         "tasks": {track: [task.name for task in results.tasks_of(track)] for track in results.tracks},
         "provenance": provenance(),
         "records": [asdict(record) for record in results.records],

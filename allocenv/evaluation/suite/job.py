@@ -14,7 +14,7 @@ from allocenv.agents.acting import Agent
 from allocenv.agents.config.run import MAX_SEED
 from allocenv.evaluation.runner import MAX_ERROR_LENGTH
 from allocenv.evaluation.suite.algorithms import Algorithm
-from allocenv.evaluation.suite.anchors import stored_anchors, validate_anchors_hold
+from allocenv.evaluation.suite.anchors import anchors_of, validate_anchors_hold
 from allocenv.evaluation.suite.exam import Exam
 from allocenv.evaluation.suite.meter import Meter, metering
 from allocenv.evaluation.suite.packing import pack
@@ -124,8 +124,9 @@ class SuiteJob:
 
     def _exam(self, task: Task, track: str) -> Exam:
         if (task.name, track) not in self._exams:
-            exam = Exam(task.problem, task.test_sets[track], stored_anchors()[task.name][track])
-            validate_anchors_hold(task, track, exam.problem, exam.instances)
+            exam = Exam(task.problem, task.test_sets[track], anchors_of(task, self.out)[track])
+            if not task.is_for_validation:
+                validate_anchors_hold(task, track, exam.problem, exam.instances)
             self._exams[task.name, track] = exam
         return self._exams[task.name, track]
 

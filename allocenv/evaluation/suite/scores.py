@@ -36,7 +36,7 @@ class BenchmarkScores:
         records: one for each algorithm, task and seed.
         is_quick: whether the budgets were those of a smoke test.
         reference: the algorithm that tables compare the others with; by default the best.
-        anchors: the anchors by task and track.
+        anchors: the anchors by task and track. Those of a validation set have no ceiling.
     """
 
     tasks: Sequence[Task]
@@ -56,6 +56,11 @@ class BenchmarkScores:
         """The synthetic track, and the real one if anything was tested on it."""
         has_real = any(REAL in record.scores or REAL in record.errors for record in self.records)
         return [SYNTHETIC, REAL] if has_real else [SYNTHETIC]
+
+    @property
+    def is_validation(self) -> bool:
+        """Whether the scores are those on the validation instances."""
+        return all(task.is_for_validation for task in self.tasks)
 
     @property
     def failures(self) -> list[Record]:

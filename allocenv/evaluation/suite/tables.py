@@ -54,7 +54,7 @@ def title(results: BenchmarkScores, track: str) -> str:
     """Return the line above a track's table or plot."""
     kind = "smoke test" if results.is_quick else "benchmark"
     data = "real or published" if track == REAL else track
-    return f"allocenv {kind} v{VERSION}, {data} test data"
+    return f"allocenv {kind} v{VERSION}, {data} {'validation' if results.is_validation else 'test'} data"
 
 
 def task_grid(results: BenchmarkScores, track: str, algorithms: Sequence[str] | None = None) -> Grid:
@@ -64,9 +64,10 @@ def task_grid(results: BenchmarkScores, track: str, algorithms: Sequence[str] | 
     rows = []
     for task in results.tasks_of(track):
         cells = [_task_cell(results, algorithm, task, track) for algorithm in algorithms]
-        ceiling = results.anchors[task.name][track].ceiling
-        rows.append([task.name, *cells, NO_VALUE if ceiling is None else f"{ceiling:.2f}"])
-    return Grid(["task", *algorithms, "ceiling"], rows)
+        if not results.is_validation:
+            cells.append(f"{results.anchors[task.name][track].ceiling:.2f}")
+        rows.append([task.name, *cells])
+    return Grid(["task", *algorithms, *([] if results.is_validation else ["ceiling"])], rows)
 
 
 def ranking_grid(results: BenchmarkScores) -> Grid:

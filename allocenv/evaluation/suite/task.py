@@ -1,13 +1,13 @@
 """What a task of the benchmark fixes: its environment, its budget, its test instances and its anchors."""
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 from allocenv.core import Instance, Problem
-from allocenv.core.instance_sets import TEST_SEED, sample_set
+from allocenv.core.instance_sets import TEST_SEED, VALIDATION, sample_set
 from allocenv.evaluation.setting import choose_setting
-from allocenv.problems.registry import make_problem
+from allocenv.problems.registry import PROBLEMS, make_problem, spec_of
 from allocenv.utils.hashing import fingerprint
 
 # The two tracks. Training is the same for both, and sees only synthetic data.
@@ -38,6 +38,11 @@ class TestSet:
         if self.instances is None:
             problem = make_problem(problem_name, **self.params)
             instances = [instance for _, instance in sample_set("test", problem.sample_instance, TEST_SEED, self.size)]
+            return problem.for_instances(instances), instances
+
+        if self.instances == VALIDATION:  # the named set may be shorter
+            problem = make_problem(problem_name, **self.params)
+            instances = problem.validation_instances(self.size)
             return problem.for_instances(instances), instances
 
         setting = choose_setting(problem_name, self.params, self.instances, self.size, agent_groups={})
@@ -71,6 +76,21 @@ class Task:
     ceiling: str
     test_sets: Mapping[str, TestSet]
     configs: Mapping[str, str] = field(default_factory=dict)
+
+    def for_validation(self) -> "Task":
+        """Return the task with other instances of the same kind and number in place of its test sets.
+
+        They are the problem's validation instances, unless the test set `NAME` has a twin `NAME_validation`.
+        """
+        test_set = self.test_sets[SYNTHETIC]
+        twin = f"{test_set.instances}_{VALIDATION}"
+        instances = twin if twin in spec_of(PROBLEMS[self.problem]).instance_sets else VALIDATION
+        return replace(self, test_sets={SYNTHETIC: replace(test_set, instances=instances)})
+
+    @property
+    def is_for_validation(self) -> bool:
+        """Whether it is a result of `for_validation`."""
+        return (self.test_sets[SYNTHETIC].instances or "").endswith(VALIDATION)
 
     @property
     def key(self) -> str:

@@ -164,7 +164,7 @@ TASKS = (
 )
 
 
-def choose_tasks(names: str | Sequence[str] = "all", quick: bool = False) -> list[Task]:
+def choose_tasks(names: str | Sequence[str] = "all", quick: bool = False, validation: bool = False) -> list[Task]:
     """Return the tasks with these names, in the order of the suite. A problem's name stands for all of its tasks.
 
     Raises:
@@ -178,5 +178,7 @@ def choose_tasks(names: str | Sequence[str] = "all", quick: bool = False) -> lis
 
     tasks = [task for task in TASKS if task.name in chosen or task.problem in chosen]
     if quick:
-        return [replace(task, decisions=round(QUICK_FRACTION * task.decisions)) for task in tasks]
+        tasks = [replace(task, decisions=round(QUICK_FRACTION * task.decisions)) for task in tasks]
+    if validation:
+        tasks = [task.for_validation() for task in tasks]
     return tasks

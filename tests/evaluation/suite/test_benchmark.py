@@ -223,6 +223,7 @@ def test_the_leaderboard_is_shown_without_any_training(cli):
         (["two_stage", "--set", "init=vm_two_stage"], "whose decisions cannot be counted"),
         (["two_stage", "--set", "agent_params.gama=0.5"], "gamma"),
         (["random", "--set", "train.n_envs=4"], "only agents and configs have settings"),
+        (["random", "--validation", "--real"], "--validation: cannot be combined with --real"),
         (["random", "--quick", "--leaderboard"], "--leaderboard: cannot be combined with --quick"),
     ],
 )
