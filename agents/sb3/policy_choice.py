@@ -53,15 +53,19 @@ def choose_policy(algorithm: type[BaseAlgorithm], params: PolicyParams) -> tuple
     return policy_class, policy_kwargs
 
 
+def has_masked_default_policy(algorithm: type[BaseAlgorithm]) -> bool:
+    """Return whether the algorithm gets a set policy by default, which never acts illegally."""
+    return algorithm.policy_aliases.get("MlpPolicy") in SET_POLICIES
+
+
 def _find_policy_class(algorithm: type[BaseAlgorithm], name: str | None) -> type[BasePolicy]:
     """Return the named policy. The default is a set policy, or else the algorithm's own for Dict observations."""
     aliases = algorithm.policy_aliases
     dict_aliases = [alias for alias in aliases if alias.startswith("MultiInput")]
 
     if name is None:
-        mlp_policy = aliases.get("MlpPolicy")
-        if mlp_policy in SET_POLICIES:
-            return SET_POLICIES[mlp_policy]
+        if has_masked_default_policy(algorithm):
+            return SET_POLICIES[aliases["MlpPolicy"]]
         if dict_aliases:
             return aliases[dict_aliases[0]]
     elif is_import_path(name):

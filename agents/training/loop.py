@@ -79,6 +79,7 @@ def train(
     build_agent_fn: AgentBuilder = build_agent,
     cost_callback: CostCallback | None = None,
     baselines_folder: Path | None = None,
+    weights_only: bool = False,
 ) -> RunResult:
     """Train the config's agent, or resume its training.
 
@@ -95,6 +96,8 @@ def train(
         build_agent_fn: a function that builds the agent, locally or on a cluster. A run can switch between the two.
         cost_callback: a function called after each evaluation. It can stop training by raising an exception.
         baselines_folder: the folder for the baseline curves, from `find_shared_folder`; by default in the run folder.
+        weights_only: whether checkpoints leave out all but the weights, such as a replay buffer of gigabytes. Such a
+            run cannot be resumed.
 
     Raises:
         ConfigError: a setting is invalid, or the folder holds a run of another config or of more steps.
@@ -121,6 +124,7 @@ def train(
             start_baselines_fn=baselines if callable(baselines) else lambda: iter([Baselines(baselines or {})]),
             baselines_folder=baselines_folder or folder / BASELINES_FOLDER,
             show_progress=progress,
+            weights_only=weights_only,
         )
         with closing(trainer):
             if initial_weights is not None:
@@ -147,6 +151,7 @@ class Trainer:
         start_baselines_fn: Callable[[], Iterator[Baselines]],
         baselines_folder: Path,
         show_progress: bool,
+        weights_only: bool,
     ) -> None:
         self.config = config
         self.problem = problem
@@ -154,6 +159,7 @@ class Trainer:
         self.folder = folder
         self.evaluate_fn = evaluate_fn
         self.cost_callback = cost_callback
+        self.weights_only = weights_only
 
         self.baselines = Baselines()
         self.start_baselines_fn = start_baselines_fn
@@ -398,19 +404,26 @@ class Trainer:
     # Checkpoints
 
     def _save(self, is_best: bool) -> None:
+        state = {"weights": self.agent.weights()} if self.weights_only else self._resumable_state()
+        self._record_session()
+        self.checkpoints.save(self._header(self.step), state, is_best)
+        self.saved_step = self.step
+
+    def _resumable_state(self) -> dict[str, Any]:
         agent_state = self.agent.state_dict()
-        state = {
+        return {
             "weights": agent_state.pop("weights"),  # stored separately, so that inference need not read the rest
             "agent": agent_state,
             "random": get_rng_state(),
             "history": self.evaluations,
             "best": self.best_cost,
         }
-        self._record_session()
-        self.checkpoints.save(self._header(self.step), state, is_best)
-        self.saved_step = self.step
 
     def _restore(self, checkpoint: Path, state: dict[str, Any]) -> None:
+        if "agent" not in state:
+            statement = "this run has kept only its weights, so it cannot be resumed"
+            raise ConfigError.saying(str(self.folder), f"{statement}. Use it as `init` of another run")
+
         validate_shapes(checkpoint, state["weights"], self.agent.weights())
         self.agent.load_state_dict({"weights": state["weights"], **state["agent"]})
 

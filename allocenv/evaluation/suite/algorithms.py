@@ -18,6 +18,7 @@ from allocenv.agents.config.resolving import is_agent, resolve_config
 from allocenv.agents.config.toml import read_toml
 from allocenv.agents.loading import load
 from allocenv.agents.registry import AGENTS, agent_class
+from allocenv.agents.sb3.policy_choice import has_masked_default_policy
 from allocenv.agents.trained import TrainedAgent
 from allocenv.agents.training import loop
 from allocenv.evaluation.baselines import RANDOM
@@ -103,7 +104,7 @@ class ConfigAlgorithm(Algorithm):
     def train(self, task: Task, seed: int, folder: Path, meter: Meter) -> Training:
         # There is no validation: choosing the best of several checkpoints would take decisions beyond the budget.
         config = self.config(task, seed)
-        result = loop.train(config, folder, progress=False, resume=False)
+        result = loop.train(config, folder, progress=False, resume=False, weights_only=True)
         if not result.finished:
             raise KeyboardInterrupt
 
@@ -275,11 +276,24 @@ def validate_configs(algorithms: Sequence[Algorithm], tasks: Sequence[Task], ove
                     f"{algorithm.source} learns several problems at once, so it cannot keep to the budget of one. "
                     "Train it, and pass it under `agents`."
                 )
+            _validate_has_masks(config)
             if config.init is not None:
                 raise ArgumentError(
                     f"init: found {config.init!r}, whose decisions cannot be counted. Leave it out, or train the "
                     "agent and pass it under `agents`."
                 )
+
+
+def _validate_has_masks(config: RunConfig) -> None:
+    """Raise UserError for an SB3 algorithm that would train for nothing: one illegal action fails the test."""
+    if not is_import_path(config.agent) or config.agent_params.policy is not None:
+        return
+
+    if not has_masked_default_policy(import_object(config.agent)):
+        raise UserError(
+            f"{config.agent}: its policy has no action masks, and an agent that acts illegally gets no score. "
+            "Name a policy that reads obs['action_mask'], as in agent_params.policy=module:Class."
+        )
 
 
 def _decisions_per_step(config: RunConfig) -> float:

@@ -11,7 +11,9 @@ import numpy as np
 import pytest
 
 import allocenv
+from allocenv.agents.config import RunConfig
 from allocenv.agents.rules import load_rule
+from allocenv.agents.training import loop
 from allocenv.evaluation.suite.anchors import stored_anchors
 from allocenv.evaluation.suite.packing import pack
 from allocenv.evaluation.suite.records import record_files, write_record
@@ -160,6 +162,18 @@ def test_a_run_that_lacks_a_test_is_trained_again_only_if_its_agent_is_gone():
     assert retrained.instance_objectives == record.instance_objectives
 
 
+@pytest.mark.slow
+@pytest.mark.usefixtures("small_test_sets")
+def test_a_run_keeps_its_weights_but_no_replay_buffer():
+    results = allocenv.benchmark("stable_baselines3:DQN", tasks="vm-chunks", quick=True)
+    folder = Path("benchmark/quick/DQN/vm-chunks/seed0")
+
+    assert not results.failures
+    assert sum(file.stat().st_size for file in folder.rglob("*")) < 1_000_000  # the buffer has over 50 MB
+    with pytest.raises(allocenv.UserError, match="has kept only its weights"):
+        loop.train(RunConfig.load(folder / "config.toml"), folder, progress=False)
+
+
 @pytest.mark.usefixtures("small_test_sets")
 def test_other_instances_than_those_of_the_anchors_get_no_score(monkeypatch):
     anchors = stored_anchors()["budget"]
@@ -212,6 +226,7 @@ def test_the_leaderboard_is_shown_without_any_training(cli):
         ([], "holds no results yet"),
         (["two_stag"], "did you mean `two_stage`"),
         (["generalist"], "learns several problems at once"),
+        (["sb3_contrib:RecurrentPPO"], "has no action masks"),
         (["mine.py"], "such as mine:train"),
         (["random", "--tasks", "vms"], "--tasks"),
         (["--agent", "nope.zip"], "there is no such file"),
