@@ -313,6 +313,7 @@ def benchmark(
             tasks={task.name: task for task in chosen_tasks},
             tracks=(SYNTHETIC, REAL) if real else (SYNTHETIC,),
             out=folder.resolve(),
+            has_curves=not quick,
         )
         if reference and not (leaderboard or reference in job.algorithms or (folder / reference).is_dir()):
             raise ArgumentError(f"`reference`: expected one of these algorithms or of {folder}; got {reference!r}.")

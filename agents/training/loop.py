@@ -18,7 +18,7 @@ import torch
 from filelock import FileLock, Timeout
 from matplotlib.figure import Figure
 
-from allocenv.agents.base import AgentBuilder, build_agent, is_due
+from allocenv.agents.base import AgentBuilder, Trainable, build_agent, is_due
 from allocenv.agents.config import ConfigError, RunConfig
 from allocenv.agents.runs import BASELINES_FOLDER, CHECKPOINTS_FOLDER, CONFIG_FILE
 from allocenv.agents.sb3.inference import without_torch
@@ -51,6 +51,7 @@ FIGURE_SEED = 2**31 - 1  # seed of the instance in the pictures
 
 #: Called after each evaluation with the step and the lowest `ranking_cost` so far.
 CostCallback: TypeAlias = Callable[[int, float], None]
+IterationCallback: TypeAlias = Callable[[Trainable], None]
 
 _log = logging.getLogger(__name__)
 
@@ -80,6 +81,7 @@ def train(
     cost_callback: CostCallback | None = None,
     baselines_folder: Path | None = None,
     weights_only: bool = False,
+    iteration_callback: IterationCallback | None = None,
 ) -> RunResult:
     """Train the config's agent, or resume its training.
 
@@ -98,6 +100,7 @@ def train(
         baselines_folder: the folder for the baseline curves, from `find_shared_folder`; by default in the run folder.
         weights_only: whether checkpoints leave out all but the weights, such as a replay buffer of gigabytes. Such a
             run cannot be resumed.
+        iteration_callback: a function called with the agent after each iteration.
 
     Raises:
         ConfigError: a setting is invalid, or the folder holds a run of another config or of more steps.
@@ -125,6 +128,7 @@ def train(
             baselines_folder=baselines_folder or folder / BASELINES_FOLDER,
             show_progress=progress,
             weights_only=weights_only,
+            iteration_callback=iteration_callback,
         )
         with closing(trainer):
             if initial_weights is not None:
@@ -152,6 +156,7 @@ class Trainer:
         baselines_folder: Path,
         show_progress: bool,
         weights_only: bool,
+        iteration_callback: IterationCallback | None,
     ) -> None:
         self.config = config
         self.problem = problem
@@ -159,6 +164,7 @@ class Trainer:
         self.folder = folder
         self.evaluate_fn = evaluate_fn
         self.cost_callback = cost_callback
+        self.iteration_callback = iteration_callback
         self.weights_only = weights_only
 
         self.baselines = Baselines()
@@ -285,6 +291,9 @@ class Trainer:
         steps_per_second = (self.step - previous_step) / (time.perf_counter() - start_time)
         self.writer.record("time", {"steps_per_second": steps_per_second})
         self.progress.update(self.config.agent_name, self.step, steps_per_second, self._training_metrics())
+
+        if self.iteration_callback is not None:
+            self.iteration_callback(self.agent)
 
         is_best = False
         eval_interval = self.config.train.eval_interval(self.total_steps)

@@ -133,6 +133,8 @@ def train(task: allocenv.TrainingTask, seed: int) -> allocenv.Agent:
                 nn.utils.clip_grad_norm_(network.parameters(), MAX_GRAD_NORM)
                 optimizer.step()
 
+        task.report(GreedyAgent(network))  # for the learning curve
+
     return GreedyAgent(network)
 
 

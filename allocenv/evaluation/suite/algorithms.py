@@ -3,6 +3,7 @@
 import inspect
 import json
 import os
+import shutil
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, fields
@@ -11,6 +12,7 @@ from pathlib import Path
 from typing import Any, ClassVar, NamedTuple
 
 from allocenv.agents.acting import Agent
+from allocenv.agents.base import Trainable
 from allocenv.agents.config import RunConfig
 from allocenv.agents.config.catalog import find_config
 from allocenv.agents.config.overrides import PARAMS_PREFIX, apply_override, flatten_tables, to_plain
@@ -22,14 +24,14 @@ from allocenv.agents.sb3.policy_choice import has_masked_default_policy
 from allocenv.agents.trained import TrainedAgent
 from allocenv.agents.training import loop
 from allocenv.evaluation.baselines import RANDOM
-from allocenv.evaluation.suite.meter import Meter
 from allocenv.evaluation.suite.random_agent import RandomAgent
 from allocenv.evaluation.suite.task import Task
-from allocenv.evaluation.suite.training_task import TrainingTask
+from allocenv.evaluation.suite.training_task import TrainingRun, TrainingTask
 from allocenv.problems.registry import PROBLEMS, make_problem
 from allocenv.utils.errors import ArgumentError, InputError, UserError
 from allocenv.utils.hashing import checksum
 from allocenv.utils.imports import import_object, import_path, is_import_path, validate_arguments
+from allocenv.utils.io import writing
 from allocenv.utils.source_files import file_fingerprint
 from allocenv.utils.spelling import did_you_mean
 
@@ -56,8 +58,8 @@ class Algorithm(ABC):
         return True
 
     @abstractmethod
-    def train(self, task: Task, seed: int, folder: Path, meter: Meter) -> Training:
-        """Return the agent for a task. The run's files, if any, go into `folder`."""
+    def train(self, run: TrainingRun) -> Training:
+        """Return the agent for the run's task and seed."""
 
     def stored_agent(self, folder: Path) -> Agent | None:
         """Return the agent that `train` has left in a folder, or None if it has to be trained again."""
@@ -101,15 +103,22 @@ class ConfigAlgorithm(Algorithm):
             config.to_dict(), {"train.total_steps": total_steps, "train.checkpoint_every": total_steps}
         )
 
-    def train(self, task: Task, seed: int, folder: Path, meter: Meter) -> Training:
-        # There is no validation: choosing the best of several checkpoints would take decisions beyond the budget.
-        config = self.config(task, seed)
-        result = loop.train(config, folder, progress=False, resume=False, weights_only=True)
+    def train(self, run: TrainingRun) -> Training:
+        config = self.config(run.task, run.seed)
+        decisions_per_step = _decisions_per_step(config)
+
+        def report(trainable: Trainable) -> None:
+            decisions = round(trainable.steps_done * decisions_per_step)
+            run.curve.update(decisions, lambda: TrainedAgent(config, trainable.weights(), config.name))
+
+        # The loop does not validate: choosing the best of several checkpoints would take decisions beyond the budget.
+        result = loop.train(
+            config, run.folder, progress=False, resume=False, weights_only=True, iteration_callback=report
+        )
         if not result.finished:
             raise KeyboardInterrupt
 
-        agent = TrainedAgent.from_run(folder, "last")
-        return Training(agent, round(result.step * _decisions_per_step(config)))
+        return Training(TrainedAgent.from_run(run.folder, "last"), round(result.step * decisions_per_step))
 
     def stored_agent(self, folder: Path) -> Agent | None:
         try:
@@ -143,8 +152,12 @@ class FunctionAlgorithm(Algorithm):
 
     function: Callable[[TrainingTask, int], object]
 
-    def train(self, task: Task, seed: int, folder: Path, meter: Meter) -> Training:
-        agent = self.function(TrainingTask(task, meter), seed)
+    def train(self, run: TrainingRun) -> Training:
+        shutil.rmtree(run.folder, ignore_errors=True)  # what an earlier attempt has learned was not counted in this one
+        with writing(run.folder):
+            run.folder.mkdir(parents=True, exist_ok=True)
+
+        agent = self.function(TrainingTask(run), run.seed)
         if agent is None:
             raise UserError("The training function returned None. Let it return its model, network or policy.")
         return Training(load(agent))
@@ -185,8 +198,8 @@ class TrainedAgents(Algorithm):
     def has_seeds(self) -> bool:
         return isinstance(self.source, str | os.PathLike) and "{seed}" in os.fspath(self.source)
 
-    def train(self, task: Task, seed: int, folder: Path, meter: Meter) -> Training:
-        return Training(self._load(task, seed))
+    def train(self, run: TrainingRun) -> Training:
+        return Training(self._load(run.task, run.seed))
 
     def key(self, task: Task, seed: int) -> str | None:
         return None  # testing an agent again costs little
@@ -211,8 +224,8 @@ class RandomPlay(Algorithm):
 
     is_trained_here = False
 
-    def train(self, task: Task, seed: int, folder: Path, meter: Meter) -> Training:
-        return Training(RandomAgent(seed))
+    def train(self, run: TrainingRun) -> Training:
+        return Training(RandomAgent(run.seed))
 
     def key(self, task: Task, seed: int) -> str | None:
         return RANDOM

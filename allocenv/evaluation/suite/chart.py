@@ -1,6 +1,7 @@
-"""The benchmark's plot: the scores on each task, their means, and their performance profiles."""
+"""The benchmark's plots: the scores on each task with their means and performance profiles, and the learning curves."""
 
 import itertools
+import math
 from collections.abc import Mapping
 from typing import Any
 
@@ -25,15 +26,15 @@ HIGHEST_SCORE = 2.0
 MARGIN = 0.08
 N_THRESHOLDS = 251
 ROW_SPREAD = 0.6  # the share of a task's row over which the algorithms are spread
+CURVES_PER_ROW = 5
+LOWEST_CURVE_SCORE = -0.5
 
 Styles = Mapping[str, Mapping[str, Any]]
 
 
 def plot_results(results: BenchmarkScores) -> Figure:
     """Return the plot of the synthetic track."""
-    algorithms = in_order(results)
-    looks = zip(algorithms, itertools.cycle(COLOURS), itertools.cycle(MARKERS), strict=False)
-    styles = {algorithm: {"color": colour, "marker": marker} for algorithm, colour, marker in looks}
+    styles = _styles(results)
 
     figure = Figure(figsize=(10.5, 5.6), layout="constrained")
     charts = figure.subplot_mosaic([["tasks", "means"], ["tasks", "profiles"]])
@@ -50,6 +51,41 @@ def plot_results(results: BenchmarkScores) -> Figure:
 
     figure.legend(loc="outside lower center", ncols=4, frameon=False, fontsize=9)
     return figure
+
+
+def plot_curves(results: BenchmarkScores) -> Figure:
+    """Return the learning curves, with a chart for each task and a line for each run."""
+    styles = _styles(results)
+    n_columns = min(len(results.tasks), CURVES_PER_ROW)
+    n_rows = math.ceil(len(results.tasks) / n_columns)
+
+    figure = Figure(figsize=(10.5, 1.0 + 2.2 * n_rows), layout="constrained")
+    figure.suptitle("The score on validation instances, by thousands of decisions; one line for each seed", fontsize=11)
+
+    lines = {}
+    for index, task in enumerate(results.tasks):
+        axes = figure.add_subplot(n_rows, n_columns, index + 1)
+        records = [record for record in results.records if record.task == task.name and record.curve]
+        for record in records:
+            decisions, scores = np.array(record.curve).T
+            style = {"linewidth": 1, "markersize": 2, "alpha": 0.8, **styles[record.algorithm]}
+            (lines[record.algorithm],) = axes.plot(decisions / 1000, scores, **style)
+
+        highest_score = max((score for record in records for _, score in record.curve), default=1.0)
+        axes.set(xlim=(0, None), ylim=(LOWEST_CURVE_SCORE, max(highest_score, 1.0) + MARGIN))
+        axes.axhline(1, color=GREY, linestyle=":", linewidth=1, zorder=1)
+        axes.set_title(task.name, fontsize=9)
+        axes.spines[["top", "right"]].set_visible(False)
+        axes.tick_params(labelsize=8)
+
+    labels = [chart_text(algorithm) for algorithm in lines]
+    figure.legend(lines.values(), labels, loc="outside lower center", ncols=4, frameon=False, fontsize=9)
+    return figure
+
+
+def _styles(results: BenchmarkScores) -> Styles:
+    looks = zip(in_order(results), itertools.cycle(COLOURS), itertools.cycle(MARKERS), strict=False)
+    return {algorithm: {"color": colour, "marker": marker} for algorithm, colour, marker in looks}
 
 
 def _plot_tasks(axes: Axes, results: BenchmarkScores, styles: Styles) -> None:

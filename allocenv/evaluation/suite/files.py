@@ -95,7 +95,7 @@ def leaderboard_records(tasks: Sequence[Task], taken_names: Sequence[str] = ()) 
 
 
 def write_results(results: BenchmarkResults, out: Path) -> None:
-    """Write the records, the tables, the plot, and the scores as rliable takes them."""
+    """Write the records, the tables, the plots, and the scores as rliable takes them."""
     document = {
         "version": VERSION,
         "is_quick": results.is_quick,
@@ -108,14 +108,15 @@ def write_results(results: BenchmarkResults, out: Path) -> None:
     archive = io.BytesIO()
     np.savez(archive, **results.scores())  # type: ignore[arg-type]
 
-    write_together(
-        {
-            out / RESULTS_FILE: json.dumps(document, indent=1) + "\n",
-            out / "table.md": markdown_results(results),
-            out / "scores.png": to_png(results.figure()),
-            out / "scores.npz": archive.getvalue(),
-        }
-    )
+    contents: dict[Path, str | bytes] = {
+        out / RESULTS_FILE: json.dumps(document, indent=1) + "\n",
+        out / "table.md": markdown_results(results),
+        out / "scores.png": to_png(results.figure()),
+        out / "scores.npz": archive.getvalue(),
+    }
+    if any(record.curve for record in results.records):
+        contents[out / "curves.png"] = to_png(results.curves_figure())
+    write_together(contents)
 
 
 def _without_real_track(record: Record) -> Record:

@@ -15,11 +15,13 @@ from allocenv.agents.config.run import MAX_SEED
 from allocenv.evaluation.runner import MAX_ERROR_LENGTH
 from allocenv.evaluation.suite.algorithms import Algorithm
 from allocenv.evaluation.suite.anchors import anchors_of, validate_anchors_hold
+from allocenv.evaluation.suite.curve import LearningCurve, curve_task
 from allocenv.evaluation.suite.exam import Exam
 from allocenv.evaluation.suite.meter import Meter, metering
 from allocenv.evaluation.suite.packing import pack
 from allocenv.evaluation.suite.records import TRAINING, Record, read_record, record_file, run_folder
-from allocenv.evaluation.suite.task import Task
+from allocenv.evaluation.suite.task import SYNTHETIC, Task
+from allocenv.evaluation.suite.training_task import TrainingRun
 from allocenv.problems.registry import PROBLEMS
 from allocenv.utils.errors import UserError, WriteError, is_bug, one_line
 
@@ -49,6 +51,7 @@ class SuiteJob:
     tasks: Mapping[str, Task]
     tracks: Sequence[str]
     out: Path
+    has_curves: bool
     _exams: dict[tuple[str, str], Exam] = field(default_factory=dict)
 
     def prepare(self) -> "SuiteJob":
@@ -71,64 +74,85 @@ class SuiteJob:
         try:
             # Loading also compiles the environment, which is no part of the training time.
             exams = {track: self._exam(task, track) for track in self.tracks if track in task.test_sets}
+            curve_exam = self._curve_exam(task) if self.algorithms[run.algorithm].is_trained_here else None
+
             with metering(PROBLEMS[task.problem]) as meter:
-                return self._trained_and_tested(record, exams, meter)
+                folder = run_folder(self.out, *run)
+                curve = LearningCurve(task, curve_exam, meter, folder)
+                return self._trained_and_tested(record, TrainingRun(task, run.seed, folder, meter, curve), exams)
         except WriteError:
             raise
         except (Exception, SystemExit) as error:
             return _with_error(record, TRAINING, error)
 
-    def _trained_and_tested(self, record: Record, exams: Mapping[str, Exam], meter: Meter) -> Record:
+    def _trained_and_tested(self, record: Record, run: TrainingRun, exams: Mapping[str, Exam]) -> Record:
         """Return the record with the results. Raises UserError if the entry has played a test instance itself."""
-        record, agent = self._restored(record) or self._trained(record, meter)
+        restored = self._restored(record, run.folder)
+        record, agent = restored or self._trained(record, run)
+
         for track, exam in exams.items():
-            record = _tested(record, agent, track, exam, meter)
+            record = _tested(record, agent, track, exam, run.meter)
 
-        # The meter is read only now, because an agent could go on training while it is tested.
-        played_instances = meter.instance_fingerprints
-        if n_played := sum(len(played_instances & exam.fingerprints) for exam in exams.values()):
-            raise UserError(
-                f"It has started episodes on {n_played} of the instances that it is scored on. "
-                f"Seed its environments with numbers up to {MAX_SEED:,}."
-            )
+        # The last point comes after the tests, so that it cannot change an agent's own random numbers in them.
+        if restored is None and record.decisions is not None and SYNTHETIC in record.scores:
+            run.curve.add(record.decisions, lambda: agent)
+            record = replace(record, curve=run.curve.points)
 
+        # The meter is read again, because an agent could go on training while it is tested.
+        _validate_held_out(run.meter, exams)
         if record.decisions is None:
             return record
-        return replace(record, decisions=max(record.decisions, meter.decisions))
+        return replace(record, decisions=max(record.decisions, run.meter.decisions))
 
-    def _restored(self, record: Record) -> tuple[Record, Agent] | None:
+    def _restored(self, record: Record, folder: Path) -> tuple[Record, Agent] | None:
         """Return the record with the facts of an earlier training of this run, and its agent; None without one."""
         file = record_file(self.out, record)
         if not file.is_file():  # `run_suite` has deleted it, unless it is of the same code and lacks only a test
             return None
 
         earlier = read_record(file)
-        agent = self.algorithms[record.algorithm].stored_agent(self._folder(record))
+        agent = self.algorithms[record.algorithm].stored_agent(folder)
         if agent is None:
             return None
-        return replace(record, decisions=earlier.decisions, cpu_seconds=earlier.cpu_seconds), agent
+        return replace(record, decisions=earlier.decisions, cpu_seconds=earlier.cpu_seconds, curve=earlier.curve), agent
 
-    def _trained(self, record: Record, meter: Meter) -> tuple[Record, Agent]:
+    def _trained(self, record: Record, run: TrainingRun) -> tuple[Record, Agent]:
         """Train the algorithm. Return the record with the facts of the training, and the agent."""
         algorithm = self.algorithms[record.algorithm]
-        set_random_seed(record.seed)  # so that a run does not depend on those before it in the same process
+        set_random_seed(run.seed)  # so that a run does not depend on those before it in the same process
 
         start_time = time.process_time()
-        agent, decisions = algorithm.train(self.tasks[record.task], record.seed, self._folder(record), meter)
+        agent, decisions = algorithm.train(run)
+        cpu_seconds = time.process_time() - start_time - run.curve.cpu_seconds
+
         if algorithm.is_trained_here:
-            record = replace(record, decisions=decisions, cpu_seconds=time.process_time() - start_time)
+            record = replace(record, decisions=max(decisions, run.meter.decisions), cpu_seconds=cpu_seconds)
         return record, agent
 
-    def _folder(self, record: Record) -> Path:
-        return run_folder(self.out, record.algorithm, record.task, record.seed)
+    def _curve_exam(self, task: Task) -> Exam | None:
+        """Return the instances of the learning curve, or None if there is none or they are too few for a scale."""
+        if not self.has_curves:
+            return None
+
+        exam = self._exam(curve_task(task), SYNTHETIC)
+        return exam if exam.anchors.naive > exam.anchors.rule else None
 
     def _exam(self, task: Task, track: str) -> Exam:
-        if (task.name, track) not in self._exams:
+        if (task.key, track) not in self._exams:
             exam = Exam(task.problem, task.test_sets[track], anchors_of(task, self.out)[track])
             if not task.is_for_validation:
                 validate_anchors_hold(task, track, exam.problem, exam.instances)
-            self._exams[task.name, track] = exam
-        return self._exams[task.name, track]
+            self._exams[task.key, track] = exam
+        return self._exams[task.key, track]
+
+
+def _validate_held_out(meter: Meter, exams: Mapping[str, Exam]) -> None:
+    played_instances = meter.instance_fingerprints
+    if n_played := sum(len(played_instances & exam.fingerprints) for exam in exams.values()):
+        raise UserError(
+            f"It has started episodes on {n_played} of the instances that it is scored on. "
+            f"Seed its environments with numbers up to {MAX_SEED:,}."
+        )
 
 
 def _tested(record: Record, agent: Agent, track: str, exam: Exam, meter: Meter) -> Record:

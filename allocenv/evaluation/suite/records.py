@@ -31,6 +31,7 @@ class Record:
         traceback: the traceback of the first error that was a bug.
         decisions: the decisions taken in training; None for an agent that came trained.
         cpu_seconds: the CPU time of the training; None for an agent that came trained.
+        curve: the decisions and the validation score at each point of the learning curve.
     """
 
     algorithm: str
@@ -45,6 +46,7 @@ class Record:
     traceback: str = ""
     decisions: int | None = None
     cpu_seconds: float | None = None
+    curve: list[tuple[int, float]] = field(default_factory=list)
 
     def has_result(self, track: str) -> bool:
         """Return whether it holds all that the tables need of a track."""

@@ -28,6 +28,12 @@ class BenchmarkResults(BenchmarkScores):
 
         return plot_results(self)
 
+    def curves_figure(self) -> "Figure":
+        """Return the plot of the learning curves. Their points are in the `curve` of each record."""
+        from allocenv.evaluation.suite.chart import plot_curves  # imports matplotlib
+
+        return plot_curves(self)
+
     def to_pandas(self) -> "pd.DataFrame":
         """Return a table with a row for each algorithm, task, seed and track that has a score."""
         import pandas as pd

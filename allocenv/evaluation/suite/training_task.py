@@ -1,7 +1,10 @@
 """What a user's training function gets from the benchmark."""
 
-from typing import Any
+from pathlib import Path
+from typing import Any, NamedTuple
 
+from allocenv.agents.loading import load
+from allocenv.evaluation.suite.curve import LearningCurve
 from allocenv.evaluation.suite.meter import Meter
 from allocenv.evaluation.suite.task import Task
 from allocenv.problems.registry import make_problem
@@ -10,6 +13,16 @@ from allocenv.wrappers.sb3 import AllocVecEnv, make_sb3
 from allocenv.wrappers.single import AllocEnv, make
 from allocenv.wrappers.two_step import is_two_step
 from allocenv.wrappers.vector import AllocVectorEnv, make_vec
+
+
+class TrainingRun(NamedTuple):
+    """What the benchmark gives an algorithm for one run."""
+
+    task: Task
+    seed: int
+    folder: Path  # for the run's files
+    meter: Meter
+    curve: LearningCurve
 
 
 class TrainingTask:
@@ -23,14 +36,21 @@ class TrainingTask:
         decisions: the budget. A decision is one slot with its placement.
         total_steps: the same budget in steps of the default environments, summed over all of them. Where there is a
             slot to choose, a decision takes two steps.
+        folder: an empty folder for the files of this run, such as its weights and its own curves.
     """
 
-    def __init__(self, task: Task, meter: Meter) -> None:
+    def __init__(self, run: TrainingRun) -> None:
+        task = run.task
         self.name = task.name
         self.problem = make_problem(task.problem, **task.params)
         self.decisions = task.decisions
         self.total_steps = task.decisions * (2 if is_two_step(self.problem) else 1)
-        self._meter = meter
+        self.folder = run.folder
+        self._meter = run.meter
+        self._curve: LearningCurve | None = run.curve
+
+    def __getstate__(self) -> dict[str, Any]:
+        return vars(self) | {"_curve": None}  # a subprocess only makes environments
 
     def make(self, **options: Any) -> AllocEnv:
         """Return a Gymnasium environment. The options are those of `allocenv.make`."""
@@ -52,6 +72,16 @@ class TrainingTask:
         """The number of decisions so far, in all environments and processes."""
         self._validate_is_counted()
         return self._meter.decisions
+
+    def report(self, agent: object) -> None:
+        """Add the agent as it is now to the run's learning curve. It may be anything that `allocenv.load` accepts.
+
+        Call it as often as you like. Once in each tenth of the budget, it scores the agent on validation instances, and
+        draws that in TensorBoard. This counts neither as decisions nor as training time, so the score is not returned.
+        """
+        if self._curve is None:
+            raise UserError("report: expected a call on the task that the training function was given, got a copy.")
+        self._curve.update(self.decisions_taken, lambda: load(agent))
 
     def _validate_is_counted(self) -> None:
         if not self._meter.is_running:

@@ -137,7 +137,7 @@ def test_an_agent_that_acts_illegally_gets_no_score():
 @pytest.mark.usefixtures("small_test_sets")
 def test_the_runs_of_a_config_can_be_tested_again_as_trained_agents():
     options = {"tasks": "budget", "quick": True}
-    allocenv.benchmark("two_stage", overrides={"train.n_envs": 8}, **options)
+    allocenv.benchmark("two_stage", **options)
 
     results = allocenv.benchmark(agents={"again": "benchmark/quick/two_stage/{task}/seed{seed}"}, **options)
 

@@ -17,7 +17,6 @@ from allocenv.evaluation.suite import tasks
 from allocenv.evaluation.suite.meter import metering
 from allocenv.evaluation.suite.records import TRAINING
 from allocenv.evaluation.suite.task import SYNTHETIC
-from allocenv.evaluation.suite.training_task import TrainingTask
 from allocenv.heuristics import first_fit
 from allocenv.problems.registry import PROBLEMS
 from tests.support.benchmark_entries import FixedChoice, play, play_vector
@@ -118,12 +117,11 @@ def test_training_that_is_put_off_until_the_test_counts():
 
 
 def test_an_environment_that_cannot_be_counted_is_refused():
-    (task,) = tasks.choose_tasks("budget")
-    with metering(PROBLEMS["budget"]) as meter:
-        sent_task = pickle.dumps(TrainingTask(task, meter))
+    sent_tasks = []
+    decisions_of(lambda task: sent_tasks.append(pickle.dumps(task)), "budget")
 
     with pytest.raises(allocenv.UserError, match="cannot be counted on another machine"):
-        pickle.loads(sent_task).make()  # as there, the meter's folder does not exist
+        pickle.loads(sent_tasks[0]).make()  # as there, the meter's folder does not exist
 
 
 def test_the_problem_is_as_before_after_a_run_that_has_failed():
