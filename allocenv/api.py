@@ -261,7 +261,7 @@ def benchmark(
             - a config, whose `agent`, `[train]` and `[agent_params]` are used for all tasks;
             - a function `train(task, seed)`, or its `"module:name"`. It gets a `TrainingTask`, and returns anything
               that `load` accepts;
-            - `"random"`.
+            - `"linear_policy"`, which is `"two_stage"` without hidden layers, or `"random"`.
         agents: trained agents, in the same three forms, each as `load` accepts it. In a name or path, `{task}`,
             `{problem}` and `{seed}` are replaced.
         tasks: names of tasks or of problems, as a list or a comma-separated string.

@@ -24,6 +24,7 @@ SEEDS_BY_ALGORITHM = {
     "two_stage": 3,
     "maskable_ppo": 1,
     "allocenv.examples.single_file_ppo:train": 1,
+    "linear_policy": 1,
     "random": 1,
 }
 TRAINED_AGENTS = ["generalist"]

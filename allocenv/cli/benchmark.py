@@ -18,8 +18,8 @@ def benchmark_command(
         typer.Argument(
             metavar="[ALGORITHM]...",
             help="An agent such as two_stage, maskable_ppo or stable_baselines3:A2C, with its own configs; "
-            "a config, for one setting on all tasks; your own function train(task, seed) as module:name; or random. "
-            "NAME=ALGORITHM names it.",
+            "a config, for one setting on all tasks; your own function train(task, seed) as module:name; "
+            "linear_policy; or random. NAME=ALGORITHM names it.",
         ),
     ] = None,
     agent: Annotated[

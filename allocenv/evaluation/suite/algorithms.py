@@ -23,6 +23,8 @@ from allocenv.agents.registry import AGENTS, agent_class
 from allocenv.agents.sb3.policy_choice import has_masked_default_policy
 from allocenv.agents.trained import TrainedAgent
 from allocenv.agents.training import loop
+from allocenv.agents.two_stage.agent import TwoStageParams
+from allocenv.agents.two_stage.linear_network import LinearNetwork
 from allocenv.evaluation.baselines import RANDOM
 from allocenv.evaluation.suite.random_agent import RandomAgent
 from allocenv.evaluation.suite.task import Task
@@ -37,6 +39,14 @@ from allocenv.utils.spelling import did_you_mean
 
 #: The entries of a config that belong to the task, or to the benchmark.
 FIXED_KEYS = ("problem", "params", "train_params", "name", "seed", "train.total_steps")
+
+#: The linear entry is `two_stage` with these changes, so the two differ only in their policies.
+LINEAR_POLICY = "linear_policy"
+LINEAR_OVERRIDES = {
+    "agent_params.network": import_path(LinearNetwork),
+    "agent_params.width": TwoStageParams.width,  # the defaults, since it has neither
+    "agent_params.n_queries": TwoStageParams.n_queries,
+}
 
 
 class Training(NamedTuple):
@@ -250,6 +260,8 @@ def as_algorithm(source: Any, overrides: Mapping[str, Any]) -> Algorithm:
     name = os.fspath(source)
     if name == RANDOM:
         return RandomPlay()
+    if name == LINEAR_POLICY:
+        return ConfigAlgorithm("two_stage", {**LINEAR_OVERRIDES, **overrides})
     if is_import_path(name) and not isinstance(imported := import_object(name), type):
         return as_algorithm(imported, overrides)
 
@@ -335,7 +347,7 @@ def _validate_config_exists(name: str) -> None:
     try:
         find_config(name)
     except InputError:
-        known = [*AGENTS, RANDOM]
+        known = [*AGENTS, LINEAR_POLICY, RANDOM]
         raise UserError(
             f"{name}: expected an agent such as two_stage, a config, an SB3 algorithm as module:Class, or a "
             f"training function as module:function{did_you_mean(name, known)}."

@@ -16,7 +16,7 @@ from allocenv.evaluation.suite.task import SYNTHETIC, Task
 from allocenv.utils.errors import UserError
 
 N_POINTS = 10
-SHARE_OF_INSTANCES = 0.2  # so that a whole curve takes as long as two tests
+SHARE_OF_INSTANCES = 0.2  # to limit the time that a curve takes
 CURVE_FOLDER = "curve"  # within the run's folder, since TensorBoard follows only one writer in a folder
 
 

@@ -1,10 +1,14 @@
 """The benchmark's tasks are frozen, and each has a scale that means something."""
 
+from contextlib import closing
 from dataclasses import replace
 
 import numpy as np
 import pytest
+from stable_baselines3.common.logger import Logger
 
+from allocenv.agents.base import build_agent
+from allocenv.agents.two_stage.linear_network import LinearNetwork
 from allocenv.evaluation.suite.algorithms import as_algorithm
 from allocenv.evaluation.suite.anchors import N_PROBES, baseline_objectives, stored_anchors
 from allocenv.evaluation.suite.files import collect_results
@@ -96,6 +100,16 @@ def test_every_agent_gets_the_same_number_of_decisions(task):
     assert one_step.train.total_steps == task.decisions
     assert two_steps.train.total_steps == steps_per_decision * task.decisions
     assert one_step.make_problem() == two_steps.make_problem()
+
+
+@EACH_TASK
+def test_the_linear_entry_trains_as_two_stage_does(task):
+    two_stage = as_algorithm("two_stage", {}).config(task, seed=0)
+    linear = as_algorithm("linear_policy", {}).config(task, seed=0)
+
+    with closing(build_agent(linear.for_acting(), linear.make_problem(), Logger(None, []))) as agent:
+        assert type(agent.network) is LinearNetwork
+    assert (linear.train, linear.agent_params.gamma) == (two_stage.train, two_stage.agent_params.gamma)
 
 
 @pytest.mark.parametrize("task", choose_tasks("all"), ids=lambda task: task.name)

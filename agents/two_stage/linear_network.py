@@ -1,0 +1,70 @@
+"""A two-stage policy without hidden layers, which shows what a network adds to a problem's features.
+
+Shapes: B instances, S slots, N bins, L placements; F, G, C and P features of a slot, a bin, the context and a
+placement.
+"""
+
+from collections.abc import Mapping
+from typing import TypeAlias
+
+import torch
+from torch import Tensor, nn
+
+from allocenv.agents.layers import DEFAULT_WIDTH
+from allocenv.agents.two_stage.base_network import BaseTwoStageNetwork, Widths
+
+DEFAULT_SCALE = 15.0  # from 5 to 25, the validation scores of three tasks were much the same
+
+_Observation: TypeAlias = Mapping[str, Tensor]
+
+
+class LinearNetwork(BaseTwoStageNetwork):
+    """A policy whose logit of a slot or a placement is a weighted sum of its own features and those of its bin.
+
+    It starts as uniformly random play. The critic has a hidden layer, but no part in choosing an action.
+
+    Args:
+        widths: the feature counts.
+        scale: a factor on the logits. A step of the optimiser moves a weight by about the learning rate, and without
+            hidden layers to multiply that, the policy would still be nearly random after a short training.
+    """
+
+    def __init__(self, widths: Widths, scale: float = DEFAULT_SCALE) -> None:
+        super().__init__(widths)
+        self.scale = scale
+
+        # These are matrices of one row, because SOAP preconditions only matrices.
+        self.slot_weights = nn.Parameter(torch.zeros(1, widths.slot_features + widths.bin_features))
+        self.placement_weights = nn.Parameter(torch.zeros(1, widths.placement_features + widths.bin_features))
+
+        n_critic_inputs = widths.slot_features + widths.bin_features + widths.context
+        self.critic = nn.Sequential(nn.Linear(n_critic_inputs, DEFAULT_WIDTH), nn.ReLU(), nn.Linear(DEFAULT_WIDTH, 1))
+
+    def encode(self, obs: _Observation) -> _Observation:
+        return obs
+
+    def slot_logits(self, encoding: _Observation) -> Tensor:
+        own_weights, bin_weights = self.slot_weights[0].tensor_split([self.widths.slot_features])
+        holders = encoding["slot_bin"]
+
+        holder_terms = (encoding["bins"] @ bin_weights).gather(1, holders.clamp(min=0)) * (holders >= 0)
+        return self.scale * (encoding["slots"] @ own_weights + holder_terms)
+
+    def placement_logits(self, encoding: _Observation, chosen: Tensor, features: Tensor, mask: Tensor) -> Tensor:
+        own_weights, bin_weights = self.placement_weights[0].tensor_split([self.widths.placement_features])
+        bins = encoding["bins"]
+
+        n_variants = features.shape[1] // bins.shape[1]
+        bin_terms = (bins @ bin_weights).repeat_interleave(n_variants, dim=1)
+        return self.scale * (features @ own_weights + bin_terms)
+
+    def value(self, encoding: _Observation) -> Tensor:
+        summary = [_mean_of_rows(encoding["slots"]), _mean_of_rows(encoding["bins"]), encoding["context"]]
+        values: Tensor = self.critic(torch.cat(summary, dim=1))[:, 0]
+        return values
+
+
+def _mean_of_rows(features: Tensor) -> Tensor:
+    """Return the mean [B, F] of features [B, n, F]. Rows of zeros are padding, and do not count."""
+    n_rows = features.any(dim=2).sum(dim=1, keepdim=True)
+    return features.sum(dim=1) / n_rows.clamp(min=1)

@@ -1,0 +1,39 @@
+"""The linear policy scores each choice by a weighted sum of its own features and those of its bin."""
+
+import pytest
+import torch
+
+from allocenv.agents.two_stage.base_network import Widths
+from allocenv.agents.two_stage.linear_network import LinearNetwork
+
+N_BINS = 3
+N_VARIANTS = 2
+SCALE = 2.0
+
+
+@torch.no_grad()
+def test_the_logits_are_weighted_sums():
+    generator = torch.Generator().manual_seed(0)
+
+    def draw(*shape):
+        return torch.randn(*shape, generator=generator)
+
+    network = LinearNetwork(Widths(slot_features=4, bin_features=5, context=1, placement_features=2), SCALE)
+    network.slot_weights.copy_(draw(1, 9))
+    network.placement_weights.copy_(draw(1, 7))
+
+    holders = [2, -1, 0]
+    slots, bins, features = draw(3, 4), draw(N_BINS, 5), draw(N_BINS * N_VARIANTS, 2)
+    obs = {"slots": slots[None], "bins": bins[None], "context": draw(1, 1), "slot_bin": torch.tensor([holders])}
+
+    encoding = network.encode(obs)
+    slot_logits = network.slot_logits(encoding)[0]
+    placement_logits = network.placement_logits(encoding, torch.tensor([0]), features[None], mask=None)[0]
+
+    for slot, holder in enumerate(holders):
+        inputs = torch.cat([slots[slot], bins[holder] if holder >= 0 else torch.zeros(5)])
+        assert slot_logits[slot].item() == pytest.approx(SCALE * (network.slot_weights @ inputs).item(), abs=1e-5)
+
+    for placement, logit in enumerate(placement_logits.tolist()):
+        inputs = torch.cat([features[placement], bins[placement // N_VARIANTS]])
+        assert logit == pytest.approx(SCALE * (network.placement_weights @ inputs).item(), abs=1e-5)
