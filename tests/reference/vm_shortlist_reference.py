@@ -16,6 +16,11 @@ def shortlist(episode: ReferenceEpisode, outlook: ReferenceOutlook) -> list[bool
     return is_listed
 
 
+def plain_shortlist(episode: ReferenceEpisode, has_moved: list[bool]) -> list[bool]:
+    """Return whether each slot may be chosen under the plain observation, given whether each VM has moved."""
+    return [is_legal and not moved for is_legal, moved in zip(episode.slot_mask(), [*has_moved, False], strict=True)]
+
+
 def _is_whole_chunks(vm, objective) -> bool:
     if objective.description != "fragment rate":
         return False

@@ -38,6 +38,7 @@ class Exam:
 
     def __init__(self, problem_name: str, test_set: TestSet, anchors: Anchors) -> None:
         self.anchors = anchors
+        self._fixed_params = test_set.params
         self.problem, self.instances = test_set.load(problem_name)
         self.fingerprints = {instance_fingerprint(instance) for instance in self.instances}
 
@@ -79,7 +80,12 @@ class Exam:
             return self._padded_problem
 
         training_problem = agent.config.make_problem() if isinstance(agent, TrainedAgent) else self.problem
-        return problem_for(agent, self._padded_problem if agent.has_fixed_sizes(training_problem) else self.problem)
+        problem = self._padded_problem if agent.has_fixed_sizes(training_problem) else self.problem
+
+        for name, value in agent.interface(type(problem)).items():
+            if self._fixed_params.get(name, value) != value:
+                raise UserError(f"The agent needs {name}={value}, but the task has {name}={self._fixed_params[name]}.")
+        return problem_for(agent, problem)
 
 
 def _policy(agent: Agent, problem: Problem) -> Policy:

@@ -8,6 +8,8 @@ The features are the same for every objective. They are of two sorts:
   carry over to other chunk sizes, machines and cluster sizes. The *remainder* of a cell is its free amount modulo a
   chunk, which no chunk can use. Of the other resources, only the scarcest is shown.
 
+The *plain* observation has only the amounts, as in VMR2L, and does not compute the look-ahead at all.
+
 **To add a feature**, append a line to its table below and assign that column in the matching `_describe_*` function.
 The sizes, spaces and reference page follow from the tables. Pretrained weights only fit the current columns.
 
@@ -41,7 +43,7 @@ from allocenv.problems.vm.look_ahead import (
 )
 from allocenv.problems.vm.model import NO_VARIANT, Dimensions, State, is_legal
 from allocenv.problems.vm.objective import ON_HOST, Rules
-from allocenv.problems.vm.shortlist import write_shortlist
+from allocenv.problems.vm.shortlist import write_plain_shortlist, write_shortlist
 
 MAX_GAIN = 2.0  # in units of reward; larger gains and losses are clipped, and an impossible move counts as this loss
 SCARCE_CHUNKS_PER_STEP = 1.25
@@ -63,6 +65,7 @@ VM_CELL_FREE = SLOT_FEATURES.add("the free share of its cell")
 VM_HAS_MIGRATED = SLOT_FEATURES.add("it has migrated in this episode")
 VM_MOVE_COST = SLOT_FEATURES.add("the reward lost by migrating it")
 IS_STOP_SLOT = SLOT_FEATURES.add("this is the stop slot")
+N_PLAIN_SLOT_FEATURES = len(SLOT_FEATURES)  # the plain observation ends here
 
 # Written by `_describe_gains`
 VM_LEAVE_GAIN = SLOT_FEATURES.add("the gain on its machine if it leaves")
@@ -136,6 +139,17 @@ FEATURE_NAMES = FeatureNames(
     placements=PLACEMENT_FEATURES.descriptions,
 )
 
+PLAIN_PLACEMENT_COLUMNS = [TARGET_IS_SOURCE, TARGET_IS_EMPTY, *range(TARGET_REMAINDER, len(PLACEMENT_FEATURES))]
+PLAIN_FEATURE_NAMES = FEATURE_NAMES._replace(
+    slots=FEATURE_NAMES.slots[:N_PLAIN_SLOT_FEATURES],
+    placements=tuple(FEATURE_NAMES.placements[column] for column in PLAIN_PLACEMENT_COLUMNS),
+)
+
+#: The values of the problem's parameter `observation`, with their features.
+FULL = "full"
+PLAIN = "plain"
+FEATURES_BY_OBSERVATION = {FULL: FEATURE_NAMES, PLAIN: PLAIN_FEATURE_NAMES}
+
 
 class Scale(NamedTuple):
     """The main resource, which amounts measure. On cell k, it is the row `resource + k * stride` of the capacity."""
@@ -156,6 +170,11 @@ class FeatureCache(NamedTuple):
     n_exact_fits: IntArray  # [B, S]  the cells whose remainder a VM of the shape fills exactly, modulo a chunk
     outlook: Outlook
 
+    @property
+    def is_plain(self) -> bool:
+        """Whether it serves the plain observation, which leaves `n_exact_fits` and `outlook` untouched."""
+        return bool(self.slots.shape[2] == N_PLAIN_SLOT_FEATURES)
+
 
 def scale_of(rules: Rules) -> Scale:
     """Return the scale of the objective's first term."""
@@ -167,22 +186,22 @@ def scale_of(rules: Rules) -> Scale:
     )
 
 
-def sizes_of(dims: Dimensions) -> Sizes:
+def sizes_of(dims: Dimensions, names: FeatureNames) -> Sizes:
     """Return the sizes of an observation. There is one slot per VM, followed by the stop slot."""
     return Sizes(
         slots=dims.vms + 1,
         bins=dims.pms,
         variants=dims.variants,
-        slot_features=len(SLOT_FEATURES),
-        bin_features=len(BIN_FEATURES),
-        context=len(CONTEXT_FEATURES),
-        placement_features=len(PLACEMENT_FEATURES),
+        slot_features=len(names.slots),
+        bin_features=len(names.bins),
+        context=len(names.context),
+        placement_features=len(names.placements),
     )
 
 
-def allocate_cache(n_rows: int, dims: Dimensions, scale: Scale) -> FeatureCache:
+def allocate_cache(n_rows: int, dims: Dimensions, scale: Scale, names: FeatureNames) -> FeatureCache:
     """Return a cache with room for `n_rows` episodes."""
-    slots = np.zeros((n_rows, dims.vms + 1, len(SLOT_FEATURES)), np.float32)
+    slots = np.zeros((n_rows, dims.vms + 1, len(names.slots)), np.float32)
     slots[:, -1, IS_STOP_SLOT] = 1.0
 
     return FeatureCache(
@@ -199,12 +218,14 @@ def reset_cache(cache: FeatureCache, row: int, cluster: Cluster) -> None:
     cache.slots[row, :-1] = 0.0  # the stop slot never changes
     cache.bins[row] = 0.0
     cache.remainder[row] = NO_REMAINDER
-    reset_outlook(cache.outlook, row, cluster)
+    if not cache.is_plain:
+        reset_outlook(cache.outlook, row, cluster)
 
 
 def observe(rules: Rules, scale: Scale, state: State, cache: FeatureCache, out: Observation, lo: int, hi: int) -> None:
     """Write the observation of the rows `lo` to `hi - 1` into `out`, which starts as `Observation.zeros`."""
-    _observe(rules, scale, state, cache, out, lo, hi)
+    write = _observe_plain if cache.is_plain else _observe
+    write(rules, scale, state, cache, out, lo, hi)
     out.slots[lo:hi] = cache.slots[lo:hi]
     out.bins[lo:hi] = cache.bins[lo:hi]
 
@@ -213,6 +234,12 @@ def placement_features(
     rules: Rules, scale: Scale, state: State, cache: FeatureCache, slots: IntArray, out: FloatArray, lo: int, hi: int
 ) -> None:
     """Write the features of each legal placement of the chosen slots [B] into `out`, [B, N * V, P]."""
+    if cache.is_plain:
+        all_columns = np.zeros((hi - lo, out.shape[1], len(PLACEMENT_FEATURES)), np.float32)
+        _describe_plain_placements(scale, state, slots, all_columns, lo, hi)
+        out[lo:hi] = all_columns[:, :, PLAIN_PLACEMENT_COLUMNS]
+        return
+
     if state.changed[lo:hi].any():
         _refresh_cache(rules, scale, state, cache, lo, hi)
     _describe_placements(rules, scale, state, cache.outlook, slots, out, lo, hi)
@@ -236,7 +263,8 @@ def _refresh_cache(rules: Rules, scale: Scale, state: State, cache: FeatureCache
     """Observe for the sake of the cache. A kernel of its own would take seconds to compile."""
     n_rows, n_vms = state.movable.shape
     unused = Observation.zeros(n_rows, Sizes(n_vms + 1, 0, 0, 0, 0, len(CONTEXT_FEATURES)))
-    _observe(rules, scale, state, cache, unused, lo, hi)
+    write = _observe_plain if cache.is_plain else _observe
+    write(rules, scale, state, cache, unused, lo, hi)
 
 
 @kernel
@@ -253,6 +281,18 @@ def _observe(rules: Rules, scale: Scale, state: State, cache: FeatureCache, out:
         _describe_cluster(scale, rules.goal, state, cache.remainder, row, out.context[row])
         _describe_holders(state.alloc, row, out.slot_bin[row])
         write_shortlist(rules, state, cache.outlook, row, out.slot_mask[row])
+
+
+@kernel
+def _observe_plain(
+    rules: Rules, scale: Scale, state: State, cache: FeatureCache, out: Observation, lo: int, hi: int
+) -> None:
+    """Do what `_observe` does for the plain observation. As a kernel of its own, it compiles no look-ahead."""
+    for row in range(lo, hi):
+        _describe_changed(scale, rules.move_price, state, cache.slots, cache.bins, cache.remainder, row)
+        _describe_cluster(scale, rules.goal, state, cache.remainder, row, out.context[row])
+        _describe_holders(state.alloc, row, out.slot_bin[row])
+        write_plain_shortlist(state, row, out.slot_mask[row])
 
 
 @kernel
@@ -518,6 +558,26 @@ def _describe_placements(
                 features[TARGET_IS_EMPTY] = alloc.n_held[row, pm] == 0
                 _describe_rivals(rules, state, outlook, row, vm, pm, variant, features)
                 _describe_target(scale, alloc, row, vm, pm, variant, features)
+
+
+@kernel
+def _describe_plain_placements(scale: Scale, state: State, slots: IntArray, out: FloatArray, lo: int, hi: int) -> None:
+    """Write only the `PLAIN_PLACEMENT_COLUMNS` into `out`, [hi - lo, N * V, P], which has all columns."""
+    alloc = state.alloc
+    max_variants = alloc.demand.shape[2]
+
+    for row in range(lo, hi):
+        vm = slots[row]
+        if vm < 0 or vm >= alloc.n_items[row]:
+            continue
+
+        for pm in range(alloc.n_bins[row]):
+            for variant in range(alloc.n_variants[row, alloc.shape_of[row, vm]]):
+                if is_legal(state, row, vm, pm, variant):
+                    features = out[row - lo, pm * max_variants + variant]
+                    features[TARGET_IS_SOURCE] = pm == alloc.bin_of[row, vm]
+                    features[TARGET_IS_EMPTY] = alloc.n_held[row, pm] == 0
+                    _describe_target(scale, alloc, row, vm, pm, variant, features)
 
 
 @kernel

@@ -25,6 +25,7 @@ from allocenv.problems.vm.cluster import MAX_COST, Cluster
 from allocenv.problems.vm.instances.sets import named_set
 from allocenv.problems.vm.instances.sources import FixedSource, Source, find_source
 from allocenv.problems.vm.objective import Objective, Rules, coefficients_of, compile_rules
+from allocenv.problems.vm.observation import FEATURES_BY_OBSERVATION, FULL, Scale
 from allocenv.problems.vm.pending import waiting_mask
 from allocenv.problems.vm.placement import Placement
 from allocenv.problems.vm.workload import MAX_TYPICAL_SIZES
@@ -80,6 +81,8 @@ class VMRescheduling(Problem[Episode, Cluster]):
         max_moves: the maximum number of migrations per episode.
         goal: the value of the objective at which the episode ends early.
         move_price: the reward lost per migration and unit of the VM's cost, in chunks.
+        observation: `full`, or `plain` for only the amounts, as in VMR2L. An agent then sees none of the gains that the
+            rule `look_ahead` reads, and its shortlist leaves out only the VMs that have moved.
 
     Source: Ding et al., "VMR2L: Virtual Machines Rescheduling Using Reinforcement Learning in Data Centers",
     EuroSys 2025.
@@ -89,6 +92,7 @@ class VMRescheduling(Problem[Episode, Cluster]):
     fully_observable = True
     shortlists_slots = True
     sampling_params = ("source", "n_pms")
+    interface_params = ("observation",)
     scratch_fields = ("obs_cache", "model.changed", "model.trial_free")
 
     source: str | Source = "calibrated"
@@ -97,6 +101,7 @@ class VMRescheduling(Problem[Episode, Cluster]):
     max_moves: int = 50
     goal: float | None = None
     move_price: float = 0.0
+    observation: str = FULL
 
     def __post_init__(self) -> None:
         if not 1 <= self.max_moves <= MAX_MOVES:
@@ -108,6 +113,8 @@ class VMRescheduling(Problem[Episode, Cluster]):
             raise UserError(f"Expected a finite goal, got {self.goal}.")
         if not 0 <= self.move_price <= MAX_COST:
             raise UserError(f"Expected move_price from 0 to {MAX_COST:g}, got {self.move_price}.")
+        if self.observation not in FEATURES_BY_OBSERVATION:
+            raise UserError(f"Expected observation {' or '.join(FEATURES_BY_OBSERVATION)}, got {self.observation!r}.")
 
     @classmethod
     def on(cls, cluster: Cluster, **params: Any) -> "VMRescheduling":
@@ -151,7 +158,7 @@ class VMRescheduling(Problem[Episode, Cluster]):
         )
 
     @cached_property
-    def scale(self) -> observation.Scale:
+    def scale(self) -> Scale:
         """The resource and the chunk in which the observation measures amounts."""
         if self.places_vms:  # its terms count placeholders, and not a real resource
             return replace(self, source=self.clusters, objective="empty").scale
@@ -159,7 +166,7 @@ class VMRescheduling(Problem[Episode, Cluster]):
 
     @cached_property
     def sizes(self) -> Sizes:
-        return observation.sizes_of(self.dims)
+        return observation.sizes_of(self.dims, self.feature_names)
 
     @property
     def max_steps(self) -> int:
@@ -192,9 +199,8 @@ class VMRescheduling(Problem[Episode, Cluster]):
     # Dynamics
 
     def allocate_state(self, n_rows: int) -> Episode:
-        return Episode(
-            model.allocate_state(n_rows, self.dims), observation.allocate_cache(n_rows, self.dims, self.scale)
-        )
+        cache = observation.allocate_cache(n_rows, self.dims, self.scale, self.feature_names)
+        return Episode(model.allocate_state(n_rows, self.dims), cache)
 
     def reset_row(self, state: Episode, row: int, instance: Cluster) -> None:
         model.reset_row(state.model, self.rules, row, instance, self.max_moves)
@@ -219,7 +225,7 @@ class VMRescheduling(Problem[Episode, Cluster]):
 
     @property
     def feature_names(self) -> FeatureNames:
-        return observation.FEATURE_NAMES
+        return FEATURES_BY_OBSERVATION[self.observation]
 
     def observe(self, state: Episode, out: Observation, lo: int, hi: int) -> None:
         observation.observe(self.rules, self.scale, state.model, state.obs_cache, out, lo, hi)

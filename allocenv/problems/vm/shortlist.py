@@ -6,6 +6,8 @@ Two sorts of legal moves would waste a step, so their VMs are left out:
 - A VM made of whole chunks, unless it makes room for another VM. It takes as many chunks where it arrives as it frees
   where it leaves, and changes no remainder. This holds only if the objective counts nothing but chunks of one size.
 
+The plain observation leaves out only the first sort, because it takes the look-ahead to know who makes room.
+
 The shortlist binds agents, and rules that act on observations. `model.step` accepts every legal move, so solvers and
 plans are not bound by it.
 """
@@ -27,6 +29,14 @@ def write_shortlist(rules: Rules, state: State, outlook: Outlook, row: int, slot
         is_whole = counts_one_size and _is_whole_chunks(rules, state.alloc, row, vm)
         is_wasted = has_migrated(state, row, vm) or (is_whole and not _makes_room(outlook, row, vm))
         slot_mask[vm] = not is_wasted and has_legal_move(state, row, vm)
+    slot_mask[-1] = True  # the stop slot
+
+
+@kernel
+def write_plain_shortlist(state: State, row: int, slot_mask: BoolArray) -> None:
+    """Write the row's shortlist of the plain observation into `slot_mask`, [M + 1]."""
+    for vm in range(state.alloc.n_items[row]):
+        slot_mask[vm] = not has_migrated(state, row, vm) and has_legal_move(state, row, vm)
     slot_mask[-1] = True  # the stop slot
 
 

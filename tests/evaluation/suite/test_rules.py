@@ -178,6 +178,16 @@ def test_an_agent_that_asks_for_the_simulator_is_refused():
     assert_is_refused(enter(lambda task, seed: Search(), "vm-chunks"), SYNTHETIC, "Search replaces `policy`")
 
 
+def test_a_trained_agent_cannot_bring_another_observation_than_the_task_has(monkeypatch):
+    (task,) = tasks.choose_tasks("vm-chunks")
+    test_set = replace(task.test_sets[SYNTHETIC], params={**task.params, "observation": "plain"})
+    monkeypatch.setattr(tasks, "TASKS", [replace(task, test_sets={SYNTHETIC: test_set})])
+
+    results = allocenv.benchmark(agents="vm_two_stage")
+
+    assert_is_refused(results, SYNTHETIC, "needs observation=full, but the task has observation=plain")
+
+
 def test_no_other_method_of_an_agent_is_shown_the_test():
     class Curious(FixedChoice):
         def was_trained_on(self, problem, instances):

@@ -11,6 +11,7 @@ import numpy as np
 from allocenv.core import Array, FloatArray, Instance, IntArray, Problem
 from allocenv.core.batch import Batch
 from allocenv.core.clock import perf_counter
+from allocenv.core.interface import with_interface
 from allocenv.core.replay import best_solution
 from allocenv.core.rollout import rollout
 from allocenv.core.solver import Solution, SolverOptions
@@ -18,10 +19,13 @@ from allocenv.problems.vm import observation as columns
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.problem import VMRescheduling
 from allocenv.problems.vm.solvers.actions import actions_of, moves_of
+from allocenv.utils.errors import UserError
 
 PRIORITY = 100.0  # a weight that outranks all tuned ones
 
 MAX_BONUS = 0.5  # for `Completion`
+
+_INTERFACE = {"observation": columns.FULL}  # as a solver, the rule is the same whatever the agents observe
 
 # The cost of one step, as charged to the counted clock
 SECONDS_PER_STEP = 2e-4
@@ -66,6 +70,9 @@ class LookAhead:
 
     def __call__(self, batch: Batch, bonus: Array | float = 0.0) -> IntArray:
         """Return one action per row, [B, 2]. A `bonus` for each slot, [S], is added to its score."""
+        if batch.state.obs_cache.is_plain:
+            raise UserError(f"look_ahead reads the gains of observation={columns.FULL}, which this problem lacks.")
+
         obs = batch.observe()
         vm_scores = self.score_slots(obs.slots) + bonus
         vms = np.where(obs.slot_mask, vm_scores, -np.inf).argmax(axis=1).astype(np.int32)
@@ -119,7 +126,7 @@ class LookAhead:
         def should_stop() -> bool:
             return options.stop() or perf_counter(step_seconds) - start_time > options.seconds
 
-        (episode,) = rollout(problem, [instance], self, stop=should_stop)
+        (episode,) = rollout(with_interface(problem, _INTERFACE), [instance], self, stop=should_stop)
         returns = np.cumsum([0.0, *episode.rewards])
         best_prefix = episode.actions[: returns.argmax()]
         return best_solution(problem, instance, best_prefix, "look_ahead", start_time, options.start)
@@ -133,7 +140,7 @@ class Completion:
         self.rng = rng
 
         # After the first observation, looking ahead only has to examine the machines that a plan changes.
-        self.batch = Batch(problem, 1)
+        self.batch = Batch(with_interface(problem, _INTERFACE), 1)
         self.batch.load([cluster])
         self.batch.observe()
         self.start = self.batch.state_dict()
