@@ -1,6 +1,7 @@
 """`allocenv benchmark`: what it takes, what it reports, and how it survives failures."""
 
 import json
+import shutil
 import subprocess
 import sys
 from dataclasses import replace
@@ -10,11 +11,14 @@ import numpy as np
 import pytest
 
 import allocenv
+from allocenv.agents.config import RunConfig
 from allocenv.agents.rules import load_rule
-from allocenv.evaluation.suite import tasks
+from allocenv.agents.training import loop
 from allocenv.evaluation.suite.anchors import stored_anchors
-from allocenv.evaluation.suite.records import record_files
+from allocenv.evaluation.suite.packing import pack
+from allocenv.evaluation.suite.records import record_files, write_record
 from allocenv.evaluation.suite.task import SYNTHETIC
+from tests.support.benchmark_entries import FixedChoice
 from tests.support.waiting import wait_until
 
 ONE_TASK = ("--tasks", "budget", "--quick")
@@ -28,33 +32,6 @@ class FirstLegal(allocenv.Agent):
 def train(task, seed):
     return FirstLegal("first")
 """
-
-
-class FixedChoice(allocenv.Agent):
-    """Takes the first legal action, or always the same action."""
-
-    def __init__(self, action=None):
-        super().__init__("fixed")
-        self.action = action
-
-    def act(self, obs, state, episode_start, deterministic):
-        first_legal = obs["action_mask"].argmax(axis=1)
-        return first_legal if self.action is None else np.full_like(first_legal, self.action), None
-
-
-@pytest.fixture(autouse=True)
-def _empty_folder(tmp_path, monkeypatch):
-    monkeypatch.chdir(tmp_path)
-    monkeypatch.syspath_prepend(tmp_path)
-
-
-@pytest.fixture
-def small_test_sets(monkeypatch):
-    """Test on a few instances. Scores then differ from the benchmark's, but are quick."""
-    small_tasks = [
-        replace(task, test_sets={SYNTHETIC: replace(task.test_sets[SYNTHETIC], size=4)}) for task in tasks.TASKS
-    ]
-    monkeypatch.setattr(tasks, "TASKS", small_tasks)
 
 
 def test_the_best_rule_scores_1():
@@ -158,27 +135,9 @@ def test_an_agent_that_acts_illegally_gets_no_score():
 
 @pytest.mark.slow
 @pytest.mark.usefixtures("small_test_sets")
-def test_decisions_beyond_the_budget_are_counted_and_shown(monkeypatch):
-    monkeypatch.setattr(tasks, "TASKS", [replace(task, decisions=8) for task in tasks.TASKS])
-
-    def train(task, seed):
-        envs = task.make_vec(2, autoreset_mode="SameStep")
-        obs, _ = envs.reset(seed=seed)
-        for _ in range(task.total_steps):  # forgets that each step counts twice
-            obs, *_ = envs.step(obs["action_mask"].argmax(axis=1))
-        return FixedChoice()
-
-    results = allocenv.benchmark({"greedy": train}, tasks="budget", seeds=1)
-
-    assert results.records[0].decisions == 16
-    assert "greedy took more decisions than the budget allows, on budget (2.0 x)" in str(results)
-
-
-@pytest.mark.slow
-@pytest.mark.usefixtures("small_test_sets")
 def test_the_runs_of_a_config_can_be_tested_again_as_trained_agents():
     options = {"tasks": "budget", "quick": True}
-    allocenv.benchmark("two_stage", overrides={"train.n_envs": 8}, **options)
+    allocenv.benchmark("two_stage", **options)
 
     results = allocenv.benchmark(agents={"again": "benchmark/quick/two_stage/{task}/seed{seed}"}, **options)
 
@@ -187,10 +146,38 @@ def test_the_runs_of_a_config_can_be_tested_again_as_trained_agents():
     assert results.cpu_minutes("two_stage") > 0
 
 
+@pytest.mark.slow
+@pytest.mark.usefixtures("small_test_sets")
+def test_a_run_that_lacks_a_test_is_trained_again_only_if_its_agent_is_gone():
+    def run_without_the_test():
+        write_record(Path("benchmark/quick"), replace(record, instance_objectives={}, cpu_seconds=1234.0))
+        return allocenv.benchmark("two_stage", tasks="budget", quick=True).records[0]
+
+    (record,) = allocenv.benchmark("two_stage", tasks="budget", quick=True).records
+    assert run_without_the_test() == replace(record, cpu_seconds=1234.0)
+
+    shutil.rmtree("benchmark/quick/two_stage/budget/seed0")
+    retrained = run_without_the_test()
+    assert retrained.cpu_seconds != 1234.0
+    assert retrained.instance_objectives == record.instance_objectives
+
+
+@pytest.mark.slow
+@pytest.mark.usefixtures("small_test_sets")
+def test_a_run_keeps_its_weights_but_no_replay_buffer():
+    results = allocenv.benchmark("stable_baselines3:DQN", tasks="vm-chunks", quick=True)
+    folder = Path("benchmark/quick/DQN/vm-chunks/seed0")
+
+    assert not results.failures
+    assert sum(file.stat().st_size for file in folder.rglob("*")) < 1_000_000  # the buffer has over 50 MB
+    with pytest.raises(allocenv.UserError, match="has kept only its weights"):
+        loop.train(RunConfig.load(folder / "config.toml"), folder, progress=False)
+
+
 @pytest.mark.usefixtures("small_test_sets")
 def test_other_instances_than_those_of_the_anchors_get_no_score(monkeypatch):
     anchors = stored_anchors()["budget"]
-    monkeypatch.setitem(anchors, SYNTHETIC, replace(anchors[SYNTHETIC], probes=(1.0, 2.0)))
+    monkeypatch.setitem(anchors, SYNTHETIC, replace(anchors[SYNTHETIC], naive_objectives=pack(np.array([1.0, 2.0]))))
 
     results = allocenv.benchmark("random", tasks="budget", seeds=1)
 
@@ -239,6 +226,7 @@ def test_the_leaderboard_is_shown_without_any_training(cli):
         ([], "holds no results yet"),
         (["two_stag"], "did you mean `two_stage`"),
         (["generalist"], "learns several problems at once"),
+        (["sb3_contrib:RecurrentPPO"], "has no action masks"),
         (["mine.py"], "such as mine:train"),
         (["random", "--tasks", "vms"], "--tasks"),
         (["--agent", "nope.zip"], "there is no such file"),
@@ -247,8 +235,10 @@ def test_the_leaderboard_is_shown_without_any_training(cli):
         (["../up=random"], "expected a name"),
         (["os:getcwd"], "expected a training function with the arguments (task, seed)"),
         (["two_stage", "--set", "train.total_steps=5"], "the benchmark fixes this"),
+        (["two_stage", "--set", "init=vm_two_stage"], "whose decisions cannot be counted"),
         (["two_stage", "--set", "agent_params.gama=0.5"], "gamma"),
         (["random", "--set", "train.n_envs=4"], "only agents and configs have settings"),
+        (["random", "--validation", "--real"], "--validation: cannot be combined with --real"),
         (["random", "--quick", "--leaderboard"], "--leaderboard: cannot be combined with --quick"),
     ],
 )
