@@ -1,8 +1,9 @@
-"""`allocenv plan missions --agent`: an agent schedules the mission, and the search starts from its schedule."""
+"""An agent schedules the mission, and the search of `allocenv plan missions` starts from its schedule."""
 
 import numpy as np
 
 from allocenv.agents.acting import Agent
+from allocenv.agents.pretrained.solvers import pretrained_solvers
 from allocenv.core.batch import Batch
 from allocenv.core.clock import perf_counter
 from allocenv.core.replay import replay
@@ -11,6 +12,8 @@ from allocenv.problems.missions.instance import MissionInstance
 from allocenv.problems.missions.problem import Missions
 from allocenv.problems.missions.routing.model import Routing, Schedule
 from allocenv.utils.errors import UserError
+
+MIN_TASKS_FOR_PRETRAINED = 150  # with 100 tasks, the search does as well alone in the default time
 
 
 def schedule_with(agent: Agent, routing: Routing, seconds: float, seed: int) -> Schedule:
@@ -21,8 +24,30 @@ def schedule_with(agent: Agent, routing: Routing, seconds: float, seed: int) -> 
     """
     instance = MissionInstance(routing)
     problem = Missions(source=(instance,))
-    solution = _best_episode(agent, problem, instance, seconds, seed)
+    return _schedule_of(problem, instance, _best_episode(agent, problem, instance, seconds, seed))
 
+
+def pretrained_schedule(routing: Routing, seconds: float, seed: int) -> Schedule | None:
+    """Return the best schedule that the pretrained agent samples in time, on missions where that helps the search.
+
+    These are large missions without deadlines, in which the time counts rather than the travel. With deadlines, the
+    search makes better use of the time. The result is None for other missions, and if no episode ends in time.
+    """
+    has_deadlines = np.isfinite(routing.latest_end).any() or np.isfinite(routing.shift[:, 1]).any()
+    if routing.n_tasks < MIN_TASKS_FOR_PRETRAINED or has_deadlines or routing.objective == "travel":
+        return None
+
+    instance = MissionInstance(routing)
+    problem = Missions(source=(instance,))
+    sampler = pretrained_solvers(problem).get("two_stage_sampled")
+    if sampler is None or routing.n_tasks * problem.step_seconds(instance) > seconds:
+        return None
+
+    solution = sampler.solver(problem, instance, SolverOptions(seconds, np.random.default_rng(seed)))
+    return _schedule_of(problem, instance, solution) if np.isfinite(solution.objective) else None
+
+
+def _schedule_of(problem: Missions, instance: MissionInstance, solution: Solution) -> Schedule:
     batch = Batch(problem, 1)
     batch.load([instance])
     for action in solution.actions:

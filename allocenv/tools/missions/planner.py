@@ -5,11 +5,12 @@ from dataclasses import replace
 import numpy as np
 
 from allocenv.agents.acting import Agent
+from allocenv.core.clock import perf_counter
 from allocenv.problems.missions.readers.to_routing import RoutingMission
 from allocenv.problems.missions.routing.bound import max_served_value
 from allocenv.problems.missions.routing.model import Schedule
 from allocenv.problems.missions.routing.planner import plan_routing
-from allocenv.tools.missions.agent_schedule import schedule_with
+from allocenv.tools.missions.agent_schedule import pretrained_schedule, schedule_with
 from allocenv.tools.missions.document import Plan, mission_time
 from allocenv.tools.missions.schedule import schedule_to_plan
 
@@ -20,12 +21,15 @@ def plan_day(
     mission: RoutingMission, source: str, seconds: float, seed: int, agent: Agent | None = None
 ) -> tuple[Plan, tuple[str, ...]]:
     """Return the best plan found in time and, with an agent, a note on the agent's own schedule."""
-    agent_schedule = None
-    if agent is not None:
-        agent_schedule = schedule_with(agent, mission.problem, AGENT_FRACTION * seconds, seed)
-        seconds *= 1.0 - AGENT_FRACTION
+    start_time = perf_counter()
+    agent_seconds = AGENT_FRACTION * seconds
+    if agent is None:
+        agent_schedule = pretrained_schedule(mission.problem, agent_seconds, seed)
+    else:
+        agent_schedule = schedule_with(agent, mission.problem, agent_seconds, seed)
 
-    schedule = plan_routing(mission.problem, seconds, seed, start=agent_schedule)
+    search_seconds = seconds - min(perf_counter() - start_time, agent_seconds)
+    schedule = plan_routing(mission.problem, search_seconds, seed, start=agent_schedule)
     plan = schedule_to_plan(mission, schedule, source)
     plan = replace(plan, bound=max_served_value(mission.problem) if plan.unserved else plan.value)
     if agent is None or agent_schedule is None:
