@@ -14,6 +14,7 @@ from allocenv.agents.shapes import INDEX_KEYS, validate_indices
 from allocenv.core import Array, BoolArray, Instance, IntArray, Problem, Sizes
 from allocenv.core.batch import Batch
 from allocenv.core.compiled import CompiledNetwork
+from allocenv.core.observation import validate_finite
 from allocenv.core.rollout import Policy
 from allocenv.utils.errors import UserError
 from allocenv.wrappers.conversion import as_dict, as_pairs, one_slot_choices
@@ -66,7 +67,7 @@ class Agent(ABC):
             The action (or B actions for a batch), and the state for the next call.
 
         Raises:
-            UserError: the observation's shapes do not match the agent's.
+            UserError: the observation's shapes do not match the agent's, or a feature is NaN or infinite.
         """
         if not isinstance(obs, Mapping) or "context" not in obs:
             raise UserError(f"{self.name}: expected the dictionary that allocenv observes, got {type(obs).__name__}.")
@@ -76,6 +77,7 @@ class Agent(ABC):
                 "Create the environment without two_step=False."
             )
         validate_indices(self.name, {key: np.asarray(obs[key]) for key in INDEX_KEYS if key in obs})
+        validate_finite(obs)
 
         is_batched = np.ndim(obs["context"]) == 2
         if is_batched:
@@ -182,6 +184,7 @@ class ObservationPolicy:
             running_row = is_idle.argmin()
             for array in obs.values():
                 array[is_idle] = array[running_row]
+        validate_finite(obs)
 
         episode_start = np.full(len(is_idle), not self._has_acted)
         self._has_acted = True

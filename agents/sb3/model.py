@@ -22,7 +22,6 @@ from allocenv.agents.sb3.inference import FrozenSetNetwork
 from allocenv.agents.sb3.policies import SetPolicy
 from allocenv.agents.shapes import describe_shapes, shape_mismatch
 from allocenv.core import Array, BoolArray, Problem, Sizes
-from allocenv.core.observation import validate_finite
 from allocenv.utils.errors import InputError, UserError
 from allocenv.wrappers.spaces import n_choices, observation_space, two_step_space
 
@@ -107,7 +106,6 @@ class SB3Model(Agent):
         self, obs: Observations, state: AgentState, episode_start: Array | None, deterministic: bool
     ) -> tuple[Array, AgentState]:
         network = self._network_for(obs)
-        validate_finite(obs)
 
         known_obs = {key: obs[key] for key in self.observation_space}
         if deterministic and self.normalizer is None and _has_plain_scores(network):

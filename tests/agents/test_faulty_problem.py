@@ -152,6 +152,19 @@ def test_a_late_nan_never_becomes_an_action(agent_name, monkeypatch):
             agent.run_iteration()
 
 
+def test_a_late_nan_never_reaches_a_function():
+    problem = LateNan()
+    agent = allocenv.load(knap.density)
+
+    with pytest.raises(allocenv.UserError, match="NaN in `slots"):
+        rollout(problem, problem.validation_instances(1), agent.policy(problem))
+
+    obs, _ = allocenv.make(problem).reset(seed=0)
+    obs["context"][0] = np.nan
+    with pytest.raises(allocenv.UserError, match="NaN in `context"):
+        agent.predict(obs)
+
+
 def test_weights_that_are_nan_never_give_an_action():
     agent = agent_for("two_stage")
     agent.network.slot_out.bias.data[:] = np.nan
