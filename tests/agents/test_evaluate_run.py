@@ -121,7 +121,7 @@ def test_steps_sets_the_length_of_the_training(cli, monkeypatch):
 
     monkeypatch.setattr("allocenv.train", stop_with_length)
 
-    assert cli("train", "vm", "--steps", 123)[1] == "123\n"
+    assert cli("train", "vm", "--steps", 123, "--no-progress")[1] == "123\n"
 
 
 def test_a_mistyped_run_gets_a_hint(fails, tmp_path):

@@ -129,7 +129,7 @@ COLUMNS = {"slots": r"slots\[:, 2\]", "bins": r"bins\[:, 0\]", "context": r"cont
 
 
 def agent_for(name, **agent_params):
-    tables = {"problem": "knap:Knap", "agent": name, "train": {"n_envs": 2}, "agent_params": agent_params}
+    tables = {"problem": "knap:Knap", "agent": name, "train": {"n_envs": 4}, "agent_params": agent_params}
     return untrained_agent(RunConfig.load(tables))
 
 
@@ -152,7 +152,8 @@ def test_a_late_nan_never_becomes_an_action(agent_name, monkeypatch):
             agent.run_iteration()
 
 
-def test_a_late_nan_never_reaches_a_function():
+def test_a_late_nan_never_reaches_a_function(monkeypatch):
+    monkeypatch.setattr(LateNan, "array", "slots")
     problem = LateNan()
     agent = allocenv.load(knap.density)
 

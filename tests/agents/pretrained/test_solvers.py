@@ -77,7 +77,8 @@ def test_weights_for_another_preset_are_not_available():
 def test_weights_for_other_features_are_not_available(monkeypatch):
     assert pretrained_solvers(make_problem("vm"))
 
-    monkeypatch.setattr(observation.SLOT_FEATURES, "descriptions", (*observation.SLOT_FEATURES.descriptions, "new"))
+    names = observation.FEATURE_NAMES
+    monkeypatch.setitem(observation.FEATURES_BY_OBSERVATION, "full", names._replace(slots=(*names.slots, "new")))
     assert not pretrained_solvers(make_problem("vm"))
 
 
