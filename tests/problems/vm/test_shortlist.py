@@ -20,7 +20,7 @@ from tests.reference.vm_shortlist_reference import shortlist
 from tests.support.vm_small_clusters import OBJECTIVES, snapshots
 
 MAX_MOVES = 6
-SMALL_CHUNKS = ("cpu:1", "cpu:2", "memory:1")  # many of the random VMs are made of these
+SMALL_CHUNKS = ("cpu:1", "cpu:2", "memory:1", "cpu:2x2", "cpu:1 + memory:1")  # many of the random VMs are made of these
 
 LONELY, BUSY, WHOLE, IDLE = range(4)  # the slots of `gridlock`
 
@@ -72,8 +72,9 @@ def test_a_vm_of_whole_chunks_is_listed_only_if_it_makes_room():
     assert first_mask(gridlock(cores_of_q=10))[[WHOLE, IDLE]].tolist() == [0, 0]
 
 
-def test_a_vm_of_whole_chunks_is_listed_if_the_objective_counts_more_than_chunks():
-    assert first_mask(gridlock("gpu:1 + empty"))[IDLE]
+@pytest.mark.parametrize("objective", ["gpu:1 + empty", "gpu:1 + 0.5*cpu:4", "gpu:2x2"])
+def test_a_vm_of_whole_chunks_is_listed_if_the_objective_counts_more_than_single_chunks(objective):
+    assert first_mask(gridlock(objective))[IDLE]
 
 
 def there_and_back(problem):
