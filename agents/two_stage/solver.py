@@ -19,6 +19,7 @@ SECONDS_PER_SLOT = 2.8e-7  # in each row
 SECONDS_PER_PLACEMENT = 3e-8
 
 BATCH_ROWS = 24  # parallel trajectories: enough to share the cost of a step, few enough for the CPU caches
+MIN_BATCH_ROWS = 2  # the first row is greedy
 
 
 class Trajectory(NamedTuple):
@@ -51,10 +52,16 @@ class TwoStageSolver:
         # As in `PolicySolver`, a partial plan may be invalid. And the best of many episodes needs at least a whole one.
         must_finish = is_counted() and (not problem.may_stop or self.trajectories is None)
         best = best_trajectory(self.network, problem, instance, 1, None, options.stop if must_finish else should_stop)
+        episode_seconds = max(perf_counter() - start_time, SECONDS_PER_STEP)
 
         n_tried = 1
         while not should_stop() and (self.trajectories is None or n_tried < self.trajectories):
-            n_rows = BATCH_ROWS if self.trajectories is None else min(BATCH_ROWS, self.trajectories - n_tried)
+            # A batch that is cut off finishes no episode, so it gets only as many rows as surely end in time.
+            seconds_left = options.seconds - (perf_counter() - start_time)
+            n_rows = int(np.clip(seconds_left / episode_seconds, MIN_BATCH_ROWS, BATCH_ROWS))
+            if self.trajectories is not None:
+                n_rows = min(n_rows, self.trajectories - n_tried)
+
             stop = partial(should_stop, n_rows)
             candidate = best_trajectory(self.network, problem, instance, n_rows, options.rng, stop, self.temperature)
             if candidate.objective < best.objective:

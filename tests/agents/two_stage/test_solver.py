@@ -116,6 +116,15 @@ def test_slow_steps_leave_time_for_fewer_of_them(problem, instance, network, ste
     assert n_row_steps == pytest.approx(2.0 / step_seconds, abs=BATCH_ROWS + 3)
 
 
+def test_a_short_time_limit_gives_a_smaller_batch_that_ends(problem, instance, network, stepped_slots):
+    episode_seconds = TwoStageSolver(network, trajectories=1)(problem, instance, options()).seconds
+    stepped_slots.clear()
+
+    TwoStageSolver(network)(problem, instance, options(seconds=4.5 * episode_seconds))
+
+    assert list(map(len, stepped_slots[: 2 * problem.max_steps])) == [1] * problem.max_steps + [3] * problem.max_steps
+
+
 @pytest.mark.parametrize("n_steps", [0, 3, 20])
 def test_the_solver_takes_no_further_step_once_it_is_stopped(problem, instance, network, stepped_slots, n_steps):
     solution = TwoStageSolver(network)(problem, instance, options(stop=lambda: len(stepped_slots) >= n_steps))
