@@ -44,14 +44,13 @@ class TwoStageSolver:
         start_time = perf_counter()
         row_seconds = _row_seconds(problem, instance)
 
-        def should_stop(n_rows: int = 1) -> bool:
-            if options.stop():
-                return True
-            return perf_counter(SECONDS_PER_STEP + row_seconds * n_rows) - start_time >= options.seconds
+        def should_stop(n_rows: int = 1, must_finish: bool = False) -> bool:
+            elapsed = perf_counter(SECONDS_PER_STEP + row_seconds * n_rows) - start_time
+            return options.stop() or (elapsed >= options.seconds and not must_finish)
 
         # As in `PolicySolver`, a partial plan may be invalid. And the best of many episodes needs at least a whole one.
         must_finish = is_counted() and (not problem.may_stop or self.trajectories is None)
-        best = best_trajectory(self.network, problem, instance, 1, None, options.stop if must_finish else should_stop)
+        best = best_trajectory(self.network, problem, instance, 1, None, partial(should_stop, 1, must_finish))
         episode_seconds = max(perf_counter() - start_time, SECONDS_PER_STEP)
 
         n_tried = 1
