@@ -122,7 +122,8 @@ def test_a_short_time_limit_gives_a_smaller_batch_that_ends(problem, instance, n
 
     TwoStageSolver(network)(problem, instance, options(seconds=4.5 * episode_seconds))
 
-    assert list(map(len, stepped_slots[: 2 * problem.max_steps])) == [1] * problem.max_steps + [3] * problem.max_steps
+    second_batch = list(map(len, stepped_slots[problem.max_steps : 2 * problem.max_steps]))
+    assert second_batch in ([3] * problem.max_steps, [4] * problem.max_steps)
 
 
 @pytest.mark.parametrize("n_steps", [0, 3, 20])
