@@ -130,6 +130,10 @@ class Agent(ABC):
         """Return whether the agent is known to require a fixed number of slots and bins."""
         return False
 
+    def training_problem(self, problem_class: type[Problem]) -> Problem | None:
+        """Return the problem of this class on which the agent was trained; None if that is unknown."""
+        return None
+
     def was_trained_on(self, problem: Problem, instances: Sequence[Instance]) -> bool:
         """Return whether the agent is known to have been trained on any of these instances."""
         return False

@@ -159,7 +159,7 @@ class TrainedAgent(Agent):
         return self.config_for(problem_class).params_in_training
 
     def trained_for(self, problem_class: type[Problem]) -> str:
-        return self.config_for(problem_class).make_problem().minimises
+        return self.training_problem(problem_class).minimises
 
     def required_params(self, problem_class: type[Problem]) -> dict[str, Any]:
         config = self.config_for(problem_class)
@@ -189,9 +189,11 @@ class TrainedAgent(Agent):
         has_custom_policy = getattr(self.config.agent_params, "policy", None) is not None  # SB3 agents only
         return has_custom_policy and self.build(problem).actor().has_fixed_sizes(problem)
 
+    def training_problem(self, problem_class: type[Problem]) -> Problem:
+        return self.config_for(problem_class).make_problem()
+
     def was_trained_on(self, problem: Problem, instances: Sequence[Instance]) -> bool:
-        training_problem = self.config_for(type(problem)).make_problem()
-        return trained_on(problem, training_problem, instances, self.config.seed)
+        return trained_on(problem, self.training_problem(type(problem)), instances, self.config.seed)
 
     @property
     def fingerprint(self) -> str:

@@ -11,6 +11,7 @@ from dataclasses import asdict
 
 from scipy.stats import sem
 
+from allocenv.core.statistics import one_per_source
 from allocenv.evaluation.suite.anchors import (
     ANCHORS_FILE,
     N_PROBES,
@@ -21,6 +22,7 @@ from allocenv.evaluation.suite.anchors import (
 )
 from allocenv.evaluation.suite.task import Task
 from allocenv.evaluation.suite.tasks import TASKS, choose_tasks
+from allocenv.problems.registry import spec_of
 from allocenv.utils.io import write_atomically
 
 # A search is slow, so it runs only on the first instances.
@@ -34,7 +36,9 @@ def measure(task: Task, track: str) -> Anchors:
     problem, instances = task.test_sets[track].load(task.problem)
     naive = baseline_objectives(problem, instances, task.naive)
     rule = baseline_objectives(problem, instances, task.rule)
-    gaps = naive - rule
+
+    source_of = spec_of(problem).report.source
+    gaps = one_per_source(naive - rule, [source_of(instance) or str(index) for index, instance in enumerate(instances)])
 
     n_ceilings = N_SEARCHED if task.ceiling in SEARCHES else len(instances)
     ceiling = baseline_objectives(problem, instances[:n_ceilings], task.ceiling, SEARCH_SECONDS)

@@ -228,6 +228,13 @@ class Problem(Immutable, ABC, Generic[StateT, InstanceT]):
         """
         return None
 
+    def resample_held_out(self, instance: InstanceT, rng: np.random.Generator) -> InstanceT | None:
+        """Return the same training instance with other data in its part that is kept for tests; None if it has none.
+
+        Evaluations use this to detect rewards that depend on data which training must not see.
+        """
+        return None
+
     def overlap(self, first: InstanceT, second: InstanceT, /) -> bool:
         """Return whether two instances have data in common. Called only if `instances_share_data`."""
         raise self._not_defined("overlap", "`instances_share_data`")

@@ -34,6 +34,7 @@ class Report(NamedTuple):
         published: (instance) -> the objectives that other authors report for it, by method.
         notes: (problem, instances) -> what a reader must know about these instances to interpret the results.
         excerpt: (instance) -> a short instance of the same kind, on which methods are compiled and checked for leakage.
+        source: (instance) -> the name of the recording from which it was cut, if any. Intervals count each source once.
         curves: (state, row) -> series of numbers that describe a finished episode, for `draw`.
         table: (problem, instances by label, rows) -> the problem's own columns.
         draw: (problem, rows) -> pictures by file name. They take the place of the picture of the best plan.
@@ -43,6 +44,7 @@ class Report(NamedTuple):
     published: Callable[[Instance], Mapping[str, float]] = lambda instance: {}
     notes: Callable[[Any, Sequence[Instance]], Sequence[str]] = lambda problem, instances: ()
     excerpt: Callable[[Instance], Instance] = lambda instance: instance
+    source: Callable[[Instance], str] = lambda instance: ""
     curves: Callable[[State, int], Mapping[str, Sequence[float]]] = lambda state, row: {}
     table: Callable[[Any, Mapping[str, Instance], Sequence[Row]], OwnTable] | None = None
     draw: Callable[[Any, Sequence[Row]], Mapping[str, Picture]] | None = None

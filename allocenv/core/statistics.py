@@ -65,6 +65,20 @@ def difference_interval(differences: Values) -> Interval:
     return Interval(mean, mean - margin, mean + margin)
 
 
+def one_per_source(values: Values, sources: Sequence[str]) -> Array:
+    """Return one value for each source of the values, such as the recording from which several instances were cut.
+
+    They have the mean of all values, and their t interval is the cluster-robust one (Liang and Zeger, 1986), so more
+    values of the same sources cannot make it narrow. For sources of equal size, they are the sources' means.
+    """
+    sample = np.asarray(values, np.float64)
+    names, source_of_value = np.unique(sources, return_inverse=True)
+
+    deviations = np.bincount(source_of_value, weights=sample - sample.mean())
+    source_values: Array = sample.mean() + deviations * len(names) / len(sample)
+    return source_values
+
+
 def win_rate(differences: Values) -> float:
     """Return the fraction of paired differences of costs that are negative. A tie counts as half."""
     sample = np.asarray(differences, np.float64)

@@ -124,6 +124,18 @@ DATASETS: dict[str, Dataset] = {
         content_sha256="ee9381226e8491e6116d349e9bc8fc3a446a1fdd992ad89460050cc45aae7e88",
         convert=storage.hpl_trace,
     ),
+    "boot": Dataset(
+        problem="storage",
+        description="the boot of a Windows computer, timestamped reads and writes; too fast for mode `migration`",
+        licence="MIT",
+        cite="bgeneto, windows-disk-trace-vis",
+        repository="bgeneto/windows-disk-trace-vis",
+        commit="e9bf3b7bc7dbe44c96f63fc44ce21eae5c7445d9",
+        originals=("Disk_Usage_Counts_by_IO_Type_Priority.csv.bz2",),
+        sha256="37d1182b499bcf50c444f15e1d81e1f9b35257e679d5dcfc4ce3e67755119427",
+        files=("storage/windows_boot_wpa.csv.bz2",),
+        content_sha256="37d1182b499bcf50c444f15e1d81e1f9b35257e679d5dcfc4ce3e67755119427",
+    ),
     "OLTP": Dataset(
         problem="storage",
         description="a CODASYL database, page reads without timestamps",

@@ -1,26 +1,31 @@
 """Checks for leakage, in addition to the replay of every plan by the environment.
 
 A method whose name does not start with `oracle_` must not know the future: if the hidden part of an instance changes,
-it must act the same until it can observe the change. And a trained policy must not be evaluated on its training data.
+it must act the same until it can observe the change. And a trained policy must not be evaluated on its training data,
+nor may the rewards of its training depend on data that is kept for tests.
 """
 
 from collections.abc import Mapping, Sequence
 
 import numpy as np
 
-from allocenv.core import Instance, IntArray, Problem
+from allocenv.core import FloatArray, Instance, IntArray, Problem
 from allocenv.core.batch import Batch
 from allocenv.core.clock import counted
+from allocenv.core.rollout import rollout
 from allocenv.core.solver import ORACLE, Solution, Solver, SolverOptions
 from allocenv.evaluation.instances import with_room_for
+from allocenv.heuristics import random_legal
 from allocenv.problems.registry import spec_of
 
 # The warnings, as tables show them.
 READS_THE_FUTURE = "READS THE FUTURE"
 NOT_REPRODUCIBLE = "NOT REPRODUCIBLE"  # so leakage cannot be checked
 TRAINED_ON_THESE = "TRAINED ON THESE INSTANCES"
+REWARDS_READ_TEST_DATA = "ITS REWARDS READ TEST DATA"
 
 N_CHECKED_INSTANCES = 2
+N_CHECKED_REWARDS = 500  # of each training instance
 
 
 def leakage_warnings(
@@ -85,6 +90,31 @@ def reads_the_future(
         if _are_indistinguishable(problem, instance, variant, shared_actions):
             return True
     return False
+
+
+def rewards_read_held_out(problem: Problem, seed: int = 0) -> bool:
+    """Return whether the rewards of a problem's training episodes change with data that is kept for tests.
+
+    A shaped reward may look ahead, but only as far as training may see. So the same random actions must earn the same
+    rewards on a training instance and on its variant from `Problem.resample_held_out`.
+    """
+    for index in range(N_CHECKED_INSTANCES):
+        rng = np.random.default_rng([seed, index])
+        instance = problem.sample_instance(rng)
+        variant = problem.resample_held_out(instance, rng)
+        if variant is None:
+            continue
+
+        rewards = _random_rewards(problem, instance, [seed, index])
+        if not np.array_equal(rewards, _random_rewards(problem, variant, [seed, index])):
+            return True
+    return False
+
+
+def _random_rewards(problem: Problem, instance: Instance, seed: Sequence[int]) -> FloatArray:
+    policy = random_legal(np.random.default_rng(seed))
+    (episode,) = rollout(problem.for_instances([instance]), [instance], policy, steps=N_CHECKED_REWARDS)
+    return episode.rewards
 
 
 def _solve(problem: Problem, instance: Instance, solver: Solver, seed: Sequence[int], seconds: float) -> Solution:

@@ -28,6 +28,7 @@ class ResultData:
     checkpoints: Mapping[str, tuple[CheckpointInfo, ...]] = field(default_factory=dict)  # method -> one for each run
     bounds: Mapping[str, float] = field(default_factory=dict)  # instance -> an objective that no plan can beat
     fingerprints: Mapping[str, str] = field(default_factory=dict)  # instance -> content hash
+    sources: Mapping[str, str] = field(default_factory=dict)  # instance -> the recording that it was cut from, if any
     params: Mapping[str, Any] = field(default_factory=dict)  # the problem's parameters that differ from the defaults
     provenance: Mapping[str, Any] = field(default_factory=dict)
     pictures: Mapping[str, str] = field(default_factory=dict)  # name of a PNG file beside the results -> caption

@@ -17,7 +17,12 @@ from allocenv.evaluation.comparisons import progress_listener
 from allocenv.evaluation.drawing import draw_plan
 from allocenv.evaluation.job import EvaluationJob
 from allocenv.evaluation.kinds import SAMPLED_SUFFIX
-from allocenv.evaluation.leakage import TRAINED_ON_THESE, leakage_warnings
+from allocenv.evaluation.leakage import (
+    REWARDS_READ_TEST_DATA,
+    TRAINED_ON_THESE,
+    leakage_warnings,
+    rewards_read_held_out,
+)
 from allocenv.evaluation.results import Results
 from allocenv.evaluation.runner import Method, MethodRunner
 from allocenv.evaluation.saving import PictureFile, save_results
@@ -76,6 +81,7 @@ def run_evaluation(
         checkpoints=job.checkpoints(methods),
         bounds=_lower_bounds(setting, rows),
         fingerprints={label: fingerprint(instance) for label, instance in setting.instances},
+        sources={label: source for label, instance in setting.instances if (source := report.source(instance))},
         params={key: one_line(str(value)) for key, value in setting.params.items()},
         provenance={**provenance(), "seed": job.seed},
         details={"notes": notes, "reference": reference},
@@ -103,7 +109,7 @@ def _rows_per_seed(runner: MethodRunner) -> int:
 
 
 def _check_leakage(job: EvaluationJob, runner: MethodRunner) -> dict[str, str]:
-    """Return a warning for each method that reads the future or was trained on these instances."""
+    """Return a warning for each method that reads the future, or has seen test data in training."""
     instances = [instance for _, instance in runner.instances]
     methods = runner.rounds[-1]
 
@@ -115,9 +121,12 @@ def _check_leakage(job: EvaluationJob, runner: MethodRunner) -> dict[str, str]:
 
     for name, runs in job.agents.items():
         if any(agent.was_trained_on(runner.problem, instances) for agent in runs):
-            warnings[name] = TRAINED_ON_THESE
-            if name + SAMPLED_SUFFIX in methods:
-                warnings[name + SAMPLED_SUFFIX] = TRAINED_ON_THESE
+            warning = TRAINED_ON_THESE
+        elif (training := runs[0].training_problem(type(runner.problem))) and rewards_read_held_out(training, job.seed):
+            warning = REWARDS_READ_TEST_DATA
+        else:
+            continue
+        warnings |= dict.fromkeys(methods.keys() & {name, name + SAMPLED_SUFFIX}, warning)
     return warnings
 
 

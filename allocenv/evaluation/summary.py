@@ -17,6 +17,7 @@ from allocenv.core.statistics import (
     interquartile_mean,
     margin_of_error,
     mean_interval,
+    one_per_source,
     win_rate,
 )
 from allocenv.evaluation import kinds
@@ -145,8 +146,8 @@ def scale_of(results: ResultData) -> Scale | None:
     if rule is None or not has_scale_methods(results):
         return None
 
-    naive_costs = _independent_values(values_by_instance(results, results.naive))
-    rule_costs = _independent_values(values_by_instance(results, rule))
+    naive_costs = _independent_values(results, values_by_instance(results, results.naive))
+    rule_costs = _independent_values(results, values_by_instance(results, rule))
     return Scale.between(naive_costs, rule_costs)
 
 
@@ -225,7 +226,7 @@ def _summarize_method(results: ResultData, method: str, reference: str, scale: S
     valid = is_valid(results, method)
     method_gaps = gaps(results, method)
 
-    objective = mean_interval(_independent_values(values_by_instance(results, method)))
+    objective = mean_interval(_independent_values(results, values_by_instance(results, method)))
     if results.n_runs(method) > 1:
         objective = mean_interval(values_by_run(results, method).mean(axis=(1, 2)))
 
@@ -276,15 +277,18 @@ def _difference(results: ResultData, method: str, other: str) -> Interval:
 
 
 def _paired_differences(results: ResultData, method: str, other: str) -> Array:
-    return _independent_values(values_by_instance(results, method) - values_by_instance(results, other))
+    return _independent_values(results, values_by_instance(results, method) - values_by_instance(results, other))
 
 
-def _independent_values(values: Array) -> Array:
-    """Return one of the values [instances, seeds] per instance or, with a single instance, one per seed.
+def _independent_values(results: ResultData, values: Array) -> Array:
+    """Return one of the values [instances, seeds] per instance or source or, with a single instance, one per seed.
 
     Seeds that all give the same value have only repeated one measurement.
     """
     is_over_seeds = len(values) == 1 and np.ptp(values) > 0
+    if results.sources and not is_over_seeds:
+        return one_per_source(values.mean(axis=1), [results.sources.get(label, label) for label in results.labels])
+
     independent: Array = values[0] if is_over_seeds else values.mean(axis=1)
     return independent
 

@@ -201,7 +201,10 @@ def _describe_scale(results: ResultData) -> str:
 
 def _describe_intervals(results: ResultData) -> str:
     units = []
-    if len(results.labels) > 1:
+    if len(results.labels) > 1 and results.sources:
+        n_sources = len({results.sources.get(label, label) for label in results.labels})
+        units.append(f"the {n_sources} recordings from which the instances were cut")
+    elif len(results.labels) > 1:
         units.append("instances")
     elif len(results.seeds) > 1:
         units.append("seeds")

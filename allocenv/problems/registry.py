@@ -45,9 +45,9 @@ REGISTRY = {
     "storage": BuiltInProblem(
         class_path="allocenv.problems.storage.problem:Storage",
         spec_path="allocenv.problems.storage.spec:SPEC",
-        env_name="HybridStorage-v1",
+        env_name="HybridStorage-v2",
         summary="Choose which data lies on the small, fast device.",
-        forms={"StorageMigration-v2": {"mode": "migration"}},
+        forms={"StorageMigration-v3": {"mode": "migration"}},
     ),
     "task": BuiltInProblem(
         class_path="allocenv.problems.task.problem:TaskAllocation",

@@ -20,8 +20,8 @@ from allocenv.wrappers.two_step import TwoStepBatch
 PLACEMENT = "placement"
 MIGRATION = "migration"
 
-# The hindsight reward of a prefetch would tell the placement agent nothing.
-FIXED_PARAMS: dict[str, Any] = {"mode": "migration", "reward": "latency"}
+# The gain of one agent's decision would tell the other nothing.
+FIXED_PARAMS: dict[str, Any] = {"mode": "migration", "reward": "saving"}
 
 
 class MultiAgentEnv(AECEnv):  # type: ignore[misc]
@@ -33,14 +33,14 @@ class MultiAgentEnv(AECEnv):  # type: ignore[misc]
         import allocenv
         from allocenv.wrappers.multi_agent import MultiAgentEnv
 
-        agents = {"placement": allocenv.load("admission"), "migration": allocenv.load("storage_migration")}
+        agents = {"placement": allocenv.load("storage_two_stage"), "migration": allocenv.load("storage_migration")}
         env = MultiAgentEnv(source="workstation", episode=200)
         env.reset(seed=0)
         for name in env.agent_iter():
             obs, reward, terminated, truncated, info = env.last()
             env.step(None if terminated or truncated else agents[name].predict(obs)[0])
 
-    A prefetch takes two turns: the extent, and then its device. Both agents get the same reward, `latency`, because
+    A prefetch takes two turns: the extent, and then its device. Both agents get the same reward, `saving`, because
     they share one objective. Their infos hold `illegal` and the problem's metrics, such as `metrics/objective`.
 
     Args:

@@ -13,9 +13,8 @@ QUICK_FRACTION = 0.02  # of each budget, in a smoke test
 _VARIED_VMS = {"source": "varied", "n_pms": 40, "max_moves": 10}
 _SMALL_PODS = {"source": "pods", "objective": "cpu:4", "n_pms": 24, "max_moves": 12}
 _GPUS = {"source": "gridlocked", "objective": "gpu:1"}
-_PLACEMENT = {"mode": "admission", "devices": "H,L_SSD"}
+_PLACEMENT = {"mode": "placement", "devices": "H,L_SSD"}
 _MIGRATION = {"mode": "migration", "devices": "H,L_SSD"}
-_REAL_TRACES = {"source": "P2,P3,hplajw,financial1", "max_requests": 20_000}
 _SMALL_POOLS = {"prompts": 64, "offered": 24}
 _FEW_SAMPLES = {"questions": 16, "budget": 3.0, "max_samples": 12}
 
@@ -65,14 +64,14 @@ TASKS = (
         name="storage-placement",
         description="choose the device for each request",
         problem="storage",
-        params={**_PLACEMENT, "source": "workstation", "reward": "hindsight", "episode": 5_000, "warm": 8_000},
-        decisions=80_000,
+        params=_PLACEMENT,
+        decisions=320_000,
         naive="slow_only",
         rule="heat",
-        ceiling="oracle_admission",
+        ceiling="oracle_placement",
         test_sets={
             SYNTHETIC: TestSet(24, _PLACEMENT, "workstations"),
-            REAL: TestSet(4, _PLACEMENT | _REAL_TRACES, "test", origin="the starts of four real block traces"),
+            REAL: TestSet(24, _PLACEMENT, "real", origin="parts of eight real block traces"),
         },
     ),
     Task(
@@ -87,10 +86,10 @@ TASKS = (
         test_sets={
             SYNTHETIC: TestSet(24, _MIGRATION | {"max_requests": 3_000}, "workstations"),
             REAL: TestSet(
-                4,
-                _MIGRATION | _REAL_TRACES | {"max_requests": 8_000, "assumed_interval_ms": 5},
-                "test",
-                origin="the same traces; two have no clock, so a request every 5 ms is assumed",
+                12,
+                _MIGRATION,
+                "real_migration",
+                origin="parts of five of these; two have no clock, so a request every 5 ms is assumed",
             ),
         },
         configs={"two_stage": "storage/migration", "maskable_ppo": "storage/migration_maskable_ppo"},

@@ -29,9 +29,10 @@ def open_window(
 
     progress.begin[row] = window.begin
     progress.end[row] = window.end
-    progress.horizon[row] = window.horizon
     progress.measure_from[row] = window.measure_from
     progress.start_time[row] = requests.time[window.begin] * rules.us_per_tick if rules.open_loop else 0.0
+    progress.served_slow_only_us[row] = 0.0
+    progress.balance_us[row] = 0.0
     for totals in (progress.latency_before, progress.written_before, progress.segment_latency, progress.latency_counts):
         totals[row] = 0
 
@@ -85,6 +86,7 @@ def record_request(params: EpisodeParams, state: State, progress: Progress, guar
     """Measure the request that was just served, or begin the measurement if the next request is its first."""
     request = state.next_request[row] - 1
     measure_from = progress.measure_from[row]
+    progress.served_slow_only_us[row] += params.slow_only_us[request]
 
     if request >= measure_from:
         segment = (request - measure_from) * N_SEGMENTS // (progress.end[row] - measure_from)

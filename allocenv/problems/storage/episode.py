@@ -18,7 +18,7 @@ from allocenv.problems.storage.simulator.state import State
 from allocenv.problems.storage.simulator.system import Rules
 from allocenv.problems.storage.simulator.trace import Requests
 
-REQUEST_SLOT = 0  # the only slot of mode `admission`
+REQUEST_SLOT = 0  # the only slot of mode `placement`
 
 # The values of `Progress.target` that are neither a device nor `model.STAY`
 BY_HEAT = -2  # the rule `heat` places all requests
@@ -32,6 +32,7 @@ class EpisodeParams(NamedTuple):
     slow_read_us: float  # a random read of one page on the slowest device: the unit of time in rewards and features
     slow_only_us: Array  # [T]  the latency of each request if the slowest device served them all, without queueing
     fast_only_us: Array  # [T]  the same for a fastest device of unlimited capacity
+    horizon: int  # one past the last request that the reward `gain` may look at; 0 if the reward is `saving`
 
 
 @by_address
@@ -39,12 +40,14 @@ class Progress(NamedTuple):
     """The progress of B episodes through their windows."""
 
     setup_index: Annotated[LongArray, "B"]  # an index for `Storage.setup`
-    reward: Annotated[LongArray, "B"]  # an index into `reward.REWARDS`
     begin: Annotated[LongArray, "B"]  # the window's first request
     end: Annotated[LongArray, "B"]  # one past its last request
-    horizon: Annotated[LongArray, "B"]  # one past the last request that the reward of a prefetch may look at
     steps_left: Annotated[LongArray, "B"]  # 0 once the episode has ended
     target: Annotated[LongArray, "B"]  # in mode `migration`, the device for the next request; see `two_agents.py`
+
+    # For the rewards
+    served_slow_only_us: Annotated[Array, "B"]  # the sum of `slow_only_us` over all requests served so far
+    balance_us: Annotated[Array, "B"]  # the time saved that the rewards have not yet paid; negative if they paid more
 
     # The measured part of the window
     measure_from: Annotated[LongArray, "B"]  # its first request
@@ -78,8 +81,8 @@ class Episode(NamedTuple):
     progress: Progress
     obs: ObservationBuffers
     guard: Guard
-    reuse: ReuseCounts  # for mode `admission`
-    prices: Prices  # for mode `migration`
+    reuse: ReuseCounts  # for mode `placement`
+    prices: Prices
     candidates: Candidates  # for mode `migration`
 
 

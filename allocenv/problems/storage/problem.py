@@ -25,38 +25,40 @@ from allocenv.problems.storage.episode import (
 )
 from allocenv.problems.storage.instances.sets import (
     INSTANCE_SETS,
+    REAL_SETS,
     FirstHalves,
     FixedWindows,
+    SyntheticMix,
     Window,
     WindowSource,
+    real_replays,
     replay_of,
-    synthetic_traces,
-    validation_traces,
     windows_overlap,
     with_other_future,
+    with_other_held_out,
 )
 from allocenv.problems.storage.instances.sources import REAL_TRACES, TraceOptions
+from allocenv.problems.storage.instances.synthetic import synthetic_traces
 from allocenv.problems.storage.invariants import check_episode
-from allocenv.problems.storage.modes import admission, migration
+from allocenv.problems.storage.modes import migration, placement
 from allocenv.problems.storage.modes.mode import StepKernel, Tables
 from allocenv.problems.storage.render import render_figure, render_text
-from allocenv.problems.storage.reward import LATENCY, REWARDS
+from allocenv.problems.storage.reward import GAIN, REWARDS
 from allocenv.problems.storage.simulator.devices import find_devices, idle_latency_us
-from allocenv.problems.storage.simulator.guard import UNGUARDED, allocate_guard
+from allocenv.problems.storage.simulator.guard import allocate_guard
 from allocenv.problems.storage.simulator.heat import Prices
 from allocenv.problems.storage.simulator.metrics import N_LEVELS, N_SEGMENTS, latency_curve, measured_metrics
 from allocenv.problems.storage.simulator.prefetch import N_CANDIDATES, Candidates, with_room_to_prefetch
 from allocenv.problems.storage.simulator.reuse import allocate_reuse_counts, reset_reuse_counts
 from allocenv.problems.storage.simulator.state import empty_state, reset_state
-from allocenv.problems.storage.simulator.system import FREE, Rules, System, parse_capacities
+from allocenv.problems.storage.simulator.system import Rules, System, parse_capacities
 from allocenv.problems.storage.simulator.trace import Trace
 from allocenv.utils.errors import UserError
 
 if TYPE_CHECKING:
     from matplotlib.figure import Figure
 
-MODES = {"admission": admission.MODE, "migration": migration.MODE}
-DEFAULT_TRACE = "prxy_1"
+MODES = {"placement": placement.MODE, "migration": migration.MODE}
 PARAMETER_RANGES = {"episode": (1, 10**9), "warm": (0, 10**9)}
 MAX_INTERVAL_MS = 60_000
 
@@ -75,45 +77,45 @@ class Setup(NamedTuple):
 class Storage(Problem[Episode, Window]):
     """Hybrid storage: choose the device that serves each request, and the pages that move between devices.
 
-    Action: in the default mode, `admission`, the device to which the next request's pages move. The last device
-        leaves them where they are. An illegal action serves nothing, takes a step and is penalised.
+    Action: in the default mode, `placement`, the device to which the next write goes, or to which the next read's
+        pages move up. For a read, the last device leaves them where they are. The rule `heat` chooses the pages that
+        make room. An illegal action serves nothing, takes a step and is penalised.
 
-        In mode `migration` (`allocenv/StorageMigration-v2`), the agent acts while the devices are idle. It chooses an
+        In mode `migration` (`allocenv/StorageMigration-v3`), the agent acts while the devices are idle. It chooses an
         extent that the last read suggests, and a faster device to promote it to. The last slot stops.
 
-    Observation: the slot is the next request, and bins are the devices, fastest first. Expected uses and gains are
-        estimated online from the earlier requests. In mode `migration`, the slots are the candidate extents; see
-        `problem.feature_names`.
+    Observation: the slot is the next request, with the earlier uses of its pages, and bins are the devices, fastest
+        first. In mode `migration`, the slots are the candidate extents; see `problem.feature_names`.
 
-    Rewards: minus the latency and the price of the wear, or a reward that is easier to learn from: see the argument
-        `reward`. All are defined in `reward.py`.
+    Rewards: what each decision will gain; see the argument `reward`. In mode `placement`, the rewards of an episode
+        add up to the time saved against the slowest device, under any policy.
 
-    Start: a window of a trace. A rule has served the `warm` requests before it. Validation and
+    Start: a window of a trace. The rule `heat` has served the `warm` requests before it. Validation and
         evaluation instead replay a trace from its start, and measure the second half.
 
     End: truncated once all requests of the window are served.
 
     Args:
-        mode: `admission` or `migration`; see `modes/`.
+        mode: `placement` or `migration`; see `modes/`.
         source: comma-separated trace files or names from `allocenv list storage`, a `Trace`, or a `WindowSource`.
-            Training uses the first half of a trace, and the instance set `test` measures the second. Without a
-            source, episodes use a synthetic trace like prxy_1, and `test` holds other synthetic traces.
+            Training, with its rewards and its validation, sees only the first half of what is read of each trace, and
+            the instance set `test` measures the second. Without a source, training sees only a mix of synthetic
+            traces, from read-heavy to write-heavy, and `validation` and `test` hold others of the same kinds.
         devices: the device names, fastest first, such as `H,M` or `H,M,L`; see `devices.py`.
         shares: the capacity of each device but the last: fractions of the trace's pages, or text such as `64GiB`.
         accounting: who waits for page moves: the request that causes them (`charged`), later requests (`background`),
-            or none (`free`). The default is `charged` in mode `admission`, and `background` otherwise.
+            or none (`free`). The default is `charged` in mode `placement`, and `background` otherwise.
         loop: `closed` for one request at a time, or `open` for requests that arrive at their timestamps. The default
-            is `closed` in mode `admission`. Mode `migration` needs `open`.
+            is `closed` in mode `placement`. Mode `migration` needs `open`.
         wear_price: the cost of writing to the fastest device, in microseconds per KiB. The default is 0 in mode
             `admission`, and 2 otherwise.
         guard: whether replays stop an agent from being more than 2 % slower than the slowest device alone; see
             `guard.py`. Training windows are never guarded, so that an agent sees what its mistakes cost.
-        reward: `latency` is minus the cost that an action adds, in units of a random page read on the slowest device.
-            `hindsight` is what a decision will gain on the later requests of the trace; each decision then stands
-            alone (gamma 0). The default is `latency` in mode `admission`, and `hindsight` otherwise.
-        episode: the number of requests in a training window. A validation replay has up to ten times as many.
-        warm: the number of requests before the window that are served first: by LRU, or in mode `migration` by `heat`
-            without prefetching.
+        reward: `gain` is what a decision will gain on the later requests of the trace, so that each decision stands
+            alone (gamma 0). `saving` is the time saved during the step; replays always give it. Both are in units of
+            a random page read on the slowest device; see `reward.py`.
+        episode: the most requests in a training window. A validation replay of a source has up to ten times as many.
+        warm: the number of requests before the window that `heat` serves first, without prefetching.
         other_slow_devices: devices that take the place of the last one in some training and validation episodes.
         max_requests: the number of requests to read from each trace; None for all.
         assumed_interval_ms: the time between two requests of a trace that has no clock; None to leave it without one.
@@ -135,7 +137,7 @@ class Storage(Problem[Episode, Window]):
     scratch_fields = ("model.noise",)
     interface_params = ("mode",)
 
-    mode: str = "admission"
+    mode: str = "placement"
     source: str | Trace | WindowSource | None = None
     devices: str = "H&M"
     shares: tuple[float, ...] | float | str | None = None
@@ -143,9 +145,9 @@ class Storage(Problem[Episode, Window]):
     loop: str | None = None
     wear_price: float | None = None
     guard: bool = True
-    reward: str | None = None
-    episode: int = 1000
-    warm: int = 1000
+    reward: str = GAIN
+    episode: int = 6000
+    warm: int = 500
     other_slow_devices: tuple[str, ...] = ()
     max_requests: int | None = None
     assumed_interval_ms: float | None = None
@@ -157,7 +159,7 @@ class Storage(Problem[Episode, Window]):
     def __post_init__(self) -> None:
         if self.mode not in MODES:
             raise UserError(f"Expected mode among {', '.join(MODES)}, got {self.mode!r}.")
-        if self.reward not in (*REWARDS, None):
+        if self.reward not in REWARDS:
             raise UserError(f"Expected reward among {', '.join(REWARDS)}, got {self.reward!r}.")
 
         for name, (low, high) in PARAMETER_RANGES.items():
@@ -205,10 +207,10 @@ class Storage(Problem[Episode, Window]):
     @cached_property
     def windows(self) -> WindowSource:
         """The source of the episodes' windows. The first access loads the traces."""
-        groups: tuple[tuple[Trace, ...], ...]
         if self.source is None:
-            groups = (self._read(DEFAULT_TRACE),)
-        elif isinstance(self.source, str):
+            return SyntheticMix(self.episode, self.warm, len(self.systems), self.max_requests)
+
+        if isinstance(self.source, str):
             groups = tuple(self._read(name.strip()) for name in self.source.split(","))
         elif isinstance(self.source, Trace):
             groups = ((self._with_clock(self.source),),)
@@ -217,10 +219,11 @@ class Storage(Problem[Episode, Window]):
         return FirstHalves(groups, self.episode, self.warm, len(self.systems))
 
     def setup(self, index: int) -> Setup:
-        """Return one of the traces of `windows` on one of the `systems`. It is computed on first use."""
+        """Return one of the traces of `windows` on one of the `systems`, with a horizon; computed on first use."""
         if index not in self._setups:
-            trace_index, system_index = divmod(index, len(self.systems))
-            self._setups[index] = self._set_up(self._simulated_traces[trace_index], self.systems[system_index])
+            n_halves, trace_index, system_index = map(int, np.unravel_index(index, self._setup_shape))
+            trace = self._simulated_traces[trace_index]
+            self._setups[index] = self._set_up(trace, self.systems[system_index], horizon=n_halves * len(trace) // 2)
         return self._setups[index]
 
     # Sizes and features
@@ -257,9 +260,7 @@ class Storage(Problem[Episode, Window]):
         return self.windows.sample_instance(rng)
 
     def validation_instances(self, n_instances: int) -> list[Window]:
-        if self.source is not None:
-            return list(self.windows.validation_windows()[:n_instances])
-        return [replay_of(self._shortened(trace)) for trace in itertools.islice(validation_traces(), n_instances)]
+        return list(itertools.islice(self.windows.validation_windows(), n_instances))
 
     def for_instances(self, instances: Sequence[Window]) -> "Storage":
         return replace(self, source=FixedWindows(tuple(instances)))
@@ -271,12 +272,15 @@ class Storage(Problem[Episode, Window]):
             yield from super().instance_set(name)
             return
 
-        for trace in self._traces_of(name):
-            self.system.rules(trace)  # fails now, rather than once for each method, if the trace has no clock
-            yield trace.name, replay_of(trace)
+        for window in self._replays_of(name):
+            self.system.rules(window.trace)  # fails now, rather than once for each method, if the trace has no clock
+            yield window.trace.name, window
 
     def resample_future(self, instance: Window, rng: np.random.Generator) -> Window:
         return with_other_future(instance, rng)
+
+    def resample_held_out(self, instance: Window, rng: np.random.Generator) -> Window | None:
+        return with_other_held_out(instance, rng)
 
     def overlap(self, first: Window, second: Window) -> bool:
         return windows_overlap(first, second)
@@ -294,27 +298,23 @@ class Storage(Problem[Episode, Window]):
         """Do the first part of `reset_row`: put the row before the window, without an observation."""
         progress = state.progress
         progress.setup_index[row] = self._setup_index(window)
-        progress.reward[row] = LATENCY if window.is_replay else REWARDS.index(str(self.reward))
 
         trace, _, rules, params, _ = self.setup_of(state, row)
         reset_state(rules, state.model, row, window.begin - window.warm)
         reset_reuse_counts(state.reuse, row)
-
+        for prices in state.prices:
+            prices[row] = 0
         if self.mode == "migration":
             migration.reset(trace, state, row)
-        elif window.warm > 0:
-            free_rules = rules._replace(accounting=FREE, open_loop=False)
-            state.guard.period_end[row] = UNGUARDED
-            admission.warm_up(trace.requests, free_rules, state.model, state.guard, state.reuse, row, window.warm)
 
         open_window(trace.requests, rules, params, state, row, window, is_guarded=self.guard and window.is_replay)
         progress.steps_left[row] = MODES[self.mode].steps_per_request * len(window)
 
     def advance_to_first_choice(self, state: Episode, row: int) -> None:
         """Do the second part of `reset_row`: serve any requests before the agent's first choice, and observe."""
-        if self.mode == "admission":
-            trace, _, rules, params, _ = self.setup_of(state, row)
-            admission.observe(trace.requests, rules, params, state, row)
+        if self.mode == "placement":
+            trace, _, rules, params, tables = self.setup_of(state, row)
+            placement.warm_up(trace.requests, rules, params, tables, state, row)
             return
 
         # Stopping does just that. It is not one of the agent's steps, so it cannot end the episode either.
@@ -440,6 +440,11 @@ class Storage(Problem[Episode, Window]):
         return {}
 
     @cached_property
+    def _setup_shape(self) -> tuple[int, int, int]:
+        """The axes of a setup's index: the halves of the trace that rewards look at (0 to 2), trace, and system."""
+        return 3, len(self.windows.traces), len(self.systems)
+
+    @cached_property
     def _simulated_traces(self) -> list[Trace]:
         """The traces of `windows`, with room to prefetch if the mode needs that."""
         traces = self.windows.traces
@@ -465,12 +470,19 @@ class Storage(Problem[Episode, Window]):
             return trace
         return trace.with_assumed_clock(self.assumed_interval_ms)
 
-    def _traces_of(self, set_name: str) -> Iterable[Trace]:
+    def _replays_of(self, set_name: str) -> Iterable[Window]:
+        if set_name in REAL_SETS:
+            return map(self._as_read, real_replays(set_name))
         if set_name in REAL_TRACES:
-            return self._read(set_name)
-        if set_name == TEST and self.source is not None:
-            return self.windows.test_traces()
-        return map(self._shortened, synthetic_traces(set_name))
+            return map(replay_of, self._read(set_name))
+        if set_name == TEST:
+            return map(replay_of, self.windows.test_traces())
+        return (replay_of(self._shortened(trace)) for trace in synthetic_traces(set_name))
+
+    def _as_read(self, replay: Window) -> Window:
+        """Return a replay under the parameters that apply to reading a trace."""
+        trace = self._with_clock(self._shortened(replay.trace))
+        return replace(replay_of(trace), recording=replay.recording, offset=replay.offset)
 
     def _shortened(self, trace: Trace) -> Trace:
         return trace.head(self.max_requests) if self.max_requests else trace
@@ -480,16 +492,21 @@ class Storage(Problem[Episode, Window]):
         if window.trace not in traces:  # traces compare by identity
             names = ", ".join(known_trace.name for known_trace in traces)
             raise UserError(f"Expected a window of {names}, got one of {window.trace.name}: see `for_instances`.")
-        return traces.index(window.trace) * len(self.systems) + window.system
 
-    def _set_up(self, trace: Trace, system: System) -> Setup:
+        n_halves = 0
+        if self.reward == GAIN and not window.is_replay:
+            n_halves = 2 if window.horizon == len(window.trace) else 1
+        return int(np.ravel_multi_index((n_halves, traces.index(window.trace), window.system), self._setup_shape))
+
+    def _set_up(self, trace: Trace, system: System, horizon: int) -> Setup:
         rules = system.rules(trace)
         params = EpisodeParams(
             slow_read_us=float(system.devices[-1].random_read_us),
             slow_only_us=slow_only_latency_us(trace.requests, rules),
             fast_only_us=idle_latency_us(trace.requests, rules.timing, device=0),
+            horizon=horizon,
         )
-        return Setup(trace, system, rules, params, MODES[self.mode].tables(trace, rules))
+        return Setup(trace, system, rules, params, MODES[self.mode].tables(trace, rules, horizon))
 
     def _allocate(self, n_rows: int, n_pages: int) -> Episode:
         sizes = self.sizes

@@ -24,7 +24,7 @@ def baselines(problem: Storage) -> Baselines:
     """Return the main baselines of the problem's mode. Its oracle has the agent's own actions."""
     if problem.mode == "migration":
         return Baselines(naive="no_prefetch", rule="heat", search="oracle_prefetch", pretrained="migration")
-    return Baselines(naive="slow_only", rule="heat", search="oracle_admission", pretrained="ppo")
+    return Baselines(naive="slow_only", rule="heat", search="oracle_placement", pretrained="two_stage")
 
 
 def episode_curves(state: Episode, row: int) -> dict[str, list[float]]:
@@ -118,4 +118,11 @@ def _overload_notes(rows: Sequence[Row]) -> list[str]:
     return notes
 
 
-REPORT = Report(baselines=baselines, excerpt=excerpt_of, curves=episode_curves, table=table, draw=draw)
+REPORT = Report(
+    baselines=baselines,
+    excerpt=excerpt_of,
+    source=lambda window: window.recording,
+    curves=episode_curves,
+    table=table,
+    draw=draw,
+)

@@ -1,9 +1,13 @@
 """The rewards of the storage environment. The steps in `modes/` call these functions.
 
-The parameter `reward` of `Storage` selects one for training windows. Replays always give the first.
-    latency: minus the `total_cost` that the action adds.
-    hindsight: what a decision will gain, computed from the later requests of the trace. For an admission, see
-        `simulator.admission.gain_in_hindsight`, and for a prefetch, `simulator/hindsight.py`.
+The *time saved* is the latency of the requests if the slowest device served them without queueing, minus their real
+latency and the price of the wear. Rewards are in units of a random page read on the slowest device. The parameter
+`reward` of `Storage` selects one of two for training windows; replays always give the first.
+
+    saving: the time saved during the step.
+    gain: what the decision will gain, estimated from the later requests up to `Window.horizon`; see
+        `simulator/placement_gain.py` and `simulator/prefetch_gain.py`. In mode `placement`, the difference between
+        these estimates and the time saved is paid out too, so both rewards have the same sum under any policy.
 
 Evaluations do not depend on the reward: they report `Storage.cost`.
 """
@@ -13,26 +17,38 @@ from allocenv.problems.storage.episode import EpisodeParams, Progress
 from allocenv.problems.storage.simulator.state import State
 from allocenv.problems.storage.simulator.system import Rules
 
-REWARDS = ("latency", "hindsight")
-LATENCY, HINDSIGHT = range(2)
+SAVING = "saving"
+GAIN = "gain"
+REWARDS = (SAVING, GAIN)
+
+PAYOUT_REQUESTS = 200  # so many that a decision's own error adds little noise to its reward
 
 
 @kernel
-def total_cost(rules: Rules, state: State, progress: Progress, row: int) -> float:
-    """Return the cost of the episode so far, in microseconds: the latency, plus the price of the wear."""
-    cost: float = progress.latency_before[row] + state.latency[row] + rules.wear_us * state.pages_written[row, 0]
-    return cost
+def time_saved_us(rules: Rules, state: State, progress: Progress, row: int) -> float:
+    """Return the time saved since the row was reset."""
+    cost_us = progress.latency_before[row] + state.latency[row] + rules.wear_us * state.pages_written[row, 0]
+    saved_us: float = progress.served_slow_only_us[row] - cost_us
+    return saved_us
 
 
 @kernel
-def latency_reward(params: EpisodeParams, cost_us: float) -> float:
-    """Return minus a cost, in units of a random page read on the slowest device."""
-    return -cost_us / params.slow_read_us
+def pay_out_us(progress: Progress, row: int, error_us: float, n_served: int) -> float:
+    """Add the error of an estimate to the row's balance, and return the part that is due after `n_served` requests.
+
+    The last step of an episode gets the whole balance.
+    """
+    progress.balance_us[row] += error_us
+    share = 1.0 if progress.steps_left[row] <= 0 else min(n_served / PAYOUT_REQUESTS, 1.0)
+
+    due_us: float = share * progress.balance_us[row]
+    progress.balance_us[row] -= due_us
+    return due_us
 
 
 @kernel
 def illegal_reward(params: EpisodeParams, state: State, row: int) -> float:
-    """Return the penalty for an illegal action, which is worse than serving the request from the slowest device."""
+    """Return the penalty for an illegal action. Like the cost of a wrong decision, it grows with the next request."""
     request = min(state.next_request[row], params.slow_only_us.size - 1)
     slow_only_us: float = params.slow_only_us[request]
     return -1.0 - slow_only_us / params.slow_read_us

@@ -2,10 +2,9 @@
 
 from allocenv.core.spec import ProblemSpec
 from allocenv.problems.storage.catalogue import CATALOGUE
-from allocenv.problems.storage.instances.sets import INSTANCE_SETS, VERSION
+from allocenv.problems.storage.instances.sets import INSTANCE_SET_PARAMS, INSTANCE_SETS, VERSION
 from allocenv.problems.storage.problem import Storage
 from allocenv.problems.storage.report import REPORT
-from allocenv.problems.storage.solvers.admission_rule import AdmissionRule
 from allocenv.problems.storage.solvers.online import ONLINE_LEARNERS
 from allocenv.problems.storage.solvers.registry import OPEN_LOOP_POLICIES, solvers_for
 
@@ -15,9 +14,9 @@ SPEC = ProblemSpec(
     solver_requirements={name: {"loop": "open"} for name in OPEN_LOOP_POLICIES},
     online_learners=ONLINE_LEARNERS,
     instance_sets=INSTANCE_SETS,
+    instance_set_params=INSTANCE_SET_PARAMS,
     instance_set_version=VERSION,
-    n_validation_instances=8,
+    n_validation_instances=12,
     catalogue=CATALOGUE,
     report=REPORT,
-    observation_rules={"admission": AdmissionRule()},
 )

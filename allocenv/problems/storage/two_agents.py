@@ -1,7 +1,7 @@
 """Placement and migration in turn, on one system: Harmonia's division of work (arXiv 2503.20507).
 
 It is an episode of mode `migration` in which a second agent places the requests, in place of the rule `heat`. That
-agent observes and acts as in mode `admission`. The rule still chooses the victims, and demotes in idle time.
+agent observes and acts as in mode `placement`. The rule still chooses the victims, and demotes in idle time.
 """
 
 from dataclasses import replace
@@ -11,10 +11,10 @@ import numpy as np
 from allocenv.core.batch import Batch
 from allocenv.problems.storage.episode import AWAITED, REQUEST_SLOT
 from allocenv.problems.storage.instances.sets import Window
-from allocenv.problems.storage.modes import admission
+from allocenv.problems.storage.modes import placement_features
 from allocenv.problems.storage.modes.migration_features import STOP_SLOT
 from allocenv.problems.storage.problem import Storage
-from allocenv.problems.storage.simulator.model import STAY
+from allocenv.problems.storage.simulator.heat import target_of
 from allocenv.problems.storage.simulator.reuse import allocate_reuse_counts, reset_reuse_counts
 
 NO_ACTION = (-1, -1)
@@ -28,13 +28,13 @@ class TwoAgentEpisode:
 
     Attributes:
         migration: the episode as a batch of one row. The migration agent steps it.
-        placement: a batch of mode `admission` on the same devices. It is only for observing; see `place`.
+        placement: a batch of mode `placement` on the same devices. It is only for observing; see `place`.
     """
 
     def __init__(self, problem: Storage) -> None:
         self.problem = problem
         self.migration = Batch(problem, 1)
-        self.placement = Batch(replace(problem, mode="admission"), 1)
+        self.placement = Batch(replace(problem, mode="placement"), 1)
 
         state = self.migration.state
         reuse = allocate_reuse_counts(1, n_pages=state.model.accesses.shape[1])
@@ -61,18 +61,20 @@ class TwoAgentEpisode:
         self._observe_request()
 
     def place(self, device: int) -> tuple[float, bool]:
-        """Serve the next request as the action of mode `admission` says. Return the reward, and if it was illegal."""
+        """Serve the next request as the action of mode `placement` says. Return the reward, and if it was illegal."""
         is_legal = self.placement.state.obs.legal[0, REQUEST_SLOT]
         action = NO_ACTION
         if 0 <= device < len(is_legal) and is_legal[device]:
-            self.migration.state.progress.target[0] = STAY if device == len(is_legal) - 1 else device
+            state = self.migration.state
+            trace, _, rules, _, _ = self.problem.setup_of(state, 0)
+            state.progress.target[0] = target_of(trace.requests, rules, state.model, 0, device)
             action = self.problem.noop_action
 
         outcome = self.migration.step(np.array([action], np.int32))
         return outcome.rewards.item(), outcome.illegal.item()
 
     def serve_until_choice(self) -> float:
-        """Serve the requests that can only stay in place, until an agent has a choice. Return their reward."""
+        """Serve the requests that leave no choice, until an agent has a choice. Return their reward."""
         reward = 0.0
         while self.is_placing:
             self._observe_request()
@@ -84,4 +86,5 @@ class TwoAgentEpisode:
 
     def _observe_request(self) -> None:
         trace, _, rules, params, _ = self.problem.setup_of(self.migration.state, 0)
-        admission.observe(trace.requests, rules, params, self.placement.state, 0)
+        features = self.placement.problem.setup_of(self.placement.state, 0).tables.features
+        placement_features.observe(trace.requests, rules, params, features, self.placement.state, 0)

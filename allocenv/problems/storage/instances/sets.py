@@ -1,55 +1,76 @@
 """Storage instances, which are windows of a trace, and the named instance sets.
 
-Training samples short windows from the first half of a trace. Everything else is a replay: the policy serves a trace
-from its start, with empty devices, and is measured on the second half of what it serves. Given a source, checkpoints
-are chosen on a replay within its first half. The instance sets replay whole traces.
+Training samples windows from the first half of a source's traces, or from synthetic traces that serve nothing else.
+Everything else is a replay: the policy serves a trace from its start, with empty devices, and is measured on the second
+half of what it serves. Given a source, checkpoints are chosen on a replay within its first half.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace
-from itertools import count, zip_longest
-from typing import Protocol
+from functools import cached_property
+from itertools import islice, zip_longest
+from typing import NamedTuple, Protocol
 
 import numpy as np
 
 from allocenv.core import Array
-from allocenv.core.instance_sets import VALIDATION, VALIDATION_SEED
-from allocenv.problems.storage.instances.generator import generate
-from allocenv.problems.storage.instances.phased import generate_phased
-from allocenv.problems.storage.instances.sources import REAL_TRACES
-from allocenv.problems.storage.instances.workloads import PRESETS
-from allocenv.problems.storage.instances.workstation import N_REQUESTS as WORKSTATION_REQUESTS
-from allocenv.problems.storage.instances.workstation import generate_workstation
+from allocenv.core.instance_sets import TEST, VALIDATION
+from allocenv.problems.storage.instances.sources import REAL_TRACES, find_trace
+from allocenv.problems.storage.instances.synthetic import (
+    N_MIXED,
+    N_TRAINING_TRACES,
+    N_WORKSTATIONS,
+    TRAINING,
+    mixed_traces,
+    synthetic_traces,
+)
+from allocenv.problems.storage.instances.workstation import N_REQUESTS
 from allocenv.problems.storage.simulator.trace import Trace
 from allocenv.utils.errors import UserError
 
-VERSION = 2  # incremented whenever the content of a set changes
+VERSION = 3  # incremented whenever the content of a set changes
 
-# The synthetic sets. Their workloads have many and few writes, and small and large requests.
-SYNTHETIC_WORKLOADS = ("rsrch_0", "hm_1", "usr_0", "src1_0")
-N_PHASED_TRACES = 4
-SYNTHETIC_REQUESTS = 20_000
-SEEDS = {"test": 500_000, "validation": 500_001}  # training uses small ones
 
-N_WORKSTATIONS = 24
-WORKSTATION_SEEDS = {"workstations": 500_002, "workstations_validation": 500_003}
+class RealSet(NamedTuple):
+    """Disjoint parts of real traces, each of which is replayed as a trace of its own."""
 
+    recordings: tuple[str, ...]  # names in `REAL_TRACES`
+    half: int  # 0 to take the parts from their first halves, and 1 from the second
+
+
+# The traces `tpcc` and `wsrch` use hardly any page twice, so they leave nothing to decide.
+_WITH_REUSE = ("cloudphysics", "financial1", "hplajw", "P2", "P3", "boot", "OLTP", "w106")
+# `boot` overloads a slow SSD, and the page numbers of `OLTP` and `w106` are not addresses that could be read ahead.
+_FOR_MIGRATION = _WITH_REUSE[:5]
+REAL_SETS = {
+    "real": RealSet(_WITH_REUSE, half=1),
+    "real_validation": RealSet(_WITH_REUSE, half=0),
+    "real_migration": RealSet(_FOR_MIGRATION, half=1),
+}
+PART_REQUESTS = 20_000  # with fewer, the devices are too small for any policy to gain much on some traces
+MAX_PARTS = 4  # of one recording
+
+N_TEST_TRACES = 4  # of a group in a source; all of them would take long
 MIN_REPLAY_REQUESTS = 100  # a shorter trace cannot be split into a half to learn from and a half to measure
 VALIDATION_EPISODES = 10  # a validation replay is at most as long as this many training windows
 EXCERPT_REQUESTS = 2_400  # more than two training periods of the policies that learn online
-MAX_SHIFT_PAGES = 64  # how far `with_other_future` moves a request
+MAX_SHIFT_PAGES = 64  # how far `_with_other_requests` moves a request
 
 # The description of each set, for `allocenv list storage`
 INSTANCE_SETS = {
     "test": (
-        f"synthetic traces of {SYNTHETIC_REQUESTS:,} requests, like {', '.join(SYNTHETIC_WORKLOADS)}, and "
-        f"{N_PHASED_TRACES} with phases; or each trace of `source`, measured on its second half"
+        f"{N_MIXED} synthetic traces of {N_REQUESTS:,} requests: like those of MSR Cambridge, workstations, and with "
+        "phases; or each trace of `source`, measured on its second half"
     ),
     "validation": "the same with other seeds, for tuning; or replays within the first half of each trace of `source`",
-    "workstations": f"{N_WORKSTATIONS} synthetic, read-heavy traces of {WORKSTATION_REQUESTS:,} requests, held out",
+    "workstations": f"{N_WORKSTATIONS} synthetic, read-heavy traces of {N_REQUESTS:,} requests, held out",
     "workstations_validation": "the same with other seeds, for tuning",
+    "real": f"disjoint parts of up to {PART_REQUESTS:,} requests from the second halves of {', '.join(_WITH_REUSE)}",
+    "real_validation": "the same from their first halves, for tuning",
+    "real_migration": f"the parts of {', '.join(_FOR_MIGRATION)} in `real`, in mode `migration`",
     **REAL_TRACES,
 }
+INSTANCE_SET_PARAMS = {"real_migration": {"mode": "migration", "assumed_interval_ms": 5.0}}
 
 
 @dataclass(frozen=True, eq=False)
@@ -63,6 +84,8 @@ class Window:
         warm: the number of requests before the window that a rule serves first, to fill the devices.
         is_replay: whether only the second half of the window is measured; see `replay_of`.
         system: an index into `Storage.systems`.
+        recording: the name of the longer trace from which `trace` was cut, if it was.
+        offset: the request of that recording at which `trace` begins.
     """
 
     trace: Trace
@@ -71,6 +94,8 @@ class Window:
     warm: int = 0
     is_replay: bool = False
     system: int = 0
+    recording: str = ""
+    offset: int = 0
 
     def __post_init__(self) -> None:
         if not 0 <= self.begin < self.end <= len(self.trace):
@@ -130,18 +155,29 @@ def excerpt_of(window: Window) -> Window:
 
 
 def with_other_future(window: Window, rng: np.random.Generator) -> Window:
-    """Return the window with its last requests shuffled and moved to nearby addresses. Arrival times are unchanged.
+    """Return the window with other requests at its end."""
+    return _with_other_requests(window, slice(window.future_from, window.end), rng)
 
-    The trace then holds other pages too, so a policy that relies on which pages exist acts differently.
+
+def with_other_held_out(window: Window, rng: np.random.Generator) -> Window | None:
+    """Return the window with other requests beyond its horizon; None if the trace has none there."""
+    if window.horizon == len(window.trace):
+        return None
+    return _with_other_requests(window, slice(window.horizon, len(window.trace)), rng)
+
+
+def _with_other_requests(window: Window, future: slice, rng: np.random.Generator) -> Window:
+    """Return the window with some requests shuffled and moved to nearby addresses. Arrival times are unchanged.
+
+    The trace then holds other pages too, so whatever relies on which pages exist changes as well.
     """
-    future = slice(window.future_from, window.end)
     requests = window.trace.requests
     order = np.arange(len(window.trace))
     order[future] = rng.permutation(order[future])
 
     n_pages = requests.n_pages[order]
     address = requests.address[requests.first_page[order]]
-    address[future] += rng.integers(MAX_SHIFT_PAGES, size=window.end - window.future_from)
+    address[future] += rng.integers(MAX_SHIFT_PAGES, size=future.stop - future.start)
 
     trace = window.trace.with_pages(address[future], address[future] + n_pages[future])
     first_page = np.searchsorted(trace.requests.address, address).astype(np.int32)
@@ -151,41 +187,33 @@ def with_other_future(window: Window, rng: np.random.Generator) -> Window:
 
 def windows_overlap(first: Window, second: Window) -> bool:
     """Return whether two windows measure a common request. Traces are compared by content, not by their names."""
-    begin = max(first.measure_from, second.measure_from)
-    end = min(first.end, second.end)
+    begin = max(first.offset + first.measure_from, second.offset + second.measure_from)
+    end = min(first.offset + first.end, second.offset + second.end)
     if begin >= end:
         return False
 
-    def content(trace: Trace) -> tuple[Array, ...]:
-        requests = trace.part(begin, end).requests
+    def content(window: Window) -> tuple[Array, ...]:
+        requests = window.trace.part(begin - window.offset, end - window.offset).requests
         return requests.address[requests.first_page], requests.n_pages, requests.is_write
 
-    return all(map(np.array_equal, content(first.trace), content(second.trace)))
+    return all(map(np.array_equal, content(first), content(second)))
 
 
-def synthetic_traces(set_name: str) -> Iterator[Trace]:
-    """Yield the traces of a set that is not among the `REAL_TRACES`."""
-    if set_name in WORKSTATION_SEEDS:
-        for index in range(N_WORKSTATIONS):
-            rng = np.random.default_rng([WORKSTATION_SEEDS[set_name], index])
-            yield generate_workstation(f"{set_name}_{index}", rng)
-        return
+def real_replays(set_name: str) -> Iterator[Window]:
+    """Yield the replays of one of the `REAL_SETS`, the recordings in turn. Raises MissingData without their files."""
+    recordings, half = REAL_SETS[set_name]
 
-    yield from _mixed_traces(SEEDS[set_name])
+    for index in range(MAX_PARTS):
+        for recording in recordings:
+            trace = find_trace(recording)
+            half_length = len(trace) // 2
+            length = min(PART_REQUESTS, half_length)
+            n_parts = min(MAX_PARTS, half_length // length)
 
-
-def validation_traces() -> Iterator[Trace]:
-    """Yield the synthetic traces of the set `validation`, and then ever more of the same kinds."""
-    yield from synthetic_traces(VALIDATION)
-    for seed in count(VALIDATION_SEED):
-        yield from _mixed_traces(seed)
-
-
-def _mixed_traces(seed: int) -> Iterator[Trace]:
-    for name in SYNTHETIC_WORKLOADS:
-        yield generate(PRESETS[name].with_requests(SYNTHETIC_REQUESTS), np.random.default_rng(seed))
-    for index in range(N_PHASED_TRACES):
-        yield generate_phased(f"phased_{index}", np.random.default_rng([seed, index]))
+            if index < n_parts:
+                offset = half * half_length + index * (half_length // n_parts)
+                part = replace(trace.part(offset, offset + length).head(length), name=f"{recording}@{offset}")
+                yield replace(replay_of(part), recording=recording, offset=offset)
 
 
 class WindowSource(Protocol):
@@ -202,10 +230,10 @@ class WindowSource(Protocol):
     def sample_instance(self, rng: np.random.Generator) -> Window:
         """Return a random window."""
 
-    def validation_windows(self) -> Sequence[Window]:
+    def validation_windows(self) -> Iterable[Window]:
         """Return the windows on which checkpoints are chosen."""
 
-    def test_traces(self) -> Sequence[Trace]:
+    def test_traces(self) -> Iterable[Trace]:
         """Return the traces that the instance set `test` replays."""
 
 
@@ -255,7 +283,53 @@ class FirstHalves:
         ]
 
     def test_traces(self) -> list[Trace]:
-        return [trace for group in self.groups for trace in group[:N_PHASED_TRACES]]  # a whole group would take long
+        return [trace for group in self.groups for trace in group[:N_TEST_TRACES]]
+
+
+@dataclass(frozen=True, eq=False)
+class SyntheticMix:
+    """Samples windows of synthetic traces that serve only for training. Validation and test have other seeds.
+
+    A window begins in the first three eighths of its trace, so that a long one reaches the states that an agent makes
+    for itself late in a replay. The last quarter is left for the rewards to look at.
+
+    Args:
+        length: the number of requests in a window, unless the last quarter begins before its end.
+        warm: the number of warm-up requests before it.
+        n_systems: the number of systems to sample from.
+        max_requests: the number of requests to keep of each trace; None for all.
+    """
+
+    length: int
+    warm: int
+    n_systems: int
+    max_requests: int | None
+
+    @cached_property
+    def traces(self) -> tuple[Trace, ...]:
+        return tuple(self._shortened(islice(mixed_traces(TRAINING), N_TRAINING_TRACES)))
+
+    @property
+    def max_length(self) -> int:
+        return min(self.length, max(map(len, self.traces)))
+
+    def sample_instance(self, rng: np.random.Generator) -> Window:
+        trace = self.traces[_draw_index(len(self.traces), rng)]
+        begin = _draw_index(3 * len(trace) // 8, rng)
+        end = min(begin + self.length, 3 * len(trace) // 4)
+        return Window(trace, begin, end, min(self.warm, begin), system=_draw_index(self.n_systems, rng))
+
+    def validation_windows(self) -> Iterator[Window]:
+        return map(replay_of, self._shortened(mixed_traces(VALIDATION)))
+
+    def test_traces(self) -> Iterator[Trace]:
+        return self._shortened(synthetic_traces(TEST))
+
+    def _shortened(self, traces: Iterable[Trace]) -> Iterator[Trace]:
+        for trace in traces:
+            short_trace = trace.head(self.max_requests) if self.max_requests else trace
+            validate_length(short_trace)
+            yield short_trace
 
 
 @dataclass(frozen=True, eq=False)

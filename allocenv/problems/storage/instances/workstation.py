@@ -47,10 +47,13 @@ def _draw_files(rng: np.random.Generator) -> list[LongArray]:
 
     gap_pages = rng.integers(200, size=N_FILES) * (rng.random(N_FILES) < 0.5)
     file_ends = np.cumsum(read_pages * n_reads + gap_pages)
-    return [
-        np.column_stack([end - size * np.arange(count, 0, -1), np.full(count, size)])
-        for end, size, count in zip(file_ends, read_pages, n_reads, strict=True)
-    ]
+
+    # Each read begins as many reads before the end of its file as are left of that file.
+    last_reads = np.cumsum(n_reads)
+    n_left = np.repeat(last_reads, n_reads) - np.arange(last_reads[-1])
+    sizes = np.repeat(read_pages, n_reads)
+    reads = np.column_stack([np.repeat(file_ends, n_reads) - sizes * n_left, sizes])
+    return np.split(reads, last_reads[:-1])
 
 
 def _launch_programs(files: list[LongArray], rng: np.random.Generator) -> LongArray:

@@ -23,7 +23,7 @@ from allocenv.problems.storage.modes.migration_features import (
     request_features,
 )
 from allocenv.problems.storage.modes.mode import Mode
-from allocenv.problems.storage.reward import HINDSIGHT, latency_reward, total_cost
+from allocenv.problems.storage.reward import time_saved_us
 from allocenv.problems.storage.simulator.heat import (
     HeatSettings,
     choose_target,
@@ -31,7 +31,6 @@ from allocenv.problems.storage.simulator.heat import (
     serve_and_evict,
     tuned_settings,
 )
-from allocenv.problems.storage.simulator.hindsight import AccessIndex, index_accesses, prefetch_gain_us
 from allocenv.problems.storage.simulator.history import History, history_of
 from allocenv.problems.storage.simulator.prefetch import (
     N_CANDIDATES,
@@ -41,6 +40,7 @@ from allocenv.problems.storage.simulator.prefetch import (
     prefetch,
     withdraw_candidates,
 )
+from allocenv.problems.storage.simulator.prefetch_gain import NO_INDEX, AccessIndex, index_accesses, prefetch_gain_us
 from allocenv.problems.storage.simulator.system import Rules
 from allocenv.problems.storage.simulator.trace import Requests, Trace
 
@@ -52,20 +52,20 @@ class Tables(NamedTuple):
     history: History
     settings: HeatSettings
     features: RequestFeatures
-    accesses: AccessIndex  # only the reward `hindsight` reads it
+    accesses: AccessIndex  # only the reward `gain` reads it
 
 
-def tables_of(trace: Trace, rules: Rules) -> Tables:
+def tables_of(trace: Trace, rules: Rules, horizon: int) -> Tables:
     """Return the tables of a trace that has room to prefetch."""
     history = history_of(trace.requests, rules)
     features = request_features(trace.requests, rules, history)
-    return Tables(history, tuned_settings(rules), features, index_accesses(trace))
+    return Tables(history, tuned_settings(rules), features, index_accesses(trace) if horizon > 0 else NO_INDEX)
 
 
 def reset(trace: Trace, episode: Episode, row: int) -> None:
     """Prepare a row whose only legal action is to stop. Its pages get their last use before the warm-up."""
-    state, progress, obs, _, _, prices, candidates = episode
-    for array in (*prices, *candidates):
+    state, progress, obs, _, _, _, candidates = episode
+    for array in candidates:
         array[row] = 0
     progress.target[row] = BY_HEAT
 
@@ -92,28 +92,28 @@ def step(
 ) -> None:
     """Prefetch or stop as each row's action says, and then serve requests until there is a choice again."""
     history, settings, features, index = tables
+    horizon = params.horizon
     state, progress, obs, _, _, prices, candidates = episode
 
     for row in range(lo, hi):
         if begin_step(params, state, progress, obs.legal, row, actions, out):
             slot = actions[row, 0]
             device = actions[row, 1]
-            cost_before = total_cost(rules, state, progress, row)
+            saved_before_us = time_saved_us(rules, state, progress, row)
 
             if slot == STOP_SLOT:
                 withdraw_candidates(candidates, row)
             else:
-                if progress.reward[row] == HINDSIGHT:
-                    horizon = progress.horizon[row]
+                if horizon > 0:
                     gain_us = prefetch_gain_us(
                         requests, rules, history, settings, index, state, prices, candidates, row, slot, device, horizon
                     )
-                    out.rewards[row] = latency_reward(params, -gain_us)
+                    out.rewards[row] = gain_us / params.slow_read_us
                 prefetch(requests, rules, state, candidates, row, slot, device)
 
             _serve_until_choice(requests, rules, params, history, settings, episode, row)
-            if progress.reward[row] != HINDSIGHT:
-                out.rewards[row] = latency_reward(params, total_cost(rules, state, progress, row) - cost_before)
+            if horizon == 0:
+                out.rewards[row] = (time_saved_us(rules, state, progress, row) - saved_before_us) / params.slow_read_us
 
         end_step(state, progress, row, out)
         observe(requests, rules, params, history, settings, features, episode, row)
@@ -167,7 +167,7 @@ MODE = Mode(
     features=FEATURES,
     n_slots=N_CANDIDATES + 1,
     steps_per_request=N_CANDIDATES + 1,
-    defaults={"accounting": "background", "loop": "open", "wear_price": 2.0, "reward": "hindsight"},
+    defaults={"accounting": "background", "loop": "open", "wear_price": 2.0},
     tables=tables_of,
     step=step,
 )

@@ -15,11 +15,21 @@ from allocenv.core import Array, FeatureNames, FloatArray
 from allocenv.core.observation import NO_BIN, FeatureTable
 from allocenv.jit import by_address, kernel
 from allocenv.problems.storage.episode import Episode, EpisodeParams
-from allocenv.problems.storage.observation import DEVICE_FEATURES, squash, write_device_features
+from allocenv.problems.storage.modes.device_features import DEVICE_FEATURES, write_device_features
+from allocenv.problems.storage.observation import (
+    LONG_WINDOW,
+    MAX_COUNT,
+    MAX_PAGES,
+    MAX_REQUESTS,
+    MAX_TURNOVERS,
+    MIN_TURNOVERS,
+    log_scale_all,
+    moving_averages,
+    squash,
+)
 from allocenv.problems.storage.simulator.costs import access_us, page_saving_us
 from allocenv.problems.storage.simulator.devices import READ, WRITE
 from allocenv.problems.storage.simulator.heat import HeatSettings
-from allocenv.problems.storage.simulator.hindsight import prefetch_cost_us
 from allocenv.problems.storage.simulator.history import TIME_CONSTANTS, History, heat_at
 from allocenv.problems.storage.simulator.prefetch import (
     BEHIND,
@@ -29,15 +39,14 @@ from allocenv.problems.storage.simulator.prefetch import (
     pages_to_promote,
     source_of,
 )
+from allocenv.problems.storage.simulator.prefetch_gain import prefetch_cost_us
 from allocenv.problems.storage.simulator.state import NEVER, State
 from allocenv.problems.storage.simulator.system import Rules
 from allocenv.problems.storage.simulator.trace import Requests
 
 STOP_SLOT = N_CANDIDATES
 
-# The windows of the moving averages, in requests
-SHORT_WINDOW = 4
-LONG_WINDOW = 200
+SHORT_WINDOW = 4  # of the moving averages that describe the last few requests
 
 # The same for all candidates of a read
 READ_FEATURES = FeatureTable()
@@ -100,13 +109,6 @@ FEATURES = FeatureNames(
 )
 N_READ_FEATURES = len(READ_FEATURES)
 
-# The values at which the logarithmic scales reach 1
-MAX_PAGES = 64.0
-MAX_COUNT = 16.0
-MAX_REQUESTS = 4096.0
-MAX_TURNOVERS = 64.0
-MIN_TURNOVERS = 1 / 64  # the resolution of their scale
-
 
 @by_address
 class RequestFeatures(NamedTuple):
@@ -139,34 +141,14 @@ def request_features(requests: Requests, rules: Rules, history: History) -> Requ
 
     signals = np.column_stack([is_sequential, is_predicted, is_hurried, was_used, requests.is_write])
     read_columns = [
-        _log_scale_all(requests.n_pages, MAX_PAGES),
-        _log_scale_all(history.streak, MAX_COUNT),
-        _log_scale_all(history.heat[:, -1], MAX_COUNT),
+        log_scale_all(requests.n_pages, MAX_PAGES),
+        log_scale_all(history.streak, MAX_COUNT),
+        log_scale_all(history.heat[:, -1], MAX_COUNT),
         was_used,
         was_used & (requests.n_pages[history.previous] == requests.n_pages),
-        _moving_averages(signals[:, :3], SHORT_WINDOW),
+        moving_averages(signals[:, :3], SHORT_WINDOW),
     ]
-    return RequestFeatures(np.column_stack(read_columns).astype(np.float32), _moving_averages(signals, LONG_WINDOW))
-
-
-def _log_scale_all(values: Array, maximum: float) -> Array:
-    scaled: Array = np.minimum(np.log1p(values) / np.log1p(maximum), 1.0)
-    return scaled
-
-
-def _moving_averages(signals: Array, window: int) -> FloatArray:
-    averages = np.array(signals, np.float32, order="C")
-    _smooth(averages, window)
-    return averages
-
-
-@kernel
-def _smooth(signals: FloatArray, window: int) -> None:
-    """Replace each column by its exponential moving average, which starts as a plain mean."""
-    for request in range(1, signals.shape[0]):
-        for column in range(signals.shape[1]):
-            before = signals[request - 1, column]
-            signals[request, column] = before + (signals[request, column] - before) / min(request + 1, window)
+    return RequestFeatures(np.column_stack(read_columns).astype(np.float32), moving_averages(signals, LONG_WINDOW))
 
 
 @kernel

@@ -21,5 +21,5 @@ class Mode(NamedTuple):
     n_slots: int
     steps_per_request: int  # at most
     defaults: dict[str, Any]  # of the parameters of `Storage` that depend on the mode
-    tables: Callable[[Trace, Rules], Tables]
+    tables: Callable[[Trace, Rules, int], Tables]  # the last argument is `EpisodeParams.horizon`
     step: StepKernel

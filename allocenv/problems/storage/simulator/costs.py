@@ -22,13 +22,6 @@ def access_us(rules: Rules, device: int, op: int, n_pages: float, is_sequential:
 
 
 @kernel
-def saving_us(rules: Rules, device: int, op: int, n_pages: int, is_sequential: bool) -> float:
-    """Return the time that a request saves on the device, compared with the slowest one."""
-    slowest = rules.capacity.size - 1
-    return access_us(rules, slowest, op, n_pages, is_sequential) - access_us(rules, device, op, n_pages, is_sequential)
-
-
-@kernel
 def page_saving_us(rules: Rules, source: int, device: int, n_pages: int) -> float:
     """Return the time per page that a read of `n_pages` saves if they are on the device instead of on `source`."""
     return (access_us(rules, source, READ, n_pages, False) - access_us(rules, device, READ, n_pages, False)) / n_pages

@@ -17,7 +17,6 @@ from typing import Annotated, NamedTuple
 from allocenv.core import Array, LongArray
 from allocenv.core.arrays import allocate_arrays
 from allocenv.jit import by_address, kernel
-from allocenv.problems.storage.simulator.admission import MAX_RUN_PAGES
 from allocenv.problems.storage.simulator.device_io import seek_us
 from allocenv.problems.storage.simulator.devices import READ, WRITE
 from allocenv.problems.storage.simulator.model import read_through, serve_on_tiers
@@ -25,6 +24,7 @@ from allocenv.problems.storage.simulator.simulation import Simulation
 from allocenv.problems.storage.simulator.state import State, current_time
 from allocenv.problems.storage.simulator.system import Rules
 from allocenv.problems.storage.simulator.trace import Requests
+from allocenv.problems.storage.simulator.victims import MAX_RUN_PAGES
 
 # The two limits, as fractions of the baseline's latency
 MOVE_LIMIT = 0.015
@@ -176,7 +176,7 @@ def _worst_admission_us(rules: Rules, state: State, row: int, target: int, n_pag
         worst_us += n_leaving * (_worst_io_us(rules, device, 1) + _worst_io_us(rules, device + 1, 1))
 
         n_arriving = n_leaving
-        if device == 0:  # its last eviction may take a whole run of neighbours along
-            worst_us += _worst_io_us(rules, 0, MAX_RUN_PAGES) + _worst_io_us(rules, 1, MAX_RUN_PAGES)
+        if device == target:  # its last eviction may take a whole run of neighbours along
+            worst_us += _worst_io_us(rules, device, MAX_RUN_PAGES) + _worst_io_us(rules, device + 1, MAX_RUN_PAGES)
             n_arriving += MAX_RUN_PAGES
     return worst_us

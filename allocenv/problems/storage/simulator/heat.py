@@ -1,4 +1,4 @@
-"""Placement and demotion by heat: the part of the rule `heat` that also runs under a migration agent.
+"""Placement and demotion by heat: the part of the rule `heat` that also runs under an agent.
 
 A page is worth the time that it is expected to save on a device: its expected uses, a weighted sum of its access
 counts (`history.py`), times the saving of each. Room on a device costs what its recent victims were worth. A request
@@ -21,14 +21,13 @@ from allocenv.core import Array
 from allocenv.core.resource_state import NO_ITEM, touch
 from allocenv.jit import by_address, kernel
 from allocenv.jit.indices import as_index
-from allocenv.problems.storage.simulator.admission import can_admit
 from allocenv.problems.storage.simulator.costs import access_us, eviction_us, page_saving_us, wear_us
 from allocenv.problems.storage.simulator.devices import WRITE
 from allocenv.problems.storage.simulator.guard import Guard, allows_admission, allows_idle_moves, serve_guarded
 from allocenv.problems.storage.simulator.history import TIME_CONSTANTS, History, heat_at
 from allocenv.problems.storage.simulator.idle import idle_from, next_arrival
 from allocenv.problems.storage.simulator.model import STAY
-from allocenv.problems.storage.simulator.moves import count_elsewhere, make_room
+from allocenv.problems.storage.simulator.moves import can_admit, count_elsewhere, make_room
 from allocenv.problems.storage.simulator.state import NEVER, State
 from allocenv.problems.storage.simulator.system import CHARGED, Rules
 from allocenv.problems.storage.simulator.trace import Requests
@@ -165,6 +164,33 @@ def free_pages(rules: Rules, state: State, row: int, device: int) -> int:
 
 
 @kernel
+def may_place(requests: Requests, rules: Rules, state: State, guard: Guard, row: int, device: int) -> bool:
+    """Return whether the next request may go to the device. A read has to move some pages up, and none down."""
+    request = state.next_request[row]
+    n_pages = requests.n_pages[request]
+    if not requests.is_write[request] and not can_admit(requests, rules, state, row, device):
+        return False
+
+    n_missing = count_elsewhere(state.alloc.bin_of, row, requests.first_page[request], n_pages, device)
+    if n_missing == 0 or device == rules.capacity.size - 1:
+        return True
+
+    # A request may not take over a device, nor make victims wait in the queue of the next one.
+    if 2 * n_pages > rules.capacity[device]:
+        return False
+    if n_missing > free_pages(rules, state, row, device) and queue_wait_us(requests, rules, state, row, device + 1) > 0:
+        return False
+    return allows_admission(requests, rules, state, guard, row, device)
+
+
+@kernel
+def target_of(requests: Requests, rules: Rules, state: State, row: int, device: int) -> int:
+    """Return the target of the next request if an agent chooses the device. For a read, the slowest means STAY."""
+    stays = device == rules.capacity.size - 1 and not requests.is_write[state.next_request[row]]
+    return STAY if stays else device
+
+
+@kernel
 def choose_target(
     requests: Requests,
     rules: Rules,
@@ -188,15 +214,6 @@ def choose_target(
     for device in range(slowest, -1, -1):
         n_missing = count_elsewhere(state.alloc.bin_of, row, first_page, n_pages, device)
         is_free = n_missing <= free_pages(rules, state, row, device)
-        needs_room = n_missing > 0 and device < slowest
-
-        # A request may not take over a device, nor make victims wait in the queue of the next one.
-        if needs_room and 2 * n_pages > rules.capacity[device]:
-            continue
-        if not is_free and _wait_us(requests, rules, state, row, device + 1) > 0.0:
-            continue
-        if not is_write and not can_admit(requests, rules, state, row, device):
-            continue
 
         cost_us = settings.wear_weight * wear_us(rules, device, n_pages if is_write else n_missing)
         cost_us += n_missing * room_price_us(rules, settings, prices, row, device, is_free)
@@ -204,16 +221,16 @@ def choose_target(
         if is_write:
             is_at_head = state.head[row, device] == requests.address[first_page]
             cost_us += access_us(rules, device, WRITE, n_pages, is_at_head)
-            cost_us += settings.queue_weight * _wait_us(requests, rules, state, row, device)
+            cost_us += settings.queue_weight * queue_wait_us(requests, rules, state, row, device)
 
-        if cost_us < best_cost_us and (not needs_room or allows_admission(requests, rules, state, guard, row, device)):
+        if cost_us < best_cost_us and may_place(requests, rules, state, guard, row, device):
             best_target = device
             best_cost_us = cost_us
     return best_target
 
 
 @kernel
-def _wait_us(requests: Requests, rules: Rules, state: State, row: int, device: int) -> float:
+def queue_wait_us(requests: Requests, rules: Rules, state: State, row: int, device: int) -> float:
     """Return how long the next request would wait in the device's queue."""
     arrival = next_arrival(requests, rules, state, row) if rules.open_loop else state.finish_time[row]
     wait_us: float = max(state.free_at[row, device] - arrival, 0.0)

@@ -35,6 +35,22 @@ def count_elsewhere(bin_of: IntArray, row: int, first_page: int, n_pages: int, d
     return count
 
 
+@kernel
+def can_admit(requests: Requests, rules: Rules, state: State, row: int, device: int) -> bool:
+    """Return whether the device can take the next request, which has pages on slower devices and none on faster."""
+    request = state.next_request[row]
+    first_page = requests.first_page[request]
+    n_pages = requests.n_pages[request]
+    target = first_large_enough(rules.capacity, device, n_pages)
+
+    n_on_slower = 0
+    n_on_faster = 0
+    for page in range(first_page, first_page + n_pages):
+        n_on_slower += state.alloc.bin_of[row, page] > device
+        n_on_faster += state.alloc.bin_of[row, page] < device
+    return target == device and n_on_slower > 0 and n_on_faster == 0
+
+
 @inlined
 def relocate(state: State, row: int, front: int, back: int, n_pages: int, dest: int, request: int) -> None:
     """Record that pages moved to `dest` during `request`. This takes no time.

@@ -35,32 +35,27 @@ class ReuseCounts(NamedTuple):
 
     last_recorded: Annotated[LongArray, "B"]  # the last request that was counted
     access_class: Annotated[IntArray, "B M"]  # the class of the page's last access
-    evicted_by_request: Annotated[IntArray, "B M"]  # the last request for which the page was chosen to make room
     n_accesses: Annotated[Array, "B C"]
-    n_reused: Annotated[Array, "B C"]  # the accesses that were followed by another before the eviction age
     reuse_credit: Annotated[Array, "B C"]  # estimated later uses before the eviction age, summed
     late_reuse_credit: Annotated[Array, "B C"]  # the same for uses within twice that age
 
 
 def allocate_reuse_counts(n_rows: int, n_pages: int) -> ReuseCounts:
     """Return the counts of `n_rows` systems. Each row needs `reset_reuse_counts` before its first use."""
-    counts = allocate_arrays(ReuseCounts, B=n_rows, M=n_pages, C=N_CLASSES)
-    counts.evicted_by_request[:] = NEVER
-    return counts
+    return allocate_arrays(ReuseCounts, B=n_rows, M=n_pages, C=N_CLASSES)
 
 
 def reset_reuse_counts(counts: ReuseCounts, row: int) -> None:
     """Reset a row to the prior."""
     counts.last_recorded[row] = NEVER
-    counts.evicted_by_request[row] = NEVER
+    counts.access_class[row] = 0
     counts.n_accesses[row] = PRIOR_ACCESSES
-    counts.n_reused[row] = 0
     counts.reuse_credit[row] = PRIOR_ACCESSES * PRIOR_USES_PER_ACCESS
     counts.late_reuse_credit[row] = 0
 
 
 @kernel
-def eviction_age(rules: Rules, state: State, row: int) -> float:
+def _eviction_age(rules: Rules, state: State, row: int) -> float:
     """Return the number of requests for which an unused page survives on the fastest device when that is full."""
     lru_page = state.alloc.last_held[row, 0]
     if lru_page == NO_ITEM:
@@ -72,11 +67,8 @@ def eviction_age(rules: Rules, state: State, row: int) -> float:
 
 
 @kernel
-def record_accesses(requests: Requests, state: State, counts: ReuseCounts, row: int, max_age: float) -> None:
-    """Update the reuse statistics for the next request. A second call for the same request does nothing.
-
-    `max_age` is the number of requests for which an unused page stays on the fastest device, such as `eviction_age`.
-    """
+def record_accesses(requests: Requests, rules: Rules, state: State, counts: ReuseCounts, row: int) -> None:
+    """Update the reuse statistics for the next request. A second call for the same request does nothing."""
     request = state.next_request[row]
     if counts.last_recorded[row] == request:
         return
@@ -85,12 +77,12 @@ def record_accesses(requests: Requests, state: State, counts: ReuseCounts, row: 
     first_page = requests.first_page[request]
     n_pages = requests.n_pages[request]
     op = WRITE if requests.is_write[request] else READ
+    max_age = _eviction_age(rules, state, row)
 
     page_accesses = state.accesses
     last_access = state.last_access
     access_class = counts.access_class
     n_accesses = counts.n_accesses
-    n_reused = counts.n_reused
     reuse_credit = counts.reuse_credit
     late_reuse_credit = counts.late_reuse_credit
 
@@ -113,7 +105,6 @@ def record_accesses(requests: Requests, state: State, counts: ReuseCounts, row: 
             old_class = access_class[row, page]
             credit = 1.0 + reuse_credit[row, new_class] / n_accesses[row, new_class]
             if age <= max_age:
-                n_reused[row, old_class] += 1.0
                 reuse_credit[row, old_class] += credit
             else:
                 late_reuse_credit[row, old_class] += credit
@@ -122,7 +113,7 @@ def record_accesses(requests: Requests, state: State, counts: ReuseCounts, row: 
         access_class[row, page] = new_class
         n_accesses[row, new_class] += 1.0
         if n_accesses[row, new_class] > MAX_ACCESSES:
-            for counter in (n_accesses, n_reused, reuse_credit, late_reuse_credit):
+            for counter in (n_accesses, reuse_credit, late_reuse_credit):
                 counter[row, new_class] *= 0.5
 
 

@@ -9,6 +9,8 @@ from allocenv.core.resource_state import touch_last
 from allocenv.jit import kernel
 from allocenv.problems.storage.simulator.state import State
 
+MAX_RUN_PAGES = 32  # the most pages that one I/O evicts
+
 
 @kernel
 def may_evict(state: State, row: int, device: int, page: int, spared: tuple[int, int]) -> bool:

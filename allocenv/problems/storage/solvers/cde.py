@@ -11,7 +11,6 @@ import numpy as np
 
 from allocenv.core import Array, IntArray
 from allocenv.jit import kernel
-from allocenv.problems.storage.simulator.admission import continues_previous
 from allocenv.problems.storage.simulator.model import STAY, serve
 from allocenv.problems.storage.simulator.simulation import Simulation, measure
 from allocenv.problems.storage.simulator.state import State
@@ -86,7 +85,16 @@ def _replay(
             first_page = requests.first_page[request]
             n_writes[first_page] += 1
             is_hot = n_writes[first_page] >= hot_writes
-            is_random = requests.n_pages[request] <= random_pages or not continues_previous(requests, request)
+            is_random = requests.n_pages[request] <= random_pages or not _continues_previous(requests, request)
             target = 0 if is_hot or is_random else slowest
 
         latencies[i] = serve(requests, rules, state, row, target)
+
+
+@kernel
+def _continues_previous(requests: Requests, request: int) -> bool:
+    """Return whether a request begins at the address where the one before it ended."""
+    if request == 0:
+        return False
+    previous_end = requests.address[requests.first_page[request - 1]] + requests.n_pages[request - 1]
+    return bool(requests.address[requests.first_page[request]] == previous_end)

@@ -13,14 +13,13 @@ from allocenv.core import Array, LongArray
 from allocenv.core.resource_state import NO_ITEM
 from allocenv.jit import by_address, kernel
 from allocenv.jit.indices import as_index
-from allocenv.problems.storage.simulator.admission import MAX_RUN_PAGES, can_admit
 from allocenv.problems.storage.simulator.model import STAY, serve_on_tiers
-from allocenv.problems.storage.simulator.moves import count_elsewhere
+from allocenv.problems.storage.simulator.moves import can_admit, count_elsewhere
 from allocenv.problems.storage.simulator.simulation import Simulation
 from allocenv.problems.storage.simulator.state import State
 from allocenv.problems.storage.simulator.system import Rules
 from allocenv.problems.storage.simulator.trace import Requests, Trace
-from allocenv.problems.storage.simulator.victims import line_up, may_evict, run_around
+from allocenv.problems.storage.simulator.victims import MAX_RUN_PAGES, line_up, may_evict, run_around
 
 ROW = 0  # a simulation has a single row
 PAGES = 0  # the only resource of a device

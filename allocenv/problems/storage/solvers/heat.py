@@ -16,6 +16,7 @@ from allocenv.core.arrays import allocate_arrays
 from allocenv.core.batch import Batch
 from allocenv.jit import kernel
 from allocenv.jit.random import KernelRng, next_bits
+from allocenv.problems.storage.episode import REQUEST_SLOT
 from allocenv.problems.storage.modes.migration_features import STOP_SLOT
 from allocenv.problems.storage.problem import Storage
 from allocenv.problems.storage.simulator.costs import access_us, page_saving_us, wear_us
@@ -30,8 +31,8 @@ from allocenv.problems.storage.simulator.heat import (
     serve_and_evict,
     tuned_settings,
 )
-from allocenv.problems.storage.simulator.hindsight import AccessIndex, index_accesses, prefetch_gain_us
 from allocenv.problems.storage.simulator.history import TIME_CONSTANTS, History, heat_at, history_of
+from allocenv.problems.storage.simulator.model import STAY
 from allocenv.problems.storage.simulator.prefetch import (
     BEHIND,
     FIRST_SUCCESSOR,
@@ -43,6 +44,7 @@ from allocenv.problems.storage.simulator.prefetch import (
     prefetch,
     source_of,
 )
+from allocenv.problems.storage.simulator.prefetch_gain import NO_INDEX, AccessIndex, index_accesses, prefetch_gain_us
 from allocenv.problems.storage.simulator.simulation import Simulation
 from allocenv.problems.storage.simulator.state import State
 from allocenv.problems.storage.simulator.system import Rules, System
@@ -80,8 +82,6 @@ PREFETCH_SETTINGS = PrefetchSettings(
 )
 
 RATE_WINDOW = 32  # the requests from which the rule estimates the rate of arrivals
-
-NO_INDEX = AccessIndex(np.zeros(0, np.int64), np.zeros(0, np.int32))
 
 
 class HeatReplayer:
@@ -138,14 +138,23 @@ class HeatReplayer:
 
 
 def heat_policy(batch: Batch[Storage]) -> IntArray:
-    """Return the rule's actions in mode `migration`, [B, 2]."""
+    """Return the rule's actions in the problem's mode, [B, 2]."""
+    problem = batch.problem
     state = batch.state
     actions = np.empty((batch.n, 2), np.int32)
 
     for row in range(batch.n):
-        trace, _, rules, _, tables = batch.problem.setup_of(state, row)
-        knowledge = (trace.requests, rules, tables.history, tables.settings, PREFETCH_SETTINGS)
-        actions[row] = _choose_by_rule(*knowledge, state.model, state.prices, state.candidates, row)
+        trace, _, rules, _, tables = problem.setup_of(state, row)
+        knowledge = (trace.requests, rules, tables.history, tables.settings)
+
+        if problem.steps_left(state, row) <= 0:
+            actions[row] = problem.noop_action
+        elif problem.mode == "migration":
+            prefetching = (PREFETCH_SETTINGS, state.model, state.prices, state.candidates)
+            actions[row] = _choose_by_rule(*knowledge, *prefetching, row)
+        else:
+            target = choose_target(*knowledge, state.model, state.guard, state.prices, row)
+            actions[row] = problem.noop_action if target == STAY else (REQUEST_SLOT, target)
     return actions
 
 

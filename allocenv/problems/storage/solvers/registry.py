@@ -7,7 +7,6 @@ from allocenv.core.rollout import PolicySolver
 from allocenv.core.solver import ORACLE, SolverSpec
 from allocenv.problems.storage.problem import Storage
 from allocenv.problems.storage.simulator.model import STAY
-from allocenv.problems.storage.solvers.admission_rule import AdmissionReplayer
 from allocenv.problems.storage.solvers.belady import tuned_belady
 from allocenv.problems.storage.solvers.cde import tuned_cde
 from allocenv.problems.storage.solvers.choosers import AT_RANDOM, IN_HINDSIGHT, NOT_AT_ALL
@@ -15,6 +14,7 @@ from allocenv.problems.storage.solvers.frequency import FrequencyReplayer
 from allocenv.problems.storage.solvers.harmonia import Harmonia
 from allocenv.problems.storage.solvers.heat import HeatReplayer
 from allocenv.problems.storage.solvers.heuristics import FixedTarget, Lru
+from allocenv.problems.storage.solvers.placement import PlacementReplayer
 from allocenv.problems.storage.solvers.replay import ReplayerFactory, ReplayPolicy
 from allocenv.problems.storage.solvers.s3_fifo import S3Fifo
 from allocenv.problems.storage.solvers.sibyl import Sibyl
@@ -46,10 +46,6 @@ POLICIES = {
         description="sends hot or random writes to the fastest device, and cold sequential ones to the slowest",
         trained_before=True,
     ),
-    "admission": MethodSpec(
-        make=lambda trace, system, seed: AdmissionReplayer(trace),
-        description="admits requests that are expected to save more than they cost, counting their reuse online",
-    ),
     "heat": MethodSpec(
         make=lambda trace, system, seed: HeatReplayer(trace, system),
         description="places pages by their recent use; with loop=open, it also demotes and prefetches in idle time",
@@ -62,9 +58,9 @@ POLICIES = {
         make=lambda trace, system, seed: HeatReplayer(trace, system, IN_HINDSIGHT),
         description="the actions of mode `migration`, chosen with knowledge of the later requests; needs loop=open",
     ),
-    "oracle_admission": MethodSpec(
-        make=lambda trace, system, seed: AdmissionReplayer(trace, IN_HINDSIGHT),
-        description="the actions of mode `admission`, chosen with knowledge of the later requests",
+    "oracle_placement": MethodSpec(
+        make=lambda trace, system, seed: PlacementReplayer(trace, system, IN_HINDSIGHT),
+        description="the actions of mode `placement`, chosen with knowledge of the later requests",
     ),
     "oracle_cost_aware": MethodSpec(
         make=lambda trace, system, seed: tuned_belady(trace, system),
@@ -84,7 +80,7 @@ POLICIES = {
 
 #: Random legal actions of each mode. They run compiled, because the general `random` would take minutes on a trace.
 RANDOM_PLAY: Mapping[str, ReplayerFactory] = {
-    "admission": lambda trace, system, seed: AdmissionReplayer(trace, AT_RANDOM),
+    "placement": lambda trace, system, seed: PlacementReplayer(trace, system, AT_RANDOM),
     "migration": lambda trace, system, seed: HeatReplayer(trace, system, AT_RANDOM),
 }
 

@@ -45,6 +45,9 @@ class AccessIndex(NamedTuple):
     requests: IntArray  # [P]  page by page, in the order of the trace
 
 
+NO_INDEX = AccessIndex(np.zeros(0, np.int64), np.zeros(0, np.int32))
+
+
 def index_accesses(trace: Trace) -> AccessIndex:
     """Return the index of a trace's page accesses."""
     pages = trace.page_accesses

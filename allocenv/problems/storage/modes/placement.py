@@ -1,0 +1,141 @@
+"""Mode `placement`: the agent chooses the device of each request, in place of the rule `heat`.
+
+A write goes to the chosen device as a whole. A read is served in place, and its pages then move up to the chosen
+device; the last one leaves them where they are. Everything else is as under the rule (`simulator/heat.py`): which
+devices a request may go to, which pages make room, and which are demoted in idle time. Requests that leave no choice
+are served without a step.
+"""
+
+from typing import NamedTuple
+
+from allocenv.core import IntArray, Outcome
+from allocenv.jit import by_address, kernel
+from allocenv.problems.storage.dynamics import begin_step, end_step, record_request
+from allocenv.problems.storage.episode import Episode, EpisodeParams
+from allocenv.problems.storage.modes.mode import Mode
+from allocenv.problems.storage.modes.placement_features import FEATURES, RequestFeatures, observe, request_features
+from allocenv.problems.storage.reward import pay_out_us, time_saved_us
+from allocenv.problems.storage.simulator.heat import (
+    HeatSettings,
+    choose_target,
+    demote_while_idle,
+    may_place,
+    serve_and_evict,
+    target_of,
+    tuned_settings,
+)
+from allocenv.problems.storage.simulator.history import History, history_of
+from allocenv.problems.storage.simulator.placement_gain import NO_VALUES, PageValues, page_values, placement_gain_us
+from allocenv.problems.storage.simulator.reuse import record_accesses
+from allocenv.problems.storage.simulator.system import Rules
+from allocenv.problems.storage.simulator.trace import Requests, Trace
+
+
+@by_address
+class Tables(NamedTuple):
+    """All that is computed in advance for a trace."""
+
+    history: History
+    settings: HeatSettings
+    features: RequestFeatures
+    values: PageValues  # only the reward `gain` reads them
+
+
+def tables_of(trace: Trace, rules: Rules, horizon: int) -> Tables:
+    """Return the tables of a trace, for rewards that look at the requests before `horizon`."""
+    history = history_of(trace.requests, rules)
+    values = page_values(trace, rules, history, horizon) if horizon > 0 else NO_VALUES
+    return Tables(history, tuned_settings(rules), request_features(trace.requests, history), values)
+
+
+@kernel
+def warm_up(
+    requests: Requests, rules: Rules, params: EpisodeParams, tables: Tables, episode: Episode, row: int
+) -> None:
+    """Let the rule place the requests before the window, and observe the first one in it."""
+    history, settings, features, _ = tables
+    state, progress, _, guard, _, prices, _ = episode
+
+    while state.next_request[row] < progress.begin[row]:
+        target = choose_target(requests, rules, history, settings, state, guard, prices, row)
+        _serve(requests, rules, params, tables, episode, row, target)
+    observe(requests, rules, params, features, episode, row)
+
+
+@kernel
+def step(
+    requests: Requests,
+    rules: Rules,
+    params: EpisodeParams,
+    tables: Tables,
+    episode: Episode,
+    actions: IntArray,
+    out: Outcome,
+    lo: int,
+    hi: int,
+) -> None:
+    """Serve each row's next request as its action says, and the following ones for as long as they leave no choice."""
+    state, progress, obs, _, _, _, _ = episode
+
+    for row in range(lo, hi):
+        first_request = state.next_request[row]
+        saved_before_us = time_saved_us(rules, state, progress, row)
+
+        gain_us = 0.0
+        if begin_step(params, state, progress, obs.legal, row, actions, out):
+            if params.horizon > 0:
+                gain_us = placement_gain_us(requests, rules, tables.values, state, row, actions[row, 1])
+            _serve_until_choice(requests, rules, params, tables, episode, row, actions[row, 1])
+        end_step(state, progress, row, out)
+
+        reward_us = time_saved_us(rules, state, progress, row) - saved_before_us
+        if params.horizon > 0:
+            n_served = state.next_request[row] - first_request
+            reward_us = gain_us + pay_out_us(progress, row, reward_us - gain_us, n_served)
+        out.rewards[row] += reward_us / params.slow_read_us
+
+        observe(requests, rules, params, tables.features, episode, row)
+
+
+@kernel
+def _serve_until_choice(
+    requests: Requests, rules: Rules, params: EpisodeParams, tables: Tables, episode: Episode, row: int, device: int
+) -> None:
+    state, progress, _, guard, _, _, _ = episode
+    slowest = rules.capacity.size - 1
+
+    while True:
+        _serve(requests, rules, params, tables, episode, row, target_of(requests, rules, state, row, device))
+        if state.next_request[row] == progress.end[row]:
+            return
+
+        for faster_device in range(slowest):
+            if may_place(requests, rules, state, guard, row, faster_device):
+                return
+        device = slowest
+
+
+@kernel
+def _serve(
+    requests: Requests, rules: Rules, params: EpisodeParams, tables: Tables, episode: Episode, row: int, target: int
+) -> None:
+    """Serve the next request on the target, and use the idle time after it."""
+    history, settings, _, _ = tables
+    state, progress, _, guard, reuse, prices, _ = episode
+
+    record_accesses(requests, rules, state, reuse, row)
+    serve_and_evict(requests, rules, history, settings, state, guard, prices, row, target)
+    record_request(params, state, progress, guard, row)
+
+    if state.next_request[row] < progress.end[row]:
+        demote_while_idle(requests, rules, history, settings, state, guard, prices, row)
+
+
+MODE = Mode(
+    features=FEATURES,
+    n_slots=1,
+    steps_per_request=1,
+    defaults={"accounting": "charged", "loop": "closed", "wear_price": 0.0},
+    tables=tables_of,
+    step=step,
+)

@@ -1,0 +1,113 @@
+"""The actions of mode `placement`, chosen by an oracle or at random, in compiled replays."""
+
+from allocenv.core import Array
+from allocenv.core.arrays import allocate_arrays
+from allocenv.jit import kernel
+from allocenv.jit.random import KernelRng, next_bits
+from allocenv.problems.storage.simulator.guard import Guard, allocate_guard, follow_simulation
+from allocenv.problems.storage.simulator.heat import (
+    HeatSettings,
+    Prices,
+    demote_while_idle,
+    may_place,
+    serve_and_evict,
+    target_of,
+    tuned_settings,
+)
+from allocenv.problems.storage.simulator.history import History, history_of
+from allocenv.problems.storage.simulator.placement_gain import NO_VALUES, PageValues, page_values, placement_gain_us
+from allocenv.problems.storage.simulator.simulation import Simulation
+from allocenv.problems.storage.simulator.state import State
+from allocenv.problems.storage.simulator.system import Rules, System
+from allocenv.problems.storage.simulator.trace import Requests, Trace
+from allocenv.problems.storage.solvers.choosers import IN_HINDSIGHT
+
+
+class PlacementReplayer:
+    """A `Replayer` with the actions of mode `placement`, under the guard.
+
+    Args:
+        trace: the trace.
+        system: the devices and their accounting.
+        chooser: who chooses the device, IN_HINDSIGHT or AT_RANDOM; see `choosers.py`.
+    """
+
+    tiers_only = True
+
+    def __init__(self, trace: Trace, system: System, chooser: int) -> None:
+        rules = system.rules(trace)
+        self.chooser = chooser
+        self._history = history_of(trace.requests, rules)
+        self._values = page_values(trace, rules, self._history, len(trace)) if chooser == IN_HINDSIGHT else NO_VALUES
+        self._guard = allocate_guard(1)
+        self._prices = allocate_arrays(Prices, B=1, D=len(system.devices))
+
+    def __call__(self, simulation: Simulation, n_requests: int) -> None:
+        follow_simulation(self._guard, simulation)
+        _replay(
+            simulation.trace.requests,
+            simulation.rules,
+            self._history,
+            tuned_settings(simulation.rules),
+            self._values,
+            simulation.state,
+            self._guard,
+            self._prices,
+            self.chooser,
+            simulation.rng,
+            simulation.next_latencies(n_requests),
+        )
+
+
+@kernel
+def _replay(
+    requests: Requests,
+    rules: Rules,
+    history: History,
+    settings: HeatSettings,
+    values: PageValues,
+    state: State,
+    guard: Guard,
+    prices: Prices,
+    chooser: int,
+    rng: KernelRng,
+    latencies: Array,
+) -> None:
+    for i in range(latencies.size):
+        demote_while_idle(requests, rules, history, settings, state, guard, prices, 0)
+
+        if chooser == IN_HINDSIGHT:
+            device = _choose_in_hindsight(requests, rules, values, state, guard)
+        else:
+            device = _choose_at_random(requests, rules, state, guard, rng)
+
+        target = target_of(requests, rules, state, 0, device)
+        latencies[i] = serve_and_evict(requests, rules, history, settings, state, guard, prices, 0, target)
+
+
+@kernel
+def _choose_in_hindsight(requests: Requests, rules: Rules, values: PageValues, state: State, guard: Guard) -> int:
+    best_device: int = rules.capacity.size - 1
+    best_gain_us = 0.0
+
+    for device in range(rules.capacity.size - 1):
+        if may_place(requests, rules, state, guard, 0, device):
+            gain_us = placement_gain_us(requests, rules, values, state, 0, device)
+            if gain_us > best_gain_us:
+                best_device = device
+                best_gain_us = gain_us
+    return best_device
+
+
+@kernel
+def _choose_at_random(requests: Requests, rules: Rules, state: State, guard: Guard, rng: KernelRng) -> int:
+    """Sample a legal device from a reservoir of one."""
+    chosen_device: int = rules.capacity.size - 1
+    n_legal = 1
+
+    for device in range(rules.capacity.size - 1):
+        if may_place(requests, rules, state, guard, 0, device):
+            n_legal += 1
+            if next_bits(rng) % n_legal == 0:
+                chosen_device = device
+    return chosen_device
