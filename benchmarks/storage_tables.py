@@ -60,7 +60,7 @@ def accountings_table(runs):
     window = replay_of(find_trace("cloudphysics"))
     charged = Storage()
     background = Storage(loop="open", accounting="background")
-    rules = ("slow_only", "lru", "s3fifo", "lru_p05", "cde", "frequency", "admission", "heat")
+    rules = ("slow_only", "lru", "s3fifo", "lru_p05", "cde", "frequency", "heat")
 
     rows = [["policy", "charged: µs", "KiB to H", "background: µs", "KiB to H", "CPU µs"]]
     for name in (*rules, "sibyl", "harmonia", "oracle_cost_aware"):

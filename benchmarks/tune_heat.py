@@ -1,7 +1,7 @@
 """Tune the storage rule `heat` by coordinate search, and print its settings. It needs the real data.
 
     python -m benchmarks.tune_heat migration   # with background moves, including the prefetching
-    python -m benchmarks.tune_heat admission   # with moves charged
+    python -m benchmarks.tune_heat placement   # with moves charged
 
 The search starts from the present settings. It sees first halves of the real traces, and synthetic validation traces.
 """
@@ -10,7 +10,7 @@ import argparse
 from itertools import islice, product
 from statistics import geometric_mean
 
-from allocenv.problems.storage.instances.sets import synthetic_traces
+from allocenv.problems.storage.instances.synthetic import synthetic_traces
 from allocenv.problems.storage.problem import Storage
 from allocenv.problems.storage.simulator.prefetch import with_room_to_prefetch
 from allocenv.problems.storage.simulator.simulation import measure_second_half
@@ -24,7 +24,7 @@ TERMS = ("read_margin", "write_margin", "bias", "behind_bias", "successor_bias",
 # Large bursts are too rare to tune their reserve on. A search halves it, and the next burst overflows.
 FIXED = {
     "migration": ("max_run_pages", "burst_reserve"),
-    "admission": ("max_run_pages", "queue_weight", "wear_weight", "min_reserve", "burst_reserve"),  # without effect
+    "placement": ("max_run_pages", "queue_weight", "wear_weight", "min_reserve", "burst_reserve"),  # without effect
 }
 
 
@@ -33,7 +33,7 @@ def cases_of(mode):
     real_traces = Storage(source=REAL_TRACES, assumed_interval_ms=5.0).windows.traces
     traces = [trace.head(min(len(trace) // 2, MAX_REQUESTS)) for trace in real_traces]
     traces += islice(synthetic_traces("workstations_validation"), 2)
-    if mode == "admission":
+    if mode == "placement":
         traces += islice(synthetic_traces("validation"), 2)
     else:
         traces = [with_room_to_prefetch(trace) for trace in traces]

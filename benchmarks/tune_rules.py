@@ -14,7 +14,7 @@ from cmaes import CMA
 
 from allocenv.core.instance_sets import sample_set
 from allocenv.core.rollout import rollout
-from allocenv.problems.storage.instances.sets import synthetic_traces
+from allocenv.problems.storage.instances.synthetic import synthetic_traces
 from allocenv.problems.storage.problem import Storage
 from allocenv.problems.storage.simulator.simulation import measure_second_half
 from allocenv.problems.storage.solvers.frequency import FrequencyReplayer, Settings

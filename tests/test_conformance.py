@@ -409,13 +409,11 @@ def test_an_exact_solver_says_when_it_has_run_out_of_time():
     assert "out of time" not in str(unhurried)
 
 
-@pytest.mark.parametrize(("name", "rule"), [("vm", "look_ahead"), ("storage", "admission")])
-def test_a_rule_that_needs_only_the_observation_loads_as_an_agent(name, rule):
-    params = {"vm": {"n_pms": 10, "max_moves": 4}, "storage": {"max_requests": 2_000}}[name]
-    results = allocenv.evaluate(name, {"loaded": rule}, against=[rule], limit=2, **params)
+def test_a_rule_that_needs_only_the_observation_loads_as_an_agent():
+    results = allocenv.evaluate("vm", {"loaded": "look_ahead"}, against="look_ahead", limit=2, n_pms=10, max_moves=4)
 
     objectives = results.to_pandas().objective
-    assert objectives["loaded"] == pytest.approx(objectives[rule])
+    assert objectives["loaded"] == pytest.approx(objectives["look_ahead"])
 
 
 def test_a_rule_refuses_the_observations_of_another_problem():

@@ -122,7 +122,7 @@ def test_a_missing_gpu_is_an_error(fails, monkeypatch):
         ("evaluate vm --animate", "--animate: requires --out"),
         ("evaluate vm --instances odd --set n_pms=10", "n_pms=10 has no effect"),
         ("evaluate missions --instances technicians --set n_tasks=4", "n_tasks=4 has no effect"),
-        ("evaluate vm --agent storage_ppo", "problem: found 'storage', expected 'vm'"),
+        ("evaluate vm --agent storage_two_stage", "problem: found 'storage', expected 'vm'"),
         ("evaluate vm --agent a=own_rule:rule --agent a=own_rule:rule", "the same one twice"),
     ],
 )

@@ -9,6 +9,7 @@ import allocenv
 from allocenv.agents.acting import ObservationPolicy
 from allocenv.agents.config import RunConfig
 from allocenv.agents.sb3.model import SB3Model
+from allocenv.agents.trained import TrainedAgent
 from allocenv.core.rollout import rollout
 from allocenv.problems.storage.instances.sets import replay_of
 from allocenv.problems.storage.instances.sources import find_trace
@@ -96,7 +97,15 @@ def test_a_compiled_network_plays_the_episode_that_its_predict_does(config, trac
 
 def test_other_agents_play_all_replays_in_one_batch(monkeypatch):
     windows = [replay_of(find_trace("workstation", seed).head(120)) for seed in range(3)]
-    compiled = allocenv.evaluate("storage", against="ppo", instances=windows)
+    config = RunConfig.load("storage/maskable_ppo", {"params.source": "usr_0", "params.max_requests": 200})
+    network = untrained_agent(config)
+    draw_weights(network, seed=0)
+
+    def evaluate():
+        agent = TrainedAgent(config, network.weights(), "mine")
+        return allocenv.evaluate("storage", {"mine": agent}, against=[], instances=windows)
+
+    compiled = evaluate()
 
     batch_sizes = []
     act = SB3Model.act
@@ -107,7 +116,7 @@ def test_other_agents_play_all_replays_in_one_batch(monkeypatch):
 
     monkeypatch.setattr(SB3Model, "compiled_network", lambda self, sizes: None)
     monkeypatch.setattr(SB3Model, "act", act_and_count)
-    batched = allocenv.evaluate("storage", {"mine": "storage_ppo"}, against=[], instances=windows)
+    batched = evaluate()
 
     assert batch_sizes[-1] == len(windows)
     assert [(row.instance, row.objective) for row in batched.rows] == [

@@ -7,15 +7,26 @@ import numpy as np
 import pytest
 
 import allocenv
+from allocenv.agents.config import RunConfig
+from allocenv.agents.trained import TrainedAgent
 from allocenv.agents.training_data import trained_on
 from allocenv.core.batch import Batch
 from allocenv.core.solver import Solution, SolverOptions
-from allocenv.evaluation.leakage import NOT_REPRODUCIBLE, READS_THE_FUTURE, leakage_warnings, reads_the_future
+from allocenv.evaluation.leakage import (
+    NOT_REPRODUCIBLE,
+    READS_THE_FUTURE,
+    REWARDS_READ_TEST_DATA,
+    leakage_warnings,
+    reads_the_future,
+    rewards_read_held_out,
+)
 from allocenv.evaluation.runner import evaluate_method
 from allocenv.heuristics import GENERAL_SOLVERS
 from allocenv.problems.registry import PROBLEMS, make_problem, solvers_of
+from allocenv.problems.storage.instances.sets import Window
 from allocenv.utils.hashing import fingerprint
 from tests.support.toy_problem import Toy
+from tests.support.training import untrained_agent
 
 # An instance of `HiddenWeather`: the capacities of the two bins, and tomorrow's weather.
 WEATHER = 2  # its index
@@ -154,7 +165,7 @@ def test_the_sets_for_testing_and_for_tuning_are_disjoint(name, test_set, valida
     assert test_fingerprints.isdisjoint(map(fingerprint, instances_of(problem, validation_set)))
 
 
-STORAGE_RULES = ("lru_p05", "frequency", "cde", "admission", "heat")  # they have no role in the planner
+STORAGE_RULES = ("lru_p05", "frequency", "cde", "heat")  # they have no role in the planner
 
 
 @pytest.mark.parametrize(
@@ -171,6 +182,30 @@ def test_the_built_in_rules_do_not_read_the_future(name, params):
     }
 
     assert leakage_warnings(problem.for_instances(instances), instances, rules, seconds=0.2) == {}
+
+
+def let_rewards_see_whole_traces(monkeypatch):
+    monkeypatch.setattr(Window, "horizon", property(lambda window: len(window.trace)))
+
+
+@pytest.mark.parametrize("mode", ["placement", "migration"])
+def test_rewards_that_look_beyond_the_first_half_are_caught(mode, monkeypatch):
+    params = {"mode": mode, "source": "usr_0", "max_requests": 1_000, "episode": 200}
+    assert not rewards_read_held_out(make_problem("storage", **params))
+
+    let_rewards_see_whole_traces(monkeypatch)
+    assert rewards_read_held_out(make_problem("storage", **params))
+
+
+@pytest.mark.slow
+def test_an_evaluation_does_not_rank_an_agent_whose_rewards_have_read_the_test_data(monkeypatch):
+    params = {"source": "usr_0", "max_requests": 1_000}
+    config = RunConfig.load("storage/two_stage", {f"params.{name}": value for name, value in params.items()})
+    agents = {"mine": TrainedAgent(config, untrained_agent(config).weights(), "mine")}
+    assert allocenv.evaluate("storage", agents, against=[], **params).warnings == {}
+
+    let_rewards_see_whole_traces(monkeypatch)
+    assert allocenv.evaluate("storage", agents, against=[], **params).warnings == {"mine": REWARDS_READ_TEST_DATA}
 
 
 @pytest.mark.parametrize("name", ["storage", "task", "budget", "voting"])

@@ -1,7 +1,7 @@
 """Mode `migration` the slow and obvious way: its candidates, features and reward, and the rule's choice.
 
-Written from the docstrings of `simulator/prefetch.py`, `simulator/hindsight.py`, `modes/migration_features.py` and
-`solvers/heat.py` in `problems/storage`. Times are in microseconds.
+Written from the docstrings of `simulator/prefetch.py`, `simulator/prefetch_gain.py`, `modes/migration_features.py`
+and `solvers/heat.py` in `problems/storage`. Times are in microseconds.
 """
 
 import math

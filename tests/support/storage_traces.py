@@ -1,7 +1,9 @@
 """Small block traces for tests: hand-made and random ones."""
 
 import numpy as np
+import pytest
 
+from allocenv.core import resource_state
 from allocenv.problems.storage.simulator.trace import PAGE_BYTES, Trace
 from tests.reference.storage_reference import SlowStorage
 
@@ -50,3 +52,12 @@ def slow_twin(trace, system):
         for device, capacity in zip(twin.devices, system.rules(trace).capacity.tolist(), strict=True):
             device.capacity = capacity
     return twin
+
+
+def assert_same_devices(state, twin):
+    """Compare the first row of a state with a `SlowStorage`."""
+    assert state.next_request[0] == twin.next_request
+    assert state.free_at[0] == pytest.approx([device.free_at for device in twin.devices])
+    assert state.pages_written[0].tolist() == [device.written for device in twin.devices]
+    for index, device in enumerate(twin.devices[:-1]):
+        assert resource_state._linked_items(state.alloc, 0, index) == device.pages

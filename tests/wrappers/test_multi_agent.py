@@ -38,13 +38,13 @@ def test_the_example_in_the_docstring_runs():
 def test_each_agent_has_the_spaces_of_its_own_environment():
     env = MultiAgentEnv(**PARAMS)
 
-    for agent, mode in (("placement", "admission"), ("migration", "migration")):
+    for agent, mode in (("placement", "placement"), ("migration", "migration")):
         own_env = allocenv.make("storage", mode=mode, **PARAMS)
         assert env.observation_space(agent) == own_env.observation_space
         assert env.action_space(agent) == own_env.action_space
 
 
-def test_the_agents_take_turns_and_share_the_cost():
+def test_the_agents_take_turns_and_share_the_time_saved():
     """Page 10 is admitted, and page 11 is prefetched. Each wears H by 8 us, and the hit on 11 needs no placement."""
     trace = trace_of([10, 11, 500, *range(1000, 2000, 2)], time_us=5000 * np.arange(503))
     env = MultiAgentEnv(source=trace)
@@ -55,12 +55,12 @@ def test_the_agents_take_turns_and_share_the_cost():
         agent = env.agent_selection
         env.step(action)
         assert env.rewards["placement"] == env.rewards["migration"]
-        turns.append((agent, round(-37 * env.rewards[agent])))
+        turns.append((agent, round(37 * env.rewards[agent])))
 
-    prefetch = [("migration", 0), ("migration", 8)]
-    stop_then_hit = [("migration", 0), ("migration", 10)]
+    prefetch = [("migration", 0), ("migration", -8)]
+    stop_then_hit = [("migration", 0), ("migration", 37 - 10)]
     stop = [("migration", 0), ("migration", 0)]
-    assert turns == [("placement", 37 + 8), *prefetch, *stop_then_hit, *stop, ("placement", 37)]
+    assert turns == [("placement", -8), *prefetch, *stop_then_hit, *stop, ("placement", 0)]
     assert all(env.truncations.values())
 
 
@@ -78,4 +78,4 @@ def test_an_illegal_action_is_reported_for_its_agent():
 
 def test_the_mode_cannot_be_chosen():
     with pytest.raises(ValueError, match="no `mode` for two agents"):
-        MultiAgentEnv(mode="admission")
+        MultiAgentEnv(mode="placement")

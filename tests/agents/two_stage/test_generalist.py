@@ -149,7 +149,7 @@ def test_the_pretrained_generalist_gains_more_than_half_as_much_on_the_naive_met
     assert np.mean([episode.cost for episode in episodes]) < (naive + rule) / 2
 
 
-@pytest.mark.parametrize(("mode", "adapter"), [("admission", "storage"), ("migration", "storage.migration")])
+@pytest.mark.parametrize(("mode", "adapter"), [("placement", "storage"), ("migration", "storage.migration")])
 def test_each_mode_of_storage_gets_its_own_adapter(mode, adapter):
     agent = allocenv.load("generalist")
     problem = make_problem("storage", mode=mode)

@@ -10,11 +10,13 @@ from allocenv.core.rollout import rollout
 from allocenv.heuristics import random_legal
 from allocenv.problems.storage.instances.sets import replay_of
 from allocenv.problems.storage.problem import Storage
+from allocenv.problems.storage.simulator.devices import find_devices
 from allocenv.problems.storage.solvers.registry import POLICIES
 from allocenv.problems.storage.solvers.replay import ReplayPolicy
 from tests.support.storage_traces import random_trace, trace_of
 
 MAX_SLOWDOWN = 1.02
+MAX_SLOWDOWN_IN_A_QUEUE = 1.03  # a busy device passes the delay of the last move on to many requests
 
 
 def admit_all(batch):
@@ -79,6 +81,28 @@ def test_the_guard_stops_a_prefetcher_whose_moves_delay_the_requests():
 
     assert slowdown(scattered_reads, prefetch_all, guard=False, **params) > 1.2
     assert 1 < slowdown(scattered_reads, prefetch_all, **params) <= MAX_SLOWDOWN
+
+
+def prefetch_the_farthest(batch):
+    """Return the last legal prefetch, which is the least likely to be of use."""
+    return np.argwhere(batch.state.obs.legal[0])[-2:][:1]
+
+
+@pytest.mark.parametrize("devices", ["H,M", "H,L", "H,M,L_SSD"])
+@pytest.mark.parametrize(
+    ("mode", "policy", "limit"),
+    [("placement", admit_all, MAX_SLOWDOWN), ("migration", prefetch_the_farthest, MAX_SLOWDOWN_IN_A_QUEUE)],
+)
+def test_the_guard_stops_a_harmful_agent_in_either_mode(mode, policy, limit, devices):
+    """No page is read twice, and the slowest device is idle for a tenth of the time."""
+    pages = 100 * np.random.default_rng(0).permutation(2000)
+    slowest = find_devices(devices)[-1]
+    gap_us = 1.1 * (slowest.read_us + slowest.rotation_us + slowest.track_us * 1.5)
+    trace = trace_of(pages, time_us=(gap_us * np.arange(2000)).astype(int))
+    params = {"mode": mode, "devices": devices, "shares": (0.9,) * devices.count(",")}
+
+    assert slowdown(trace, policy, guard=False, **params) > 1.05
+    assert slowdown(trace, policy, **params) <= limit
 
 
 @pytest.mark.parametrize("loop", ["closed", "open"])

@@ -7,7 +7,6 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from allocenv.core import resource_state
 from allocenv.core.batch import Batch
 from allocenv.core.rollout import PolicySolver, rollout
 from allocenv.evaluation.leakage import READS_THE_FUTURE, leakage_warnings
@@ -17,15 +16,15 @@ from allocenv.problems.storage.instances.sources import find_trace
 from allocenv.problems.storage.modes.migration_features import STOP_SLOT
 from allocenv.problems.storage.problem import Storage
 from allocenv.problems.storage.simulator.heat import tuned_settings
-from allocenv.problems.storage.simulator.hindsight import ROOM_WEIGHT
 from allocenv.problems.storage.simulator.prefetch import with_room_to_prefetch
+from allocenv.problems.storage.simulator.prefetch_gain import ROOM_WEIGHT
 from allocenv.problems.storage.simulator.simulation import Simulation
 from allocenv.problems.storage.solvers.heat import PREFETCH_SETTINGS, HeatReplayer, heat_policy
 from allocenv.problems.storage.solvers.registry import POLICIES, replay_policy
 from allocenv.problems.storage.solvers.replay import ReplayPolicy
 from tests.reference.storage_heat_reference import SlowHeat
 from tests.reference.storage_prefetch_reference import SlowMigration
-from tests.support.storage_traces import random_trace, slow_twin, trace_of
+from tests.support.storage_traces import assert_same_devices, random_trace, slow_twin, trace_of
 
 any_devices = st.sampled_from(("H,M", "H,L_SSD", "H,M,L_SSD", "H,M,M,L_SSD"))
 any_seed = st.integers(0, 2**32)
@@ -46,14 +45,6 @@ def start(trace, end=None, **params):
     batch = Batch(Storage.on(Window(trace, 0, end or len(trace)), mode="migration", **params), 1)
     batch.reset()
     return batch
-
-
-def assert_same_devices(state, twin):
-    assert state.next_request[0] == twin.next_request
-    assert state.free_at[0] == pytest.approx([device.free_at for device in twin.devices])
-    assert state.pages_written[0].tolist() == [device.written for device in twin.devices]
-    for index, device in enumerate(twin.devices[:-1]):
-        assert resource_state._linked_items(state.alloc, 0, index) == device.pages
 
 
 def assert_same_observation(obs, twin, slot, device):
@@ -154,18 +145,20 @@ def test_rewards_in_the_first_half_never_depend_on_the_second():
 # The future
 
 
-def test_observations_do_not_change_with_the_future():
+@pytest.mark.parametrize("mode", ["placement", "migration"])
+def test_observations_do_not_change_with_the_future(mode):
     window = replay_of(find_trace("workstation").head(600))
     batches = []
     for variant in (window, with_other_future(window, np.random.default_rng(0))):
-        batches.append(Batch(Storage.on(variant, mode="migration"), 1))
+        batches.append(Batch(Storage.on(variant, mode=mode), 1))
         batches[-1].reset()
 
     first, second = batches
     policy = random_legal(np.random.default_rng(0))
     assert first.problem.setup(0).trace.n_pages != second.problem.setup(0).trace.n_pages
 
-    while first.state.model.next_request[0] <= window.future_from:
+    last_request = window.future_from - (mode == "placement")  # a placement agent sees the next request
+    while first.state.model.next_request[0] <= last_request:
         np.testing.assert_equal(first.state.obs, second.state.obs)
         actions = policy(first)
         first.step(actions)
@@ -216,7 +209,7 @@ def test_the_oracle_beats_the_rule_and_the_rule_beats_the_naive_methods(devices)
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("mode", ["admission", "migration"])
+@pytest.mark.parametrize("mode", ["placement", "migration"])
 def test_compiled_random_play_moves_as_much_as_the_general_one(mode):
     window = replay_of(find_trace("workstation").head(2000))
     problem = Storage.on(window, mode=mode, devices="H,M,L_SSD", shares=(0.3, 0.3), accounting="free", loop="open")

@@ -1,5 +1,7 @@
 """Hybrid storage as an environment: modes, rewards, objective, windows and limits."""
 
+from itertools import combinations
+
 import numpy as np
 import pytest
 
@@ -7,9 +9,10 @@ from allocenv.core.batch import Batch
 from allocenv.core.rollout import rollout
 from allocenv.heuristics import random_legal
 from allocenv.problems.storage.instances.sets import FixedWindows, Window, replay_of
+from allocenv.problems.storage.instances.sources import find_trace
 from allocenv.problems.storage.problem import MODES, Storage
-from allocenv.problems.storage.solvers.admission_rule import admission_policy
-from allocenv.problems.storage.solvers.heat import heat_policy
+from allocenv.problems.storage.simulator.simulation import Simulation
+from allocenv.problems.storage.solvers.heat import HeatReplayer, heat_policy
 from allocenv.problems.storage.solvers.registry import replay_policy
 from tests.support.storage_traces import random_trace, trace_of
 
@@ -17,13 +20,13 @@ FAST = 0
 SLOW = 1
 
 
-def tiny(n_pages=10):
-    """Return reads of the pages 0, 1, 2, 0, 1, 0, and then of every page. The fast device holds a tenth of them."""
-    return trace_of([0, 1, 2, 0, 1, 0, *range(n_pages)])
+def tiny(n_pages=20):
+    """Return reads of the pages 0, 2, 4, 0, 2, 0, and then of every page. The fast device holds a tenth of them."""
+    return trace_of([0, 2, 4, 0, 2, 0, *range(n_pages)])
 
 
 def begin(trace=None, end=6, **params):
-    batch = Batch(Storage.on(Window(trace or tiny(), 0, end), **params), 1)
+    batch = Batch(Storage.on(Window(trace or tiny(), 0, end), **{"reward": "saving", **params}), 1)
     batch.reset()
     return batch
 
@@ -38,21 +41,21 @@ def act(batch, *placements):
     return rewards
 
 
-def test_the_return_is_the_objective_but_for_scale():
+def test_reads_in_place_save_nothing():
     """Six reads in place take 37 us each on M, and would take 10 us on H."""
     batch = begin()
 
     assert batch.costs()[0] == pytest.approx(3.7)  # what is to come counts as served by M
-    assert act(batch, *[SLOW] * 6) == pytest.approx([-1.0] * 6)
+    assert act(batch, *[SLOW] * 6) == [0.0] * 6
     assert batch.costs()[0] == pytest.approx(3.7)
     assert batch.outcome.truncated[0]
 
 
 def test_a_request_waits_for_the_moves_that_it_causes():
-    """Page 0 is read on M in 37 us and written to H in 10. Page 1 also has to evict it, in 10 + 37 us."""
-    batch = begin()
+    """A page is written to H in 10 us. The third also has to evict another, in 10 + 37 us."""
+    batch = begin(end=3)
 
-    assert act(batch, FAST, FAST) == pytest.approx([-47 / 37, -94 / 37])
+    assert act(batch, FAST, FAST, FAST) == pytest.approx([-10 / 37, -10 / 37, -57 / 37])
 
 
 @pytest.mark.parametrize(
@@ -62,7 +65,7 @@ def test_a_request_waits_for_the_moves_that_it_causes():
 def test_the_accounting_and_the_wear_decide_what_a_promotion_costs(params, cost_us):
     batch = begin(end=1, **params)
 
-    assert act(batch, FAST) == pytest.approx([-cost_us / 37])
+    assert act(batch, FAST) == pytest.approx([(37 - cost_us) / 37])
     assert batch.costs()[0] == pytest.approx(cost_us / 10)
 
 
@@ -71,11 +74,11 @@ def test_a_middle_device_can_be_chosen():
     act(batch, 1, 2, 2)
 
     assert batch.placement_mask(np.array([0])).tolist() == [[True, False, True]]  # page 0 is there already
-    assert act(batch, 2) == pytest.approx([-37 / 150])
+    assert act(batch, 2) == pytest.approx([(150 - 37) / 150])
 
 
-def test_a_request_larger_than_a_device_may_not_go_there():
-    batch = begin(trace_of([0, 0], [2, 10], True), end=1)
+def test_a_request_larger_than_half_a_device_may_not_go_there():
+    batch = begin(trace_of([0, 0], [2, 30], True), end=1)
     outcome = batch.step(np.array([[0, FAST]]))
 
     assert outcome.illegal[0]
@@ -95,25 +98,27 @@ def test_an_ended_episode_ignores_actions():
         np.testing.assert_array_equal(array, before[name])
 
 
-def test_a_window_begins_as_lru_left_the_devices():
-    batch = Batch(Storage.on(Window(tiny(), 3, 6, warm=3)), 1)
+def test_a_window_begins_as_the_rule_left_the_devices():
+    trace = random_trace(400, np.random.default_rng(0))
+    batch = Batch(Storage.on(Window(trace, 300, 400, warm=300)), 1)
     batch.reset()
     state = batch.state.model
 
-    assert state.alloc.bin_of[0].tolist() == [1, 1, 0] + [1] * 7
-    assert (state.clock[0], state.latency[0], state.pages_written[0].sum()) == (0, 0, 0)
+    simulation = Simulation(trace, batch.problem.system)
+    simulation.run(HeatReplayer(trace, batch.problem.system, is_guarded=False), 300)
+
+    assert state.alloc.used[0, 0, 0] > 0
+    np.testing.assert_array_equal(state.alloc.bin_of, simulation.state.alloc.bin_of)
+    assert (state.n_served[0], state.latency[0]) == (0, 0)
 
 
 @pytest.mark.parametrize("devices", ["H,M", "H,M,L_SSD,L"])
-@pytest.mark.parametrize(
-    ("mode", "name", "policy"), [("admission", "admission", admission_policy), ("migration", "heat", heat_policy)]
-)
-def test_a_rule_gets_the_same_results_in_the_environment_and_in_the_simulator(mode, name, policy, devices):
+def test_the_rule_prefetches_the_same_in_the_environment_and_in_the_simulator(devices):
     window = replay_of(random_trace(1000, np.random.default_rng(0), n_addresses=600))
-    problem = Storage.on(window, mode=mode, devices=devices)
+    problem = Storage.on(window, mode="migration", devices=devices)
 
-    (episode,) = rollout(problem, [window], policy)
-    measurement = replay_policy(name, problem).simulate(problem, window)
+    (episode,) = rollout(problem, [window], heat_policy)
+    measurement = replay_policy("heat", problem).simulate(problem, window)
     assert episode.metrics["promoted"] > 0
     assert episode.metrics == pytest.approx(measurement.metrics)
 
@@ -146,7 +151,7 @@ def test_invariants_hold_and_features_stay_within_one(mode, devices):
 
 def test_rows_of_several_traces_do_not_mix():
     small = tiny()
-    large = tiny(n_pages=20)
+    large = tiny(n_pages=40)
     windows = (Window(small, 0, 6), Window(large, 0, 6), Window(large, 1, 6), Window(small, 2, 6))
 
     def admit(batch):
@@ -180,10 +185,36 @@ def test_training_and_validation_never_touch_the_half_that_the_test_measures(epi
     assert problem.overlap(test, Window(test.trace, 150, 250))
 
 
+def test_the_default_training_mixes_workloads_and_reaches_the_measured_half():
+    problem = Storage()
+    windows = [problem.sample_instance(np.random.default_rng(seed)) for seed in range(50)]
+    write_fractions = [window.trace.requests.is_write.mean() for window in windows]
+
+    assert min(write_fractions) < 0.1
+    assert max(write_fractions) > 0.8
+    assert all(window.begin < len(window.trace) // 2 < window.end for window in windows)
+
+
+@pytest.mark.data
+def test_the_parts_of_real_traces_are_disjoint_and_only_those_for_tuning_lie_in_first_halves():
+    problem = Storage()
+    test, validation = ([window for _, window in problem.instance_set(name)] for name in ("real", "real_validation"))
+
+    for first, second in combinations(test + validation, 2):
+        if first.recording == second.recording:
+            assert abs(first.offset - second.offset) >= len(first)
+
+    for window in test + validation:
+        recording = find_trace(window.recording)
+        first_half = Window(recording, 0, len(recording) // 2)
+        assert problem.overlap(window, first_half) == (window in validation)
+        assert problem.overlap(window, replay_of(recording)) == (window in test)
+
+
 @pytest.mark.parametrize(
     ("params", "message"),
     [
-        ({"mode": "placement"}, "mode among admission, migration"),
+        ({"mode": "admission"}, "mode among placement, migration"),
         ({"mode": "migration", "loop": "closed"}, "idle time is unknown"),
         ({"episode": 0}, "episode from 1"),
         ({"assumed_interval_ms": 0.0}, "assumed_interval_ms above 0"),

@@ -43,7 +43,7 @@ LIFETIME = 30.0  # the turnovers of a device in which a later saving falls to 1 
 
 # The backward pass needs a price of room before the real one is known. It takes this fraction of a typical eviction.
 ASSUMED_PRICE = 0.5
-PRICE_FACTOR = 1.2  # an agent admits more than the rule, which makes room dearer than the rule's evictions show
+PRICE_FACTOR = 1.4  # an agent admits more than the rule, which makes room dearer than the rule's evictions show
 PRIOR_VICTIMS = 32  # that cost nothing, so that room is cheap on a device that has hardly had to evict
 
 

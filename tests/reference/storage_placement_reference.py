@@ -1,0 +1,226 @@
+"""Mode `placement` the slow and obvious way: its legal devices, its features and its gains; SSDs, and no guard.
+
+Written from the docstrings of `modes/placement.py`, `modes/placement_features.py` and `simulator/placement_gain.py` in
+`problems/storage`. Times are in microseconds.
+"""
+
+import math
+from functools import cache
+from statistics import fmean
+
+from tests.reference.storage_heat_reference import SlowHeat
+from tests.reference.storage_history_reference import TIME_CONSTANTS
+from tests.reference.storage_prefetch_reference import log_scale
+from tests.reference.storage_reference import READ, STAY, WRITE
+from tests.reference.storage_reuse_reference import SlowReuse
+
+
+def squash(value, unit):
+    return value / (value + unit)
+
+
+class SlowPlacement(SlowHeat):
+    """An episode on a whole trace. `time_saved_us` is the sum over the requests so far, but for the wear."""
+
+    def __init__(self, storage, settings, wear_us):
+        super().__init__(storage, settings, wear_us)
+        self.reuse = SlowReuse(storage)
+        self.reuse.record()
+        self.time_saved_us = 0.0
+
+    @property
+    def is_over(self):
+        return self.storage.next_request == len(self.storage.requests)
+
+    def holders(self):
+        return [self.storage.device_of(page) for page in self.history.pages[self.storage.next_request]]
+
+    def legal_devices(self):
+        costs_us = [self._placement_cost_us(self.storage.next_request, device) for device in range(self.slowest)]
+        return [device for device, cost_us in enumerate(costs_us) if cost_us < math.inf] + [self.slowest]
+
+    def step(self, device):
+        self._place(device)
+        while not self.is_over and self.legal_devices() == [self.slowest]:
+            self._place(self.slowest)
+
+    def _place(self, device):
+        is_write = self.history.is_write[self.storage.next_request]
+        self.time_saved_us += self.io_us(self.slowest, WRITE if is_write else READ, len(self.holders()))
+        self.time_saved_us -= self.serve(STAY if device == self.slowest and not is_write else device)
+
+        if not self.is_over:
+            if self.storage.open_loop:
+                self.demote()
+            self.reuse.record()
+
+    # The features, from 0 to 1
+
+    def request_features(self):
+        history = self.history
+        request = self.storage.next_request
+        previous = history.previous(request)
+        n_pages = len(history.pages[request])
+
+        def age(request):
+            if request is None or history.previous(request) is None:
+                return 1.0
+            return log_scale(64 * (history.clock(request) - history.clock(history.previous(request))), 4096)
+
+        return [
+            *(log_scale(4 * (history.heat(request, request, constant) - 1), 64) for constant in TIME_CONSTANTS),
+            history.write_share(request),
+            age(request),
+            age(previous),
+            log_scale(n_pages, 64),
+            history.is_write[request],
+            log_scale(history.streak(request), 16),
+            previous is not None and len(history.pages[previous]) == n_pages,
+        ]
+
+    def context_features(self):
+        """Return the moving averages, which are plain means over the first 200 requests."""
+        requests = range(self.storage.next_request + 1)
+        was_used = [self.history.previous(request) is not None for request in requests]
+        return [fmean(was_used), fmean(self.history.is_write[request] for request in requests)]
+
+    def placement_features(self, device):
+        holders = self.holders()
+        state = self.storage.devices[device]
+        saving_us = self.page_saving_us(self.slowest, device, len(holders))
+        slow_read_us = self.io_us(self.slowest, READ, 1)
+
+        return [
+            fmean(holder != device for holder in holders),
+            state.n_free / state.capacity,
+            squash(self.reuse.expected_uses(device), 1),
+            squash(self.victim_us[device], saving_us),
+            squash(self.eviction_us[device], saving_us),
+            squash(self.victim_us[device] + self.eviction_us[device], slow_read_us),
+            squash(self.page_saving_us(max(*holders, device), device, len(holders)), slow_read_us),
+            squash(max(state.free_at - self.arrival(), 0.0), slow_read_us),
+        ]
+
+
+class SlowGains:
+    """The gains of placements, from recursions over each page's later uses.
+
+    Args:
+        rule: a `SlowHeat` before its first request. It serves the whole trace here, to find the prices of room.
+        price_factor: the ratio of these prices to the mean cost of its victims.
+    """
+
+    def __init__(self, rule, price_factor):
+        self.rule = rule
+        self.history = rule.history
+        self.n_requests = len(rule.storage.requests)
+
+        accounting = rule.storage.accounting
+        self.moves_count = accounting == "charged" or (accounting == "background" and not rule.storage.open_loop)
+        for name in ("stream", "worth"):
+            setattr(self, name, cache(getattr(self, name)))
+
+        victims, eviction_us = self._replay_rule()
+        self.price_us = [
+            price_factor * self._mean_cost_us(device, victims[device], eviction_us[device]) for device in victims
+        ]
+
+    def gain_us(self, request, holders, device):
+        rule = self.rule
+        pages = self.history.pages[request]
+        if device == rule.slowest:
+            return 0.0
+
+        if self.history.is_write[request]:
+            saving_us = rule.io_us(rule.slowest, WRITE, len(pages)) - rule.io_us(device, WRITE, len(pages))
+            return saving_us + sum(self.value_us(page, request, device) - rule.wear_us[device] for page in pages)
+
+        moves = [(page, holder) for page, holder in zip(pages, holders, strict=True) if holder != device]
+        values_us = [self.value_us(page, request, device) - self.value_us(page, request, old) for page, old in moves]
+        return sum(values_us) - self.promotion_us(device, len(moves))
+
+    def value_us(self, page, request, device):
+        if device == self.rule.slowest:
+            return 0.0
+        time_us, room = self.worth(page, request, request, device)
+        return time_us + (room - 1) * self.price_us[device]
+
+    def worth(self, page, last_use, now, device):
+        """Return the time and the room that a page on the device will save, as seen at the request `now`."""
+        history = self.history
+        run_pages = sum(
+            len(history.pages[r]) for r in range(self.n_requests) if self.stream(r) == self.stream(last_use)
+        )
+        eviction_us = self.page_eviction_us(device, min(run_pages, 32))
+
+        next_use = min((use for use in history.uses(page, self.n_requests - 1) if use > last_use), default=None)
+        if next_use is None:
+            return -eviction_us, 0.0
+
+        capacities = [state.capacity for state in self.rule.storage.devices]
+        turnovers = (history.clock(next_use) - history.clock(now)) * capacities[0] / capacities[device]
+        stays = math.exp(-turnovers / 30)
+
+        time_us, room = (0.0, 1.0) if history.is_write[next_use] else self._worth_before_read(page, next_use, device)
+        return stays * time_us - (1 - stays) * eviction_us, stays * room
+
+    def _worth_before_read(self, page, read, device):
+        n_pages = len(self.history.pages[read])
+        assumed_price_us = 0.5 * self.page_eviction_us(device, fmean(map(len, self.history.pages)))
+
+        if_kept = self.worth(page, read, read, device)
+        if_promoted_later = (self.promotion_us(device, n_pages) / n_pages, 1.0)
+        time_us, room = min(if_kept, if_promoted_later, key=lambda worth: worth[0] + assumed_price_us * worth[1])
+        return self.rule.page_saving_us(self.rule.slowest, device, n_pages) + time_us, room
+
+    def stream(self, request):
+        """Return the first of the sequential requests that have led up to this one."""
+        page = self.history.pages[request][0]
+        address = self.rule.storage.address
+        before = self.history.last_use(page - 1, request - 1) if address[page - 1] == address[page] - 1 else None
+        return self.stream(before) if before is not None and request - before <= 64 else request
+
+    def promotion_us(self, device, n_pages):
+        return self.moves_count * self.rule.io_us(device, WRITE, n_pages) + n_pages * self.rule.wear_us[device]
+
+    def page_eviction_us(self, device, n_pages):
+        io_us = self.rule.io_us
+        levels = range(device, self.rule.slowest)
+        time_us = sum(io_us(level, READ, n_pages) + io_us(level + 1, WRITE, n_pages) for level in levels)
+        return self.moves_count * time_us / n_pages
+
+    def _replay_rule(self):
+        """Return each device's victims as (page, last use, last move), and the time that requests took to evict."""
+        rule = self.rule
+        storage = rule.storage
+        victims = {device: [] for device in range(rule.slowest)}
+        eviction_us = [0.0] * len(storage.devices)
+        left_on = {}
+
+        def collect_victims(pages):
+            for page in pages:
+                if storage.device_of(page) > left_on.get(page, rule.slowest):
+                    victims[left_on[page]].append((page, storage.last_access[page], rule.moved_before[page]))
+
+        def make_room_for_request(target, n_pages, now):
+            time_us = type(storage).make_room(storage, target, n_pages, now)
+            eviction_us[target] += time_us
+            return time_us
+
+        for request, pages in enumerate(self.history.pages):
+            if storage.open_loop and request > 0:
+                rule.demote()
+            collect_victims(pages)
+
+            storage.make_room = make_room_for_request
+            rule.serve(rule.choose_target())
+            del storage.make_room
+            left_on |= {page: storage.device_of(page) for page in pages}
+
+        collect_victims(left_on)
+        return victims, eviction_us
+
+    def _mean_cost_us(self, device, victims, eviction_us):
+        worths = [self.worth(*victim, device) for victim in victims]
+        total_us = self.moves_count * eviction_us + sum(time_us for time_us, _ in worths)
+        return max(total_us / (32 + sum(1 - room for _, room in worths)), 0.0)
