@@ -125,25 +125,32 @@ class SlowGains:
             price_factor * self._mean_cost_us(device, victims[device], eviction_us[device]) for device in victims
         ]
 
-    def gain_us(self, request, holders, device):
+    def gain_us(self, episode, device):
+        """Return the gain of the next request of a `SlowPlacement`."""
         rule = self.rule
+        request = episode.storage.next_request
         pages = self.history.pages[request]
         if device == rule.slowest:
             return 0.0
 
+        def value_us(page, device):
+            return self.value_us(episode.storage, page, device)
+
         if self.history.is_write[request]:
             saving_us = rule.io_us(rule.slowest, WRITE, len(pages)) - rule.io_us(device, WRITE, len(pages))
-            return saving_us + sum(self.value_us(page, request, device) - rule.wear_us[device] for page in pages)
+            return saving_us + sum(value_us(page, device) - rule.wear_us[device] for page in pages)
 
-        moves = [(page, holder) for page, holder in zip(pages, holders, strict=True) if holder != device]
-        values_us = [self.value_us(page, request, device) - self.value_us(page, request, old) for page, old in moves]
-        return sum(values_us) - self.promotion_us(device, len(moves))
+        moves = [(page, holder) for page, holder in zip(pages, episode.holders(), strict=True) if holder != device]
+        later_us = sum(value_us(page, device) - value_us(page, holder) for page, holder in moves)
+        return later_us - self.promotion_us(device, len(moves))
 
-    def value_us(self, page, request, device):
+    def value_us(self, storage, page, device):
         if device == self.rule.slowest:
             return 0.0
-        time_us, room = self.worth(page, request, request, device)
-        return time_us + (room - 1) * self.price_us[device]
+
+        time_us, room = self.worth(page, storage.next_request, storage.next_request, device)
+        used_fraction = len(storage.devices[device].pages) / storage.devices[device].capacity
+        return time_us + (room - 1) * self.price_us[device] * (0.3 + 0.7 * used_fraction)
 
     def worth(self, page, last_use, now, device):
         """Return the time and the room that a page on the device will save, as seen at the request `now`."""

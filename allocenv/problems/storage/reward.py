@@ -33,13 +33,18 @@ def time_saved_us(rules: Rules, state: State, progress: Progress, row: int) -> f
 
 
 @kernel
-def pay_out_us(progress: Progress, row: int, error_us: float, n_served: int) -> float:
-    """Add the error of an estimate to the row's balance, and return the part that is due after `n_served` requests.
+def pay_out_us(state: State, progress: Progress, row: int, error_us: float, first_request: int) -> float:
+    """Add the error of a step's estimate to the row's balance, and return the part of the balance that is due now.
 
-    The last step of an episode gets the whole balance.
+    The step has served the requests from `first_request` on. The last step of an episode gets all that is left. So
+    that this is little, the payments are spread over no more requests than remain: one outlier can derail an update.
     """
     progress.balance_us[row] += error_us
-    share = 1.0 if progress.steps_left[row] <= 0 else min(n_served / PAYOUT_REQUESTS, 1.0)
+
+    share = 1.0
+    if progress.steps_left[row] > 0:
+        n_served = state.next_request[row] - first_request
+        share = min(n_served / min(PAYOUT_REQUESTS, progress.end[row] - first_request), 1.0)
 
     due_us: float = share * progress.balance_us[row]
     progress.balance_us[row] -= due_us

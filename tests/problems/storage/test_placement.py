@@ -72,11 +72,11 @@ def test_episodes_match_the_reference(devices, simulation, seed):
         assert_same_observation(batch.state.obs, twin)
         request = twin.storage.next_request
         device = int(rng.choice(twin.legal_devices()))
-        gain_us = gains.gain_us(request, twin.holders(), device)
+        gain_us = gains.gain_us(twin, device)
 
         twin.step(device)
         unpaid_us = twin.time_saved_us - rules.wear_us * twin.storage.devices[0].written - paid_us - gain_us
-        share = 1.0 if twin.is_over else (twin.storage.next_request - request) / PAYOUT_REQUESTS
+        share = (twin.storage.next_request - request) / (len(trace) - request)  # fewer than PAYOUT_REQUESTS remain
         reward_us = gain_us + share * unpaid_us
         paid_us += reward_us
 

@@ -90,8 +90,7 @@ def step(
 
         reward_us = time_saved_us(rules, state, progress, row) - saved_before_us
         if params.horizon > 0:
-            n_served = state.next_request[row] - first_request
-            reward_us = gain_us + pay_out_us(progress, row, reward_us - gain_us, n_served)
+            reward_us = gain_us + pay_out_us(state, progress, row, reward_us - gain_us, first_request)
         out.rewards[row] += reward_us / params.slow_read_us
 
         observe(requests, rules, params, tables.features, episode, row)

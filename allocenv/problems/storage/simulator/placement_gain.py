@@ -8,7 +8,8 @@ The value of a page on a device is measured against the slowest one, and comes f
 - The page could still be promoted after that read, so all reads beyond it are worth at most a promotion and its room.
 - A write goes to any device without a move, so before it the page is worth only the room that it will need.
 - The page pays for its own eviction, as far as the discount says that it will leave unused.
-- It pays for its room. That has one price for each device: what the evictions of the rule `heat` cost beyond this.
+- It pays for its room. On a full device, the price is what the evictions of the rule `heat` cost beyond this. It is
+  lower while the device is emptier, or else a cautious agent would never fill it.
 
 Axes: M pages, T requests, P page accesses and D devices. Times are in microseconds.
 """
@@ -44,18 +45,20 @@ LIFETIME = 30.0  # the turnovers of a device in which a later saving falls to 1 
 # The backward pass needs a price of room before the real one is known. It takes this fraction of a typical eviction.
 ASSUMED_PRICE = 0.5
 PRICE_FACTOR = 1.4  # an agent admits more than the rule, which makes room dearer than the rule's evictions show
+EMPTY_PRICE = 0.3  # of room on an empty device, as a fraction of the price on a full one
 PRIOR_VICTIMS = 32  # that cost nothing, so that room is cheap on a device that has hardly had to evict
 
 
 @by_address
 class PageValues(NamedTuple):
-    """The value of each page of each request on each device, once the request has been served."""
+    """The value of each page of each request on each device, once the request has been served; 0 on the slowest."""
 
     first_access: LongArray  # [T]  the index of each request's first page among all page accesses
-    value_us: FloatArray  # [P, D]  less the price of its room; 0 on the slowest device
+    saving_us: FloatArray  # [P, D]  the time that it will save, less its own eviction
+    room_us: FloatArray  # [P, D]  the price of its room if the device is full
 
 
-NO_VALUES = PageValues(np.zeros(0, np.int64), np.zeros((0, 0), np.float32))
+NO_VALUES = PageValues(np.zeros(0, np.int64), np.zeros((0, 0), np.float32), np.zeros((0, 0), np.float32))
 
 
 @by_address
@@ -87,7 +90,8 @@ def page_values(trace: Trace, rules: Rules, history: History, horizon: int) -> P
     run_pages = _run_pages(requests)
 
     n_devices = len(rules.capacity)
-    value_us = np.zeros((len(clock), n_devices), np.float32)
+    saving_us = np.zeros((len(clock), n_devices), np.float32)
+    room_us = np.zeros_like(saving_us)
     for device in range(n_devices - 1):
         lifetime = LIFETIME * rules.capacity[device] / rules.capacity[0]
         prospects = allocate_arrays(_Prospects, P=len(clock))
@@ -95,9 +99,9 @@ def page_values(trace: Trace, rules: Rules, history: History, horizon: int) -> P
         _look_back(requests, rules, history.clock, first_access, run_pages, device, lifetime, next_use, prospects)
 
         price_us = PRICE_FACTOR * _room_price_us(rules, history, evictions, prospects, device, lifetime)
-        saving_us, room = _discounted(prospects, clock, lifetime)
-        value_us[:, device] = saving_us + price_us * (room - 1.0)
-    return PageValues(first_access, value_us)
+        saving_us[:, device], room = _discounted(prospects, clock, lifetime)
+        room_us[:, device] = price_us * (1.0 - room)
+    return PageValues(first_access, saving_us, room_us)
 
 
 @kernel
@@ -119,13 +123,23 @@ def placement_gain_us(
         source = slowest if is_write else state.alloc.bin_of[row, first_page + offset]
         if source > device:
             access = values.first_access[request] + offset
-            gain_us += values.value_us[access, device] - values.value_us[access, source]
+            gain_us += _value_us(rules, values, state, row, access, device)
+            gain_us -= _value_us(rules, values, state, row, access, source)
             n_moved += 1
 
     if is_write:
         gain_us += access_us(rules, slowest, WRITE, n_pages, False) - access_us(rules, device, WRITE, n_pages, False)
         return gain_us - wear_us(rules, device, n_pages)
     return gain_us - _promotion_us(rules, device, n_moved)
+
+
+@kernel
+def _value_us(rules: Rules, values: PageValues, state: State, row: int, access: int, device: int) -> float:
+    used_fraction = state.alloc.used[row, 0, device] / rules.capacity[device]
+    scarcity = EMPTY_PRICE + (1.0 - EMPTY_PRICE) * used_fraction
+
+    value_us: float = values.saving_us[access, device] - scarcity * values.room_us[access, device]
+    return value_us
 
 
 # The costs of moves
