@@ -12,7 +12,6 @@ from tests.reference.storage_heat_reference import SlowHeat
 from tests.reference.storage_history_reference import TIME_CONSTANTS
 from tests.reference.storage_prefetch_reference import log_scale
 from tests.reference.storage_reference import READ, STAY, WRITE
-from tests.reference.storage_reuse_reference import SlowReuse
 
 
 def squash(value, unit):
@@ -24,8 +23,6 @@ class SlowPlacement(SlowHeat):
 
     def __init__(self, storage, settings, wear_us):
         super().__init__(storage, settings, wear_us)
-        self.reuse = SlowReuse(storage)
-        self.reuse.record()
         self.time_saved_us = 0.0
 
     @property
@@ -49,10 +46,8 @@ class SlowPlacement(SlowHeat):
         self.time_saved_us += self.io_us(self.slowest, WRITE if is_write else READ, len(self.holders()))
         self.time_saved_us -= self.serve(STAY if device == self.slowest and not is_write else device)
 
-        if not self.is_over:
-            if self.storage.open_loop:
-                self.demote()
-            self.reuse.record()
+        if self.storage.open_loop and not self.is_over:
+            self.demote()
 
     # The features, from 0 to 1
 
@@ -78,11 +73,9 @@ class SlowPlacement(SlowHeat):
             previous is not None and len(history.pages[previous]) == n_pages,
         ]
 
-    def context_features(self):
-        """Return the moving averages, which are plain means over the first 200 requests."""
-        requests = range(self.storage.next_request + 1)
-        was_used = [self.history.previous(request) is not None for request in requests]
-        return [fmean(was_used), fmean(self.history.is_write[request] for request in requests)]
+    def wait_feature(self, device):
+        wait_us = max(self.storage.devices[device].free_at - self.arrival(), 0.0)
+        return squash(wait_us, self.io_us(self.slowest, READ, 1))
 
     def placement_features(self, device):
         holders = self.holders()
@@ -93,12 +86,11 @@ class SlowPlacement(SlowHeat):
         return [
             fmean(holder != device for holder in holders),
             state.n_free / state.capacity,
-            squash(self.reuse.expected_uses(device), 1),
             squash(self.victim_us[device], saving_us),
             squash(self.eviction_us[device], saving_us),
             squash(self.victim_us[device] + self.eviction_us[device], slow_read_us),
             squash(self.page_saving_us(max(*holders, device), device, len(holders)), slow_read_us),
-            squash(max(state.free_at - self.arrival(), 0.0), slow_read_us),
+            self.wait_feature(device),
         ]
 
 
@@ -150,7 +142,7 @@ class SlowGains:
 
         time_us, room = self.worth(page, storage.next_request, storage.next_request, device)
         used_fraction = len(storage.devices[device].pages) / storage.devices[device].capacity
-        return time_us + (room - 1) * self.price_us[device] * (0.3 + 0.7 * used_fraction)
+        return time_us + (room - 1) * self.price_us[device] * (0.65 + 0.35 * used_fraction)
 
     def worth(self, page, last_use, now, device):
         """Return the time and the room that a page on the device will save, as seen at the request `now`."""
@@ -177,7 +169,9 @@ class SlowGains:
 
         if_kept = self.worth(page, read, read, device)
         if_promoted_later = (self.promotion_us(device, n_pages) / n_pages, 1.0)
-        time_us, room = min(if_kept, if_promoted_later, key=lambda worth: worth[0] + assumed_price_us * worth[1])
+        lesser = min(if_kept, if_promoted_later, key=lambda worth: worth[0] + assumed_price_us * worth[1])
+
+        time_us, room = (0.7 * capped + 0.3 * kept for capped, kept in zip(lesser, if_kept, strict=True))
         return self.rule.page_saving_us(self.rule.slowest, device, n_pages) + time_us, room
 
     def stream(self, request):

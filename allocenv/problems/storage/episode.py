@@ -13,7 +13,6 @@ from allocenv.problems.storage.simulator.devices import idle_latency_us
 from allocenv.problems.storage.simulator.guard import Guard
 from allocenv.problems.storage.simulator.heat import Prices
 from allocenv.problems.storage.simulator.prefetch import Candidates
-from allocenv.problems.storage.simulator.reuse import ReuseCounts
 from allocenv.problems.storage.simulator.state import State
 from allocenv.problems.storage.simulator.system import Rules
 from allocenv.problems.storage.simulator.trace import Requests
@@ -81,7 +80,6 @@ class Episode(NamedTuple):
     progress: Progress
     obs: ObservationBuffers
     guard: Guard
-    reuse: ReuseCounts  # for mode `placement`
     prices: Prices
     candidates: Candidates  # for mode `migration`
 

@@ -2,10 +2,8 @@
 
 import numpy as np
 
-from allocenv.core import Array, FloatArray
+from allocenv.core import Array
 from allocenv.jit import kernel
-
-LONG_WINDOW = 200  # of the moving averages that describe a workload, in requests
 
 # The values at which the logarithmic scales reach 1
 MAX_PAGES = 64.0
@@ -25,18 +23,3 @@ def log_scale_all(values: Array, maximum: float) -> Array:
     """Return log(1 + value) / log(1 + maximum) for each value, at most 1."""
     scaled: Array = np.minimum(np.log1p(values) / np.log1p(maximum), 1.0)
     return scaled
-
-
-def moving_averages(signals: Array, window: int) -> FloatArray:
-    """Return the exponential moving average of each column, [T, C], which starts as a plain mean."""
-    averages = np.array(signals, np.float32, order="C")
-    _smooth(averages, window)
-    return averages
-
-
-@kernel
-def _smooth(signals: FloatArray, window: int) -> None:
-    for request in range(1, signals.shape[0]):
-        for column in range(signals.shape[1]):
-            before = signals[request - 1, column]
-            signals[request, column] = before + (signals[request, column] - before) / min(request + 1, window)

@@ -49,7 +49,6 @@ from allocenv.problems.storage.simulator.guard import allocate_guard
 from allocenv.problems.storage.simulator.heat import Prices
 from allocenv.problems.storage.simulator.metrics import N_LEVELS, N_SEGMENTS, latency_curve, measured_metrics
 from allocenv.problems.storage.simulator.prefetch import N_CANDIDATES, Candidates, with_room_to_prefetch
-from allocenv.problems.storage.simulator.reuse import allocate_reuse_counts, reset_reuse_counts
 from allocenv.problems.storage.simulator.state import empty_state, reset_state
 from allocenv.problems.storage.simulator.system import Rules, System, parse_capacities
 from allocenv.problems.storage.simulator.trace import Trace
@@ -301,7 +300,6 @@ class Storage(Problem[Episode, Window]):
 
         trace, _, rules, params, _ = self.setup_of(state, row)
         reset_state(rules, state.model, row, window.begin - window.warm)
-        reset_reuse_counts(state.reuse, row)
         for prices in state.prices:
             prices[row] = 0
         if self.mode == "migration":
@@ -527,7 +525,6 @@ class Storage(Problem[Episode, Window]):
             progress=allocate_arrays(Progress, B=n_rows, SEGMENTS=N_SEGMENTS, LEVELS=N_LEVELS),
             obs=obs,
             guard=allocate_guard(n_rows),
-            reuse=allocate_reuse_counts(n_rows, 0 if self.mode == "migration" else n_pages),
             prices=allocate_arrays(Prices, B=n_rows, D=sizes.bins),
             candidates=allocate_arrays(Candidates, B=n_rows, C=N_CANDIDATES),
         )

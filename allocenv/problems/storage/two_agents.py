@@ -15,7 +15,6 @@ from allocenv.problems.storage.modes import placement_features
 from allocenv.problems.storage.modes.migration_features import STOP_SLOT
 from allocenv.problems.storage.problem import Storage
 from allocenv.problems.storage.simulator.heat import target_of
-from allocenv.problems.storage.simulator.reuse import allocate_reuse_counts, reset_reuse_counts
 
 NO_ACTION = (-1, -1)
 
@@ -36,9 +35,7 @@ class TwoAgentEpisode:
         self.migration = Batch(problem, 1)
         self.placement = Batch(replace(problem, mode="placement"), 1)
 
-        state = self.migration.state
-        reuse = allocate_reuse_counts(1, n_pages=state.model.accesses.shape[1])
-        self.placement.state = state._replace(obs=self.placement.state.obs, reuse=reuse)
+        self.placement.state = self.migration.state._replace(obs=self.placement.state.obs)
 
     @property
     def is_over(self) -> bool:
@@ -54,7 +51,6 @@ class TwoAgentEpisode:
         """Start an episode. The rule places only the requests of the warm-up."""
         state = self.migration.state
         self.problem.begin_episode(state, 0, window)
-        reset_reuse_counts(self.placement.state.reuse, 0)
 
         state.progress.target[0] = AWAITED
         self.problem.advance_to_first_choice(state, 0)

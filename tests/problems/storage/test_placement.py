@@ -39,7 +39,7 @@ def start(window, **params):
 def assert_same_observation(obs, twin):
     faster_devices = twin.legal_devices()[:-1]
     assert np.flatnonzero(obs.legal[0, 0]).tolist() == twin.legal_devices()
-    assert obs.context[0] == pytest.approx(2 * np.array(twin.context_features()) - 1, abs=1e-5)
+    assert obs.context[0] == pytest.approx([twin.wait_feature(twin.slowest)], abs=1e-5)
 
     for device in faster_devices:
         assert obs.placements[0, 0, device] == pytest.approx(
@@ -138,12 +138,16 @@ def test_an_episode_that_ends_with_an_illegal_action_still_pays_its_balance():
     assert first_reward + last_outcome.rewards[0] == pytest.approx(-10 / 37 - 2)  # the promotion, and the penalty
 
 
-def test_a_promotion_gains_one_read_and_the_promotion_that_could_follow_it():
-    """Nothing is evicted, so room is free. The second read saves 37 - 10 us, and all others could be had for 10 us."""
+def test_a_promotion_gains_the_next_read_and_mostly_just_the_promotion_that_could_follow_it():
+    """Nothing is evicted, so room is free. A read saves 37 - 10 us, and a promotion takes 10 us."""
     trace = trace_of([*[0] * 8, *range(2, 6000, 2)])
     batch = start(Window(trace, 0, 1000), shares=1.0)
 
-    gain_us = (27 + 10) - 10
+    worth_us = -(10 + 37)  # after its last read, the page only has to be evicted
+    for _ in range(7):
+        worth_us = 27 + worth_us - 0.7 * max(worth_us - 10, 0)
+
+    gain_us = worth_us - 10
     saved_us = 7 * 27 - 10
     reward_us = gain_us + 8 / PAYOUT_REQUESTS * (saved_us - gain_us)
     assert batch.step(FAST).rewards[0] == pytest.approx(reward_us / 37, rel=1e-3)

@@ -64,7 +64,7 @@ def tables_of(trace: Trace, rules: Rules, horizon: int) -> Tables:
 
 def reset(trace: Trace, episode: Episode, row: int) -> None:
     """Prepare a row whose only legal action is to stop. Its pages get their last use before the warm-up."""
-    state, progress, obs, _, _, _, candidates = episode
+    state, progress, obs, _, _, candidates = episode
     for array in candidates:
         array[row] = 0
     progress.target[row] = BY_HEAT
@@ -93,7 +93,7 @@ def step(
     """Prefetch or stop as each row's action says, and then serve requests until there is a choice again."""
     history, settings, features, index = tables
     horizon = params.horizon
-    state, progress, obs, _, _, prices, candidates = episode
+    state, progress, obs, _, prices, candidates = episode
 
     for row in range(lo, hi):
         if begin_step(params, state, progress, obs.legal, row, actions, out):
@@ -129,7 +129,7 @@ def _serve_until_choice(
     episode: Episode,
     row: int,
 ) -> None:
-    state, progress, _, guard, _, prices, candidates = episode
+    state, progress, _, guard, prices, candidates = episode
 
     while not _has_choice(requests, rules, episode, row):
         withdraw_candidates(candidates, row)
@@ -153,7 +153,7 @@ def _serve_until_choice(
 @kernel
 def _has_choice(requests: Requests, rules: Rules, episode: Episode, row: int) -> bool:
     """Return whether a candidate can be promoted now. Only the time between two requests of the window counts."""
-    state, progress, _, guard, _, _, candidates = episode
+    state, progress, _, guard, _, candidates = episode
 
     has_choice = False
     if progress.begin[row] < state.next_request[row] < progress.end[row]:

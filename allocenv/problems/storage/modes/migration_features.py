@@ -17,14 +17,12 @@ from allocenv.jit import by_address, kernel
 from allocenv.problems.storage.episode import Episode, EpisodeParams
 from allocenv.problems.storage.modes.device_features import DEVICE_FEATURES, write_device_features
 from allocenv.problems.storage.observation import (
-    LONG_WINDOW,
     MAX_COUNT,
     MAX_PAGES,
     MAX_REQUESTS,
     MAX_TURNOVERS,
     MIN_TURNOVERS,
     log_scale_all,
-    moving_averages,
     squash,
 )
 from allocenv.problems.storage.simulator.costs import access_us, page_saving_us
@@ -46,7 +44,9 @@ from allocenv.problems.storage.simulator.trace import Requests
 
 STOP_SLOT = N_CANDIDATES
 
-SHORT_WINDOW = 4  # of the moving averages that describe the last few requests
+# The windows of the moving averages, in requests
+SHORT_WINDOW = 4
+LONG_WINDOW = 200
 
 # The same for all candidates of a read
 READ_FEATURES = FeatureTable()
@@ -146,9 +146,24 @@ def request_features(requests: Requests, rules: Rules, history: History) -> Requ
         log_scale_all(history.heat[:, -1], MAX_COUNT),
         was_used,
         was_used & (requests.n_pages[history.previous] == requests.n_pages),
-        moving_averages(signals[:, :3], SHORT_WINDOW),
+        _moving_averages(signals[:, :3], SHORT_WINDOW),
     ]
-    return RequestFeatures(np.column_stack(read_columns).astype(np.float32), moving_averages(signals, LONG_WINDOW))
+    return RequestFeatures(np.column_stack(read_columns).astype(np.float32), _moving_averages(signals, LONG_WINDOW))
+
+
+def _moving_averages(signals: Array, window: int) -> FloatArray:
+    """Return the exponential moving average of each column, [T, C], which starts as a plain mean."""
+    averages = np.array(signals, np.float32, order="C")
+    _smooth(averages, window)
+    return averages
+
+
+@kernel
+def _smooth(signals: FloatArray, window: int) -> None:
+    for request in range(1, signals.shape[0]):
+        for column in range(signals.shape[1]):
+            before = signals[request - 1, column]
+            signals[request, column] = before + (signals[request, column] - before) / min(request + 1, window)
 
 
 @kernel
@@ -163,7 +178,7 @@ def observe(
     row: int,
 ) -> None:
     """Write the row's observation. The features of illegal slots and placements are zero."""
-    state, progress, obs, _, _, prices, candidates = episode
+    state, progress, obs, _, prices, candidates = episode
     read = max(state.next_request[row] - 1, 0)
     slowest = rules.capacity.size - 1
 

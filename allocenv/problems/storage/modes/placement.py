@@ -8,12 +8,12 @@ are served without a step.
 
 from typing import NamedTuple
 
-from allocenv.core import IntArray, Outcome
+from allocenv.core import FloatArray, IntArray, Outcome
 from allocenv.jit import by_address, kernel
 from allocenv.problems.storage.dynamics import begin_step, end_step, record_request
 from allocenv.problems.storage.episode import Episode, EpisodeParams
 from allocenv.problems.storage.modes.mode import Mode
-from allocenv.problems.storage.modes.placement_features import FEATURES, RequestFeatures, observe, request_features
+from allocenv.problems.storage.modes.placement_features import FEATURES, observe, request_features
 from allocenv.problems.storage.reward import pay_out_us, time_saved_us
 from allocenv.problems.storage.simulator.heat import (
     HeatSettings,
@@ -26,7 +26,6 @@ from allocenv.problems.storage.simulator.heat import (
 )
 from allocenv.problems.storage.simulator.history import History, history_of
 from allocenv.problems.storage.simulator.placement_gain import NO_VALUES, PageValues, page_values, placement_gain_us
-from allocenv.problems.storage.simulator.reuse import record_accesses
 from allocenv.problems.storage.simulator.system import Rules
 from allocenv.problems.storage.simulator.trace import Requests, Trace
 
@@ -37,7 +36,7 @@ class Tables(NamedTuple):
 
     history: History
     settings: HeatSettings
-    features: RequestFeatures
+    features: FloatArray  # [T, REQUEST_FEATURES]
     values: PageValues  # only the reward `gain` reads them
 
 
@@ -54,7 +53,7 @@ def warm_up(
 ) -> None:
     """Let the rule place the requests before the window, and observe the first one in it."""
     history, settings, features, _ = tables
-    state, progress, _, guard, _, prices, _ = episode
+    state, progress, _, guard, prices, _ = episode
 
     while state.next_request[row] < progress.begin[row]:
         target = choose_target(requests, rules, history, settings, state, guard, prices, row)
@@ -75,7 +74,7 @@ def step(
     hi: int,
 ) -> None:
     """Serve each row's next request as its action says, and the following ones for as long as they leave no choice."""
-    state, progress, obs, _, _, _, _ = episode
+    state, progress, obs, _, _, _ = episode
 
     for row in range(lo, hi):
         first_request = state.next_request[row]
@@ -100,7 +99,7 @@ def step(
 def _serve_until_choice(
     requests: Requests, rules: Rules, params: EpisodeParams, tables: Tables, episode: Episode, row: int, device: int
 ) -> None:
-    state, progress, _, guard, _, _, _ = episode
+    state, progress, _, guard, _, _ = episode
     slowest = rules.capacity.size - 1
 
     while True:
@@ -120,9 +119,8 @@ def _serve(
 ) -> None:
     """Serve the next request on the target, and use the idle time after it."""
     history, settings, _, _ = tables
-    state, progress, _, guard, reuse, prices, _ = episode
+    state, progress, _, guard, prices, _ = episode
 
-    record_accesses(requests, rules, state, reuse, row)
     serve_and_evict(requests, rules, history, settings, state, guard, prices, row, target)
     record_request(params, state, progress, guard, row)
 

@@ -1,28 +1,24 @@
 """The observation of mode `placement`: what the rule `heat` knows about the next request, but not its verdict.
 
-It leaves out how long the episode has run, and the devices' load and ages, by which an agent could tell the episodes
-of its training from a replay. Counts and times are on logarithmic scales. The features of the request and of its
-placements are described from 0 to 1, and observed from -1 to 1.
+It leaves out how long the episode has run, the devices' load and ages, and averages over the trace. By these an agent
+would recognise the few traces of its training, and do worse on others. Counts and times are on logarithmic scales. The
+features of the request and of its placements are described from 0 to 1, and observed from -1 to 1.
 
 Axes: T requests.
 """
-
-from typing import NamedTuple
 
 import numpy as np
 
 from allocenv.core import FeatureNames, FloatArray
 from allocenv.core.observation import NO_BIN, FeatureTable
-from allocenv.jit import by_address, kernel
+from allocenv.jit import kernel
 from allocenv.problems.storage.episode import REQUEST_SLOT, Episode, EpisodeParams
 from allocenv.problems.storage.observation import (
-    LONG_WINDOW,
     MAX_COUNT,
     MAX_PAGES,
     MAX_TURNOVERS,
     MIN_TURNOVERS,
     log_scale_all,
-    moving_averages,
     squash,
 )
 from allocenv.problems.storage.simulator.costs import page_saving_us
@@ -30,7 +26,6 @@ from allocenv.problems.storage.simulator.devices import READ, WRITE
 from allocenv.problems.storage.simulator.heat import free_pages, may_place, queue_wait_us
 from allocenv.problems.storage.simulator.history import TIME_CONSTANTS, History
 from allocenv.problems.storage.simulator.moves import count_elsewhere
-from allocenv.problems.storage.simulator.reuse import expected_uses, record_accesses
 from allocenv.problems.storage.simulator.state import NEVER
 from allocenv.problems.storage.simulator.system import Rules
 from allocenv.problems.storage.simulator.trace import Requests
@@ -52,12 +47,11 @@ N_REQUEST_FEATURES = len(REQUEST_FEATURES)
 PLACEMENT_FEATURES = FeatureTable()
 MISSING = PLACEMENT_FEATURES.add("the fraction of the request's pages that are not on the device")
 FREE = PLACEMENT_FEATURES.add("the free fraction of the device")
-USES = PLACEMENT_FEATURES.add("the uses u that such pages have had before they would be evicted from it: u / (u + 1)")
 VICTIM_PRICE = PLACEMENT_FEATURES.add("the time that its recent victims were worth, per page")
 EVICTION_PRICE = PLACEMENT_FEATURES.add("the time that they took to move down, per page")
 ROOM_PRICE = PLACEMENT_FEATURES.add("both together, with a random read on the slowest device in place of s")
 SAVING = PLACEMENT_FEATURES.add("in that unit, what a read saves per page against the slowest device that holds one")
-WAIT = PLACEMENT_FEATURES.add("in that unit, the wait in the device's queue; the only feature of the slowest device")
+WAIT = PLACEMENT_FEATURES.add("in that unit, the wait in the device's queue")
 
 SLOT_FEATURES = FeatureTable()
 SLOT_FEATURES.add(*REQUEST_FEATURES.descriptions)
@@ -68,10 +62,7 @@ READ_TIME = DEVICE_FEATURES.add("time t to read a page, as t / (t + a random rea
 WRITE_TIME = DEVICE_FEATURES.add("the same for the time to write a page")
 
 CONTEXT_FEATURES = FeatureTable()
-CONTEXT_FEATURES.add(
-    f"of the last {LONG_WINDOW} or so requests, those whose pages had been used before",
-    "of the same requests, the writes",
-)
+SLOWEST_WAIT = CONTEXT_FEATURES.add("wait t in the queue of the slowest device, as t / (t + a random read on it)")
 
 FEATURES = FeatureNames(
     slots=SLOT_FEATURES.descriptions,
@@ -83,16 +74,8 @@ FEATURES = FeatureNames(
 MIN_SAVING_US = 1e-3  # avoids division by zero where a device is no faster than the slowest
 
 
-@by_address
-class RequestFeatures(NamedTuple):
-    """The features that depend only on the trace up to each request, as they are observed."""
-
-    request: FloatArray  # [T, REQUEST_FEATURES]
-    context: FloatArray  # [T, CONTEXT_FEATURES]
-
-
-def request_features(requests: Requests, history: History) -> RequestFeatures:
-    """Return the features of every request of a trace."""
+def request_features(requests: Requests, history: History) -> FloatArray:
+    """Return the REQUEST_FEATURES of a trace, [T, F]. Each row depends only on the requests up to its own."""
     previous = history.previous
     was_used = previous != NEVER
     earlier_accesses = np.maximum(history.heat - 1.0, 0.0)
@@ -110,16 +93,16 @@ def request_features(requests: Requests, history: History) -> RequestFeatures:
         log_scale_all(history.streak, MAX_COUNT),
         was_used & (requests.n_pages[previous] == requests.n_pages),
     ]
-    context = moving_averages(np.column_stack([was_used, requests.is_write]), LONG_WINDOW)
-    return RequestFeatures(2 * np.column_stack(columns).astype(np.float32) - 1, 2 * context - 1)
+    features: FloatArray = 2 * np.column_stack(columns).astype(np.float32) - 1
+    return features
 
 
 @kernel
 def observe(
-    requests: Requests, rules: Rules, params: EpisodeParams, features: RequestFeatures, episode: Episode, row: int
+    requests: Requests, rules: Rules, params: EpisodeParams, features: FloatArray, episode: Episode, row: int
 ) -> None:
-    """Write the row's observation. The features of illegal placements are zero, and so are all after the end."""
-    state, progress, obs, guard, reuse, _, _ = episode
+    """Write the row's observation. Only legal placements on faster devices have features, and none after the end."""
+    state, progress, obs, guard, _, _ = episode
     request = state.next_request[row]
     slowest = rules.capacity.size - 1
     slot = obs.slots[row, REQUEST_SLOT]
@@ -138,13 +121,8 @@ def observe(
         return
 
     for column in range(N_REQUEST_FEATURES):
-        slot[column] = features.request[request, column]
-    for column in range(obs.context.shape[1]):
-        obs.context[row, column] = features.context[request, column]
-
-    record_accesses(requests, rules, state, reuse, row)
-    wait_us = queue_wait_us(requests, rules, state, row, slowest)
-    placements[slowest, WAIT] = 2.0 * squash(wait_us, params.slow_read_us) - 1.0
+        slot[column] = features[request, column]
+    obs.context[row, SLOWEST_WAIT] = squash(queue_wait_us(requests, rules, state, row, slowest), params.slow_read_us)
 
     # The fastest legal device comes last, so the slot keeps its figures.
     for device in range(slowest - 1, -1, -1):
@@ -159,7 +137,7 @@ def observe(
 def _write_placement(
     requests: Requests, rules: Rules, params: EpisodeParams, episode: Episode, row: int, device: int, out: FloatArray
 ) -> None:
-    state, _, _, _, reuse, prices, _ = episode
+    state, _, _, _, prices, _ = episode
     request = state.next_request[row]
     first_page = requests.first_page[request]
     n_pages = requests.n_pages[request]
@@ -174,7 +152,6 @@ def _write_placement(
 
     out[MISSING] = count_elsewhere(state.alloc.bin_of, row, first_page, n_pages, device) / n_pages
     out[FREE] = free_pages(rules, state, row, device) / rules.capacity[device]
-    out[USES] = squash(expected_uses(requests, state, reuse, row, device), 1.0)
     out[VICTIM_PRICE] = squash(victim_us, saving_us)
     out[EVICTION_PRICE] = squash(eviction_us, saving_us)
     out[ROOM_PRICE] = squash(victim_us + eviction_us, params.slow_read_us)

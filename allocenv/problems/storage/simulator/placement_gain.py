@@ -5,7 +5,8 @@
 The value of a page on a device is measured against the slowest one, and comes from a backward pass over its accesses:
 
 - A later read saves time. It counts less the further away it is, since the page may have been evicted by then.
-- The page could still be promoted after that read, so all reads beyond it are worth at most a promotion and its room.
+- The page would probably be promoted after that read anyway. Then all reads beyond it are worth at most that promotion
+  and its room.
 - A write goes to any device without a move, so before it the page is worth only the room that it will need.
 - The page pays for its own eviction, as far as the discount says that it will leave unused.
 - It pays for its room. On a full device, the price is what the evictions of the rule `heat` cost beyond this. It is
@@ -41,11 +42,12 @@ from allocenv.problems.storage.simulator.trace import Requests, Trace
 from allocenv.problems.storage.simulator.victims import MAX_RUN_PAGES
 
 LIFETIME = 30.0  # the turnovers of a device in which a later saving falls to 1 / e
+SECOND_CHANCE = 0.7  # the probability that a page which is left out would be promoted after its next read
 
 # The backward pass needs a price of room before the real one is known. It takes this fraction of a typical eviction.
 ASSUMED_PRICE = 0.5
 PRICE_FACTOR = 1.4  # an agent admits more than the rule, which makes room dearer than the rule's evictions show
-EMPTY_PRICE = 0.3  # of room on an empty device, as a fraction of the price on a full one
+EMPTY_PRICE = 0.65  # of room on an empty device, as a fraction of the price on a full one
 PRIOR_VICTIMS = 32  # that cost nothing, so that room is cheap on a device that has hardly had to evict
 
 
@@ -238,8 +240,8 @@ def _look_back(
 
             promotion_us = _promotion_us(rules, device, read_pages) / read_pages
             if later_us + price_us * later_room > promotion_us + price_us:
-                later_us = promotion_us
-                later_room = 1.0
+                later_us += SECOND_CHANCE * (promotion_us - later_us)
+                later_room += SECOND_CHANCE * (1.0 - later_room)
 
             read_saving_us = page_saving_us(rules, rules.capacity.size - 1, device, read_pages)
             prospects.saving_us[access] = read_saving_us + later_us
