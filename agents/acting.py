@@ -11,9 +11,10 @@ import numpy as np
 
 from allocenv.agents.runs import CheckpointInfo
 from allocenv.agents.shapes import INDEX_KEYS, validate_indices
-from allocenv.core import Array, Instance, IntArray, Problem, Sizes
+from allocenv.core import Array, BoolArray, Instance, IntArray, Problem, Sizes
 from allocenv.core.batch import Batch
 from allocenv.core.compiled import CompiledNetwork
+from allocenv.core.observation import validate_finite
 from allocenv.core.rollout import Policy
 from allocenv.utils.errors import UserError
 from allocenv.wrappers.conversion import as_dict, as_pairs, one_slot_choices
@@ -66,7 +67,7 @@ class Agent(ABC):
             The action (or B actions for a batch), and the state for the next call.
 
         Raises:
-            UserError: the observation's shapes do not match the agent's.
+            UserError: the observation's shapes do not match the agent's, or a feature is NaN or infinite.
         """
         if not isinstance(obs, Mapping) or "context" not in obs:
             raise UserError(f"{self.name}: expected the dictionary that allocenv observes, got {type(obs).__name__}.")
@@ -76,6 +77,7 @@ class Agent(ABC):
                 "Create the environment without two_step=False."
             )
         validate_indices(self.name, {key: np.asarray(obs[key]) for key in INDEX_KEYS if key in obs})
+        validate_finite(obs)
 
         is_batched = np.ndim(obs["context"]) == 2
         if is_batched:
@@ -145,12 +147,17 @@ class Agent(ABC):
 
 
 class ObservationPolicy:
-    """A `Batch` policy that gives an agent the same observations as its Gymnasium environment. Use one per episode."""
+    """A `Batch` policy that gives an agent the same observations as its Gymnasium environment. Use one per episode.
+
+    The agent is never shown an episode that has ended. An idle row shows a running episode instead of being left out,
+    because the agent's state has an entry for each row.
+    """
 
     def __init__(self, agent: Agent, deterministic: bool = True) -> None:
         self.agent = agent
         self.deterministic = deterministic
         self._state: AgentState = None
+        self._has_acted = False
 
     def __call__(self, batch: Batch) -> IntArray:
         """Return the action (slot, placement) of each row, [B, 2]."""
@@ -158,7 +165,7 @@ class ObservationPolicy:
             return self._act_in_two_steps(batch)
 
         obs = as_dict(batch.observe()) | one_slot_choices(batch)
-        return as_pairs(self._act(obs), batch.n, batch.problem.sizes)
+        return as_pairs(self._act(obs, batch.is_idle), batch.n, batch.problem.sizes)
 
     def compiled_network(self, sizes: Sizes) -> CompiledNetwork | None:
         """Return the agent's compiled network, unless the policy samples."""
@@ -168,14 +175,23 @@ class ObservationPolicy:
         """Ask the agent for a slot, and then for its placement."""
         two_step_batch = TwoStepBatch(batch)
 
-        slots = self._act(two_step_batch.observe())
+        slots = self._act(two_step_batch.observe(), batch.is_idle)
         two_step_batch.chosen = two_step_batch.accepted_slots(slots)
 
         two_step_batch.stage[:] = PLACEMENT
-        placements = self._act(two_step_batch.observe())
+        placements = self._act(two_step_batch.observe(), batch.is_idle)
 
         return np.stack([two_step_batch.chosen, placements], axis=1).astype(np.int32)
 
-    def _act(self, obs: Observations) -> Array:
-        actions, self._state = self.agent.act(obs, self._state, None, self.deterministic)
+    def _act(self, obs: Observations, is_idle: BoolArray) -> Array:
+        if is_idle.any():
+            running_row = is_idle.argmin()
+            for array in obs.values():
+                array[is_idle] = array[running_row]
+        validate_finite(obs)
+
+        episode_start = np.full(len(is_idle), not self._has_acted)
+        self._has_acted = True
+
+        actions, self._state = self.agent.act(obs, self._state, episode_start, self.deterministic)
         return actions

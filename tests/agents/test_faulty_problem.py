@@ -129,7 +129,7 @@ COLUMNS = {"slots": r"slots\[:, 2\]", "bins": r"bins\[:, 0\]", "context": r"cont
 
 
 def agent_for(name, **agent_params):
-    tables = {"problem": "knap:Knap", "agent": name, "train": {"n_envs": 2}, "agent_params": agent_params}
+    tables = {"problem": "knap:Knap", "agent": name, "train": {"n_envs": 4}, "agent_params": agent_params}
     return untrained_agent(RunConfig.load(tables))
 
 
@@ -150,6 +150,20 @@ def test_a_late_nan_never_becomes_an_action(agent_name, monkeypatch):
         agent.env.batch.reset()
         with pytest.raises(allocenv.UserError, match=f"NaN in `{column}"):
             agent.run_iteration()
+
+
+def test_a_late_nan_never_reaches_a_function(monkeypatch):
+    monkeypatch.setattr(LateNan, "array", "slots")
+    problem = LateNan()
+    agent = allocenv.load(knap.density)
+
+    with pytest.raises(allocenv.UserError, match="NaN in `slots"):
+        rollout(problem, problem.validation_instances(1), agent.policy(problem))
+
+    obs, _ = allocenv.make(problem).reset(seed=0)
+    obs["context"][0] = np.nan
+    with pytest.raises(allocenv.UserError, match="NaN in `context"):
+        agent.predict(obs)
 
 
 def test_weights_that_are_nan_never_give_an_action():

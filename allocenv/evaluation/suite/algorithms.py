@@ -3,6 +3,7 @@
 import inspect
 import json
 import os
+import shutil
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, fields
@@ -10,9 +11,8 @@ from functools import cached_property, partial
 from pathlib import Path
 from typing import Any, ClassVar, NamedTuple
 
-import numpy as np
-
-from allocenv.agents.acting import Agent, AgentState, Observations
+from allocenv.agents.acting import Agent
+from allocenv.agents.base import Trainable
 from allocenv.agents.config import RunConfig
 from allocenv.agents.config.catalog import find_config
 from allocenv.agents.config.overrides import PARAMS_PREFIX, apply_override, flatten_tables, to_plain
@@ -20,30 +20,40 @@ from allocenv.agents.config.resolving import is_agent, resolve_config
 from allocenv.agents.config.toml import read_toml
 from allocenv.agents.loading import load
 from allocenv.agents.registry import AGENTS, agent_class
+from allocenv.agents.sb3.policy_choice import has_masked_default_policy
 from allocenv.agents.trained import TrainedAgent
 from allocenv.agents.training import loop
-from allocenv.core import Array, Problem
-from allocenv.core.rollout import Policy
+from allocenv.agents.two_stage.agent import TwoStageParams
+from allocenv.agents.two_stage.linear_network import LinearNetwork
 from allocenv.evaluation.baselines import RANDOM
+from allocenv.evaluation.suite.random_agent import RandomAgent
 from allocenv.evaluation.suite.task import Task
-from allocenv.evaluation.suite.training_task import TrainingTask
-from allocenv.heuristics import random_legal
+from allocenv.evaluation.suite.training_task import TrainingRun, TrainingTask
 from allocenv.problems.registry import PROBLEMS, make_problem
 from allocenv.utils.errors import ArgumentError, InputError, UserError
 from allocenv.utils.hashing import checksum
 from allocenv.utils.imports import import_object, import_path, is_import_path, validate_arguments
+from allocenv.utils.io import writing
 from allocenv.utils.source_files import file_fingerprint
 from allocenv.utils.spelling import did_you_mean
 
 #: The entries of a config that belong to the task, or to the benchmark.
 FIXED_KEYS = ("problem", "params", "train_params", "name", "seed", "train.total_steps")
 
+#: The linear entry is `two_stage` with these changes, so the two differ only in their policies.
+LINEAR_POLICY = "linear_policy"
+LINEAR_OVERRIDES = {
+    "agent_params.network": import_path(LinearNetwork),
+    "agent_params.width": TwoStageParams.width,  # the defaults, since it has neither
+    "agent_params.n_queries": TwoStageParams.n_queries,
+}
+
 
 class Training(NamedTuple):
     """The outcome of training on one task."""
 
     agent: Agent
-    decisions: int | None  # how many it took; None if that is unknown
+    decisions: int = 0  # as the trainer counts them, which includes those in kernels that no meter sees
 
 
 class Algorithm(ABC):
@@ -58,8 +68,12 @@ class Algorithm(ABC):
         return True
 
     @abstractmethod
-    def train(self, task: Task, seed: int, folder: Path) -> Training:
-        """Return the agent for a task. The run's files, if any, go into `folder`."""
+    def train(self, run: TrainingRun) -> Training:
+        """Return the agent for the run's task and seed."""
+
+    def stored_agent(self, folder: Path) -> Agent | None:
+        """Return the agent that `train` has left in a folder, or None if it has to be trained again."""
+        return None
 
     @abstractmethod
     def key(self, task: Task, seed: int) -> str | None:
@@ -99,15 +113,31 @@ class ConfigAlgorithm(Algorithm):
             config.to_dict(), {"train.total_steps": total_steps, "train.checkpoint_every": total_steps}
         )
 
-    def train(self, task: Task, seed: int, folder: Path) -> Training:
-        # There is no validation: choosing the best of several checkpoints would take decisions beyond the budget.
-        config = self.config(task, seed)
-        result = loop.train(config, folder, progress=False, resume=False)
+    def train(self, run: TrainingRun) -> Training:
+        config = self.config(run.task, run.seed)
+        decisions_per_step = _decisions_per_step(config)
+
+        def report(trainable: Trainable) -> None:
+            decisions = round(trainable.steps_done * decisions_per_step)
+            run.curve.update(decisions, lambda: TrainedAgent(config, trainable.weights(), config.name))
+
+        # The loop does not validate: choosing the best of several checkpoints would take decisions beyond the budget.
+        result = loop.train(
+            config, run.folder, progress=False, resume=False, weights_only=True, iteration_callback=report
+        )
         if not result.finished:
             raise KeyboardInterrupt
 
-        agent = TrainedAgent.from_run(folder, "last")
-        return Training(agent, round(result.step * _decisions_per_step(config)))
+        return Training(TrainedAgent.from_run(run.folder, "last"), round(result.step * decisions_per_step))
+
+    def stored_agent(self, folder: Path) -> Agent | None:
+        try:
+            agent = TrainedAgent.from_run(folder, "last")
+        except UserError:  # the folder was deleted, is damaged, or lies on another machine
+            return None
+
+        checkpoint = agent.checkpoint
+        return agent if checkpoint is not None and checkpoint.step >= checkpoint.total_steps else None
 
     def key(self, task: Task, seed: int) -> str | None:
         config = self.config(task, seed)
@@ -132,12 +162,15 @@ class FunctionAlgorithm(Algorithm):
 
     function: Callable[[TrainingTask, int], object]
 
-    def train(self, task: Task, seed: int, folder: Path) -> Training:
-        training_task = TrainingTask(task)
-        agent = self.function(training_task, seed)
+    def train(self, run: TrainingRun) -> Training:
+        shutil.rmtree(run.folder, ignore_errors=True)  # what an earlier attempt has learned was not counted in this one
+        with writing(run.folder):
+            run.folder.mkdir(parents=True, exist_ok=True)
+
+        agent = self.function(TrainingTask(run), run.seed)
         if agent is None:
             raise UserError("The training function returned None. Let it return its model, network or policy.")
-        return Training(load(agent), training_task.decisions_taken or None)
+        return Training(load(agent))
 
     def key(self, task: Task, seed: int) -> str | None:
         return self._code_key
@@ -175,8 +208,8 @@ class TrainedAgents(Algorithm):
     def has_seeds(self) -> bool:
         return isinstance(self.source, str | os.PathLike) and "{seed}" in os.fspath(self.source)
 
-    def train(self, task: Task, seed: int, folder: Path) -> Training:
-        return Training(self._load(task, seed), decisions=None)
+    def train(self, run: TrainingRun) -> Training:
+        return Training(self._load(run.task, run.seed))
 
     def key(self, task: Task, seed: int) -> str | None:
         return None  # testing an agent again costs little
@@ -201,27 +234,11 @@ class RandomPlay(Algorithm):
 
     is_trained_here = False
 
-    def train(self, task: Task, seed: int, folder: Path) -> Training:
-        return Training(_RandomAgent(seed), decisions=None)
+    def train(self, run: TrainingRun) -> Training:
+        return Training(RandomAgent(run.seed))
 
     def key(self, task: Task, seed: int) -> str | None:
         return RANDOM
-
-
-class _RandomAgent(Agent):
-    """The baseline `random` as an agent."""
-
-    def __init__(self, seed: int) -> None:
-        super().__init__(RANDOM)
-        self.seed = seed
-
-    def policy(self, problem: Problem) -> Policy:
-        return random_legal(np.random.default_rng(self.seed))
-
-    def act(
-        self, obs: Observations, state: AgentState, episode_start: Array | None, deterministic: bool
-    ) -> tuple[Array, AgentState]:
-        raise NotImplementedError("The benchmark calls only `policy`.")
 
 
 def as_algorithm(source: Any, overrides: Mapping[str, Any]) -> Algorithm:
@@ -243,6 +260,8 @@ def as_algorithm(source: Any, overrides: Mapping[str, Any]) -> Algorithm:
     name = os.fspath(source)
     if name == RANDOM:
         return RandomPlay()
+    if name == LINEAR_POLICY:
+        return ConfigAlgorithm("two_stage", {**LINEAR_OVERRIDES, **overrides})
     if is_import_path(name) and not isinstance(imported := import_object(name), type):
         return as_algorithm(imported, overrides)
 
@@ -282,6 +301,24 @@ def validate_configs(algorithms: Sequence[Algorithm], tasks: Sequence[Task], ove
                     f"{algorithm.source} learns several problems at once, so it cannot keep to the budget of one. "
                     "Train it, and pass it under `agents`."
                 )
+            _validate_has_masks(config)
+            if config.init is not None:
+                raise ArgumentError(
+                    f"init: found {config.init!r}, whose decisions cannot be counted. Leave it out, or train the "
+                    "agent and pass it under `agents`."
+                )
+
+
+def _validate_has_masks(config: RunConfig) -> None:
+    """Raise UserError for an SB3 algorithm that would train for nothing: one illegal action fails the test."""
+    if not is_import_path(config.agent) or config.agent_params.policy is not None:
+        return
+
+    if not has_masked_default_policy(import_object(config.agent)):
+        raise UserError(
+            f"{config.agent}: its policy has no action masks, and an agent that acts illegally gets no score. "
+            "Name a policy that reads obs['action_mask'], as in agent_params.policy=module:Class."
+        )
 
 
 def _decisions_per_step(config: RunConfig) -> float:
@@ -310,7 +347,7 @@ def _validate_config_exists(name: str) -> None:
     try:
         find_config(name)
     except InputError:
-        known = [*AGENTS, RANDOM]
+        known = [*AGENTS, LINEAR_POLICY, RANDOM]
         raise UserError(
             f"{name}: expected an agent such as two_stage, a config, an SB3 algorithm as module:Class, or a "
             f"training function as module:function{did_you_mean(name, known)}."

@@ -1,6 +1,7 @@
 """The anchors of the benchmark's scale: on each test set, the naive method scores 0 and the best rule scores 1.
 
 They are stored in `anchors.json`, which `python -m benchmarks.anchors` writes, so that no user has to compute them.
+Those of the validation sets are computed when they are first needed, and cached in the benchmark's folder.
 """
 
 from collections.abc import Sequence
@@ -15,14 +16,19 @@ from allocenv.core.interface import with_interface
 from allocenv.core.score import Scale
 from allocenv.evaluation.baselines import available_baselines, takes_one_pass
 from allocenv.evaluation.runner import Method, run_methods
-from allocenv.evaluation.suite.task import Task
+from allocenv.evaluation.suite.packing import pack, unpack
+from allocenv.evaluation.suite.task import SYNTHETIC, Task
+from allocenv.problems.registry import make_problem, problem_fingerprint
 from allocenv.utils.errors import UserError
+from allocenv.utils.hashing import fingerprint
 from allocenv.utils.io import read_json_object
+from allocenv.utils.pool import local_pool
+from allocenv.utils.task_cache import ResultCache, run_resumable
 from allocenv.utils.validation import convert
 
 ANCHORS_FILE = Path(__file__).with_name("anchors.json")
-N_PROBES = 2
-N_RULE_PROBES = 4  # more, because a small change to a rule leaves many results as they were
+CACHE_FOLDER = "anchors"
+N_PROBES = 2  # the instances on which every run checks the naive method
 PROBE_TOLERANCE = 1e-4  # relative; processors round differently
 
 
@@ -33,28 +39,72 @@ class Anchors:
     Args:
         naive: the mean objective of the naive method.
         rule: the mean objective of the best rule.
-        standard_errors: the distance between the two, in standard errors of their paired difference.
-        ceiling: the score of the search or oracle.
-        probes: the naive method's objective on the first `N_PROBES` instances.
-        rule_probes: the rule's objective on the first `N_RULE_PROBES` instances, by which tests notice a changed rule.
+        naive_objectives: the naive method's objective on each instance, as `pack` writes them.
+        rule_objectives: the same of the rule.
+        ceiling: the score of the search or oracle; None if it has not been measured.
     """
 
     naive: float
     rule: float
-    standard_errors: float
-    ceiling: float
-    probes: tuple[float, ...]
-    rule_probes: tuple[float, ...]
+    naive_objectives: str
+    rule_objectives: str
+    ceiling: float | None = None
+
+    @classmethod
+    def of(cls, naive_objectives: Array, rule_objectives: Array) -> "Anchors":
+        """Return the anchors, given the two methods' objectives on each instance."""
+        means = float(naive_objectives.mean()), float(rule_objectives.mean())
+        return cls(*means, pack(naive_objectives), pack(rule_objectives))
+
+    @property
+    def standard_errors(self) -> float:
+        """The distance between the two anchors, in standard errors of their paired difference."""
+        gaps = unpack(self.naive_objectives) - unpack(self.rule_objectives)
+        return float(gaps.mean() / gaps.std(ddof=1) * np.sqrt(len(gaps)))
 
     def score(self, mean_objective: float) -> float:
         """Return the score of a mean objective."""
         return Scale(self.naive, self.rule).score(mean_objective)
+
+    def score_deviations(self, objectives: Array) -> Array:
+        """Return how much each instance raises the score of these objectives [I]. The deviations' mean is zero.
+
+        A score is a ratio of two means. On another choice of instances, both change, and to first order the score
+        changes by the mean of their deviations (the delta method).
+        """
+        naive_objectives = unpack(self.naive_objectives)
+        leads = naive_objectives - objectives
+        gaps = naive_objectives - unpack(self.rule_objectives)
+
+        residuals = leads - self.score(float(objectives.mean())) * gaps
+        deviations: Array = (residuals - residuals.mean()) / (self.naive - self.rule)
+        return deviations
 
 
 @cache
 def stored_anchors() -> dict[str, dict[str, Anchors]]:
     """Return the anchors by task and track."""
     return convert(read_json_object(ANCHORS_FILE), dict[str, dict[str, Anchors]], str(ANCHORS_FILE))
+
+
+def anchors_of(task: Task, out: Path) -> dict[str, Anchors]:
+    """Return a task's anchors by track. Those of a validation set are cached in the benchmark's folder `out`."""
+    if not task.is_for_validation:
+        return stored_anchors()[task.name]
+
+    test_set = task.test_sets[SYNTHETIC]
+    code_key = problem_fingerprint(make_problem(task.problem, **test_set.params))
+    cache = ResultCache(out / CACHE_FOLDER, fingerprint((task.key, code_key)), log=lambda message: None)
+
+    def measure(method: str) -> list[float]:
+        objectives: list[float] = baseline_objectives(*test_set.load(task.problem), method).tolist()
+        return objectives
+
+    objectives = {}
+    with local_pool(measure) as pool:
+        for results in run_resumable(pool, [task.naive, task.rule], cache):
+            objectives.update(results)
+    return {SYNTHETIC: Anchors.of(np.array(objectives[task.naive]), np.array(objectives[task.rule]))}
 
 
 def baseline_objectives(problem: Problem, instances: Sequence[Instance], name: str, seconds: float = 1.0) -> Array:
@@ -75,7 +125,7 @@ def validate_anchors_hold(task: Task, track: str, problem: Problem, instances: S
 
     NumPy does not promise the same random numbers in every version, and a data file may have been replaced.
     """
-    expected = stored_anchors()[task.name][track].probes
+    expected = unpack(stored_anchors()[task.name][track].naive_objectives)[:N_PROBES]
     actual = baseline_objectives(problem, instances[:N_PROBES], task.naive)
 
     if len(instances) != task.test_sets[track].size or not np.allclose(actual, expected, rtol=PROBE_TOLERANCE):

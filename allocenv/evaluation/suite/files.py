@@ -9,10 +9,12 @@ from pathlib import Path
 
 import numpy as np
 
+from allocenv.core.instance_sets import VALIDATION
+from allocenv.evaluation.suite.anchors import anchors_of
 from allocenv.evaluation.suite.records import Record, read_record, record_files
 from allocenv.evaluation.suite.results import BenchmarkResults
 from allocenv.evaluation.suite.tables import markdown_results
-from allocenv.evaluation.suite.task import REAL, SYNTHETIC, Task
+from allocenv.evaluation.suite.task import REAL, Task
 from allocenv.evaluation.suite.tasks import VERSION
 from allocenv.utils.errors import ArgumentError, InputError
 from allocenv.utils.io import read_json_object, write_together
@@ -24,6 +26,12 @@ RESULTS_FILE = "results.json"
 LEADERBOARD_FILE = Path(__file__).with_name("leaderboard.json")  # the `RESULTS_FILE` of the published runs
 
 _log = logging.getLogger(__name__)
+
+
+def results_folder(out: Path, is_quick: bool, is_validation: bool) -> Path:
+    """Return the folder within `out` for runs of this kind. Their scores cannot be compared with those of others."""
+    folder = out / VALIDATION if is_validation else out
+    return folder / "quick" if is_quick else folder
 
 
 def collect_results(
@@ -42,7 +50,11 @@ def collect_results(
 
     if not real:
         records = [_without_real_track(record) for record in records]
-    results = BenchmarkResults(tasks, records, is_quick, reference)
+    scored_tasks = {record.task for record in records if record.scores}
+    anchors = {
+        task.name: anchors_of(task, out) for task in tasks if task.name in scored_tasks or not task.is_for_validation
+    }
+    results = BenchmarkResults(tasks, records, is_quick, reference, anchors)
 
     if reference is not None and reference not in results.algorithms:
         raise ArgumentError(f"`reference`: expected one of {', '.join(results.algorithms)}; got {reference!r}.")
@@ -61,7 +73,7 @@ def folder_records(out: Path, tasks: Sequence[Task]) -> list[Record]:
             _log.warning("Warning: left out. %s", error)
             continue
 
-        if task_keys.get(record.task) == record.task_key:
+        if task_keys.get(record.task) == record.task_key and all(map(record.has_result, record.scores)):
             records.append(record)
         elif record.task in task_keys:
             _log.warning("Warning: left out %s, which is from another version of the benchmark.", file)
@@ -83,27 +95,27 @@ def leaderboard_records(tasks: Sequence[Task], taken_names: Sequence[str] = ()) 
 
 
 def write_results(results: BenchmarkResults, out: Path) -> None:
-    """Write the records, the tables, and for each track a plot and the scores as rliable takes them."""
+    """Write the records, the tables, the plots, and the scores as rliable takes them."""
     document = {
         "version": VERSION,
         "is_quick": results.is_quick,
+        "is_validation": results.is_validation,
         "tasks": {track: [task.name for task in results.tasks_of(track)] for track in results.tracks},
         "provenance": provenance(),
         "records": [asdict(record) for record in results.records],
     }
+
+    archive = io.BytesIO()
+    np.savez(archive, **results.scores())  # type: ignore[arg-type]
+
     contents: dict[Path, str | bytes] = {
         out / RESULTS_FILE: json.dumps(document, indent=1) + "\n",
         out / "table.md": markdown_results(results),
+        out / "scores.png": to_png(results.figure()),
+        out / "scores.npz": archive.getvalue(),
     }
-
-    for track in results.tracks:
-        suffix = "" if track == SYNTHETIC else f"_{track}"
-        contents[out / f"scores{suffix}.png"] = to_png(results.figure(track))
-
-        archive = io.BytesIO()
-        np.savez(archive, **results.scores(track))  # type: ignore[arg-type]
-        contents[out / f"scores{suffix}.npz"] = archive.getvalue()
-
+    if any(record.curve for record in results.records):
+        contents[out / "curves.png"] = to_png(results.curves_figure())
     write_together(contents)
 
 
@@ -112,5 +124,6 @@ def _without_real_track(record: Record) -> Record:
         record,
         scores={track: score for track, score in record.scores.items() if track != REAL},
         objectives={track: objective for track, objective in record.objectives.items() if track != REAL},
+        instance_objectives={track: text for track, text in record.instance_objectives.items() if track != REAL},
         errors={stage: message for stage, message in record.errors.items() if stage != REAL},
     )
