@@ -22,7 +22,7 @@ from allocenv.agents.weights import match_weights, read_exported
 from allocenv.core import Array, Instance, Problem
 from allocenv.core.rollout import Policy
 from allocenv.problems.registry import PROBLEMS, are_related, built_in
-from allocenv.utils.errors import InputError, UserError
+from allocenv.utils.errors import InputError, MissingData, UserError
 from allocenv.utils.hashing import fingerprint
 from allocenv.wrappers.single import AllocEnv
 from allocenv.wrappers.spaces import two_step_space
@@ -122,7 +122,7 @@ class TrainedAgent(Agent):
         Raises:
             UserError: the weights do not fit the problem.
         """
-        problem = problem or self.config.make_problem()
+        problem = problem or self._problem_of(self.config)
         config = self.config_for(type(problem))
 
         key = _problem_key(problem)
@@ -190,7 +190,7 @@ class TrainedAgent(Agent):
         return has_custom_policy and self.build(problem).actor().has_fixed_sizes(problem)
 
     def training_problem(self, problem_class: type[Problem]) -> Problem:
-        return self.config_for(problem_class).make_problem()
+        return self._problem_of(self.config_for(problem_class))
 
     def was_trained_on(self, problem: Problem, instances: Sequence[Instance]) -> bool:
         return trained_on(problem, self.training_problem(type(problem)), instances, self.config.seed)
@@ -200,6 +200,16 @@ class TrainedAgent(Agent):
         """A hash of the agent's config and weights."""
         arrays = {name: tensor.numpy() for name, tensor in self.weights.items()}
         return fingerprint((self.config.to_toml(), arrays))
+
+    def _problem_of(self, config: RunConfig) -> Problem:
+        """Return a config's training problem. A pretrained agent acts without the real data that it has learned on."""
+        problem = config.make_problem()
+        if self.card is not None:
+            try:
+                _ = problem.max_steps  # loads the data
+            except MissingData:
+                return replace(config, train_params={}).make_problem()
+        return problem
 
     def _build_trainable(self, config: RunConfig, problem: Problem) -> Trainable:
         trainable = _build_untrained(config, problem)
@@ -222,7 +232,7 @@ class TrainedAgent(Agent):
     def _build_actor(self, obs: Observations) -> Agent:
         """Return the actor for the training problem that matches the observation's feature counts."""
         for config in self.configs:
-            problem = config.make_problem()
+            problem = self._problem_of(config)
             if feature_counts(two_step_space(problem.sizes).spaces) == feature_counts(obs):
                 return self.build(problem).actor()
 

@@ -12,6 +12,7 @@ from dataclasses import asdict, replace
 from allocenv.evaluation.suite.anchors import ANCHORS_FILE, Anchors, baseline_objectives
 from allocenv.evaluation.suite.task import Task
 from allocenv.evaluation.suite.tasks import TASKS, choose_tasks
+from allocenv.problems.registry import spec_of
 from allocenv.utils.io import read_json_object, write_atomically
 
 # A search is slow, so it runs only on the first instances.
@@ -31,7 +32,8 @@ def measure(task: Task, track: str) -> Anchors:
     ceiling = baseline_objectives(problem, instances[:n_ceilings], task.ceiling, SEARCH_SECONDS)
     lead_over_rule = (rule[:n_ceilings] - ceiling).mean()
 
-    return replace(Anchors.of(naive, rule), ceiling=float(1 + lead_over_rule / gaps.mean()))
+    sources = tuple(filter(None, map(spec_of(problem).report.source, instances)))
+    return replace(Anchors.of(naive, rule), ceiling=float(1 + lead_over_rule / gaps.mean()), sources=sources)
 
 
 def main() -> None:

@@ -1,5 +1,7 @@
 """Storage agents train on the first half of a trace, and are compared on its second half."""
 
+from dataclasses import replace
+
 import numpy as np
 import pytest
 import torch
@@ -11,6 +13,7 @@ from allocenv.agents.config import RunConfig
 from allocenv.agents.sb3.model import SB3Model
 from allocenv.agents.trained import TrainedAgent
 from allocenv.core.rollout import rollout
+from allocenv.problems.storage.instances import sources
 from allocenv.problems.storage.instances.sets import replay_of
 from allocenv.problems.storage.instances.sources import find_trace
 from allocenv.problems.storage.readers.write import write_trace
@@ -122,3 +125,41 @@ def test_other_agents_play_all_replays_in_one_batch(monkeypatch):
     assert [(row.instance, row.objective) for row in batched.rows] == [
         (row.instance, row.objective) for row in compiled.rows
     ]
+
+
+@pytest.mark.slow
+def test_the_pretrained_migration_agent_acts_without_the_real_traces_of_its_training(monkeypatch, tmp_path):
+    monkeypatch.setenv("ALLOCENV_DATA", str(tmp_path))
+    monkeypatch.setattr(sources, "_load_known_trace", sources._load_known_trace.__wrapped__)  # without its cache
+    agent = allocenv.load("storage_migration")
+    with pytest.raises(allocenv.MissingData):
+        _ = agent.config.make_problem().windows
+
+    obs, _ = allocenv.make("storage", mode="migration", source="usr_0", max_requests=400).reset(seed=0)
+    assert obs["action_mask"][agent.predict(obs)[0]]
+
+    results = allocenv.evaluate("storage", {"mine": agent}, against=[], limit=1, mode="migration", max_requests=400)
+    assert results.to_pandas().valid.all()
+
+
+@pytest.mark.data
+def test_no_pretrained_agent_has_seen_the_real_test_set():
+    problem = allocenv.make_problem("storage")
+    test, validation = ([window for _, window in problem.instance_set(name)] for name in ("real", "real_validation"))
+
+    assert not allocenv.load("storage_two_stage").was_trained_on(problem, test + validation)
+    assert not allocenv.load("storage_migration").was_trained_on(problem, test)
+    assert allocenv.load("storage_migration").was_trained_on(problem, validation)
+
+
+def test_intervals_count_each_recording_once():
+    def margin(n_copies):
+        replays = [replay_of(find_trace("workstation", seed).head(400)) for seed in range(3)]
+        windows = [replace(replay, recording=replay.trace.name) for replay in replays] * n_copies
+        results = allocenv.evaluate("storage", against="lru,slow_only", instances=windows)
+        assert "over the 3 recordings" in results.to_markdown()
+
+        row = results.to_pandas().loc["lru"]
+        return row.high - row.low, row.difference_high - row.difference_low
+
+    assert margin(n_copies=4) == pytest.approx(margin(n_copies=1))

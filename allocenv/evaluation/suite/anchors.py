@@ -14,6 +14,7 @@ import numpy as np
 from allocenv.core import Array, Instance, Problem
 from allocenv.core.interface import with_interface
 from allocenv.core.score import Scale
+from allocenv.core.statistics import one_per_source
 from allocenv.evaluation.baselines import available_baselines, takes_one_pass
 from allocenv.evaluation.runner import Method, run_methods
 from allocenv.evaluation.suite.packing import pack, unpack
@@ -42,6 +43,7 @@ class Anchors:
         naive_objectives: the naive method's objective on each instance, as `pack` writes them.
         rule_objectives: the same of the rule.
         ceiling: the score of the search or oracle; None if it has not been measured.
+        sources: the recording from which each instance was cut; empty if the instances are independent.
     """
 
     naive: float
@@ -49,6 +51,7 @@ class Anchors:
     naive_objectives: str
     rule_objectives: str
     ceiling: float | None = None
+    sources: tuple[str, ...] = ()
 
     @classmethod
     def of(cls, naive_objectives: Array, rule_objectives: Array) -> "Anchors":
@@ -58,8 +61,10 @@ class Anchors:
 
     @property
     def standard_errors(self) -> float:
-        """The distance between the two anchors, in standard errors of their paired difference."""
+        """The distance between the two anchors, in standard errors of their paired difference. A source counts once."""
         gaps = unpack(self.naive_objectives) - unpack(self.rule_objectives)
+        if self.sources:
+            gaps = one_per_source(gaps, self.sources)
         return float(gaps.mean() / gaps.std(ddof=1) * np.sqrt(len(gaps)))
 
     def score(self, mean_objective: float) -> float:
