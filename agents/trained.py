@@ -22,8 +22,9 @@ from allocenv.agents.weights import match_weights, read_exported
 from allocenv.core import Array, Instance, Problem
 from allocenv.core.rollout import Policy
 from allocenv.problems.registry import PROBLEMS, are_related, built_in
-from allocenv.utils.errors import InputError, MissingData, UserError
+from allocenv.utils.errors import InputError, UserError
 from allocenv.utils.hashing import fingerprint
+from allocenv.utils.paths import MissingData
 from allocenv.wrappers.single import AllocEnv
 from allocenv.wrappers.spaces import two_step_space
 

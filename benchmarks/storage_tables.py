@@ -1,7 +1,7 @@
 """Measure and write the tables of storage's page that combine several systems or traces. They need the real data.
 
 python -m benchmarks.storage_tables accountings   # the papers' agents, with moves charged and in the background
-python -m benchmarks.storage_tables idle RUN...   # runs of storage/migration and the pretrained agent against the rule
+python -m benchmarks.storage_tables idle RUN...   # runs of storage/migration against the rule
 """
 
 import argparse
@@ -31,7 +31,6 @@ IDLE_TRACES = {
     "assumed clock, only reads": ("P2", "P3"),
 }
 IDLE_BASELINES = ("slow_only", "no_prefetch", "random", "oracle_prefetch")
-PRETRAINED = "storage_migration"
 
 
 def simulate(name, problem, window):
@@ -94,15 +93,15 @@ def ratio_cells(cases, runs):
 
     *baseline_cells, oracle_cell = (f"{ratio(name):.2f}" for name in IDLE_BASELINES)
     runs_cell = f"{min(map(ratio, runs)):.2f}–{max(map(ratio, runs)):.2f}"
-    return [*baseline_cells, f"{ratio(PRETRAINED):.2f}", runs_cell, oracle_cell]
+    return [*baseline_cells, runs_cell, oracle_cell]
 
 
 def idle_table(runs):
     if not runs:
         raise SystemExit("Expected at least one run of storage/migration.")
-    agents = {name: allocenv.load(name) for name in (PRETRAINED, *runs)}
+    agents = {name: allocenv.load(name) for name in runs}
 
-    rows = [["trace, devices", "heat µs", *IDLE_BASELINES[:-1], "pretrained", "trained", "oracle"]]
+    rows = [["trace, devices", "heat µs", *IDLE_BASELINES[:-1], "trained", "oracle"]]
     for group, trace_names in IDLE_TRACES.items():
         cases = {
             f"{name} {devices}": idle_costs(name, devices, agents)

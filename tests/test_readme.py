@@ -28,7 +28,9 @@ PROBLEM_PAGES = "\n".join(page.read_text() for page in sorted(ROOT.glob("allocen
 SAMPLE_OPTIONS = {
     "vm-instances": "--limit 1 --against greedy,look_ahead,vector_packing",
     "vm-pods": "--limit 1 --against greedy,look_ahead,two_stage",
-    "storage-instances": "--limit 1 --against slow_only,lru,frequency",
+    "storage-instances": "--limit 1 --against slow_only,lru,frequency,two_stage",
+    "storage-real": "--limit 1 --against heat,two_stage",
+    "storage-real-migration": "--limit 1 --against heat,migration",
     "storage-workstations": "--limit 1 --against no_prefetch,heat,migration",
     "task-instances": "--limit 1 --against linear_cma,tuned_patience,greedy",
     "task-instances-teams": "--limit 1 --against linear_cma,tuned_patience,greedy",
@@ -46,6 +48,8 @@ SAMPLE_OPTIONS = {
 }
 TABLES_OF_REAL_DATA = (
     "vm-instances",
+    "storage-real",
+    "storage-real-migration",
     "missions-dcmrta",
     "missions-heteromrta",
     "budget-boinf",

@@ -31,7 +31,7 @@ def evaluate_episodes(
 
     Results are reproducible; only measured times differ. The exit status is 1 if a method's results are invalid: a
     plan is infeasible, a policy uses future information without the prefix `oracle_`, or an agent was trained on these
-    instances.
+    instances or on rewards that depend on test data.
     """
     from allocenv.agents.config import parse_assignments
     from allocenv.evaluation.kinds import YOURS
