@@ -102,7 +102,8 @@ def _reference_objectives(trainable: Trainable, problem: Problem) -> list[float]
     """Return the objective on each of the first validation instances."""
     objectives = []
     for instance in problem.validation_instances(N_REFERENCE_INSTANCES):
-        (episode,) = rollout(problem, [instance], trainable.policy())
+        own_problem = problem.for_instances([instance]) if problem.instances_share_data else problem
+        (episode,) = rollout(own_problem, [instance], trainable.policy())
         objectives.append(episode.metrics[OBJECTIVE])
     return objectives
 

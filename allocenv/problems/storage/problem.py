@@ -488,7 +488,7 @@ class Storage(Problem[Episode, Window]):
     def _setup_index(self, window: Window) -> int:
         traces = self.windows.traces
         if window.trace not in traces:  # traces compare by identity
-            names = ", ".join(known_trace.name for known_trace in traces)
+            names = traces[0].name + (f" or {len(traces) - 1} other traces" if len(traces) > 1 else "")
             raise UserError(f"Expected a window of {names}, got one of {window.trace.name}: see `for_instances`.")
 
         n_halves = 0
