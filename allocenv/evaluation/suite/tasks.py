@@ -86,10 +86,10 @@ TASKS = (
         test_sets={
             SYNTHETIC: TestSet(24, _MIGRATION | {"max_requests": 3_000}, "workstations"),
             REAL: TestSet(
-                12,
+                10,
                 _MIGRATION,
                 "real_migration",
-                origin="parts of five of these; two have no clock, so a request every 5 ms is assumed",
+                origin="parts of four of these; two have no clock, so a request every 5 ms is assumed",
             ),
         },
         configs={"two_stage": "storage/migration", "maskable_ppo": "storage/migration_maskable_ppo"},

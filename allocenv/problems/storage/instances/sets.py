@@ -40,8 +40,9 @@ class RealSet(NamedTuple):
 
 # The traces `tpcc` and `wsrch` use hardly any page twice, so they leave nothing to decide.
 _WITH_REUSE = ("cloudphysics", "financial1", "hplajw", "P2", "P3", "boot", "OLTP", "w106")
-# `boot` overloads a slow SSD, and the page numbers of `OLTP` and `w106` are not addresses that could be read ahead.
-_FOR_MIGRATION = _WITH_REUSE[:5]
+# The bursts of `boot` and `cloudphysics` overload the small devices of a part, and one queue would decide the mean.
+# The page numbers of `OLTP` and `w106` are not addresses that could be read ahead.
+_FOR_MIGRATION = ("financial1", "hplajw", "P2", "P3")
 REAL_SETS = {
     "real": RealSet(_WITH_REUSE, half=1),
     "real_validation": RealSet(_WITH_REUSE, half=0),
@@ -160,10 +161,11 @@ def with_other_future(window: Window, rng: np.random.Generator) -> Window:
 
 
 def with_other_held_out(window: Window, rng: np.random.Generator) -> Window | None:
-    """Return the window with other requests beyond its horizon; None if the trace has none there."""
-    if window.horizon == len(window.trace):
+    """Return a window of the first half with other requests in the second; None for any other window."""
+    middle = len(window.trace) // 2  # not `Window.horizon`, which is among the things that this is to check
+    if window.end > middle:
         return None
-    return _with_other_requests(window, slice(window.horizon, len(window.trace)), rng)
+    return _with_other_requests(window, slice(middle, len(window.trace)), rng)
 
 
 def _with_other_requests(window: Window, future: slice, rng: np.random.Generator) -> Window:
