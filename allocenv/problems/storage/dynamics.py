@@ -33,7 +33,7 @@ def open_window(
     progress.start_time[row] = requests.time[window.begin] * rules.us_per_tick if rules.open_loop else 0.0
     progress.served_slow_only_us[row] = 0.0
     progress.balance_us[row] = 0.0
-    for totals in (progress.latency_before, progress.written_before, progress.segment_latency, progress.latency_counts):
+    for totals in (progress.written_before, progress.segment_latency, progress.latency_counts):
         totals[row] = 0
 
     # Unlike `sum`, `cumsum` adds the terms in the order in which the steps will subtract them.
@@ -86,18 +86,17 @@ def record_request(params: EpisodeParams, state: State, progress: Progress, guar
     """Measure the request that was just served, or begin the measurement if the next request is its first."""
     request = state.next_request[row] - 1
     measure_from = progress.measure_from[row]
-    progress.served_slow_only_us[row] += params.slow_only_us[request]
 
     if request >= measure_from:
         segment = (request - measure_from) * N_SEGMENTS // (progress.end[row] - measure_from)
         progress.segment_latency[row, segment] += state.last_latency[row]
         progress.latency_counts[row, latency_level(state.last_latency[row])] += 1
+        progress.served_slow_only_us[row] += params.slow_only_us[request]
         progress.remaining_slow_only_us[row] -= params.slow_only_us[request]
         progress.remaining_fast_only_us[row] -= params.fast_only_us[request]
 
     elif request + 1 == measure_from:
         progress.start_time[row] = state.finish_time[row]
-        progress.latency_before[row] = state.latency[row]
         progress.written_before[row] = state.pages_written[row, 0]
         reset_totals(state, row)
 

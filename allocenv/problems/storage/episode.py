@@ -45,13 +45,12 @@ class Progress(NamedTuple):
     target: Annotated[LongArray, "B"]  # in mode `migration`, the device for the next request; see `two_agents.py`
 
     # For the rewards
-    served_slow_only_us: Annotated[Array, "B"]  # the sum of `slow_only_us` over all requests served so far
+    served_slow_only_us: Annotated[Array, "B"]  # the sum of `slow_only_us` over the measured requests so far
     balance_us: Annotated[Array, "B"]  # the time saved that the rewards have not yet paid; negative if they paid more
 
     # The measured part of the window
     measure_from: Annotated[LongArray, "B"]  # its first request
     start_time: Annotated[Array, "B"]  # the simulated time at which it begins
-    latency_before: Annotated[Array, "B"]  # the total latency of the window's earlier requests
     written_before: Annotated[LongArray, "B"]  # the pages written to the fastest device before it
     remaining_slow_only_us: Annotated[Array, "B"]  # the sum of `slow_only_us` over its requests not yet served
     remaining_fast_only_us: Annotated[Array, "B"]  # the same for `fast_only_us`

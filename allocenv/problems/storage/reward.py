@@ -2,7 +2,7 @@
 
 The *time saved* is the latency of the requests if the slowest device served them without queueing, minus their real
 latency and the price of the wear. Rewards are in units of a random page read on the slowest device. The parameter
-`reward` of `Storage` selects one of two for training windows; replays always give the first.
+`reward` of `Storage` selects one of two for training windows; replays give the first, once they are measured.
 
     saving: the time saved during the step.
     gain: what the decision will gain, estimated from the later requests up to `Window.horizon`; see
@@ -26,8 +26,11 @@ PAYOUT_REQUESTS = 200  # so many that a decision's own error adds little noise t
 
 @kernel
 def time_saved_us(rules: Rules, state: State, progress: Progress, row: int) -> float:
-    """Return the time saved since the row was reset."""
-    cost_us = progress.latency_before[row] + state.latency[row] + rules.wear_us * state.pages_written[row, 0]
+    """Return the time saved on the measured requests so far. Like the objective, it ignores a replay's first half."""
+    if state.next_request[row] < progress.measure_from[row]:
+        return 0.0
+
+    cost_us = state.latency[row] + rules.wear_us * (state.pages_written[row, 0] - progress.written_before[row])
     saved_us: float = progress.served_slow_only_us[row] - cost_us
     return saved_us
 

@@ -126,6 +126,17 @@ def test_the_return_of_any_policy_is_the_time_saved(reward, devices, simulation)
         assert episode.rewards.sum(dtype=float) == pytest.approx(saved_us / params.slow_read_us, rel=1e-5)
 
 
+def test_the_return_of_a_replay_is_the_time_saved_on_its_measured_half():
+    window = replay_of(random_trace(600, np.random.default_rng(1)))
+    problem = Storage.on(window, wear_price=2.0)
+    params = problem.setup(0).params
+
+    (episode,) = rollout(problem, [window], heat_policy)
+
+    saved_us = params.slow_only_us[300:].sum() - 300 * episode.metrics["cost_us"]
+    assert episode.rewards.sum(dtype=float) == pytest.approx(saved_us / params.slow_read_us, rel=1e-5)
+
+
 def test_an_episode_that_ends_with_an_illegal_action_still_pays_its_balance():
     trace = trace_of([0, 1, *[0] * 6, *range(2, 40)])
     batch = start(Window(trace, 0, 2))
