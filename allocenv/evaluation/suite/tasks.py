@@ -7,7 +7,7 @@ from allocenv.evaluation.suite.task import REAL, SYNTHETIC, Task, TestSet
 from allocenv.utils.errors import ArgumentError, UserError
 from allocenv.utils.spelling import parse_names
 
-VERSION = 1  # incremented whenever a task, its environment or its anchors change
+VERSION = 2  # incremented whenever a task, its environment or its anchors change
 QUICK_FRACTION = 0.02  # of each budget, in a smoke test
 
 _VARIED_VMS = {"source": "varied", "n_pms": 40, "max_moves": 10}

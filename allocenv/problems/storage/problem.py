@@ -107,7 +107,7 @@ class Storage(Problem[Episode, Window]):
         loop: `closed` for one request at a time, or `open` for requests that arrive at their timestamps. The default
             is `closed` in mode `placement`. Mode `migration` needs `open`.
         wear_price: the cost of writing to the fastest device, in microseconds per KiB. The default is 0 in mode
-            `admission`, and 2 otherwise.
+            `placement`, and 2 otherwise.
         guard: whether replays stop an agent from being more than 2 % slower than the slowest device alone; see
             `guard.py`. Training windows are never guarded, so that an agent sees what its mistakes cost.
         reward: `gain` is what a decision will gain on the later requests of the trace, so that each decision stands
