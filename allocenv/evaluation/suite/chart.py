@@ -22,7 +22,7 @@ from allocenv.utils.escaping import chart_text
 # The axis reaches as low as the learners' scores, within these limits. Random play can score -30, which would squeeze
 # all else into a line, so it is drawn at the edge.
 LOWEST_SCORE_LIMITS = (-8.0, -0.5)
-HIGHEST_SCORE = 2.0
+HIGHEST_SCORE = 2.75
 MARGIN = 0.08
 N_THRESHOLDS = 251
 ROW_SPREAD = 0.6  # the share of a task's row over which the algorithms are spread
