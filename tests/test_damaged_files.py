@@ -37,7 +37,14 @@ RUN = {
     "problem": "vm",
     "agent": "ppo",
     "params": {"n_pms": 3, "max_moves": 4},
-    "train": {"n_envs": 2, "total_steps": 32, "checkpoint_every": 16, "eval_every": 16, "figures": False},
+    "train": {
+        "n_envs": 2,
+        "total_steps": 32,
+        "learning_rate_decay": False,  # or raising `total_steps` would change the earlier updates too
+        "checkpoint_every": 16,
+        "eval_every": 16,
+        "figures": False,
+    },
     "agent_params": {"n_steps": 8, "batch_size": 16, "n_epochs": 1, "width": 8},
 }
 

@@ -33,7 +33,8 @@ def test_every_training_setting_is_explained():
 @pytest.mark.slow
 def test_a_custom_network_learns_and_acts_on_other_sizes():
     agent_params = {"network": "my_network:Local"}
-    run = allocenv.train("small.toml", overrides=SHORT_TRAINING | {"agent_params": agent_params})
+    overrides = {"agent_params": agent_params, "train.learning_rate_decay": False}  # or its only update would be 0
+    run = allocenv.train("small.toml", overrides=SHORT_TRAINING | overrides)
 
     initial_weights = allocenv.load(run / "checkpoints" / "step-0000000000").weights
     final_weights = allocenv.load(run / "checkpoints" / "last").weights
@@ -73,4 +74,4 @@ def test_a_custom_algorithm_gets_its_own_and_its_inherited_arguments():
 
     assert model.initial_bonus == 0.02
     assert model.gamma == 1.0  # from vm/maskable_ppo
-    assert model.n_epochs == 4  # allocenv's default for PPO
+    assert model.n_epochs == 2  # allocenv's default for PPO

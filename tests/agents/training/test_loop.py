@@ -184,13 +184,14 @@ def test_a_run_is_not_resumed_with_another_config(tiny, tmp_path):
 
 @pytest.mark.slow
 def test_a_run_with_a_damaged_last_checkpoint_resumes_from_the_one_before(tiny, tmp_path, capsys):
-    intact = train(tiny(total_steps=112), tmp_path / "intact", progress=False)
-    damaged = train(tiny(total_steps=64), tmp_path / "damaged", progress=False)
+    longer = tiny(total_steps=112, learning_rate_decay=False)
+    intact = train(longer, tmp_path / "intact", progress=False)
+    damaged = train(tiny(total_steps=64, learning_rate_decay=False), tmp_path / "damaged", progress=False)
     with open(damaged.last / "arrays.safetensors", "r+b") as file:
         file.seek(-3, os.SEEK_END)
         file.write(b"?")
 
-    train(tiny(total_steps=112), damaged.folder)
+    train(longer, damaged.folder)
 
     assert "Skipped a damaged checkpoint" in capsys.readouterr().err
     assert sessions_of(damaged.folder)[-1]["resumed_from"] == "step-0000000032"

@@ -55,8 +55,8 @@ def read_json(path: str | Path, content: str | bytes | None = None, schema: Sche
     except json.JSONDecodeError as error:
         place = f"line {error.lineno}, column {error.colno}"
         if error.pos >= len(text.rstrip()) or error.msg.startswith("Unterminated"):
-            raise InputError.saying(source, f"the JSON breaks off at {place}. Export the file again", "JSON") from None
-        raise InputError.saying(source, f"{place}: expected a single JSON document ({error.msg})", "JSON") from None
+            raise InputError(source, place, "the end of the file", "the rest of the JSON; export it again") from None
+        raise InputError(source, place, text[error.pos :], f"a single JSON document ({error.msg})") from None
     except ValueError as error:
         raise InputError(source, "JSON", str(error), "a single JSON document") from None
     return Field(source, ("document",), value)

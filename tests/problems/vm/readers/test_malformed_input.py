@@ -56,8 +56,8 @@ def test_unknown_content_lists_the_formats(tmp_path: Path, content: bytes, messa
 @pytest.mark.parametrize(
     ("content", "message"),
     [
-        (b'{"items": [{"kind": "No', "the JSON breaks off at line 1, column 21. Export the file again"),
-        (b'{"items": []} {}', "line 1, column 15: expected a single JSON document"),
+        (b'{"items": [{"kind": "No', "line 1, column 21: found 'the end of the file', expected the rest"),
+        (b'{"items": []} {}', "line 1, column 15: found '{}', expected a single JSON document"),
     ],
 )
 def test_broken_json_is_reported_with_its_place(tmp_path: Path, content: bytes, message: str) -> None:
