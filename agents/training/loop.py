@@ -471,7 +471,9 @@ class Trainer:
         results = [f"{name} {self._format(metrics[OBJECTIVE])}" for name, metrics in self.baselines.metrics.items()]
         self.progress.print(f"For comparison, on the same instances: {'; '.join(results)}.")
         if self.baselines.scale is None:
-            self.progress.print("There is no score, since no rule is clearly better than the naive method on them.")
+            self.progress.print(
+                "The steps get no score: these instances do not show that a rule beats the naive method."
+            )
 
     def _print_evaluation(self, metrics: Metrics, is_best: bool) -> None:
         result = self._format(metrics[OBJECTIVE], with_score=not metrics.get(INVALID))
