@@ -56,16 +56,17 @@ class RayAgent(Trainable):
         model = self.local.model
         params = self.config.agent_params
 
-        result = self._iterate_with_retries()
+        model._update_current_progress_remaining(model.num_timesteps, self.config.train.total_steps)
+        learning_rate = model.lr_schedule(model._current_progress_remaining)
+        result = self._iterate_with_retries(learning_rate)
 
         model.num_timesteps += result.n_steps
-        model._update_current_progress_remaining(model.num_timesteps, self.config.train.total_steps)
         model._n_updates += params.n_epochs
         self.local.recent_episodes.extend(result.episodes)
 
         for name, value in result.metrics.items():
             self.logger.record(f"train/{name}", value)
-        self.logger.record("train/learning_rate", model.lr_schedule(model._current_progress_remaining))
+        self.logger.record("train/learning_rate", learning_rate)
         self.local.log_episodes()
 
     def metrics(self) -> dict[str, float]:
@@ -101,29 +102,24 @@ class RayAgent(Trainable):
             return 0.0
         return self._algorithm.cpu_seconds()
 
-    def _learning_rate_after(self, n_steps: int) -> float:
-        """Return the learning rate for the update that follows a rollout of this many steps."""
-        model = self.local.model
-        return model.lr_schedule(1.0 - (model.num_timesteps + n_steps) / self.config.train.total_steps)
-
-    def _iterate_with_retries(self) -> IterationResult:
+    def _iterate_with_retries(self, learning_rate: float) -> IterationResult:
         """Run one iteration on the cluster. If a learner is lost, repeat it from the local agent's state."""
         n_failures = 0
         while True:
             try:
-                return self._iterate()
+                return self._iterate(learning_rate)
             except RayError:
                 self._stop_algorithm()
                 n_failures += 1
                 if n_failures == MAX_ATTEMPTS:
                     raise
 
-    def _iterate(self) -> IterationResult:
+    def _iterate(self, learning_rate: float) -> IterationResult:
         if self._algorithm is None:
             self._algorithm = self._start_algorithm()
 
         policy = self.local.model.policy
-        result = self._algorithm.iterate(policy.state_dict(), self._learning_rate_after)
+        result = self._algorithm.iterate(policy.state_dict(), learning_rate)
 
         weights, optimizer_state = self._algorithm.policy_state()
         policy.load_state_dict(weights)

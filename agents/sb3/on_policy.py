@@ -9,9 +9,10 @@ class OnPolicyAgent(SB3Agent[OnPolicyAlgorithm]):
     """An on-policy algorithm. An iteration is one rollout and the update on it, as in `OnPolicyAlgorithm.learn`."""
 
     def run_iteration(self) -> None:
-        self.collect_rollout()
-
+        # SB3 measures the progress after the rollout. A decaying rate would then be zero in the last update.
         self.model._update_current_progress_remaining(self.model.num_timesteps, self.config.train.total_steps)
+
+        self.collect_rollout()
         self.model.train()
 
         self.log_episodes()

@@ -4,6 +4,7 @@ Source: Ding et al., "VMR2L", EuroSys 2025, section 4.
 """
 
 import inspect
+import warnings
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from functools import cached_property
@@ -100,7 +101,10 @@ class TwoStageAgent(OnPolicyAgent):
     ) -> None:
         if network is not None:
             self.network = network
-        super().__init__(config, problem, logger)
+
+        with warnings.catch_warnings():  # unlike SB3's buffer, this agent's makes its minibatches equally large
+            warnings.filterwarnings("ignore", "You have specified a mini-batch size")
+            super().__init__(config, problem, logger)
 
     @cached_property
     def network(self) -> BaseTwoStageNetwork:
@@ -190,14 +194,13 @@ class TwoStageAgent(OnPolicyAgent):
         super().run_iteration()
 
         params = self.config.agent_params
-        progress_remaining = self.model._current_progress_remaining
-        has_started = 1 - progress_remaining >= params.ppo_variants_start
+        has_started = self.steps_done >= params.ppo_variants_start * self.config.train.total_steps
         if not has_started or not is_due(previous_step, self.model.num_timesteps, params.ppo_variants_every):
             return
 
         for agent in self.variant_agents:
             agent.collect_rollout()
-            agent.model._current_progress_remaining = progress_remaining  # for the learning rate
+            agent.model._current_progress_remaining = self.model._current_progress_remaining  # for the learning rate
             agent.model.train()
 
     def collect_rollout(self) -> None:

@@ -33,7 +33,7 @@ def test_every_training_setting_is_explained():
 @pytest.mark.slow
 def test_a_custom_network_learns_and_acts_on_other_sizes():
     agent_params = {"network": "my_network:Local"}
-    overrides = {"agent_params": agent_params, "train.learning_rate_decay": False}  # or its only update would be 0
+    overrides = {"agent_params": agent_params}
     run = allocenv.train("small.toml", overrides=SHORT_TRAINING | overrides)
 
     initial_weights = allocenv.load(run / "checkpoints" / "step-0000000000").weights

@@ -4,7 +4,7 @@ import logging
 import math
 import os
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import NamedTuple
 
@@ -39,8 +39,8 @@ class IterationResult(NamedTuple):
 class RolloutPPO(PPO):  # type: ignore[misc]
     """PPO that trains on exactly one rollout per runner, re-collecting any that are lost with a runner."""
 
-    def iterate(self, weights: Weights, learning_rate_after: Callable[[int], float]) -> IterationResult:
-        """Collect a rollout with these weights, and update on it at the learning rate for its number of steps.
+    def iterate(self, weights: Weights, learning_rate: float) -> IterationResult:
+        """Collect a rollout with these weights, and update on it at this learning rate.
 
         Raises:
             RuntimeError: no runner has answered for `RUNNER_TIMEOUT_SECONDS`.
@@ -48,7 +48,7 @@ class RolloutPPO(PPO):  # type: ignore[misc]
         """
         # `train` calls `training_step` without arguments, so its inputs and outputs are attributes.
         self._weights_ref = ray.put({name: tensor.cpu() for name, tensor in weights.items()})
-        self._learning_rate_after = learning_rate_after
+        self._learning_rate = learning_rate
         self._n_steps = 0
         self._episodes: list[EpisodeInfo] = []
 
@@ -78,7 +78,6 @@ class RolloutPPO(PPO):  # type: ignore[misc]
     def training_step(self) -> None:
         batch = self._collect()
         self._n_steps = len(batch)
-        learning_rate = self._learning_rate_after(self._n_steps)
 
         # Rollouts of groups vary in size. With unequal shares, one learner would wait for another's last minibatch.
         n_left_over = len(batch) % max(self.config.num_learners, 1)
@@ -87,7 +86,7 @@ class RolloutPPO(PPO):  # type: ignore[misc]
 
         results = self.learner_group.update(
             batch=MultiAgentBatch({DEFAULT_MODULE_ID: batch}, len(batch)),
-            timesteps={LEARNING_RATE: learning_rate, NUM_ENV_STEPS_SAMPLED_LIFETIME: 0},
+            timesteps={LEARNING_RATE: self._learning_rate, NUM_ENV_STEPS_SAMPLED_LIFETIME: 0},
             num_epochs=self.config.num_epochs,
             minibatch_size=self.config.minibatch_size,
             shuffle_batch_per_epoch=True,

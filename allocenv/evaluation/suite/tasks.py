@@ -11,6 +11,7 @@ VERSION = 2  # incremented whenever a task, its environment or its anchors chang
 QUICK_FRACTION = 0.02  # of each budget, in a smoke test
 
 _VARIED_VMS = {"source": "varied", "n_pms": 40, "max_moves": 10}
+_PLAIN_VMS = {**_VARIED_VMS, "observation": "plain"}
 _SMALL_PODS = {"source": "pods", "objective": "cpu:4", "n_pms": 24, "max_moves": 12}
 _GPUS = {"source": "gridlocked", "objective": "gpu:1"}
 _PLACEMENT = {"mode": "placement", "devices": "H,L_SSD"}
@@ -32,6 +33,17 @@ TASKS = (
             SYNTHETIC: TestSet(200, _VARIED_VMS),
             REAL: TestSet(20, instances="t1", origin="T1: simulated changes to one real snapshot from ByteDance"),
         },
+    ),
+    Task(
+        name="vm-plain",
+        description="the same, without seeing any of the rule's look-ahead",
+        problem="vm",
+        params=_PLAIN_VMS,
+        decisions=153_600,
+        naive="greedy",
+        rule="look_ahead",
+        ceiling="planner",
+        test_sets={SYNTHETIC: TestSet(500, _PLAIN_VMS)},
     ),
     Task(
         name="vm-pods",

@@ -56,7 +56,7 @@ def group_config(problem="task", total_steps=200, **agent_params):
         "problem": problem,
         "agent": "two_stage",
         "params": SMALL_TASK if problem == "task" else {},
-        "train": {"n_envs": N_ENVS, "total_steps": total_steps, "learning_rate_decay": False, "figures": False},
+        "train": {"n_envs": N_ENVS, "total_steps": total_steps, "figures": False},
         "agent_params": defaults | {"macro_credit": False} | agent_params,
     }
     return RunConfig.from_dict(tables)
