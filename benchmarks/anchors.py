@@ -22,18 +22,21 @@ SEARCHES = ("annealing", "exact", "planner", "oracle_planner")
 
 
 def measure(task: Task, track: str) -> Anchors:
-    """Run the task's three baselines on a test set."""
+    """Run the task's baselines on a test set."""
     problem, instances = task.test_sets[track].load(task.problem)
     naive = baseline_objectives(problem, instances, task.naive)
     rule = baseline_objectives(problem, instances, task.rule)
-    gaps = naive - rule
 
-    n_ceilings = N_SEARCHED if task.ceiling in SEARCHES else len(instances)
-    ceiling = baseline_objectives(problem, instances[:n_ceilings], task.ceiling, SEARCH_SECONDS)
-    lead_over_rule = (rule[:n_ceilings] - ceiling).mean()
+    def ceiling(method: str | None) -> float | None:
+        if method is None:
+            return None
+
+        n_instances = N_SEARCHED if method in SEARCHES else len(instances)
+        objectives = baseline_objectives(problem, instances[:n_instances], method, SEARCH_SECONDS)
+        return float(1 + (rule[:n_instances] - objectives).mean() / (naive - rule).mean())
 
     sources = tuple(filter(None, map(spec_of(problem).report.source, instances)))
-    return replace(Anchors.of(naive, rule), ceiling=float(1 + lead_over_rule / gaps.mean()), sources=sources)
+    return replace(Anchors.of(naive, rule), search=ceiling(task.search), oracle=ceiling(task.oracle), sources=sources)
 
 
 def main() -> None:
@@ -44,7 +47,7 @@ def main() -> None:
         for track in task.test_sets:
             anchors = measure(task, track)
             stored[task.name][track] = asdict(anchors)
-            print(f"{task.name}, {track}: {anchors.standard_errors:.0f} s.e. apart, ceiling {anchors.ceiling:.2f}")
+            print(f"{task.name}, {track}: {anchors.standard_errors:.0f} standard errors apart")
 
         document = {task.name: stored[task.name] for task in TASKS if task.name in stored}
         write_atomically(ANCHORS_FILE, json.dumps(document, indent=1) + "\n")

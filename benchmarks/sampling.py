@@ -103,7 +103,7 @@ def compare(task: Task, folder: Path) -> Comparison:
     problem, instances = task.test_sets[SYNTHETIC].load(task.problem)
     validate_anchors_hold(task, SYNTHETIC, problem, instances)
     agent = TrainedAgent.from_run(run_folder(folder, "two_stage", task.name, SEED), "last")
-    search = available_baselines(problem, instances)[task.ceiling].solver
+    search = available_baselines(problem, instances)[task.search].solver
 
     pairs = take_turns(problem, instances, best_of_episodes(agent, problem), search)
     anchors = stored_anchors()[task.name][SYNTHETIC]
@@ -149,7 +149,7 @@ def _cells(task: Task, comparison: Comparison) -> list[str]:
         str(comparison.n_instances),
         f"{comparison.sampling_score:.2f}",
         f"{1000 * comparison.sampling_seconds:.0f}",
-        task.ceiling,
+        task.search,
         f"{comparison.search_score:.2f}",
         f"{1000 * comparison.search_seconds:.0f}",
         f"{difference:+.2f} ± {comparison.margin:.2f}",
@@ -162,7 +162,7 @@ def measure(folder: Path, task_names: list[str]) -> None:
     comparisons = stored_comparisons() if RESULTS_FILE.exists() else {}
 
     for task in choose_tasks(task_names or "all"):
-        if task.ceiling in SEARCHES:
+        if task.search in SEARCHES:
             comparisons[task.name] = compare(task, folder)
             print(task.name, comparisons[task.name], flush=True)
 

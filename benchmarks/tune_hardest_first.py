@@ -1,15 +1,16 @@
-"""Tune the three constants of the `missions` rule `hardest_first` on a grid, with the linear policy's fitness function.
+"""Tune the three constants of the `missions` rule `hardest_first` on a grid.
 
 python -m benchmarks.tune_hardest_first
 """
 
-from itertools import product
+from itertools import product, starmap
 
 import numpy as np
 
+from allocenv.core.batch import Batch
+from allocenv.jit.random import make_rng
 from allocenv.problems.missions.problem import Missions
-from allocenv.problems.missions.solvers.training import LinearFitness
-from allocenv.problems.missions.solvers.weights import hardest_first_weights
+from allocenv.problems.missions.solvers.priority import PriorityRule, play_episode
 
 SIZE_BONUSES = (0.0, 0.3, 0.6, 1.0, 1.5)
 DISTANCE_BONUSES = (0.0, 0.3, 0.6, 1.0)
@@ -19,12 +20,21 @@ N_SHOWN = 5
 
 
 def main() -> None:
-    grid = list(product(SIZE_BONUSES, DISTANCE_BONUSES, RISK_BONUSES))
-    population = np.array([hardest_first_weights(*constants).ravel() for constants in grid])
-    returns = LinearFitness(Missions(), N_MISSIONS).returns(population, np.random.default_rng(0)).mean(axis=1)
+    rules = list(starmap(PriorityRule, product(SIZE_BONUSES, DISTANCE_BONUSES, RISK_BONUSES)))
+    problem = Missions()
+    rng = np.random.default_rng(0)
 
-    for index in np.argsort(-returns)[:N_SHOWN]:
-        print(f"size, distance and risk bonus {grid[index]}: mean return {returns[index]:.4f}")
+    mean_costs = np.zeros(len(rules))  # in units of reward, so that all kinds of missions weigh alike
+    for _ in range(N_MISSIONS):
+        mission = problem.sample_instance(rng)
+        batch = Batch(problem.for_instances([mission]), 1)
+        batch.load([mission])
+
+        objectives = np.array([play_episode(batch.state, 0, rule, 0.0, make_rng(0)) for rule in rules])
+        mean_costs += objectives / batch.state.mission.reward_unit[0] / N_MISSIONS
+
+    for index in np.argsort(mean_costs)[:N_SHOWN]:
+        print(f"{rules[index]}: mean cost {mean_costs[index]:.4f}")
 
 
 if __name__ == "__main__":

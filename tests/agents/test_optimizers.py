@@ -41,3 +41,17 @@ def test_a_misspelt_optimiser_is_refused_with_the_choices():
 def test_an_optimiser_among_the_arguments_of_the_policy_is_refused():
     with pytest.raises(UserError, match=r"name it as agent_params\.optimizer"):
         optimizer_of("maskable_ppo", "agent_params.policy_kwargs.optimizer_class=torch.optim:SGD")
+
+
+@pytest.mark.parametrize("agent", ["two_stage", "maskable_ppo"])
+def test_a_decaying_rate_is_full_in_the_first_update_and_above_zero_in_the_last(agent):
+    settings = {"train": {"total_steps": 32, "n_envs": 2}, "agent_params": {"n_steps": 8, "batch_size": 16}}
+    config = RunConfig.load({"problem": "voting", "agent": agent, **settings})
+
+    rates = []
+    with closing(build_agent(config, config.make_problem(), Logger(None, []))) as trainable:
+        while not trainable.is_finished:
+            trainable.run_iteration()
+            rates.append(trainable.model.policy.optimizer.param_groups[0]["lr"])
+
+    assert rates == pytest.approx([1e-2, 5e-3])

@@ -317,13 +317,10 @@ class Observer:
             min(twin.travel_weight * n_entities, 1.0),
         ]
 
-    def linear_score(self, task, weights):
-        """Return the linear policy's score of a ready task, for a table of weights [2, 6]."""
-        twin = self.twin
+    def priority(self, task, rule):
+        """Return a priority rule's score of a ready task."""
         team = self.ready[task]
-        size = len(team.members)
-        waiting, travel, way_home, _, at_risk = self.measure(task, team)
+        _, _, way_home, _, at_risk = self.measure(task, team)
 
-        work = twin.routing.duration[task] / twin.unit
-        terms = [(waiting + travel) / 3, travel / size, size / 3, work, way_home, at_risk]
-        return team.start / twin.unit + (weights[0] + weights[1] * len(twin.ends) / len(twin.tasks)) @ terms
+        bonus = rule.size_bonus * len(team.members) / 3 + rule.distance_bonus * way_home + rule.risk_bonus * at_risk
+        return team.start / self.twin.unit - bonus

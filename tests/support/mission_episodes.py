@@ -13,8 +13,7 @@ from allocenv.problems.missions.instance import MissionInstance
 from allocenv.problems.missions.problem import Missions
 from allocenv.problems.missions.readers.mission import parse_mission
 from allocenv.problems.missions.readers.to_routing import to_routing_mission
-from allocenv.problems.missions.solvers.linear import LinearPolicy
-from allocenv.problems.missions.solvers.weights import pretrained_weights
+from allocenv.problems.missions.solvers.registry import linear
 from tests.reference.mission_judge import Judge
 from tests.support.random_missions import drawn_mission
 
@@ -79,14 +78,13 @@ def episode_faults(content, policy):
 
 def check_episodes(n_missions, seed, **sizes):
     """Play a random episode and one of the linear policy on each mission. Return all faults, and the tasks served."""
-    linear_policy = LinearPolicy(pretrained_weights())
     all_faults = []
     total_served = 0
 
     for number in range(n_missions):
         rng = np.random.default_rng([seed, number])
         content = random_file(rng, **sizes)
-        for policy in (random_legal(rng), linear_policy):
+        for policy in (random_legal(rng), linear):
             faults, n_served = episode_faults(content, policy)
             all_faults += [f"mission {number}: {fault}" for fault in faults]
             total_served += n_served

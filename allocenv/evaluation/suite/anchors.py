@@ -42,7 +42,8 @@ class Anchors:
         rule: the mean objective of the best rule.
         naive_objectives: the naive method's objective on each instance, as `pack` writes them.
         rule_objectives: the same of the rule.
-        ceiling: the score of the search or oracle; None if it has not been measured.
+        search: the score of the task's `search`; None if it has none, and on validation sets.
+        oracle: the same of its `oracle`.
         sources: the recording from which each instance was cut; empty if the instances are independent.
     """
 
@@ -50,7 +51,8 @@ class Anchors:
     rule: float
     naive_objectives: str
     rule_objectives: str
-    ceiling: float | None = None
+    search: float | None = None
+    oracle: float | None = None
     sources: tuple[str, ...] = ()
 
     @classmethod

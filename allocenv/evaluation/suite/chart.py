@@ -2,14 +2,13 @@
 
 import itertools
 import math
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 import numpy as np
 from matplotlib.axes import Axes
 from matplotlib.figure import Figure
 
-from allocenv.core import Array
 from allocenv.core.charts import GREY
 from allocenv.evaluation.baselines import RANDOM
 from allocenv.evaluation.charts import COLOURS, MARKERS
@@ -22,11 +21,12 @@ from allocenv.utils.escaping import chart_text
 # The axis reaches as low as the learners' scores, within these limits. Random play can score -30, which would squeeze
 # all else into a line, so it is drawn at the edge.
 LOWEST_SCORE_LIMITS = (-8.0, -0.5)
-HIGHEST_SCORE = 2.75
+HIGHEST_SCORE = 2.0
 MARGIN = 0.08
 N_THRESHOLDS = 251
 ROW_SPREAD = 0.6  # the share of a task's row over which the algorithms are spread
-CURVES_PER_ROW = 5
+ORACLE_COLOUR = "#999999"
+CURVES_PER_ROW = 4
 LOWEST_CURVE_SCORE = -0.5
 
 Styles = Mapping[str, Mapping[str, Any]]
@@ -101,7 +101,9 @@ def _plot_tasks(axes: Axes, results: BenchmarkScores, styles: Styles) -> None:
 
     rows = np.arange(len(tasks))
     if not results.is_validation:
-        _draw_ceilings(axes, np.array([results.anchors[task.name][SYNTHETIC].ceiling for task in tasks]))
+        anchors = [results.anchors[task.name][SYNTHETIC] for task in tasks]
+        _draw_ceilings(axes, [each.search for each in anchors], "black", "search, without the future")
+        _draw_ceilings(axes, [each.oracle for each in anchors], ORACLE_COLOUR, "oracle, with the future")
 
     for row in rows[::2]:
         axes.axhspan(row - 0.5, row + 0.5, color="#f3f3f3", zorder=0)
@@ -138,14 +140,13 @@ def _plot_profiles(axes: Axes, results: BenchmarkScores, styles: Styles) -> None
     axes.set_ylabel("% of the runs that\nscore higher")
 
 
-def _draw_ceilings(axes: Axes, ceilings: Array) -> None:
-    rows = np.arange(len(ceilings))
-    is_shown = ceilings <= HIGHEST_SCORE
-    axes.vlines(
-        ceilings[is_shown], rows[is_shown] - 0.35, rows[is_shown] + 0.35, "black", label="ceiling: search or an oracle"
-    )
-    for row in rows[~is_shown]:
-        axes.text(HIGHEST_SCORE + MARGIN, row + 0.3, f"{ceilings[row]:.1f} →", ha="right", fontsize=8)
+def _draw_ceilings(axes: Axes, ceilings: Sequence[float | None], colour: str, label: str) -> None:
+    scores = np.array(ceilings, float)  # None becomes NaN, which is not drawn
+    rows = np.arange(len(scores))
+    axes.vlines(scores, rows - 0.35, rows + 0.35, colour, label=label)
+
+    for row in rows[scores > HIGHEST_SCORE + MARGIN]:
+        axes.text(HIGHEST_SCORE + MARGIN, row + 0.3, f"{scores[row]:.1f} →", ha="right", fontsize=8, color=colour)
 
 
 def _draw_range(axes: Axes, row: float, mean: float, low: float, high: float, style: Mapping[str, Any]) -> None:

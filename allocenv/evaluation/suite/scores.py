@@ -36,7 +36,7 @@ class BenchmarkScores:
         records: one for each algorithm, task and seed.
         is_quick: whether the budgets were those of a smoke test.
         reference: the algorithm that tables compare the others with; by default the best.
-        anchors: the anchors by task and track. Those of a validation set have no ceiling.
+        anchors: the anchors by task and track. Those of a validation set have no ceilings.
     """
 
     tasks: Sequence[Task]

@@ -15,7 +15,8 @@ from allocenv.utils.console import print_lines, summary_table
 from allocenv.utils.escaping import markdown_text
 
 NO_VALUE = "–"
-MAX_HEADER_WIDTH = 64  # of the algorithms' columns in one terminal table; further ones get another
+CEILINGS = ["search", "oracle"]
+MAX_HEADER_WIDTH = 58  # of the algorithms' columns in one terminal table; further ones get another
 MIN_COLUMN_WIDTH = 6
 COLUMN_GAP = 3
 
@@ -65,9 +66,10 @@ def task_grid(results: BenchmarkScores, track: str, algorithms: Sequence[str] | 
     for task in results.tasks_of(track):
         cells = [_task_cell(results, algorithm, task, track) for algorithm in algorithms]
         if not results.is_validation:
-            cells.append(f"{results.anchors[task.name][track].ceiling:.2f}")
+            anchors = results.anchors[task.name][track]
+            cells += [NO_VALUE if score is None else f"{score:.2f}" for score in (anchors.search, anchors.oracle)]
         rows.append([task.name, *cells])
-    return Grid(["task", *algorithms, *([] if results.is_validation else ["ceiling"])], rows)
+    return Grid(["task", *algorithms, *([] if results.is_validation else CEILINGS)], rows)
 
 
 def ranking_grid(results: BenchmarkScores) -> Grid:
@@ -102,7 +104,8 @@ def ranking_grid(results: BenchmarkScores) -> Grid:
 def notes(results: BenchmarkScores) -> list[str]:
     """Return the explanation of the tables, and a line for everything that makes a score less than it seems."""
     lines = [
-        "On each task, the naive method scores 0 and the best rule 1. The ceiling is search or an oracle.",
+        "On each task, the naive method scores 0 and the best rule 1. Search is the best method that we",
+        "know without the future, and an oracle sees the future, so no agent can be expected to reach it.",
         "The ranking is by the mean of all scores, where those below 0 count as 0. IQM, the interquartile",
         "mean, is that of their middle half. P(beats X) is the chance of a higher score than X on a random",
         "task, however small the lead. Intervals are over seeds and test instances. They need two seeds,",
@@ -133,8 +136,8 @@ def tasks_grid(tasks: Sequence[Task]) -> Grid:
     rows = []
     for task in tasks:
         real_data = "yes" if REAL in task.test_sets else "no"
-        rows.append([task.name, f"{task.decisions:,}", task.naive, task.rule, task.ceiling, real_data])
-    return Grid(["task", "decisions", "score 0", "score 1", "ceiling", "real data"], rows)
+        rows.append([task.name, f"{task.decisions:,}", task.naive, task.rule, real_data])
+    return Grid(["task", "decisions", "score 0", "score 1", "real data"], rows)
 
 
 def in_order(results: BenchmarkScores) -> list[str]:

@@ -61,8 +61,9 @@ class Task:
         decisions: the training budget. A decision is one slot with its placement, whether chosen in one step or in two.
         naive: the method that scores 0.
         rule: the method that scores 1.
-        ceiling: the search or oracle that shows how much room there is above the rule.
         test_sets: the test set of each track. Not every task has real data.
+        search: the best method that we know among those that do not see the future, if one is above the rule.
+        oracle: a method that sees the future, or something else that is hidden from agents.
         configs: the built-in config of an agent on this task, where that is not `PROBLEM/AGENT`.
     """
 
@@ -73,8 +74,9 @@ class Task:
     decisions: int
     naive: str
     rule: str
-    ceiling: str
     test_sets: Mapping[str, TestSet]
+    search: str | None = None
+    oracle: str | None = None
     configs: Mapping[str, str] = field(default_factory=dict)
 
     def for_validation(self) -> "Task":

@@ -28,9 +28,9 @@ TASKS = (
         decisions=25_600,
         naive="greedy",
         rule="look_ahead",
-        ceiling="planner",
+        search="planner",
         test_sets={
-            SYNTHETIC: TestSet(200, _VARIED_VMS),
+            SYNTHETIC: TestSet(500, _VARIED_VMS),
             REAL: TestSet(20, instances="t1", origin="T1: simulated changes to one real snapshot from ByteDance"),
         },
     ),
@@ -42,7 +42,7 @@ TASKS = (
         decisions=153_600,
         naive="greedy",
         rule="look_ahead",
-        ceiling="planner",
+        search="planner",
         test_sets={SYNTHETIC: TestSet(500, _PLAIN_VMS)},
     ),
     Task(
@@ -53,8 +53,8 @@ TASKS = (
         decisions=25_600,
         naive="greedy",
         rule="look_ahead",
-        ceiling="planner",
-        test_sets={SYNTHETIC: TestSet(100, _SMALL_PODS)},
+        search="planner",
+        test_sets={SYNTHETIC: TestSet(160, _SMALL_PODS)},
     ),
     Task(
         name="vm-gpus",
@@ -64,9 +64,9 @@ TASKS = (
         decisions=25_600,
         naive="greedy",
         rule="look_ahead",
-        ceiling="planner",
+        search="planner",
         test_sets={
-            SYNTHETIC: TestSet(128, {**_GPUS, "n_pms": 100, "max_moves": 40}),
+            SYNTHETIC: TestSet(200, {**_GPUS, "n_pms": 100, "max_moves": 40}),
             REAL: TestSet(
                 10, {"objective": "gpu:1"}, "openb", origin="Alibaba's OpenB: real nodes and pods, placed by us"
             ),
@@ -80,7 +80,7 @@ TASKS = (
         decisions=320_000,
         naive="slow_only",
         rule="heat",
-        ceiling="oracle_placement",
+        oracle="oracle_placement",
         test_sets={
             SYNTHETIC: TestSet(24, _PLACEMENT, "workstations"),
             REAL: TestSet(24, _PLACEMENT, "real", origin="parts of eight real block traces"),
@@ -93,8 +93,8 @@ TASKS = (
         params={**_MIGRATION, "source": "workstation", "episode": 1_000, "warm": 4_000},
         decisions=320_000,
         naive="no_prefetch",
-        rule="heat",
-        ceiling="oracle_prefetch",
+        rule="linear",
+        oracle="oracle_prefetch",
         test_sets={
             SYNTHETIC: TestSet(24, _MIGRATION | {"max_requests": 3_000}, "workstations"),
             REAL: TestSet(
@@ -113,8 +113,8 @@ TASKS = (
         params={"step_limit": 200},
         decisions=200_000,
         naive="greedy",
-        rule="tuned_patience",
-        ceiling="oracle_planner",
+        rule="linear_cma",
+        oracle="oracle_planner",
         test_sets={SYNTHETIC: TestSet(100)},
     ),
     Task(
@@ -125,9 +125,9 @@ TASKS = (
         decisions=250_000,
         naive="earliest_start",
         rule="linear",
-        ceiling="annealing",
+        search="annealing",
         test_sets={
-            SYNTHETIC: TestSet(250, {"preset": "dcmrta"}),
+            SYNTHETIC: TestSet(500, {"preset": "dcmrta"}),
             REAL: TestSet(
                 34, instances="dcmrta", origin="34 of DCMRTA's 50 published missions, which its authors generated"
             ),
@@ -141,8 +141,8 @@ TASKS = (
         decisions=250_000,
         naive="earliest_start",
         rule="linear",
-        ceiling="annealing",
-        test_sets={SYNTHETIC: TestSet(750, {"preset": "technicians"})},
+        search="annealing",
+        test_sets={SYNTHETIC: TestSet(1000, {"preset": "technicians"})},
     ),
     Task(
         name="budget",
@@ -152,7 +152,7 @@ TASKS = (
         decisions=160_000,
         naive="equal_8",
         rule="value_per_token",
-        ceiling="oracle_rates",
+        oracle="oracle_rates",
         test_sets={
             SYNTHETIC: TestSet(200, _SMALL_POOLS),
             REAL: TestSet(200, {**_SMALL_POOLS, "source": "boinf"}, origin="recorded answers of reasoning models"),
@@ -166,9 +166,10 @@ TASKS = (
         decisions=400_000,
         naive="self_consistency",
         rule="index",
-        ceiling="oracle_exact",
+        search="gittins",
+        oracle="oracle_exact",
         test_sets={
-            SYNTHETIC: TestSet(2000, _FEW_SAMPLES),
+            SYNTHETIC: TestSet(5000, _FEW_SAMPLES),
             REAL: TestSet(2000, {**_FEW_SAMPLES, "source": "boinf"}, origin="recorded answers of reasoning models"),
         },
     ),

@@ -5,14 +5,12 @@ from allocenv.core.spec import ProblemSpec
 from allocenv.problems.missions.instances.sets import INSTANCE_SETS, VERSION
 from allocenv.problems.missions.problem import Missions
 from allocenv.problems.missions.solvers.registry import solvers_for
-from allocenv.problems.missions.solvers.training import LinearFitness
 
 BASELINES = Baselines(naive="earliest_start", rule="linear", search="annealing", pretrained="two_stage")
 
 SPEC = ProblemSpec(
     Missions,
     solvers=solvers_for,
-    fitness=LinearFitness,
     instance_sets=INSTANCE_SETS,
     instance_set_version=VERSION,
     n_validation_instances=128,

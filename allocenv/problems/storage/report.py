@@ -23,7 +23,7 @@ ALWAYS_PLOTTED = ("slow_only",)
 def baselines(problem: Storage) -> Baselines:
     """Return the main baselines of the problem's mode. Its oracle has the agent's own actions."""
     if problem.mode == "migration":
-        return Baselines(naive="no_prefetch", rule="heat", search="oracle_prefetch", pretrained="migration")
+        return Baselines(naive="no_prefetch", rule="linear", search="oracle_prefetch", pretrained="migration")
     return Baselines(naive="slow_only", rule="heat", search="oracle_placement", pretrained="two_stage")
 
 

@@ -9,9 +9,14 @@ from allocenv.problems.task.instances.sets import INSTANCE_SETS, VERSION
 from allocenv.problems.task.mission import Mission
 from allocenv.problems.task.problem import TaskAllocation
 from allocenv.problems.task.solvers.linear.training import TeamFitness
+from allocenv.problems.task.solvers.linear.weights import PRETRAINED_PRESET
 from allocenv.problems.task.solvers.registry import SOLVER_REQUIREMENTS, solvers_for
 
-BASELINES = Baselines(naive="greedy", rule="tuned_patience", search=None, pretrained="two_stage")
+
+def baselines(problem: TaskAllocation) -> Baselines:
+    """Return the main baselines. The linear policy is the best rule on the preset for which it has weights."""
+    rule = "linear_cma" if problem.preset == PRETRAINED_PRESET else "tuned_patience"
+    return Baselines(naive="greedy", rule=rule, search=None, pretrained="two_stage")
 
 
 def notes(problem: TaskAllocation, missions: Sequence[Mission]) -> list[str]:
@@ -20,7 +25,9 @@ def notes(problem: TaskAllocation, missions: Sequence[Mission]) -> list[str]:
     is_same_kind = problem.preset == tuned_for.preset and problem.shape == tuned_for.shape
     if is_same_kind or not problem.sends_teams:
         return []
-    return [f"Caution: tuned_patience was tuned for {tuned_for.preset} at its default sizes, and may be weak here."]
+
+    rule = baselines(problem).rule
+    return [f"Caution: {rule} was tuned for {tuned_for.preset} at its default sizes, and may be weak here."]
 
 
 SPEC = ProblemSpec(
@@ -31,6 +38,6 @@ SPEC = ProblemSpec(
     instance_sets=INSTANCE_SETS,
     instance_set_version=VERSION,
     n_validation_instances=32,
-    report=Report(baselines=lambda problem: BASELINES, notes=notes),
+    report=Report(baselines=baselines, notes=notes),
     lower_bound=lambda problem, mission: -upper_bound(problem.rules, mission),
 )

@@ -22,7 +22,7 @@ def draw_anchor_objectives(rng):
 
 
 NAIVE, RULE = draw_anchor_objectives(np.random.default_rng(0))
-ANCHORS = replace(Anchors.of(NAIVE, RULE), ceiling=2.0)
+ANCHORS = replace(Anchors.of(NAIVE, RULE), search=2.0)
 
 
 def record_of(algorithm, task, seed, objectives):

@@ -46,12 +46,25 @@ def test_a_problem_stands_for_its_tasks():
 
 
 @EACH_TASK
-def test_a_task_separates_random_play_the_anchors_and_the_ceiling(task, leaderboard):
-    anchors = stored_anchors()[task.name][SYNTHETIC]
-
-    assert anchors.standard_errors >= 10
-    assert anchors.ceiling > 1.05
+def test_a_task_separates_random_play_and_the_anchors(task, leaderboard):
+    assert stored_anchors()[task.name][SYNTHETIC].standard_errors >= 10
     assert max(leaderboard.task_scores("random", task.name).values()) < 0.5
+
+
+@EACH_TASK
+def test_no_linear_policy_is_clearly_above_the_anchor(task, leaderboard):
+    assert np.mean(list(leaderboard.task_scores("linear_policy", task.name).values())) <= 1.05
+
+
+@EACH_TASK
+def test_a_test_set_is_large_enough_to_carry_a_claim(task, leaderboard):
+    anchors = stored_anchors()[task.name][SYNTHETIC]
+    records = [record for record in leaderboard.records if (record.algorithm, record.task) == ("two_stage", task.name)]
+
+    for record in records:
+        deviations = anchors.score_deviations(unpack(record.instance_objectives[SYNTHETIC]))
+        assert 1.96 * deviations.std(ddof=1) / np.sqrt(len(deviations)) <= 0.08
+    assert records
 
 
 @pytest.mark.parametrize(("task", "track"), EACH_TEST_SET)

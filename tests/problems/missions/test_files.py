@@ -19,15 +19,7 @@ from tests.support.paths import DATA
 CASES = DATA / "cases" / "task"
 N_EXAMPLES = 22  # more than a sampled test set has
 
-SHORT_TRAINING = {
-    "two_stage": {
-        "train.total_steps": 64,
-        "train.n_envs": 8,
-        "agent_params.n_steps": 16,
-        "agent_params.batch_size": 32,
-    },
-    "linear": {"train.total_steps": 1, "agent_params.fitness.n_instances": 2},
-}
+SHORT_TRAINING = {"train.total_steps": 64, "train.n_envs": 8, "agent_params.n_steps": 16, "agent_params.batch_size": 32}
 
 
 def write_example(path, seed=0):
@@ -53,11 +45,10 @@ def folder(tmp_path):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("config", SHORT_TRAINING)
-def test_a_folder_trains_and_each_of_its_missions_is_evaluated_once(config, folder, tmp_path):
-    overrides = SHORT_TRAINING[config] | {"params.source": str(folder), "train.n_eval_episodes": 1}
-    run = allocenv.train(f"missions/{config}", overrides=overrides, out=tmp_path / "runs", progress=False)
-    results = allocenv.evaluate("missions", {"mine": run}, against="linear_sampled", instances=folder, seconds=1e-3)
+def test_a_folder_trains_and_each_of_its_missions_is_evaluated_once(folder, tmp_path):
+    overrides = SHORT_TRAINING | {"params.source": str(folder), "train.n_eval_episodes": 1}
+    run = allocenv.train("missions", overrides=overrides, out=tmp_path / "runs", progress=False)
+    results = allocenv.evaluate("missions", {"mine": run}, against="linear", instances=folder)
 
     labels = [row.instance for row in results.rows if row.method == "mine"]
     assert len(labels) == len(set(labels)) == N_EXAMPLES + 3

@@ -18,7 +18,7 @@ from allocenv.problems.missions.model import CHEAPEST, EARLIEST
 from allocenv.problems.missions.observation import IS_BLOCKED
 from allocenv.problems.missions.problem import Missions
 from allocenv.problems.missions.routing.model import Routing
-from allocenv.problems.missions.solvers.linear import WEIGHTS_SHAPE, LinearPolicy
+from allocenv.problems.missions.solvers.priority import PriorityRule
 from tests.reference.missions_reference import Observer, Twin
 from tests.support.mission_episodes import check_episodes, parse_content, random_file
 
@@ -75,14 +75,14 @@ def test_a_random_episode_goes_as_in_the_twin(seed):
     routing = small_routing(rng)
     batch = start(routing, padding=[small_routing(rng)])
     twin = Twin(routing)
-    weights = rng.normal(size=WEIGHTS_SHAPE)
+    rule = PriorityRule(*rng.normal(size=3).tolist())
 
     while twin.ready_teams():
         assert_same_observation(batch, twin)
 
         observer = Observer(twin)
-        scores = {task: observer.linear_score(task, weights) for task in observer.ready}
-        task, team = LinearPolicy(weights)(batch)[0].tolist()
+        scores = {task: observer.priority(task, rule) for task in observer.ready}
+        task, team = rule(batch)[0].tolist()
         latest_start = observer.ready[task].start if twin.has_deadlines else np.inf
         allowed_teams = [each for each in twin.teams(task) if each and each.start <= latest_start]
         assert scores[task] == pytest.approx(min(scores.values()))

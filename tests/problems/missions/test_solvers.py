@@ -7,13 +7,12 @@ import allocenv
 from allocenv.agents.pretrained.solvers import load_two_stage_network
 from allocenv.agents.two_stage.solver import best_trajectory
 from allocenv.core.replay import replay
+from allocenv.core.rollout import rollout
 from allocenv.core.solver import SolverOptions, never
 from allocenv.heuristics import random_legal
 from allocenv.problems.missions.problem import Missions
 from allocenv.problems.missions.routing.annealing import anneal
-from allocenv.problems.missions.solvers.linear import WEIGHTS_SHAPE
-from allocenv.problems.missions.solvers.registry import planner_objective
-from allocenv.problems.missions.solvers.training import LinearFitness
+from allocenv.problems.missions.solvers.registry import linear, planner_objective
 from allocenv.problems.registry import solvers_of
 from tests.support.mission_episodes import parse_content, play, random_file
 
@@ -51,9 +50,9 @@ def test_the_search_keeps_a_start_that_is_better_than_its_own():
 def test_sampling_improves_on_one_episode_and_reports_the_objective_of_its_actions():
     problem = Missions(preset="heteromrta")
     instance = problem.sample_instance(np.random.default_rng(0))
-    sampled = solve("linear_sampled", problem, instance)
+    sampled = solve("hardest_first_sampled", problem, instance)
 
-    assert sampled.objective < solve("linear", problem, instance).objective
+    assert sampled.objective < solve("hardest_first", problem, instance).objective
     assert replay(problem, instance, sampled.actions).costs[-1] == sampled.objective
 
 
@@ -73,16 +72,14 @@ def test_sampling_improves_on_the_networks_episode_unless_the_temperature_is_nea
     assert best_of(24, temperature=1e-6) == pytest.approx(best_of(1))
 
 
-def test_the_fitness_is_what_the_policy_reaches_in_the_environment():
-    problem = Missions(preset="heteromrta")
-    fitness = LinearFitness(problem, n_instances=1)
-    population = np.random.default_rng(1).normal(size=(2, np.prod(WEIGHTS_SHAPE)))
-    returns = fitness.returns(population, np.random.default_rng(0))
+def test_the_linear_rule_plays_each_mission_of_a_mixed_batch_as_it_would_alone():
+    rng = np.random.default_rng(0)
+    missions = [Missions(preset=preset, n_tasks=12).sample_instance(rng) for preset in ("dcmrta", "technicians")]
+    problem = Missions().for_instances(missions)
 
-    routing = problem.sample_instance(np.random.default_rng(0)).routing
-    for weights, (episode_return,) in zip(population, returns, strict=True):
-        batch = play(routing, fitness.policy(weights))
-        assert episode_return * batch.state.mission.task_time[0] == pytest.approx(-batch.costs()[0])
+    costs_together = [episode.cost for episode in rollout(problem, missions, linear)]
+
+    assert costs_together == [solve("linear", problem, mission).objective for mission in missions]
 
 
 def test_the_planners_search_is_a_valid_row_of_an_evaluation():

@@ -12,4 +12,4 @@ import allocenv
 def test_a_table_says_when_the_rule_was_tuned_for_other_missions(params, is_cautioned):
     results = allocenv.evaluate("task", against="tuned_patience", limit=1, **params)
 
-    assert ("tuned_patience was tuned for rbf" in str(results)) == is_cautioned
+    assert ("was tuned for rbf" in str(results)) == is_cautioned

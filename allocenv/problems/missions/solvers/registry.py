@@ -1,40 +1,53 @@
 """The solvers of `missions` by name."""
 
 from collections.abc import Sequence
+from pathlib import Path
 
-from allocenv.core import Array
-from allocenv.core.rollout import PolicySolver
+import numpy as np
+
+from allocenv.core import IntArray
+from allocenv.core.batch import Batch
+from allocenv.core.linear_rule import read_linear_rule
+from allocenv.core.rollout import Policy, PolicySolver
 from allocenv.core.solver import Solution, SolverOptions, SolverSpec
 from allocenv.problems.missions.instance import MissionInstance
 from allocenv.problems.missions.problem import Missions
 from allocenv.problems.missions.routing.annealing import anneal
 from allocenv.problems.missions.routing.model import Routing
 from allocenv.problems.missions.routing.objective import LOST_VALUE, TIME
-from allocenv.problems.missions.solvers.linear import LinearPolicy
-from allocenv.problems.missions.solvers.sampling import LinearSampler
-from allocenv.problems.missions.solvers.weights import (
-    earliest_start_weights,
-    hardest_first_weights,
-    pretrained_weights,
-)
+from allocenv.problems.missions.solvers.priority import EARLIEST_START, HARDEST_FIRST
+from allocenv.problems.missions.solvers.sampling import PrioritySampler
 from allocenv.problems.missions.state import day_length, time_weight
+
+# The weights of `linear`, tuned on the presets `technicians` and `dcmrta`
+WEIGHTS_WITH_DEADLINES = Path(__file__).with_name("with_deadlines.safetensors")
+WEIGHTS_WITHOUT_DEADLINES = Path(__file__).with_name("without_deadlines.safetensors")
 
 
 def solvers_for(problem: Missions) -> dict[str, SolverSpec]:
     """Return the solvers by name. The planner runs the `quick` ones in this order."""
-    linear_weights = pretrained_weights()
     return {
-        "linear": _one_episode("linear", linear_weights, learned=True),
-        "hardest_first": _one_episode("hardest_first", hardest_first_weights()),
-        "earliest_start": _one_episode("earliest_start", earliest_start_weights()),
-        "linear_sampled": SolverSpec(LinearSampler(linear_weights, "linear_sampled"), "anytime", learned=True),
-        "hardest_first_sampled": SolverSpec(LinearSampler(hardest_first_weights(), "hardest_first_sampled"), "none"),
+        "linear": _one_episode("linear", linear, learned=True),
+        "hardest_first": _one_episode("hardest_first", HARDEST_FIRST),
+        "earliest_start": _one_episode("earliest_start", EARLIEST_START),
+        "hardest_first_sampled": SolverSpec(PrioritySampler(HARDEST_FIRST, "hardest_first_sampled"), "anytime"),
         "annealing": SolverSpec(solve_by_annealing, "external"),
     }
 
 
-def _one_episode(name: str, weights: Array, learned: bool = False) -> SolverSpec:
-    return SolverSpec(PolicySolver(lambda problem, rng: LinearPolicy(weights), name), "quick", learned)
+def _one_episode(name: str, policy: Policy, learned: bool = False) -> SolverSpec:
+    return SolverSpec(PolicySolver(lambda problem, rng: policy, name), "quick", learned)
+
+
+def linear(batch: Batch[Missions]) -> IntArray:
+    """Return the actions [B, 2] of the `LinearRule` that was tuned for each row's kind of mission."""
+    actions = np.zeros((batch.n, 2), np.int32)
+    has_deadlines = batch.state.mission.has_deadlines
+
+    for rows, file in ((has_deadlines, WEIGHTS_WITH_DEADLINES), (~has_deadlines, WEIGHTS_WITHOUT_DEADLINES)):
+        if rows.any():
+            actions[rows] = read_linear_rule(file)(batch)[rows]
+    return actions
 
 
 def solve_by_annealing(problem: Missions, instance: MissionInstance, options: SolverOptions) -> Solution:

@@ -1,33 +1,32 @@
-"""A solver that keeps the best of many noisy episodes of the linear policy."""
+"""A solver that keeps the best of many noisy episodes of a priority rule."""
 
 from dataclasses import dataclass
 
 import numpy as np
 
-from allocenv.core import Array
 from allocenv.core.batch import Batch
 from allocenv.core.clock import perf_counter
 from allocenv.core.solver import Solution, SolverOptions
 from allocenv.jit.random import make_rng
 from allocenv.problems.missions.instance import MissionInstance
 from allocenv.problems.missions.problem import Missions
-from allocenv.problems.missions.solvers.linear import play_episode
+from allocenv.problems.missions.solvers.priority import PriorityRule, play_episode
 
 NOISE = 0.08  # the standard deviation of the scores' noise, in the observation's unit of time
 MAX_EPISODES = 256
 SECONDS_PER_STEP = 1.5e-8  # for the counted clock; an episode takes about tasks^2 * entities steps
 
 
-@dataclass(frozen=True, eq=False)
-class LinearSampler:
+@dataclass(frozen=True)
+class PrioritySampler:
     """Plays one episode without noise, and then noisy ones until the time is up or MAX_EPISODES have been played.
 
     Args:
-        weights: the policy's weight table; see `linear.py`.
+        rule: the rule whose scores are perturbed.
         name: the solver name reported in `Solution.found_by`.
     """
 
-    weights: Array
+    rule: PriorityRule
     name: str
 
     def __call__(self, problem: Missions, instance: MissionInstance, options: SolverOptions) -> Solution:
@@ -41,7 +40,7 @@ class LinearSampler:
         best = options.start
 
         for episode in range(MAX_EPISODES):
-            objective = play_episode(batch.state, 0, self.weights, NOISE if episode else 0.0, rng)
+            objective = play_episode(batch.state, 0, self.rule, NOISE if episode else 0.0, rng)
             elapsed = perf_counter(episode_seconds) - start_time
 
             if best is None or objective < best.objective:

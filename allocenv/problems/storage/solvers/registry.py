@@ -1,8 +1,10 @@
 """The named policies of hybrid storage."""
 
 from collections.abc import Mapping
+from pathlib import Path
 
 from allocenv.core.comparison import MethodSpec
+from allocenv.core.linear_rule import read_linear_rule
 from allocenv.core.rollout import PolicySolver
 from allocenv.core.solver import ORACLE, SolverSpec
 from allocenv.problems.storage.problem import Storage
@@ -84,6 +86,9 @@ RANDOM_PLAY: Mapping[str, ReplayerFactory] = {
     "migration": lambda trace, system, seed: HeatReplayer(trace, system, AT_RANDOM),
 }
 
+#: The weights of `linear`, the best rule of mode `migration`. They were tuned on synthetic traces, for H,L_SSD.
+MIGRATION_WEIGHTS = Path(__file__).with_name("migration.safetensors")
+
 OPEN_LOOP_POLICIES = ("no_prefetch", "oracle_prefetch")
 PREFETCHING_POLICIES = ("heat", "oracle_prefetch", "random")
 
@@ -100,6 +105,9 @@ def solvers_for(problem: Storage) -> dict[str, SolverSpec]:
     solvers = {"random": SolverSpec(_as_solver("random"), "none")}
     for name in names:
         solvers[name] = SolverSpec(_as_solver(name), "none", learned=POLICIES[name].learned)
+    if problem.mode == "migration":
+        linear = PolicySolver(lambda problem, rng: read_linear_rule(MIGRATION_WEIGHTS), "linear")
+        solvers["linear"] = SolverSpec(linear, "none", learned=True)
     return solvers
 
 

@@ -1,0 +1,62 @@
+"""Find the weights of the rules called `linear`, and store them in the package.
+
+    python -m benchmarks.tune_linear_rules [TASK...]
+
+Each is the benchmark's entry `linear_policy`, trained on its task's own training instances for several times the
+budget. These rules are anchors, so run `python -m benchmarks.anchors` afterwards.
+"""
+
+import sys
+import tempfile
+from dataclasses import replace
+from pathlib import Path
+
+import numpy as np
+from safetensors.numpy import save
+
+from allocenv.agents.base import Weights
+from allocenv.agents.trained import TrainedAgent
+from allocenv.agents.training import loop
+from allocenv.core import Sizes
+from allocenv.core.linear_rule import LinearRule
+from allocenv.evaluation.suite.algorithms import LINEAR_OVERRIDES, ConfigAlgorithm
+from allocenv.evaluation.suite.task import Task
+from allocenv.evaluation.suite.tasks import choose_tasks
+from allocenv.problems.missions.solvers.registry import WEIGHTS_WITH_DEADLINES, WEIGHTS_WITHOUT_DEADLINES
+from allocenv.problems.storage.solvers.registry import MIGRATION_WEIGHTS
+from allocenv.utils.io import write_atomically
+
+FILE_BY_TASK = {
+    "storage-migration": MIGRATION_WEIGHTS,
+    "missions-robots": WEIGHTS_WITHOUT_DEADLINES,
+    "missions-technicians": WEIGHTS_WITH_DEADLINES,
+}
+N_BUDGETS = 4
+
+
+def tuned_rule(task: Task) -> LinearRule:
+    """Train the linear policy on a task, and return it as a rule."""
+    longer_task = replace(task, decisions=N_BUDGETS * task.decisions)
+    config = ConfigAlgorithm("two_stage", LINEAR_OVERRIDES).config(longer_task, seed=0)
+
+    with tempfile.TemporaryDirectory() as folder:
+        loop.train(config, Path(folder), resume=False, weights_only=True)
+        weights = TrainedAgent.from_run(folder, "last").weights
+    return as_rule(weights, config.make_problem().sizes)
+
+
+def as_rule(weights: Weights, sizes: Sizes) -> LinearRule:
+    """Return the rule that takes the most likely actions of a `LinearNetwork` with these weights."""
+    slot, holder = np.split(weights["slot_weights"][0].numpy(), [sizes.slot_features])
+    placement, target = np.split(weights["placement_weights"][0].numpy(), [sizes.placement_features])
+    return LinearRule(slot, holder, placement, target)
+
+
+def main() -> None:
+    for task in choose_tasks(sys.argv[1:] or list(FILE_BY_TASK)):
+        write_atomically(FILE_BY_TASK[task.name], save(tuned_rule(task)._asdict()))
+        print(f"Written: {FILE_BY_TASK[task.name]}")
+
+
+if __name__ == "__main__":
+    main()
