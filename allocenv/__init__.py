@@ -17,6 +17,7 @@ if TYPE_CHECKING:
     from allocenv.checker.check import check_problem
     from allocenv.core import Problem, Sizes
     from allocenv.core.batch import Batch
+    from allocenv.core.resource_state import ResourceState
     from allocenv.core.rollout import Policy, PolicySolver
     from allocenv.core.solver import Solution, SolverSpec
     from allocenv.core.spec import ProblemSpec
@@ -50,6 +51,7 @@ __all__ = [
     "Problem",
     "ProblemSpec",
     "Question",
+    "ResourceState",
     "Results",
     "Sample",
     "SetPolicy",

@@ -17,6 +17,7 @@ MODULE_OF = {
     "Problem": "allocenv.core",
     "Sizes": "allocenv.core",
     "Batch": "allocenv.core.batch",
+    "ResourceState": "allocenv.core.resource_state",
     "Policy": "allocenv.core.rollout",
     "PolicySolver": "allocenv.core.rollout",
     "Solution": "allocenv.core.solver",

@@ -10,9 +10,11 @@ kernels iterate over one bin without scanning all items, and doubles as the LRU 
 from typing import NamedTuple
 
 import numpy as np
+from numpy.typing import ArrayLike
 
+from allocenv.core.arrays import copy_padded
 from allocenv.core.types import Array, BoolArray, IntArray, LongArray
-from allocenv.jit import by_address, inlined, kernel
+from allocenv.jit import by_address, inlined, interpreted, kernel
 
 UNPLACED = -1  # sentinel for a bin or variant index
 NO_ITEM = -1  # sentinel for an item index
@@ -20,9 +22,13 @@ NO_ITEM = -1  # sentinel for an item index
 
 @by_address
 class ResourceState(NamedTuple):
-    """The resource state of B episodes. Item placements must only be changed through this module's functions.
+    """The bin of each item and the used capacity of each bin, for B episodes with one row each.
 
-    A row may use fewer than M items, N bins and K shapes; `n_items` and `n_bins` count the real ones.
+    There are M items, N bins, R resources, K shapes of items, and V variants in which a bin can hold an item. A row may
+    use fewer than M items, N bins and K shapes; `n_items` and `n_bins` count the real ones. All amounts are integers.
+
+    Read the arrays freely, but change placements only through the methods, which are for problems in plain Python, or
+    through the functions of `allocenv.core.resource_state`, which kernels can call.
     """
 
     capacity: IntArray  # [B, R, N]     each bin's capacity
@@ -39,6 +45,62 @@ class ResourceState(NamedTuple):
     prev_held: IntArray  # [B, M]        the previous item in the list, or NO_ITEM
     n_items: IntArray  # [B]
     n_bins: IntArray  # [B]
+
+    @staticmethod
+    def allocate(n_rows: int, items: int, bins: int, resources: int = 1, variants: int = 1) -> "ResourceState":
+        """Return an empty state in which each item has a shape of its own."""
+        return empty_resource_state(n_rows, items, bins, resources, shapes=items, variants=variants)
+
+    def reset(self, row: int, demand: ArrayLike, capacity: ArrayLike) -> None:
+        """Start an episode in one row of a state from `allocate`, with all items unplaced.
+
+        Args:
+            row: the row to reset.
+            demand: the demand of up to M items: [items] for one resource, [items, R] for several, and
+                [items, V, R] if there are variants.
+            capacity: the capacity of the bins: one number for all, [N] for one resource, or [R, N].
+
+        Raises:
+            ValueError: an array has another shape, or an amount is not an integer from 0 to 2**31 - 1.
+        """
+        _, max_items, n_variants, n_resources = self.demand.shape
+        demands = _as_amounts(demand, "demand")
+        capacities = _as_amounts(capacity, "capacity")
+
+        given_shape = demands.shape
+        while demands.ndim in (1, 2):
+            demands = demands[:, None]
+        if demands.shape[1:] != (n_variants, n_resources) or len(demands) > max_items:
+            expected = f"at most {max_items} items, {n_variants} variants and {n_resources} resources"
+            raise ValueError(f"demand: expected {expected}, got the shape {given_shape}.")
+
+        _clear_without_compiling(self, row)
+        self.n_items[row] = len(demands)
+        self.n_bins[row] = self.capacity.shape[2]
+        self.capacity[row] = capacities
+
+        copy_padded(self.demand[row], demands)
+        self.n_variants[row] = n_variants
+        self.shape_of[row] = np.arange(max_items)
+
+    def unplaced(self, row: int) -> LongArray:
+        """Return the indices of the items that are in no bin, in ascending order."""
+        return np.flatnonzero(self.bin_of[row, : self.n_items[row]] == UNPLACED)
+
+    def free(self, row: int) -> IntArray:
+        """Return the free capacity of each bin, [R, N]."""
+        free: IntArray = self.capacity[row] - self.used[row]
+        return free
+
+    def bins_with_room(self, row: int, item: int, variant: int = 0) -> BoolArray:
+        """Return a mask [N] of the bins whose free capacity can hold the item."""
+        return room_mask(self.demand[row, self.shape_of[row, item], variant], self.free(row))
+
+    def assign(self, row: int, item: int, dest: int, variant: int = 0) -> None:
+        """Put an item into the bin `dest`, and take it out of the bin that held it. Capacities are not checked."""
+        if self.bin_of[row, item] != UNPLACED:
+            _remove_without_compiling(self, row, item)
+        _place_without_compiling(self, row, item, dest, variant)
 
 
 def empty_resource_state(n: int, items: int, bins: int, resources: int, shapes: int, variants: int) -> ResourceState:
@@ -373,6 +435,20 @@ def _clear_without_compiling(state: ResourceState, row: int) -> None:
         placement[row] = UNPLACED
     for links in (state.next_held, state.prev_held, state.first_held, state.last_held):
         links[row] = NO_ITEM
+
+
+_place_without_compiling = interpreted(place)
+_remove_without_compiling = interpreted(remove)
+
+
+def _as_amounts(values: ArrayLike, name: str) -> IntArray:
+    """Return the values as 32-bit integers. Raises ValueError for a negative one, or one that this would change."""
+    given = np.asarray(values)
+    is_valid = (given >= 0) & (given < 2**31) & (given == np.floor(given))
+    if not is_valid.all():
+        found = given[~is_valid][0]
+        raise ValueError(f"{name}: expected integers from 0 to 2**31 - 1, got {found}. Choose another unit, and round.")
+    return given.astype(np.int32)
 
 
 # Invariants

@@ -104,7 +104,7 @@ def test_the_problem_is_a_gymnasium_environment(packing):
 
 def test_the_default_step_checks_the_mask_and_rewards_the_decrease_in_cost(packing):
     batch = Batch(packing, 2)
-    batch.load([np.full(8, 0.5)] * 2)
+    batch.load([np.full(8, 50)] * 2)
 
     first_step = batch.step(np.array([[0, 0], [0, 6]]))
     assert first_step.illegal.tolist() == [False, True]

@@ -8,6 +8,7 @@ from hypothesis import strategies as st
 from allocenv.core.resource_state import (
     NO_ITEM,
     UNPLACED,
+    ResourceState,
     check,
     clear,
     empty_resource_state,
@@ -106,6 +107,51 @@ def test_any_sequence_of_operations_matches_the_reference(capacities, demands, s
     clear(state, ROW)
     check(state, ROW)
     assert (state.bin_of[ROW] == UNPLACED).all()
+
+
+@settings(max_examples=40)
+@given(
+    capacities=st.lists(amounts, min_size=N_BINS, max_size=N_BINS),
+    demands=st.lists(st.lists(amounts, min_size=2, max_size=2), min_size=1, max_size=N_ITEMS),
+    steps=st.lists(st.tuples(st.integers(0, N_ITEMS - 1), bins, variants), max_size=12),
+)
+def test_the_methods_for_plain_python_match_the_reference(capacities, demands, steps):
+    state = ResourceState.allocate(2, N_ITEMS, N_BINS, N_RESOURCES, variants=2)
+    state.reset(ROW, np.ones((N_ITEMS, 2, N_RESOURCES)), capacity=9)  # an earlier episode must leave no trace
+    state.assign(ROW, N_ITEMS - 1, 0)
+
+    items = range(len(demands))
+    state.reset(ROW, demands, np.transpose(capacities))
+    twin = SlowResourceState(capacities, demands, shapes=items)
+
+    for index, bin_index, variant in steps:
+        item = index % len(items)
+        if item not in twin.held:
+            expected_mask = [twin.fits(item, other_bin, variant) for other_bin in range(N_BINS)]
+            assert state.bins_with_room(ROW, item, variant).tolist() == expected_mask
+
+        if twin.fits(item, bin_index, variant):
+            twin.place(item, bin_index, variant)
+            state.assign(ROW, item, bin_index, variant)
+
+        assert_same_state(state, twin)
+        assert state.unplaced(ROW).tolist() == [other for other in items if other not in twin.held]
+        assert (state.free(ROW)[:, bin_index] + twin.used(bin_index)).tolist() == capacities[bin_index]
+
+
+@pytest.mark.parametrize(
+    ("demand", "capacity", "message"),
+    [
+        ([1, 0.5], 3, "demand: expected integers .* got 0.5"),
+        ([1, -1], 3, "demand: expected integers .* got -1"),
+        ([1, 1], 2**31, "capacity: expected integers .* got 2147483648"),
+        ([1, 1, 1], 3, r"demand: expected at most 2 items.* got the shape \(3,\)"),
+        ([[1, 1], [1, 1]], 3, r"1 resources, got the shape \(2, 2\)"),
+    ],
+)
+def test_reset_refuses_amounts_that_it_cannot_store(demand, capacity, message):
+    with pytest.raises(ValueError, match=message):
+        ResourceState.allocate(1, items=2, bins=3).reset(0, demand, capacity)
 
 
 @settings(max_examples=60)
