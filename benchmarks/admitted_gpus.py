@@ -1,4 +1,4 @@
-"""Measure how many more GPUs new pods get after a plan, and write the tables of the VM problem's README.
+"""Measure how many more GPUs new pods get after a plan, and write the tables of docs/results/vm.md.
 
     python -m benchmarks.admitted_gpus [--rerun [ROW ...]]
 
@@ -31,7 +31,7 @@ from allocenv.utils.io import write_atomically
 from benchmarks.gpu_trace import CPU, MEMORY, admitted_gpus, churned_cluster, draw_pods, gpus_of, trace_pods
 from benchmarks.pages import ROOT, STORED, replace_table
 
-PAGE = ROOT / "allocenv" / "problems" / "vm" / "README.md"
+PAGE = ROOT / "docs" / "results" / "vm.md"
 RESULTS = STORED / "admitted_gpus.json"
 
 N_CLUSTERS = 10

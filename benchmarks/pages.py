@@ -1,19 +1,31 @@
 """Where the pages and the stored results are, and how a table gets into its page."""
 
+import re
 from pathlib import Path
 
 from allocenv.utils.io import write_atomically
 
 ROOT = Path(__file__).parents[1]
 STORED = ROOT / "benchmarks" / "results"
+START_MARK = re.compile(r"<!-- (\S+):start -->")
+
+
+def problem_pages() -> list[Path]:
+    """Return the page of each problem, and the pages of their further results."""
+    return sorted([*ROOT.glob("allocenv/problems/*/README.md"), *ROOT.glob("docs/results/*.md")])
+
+
+def pages_of_tables() -> dict[str, Path]:
+    """Return the page of each table, by the name in its marks."""
+    return {name: page for page in problem_pages() for name in START_MARK.findall(page.read_text(encoding="utf-8"))}
 
 
 def page_of(name: str) -> Path:
-    """Return the problem's README that holds the marks of a table."""
-    for page in sorted(ROOT.glob("allocenv/problems/*/README.md")):
-        if f"<!-- {name}:start -->" in page.read_text(encoding="utf-8"):
-            return page
-    raise ValueError(f"Expected <!-- {name}:start --> in the README.md of a problem, but none has it.")
+    """Return the page that holds the marks of a table. Raises ValueError if none does."""
+    pages = pages_of_tables()
+    if name not in pages:
+        raise ValueError(f"Expected <!-- {name}:start --> in a problem's README.md or in docs/results/; none has it.")
+    return pages[name]
 
 
 def replace_table(page: Path, name: str, table: str) -> None:

@@ -1,4 +1,4 @@
-"""Measure and write the tables of storage's page that combine several systems or traces. They need the real data.
+"""Measure and write the tables of storage's results that combine several systems or traces. They need the real data.
 
 python -m benchmarks.storage_tables accountings   # the papers' agents, with moves charged and in the background
 python -m benchmarks.storage_tables idle RUN...   # runs of storage/migration against the rule
@@ -21,7 +21,7 @@ from allocenv.problems.storage.solvers.registry import replay_policy
 from allocenv.utils.provenance import machine
 from benchmarks.pages import ROOT, replace_table
 
-PAGE = ROOT / "allocenv" / "problems" / "storage" / "README.md"
+PAGE = ROOT / "docs" / "results" / "storage.md"
 SEEDS = (0, 1, 2)
 RANDOM_POLICIES = ("lru_p05", "sibyl", "harmonia")
 DEVICE_PAIRS = ("H,M", "H,L_SSD")

@@ -1,21 +1,18 @@
-"""Documentation site (`make docs`): the repository's READMEs and notebooks, and pages generated from the code."""
+"""Documentation site (`make docs`): the repository's pages and notebooks, and pages generated from the code."""
 
 from pathlib import Path
 
-import numpy as np
-
-from allocenv.core.batch import Batch
-from allocenv.core.solver import SolverOptions
-from allocenv.heuristics import GENERAL_SOLVERS
-from allocenv.problems.registry import REGISTRY, make_problem, scale_methods, solvers_of
+from allocenv.problems.registry import REGISTRY
 from allocenv.wrappers.page import environment_page
 
-ENVIRONMENTS = "out/environments"  # generated pages: Sphinx reads only files below the repository's root
+GENERATED = "out/environments"  # Sphinx reads only files below the repository's root
 
 project = "allocenv"
 root_doc = "README"
 html_theme = "furo"
 html_title = "allocenv"
+html_static_path = ["site.css"]
+html_css_files = ["site.css"]
 extensions = ["myst_nb", "sphinx.ext.autodoc", "sphinx.ext.napoleon"]
 include_patterns = [
     "README.md",
@@ -24,8 +21,9 @@ include_patterns = [
     "allocenv/problems/*/README.md",
     "benchmarks/README.md",
     "docs/*.md",
+    "docs/results/*.md",
     "notebooks/*.ipynb",
-    f"{ENVIRONMENTS}/*.md",
+    f"{GENERATED}/*.md",
 ]
 nb_execution_mode = "off"
 myst_heading_anchors = 3
@@ -33,98 +31,75 @@ autodoc_member_order = "bysource"
 autodoc_typehints = "none"
 default_role = "code"
 
-PAGES = """
+TITLES = {
+    "vm": "VM rescheduling",
+    "storage": "Hybrid storage",
+    "task": "Task allocation",
+    "missions": "Missions",
+    "budget": "Reasoning budget",
+    "voting": "Voting",
+}
+PROBLEM_OF_PAGE = {f"allocenv/problems/{name}/README": name for name in REGISTRY}
 
-```{toctree}
-:hidden:
-:caption: Problems
-:glob:
-
-allocenv/problems/*/README
-Your own problem <docs/problems>
-```
-
-```{toctree}
-:hidden:
-:caption: Environments
-
-ENVIRONMENT_PAGES
-```
-
-```{toctree}
-:hidden:
-:caption: Training
-
-The benchmark <docs/benchmark>
-Training and configs <docs/agents>
-Clusters with Ray <docs/ray>
-```
-
-```{toctree}
-:hidden:
-:caption: Planning on your data
-:glob:
-
-docs/plan_*
-docs/allocator
-docs/vote
-```
-
-```{toctree}
-:hidden:
-:caption: Notebooks
-:glob:
-
-notebooks/*
-```
-
-```{toctree}
-:hidden:
-:caption: Reference
-
-Python API <docs/api>
-Scripts behind the figures <benchmarks/README>
-CONTRIBUTING
-CHANGELOG
-```
-"""
-
-
-def draw_episode(problem):
-    """Return a figure of an episode, halfway through the plan of the best rule, or else a random one."""
-    rng = np.random.default_rng(0)
-    (instance,) = problem.validation_instances(1)
-    options = SolverOptions(np.inf, rng)
-
-    _, (rule,) = scale_methods(problem)
-    actions = solvers_of(problem)[rule].solver(problem, instance, options).actions
-    if len(actions) == 0:  # the rule runs inside the simulator, on whole traces
-        instance = problem.sample_instance(rng)
-        actions = GENERAL_SOLVERS["random"].solver(problem, instance, options).actions
-
-    batch = Batch(problem, 1)
-    batch.load([instance])
-    for action in actions[: len(actions) // 2]:
-        batch.step(action[None])
-    return problem.render_figure(batch.state, 0)
+NAVIGATION = {
+    "Getting started": [
+        "Overview <self>",
+        "First steps <docs/getting_started>",
+        "Quickstart notebook <notebooks/01_quickstart>",
+    ],
+    "Environments": [f"{TITLES[name]} <{page}>" for page, name in PROBLEM_OF_PAGE.items()],
+    "Guides": [
+        "Training and evaluating <docs/agents>",
+        "The benchmark <docs/benchmark>",
+        "Your own problem <docs/problems>",
+        "Clusters with Ray <docs/ray>",
+        "Notebook: VMs <notebooks/02_vm_rescheduling>",
+        "Notebook: storage <notebooks/03_hybrid_storage>",
+        "Notebook: tasks <notebooks/04_task_allocation>",
+        "Notebook: budgets <notebooks/05_reasoning_budget>",
+        "Notebook: a new problem <notebooks/06_your_own_problem>",
+    ],
+    "Results": [
+        *(f"{TITLES[name]} <docs/results/{name}>" for name in REGISTRY),
+        "Notebook: the papers <notebooks/07_reproduce_the_papers>",
+        "Scripts behind the figures <benchmarks/README>",
+    ],
+    "Operators' tools": [
+        "Planning VM migrations <docs/plan_vm>",
+        "Choosing a cache <docs/plan_storage>",
+        "Planning a day's missions <docs/plan_missions>",
+        "Choosing prompts in a trainer <docs/allocator>",
+        "Voting with a live model <docs/vote>",
+    ],
+    "Reference": [
+        "Python API <docs/api>",
+        *(f"{entry.env_name} <{GENERATED}/{name}>" for name, entry in REGISTRY.items()),
+        "CONTRIBUTING",
+        "CHANGELOG",
+    ],
+}
 
 
 def write_environment_pages(app):
-    folder = Path(app.srcdir, ENVIRONMENTS)
+    folder = Path(app.srcdir, GENERATED)
     folder.mkdir(parents=True, exist_ok=True)
 
     for name in REGISTRY:
-        draw_episode(make_problem(name)).savefig(folder / f"{name}.png", dpi=150)
-        (folder / f"{name}.md").write_text(environment_page(name, f"{name}.png"), encoding="utf-8")
+        page = environment_page(name, picture=f"/docs/pictures/episode_{name}.png")
+        (folder / f"{name}.md").write_text(page, encoding="utf-8")
 
 
-def add_navigation(app, page, source):
-    """Add the navigation to the first page, which shows none on GitHub."""
+def add_site_links(app, page, source):
+    """Add what GitHub cannot show: the navigation, and the link from each problem to its generated page."""
     if page == root_doc:
-        entries = [f"{spec.env_name} <{ENVIRONMENTS}/{name}>" for name, spec in REGISTRY.items()]
-        source[0] += PAGES.replace("ENVIRONMENT_PAGES", "\n".join(entries))
+        for caption, entries in NAVIGATION.items():
+            source[0] += "\n".join(["\n```{toctree}", ":hidden:", f":caption: {caption}", "", *entries, "```\n"])
+
+    if page in PROBLEM_OF_PAGE:
+        target = f"/{GENERATED}/{PROBLEM_OF_PAGE[page]}.md"
+        source[0] += f"\n[The reference]({target}) lists the environment's spaces, features and parameters.\n"
 
 
 def setup(app):
     app.connect("builder-inited", write_environment_pages)
-    app.connect("source-read", add_navigation)
+    app.connect("source-read", add_site_links)

@@ -1,27 +1,25 @@
-"""The READMEs' tables are those of the stored results, and today's code still gives these results.
+"""The pages' tables are those of the stored results, and today's code still gives these results.
 
 `python -m benchmarks.tables` writes the tables; with `--rerun`, it computes the results again first.
 """
 
 import re
-import runpy
 
 import pytest
 
 from allocenv.cli.app import app
 from allocenv.evaluation.result_files import read_results
-from allocenv.evaluation.tables import markdown_table
-from allocenv.problems.registry import make_problem
+from allocenv.problems.registry import REGISTRY
 from benchmarks import admitted_gpus, large, leaderboard, sampling
 from benchmarks.gpu_trace import churned_cluster
-from benchmarks.pages import ROOT, STORED, replace_table
+from benchmarks.pages import ROOT, STORED, problem_pages, replace_table
 from benchmarks.storage_tables import TABLES as STORAGE_TABLES
-from benchmarks.tables import stored_arguments, table_names
+from benchmarks.tables import stored_arguments, table_names, tables_of
 from benchmarks.tiny_grpo import report as tiny_grpo
 from benchmarks.tiny_grpo.run import STORED_RUNS, read_runs
 
 FRONT_PAGE = (ROOT / "README.md").read_text()
-PROBLEM_PAGES = "\n".join(page.read_text() for page in sorted(ROOT.glob("allocenv/problems/*/README.md")))
+PROBLEM_PAGES = "\n".join(page.read_text() for page in problem_pages())
 
 #: For each table, options that reduce its command to one instance, one seed and a few cheap methods. `random` is
 #: not among them: its draws depend on the sizes of the arrays, which depend on the other instances.
@@ -73,12 +71,14 @@ def test_every_table_has_its_results():
     marked_names = re.findall(r"<!-- (\S+):start -->", PROBLEM_PAGES)
     assert {
         *table_names(),
+        *({f"{name}-details" for name in table_names()} & set(marked_names)),
         *(f"storage_{name}" for name in STORAGE_TABLES),
         *tiny_grpo.tables(read_runs(STORED_RUNS)),
         *admitted_gpus.tables(admitted_gpus.read_stored()),
         "large_clusters",
         "voting_folds",
     } == set(marked_names)
+    assert len(marked_names) == len(set(marked_names))
     assert "vm-instances" in marked_names
 
 
@@ -89,7 +89,8 @@ def test_the_table_of_large_clusters_is_what_its_results_give():
 @pytest.mark.slow
 @pytest.mark.parametrize("name", table_names())
 def test_a_table_is_what_its_results_give(name):
-    assert table_on_page(name) == markdown_table(read_results(STORED / name))
+    for mark, table in tables_of(name).items():
+        assert table_on_page(mark) == table
 
 
 @pytest.mark.slow
@@ -109,14 +110,15 @@ def test_a_sample_of_a_table_can_be_recomputed(name, monkeypatch, tmp_path):
 
 
 @pytest.mark.slow
-def test_the_picture_on_the_page_of_the_vm_environment_shows_some_moves(monkeypatch):
-    problem = make_problem("vm")
-    monkeypatch.setattr(type(problem), "render_figure", type(problem).metrics)
+@pytest.mark.parametrize("problem", REGISTRY)
+def test_the_example_on_the_page_of_a_problem_runs(problem):
+    page = (ROOT / "allocenv" / "problems" / problem / "README.md").read_text()
+    example = re.findall(r"```python\n(.*?)```", page, re.S)[0]
 
-    metrics = runpy.run_path(str(ROOT / "docs" / "conf.py"))["draw_episode"](problem)
+    variables = {}
+    exec(example, variables)
 
-    assert metrics["moves"] > 10
-    assert metrics["gain"] > 0.05
+    assert variables["env"].spec.id == f"allocenv/{REGISTRY[problem].env_name}"
 
 
 def test_a_table_replaces_only_the_text_between_its_marks(tmp_path):

@@ -5,6 +5,7 @@ python -m benchmarks.tiny_grpo.report
 
 from collections import defaultdict
 from collections.abc import Sequence
+from itertools import compress
 from typing import NamedTuple
 
 import numpy as np
@@ -21,7 +22,7 @@ from benchmarks.tiny_grpo.arithmetic import KINDS
 from benchmarks.tiny_grpo.grpo import ONE_EPOCH, POOL, ROLLOUTS_PER_STEP, Outcome, Run
 from benchmarks.tiny_grpo.run import FIRST_TUNING_SEED, MEASURES, STORED_RUNS, has_all_measures, read_runs
 
-PAGE = ROOT / "allocenv" / "problems" / "budget" / "README.md"
+PAGE = ROOT / "docs" / "results" / "budget.md"
 FIGURE = ROOT / "docs" / "pictures" / "tiny_grpo.png"
 
 ALLOCATOR = "allocator"
@@ -214,8 +215,12 @@ def _effective_gradients(outcome: Outcome) -> int:
 
 
 def _markdown(headers: Sequence[str], rows: Sequence[Sequence[object]], n_text_columns: int) -> str:
+    """Return a Markdown table, without the columns whose filled cells are all the same."""
     alignments = ["---"] * n_text_columns + ["---:"] * (len(headers) - n_text_columns)
-    return "".join(f"| {' | '.join(map(str, cells))} |\n" for cells in (headers, alignments, *rows))
+    varies = [len(set(column) - {""}) > 1 for column in zip(*rows, strict=True)]
+
+    lines = [compress(cells, varies) for cells in (headers, alignments, *rows)]
+    return "".join(f"| {' | '.join(map(str, cells))} |\n" for cells in lines)
 
 
 def draw(runs: dict[Run, Outcome]) -> None:

@@ -8,7 +8,7 @@ where m counts the prompt's earlier mixed groups. A group is *mixed* if it has b
 other gives GRPO no gradient. With the default constants, what counts is how many different prompts show both outcomes.
 
 The form and the constants were fitted to the accuracy of a tiny transformer on unseen questions. The value is a proxy;
-README.md shows how well it predicts that accuracy in other runs.
+docs/results/budget.md shows how well it predicts that accuracy in other runs.
 """
 
 import math

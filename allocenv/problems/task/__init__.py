@@ -1,4 +1,5 @@
 """Multi-entity task allocation: teams of entities travel to tasks that need their combined abilities.
 
-Start reading at `model.py`. README.md has a map of the modules.
+Start reading at `model.py`. With whole teams as actions, `proposals.py` has the dynamics and `forecast.py` the reward.
+`teams/` builds the teams, and `paper/` reproduces the published environments step by step.
 """
