@@ -44,13 +44,15 @@ server: setup  ## install `transformers serve`, against which `make test-all` th
 trl: setup  ## install TRL, in which `make test-all` then runs `Allocator`, with the model of `make server`
 	$(INSTALL) -e '.[trl]'
 
-demo: $(LIBRARY_MARK)  ## train an agent from rewards, compare it with rules and the optimum, plan for a synthetic cluster
-	$(BIN)/allocenv train vm/demo --out out/demo/runs --no-resume
-	$(BIN)/allocenv evaluate out/demo/runs/vm/two_stage/demo --against greedy,look_ahead,ruin_recreate,exact \
-		--seconds 0.5 --limit 10 --out out/demo/evaluation
-	$(BIN)/allocenv data generate vm --out out/demo/cluster.json
-	$(BIN)/allocenv plan vm --input out/demo/cluster.json --out out/demo/plan --no-table
-	$(BIN)/allocenv compare out/demo/evaluation out/demo/runs/vm/two_stage/demo --html out/demo/report.html
+SMALL_CLUSTER := --set n_pms=20 --set max_moves=10
+DEMO_TRAINING := $(SMALL_CLUSTER) --set train.n_eval_episodes=20 --out out/demo/runs --no-resume
+
+demo: $(LIBRARY_MARK)  ## train both agents to reschedule VMs, and compare them with the rules and the optimum
+	$(BIN)/allocenv train vm --steps 12000 $(DEMO_TRAINING)
+	$(BIN)/allocenv train vm/maskable_ppo --steps 24000 $(DEMO_TRAINING)
+	$(BIN)/allocenv evaluate out/demo/runs/vm --against greedy,look_ahead,exact --out out/demo/evaluation
+	$(BIN)/allocenv compare out/demo/evaluation out/demo/runs/vm --html out/demo/report.html
+	@$(BIN)/python docs/summarize_demo.py out/demo
 
 test: setup  ## the fast tests, on every layer and every problem; ARGS='tests/problems/vm' for a part
 	$(PYTEST) -m 'not slow and not data' $(or $(ARGS),tests)

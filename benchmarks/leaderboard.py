@@ -20,26 +20,18 @@ from allocenv.utils.io import read_json_object, write_atomically
 from allocenv.utils.plotting import to_png
 from benchmarks.pages import ROOT, replace_table
 
-SEEDS_BY_ALGORITHM = {
-    "two_stage": 3,
-    "maskable_ppo": 1,
-    "allocenv.examples.single_file_ppo:train": 1,
-    "linear_policy": 1,
-    "random": 1,
-}
+ALGORITHMS = ["two_stage", "maskable_ppo", "allocenv.examples.single_file_ppo:train", "linear_policy", "random"]
+N_SEEDS = 5
 TRAINED_AGENTS = ["generalist"]
 
 PAGE = ROOT / "docs" / "benchmark.md"
 FRONT_PAGE = ROOT / "README.md"
-PICTURE = ROOT / "docs" / "pictures" / "benchmark.png"
+PICTURES = ROOT / "docs" / "pictures"
 
 
-def run(folder: Path) -> None:
+def run(folder: Path, n_seeds: int, processes: int) -> None:
     """Carry out the runs that the folder lacks, and store its results as the leaderboard."""
-    for algorithm, seeds in SEEDS_BY_ALGORITHM.items():
-        allocenv.benchmark(algorithm, seeds=seeds, real=True, out=folder)
-
-    allocenv.benchmark(agents=TRAINED_AGENTS, real=True, out=folder)
+    allocenv.benchmark(ALGORITHMS, agents=TRAINED_AGENTS, seeds=n_seeds, real=True, processes=processes, out=folder)
     write_atomically(LEADERBOARD_FILE, (folder / RESULTS_FILE).read_bytes())
 
 

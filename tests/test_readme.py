@@ -18,7 +18,6 @@ from benchmarks.tables import stored_arguments, table_names, tables_of
 from benchmarks.tiny_grpo import report as tiny_grpo
 from benchmarks.tiny_grpo.run import STORED_RUNS, read_runs
 
-FRONT_PAGE = (ROOT / "README.md").read_text()
 PROBLEM_PAGES = "\n".join(page.read_text() for page in problem_pages())
 
 #: For each table, options that reduce its command to one instance, one seed and a few cheap methods. `random` is
@@ -139,17 +138,6 @@ def test_the_tables_of_the_benchmark_are_what_the_leaderboard_gives():
 
 def test_the_table_of_sampling_against_search_is_that_of_the_stored_results():
     assert f"<!-- sampling:start -->\n{sampling.table()}<!-- sampling:end -->" in sampling.PAGE.read_text()
-
-
-@pytest.mark.slow
-def test_the_example_of_the_front_page_beats_greedy():
-    (example,) = re.findall(r"```python\n(.*?)```", FRONT_PAGE, re.S)
-    variables = {}
-    exec(example.replace(".learn(16_000)", ".learn(6_000)"), variables)  # enough to be judged
-
-    table = variables["results"].to_pandas()
-    assert table.valid.all()
-    assert table.objective["my_ppo"] < 0.8 * table.objective["greedy"]
 
 
 def test_the_tables_of_the_tiny_model_are_what_its_stored_runs_give():

@@ -14,7 +14,7 @@ PUBLISHED = "published"
 DESCRIPTIONS = {
     YOURS: "your agent",
     NAIVE: "what one would do without thinking about it",
-    RULE: "written by hand, and perhaps tuned",
+    RULE: "a policy without a network: written by hand, or linear, and perhaps tuned",
     SEARCH: "tries many plans within the time limit",
     EXACT: "proves the optimum if it has the time",
     PLANNER: "all solvers together",
