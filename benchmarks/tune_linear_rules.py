@@ -41,7 +41,7 @@ def tuned_rule(task: Task) -> LinearRule:
 
     with tempfile.TemporaryDirectory() as folder:
         loop.train(config, Path(folder), resume=False, weights_only=True)
-        weights = TrainedAgent.from_run(folder, "last").weights
+        weights = TrainedAgent.from_run(Path(folder), "last").weights
     return as_rule(weights, config.make_problem().sizes)
 
 
