@@ -37,7 +37,7 @@ class Report(NamedTuple):
         source: (instance) -> the name of the recording from which it was cut, if any. Intervals count each source once.
         curves: (state, row) -> series of numbers that describe a finished episode, for `draw`.
         table: (problem, instances by label, rows) -> the problem's own columns.
-        draw: (problem, rows) -> pictures by file name. They take the place of the picture of the best plan.
+        draw: (problem, rows) -> pictures by file name. The best plan is then drawn only for an animation.
     """
 
     baselines: Callable[[Any], Baselines] | None = None

@@ -1,21 +1,17 @@
 """Pictures of an instance after a plan, and animations of the plan."""
 
 import math
-from collections.abc import Sequence
-from io import BytesIO
 
 import numpy as np
 
-from allocenv.core import Array, Instance, IntArray, Problem
+from allocenv.core import Instance, IntArray, Problem
 from allocenv.core.batch import Batch
 from allocenv.evaluation.result_files import PICTURE
-from allocenv.utils.plotting import to_pixels, to_png
+from allocenv.utils.plotting import to_gif, to_pixels, to_png
 
 ANIMATION = "episode.gif"
 MAX_FRAMES = 60  # longer episodes skip steps
 FRAME_MILLISECONDS = 250
-LAST_FRAME_MILLISECONDS = 2000
-N_COLOURS = 128
 
 
 def draw_plan(problem: Problem, instance: Instance, actions: IntArray, animate: bool = False) -> dict[str, bytes]:
@@ -40,17 +36,5 @@ def draw_plan(problem: Problem, instance: Instance, actions: IntArray, animate: 
 
     files = {PICTURE: to_png(problem.render_figure(batch.state, 0))}
     if animate:
-        files[ANIMATION] = _to_gif(frames)
+        files[ANIMATION] = to_gif(frames, FRAME_MILLISECONDS)
     return files
-
-
-def _to_gif(frames: Sequence[Array]) -> bytes:
-    """Return the frames, each uint8 [height, width, 3], as a looping GIF."""
-    from PIL import Image
-
-    first, *others = [Image.fromarray(frame).quantize(N_COLOURS) for frame in frames]
-    durations = [FRAME_MILLISECONDS] * len(others) + [LAST_FRAME_MILLISECONDS]
-
-    buffer = BytesIO()
-    first.save(buffer, "GIF", save_all=True, append_images=others, duration=durations, loop=0, optimize=True)
-    return buffer.getvalue()

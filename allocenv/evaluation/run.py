@@ -1,6 +1,7 @@
 """Running an evaluation: leakage checks, the methods' runs, and the output files."""
 
 import functools
+import logging
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
@@ -30,11 +31,13 @@ from allocenv.evaluation.setting import Setting
 from allocenv.evaluation.summary import validate_reference
 from allocenv.problems.registry import spec_of
 from allocenv.utils.console import progress_bar, report_console
-from allocenv.utils.errors import ArgumentError, one_line
+from allocenv.utils.errors import one_line
 from allocenv.utils.hashing import fingerprint
 from allocenv.utils.plotting import to_png
 from allocenv.utils.provenance import provenance
 from allocenv.utils.task_cache import SHARDS_FOLDER, ResultCache
+
+_log = logging.getLogger(__name__)
 
 
 def run_evaluation(
@@ -42,9 +45,6 @@ def run_evaluation(
 ) -> Results:
     """Run a job and return its results. With `out`, save them there, and resume any interrupted evaluation."""
     report = spec_of(job.setting.problem).report
-    if report.draw is not None and animate:
-        raise ArgumentError(f"`animate`: not available for {job.setting.problem_name}, which has charts instead.")
-
     objective = ObjectiveLabel.of(job.setting.problem)
     console = report_console(force_jupyter=False)
     cache = None
@@ -92,9 +92,11 @@ def run_evaluation(
         details = {**results.details, "notes": [*notes, *table.notes]}
         results = replace(results, rows=table.rows, columns=table.columns, note=table.caption, details=details)
 
-    draw_fn = functools.partial(_draw_best_plan, runner=runner, animate=animate)
-    if report.draw is not None:
-        draw_fn = functools.partial(_draw_report, draw=functools.partial(report.draw, setting.problem))
+    def draw_fn(results: Results) -> list[PictureFile]:
+        if report.draw is None:
+            return _draw_best_plan(results, runner, animate)
+        charts = _draw_report(results, functools.partial(report.draw, setting.problem))
+        return charts + _draw_best_plan(results, runner, animate) if animate else charts
 
     if out is not None:
         save_results(results, draw_fn, out)
@@ -157,6 +159,8 @@ def _draw_best_plan(results: Results, runner: MethodRunner, animate: bool) -> li
     # A row that improves on the start without any action has no plan that could be drawn.
     rows_with_plan = [row for row in legal_rows if row.decisions > 0 or row.objective >= row.start]
     if not rows_with_plan:
+        if animate:
+            _log.warning("Warning: there is no animation, since no method has taken an action. Add an agent.")
         return []
     best = min(rows_with_plan, key=lambda row: row.objective)
 

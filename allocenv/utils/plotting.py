@@ -2,6 +2,7 @@
 
 import io
 import warnings
+from collections.abc import Sequence
 from importlib import import_module
 from threading import Thread
 from typing import TYPE_CHECKING
@@ -13,6 +14,8 @@ if TYPE_CHECKING:
     from matplotlib.figure import Figure
 
 DPI = 110
+GIF_COLOURS = 128
+LAST_FRAME_MILLISECONDS = 3000
 
 
 def to_png(figure: "Figure") -> bytes:
@@ -32,6 +35,18 @@ def to_pixels(figure: "Figure") -> NDArray[np.uint8]:
     canvas.draw()  # type: ignore[no-untyped-call]
     rgba = np.asarray(canvas.buffer_rgba())  # type: ignore[no-untyped-call]
     return rgba[..., :3].copy()
+
+
+def to_gif(frames: Sequence[NDArray[np.uint8]], milliseconds: int) -> bytes:
+    """Return the frames, each [height, width, 3], as a looping GIF that rests on the last one."""
+    from PIL import Image
+
+    first, *others = [Image.fromarray(frame).quantize(GIF_COLOURS) for frame in frames]
+    durations = [milliseconds] * len(others) + [LAST_FRAME_MILLISECONDS]
+
+    buffer = io.BytesIO()
+    first.save(buffer, "GIF", save_all=True, append_images=others, duration=durations, loop=0, optimize=True)
+    return buffer.getvalue()
 
 
 def prepare_drawing() -> None:

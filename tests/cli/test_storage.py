@@ -263,7 +263,6 @@ def test_invalid_lines_are_skipped_only_on_request_and_are_counted(cli, fails, t
         (("--set", "loop=knot"), "Expected loop"),
         (("--set", "format=odd"), "format: found 'odd'"),
         (("--set", "max_requests=20"), "too short to split"),
-        (("--animate", "--out", "figures"), "not available for storage"),
     ],
 )
 def test_an_evaluation_that_cannot_be_made_is_one_line_and_no_file(fails, trace, arguments, message):

@@ -4,14 +4,27 @@ from typing import TYPE_CHECKING
 
 import numpy as np
 
-from allocenv.problems.budget.model import TOKENS, UPDATE, VALUE, State
+from allocenv.core.charts import (
+    GAINED,
+    WASTED,
+    add_key,
+    add_panel,
+    draw_boxes,
+    episode_figure,
+    label_by_rate,
+    outline_decision,
+)
+from allocenv.core.resource_state import NO_ITEM
+from allocenv.problems.budget.model import GROUPS, MIXED_GROUPS, TOKENS, UPDATE, VALUE, State
 from allocenv.problems.budget.value import MIN_GROUP
 
 if TYPE_CHECKING:
+    from matplotlib.artist import Artist
+    from matplotlib.axes import Axes
     from matplotlib.figure import Figure
 
-MIXED_COLOUR = "#3787c0"
-WASTED_COLOUR = "#f58025"
+MAX_BARS = 256
+MIN_ROLLOUTS_SHOWN = 5
 
 
 def render_text(state: State, row: int) -> str:
@@ -30,25 +43,77 @@ def render_text(state: State, row: int) -> str:
 
 
 def render_figure(state: State, row: int) -> "Figure":
-    """Return a bar chart of each prompt's finished groups, sorted by its true success rate."""
-    from matplotlib.figure import Figure
+    """Draw the rollouts of the current update, and below them the groups that each prompt has had in earlier ones."""
+    n_groups, n_mixed = state.totals[row, [GROUPS, MIXED_GROUPS]]
+    result = f"{n_mixed:,.0f} of {n_groups:,.0f} groups teach the model: they have right and wrong rollouts"
+    figure = episode_figure(result, _decision(state, row))
+    xlabel = "prompts, sorted by how often the model solves them (hidden from the agent)"
 
-    order = np.argsort(state.rates[row, : state.n_prompts[row]].mean(axis=1), kind="stable")
-    positions = np.arange(len(order))
-    n_mixed = state.beliefs.n_mixed[row, order]
-    n_wasted = state.beliefs.n_visits[row, order] - n_mixed
+    has_ended = state.update[row] >= state.n_updates[row]
+    earlier_axes = add_panel(figure, (0.075, 0.21, 0.895, 0.59 if has_ended else 0.2), xlabel, "groups")
+    _draw_earlier_updates(earlier_axes, state, row)
 
-    figure = Figure(figsize=(8, 3.6), dpi=110, layout="constrained")
-    axes = figure.subplots()
-    axes.bar(positions, n_mixed, width=1.0, color=MIXED_COLOUR, label="with both outcomes")
-    axes.bar(positions, n_wasted, width=1.0, bottom=n_mixed, color=WASTED_COLOUR, label="without a gradient")
-
-    axes.set_xlabel("prompts, from never solved to always solved")
-    axes.set_ylabel("groups so far")
-    axes.locator_params(axis="y", integer=True)
-    axes.legend(loc="upper right", fontsize=8)
-    axes.set_title(_title(state, row), fontsize=10)
+    marks = (
+        [] if has_ended else _draw_update(add_panel(figure, (0.075, 0.55, 0.895, 0.25), ylabel="rollouts"), state, row)
+    )
+    add_key(figure, {"group that teaches": GAINED, "wasted group": WASTED}, marks)
     return figure
+
+
+def _decision(state: State, row: int) -> str:
+    slot = state.alloc.first_held[row, UPDATE]
+    if state.update[row] >= state.n_updates[row]:
+        return "The last update has ended."
+    if slot == NO_ITEM:
+        return "A new update begins: no prompt has rollouts yet."
+
+    n_rollouts = MIN_GROUP + state.alloc.variant_of[row, slot]
+    outcome = f"{state.group_correct[row, slot]} will be right"
+    group = f"a group of {n_rollouts} rollouts (attempts) for prompt {state.offered[row, slot]}"
+    return f"Latest decision: {group}; {outcome}."
+
+
+def _draw_update(axes: "Axes", state: State, row: int) -> "list[Artist]":
+    """Draw each offered prompt's group as a column, with a mark for each rollout. Return the marks."""
+    alloc = state.alloc
+    rates = state.rates[row, state.offered[row, : alloc.n_items[row]]].mean(axis=1)
+    slots = np.argsort(rates, kind="stable")
+    sizes = np.where(alloc.bin_of[row, slots] == UPDATE, MIN_GROUP + alloc.variant_of[row, slots], 0)
+    n_correct = np.minimum(state.group_correct[row, slots], sizes)
+
+    colours = np.where((n_correct > 0) & (n_correct < sizes), GAINED, WASTED)
+    draw_boxes(axes, np.arange(len(slots)), 0, 1, sizes, facecolor=colours, linewidth=min(0.6, 40 / len(slots)))
+
+    marks: list[Artist] = []
+    column, height = np.nonzero(np.arange(sizes.max()) < sizes[:, None])
+    is_correct = height < n_correct[column]
+    for selected, colour, label in ((is_correct, "white", "right rollout"), (~is_correct, "black", "wrong rollout")):
+        style = {"markerfacecolor": colour, "markeredgecolor": "black", "markeredgewidth": 0.5, "label": label}
+        marks += axes.plot(
+            column[selected] + 0.5, height[selected] + 0.5, "o", markersize=min(5, 320 / len(slots)), **style
+        )
+
+    title = f"Update {state.update[row] + 1} of {state.n_updates[row]}: the {len(slots)} prompts on offer"
+    axes.set_title(title, loc="left", fontsize=10, y=1.0)
+    axes.set_ylim(0, max(sizes.max(), MIN_ROLLOUTS_SHOWN))
+    label_by_rate(axes, rates[slots])
+    return [*marks, outline_decision(axes, slots == alloc.first_held[row, UPDATE], sizes)]
+
+
+def _draw_earlier_updates(axes: "Axes", state: State, row: int) -> None:
+    """Draw the finished groups of each prompt."""
+    rates = state.rates[row, : state.n_prompts[row]].mean(axis=1)
+    prompts = np.argsort(rates, kind="stable")
+    n_groups = state.beliefs.n_visits[row, prompts]
+
+    # Neighbours in a large pool share a bar, which shows their mean.
+    edges = np.linspace(0, len(prompts), min(len(prompts), MAX_BARS) + 1).astype(int)
+    for counts, colour in ((n_groups, WASTED), (state.beliefs.n_mixed[row, prompts], GAINED)):
+        axes.stairs(np.add.reduceat(counts, edges[:-1]) / np.diff(edges), edges, fill=True, color=colour)
+
+    axes.set_title(f"Finished updates: all {len(prompts):,} prompts", loc="left", fontsize=10, y=1.0)
+    axes.set_ylim(0, axes.get_ylim()[1] if n_groups.any() else 1)
+    label_by_rate(axes, rates[prompts])
 
 
 def _title(state: State, row: int) -> str:

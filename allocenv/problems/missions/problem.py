@@ -20,7 +20,7 @@ from allocenv.problems.missions.instances.generators import PRESETS, MissionGene
 from allocenv.problems.missions.instances.sets import HELD_OUT_SEED, named_set
 from allocenv.problems.missions.readers.folders import read_missions
 from allocenv.problems.missions.readers.values import parse_number, parse_time
-from allocenv.problems.missions.render import plot_schedule
+from allocenv.problems.missions.render import render_figure
 from allocenv.problems.missions.routing.model import Objective, Schedule
 from allocenv.problems.missions.state import State, empty_state, load_mission, to_schedule
 from allocenv.utils.errors import UserError
@@ -258,7 +258,7 @@ class Missions(Problem[State, MissionInstance]):
         return f"{action}: no such team is proposed"
 
     def render_figure(self, state: State, row: int) -> "Figure":
-        return plot_schedule(state, row, self.schedule(state, row), title=self.render_text(state, row))
+        return render_figure(state, row, self.schedule(state, row))
 
 
 def _size_range(name: str, size: int | tuple[int, ...] | None) -> Range | None:

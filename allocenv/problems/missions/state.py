@@ -45,6 +45,7 @@ class MissionArrays(NamedTuple):
     return_time: Annotated[Array, "B M T"]
     mean_travel_to: Annotated[Array, "B T"]
     n_successors: Annotated[LongArray, "B T"]
+    place_xy: Annotated[Array, "B T+M 2"]  # for pictures
 
     # As in `ObjectiveWeights`
     tasks_by_value: Annotated[LongArray, "B T"]
@@ -163,6 +164,7 @@ def load_mission(state: State, row: int, instance: MissionInstance) -> None:
     copy_padded(mission.return_time[row], routing.return_times)
     copy_padded(mission.mean_travel_to[row], routing.mean_travel_to)
     copy_padded(mission.n_successors[row], (routing.successors != NO_TASK).sum(axis=1))
+    copy_padded(mission.place_xy[row], np.concatenate([routing.task_xy, routing.start_xy]))
     copy_padded(mission.tasks_by_value[row], weights.tasks_by_value)
     copy_padded(mission.unserved_penalty[row], weights.unserved_penalty)
     copy_padded(mission.urgency[row], weights.urgency)

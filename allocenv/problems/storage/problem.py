@@ -429,7 +429,7 @@ class Storage(Problem[Episode, Window]):
 
     def render_figure(self, state: Episode, row: int) -> "Figure":
         setup = self.setup_of(state, row)
-        return render_figure(setup.system, setup.trace.name, state, row)
+        return render_figure(setup.trace.requests, state, row, prefetches=self.mode == "migration")
 
     # Helpers
 

@@ -1,23 +1,35 @@
 """Rendering of a storage episode, as text or as a figure."""
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import numpy as np
 
-from allocenv.core import Array
+from allocenv.core import Array, IntArray, LongArray
+from allocenv.core.charts import DARK, DECIDED, GAINED, NEUTRAL, add_key, add_panel, draw_boxes, episode_figure
 from allocenv.problems.storage.episode import Episode
-from allocenv.problems.storage.simulator.metrics import N_SEGMENTS
+from allocenv.problems.storage.simulator.state import State
 from allocenv.problems.storage.simulator.system import System
-from allocenv.utils.escaping import chart_text
+from allocenv.problems.storage.simulator.trace import Requests
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
     from matplotlib.figure import Figure
 
 BAR_WIDTH = 24  # characters
-ORANGE = "#f58025"
-BLUE = "#3787c0"
-GREY = "#bdbdbd"
+N_REQUESTS = 100  # drawn before now, and as many after it
+N_STRIPES = 125
+MIN_REQUEST_WIDTH = 0.006  # as a share of all pages
+LANE_HEIGHT = 0.85
+LANE_COLOUR = "#f4f5f7"
+DECISION_MARK: dict[str, Any] = {
+    "marker": "o",
+    "linestyle": "",
+    "markersize": 11,
+    "markeredgewidth": 2.5,
+    "fillstyle": "none",
+    "color": DECIDED,
+    "clip_on": False,
+}
 
 
 def render_text(system: System, trace_name: str, episode: Episode, row: int) -> str:
@@ -38,17 +50,31 @@ def render_text(system: System, trace_name: str, episode: Episode, row: int) -> 
     return "\n".join(lines)
 
 
-def render_figure(system: System, trace_name: str, episode: Episode, row: int) -> "Figure":
-    """Return a figure with the devices' fill and load on the left, and the latency over the window on the right."""
-    from matplotlib.figure import Figure
+def render_figure(requests: Requests, episode: Episode, row: int, prefetches: bool) -> "Figure":
+    """Draw which pages lie on which device, and below them the requests for these pages, before and after now.
 
-    figure = Figure(figsize=(11, 3.8), dpi=110, layout="constrained")
-    title_lines = _headline(system, trace_name, episode, row).split("\n")
-    figure.suptitle("\n".join(map(chart_text, title_lines)), fontsize=10)
+    With `prefetches` the decision shown is the latest prefetch, and otherwise the placement of the last request.
+    """
+    state = episode.model
+    n_devices = state.alloc.n_bins[row]
+    names = ["fast", *["middle"] * (n_devices - 2), "slow"]
+    device_of = state.alloc.bin_of[row, : len(requests.address)]
 
-    device_axes, latency_axes = figure.subplots(1, 2, width_ratios=(1, 1.6))
-    _plot_devices(device_axes, system, episode, row)
-    _plot_latency(latency_axes, episode, row)
+    if prefetches:
+        pages, decision = _last_prefetch(state, row, len(device_of))
+    else:
+        pages, decision = _last_placement(requests, state, row, names)
+    figure = episode_figure(_result(state, row, device_of), decision)
+    _draw_devices(add_panel(figure, (0.11, 0.62, 0.87, 0.2)), device_of, names, pages)
+
+    now = int(state.next_request[row])
+    shown = np.arange(max(now - N_REQUESTS, 0), min(now + N_REQUESTS, episode.progress.end[row]))
+    axes = add_panel(figure, (0.11, 0.2, 0.87, 0.34), "the data: pages in the order of their addresses")
+    _draw_requests(axes, requests, shown, now, device_of, n_devices)
+    marks = axes.plot(pages[:1] + 0.5, np.zeros(len(pages[:1])), label="latest decision", **DECISION_MARK)
+
+    labels = [f"now on the {name} device" for name in names]
+    add_key(figure, dict(zip(labels, _device_colours(n_devices), strict=True)), marks)
     return figure
 
 
@@ -84,37 +110,83 @@ def _text_bar(fraction: float) -> str:
     return f"{bar} {fraction:4.0%}"
 
 
-def _plot_devices(axes: "Axes", system: System, episode: Episode, row: int) -> None:
-    fill, load = _fill_and_load(episode, row)
-    positions = np.arange(len(system.devices))
-    axes.barh(positions - 0.2, fill, height=0.36, color=BLUE, label="full")
-    axes.barh(positions + 0.2, load, height=0.36, color=ORANGE, label="busy")
-
-    axes.set_yticks(positions, [chart_text(device.name) for device in system.devices])
-    axes.set_xlim(0, 1)
-    axes.set_xticks([0, 0.5, 1], ["0", "50 %", "100 %"])
-    axes.invert_yaxis()
-    axes.legend(loc="lower right", fontsize=8)
+def _result(state: State, row: int, device_of: IntArray) -> str:
+    held = f"The fast device holds {(device_of == 0).mean():.0%} of the data"
+    if state.pages_served[row] == 0:
+        return held
+    return f"{held}, and had {state.fast_pages[row] / state.pages_served[row]:.0%} of what was requested"
 
 
-def _plot_latency(axes: "Axes", episode: Episode, row: int) -> None:
-    """Plot the mean latency in each segment of the window, as far as it has been served."""
-    progress = episode.progress
-    n_requests = int(progress.end[row] - progress.measure_from[row])
-    n_served = max(int(episode.model.next_request[row] - progress.measure_from[row]), 0)
+def _last_placement(requests: Requests, state: State, row: int, names: list[str]) -> tuple[LongArray, str]:
+    """Return the pages of the last request, and a sentence on where they have gone."""
+    request = state.next_request[row] - 1
+    if state.n_served[row] == 0:
+        return np.zeros(0, np.int64), "No request has been placed yet."
 
-    axes.set_xlim(0, n_requests)
-    axes.set_xlabel("requests of the window")
-    axes.set_ylabel("mean latency in us")
-    if n_served == 0:
-        return
+    pages = requests.first_page[request] + np.arange(requests.n_pages[request])
+    device = names[state.alloc.bin_of[row, pages].max()]
+    size = _count_pages(pages)
+    if requests.is_write[request]:
+        return pages, f"Latest decision: write {size} to the {device} device."
+    if (state.last_move[row, pages] == request).any():
+        return pages, f"Latest decision: after a read of {size}, move the data up to the {device} device."
+    return pages, f"Latest decision: after a read of {size}, leave the data on the {device} device."
 
-    edges = np.ceil(np.arange(N_SEGMENTS + 1) * n_requests / N_SEGMENTS)
-    edges = np.minimum(edges, n_served)
-    served_per_segment = np.diff(edges)
-    has_requests = served_per_segment > 0
-    mean_us = progress.segment_latency[row][has_requests] / served_per_segment[has_requests]
 
-    axes.step(np.append(0, edges[1:][has_requests]), np.append(mean_us[0], mean_us), color=BLUE)
-    axes.axhline(episode.model.latency[row] / n_served, color=GREY, linewidth=1, zorder=0)
-    axes.set_ylim(bottom=0)
+def _last_prefetch(state: State, row: int, n_pages: int) -> tuple[LongArray, str]:
+    """Return the newest pages that wait on the fastest device for their next request, and a sentence on them."""
+    moved_at = state.last_move[row, :n_pages]
+    is_waiting = (state.alloc.bin_of[row, :n_pages] == 0) & (moved_at > state.last_access[row, :n_pages])
+    if not is_waiting.any():
+        return np.zeros(0, np.int64), "No data that was fetched ahead is waiting for its request."
+
+    pages = np.flatnonzero(is_waiting & (moved_at == moved_at[is_waiting].max()))
+    return (
+        pages,
+        f"Latest prefetch that is still unused: {_count_pages(pages)} moved up to the fast device ahead of time.",
+    )
+
+
+def _count_pages(pages: LongArray) -> str:
+    return "1 page" if len(pages) == 1 else f"{len(pages):,} pages"
+
+
+def _draw_devices(axes: "Axes", device_of: IntArray, names: list[str], decided: LongArray) -> None:
+    """Draw a lane for each device. Each stripe of pages fills the lanes by the shares of it that they hold."""
+    n_stripes = min(len(device_of), N_STRIPES)
+    stripe_of = np.arange(len(device_of)) * n_stripes // len(device_of)
+    edges = np.linspace(0, len(device_of), n_stripes + 1)
+
+    for device, colour in enumerate(_device_colours(len(names))):
+        shares = np.bincount(stripe_of, weights=device_of == device) / np.bincount(stripe_of)
+        draw_boxes(axes, 0, -device, len(device_of), LANE_HEIGHT, facecolor=LANE_COLOUR)
+        axes.stairs(LANE_HEIGHT * shares - device, edges, baseline=-device, fill=True, color=colour)
+
+    axes.set_title("Which device holds the data", loc="left", fontsize=10, y=0.96)
+    axes.spines[:].set_visible(False)
+    axes.set(xlim=(0, len(device_of)), ylim=(1 - len(names), 1), xticks=[])
+    axes.set_yticks(LANE_HEIGHT / 2 - np.arange(len(names)), names)
+
+    marked = decided[np.unique(stripe_of[decided], return_index=True)[1]]
+    axes.plot(marked + 0.5, LANE_HEIGHT / 2 - device_of[marked], **DECISION_MARK)
+
+
+def _draw_requests(
+    axes: "Axes", requests: Requests, shown: LongArray, now: int, device_of: IntArray, n_devices: int
+) -> None:
+    """Draw each request over its pages, in the colour of the device that holds the first of them now."""
+    first_pages = requests.first_page[shown]
+    colours = np.array(_device_colours(n_devices))[device_of[first_pages]]
+    ends = first_pages + np.maximum(requests.n_pages[shown], MIN_REQUEST_WIDTH * len(device_of))
+    axes.hlines(shown - now + 0.5, first_pages, ends, colors=list(colours), linewidth=3.5)
+
+    axes.set_title("Which data is requested: blue requests are quick", loc="left", fontsize=10, y=1.0)
+    axes.axhline(0, color=DARK, linewidth=0.8)
+    axes.set(xlim=(0, len(device_of)), ylim=(N_REQUESTS, -N_REQUESTS))
+    axes.set_yticks(
+        [-N_REQUESTS / 2, 0, N_REQUESTS / 2], [f"last {N_REQUESTS}\nrequests", "now", f"next {N_REQUESTS}\n(hidden)"]
+    )
+
+
+def _device_colours(n_devices: int) -> list[str]:
+    return [GAINED, *[DARK] * (n_devices - 2), NEUTRAL]

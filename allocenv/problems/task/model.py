@@ -191,6 +191,8 @@ def complete(rules: Rules, state: State, row: int, slot: int) -> None:
     if owner != NO_OWNER:
         state.n_owned_tasks[row, owner] -= 1
     state.done_at[row, task] = state.now[row]
+    state.paid_value[row, task] = state.slot_value[row, slot]
+    state.paid_cost[row, task] = state.team_cost[row, slot]
     state.n_done[row] += 1
 
     state.phase[row, slot] = EMPTY
@@ -206,6 +208,9 @@ def release(rules: Rules, state: State, row: int, entity: int, slot: int) -> Non
     """Remove the entity from the slot's team. If entities travel, move it to the task's position."""
     remove(state.alloc, row, entity)
     state.arrival_time[row, entity] = 0.0
+    state.last_task[row, entity] = state.slot_task[row, slot]
+    state.last_origin[row, entity, 0] = state.xy[row, entity, 0]
+    state.last_origin[row, entity, 1] = state.xy[row, entity, 1]
 
     if rules.metric != NO_TRAVEL:
         state.xy[row, entity, 0] = state.slot_xy[row, slot, 0]

@@ -1,23 +1,41 @@
 """Text and figure rendering of a running mission: a map of entities and tasks, and the slots with their teams."""
 
+from collections import Counter
 from typing import TYPE_CHECKING
 
 import numpy as np
 
-from allocenv.core import Array
+from allocenv.core import Array, LongArray
+from allocenv.core.charts import (
+    DARK,
+    DECIDED,
+    GAINED,
+    LIGHT_BLUE,
+    NEUTRAL,
+    add_key,
+    add_map,
+    add_panel,
+    draw_arrow,
+    draw_boxes,
+    draw_numbered_places,
+    episode_figure,
+)
 from allocenv.core.resource_state import UNPLACED
+from allocenv.problems.task.model import service_cost, travel_time
 from allocenv.problems.task.rules import Rules
-from allocenv.problems.task.state import CLOSED, EMPTY, EPSILON, OPEN, State, count_impossible_tasks
+from allocenv.problems.task.state import CLOSED, EMPTY, NO_TASK, OPEN, State, count_impossible_tasks
 
 if TYPE_CHECKING:
+    from matplotlib.artist import Artist
     from matplotlib.axes import Axes
     from matplotlib.figure import Figure
 
-ORANGE = "#f58025"
-BLUE = "#3787c0"
-GREY = "#bdbdbd"
 PHASE_NAMES = {OPEN: "open", CLOSED: "closed"}
-PHASE_COLOURS = {OPEN: ORANGE, CLOSED: BLUE}
+PHASE_COLOURS = {OPEN: NEUTRAL, CLOSED: GAINED}
+MAX_NAMED_TEAMS = 2
+N_BARS = 10
+DOT_SPACING = 0.012  # as a share of the map's width
+GOLDEN_ANGLE = 2.39996
 
 
 def render_text(rules: Rules, state: State, row: int) -> str:
@@ -42,15 +60,34 @@ def render_text(rules: Rules, state: State, row: int) -> str:
 
 
 def render_figure(rules: Rules, state: State, row: int) -> "Figure":
-    """Return a figure with the map and a bar chart of each task's coverage."""
-    from matplotlib.figure import Figure
+    """Draw a map of the teams on their way, and beside it what each task is worth and what its team costs."""
+    latest = _latest_teams(rules, state, row)
+    colour_of = {slot: PHASE_COLOURS[phase] for slot, phase in enumerate(state.phase[row]) if phase != EMPTY}
+    colour_of |= dict.fromkeys(latest.tolist(), DECIDED)
 
-    figure = Figure(figsize=(8, 4), layout="constrained")
-    figure.suptitle(_headline(rules, state, row), fontsize=10)
+    progress = f"Time {state.now[row]:.0f} of {rules.horizon:g}: {state.n_done[row]} of {state.n_tasks[row]} tasks done"
+    figure = episode_figure(
+        f"{progress}, {state.net_value[row]:,.1f} earned after costs", _decision(state, row, latest)
+    )
 
-    map_axes, coverage_axes = figure.subplots(1, 2, width_ratios=(3, 2))
-    _draw_map(map_axes, state, row)
-    _draw_coverage(coverage_axes, state, row)
+    places = np.concatenate([state.xy[row, : state.n_entities[row]], state.task_xy[row, : state.n_tasks[row]]])
+    has_map = np.ptp(places, axis=0).any()
+    marks = _draw_map(add_map(figure, places), state, row, colour_of) if has_map else []
+    left = 0.55 if has_map else 0.11
+    axes = add_panel(figure, (left, 0.225, 0.97 - left, 0.61), "a task's value, and under it the cost of its team")
+    _draw_teams(axes, state, row, colour_of)
+
+    add_key(
+        figure,
+        {
+            "team just sent": DECIDED,
+            "team sent earlier": GAINED,
+            "task without a full team": NEUTRAL,
+            "task done": LIGHT_BLUE,
+            "cost": DARK,
+        },
+        marks,
+    )
     return figure
 
 
@@ -67,34 +104,86 @@ def _coverage(state: State, row: int) -> Array:
     return coverage
 
 
-def _draw_map(axes: "Axes", state: State, row: int) -> None:
-    """Draw entities as dots and tasks as squares, whose size shows their value."""
-    n_entities = int(state.n_entities[row])
-    xy = state.xy[row, :n_entities]
-    in_team = state.alloc.bin_of[row, :n_entities] != UNPLACED
-    for selected, colour, label in ((~in_team, GREY, "free"), (in_team, BLUE, "in a team")):
-        axes.scatter(xy[selected, 0], xy[selected, 1], s=12, color=colour, label=label)
-
-    max_value = max(float(state.slot_value[row].max()), EPSILON)
-    for phase, colour in PHASE_COLOURS.items():
-        selected = state.phase[row] == phase
-        x, y = state.slot_xy[row, selected].T
-        sizes = 30 + 90 * state.slot_value[row, selected] / max_value
-        axes.scatter(x, y, s=sizes, marker="s", facecolor="none", edgecolor=colour)
-
-    for slot in np.flatnonzero(state.phase[row] != EMPTY):
-        axes.annotate(str(state.slot_task[row, slot]), state.slot_xy[row, slot], fontsize=7)
-    axes.legend(fontsize=7, loc="upper right")
-    axes.set_aspect("equal", adjustable="datalim")
+def _latest_teams(rules: Rules, state: State, row: int) -> LongArray:
+    """Return the slots of those teams under way that left last. Several can leave at the same time."""
+    slots = np.flatnonzero((state.phase[row] == CLOSED) & (state.alloc.n_held[row] > 0))
+    departures = np.zeros(len(slots))
+    for i, slot in enumerate(slots):
+        member = int(state.alloc.first_held[row, slot])
+        departures[i] = state.arrival_time[row, member] - travel_time(rules, state, row, member, int(slot))
+    return slots[np.isclose(departures, departures.max(initial=0.0))]
 
 
-def _draw_coverage(axes: "Axes", state: State, row: int) -> None:
-    slots = np.flatnonzero(state.phase[row] != EMPTY)
-    positions = np.arange(len(slots))
-    colours = [PHASE_COLOURS[phase] for phase in state.phase[row, slots]]
+def _decision(state: State, row: int, slots: LongArray) -> str:
+    if len(slots) == 0:
+        return "No team is under way."
+    if len(slots) > MAX_NAMED_TEAMS:
+        return f"Latest decisions: send {len(slots)} teams at once."
 
-    axes.barh(positions, _coverage(state, row)[slots], color=colours)
-    axes.set_yticks(positions, [f"task {task}" for task in state.slot_task[row, slots]])
-    axes.set_xlim(0, 1)
-    axes.invert_yaxis()
-    axes.set_xlabel("fraction of the need committed\n(blue: the team has left)", fontsize=9)
+    teams = [f"a team of {state.alloc.n_held[row, slot]} to task {state.slot_task[row, slot]}" for slot in slots]
+    return f"Latest decision: send {', and '.join(teams)}."
+
+
+def _draw_map(axes: "Axes", state: State, row: int, colour_of: dict[int, str]) -> "list[Artist]":
+    """Draw the tasks and the entities, with an arrow from each member of a team to its task. Return the marks."""
+    n_entities = state.n_entities[row]
+    entity_xy = state.xy[row, :n_entities]
+    task_xy = state.task_xy[row, : state.n_tasks[row]]
+
+    is_done = np.isfinite(state.done_at[row, : len(task_xy)])
+    axes.plot(*task_xy[is_done].T, "o", markersize=13, color=LIGHT_BLUE, zorder=1)
+    team_of = state.alloc.bin_of[row, :n_entities]
+    dots = _spread_out(entity_xy, DOT_SPACING * np.ptp(axes.get_xlim()))
+    axes.scatter(*dots.T, s=14, c=[colour_of.get(slot, DARK) for slot in team_of], linewidth=0, zorder=2.7)
+    (entities,) = axes.plot([], [], "o", markersize=4, color=DARK, label="entity (a robot or vehicle)")
+
+    if DECIDED not in colour_of.values():  # without a team under way, there is room for the entities' last journeys
+        entities_used = np.flatnonzero(state.last_task[row, :n_entities] != NO_TASK)
+        journeys = np.stack([state.last_origin[row, entities_used], task_xy[state.last_task[row, entities_used]]], 1)
+        for origin, destination in np.unique(journeys, axis=0):
+            draw_arrow(axes, origin, destination, LIGHT_BLUE, gap=8)
+
+    for slot, colour in colour_of.items():
+        for origin in np.unique(entity_xy[team_of == slot], axis=0):
+            draw_arrow(axes, origin, state.slot_xy[row, slot], colour, gap=8)
+
+    slots = sorted(colour_of, key=lambda slot: colour_of[slot] != DECIDED)
+    draw_numbered_places(
+        axes, state.slot_xy[row, slots], state.slot_task[row, slots].tolist(), [colour_of[slot] for slot in slots]
+    )
+    return [entities]
+
+
+def _spread_out(xy: Array, spacing: float) -> Array:
+    """Return the points [n, 2], with those that coincide arranged around their place like the seeds of a sunflower."""
+    n_seen: Counter[tuple[float, ...]] = Counter()
+    ranks = np.zeros(len(xy))
+    for i, place in enumerate(map(tuple, xy)):
+        ranks[i] = n_seen[place]
+        n_seen[place] += 1
+
+    angles = GOLDEN_ANGLE * ranks
+    spread: Array = xy + spacing * np.sqrt(ranks + 0.5)[:, None] * np.column_stack([np.cos(angles), np.sin(angles)])
+    return spread
+
+
+def _draw_teams(axes: "Axes", state: State, row: int, colour_of: dict[int, str]) -> None:
+    """Draw each task's value as a bar, and under it its team's cost: first those in slots, then the last ones done."""
+    bars = []
+    for slot in sorted(colour_of, key=lambda slot: (DECIDED, GAINED, NEUTRAL).index(colour_of[slot]))[:N_BARS]:
+        members = np.flatnonzero(state.alloc.bin_of[row, : state.n_entities[row]] == slot)
+        costs = [service_cost(state, row, int(member), slot) for member in members]
+        bars.append((state.slot_task[row, slot], state.slot_value[row, slot], costs, colour_of[slot]))
+
+    done = np.flatnonzero(state.paid_value[row])
+    for task in done[np.argsort(-state.done_at[row, done], kind="stable")][: N_BARS - len(bars)]:
+        bars.append((task, state.paid_value[row, task], [state.paid_cost[row, task]], LIGHT_BLUE))
+
+    for position, (_, value, costs, colour) in enumerate(bars):
+        draw_boxes(axes, 0, position - 0.42, value, 0.5, facecolor=colour)
+        draw_boxes(axes, np.cumsum(costs) - costs, position + 0.08, costs, 0.28, facecolor=DARK)
+
+    largest_value = state.task_value[row, : state.n_tasks[row]].max()
+    widest = max(largest_value, state.team_cost[row].max(), state.paid_cost[row].max())
+    axes.set(xlim=(0, widest or 1.0), ylim=(N_BARS - 0.5, -0.5))
+    axes.set_yticks(range(len(bars)), [f"task {task}" for task, *_ in bars])

@@ -58,6 +58,12 @@ class State(NamedTuple):
     task_owner: Annotated[LongArray, "B Q"]
     done_at: Annotated[Array, "B Q"]  # when the task was done; NEVER until then
 
+    # Finished work, for pictures only
+    paid_value: Annotated[Array, "B Q"]  # what the task paid; 0 until it is done
+    paid_cost: Annotated[Array, "B Q"]  # what its team cost
+    last_task: Annotated[LongArray, "B M"]  # the last task that the entity has done, or NO_TASK
+    last_origin: Annotated[Array, "B M 2"]  # from where it went there
+
     # Slots
     phase: Annotated[LongArray, "B T"]  # EMPTY, OPEN or CLOSED
     slot_task: Annotated[LongArray, "B T"]  # an index into the task list, or NO_TASK
@@ -114,6 +120,11 @@ def start_episode(rules: Rules, state: State, row: int, mission: Mission, max_st
     _load_entities(state, row, mission)
     _load_tasks(state, row, mission)
     _clear_slots(state, row, mission.slots)
+
+    state.paid_value[row] = 0.0
+    state.paid_cost[row] = 0.0
+    state.last_task[row] = NO_TASK
+    state.last_origin[row] = 0.0
 
     state.n_done[row] = 0
     state.now[row] = 0.0

@@ -1,7 +1,7 @@
 """The free amounts of a cluster before and after its migrations, in terms of the objective's first chunk.
 
 The free amount of each cell (NUMA node, GPU, or the whole machine) consists of whole chunks and a *remainder* that no
-chunk can use. `render.py` shows both.
+chunk can use. `render.py` and the planning tool show both.
 """
 
 from typing import NamedTuple
@@ -36,6 +36,17 @@ class FragmentationView(NamedTuple):
     def chunk_size(self) -> int:
         """The amount that one chunk takes over all its cells."""
         return self.chunk * max(self.cells_per_chunk, 1)
+
+    @property
+    def chunk_name(self) -> str:
+        """The size of a chunk as an adjective, such as "16-core"."""
+        name = f"{self.chunk_size / self.unit:g}-{self.unit_name}"
+        return f"{name} (on two cells)" if self.cells_per_chunk == 2 else name
+
+    @property
+    def units_name(self) -> str:
+        """The unit in the plural."""
+        return self.unit_name if self.unit_name == "GiB" else f"{self.unit_name}s"
 
     def count_chunks(self, free: LongArray) -> int:
         """Return how many chunks fit on the active machines, given `before` or `after`."""

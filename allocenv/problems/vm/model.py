@@ -105,6 +105,7 @@ class State(NamedTuple):
     # The progress of the episode
     steps_left: IntArray  # [B]
     n_moves: IntArray  # [B]  migrations so far
+    last_move: IntArray  # [B, 3]  the VM that moved last, and the machine and variant that it left; for pictures
     n_illegal: IntArray  # [B]  illegal actions so far
     changed: BoolArray  # [B, N]  machines that have changed since the last observation, which clears this
 
@@ -166,6 +167,7 @@ def allocate_state(n_rows: int, dims: Dimensions) -> State:
         objective=np.zeros(n_rows),
         steps_left=np.zeros(n_rows, np.int32),
         n_moves=np.zeros(n_rows, np.int32),
+        last_move=np.zeros((n_rows, 3), np.int32),
         n_illegal=np.zeros(n_rows, np.int32),
         changed=np.zeros((n_rows, dims.pms), np.bool_),
         trial_free=np.zeros((n_rows, dims.resources), np.int64),
@@ -184,6 +186,7 @@ def reset_row(state: State, rules: Rules, row: int, cluster: Cluster, max_moves:
     state.start_objective[row] = state.objective[row]
     state.steps_left[row] = max_moves
     state.n_moves[row] = 0
+    state.last_move[row] = 0
     state.n_illegal[row] = 0
     state.changed[row] = True
 
@@ -378,6 +381,9 @@ def step(rules: Rules, state: State, actions: IntArray, out: Outcome, lo: int, h
 def migrate(rules: Rules, state: State, row: int, vm: int, pm: int, variant: int) -> None:
     """Carry out a legal migration, and update the totals and the objective."""
     source = state.alloc.bin_of[row, vm]
+    state.last_move[row, 0] = vm
+    state.last_move[row, 1] = source
+    state.last_move[row, 2] = state.alloc.variant_of[row, vm]
 
     # Take both machines out of the totals, move the VM, and count them again.
     _add_to_totals(rules, state, row, source, -1)

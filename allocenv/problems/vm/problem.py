@@ -22,9 +22,10 @@ from allocenv.core import (
 from allocenv.core.instance_sets import SAMPLED_SETS, TEST
 from allocenv.problems.vm import look_ahead, model, observation, render
 from allocenv.problems.vm.cluster import MAX_COST, Cluster
+from allocenv.problems.vm.fragmentation import view_of_row
 from allocenv.problems.vm.instances.sets import named_set
 from allocenv.problems.vm.instances.sources import FixedSource, Source, find_source
-from allocenv.problems.vm.objective import Objective, Rules, coefficients_of, compile_rules
+from allocenv.problems.vm.objective import Objective, Rules, coefficients_of, compile_rules, term_rows
 from allocenv.problems.vm.observation import FEATURES_BY_OBSERVATION, FULL, Scale
 from allocenv.problems.vm.pending import waiting_mask
 from allocenv.problems.vm.placement import Placement
@@ -284,10 +285,17 @@ class VMRescheduling(Problem[Episode, Cluster]):
         return f"{move}: {obstacle.status}, {obstacle.detail}"
 
     def render_text(self, state: Episode, row: int) -> str:
-        return render.render_text(render.view_of_row(self.rules, state.model, row, self.clusters.example))
+        return render.render_text(view_of_row(self.rules, state.model, row, self.clusters.example))
 
     def render_figure(self, state: Episode, row: int) -> "Figure":
-        return render.render_figure(render.view_of_row(self.rules, state.model, row, self.clusters.example))
+        rules = self.rules
+        if self.places_vms:  # the terms count placeholders, so the first real resource is drawn instead
+            rules = rules._replace(term_resource=np.zeros(1, np.int32), term_nodes=np.ones(1, np.int32))
+
+        view = view_of_row(rules, state.model, row, self.clusters.example)
+        counts_chunks = rules.term_weight[0] > 0 and not self.places_vms
+        objective = None if counts_chunks else self.minimises
+        return render.render_figure(view, state.model, row, term_rows(rules, 0), objective)
 
 
 def planning_problem(cluster: Cluster, objective: str, max_moves: int, goal: float | None = None) -> VMRescheduling:

@@ -1,38 +1,53 @@
-"""Text and matplotlib views of a cluster before and after its migrations.
+"""Text and a picture of a cluster during its migrations.
 
 Both show the first term of the objective: for each cell, how many whole chunks fit into the free amount, and the
-remainder that no chunk can use. matplotlib is slow to import, so the functions that draw import it themselves.
+remainder that no chunk can use.
 """
 
-from collections.abc import Iterable, Sequence
-from functools import cache
-from typing import TYPE_CHECKING
+import math
+from collections.abc import Iterable
+from typing import TYPE_CHECKING, NamedTuple
 
 import numpy as np
 
-from allocenv.core import BoolArray, LongArray
-from allocenv.problems.vm.fragmentation import FragmentationView, view_of_row
+from allocenv.core import Array, BoolArray, IntArray, LongArray
+from allocenv.core.charts import (
+    DARK,
+    DECIDED,
+    GAINED,
+    NEUTRAL,
+    OUTLINE,
+    WASTED,
+    add_key,
+    add_panel,
+    draw_arrow,
+    draw_boxes,
+    episode_figure,
+)
+from allocenv.problems.vm.fragmentation import FragmentationView
+from allocenv.problems.vm.model import State
+from allocenv.problems.vm.objective import chunks_in
 from allocenv.problems.vm.text import count_of
-from allocenv.utils.plotting import DPI
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
-    from matplotlib.colors import Colormap
     from matplotlib.figure import Figure
-    from matplotlib.typing import ColorType
 
-__all__ = ["FragmentationView", "headline", "render_figure", "render_text", "view_of_row"]
+MAX_SHELVES = 4
+MAX_LABELLED_COLUMNS = 16
+LINE_HEIGHT = 0.045  # of a label, as a share of the largest cell
+COLUMNS_PER_SHELF = 65
+MACHINE_GAP = 0.5  # in columns
+SHELF_PITCH = 1.28  # in heights of the largest cell
 
-MAX_SHADED_CHUNKS = 3  # cells with at least this many whole chunks get the darkest blue
-REMAINDER_COLOURS = ("#f4f4f4", "#fde3c8", "#fdbe85", "#f58025", "#a63603")  # from none to almost a chunk
-CHUNK_COLOURS = ("#f4f4f4", "#a6cee8", "#3787c0", "#08306b")  # from none to MAX_SHADED_CHUNKS
-INACTIVE_COLOUR = "#bdbdbd"
-OUTLINE_COLOUR = "#222222"
 
-# A machine is drawn with one row per cell, each of two squares of size 1.
-MACHINE_WIDTH = 2
-MACHINE_GAP = 0.5
-PANEL_ASPECT = 1.45  # width divided by height
+class Grid(NamedTuple):
+    """The places of the machines in the picture. A cell is a column of width 1, as high as its capacity."""
+
+    machines: LongArray  # the machines that are drawn
+    x: Array  # [K, N]  the left edge of each cell
+    y: Array  # [N]  the floor of each machine
+    capacity: IntArray  # [K, N]
 
 
 def render_text(view: FragmentationView) -> str:
@@ -47,8 +62,8 @@ def render_text(view: FragmentationView) -> str:
 
     lines = [
         headline(view),
-        f"{_chunk_name(view)} chunks that fit: {view.count_chunks(view.before)} -> {view.count_chunks(view.after)}",
-        table_row("left over", labels) + f"  (up to so many {_units_name(view)})",
+        f"{view.chunk_name} chunks that fit: {view.count_chunks(view.before)} -> {view.count_chunks(view.after)}",
+        table_row("left over", labels) + f"  (up to so many {view.units_name})",
         table_row("before", before) + f"  ({view.cells_name})",
         table_row("after", after),
     ]
@@ -58,162 +73,179 @@ def render_text(view: FragmentationView) -> str:
 def headline(view: FragmentationView) -> str:
     """Return a one-line summary of the change in the fragment rate."""
     change = f"{view.fragment_rate(view.before):.4f} -> {view.fragment_rate(view.after):.4f}"
-    return f"{_chunk_name(view)} fragment rate {change}, {count_of(view.n_moves, 'move')}"
+    return f"{view.chunk_name} fragment rate {change}, {count_of(view.n_moves, 'move')}"
 
 
-def render_figure(view: FragmentationView) -> "Figure":
-    """Draw every machine before and after, and a histogram of the remainders.
+def render_figure(view: FragmentationView, state: State, row: int, rows: list[int], objective: str | None) -> "Figure":
+    """Draw each machine as a group of columns, one for each cell, in which its VMs are stacked under the free amount.
 
-    A machine is a block with one row per cell. The left half of a row shows the remainder (orange), the right half the
-    whole chunks (blue). In both panels the machines are sorted by their remainder before the migrations.
+    Args:
+        view: the row's free amounts.
+        state: the episodes.
+        row: the episode to draw.
+        rows: the rows of the capacity that the view shows, one for each cell.
+        objective: the name of an objective that counts no chunks; None if it does.
     """
-    from matplotlib.figure import Figure
+    machines = _machines_to_draw(state, row, len(rows))
+    figure = episode_figure(_result(view, state, row, objective), _decision(view, state, row, rows))
 
-    # The margins are fixed, since a layout engine would draw everything twice.
-    figure = Figure(figsize=(11, 6.2), dpi=DPI)
-    top, bottom = figure.subfigures(2, 1, height_ratios=(3.2, 1.5), squeeze=False)[:, 0]
-    figure.suptitle(headline(view).replace("->", "→"), fontsize=13, weight="bold", y=0.995, va="top")
+    xlabel = "machines"
+    if len(rows) > 1:
+        xlabel += f", with a column for each of their {view.cells_name}"
+    if len(machines) < len(view.active):
+        xlabel += f" ({len(machines)} of {len(view.active):,} are shown)"
+    axes = add_panel(figure, (0.075, 0.21, 0.895, 0.64), xlabel, view.units_name)
 
-    top_margins = {"left": 0.01, "right": 0.99, "bottom": 0.0, "top": 0.89, "wspace": 0.05}
-    before_axes, after_axes = top.subplots(1, 2, gridspec_kw=top_margins)
-    order = np.argsort(-view.remainders(view.before).sum(axis=0), kind="stable")
-    has_changed = (view.before != view.after).any(axis=0)
-    _draw_machines(before_axes, view, view.before, order, np.zeros_like(has_changed), "before")
-    _draw_machines(after_axes, view, view.after, order, has_changed, "after (outlined: machines that changed)")
+    grid = _arrange_machines(axes, machines, state.alloc.capacity[row, rows, : len(view.active)], view.unit)
+    _draw_free_amounts(axes, grid, view, counts_chunks=objective is None)
+    _draw_vms(axes, grid, state, row, rows)
+    if state.n_moves[row]:
+        _draw_last_move(axes, grid, view, state, row, rows)
 
-    bottom_margins = {"left": 0.065, "right": 0.99, "bottom": 0.24, "top": 0.86, "wspace": 0.02}
-    histogram_axes, legend_axes = bottom.subplots(1, 2, width_ratios=(2.2, 1), gridspec_kw=bottom_margins)
-    _draw_histogram(histogram_axes, view)
-    _draw_legend(legend_axes, view)
+    areas = {"virtual machine (VM)": NEUTRAL, "moved earlier": DARK, "just moved": DECIDED, "free": WASTED}
+    if objective is None:
+        areas["free, but too small"] = areas.pop("free")
+        areas[f"room for a new {view.chunk_name} VM"] = GAINED
+    add_key(figure, areas)
     return figure
 
 
-def _chunk_name(view: FragmentationView) -> str:
-    name = f"{view.chunk_size / view.unit:g}-{view.unit_name}"
-    return f"{name} (on two cells)" if view.cells_per_chunk == 2 else name
+def _result(view: FragmentationView, state: State, row: int, objective: str | None) -> str:
+    moves = count_of(view.n_moves, "move")
+    if objective is not None:
+        change = f"{state.start_objective[row]:,.5g} → {state.objective[row]:,.5g}"
+        return f"{objective[0].upper()}{objective[1:]}: {change} after {moves}"
+
+    start = f"Room for new {view.chunk_name} VMs: {view.count_chunks(view.before):,} at the start"
+    return f"{start}, {view.count_chunks(view.after):,} after {moves}" if view.n_moves else start
 
 
-def _units_name(view: FragmentationView) -> str:
-    return view.unit_name if view.unit_name == "GiB" else f"{view.unit_name}s"
+def _decision(view: FragmentationView, state: State, row: int, rows: list[int]) -> str:
+    if view.n_moves == 0:
+        return "No VM has moved yet."
+
+    vm, source, variant = state.last_move[row]
+    size = _demand(state, row, vm, variant)[rows].sum() / view.unit
+    target = state.alloc.bin_of[row, vm]
+    route = f"within machine {source}" if source == target else f"from machine {source} to machine {target}"
+    return f"Latest decision: move a VM with {size:g} {view.unit_name if size == 1 else view.units_name} {route}."
 
 
-def _draw_machines(
-    axes: "Axes", view: FragmentationView, free: LongArray, order: LongArray, is_outlined: BoolArray, title: str
-) -> None:
-    """Draw the machines in a grid, in this order, with the free amounts [K, N]."""
-    from matplotlib.collections import PolyCollection
-
-    n_cells, n_machines = free.shape
-    x_pitch = MACHINE_WIDTH + MACHINE_GAP
-    y_pitch = n_cells + MACHINE_GAP
-    ideal_columns = round(float(np.sqrt(n_machines * PANEL_ASPECT * y_pitch / x_pitch)))
-    n_columns = max(1, min(n_machines, ideal_columns))
-    n_rows = -(-n_machines // n_columns)
-
-    squares = []
-    colours: list[ColorType] = []
-    outlines = []
-    for position, pm in enumerate(order):
-        row, column = divmod(position, n_columns)
-        x = column * x_pitch
-        y = row * y_pitch
-        if is_outlined[pm]:
-            outlines.append(_corners(x, y, MACHINE_WIDTH, n_cells))
-        for cell in np.flatnonzero(view.has_cell[:, pm]):
-            squares += [_corners(x, y + cell, 1, 1), _corners(x + 1, y + cell, 1, 1)]
-            colours += _cell_colours(view, int(free[cell, pm]), bool(view.active[pm]))
-
-    axes.add_collection(PolyCollection(squares, facecolors=colours, edgecolors="white", linewidths=0.3))
-    if outlines:
-        line_width = 0.9 if n_machines < 200 else 0.6
-        axes.add_collection(
-            PolyCollection(outlines, facecolors="none", edgecolors=OUTLINE_COLOUR, linewidths=line_width)
-        )
-
-    axes.set_xlim(-MACHINE_GAP, n_columns * x_pitch)
-    axes.set_ylim(n_rows * y_pitch, -MACHINE_GAP)
-    axes.set_aspect("equal")
-    axes.set_axis_off()
-    axes.set_title(title, fontsize=10)
+def _demand(state: State, row: int, vm: int, variant: int) -> IntArray:
+    demand: IntArray = state.alloc.demand[row, state.alloc.shape_of[row, vm], variant]
+    return demand
 
 
-def _corners(x: float, y: float, width: float, height: float) -> list[tuple[float, float]]:
-    return [(x, y), (x + width, y), (x + width, y + height), (x, y + height)]
+def _has_moved(state: State, row: int) -> BoolArray:
+    """Return whether each VM is elsewhere than at the start, [M], without padding."""
+    alloc = state.alloc
+    has_moved: BoolArray = (alloc.bin_of[row] != state.home_bin[row]) | (
+        alloc.variant_of[row] != state.home_variant[row]
+    )
+    return has_moved[: alloc.n_items[row]]
 
 
-def _cell_colours(view: FragmentationView, free: int, active: bool) -> "tuple[ColorType, ColorType]":
-    """Return the colours of a cell's remainder and of its whole chunks."""
-    if not active:
-        return INACTIVE_COLOUR, INACTIVE_COLOUR
-    n_chunks, remainder = divmod(free, view.chunk)
-    return _shade(REMAINDER_COLOURS, remainder / view.chunk), _chunk_colour(n_chunks)
+def _machines_to_draw(state: State, row: int, n_cells: int) -> LongArray:
+    """Return as many machines as fit, in order. Those that VMs have left or entered are preferred."""
+    n_shown = max(int(MAX_SHELVES * COLUMNS_PER_SHELF / (n_cells + MACHINE_GAP)), 2)
+    priority = np.zeros(state.alloc.n_bins[row])
+    moved = np.flatnonzero(_has_moved(state, row))
+    priority[state.home_bin[row, moved]] = 1
+    priority[state.alloc.bin_of[row, moved]] = 1
+
+    if state.n_moves[row]:
+        vm, source, _ = state.last_move[row]
+        priority[[source, state.alloc.bin_of[row, vm]]] = 2
+    return np.sort(np.argsort(-priority, kind="stable")[:n_shown])
 
 
-def _chunk_colour(n_chunks: int) -> "ColorType":
-    return _shade(CHUNK_COLOURS, min(n_chunks, MAX_SHADED_CHUNKS) / MAX_SHADED_CHUNKS)
+def _arrange_machines(axes: "Axes", machines: LongArray, capacity: IntArray, unit: int) -> Grid:
+    """Arrange the machines on shelves, and label the axes. The capacity is [K, N]."""
+    n_cells = len(capacity)
+    pitch = n_cells + MACHINE_GAP
+    n_shelves = min(math.ceil(len(machines) * pitch / COLUMNS_PER_SHELF), MAX_SHELVES)
+    per_shelf = math.ceil(len(machines) / n_shelves)
+    shelf, position = np.divmod(np.arange(len(machines)), per_shelf)
+
+    height = max(int(capacity[:, machines].max()), 1)
+    floors = -SHELF_PITCH * height * np.arange(n_shelves)
+    x = np.zeros(capacity.shape)
+    y = np.zeros(capacity.shape[1])
+    x[:, machines] = position * pitch + np.arange(n_cells)[:, None]
+    y[machines] = floors[shelf]
+
+    axes.spines[:].set_visible(False)
+    axes.set(xlim=(-MACHINE_GAP, per_shelf * pitch), ylim=(floors[-1], height), xticks=[])
+    axes.set_yticks([*floors, *(floors + height)], ["0"] * n_shelves + [f"{round(height / unit, 1):g}"] * n_shelves)
+    if n_shelves == 1:
+        axes.set_xticks(position * pitch + n_cells / 2, [str(machine) for machine in machines])
+    return Grid(machines, x, y, capacity)
 
 
-@cache
-def _shade(colours: tuple[str, ...], position: float) -> "ColorType":
-    """Return the colour at a position from 0 to 1 on the gradient through these colours."""
-    return _colormap(colours)(float(position))
+def _draw_free_amounts(axes: "Axes", grid: Grid, view: FragmentationView, counts_chunks: bool) -> None:
+    """Draw the free amount of each cell from its top down: the whole chunks that fit, and then the rest."""
+    free = np.maximum(view.after[:, grid.machines], 0)
+
+    # A chunk on two cells needs room on both, so a cell's own room may be of no use.
+    n_fitting = chunks_in(free, view.chunk, view.cells_per_chunk) * view.active[grid.machines] * counts_chunks
+    running_total = np.minimum(free // view.chunk, n_fitting).cumsum(axis=0)
+    n_chunks = np.diff(np.minimum(running_total, n_fitting * max(view.cells_per_chunk, 1)), axis=0, prepend=0)
+
+    boxes = []
+    colours = []
+    for cell, i in np.argwhere(free):
+        machine = grid.machines[i]
+        heights = [view.chunk] * n_chunks[cell, i] + [free[cell, i] - view.chunk * n_chunks[cell, i]]
+        floors = grid.y[machine] + grid.capacity[cell, machine] - np.cumsum(heights)
+        boxes += [(grid.x[cell, machine], floor, height) for floor, height in zip(floors, heights, strict=True)]
+        colours += [GAINED] * n_chunks[cell, i] + [WASTED]
+    x, y, height = np.reshape(boxes, (-1, 3)).T
+    draw_boxes(axes, x, y, 1, height, facecolor=colours)
+
+    if view.after.size <= MAX_LABELLED_COLUMNS:
+        line_height = LINE_HEIGHT * max(grid.capacity.max(), 1)
+        for i in np.flatnonzero(height >= line_height):
+            label = f"{height[i] / view.unit:.3g}" + ("\nfree" if height[i] >= 2 * line_height else "")
+            style = {"color": "white" if colours[i] == GAINED else DARK, "fontsize": 8.5, "ha": "center", "va": "top"}
+            axes.text(x[i] + 0.5, y[i] + height[i] - 0.2 * line_height, label, style)
 
 
-@cache
-def _colormap(colours: tuple[str, ...]) -> "Colormap":
-    from matplotlib.colors import LinearSegmentedColormap
+def _draw_vms(axes: "Axes", grid: Grid, state: State, row: int, rows: list[int]) -> None:
+    """Stack the VMs in their cells: the moved ones above the others, and the last one on top."""
+    alloc = state.alloc
+    layer = _has_moved(state, row).astype(int)
+    if state.n_moves[row]:
+        layer[state.last_move[row, 0]] = 2
 
-    return LinearSegmentedColormap.from_list("", colours)
+    vms = np.flatnonzero(np.isin(alloc.bin_of[row, : len(layer)], grid.machines))
+    used = np.zeros(grid.capacity.shape, np.int64)
+    boxes = []
+    colours = []
+    for vm in vms[np.argsort(layer[vms], kind="stable")]:
+        machine = alloc.bin_of[row, vm]
+        demand = _demand(state, row, vm, alloc.variant_of[row, vm])[rows]
+        for cell in np.flatnonzero(demand):
+            boxes.append((grid.x[cell, machine], grid.y[machine] + used[cell, machine], demand[cell]))
+            colours.append((NEUTRAL, DARK, DECIDED)[layer[vm]])
+        used[:, machine] += demand
 
-
-def _draw_histogram(axes: "Axes", view: FragmentationView) -> None:
-    """Draw the histogram of cells with a remainder. The title gives the number of the others, usually the majority."""
-    before = view.histogram(view.before)
-    after = view.histogram(view.after)
-    axes.set_title(f"{view.cells_name} with nothing left over: {before[0]} → {after[0]}", fontsize=10)
-
-    x = np.arange(len(before) - 1)
-    axes.bar(x - 0.2, before[1:], width=0.4, color="#b5b5b5", label="before")
-    axes.bar(x + 0.2, after[1:], width=0.4, color="#2b2b2b", label="after")
-
-    axes.set_xticks(x, view.bin_labels()[1:], fontsize=8)
-    axes.tick_params(axis="y", labelsize=8)
-    axes.set_xlabel(f"free {_units_name(view)} that no chunk can use", fontsize=9)
-    axes.set_ylabel(view.cells_name, fontsize=9)
-    axes.spines[["top", "right"]].set_visible(False)
-    axes.legend(frameon=False, fontsize=9)
+    x, y, heights = np.reshape(boxes, (-1, 3)).T
+    draw_boxes(axes, x, y, 1, heights, facecolor=colours)
 
 
-def _draw_legend(axes: "Axes", view: FragmentationView) -> None:
-    """Draw the colour scales of the two halves of a cell."""
-    axes.set_axis_off()
-    axes.set_xlim(0, 10)
-    axes.set_ylim(0, 7)
+def _draw_last_move(axes: "Axes", grid: Grid, view: FragmentationView, state: State, row: int, rows: list[int]) -> None:
+    """Outline the room that the last VM has left, and draw an arrow from there to the VM."""
+    vm, source, old_variant = state.last_move[row]
+    target = state.alloc.bin_of[row, vm]
+    old_demand = _demand(state, row, vm, old_variant)[rows]
+    new_demand = _demand(state, row, vm, state.alloc.variant_of[row, vm])[rows]
+    tops = grid.y + grid.capacity - view.after
 
-    chunk_in_units = view.chunk / view.unit
-    remainders = [
-        (f"{chunk_in_units * fraction:.3g}", _shade(REMAINDER_COLOURS, fraction)) for fraction in (0, 0.25, 0.5, 0.75)
-    ]
-    _draw_scale(axes, 5.6, f"left half of a cell: {_units_name(view)} left over", remainders)
+    cells = np.flatnonzero(old_demand)
+    draw_boxes(axes, grid.x[cells, source], tops[cells, source], 1, old_demand[cells], linestyle=(0, (2, 1)), **OUTLINE)
 
-    chunks = [(str(n_chunks), _chunk_colour(n_chunks)) for n_chunks in range(MAX_SHADED_CHUNKS)]
-    chunks.append((f"{MAX_SHADED_CHUNKS}+", _chunk_colour(MAX_SHADED_CHUNKS)))
-    _draw_scale(axes, 2.4, f"right half: whole {_chunk_name(view)} chunks free", chunks)
-
-    if not view.active.all():
-        _draw_swatch(axes, 0, 0, INACTIVE_COLOUR)
-        axes.text(1.3, 0.45, "not active", fontsize=8, va="center")
-
-
-def _draw_scale(axes: "Axes", y: float, title: str, entries: "Sequence[tuple[str, ColorType]]") -> None:
-    axes.text(0, y + 1.0, title, fontsize=9, va="center")
-    for i, (label, colour) in enumerate(entries):
-        x = i * 2.3
-        _draw_swatch(axes, x, y - 1.0, colour)
-        axes.text(x + 1.2, y - 0.5, label, fontsize=8, va="center")
-
-
-def _draw_swatch(axes: "Axes", x: float, y: float, colour: "ColorType") -> None:
-    from matplotlib.patches import Rectangle
-
-    axes.add_patch(Rectangle((x, y), 1.0, 1.0, facecolor=colour, edgecolor="#999999", linewidth=0.5))
+    old_cell = old_demand.argmax()
+    new_cell = new_demand.argmax()
+    start = (grid.x[old_cell, source] + 0.5, tops[old_cell, source] + old_demand[old_cell] / 2)
+    end = (grid.x[new_cell, target] + 0.5, tops[new_cell, target] - new_demand[new_cell] / 2)
+    draw_arrow(axes, start, end, bend=0.17 if start[0] < end[0] else -0.17)

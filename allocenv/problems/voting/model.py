@@ -28,6 +28,7 @@ SAMPLES = 0
 TOKENS = 1
 N_RESOURCES = 2
 
+NO_QUESTION = -1
 MAX_BUDGET = int(np.iinfo(np.int32).max)  # tokens; the resource state counts in 32 bits
 
 
@@ -45,6 +46,7 @@ class State(NamedTuple):
     n_open: LongArray  # [B]  questions that have samples left
     stopped: BoolArray  # [B]
     steps: LongArray  # [B]
+    last_question: LongArray  # [B]  the question that got the last whole sample, or NO_QUESTION; for pictures
 
 
 def empty_state(n_rows: int, n_questions: int, max_samples: int) -> State:
@@ -63,6 +65,7 @@ def empty_state(n_rows: int, n_questions: int, max_samples: int) -> State:
         n_open=np.zeros(n_rows, np.int64),
         stopped=np.zeros(n_rows, np.bool_),
         steps=np.zeros(n_rows, np.int64),
+        last_question=np.full(n_rows, NO_QUESTION, np.int64),
     )
     state.alloc.n_items[:] = n_items
     state.alloc.n_variants[:] = 1
@@ -95,6 +98,7 @@ def reset_row(state: State, row: int, instance: Questions, selection: Selection)
     state.stopped[row] = False
     state.steps[row] = 0
     state.spent[row] = 0
+    state.last_question[row] = NO_QUESTION
 
 
 def sample_tokens(state: State) -> IntArray:
@@ -174,6 +178,7 @@ def _draw_sample(state: State, row: int, question: int, price: float) -> float:
 @kernel
 def _place_next_sample(state: State, row: int, question: int) -> None:
     place(state.alloc, row, _next_sample(state, row, question), question, 0)
+    state.last_question[row] = question
     if state.alloc.used[row, SAMPLES, question] == state.alloc.capacity[row, SAMPLES, question]:
         state.n_open[row] -= 1
 

@@ -23,7 +23,7 @@ from allocenv.problems.voting.instances.sets import (
 )
 from allocenv.problems.voting.model import SAMPLES, TOKENS, State
 from allocenv.problems.voting.readers.recordings import SYNTHETIC, load_recordings
-from allocenv.problems.voting.render import plot_votes
+from allocenv.problems.voting.render import render_figure
 from allocenv.problems.voting.samples import Questions, Recording, draw_questions
 from allocenv.problems.voting.selection import DEFAULT_MIN_FREQUENCY, METHODS_WITH_SCORES, SELECTION_METHODS, Selection
 from allocenv.problems.voting.tally import MAX_SAMPLES
@@ -267,4 +267,4 @@ class Voting(Problem[State, Questions]):
 
     def render_figure(self, state: State, row: int) -> "Figure":
         """Return a picture of the votes on each question."""
-        return plot_votes(state, row, title=self.render_text(state, row))
+        return render_figure(state, row)

@@ -10,10 +10,10 @@ from allocenv.core import Array, LongArray
 from allocenv.problems.vm.cluster import VM, Cluster
 from allocenv.problems.vm.fragmentation import count_moved, view_of_clusters
 from allocenv.problems.vm.objective import ChunkTerm, Objective, Rules
-from allocenv.problems.vm.render import render_figure
 from allocenv.problems.vm.stranding import has_gpus, stranded_gpus
 from allocenv.problems.vm.text import count_of
 from allocenv.problems.vm.units import UNITS
+from allocenv.tools.vm.chunk_picture import draw_chunks
 from allocenv.tools.vm.gpus import gpu_count
 from allocenv.tools.vm.picture import is_bookkeeping_resource
 from allocenv.tools.vm.transfers import Transfer, rules_for, touched_machines
@@ -47,7 +47,7 @@ def draw_overview(cluster: Cluster, rules: Rules, transfers: Sequence[Transfer])
 
     before = cluster.subcluster(machines)
     after = cluster.after_moves(transfers).subcluster(machines)
-    return render_figure(view_of_clusters(before, rules, after))
+    return draw_chunks(view_of_clusters(before, rules, after))
 
 
 def draw_utilisation(before: Cluster, after: Cluster) -> Figure:

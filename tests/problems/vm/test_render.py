@@ -8,8 +8,9 @@ from allocenv.heuristics import random_legal
 from allocenv.problems.vm import render
 from allocenv.problems.vm.builder import build_cluster
 from allocenv.problems.vm.cluster import PM, VM
-from allocenv.problems.vm.fragmentation import view_of_clusters
+from allocenv.problems.vm.fragmentation import view_of_clusters, view_of_row
 from allocenv.problems.vm.problem import VMRescheduling
+from allocenv.tools.vm.chunk_picture import draw_chunks
 from allocenv.utils.plotting import to_pixels
 
 CELL = {"cpu": 8000, "memory": 8192}
@@ -34,7 +35,7 @@ def play(problem, n_moves=0):
 
 
 def view_of(batch):
-    return render.view_of_row(batch.problem.rules, batch.state.model, 0, batch.problem.clusters.example)
+    return view_of_row(batch.problem.rules, batch.state.model, 0, batch.problem.clusters.example)
 
 
 def test_the_text_counts_numa_nodes_by_their_leftover_cores():
@@ -97,7 +98,7 @@ def test_a_figure_is_drawn_for_any_cluster_size(n_pms, objective):
     problem = VMRescheduling(n_pms=n_pms, objective=objective)
     cluster = problem.sample_instance(np.random.default_rng(0))
 
-    picture = to_pixels(render.render_figure(view_of_clusters(cluster, problem.rules, cluster)))
+    picture = to_pixels(draw_chunks(view_of_clusters(cluster, problem.rules, cluster)))
 
     assert picture.shape == (682, 1210, 3)
     assert picture.std() > 10  # it is not blank
@@ -110,5 +111,5 @@ def test_a_move_changes_the_figure_and_its_headline():
     unchanged = view_of_clusters(cluster, rules, cluster)
     changed = view_of_clusters(cluster, rules, cluster.with_placement(np.array([1, 2]), cluster.variant_of))
 
-    assert (to_pixels(render.render_figure(unchanged)) != to_pixels(render.render_figure(changed))).any()
+    assert (to_pixels(draw_chunks(unchanged)) != to_pixels(draw_chunks(changed))).any()
     assert "1 move" in render.headline(changed)
