@@ -15,12 +15,12 @@ PICTURES = Path(__file__).parent / "pictures"
 N_COLOURS = 128
 FRAME_MILLISECONDS = 1500
 
-# The agent, the problem's parameters, the seed and the number of decisions. They are chosen to show a good decision clearly.
+# The agent, the problem's parameters, the seed and the number of decisions. Each scene shows a good decision.
 SMALL_CLUSTER = {"source": "roomy", "n_pms": 8, "max_moves": 10}
 CLUSTER_SEED = 19
 N_ANIMATED_MOVES = 7
 SCENES = {
-    "vm": ("vm_two_stage", SMALL_CLUSTER, CLUSTER_SEED, 3),
+    "vm": ("vm_two_stage", SMALL_CLUSTER, CLUSTER_SEED, 2),
     "storage": ("storage_two_stage", {}, 2, 560),
     "task": ("task_two_stage", {}, 1, 12),
     "missions": ("missions_two_stage", {}, 1, 15),

@@ -140,9 +140,8 @@ def draw_boxes(axes: "Axes", x: ArrayLike, y: ArrayLike, width: ArrayLike, heigh
     left, bottom, widths, heights = np.broadcast_arrays(np.atleast_1d(x), y, width, height)
     xs = np.stack([left, left + widths, left + widths, left], axis=1)
     ys = np.stack([bottom, bottom, bottom + heights, bottom + heights], axis=1)
-    axes.add_collection(
-        PolyCollection(list(np.stack([xs, ys], axis=2)), **{"edgecolor": "white", "linewidth": 0.6} | style)
-    )
+    style = {"edgecolor": "white", "linewidth": 0.6, **style}
+    axes.add_collection(PolyCollection(list(np.stack([xs, ys], axis=2)), **style))
 
 
 def outline_decision(axes: "Axes", is_decided: BoolArray, heights: Array) -> "Artist":
@@ -191,8 +190,8 @@ def draw_numbered_places(axes: "Axes", xy: Array, numbers: Sequence[int], colour
                 place[0], place[1], str(numbers[i]), color=ink, fontsize=8, ha="center", va="center_baseline", zorder=5
             )
 
-    axes.scatter(*xy.T, s=30, c=list(colours), edgecolor="white", linewidth=0.6, zorder=3)
-    axes.scatter(*xy[numbered].T, s=220, c=[colours[i] for i in numbered], edgecolor="white", zorder=4)
+    axes.scatter(xy[:, 0], xy[:, 1], s=30, c=list(colours), edgecolor="white", linewidth=0.6, zorder=3)
+    axes.scatter(xy[numbered, 0], xy[numbered, 1], s=220, c=[colours[i] for i in numbered], edgecolor="white", zorder=4)
 
 
 def label_by_rate(axes: "Axes", rates: Array) -> None:

@@ -1,6 +1,6 @@
 """Text and figures that show how the budget has been spent so far."""
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import numpy as np
 
@@ -88,7 +88,12 @@ def _draw_update(axes: "Axes", state: State, row: int) -> "list[Artist]":
     column, height = np.nonzero(np.arange(sizes.max()) < sizes[:, None])
     is_correct = height < n_correct[column]
     for selected, colour, label in ((is_correct, "white", "right rollout"), (~is_correct, "black", "wrong rollout")):
-        style = {"markerfacecolor": colour, "markeredgecolor": "black", "markeredgewidth": 0.5, "label": label}
+        style: dict[str, Any] = {
+            "markerfacecolor": colour,
+            "markeredgecolor": "black",
+            "markeredgewidth": 0.5,
+            "label": label,
+        }
         marks += axes.plot(
             column[selected] + 0.5, height[selected] + 0.5, "o", markersize=min(5, 320 / len(slots)), **style
         )

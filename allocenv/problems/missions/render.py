@@ -79,7 +79,7 @@ def _draw_map(figure: "Figure", state: State, row: int, schedule: Schedule, colo
 
     tasks = sorted(range(n_tasks), key=lambda task: colours[task] != DECIDED)
     if n_tasks > MAX_NUMBERED_TASKS:
-        axes.scatter(*xy[:n_tasks].T, s=8, c=colours, zorder=2)
+        axes.scatter(xy[:n_tasks, 0], xy[:n_tasks, 1], s=8, c=colours, zorder=2)
         tasks = [task for task in tasks if colours[task] == DECIDED]
     draw_numbered_places(axes, xy[tasks], tasks, [colours[task] for task in tasks])
     return [*axes.plot(*xy[n_tasks:].T, "^", markersize=7, color=DARK, label="depot", zorder=3)]

@@ -111,7 +111,8 @@ def _latest_teams(rules: Rules, state: State, row: int) -> LongArray:
     for i, slot in enumerate(slots):
         member = int(state.alloc.first_held[row, slot])
         departures[i] = state.arrival_time[row, member] - travel_time(rules, state, row, member, int(slot))
-    return slots[np.isclose(departures, departures.max(initial=0.0))]
+    latest: LongArray = slots[np.isclose(departures, departures.max(initial=0.0))]
+    return latest
 
 
 def _decision(state: State, row: int, slots: LongArray) -> str:
@@ -134,7 +135,9 @@ def _draw_map(axes: "Axes", state: State, row: int, colour_of: dict[int, str]) -
     axes.plot(*task_xy[is_done].T, "o", markersize=13, color=LIGHT_BLUE, zorder=1)
     team_of = state.alloc.bin_of[row, :n_entities]
     dots = _spread_out(entity_xy, DOT_SPACING * np.ptp(axes.get_xlim()))
-    axes.scatter(*dots.T, s=14, c=[colour_of.get(slot, DARK) for slot in team_of], linewidth=0, zorder=2.7)
+    axes.scatter(
+        dots[:, 0], dots[:, 1], s=14, c=[colour_of.get(slot, DARK) for slot in team_of], linewidth=0, zorder=2.7
+    )
     (entities,) = axes.plot([], [], "o", markersize=4, color=DARK, label="entity (a robot or vehicle)")
 
     if DECIDED not in colour_of.values():  # without a team under way, there is room for the entities' last journeys

@@ -205,7 +205,7 @@ def _draw_free_amounts(axes: "Axes", grid: Grid, view: FragmentationView, counts
     if view.after.size <= MAX_LABELLED_COLUMNS:
         line_height = LINE_HEIGHT * max(grid.capacity.max(), 1)
         for i in np.flatnonzero(height >= line_height):
-            label = f"{height[i] / view.unit:.3g}" + ("\nfree" if height[i] >= 2 * line_height else "")
+            label = f"{height[i] / view.unit:.3g}" + ("\nfree" if height[i] >= 2.5 * line_height else "")
             style = {"color": "white" if colours[i] == GAINED else DARK, "fontsize": 8.5, "ha": "center", "va": "top"}
             axes.text(x[i] + 0.5, y[i] + height[i] - 0.2 * line_height, label, style)
 
