@@ -49,7 +49,7 @@ def boxes_of(axes, colour, part="facecolor"):
 
 def test_the_vm_that_has_moved_is_highlighted_on_its_new_machine():
     batch = start("vm", n_pms=8, source="roomy")
-    play(batch, 1)
+    play(batch, 4)
     machines_before = batch.state.model.alloc.bin_of[0].copy()
     vm, placement = play(batch, 1)
     target = placement // batch.problem.sizes.variants
