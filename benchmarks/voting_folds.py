@@ -1,22 +1,19 @@
-"""Cross-validate the voting index and the trained network on unseen questions and model families.
+"""Cross-validate the voting index on unseen questions and model families.
 
-    python -m benchmarks.voting_folds [--generations N]
+    python -m benchmarks.voting_folds
 
-Each of the nine folds holds out one benchmark and one group of model families. On the recordings that share neither,
-the index is tuned and a network is trained from scratch. Both are then scored on the held-out recordings. The table
-goes into the problem's README. It needs `allocenv data get boinf` and about five CPU minutes.
+Each of the nine folds holds out one benchmark and one group of model families. The index is tuned on the recordings
+that share neither, and scored on the held-out recordings. The table goes into docs/results/voting.md. It needs
+`allocenv data get boinf` and about a CPU minute.
 """
 
-import argparse
 import itertools
-import time
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from functools import partial
 
 import numpy as np
 
-from allocenv.agents.evolution.strategy import EvolutionStrategy
 from allocenv.problems.voting.evaluation.curves import (
     METHODS,
     Curve,
@@ -32,7 +29,6 @@ from allocenv.problems.voting.readers.recordings import load_recordings
 from allocenv.problems.voting.samples import Recording
 from allocenv.problems.voting.selection import Selection
 from allocenv.problems.voting.solvers import rules
-from allocenv.problems.voting.solvers.network import NetworkFitness
 from allocenv.problems.voting.solvers.replay import Replay
 from allocenv.utils.provenance import machine
 from benchmarks.pages import ROOT, replace_table
@@ -69,16 +65,6 @@ def tune_index(problem: Voting, rng: np.random.Generator) -> rules.Rule:
     return max(candidates, key=lambda rule: replay.play(rule, TUNING_BUDGETS).solved.mean())
 
 
-def train_network(problem: Voting, n_generations: int, rng: np.random.Generator) -> rules.Rule:
-    """Return a network that is trained as by `allocenv train voting/evolution`."""
-    fitness = NetworkFitness(problem)
-    strategy = EvolutionStrategy(fitness.start(), step_size=0.3, population_size=16, min_step_size=0.1)
-    for _ in range(n_generations):
-        population = strategy.sample(rng)
-        strategy.update(population, fitness.returns(population, rng).mean(axis=1))
-    return fitness.network(strategy.average).priorities
-
-
 def score(recording: Recording, methods: Mapping[str, Method], rng: np.random.Generator) -> dict[str, Points]:
     """Return each method's results, averaged over the same orders of the samples."""
     results = defaultdict(list)
@@ -99,8 +85,6 @@ def ratios(curves: Mapping[str, Curve]) -> dict[str, float]:
         "index / self-consistency": tokens["index"],
         "index / self-consistency with a weighted vote": curves["index"].token_ratio(curves["weighted_vote"]),
         "index / Adaptive-Consistency with its best cap": tokens["index"] / min(tokens[f"cap {cap}"] for cap in CAPS),
-        "trained network / index": tokens["network"] / tokens["index"],
-        "untrained network / index": tokens["untrained"] / tokens["index"],
     }
 
 
@@ -134,36 +118,24 @@ def bootstrap_table(recordings: Sequence[Recording], scores: Sequence[Mapping[st
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--generations", type=int, default=150, help="of each network's training")
-    n_generations = parser.parse_args().generations
-
     baselines = {name: METHODS[name] for name in ("self_consistency", "weighted_vote")}
     baselines |= {f"cap {cap}": Method(adaptive_consistency_rules(cap), "majority") for cap in CAPS}
 
     recordings = []
     scores = []
-    training_seconds = []
     for fold, (training, held_out) in enumerate(folds(load_recordings("boinf"))):
         rng = np.random.default_rng(fold)
-        problem = Voting(source=tuple(training), price=0.0)
-        fitted = {"index": tune_index(problem, rng), "untrained": train_network(problem, 0, rng)}
+        index = tune_index(Voting(source=tuple(training), price=0.0), rng)
 
-        start = time.process_time()
-        fitted["network"] = train_network(problem, n_generations, rng)
-        training_seconds.append(time.process_time() - start)
-
-        methods = baselines | {name: Method([rule], "weighted") for name, rule in fitted.items()}
+        methods = baselines | {"index": Method([index], "weighted")}
         recordings += held_out
         scores += [score(recording, methods, rng) for recording in held_out]
-        print(f"Fold {fold}: {held_out[0].dataset}, {held_out[0].model}, ...: {fitted['index'].keywords}", flush=True)
+        print(f"Fold {fold}: {held_out[0].dataset}, {held_out[0].model}, ...: {index.keywords}", flush=True)
 
-    table = (
-        f"{bootstrap_table(recordings, scores)}\n\n`python -m benchmarks.voting_folds`; 9 folds, each with a "
-        f"training of {np.mean(training_seconds):.0f} CPU seconds; bootstrap over questions; {machine()}.\n"
-    )
+    caption = f"`python -m benchmarks.voting_folds`; 9 folds; bootstrap over questions; {machine()}."
+    table = f"{bootstrap_table(recordings, scores)}\n\n{caption}\n"
     print(table)
-    replace_table(ROOT / "allocenv/problems/voting/README.md", "voting_folds", table)
+    replace_table(ROOT / "docs/results/voting.md", "voting_folds", table)
 
 
 if __name__ == "__main__":

@@ -1,18 +1,13 @@
 """Options and help texts for `allocenv evaluate voting-curves` and `allocenv data generate voting`."""
 
-from collections.abc import Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import numpy as np
 import typer
 
 from allocenv.cli import options
-from allocenv.utils.errors import UserError
 from allocenv.utils.io import write_atomically
-
-if TYPE_CHECKING:
-    from allocenv.problems.voting.solvers.rules import Rule
 
 
 def curves_command(
@@ -25,7 +20,6 @@ def curves_command(
     against: Annotated[
         str, typer.Option(help="Comma-separated methods from `allocenv list voting`, or `all`.")
     ] = "all",
-    agent: Annotated[list[str] | None, typer.Option(help="A run of `evolution`, or its weights. Repeatable.")] = None,
     pass_at: Annotated[int, typer.Option(min=1, max=40, help="Answers submitted per question, k of pass@k.")] = 1,
     min_frequency: Annotated[
         float, typer.Option(min=0, max=1, help="Share of the samples that an answer needs for best_of_majority.")
@@ -37,8 +31,8 @@ def curves_command(
 ) -> None:
     """Compare voting methods by their accuracy against tokens, on recorded samples.
 
-    All questions of one model and data set form one batch. For episodes of the environment, and for any other kind of
-    agent, use `allocenv evaluate voting`.
+    All questions of one model and data set form one batch. For episodes of the environment, and for agents, use
+    `allocenv evaluate voting`.
     """
     from allocenv.evaluation.comparisons import run_comparison
     from allocenv.problems.voting.evaluation.comparison import compare_methods
@@ -47,7 +41,7 @@ def curves_command(
 
     source = instances or default_source()
     selection = Selection(pass_at=pass_at, min_frequency=min_frequency)
-    comparison = compare_methods(source, against, _load_rules(agent or [], source), selection)
+    comparison = compare_methods(source, against, selection)
     run_comparison(comparison, seed, seeds, processes or 1, out)
 
 
@@ -64,25 +58,3 @@ def generate_command(
     recording = generate_recording(np.random.default_rng(seed), questions, max_samples)
     write_atomically(out, recording_csv(recording))
     typer.echo(f"Written: {out} ({questions} questions with {max_samples} samples each)")
-
-
-def _load_rules(agent_sources: Sequence[str], samples: str) -> "dict[str, Rule]":
-    """Return the rule of each agent by name. Raises UserError if an agent is no rule, or knows these questions."""
-    import allocenv
-    from allocenv.problems.voting.problem import Voting
-    from allocenv.problems.voting.samples import as_one_batch
-    from allocenv.problems.voting.solvers.policies import RulePolicy
-
-    problem = Voting(source=samples, price=0.0)  # without a price, an agent spends its whole budget
-    rules = {}
-    for source in agent_sources:
-        agent = allocenv.load(source)
-        policy = agent.policy(problem)
-        if not isinstance(policy, RulePolicy):
-            raise UserError(f"--agent {source}: expected an agent of `evolution`. Use `allocenv evaluate voting`.")
-        if agent.was_trained_on(problem, [as_one_batch(recording) for recording in problem.recordings]):
-            remedy = f"Use `allocenv evaluate voting --instances {samples}`, which takes the held-out half."
-            raise UserError(f"--agent {source}: it was trained on some of these questions. {remedy}")
-
-        rules[source if agent.name in rules else agent.name] = policy.rule
-    return rules

@@ -9,7 +9,7 @@ from allocenv.problems.voting.problem import Voting
 from allocenv.problems.voting.readers.recordings import SYNTHETIC
 from allocenv.problems.voting.samples import Questions
 
-BASELINES = Baselines(naive="self_consistency", rule="index", search="oracle_exact", pretrained="network")
+BASELINES = Baselines(naive="self_consistency", rule="index", search="gittins", pretrained="generalist")
 
 
 def notes(problem: Voting, instances: Sequence[Questions]) -> list[str]:

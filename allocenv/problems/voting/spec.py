@@ -1,17 +1,15 @@
-"""The `ProblemSpec` for voting: solvers, fitness function and instance sets."""
+"""The `ProblemSpec` for voting: solvers and instance sets."""
 
 from allocenv.core.spec import ProblemSpec
 from allocenv.problems.voting.evaluation.curves import METHODS
 from allocenv.problems.voting.instances.sets import INSTANCE_SETS, VERSION
 from allocenv.problems.voting.problem import Voting
 from allocenv.problems.voting.report import REPORT
-from allocenv.problems.voting.solvers.network import NetworkFitness
 from allocenv.problems.voting.solvers.registry import solvers_for
 
 SPEC = ProblemSpec(
     Voting,
     solvers=solvers_for,
-    fitness=NetworkFitness,
     instance_sets=INSTANCE_SETS,
     instance_set_version=VERSION,
     n_validation_instances=100,

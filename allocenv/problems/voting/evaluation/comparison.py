@@ -1,6 +1,6 @@
 """Compare methods by accuracy against tokens, and build the results table and the plot."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial
 from itertools import cycle
@@ -24,7 +24,6 @@ from allocenv.problems.voting.instances.generator import generate_recording
 from allocenv.problems.voting.readers.recordings import SYNTHETIC, load_recordings
 from allocenv.problems.voting.samples import Recording
 from allocenv.problems.voting.selection import METHODS_WITH_SCORES, Selection
-from allocenv.problems.voting.solvers.rules import Rule
 from allocenv.utils.errors import UserError
 from allocenv.utils.escaping import chart_text
 from allocenv.utils.hashing import fingerprint
@@ -51,13 +50,12 @@ NOTE = (
 )
 
 
-def compare_methods(source: str, names: str, agents: Mapping[str, Rule], selection: Selection) -> Comparison:
+def compare_methods(source: str, names: str, selection: Selection) -> Comparison:
     """Return a comparison of methods, which `allocenv.evaluation` can run.
 
     Args:
         source: `synthetic`, a published data set or a file of samples.
         names: comma-separated keys of `METHODS`, or `all` for those that the samples allow.
-        agents: trained rules by name.
         selection: the settings of the selection. Each method brings its own `selection.method`.
 
     Raises:
@@ -65,10 +63,6 @@ def compare_methods(source: str, names: str, agents: Mapping[str, Rule], selecti
     """
     recordings = _recordings_of(source)
     methods = {name: METHODS[name] for name in (BASELINE, *_choose_methods(source, names, recordings))}
-    for name, rule in agents.items():
-        if name in methods:
-            raise UserError(f"{name}: a baseline has this name; give the agent another one.")
-        methods[name] = Method([rule], "weighted", learned=True)
 
     n_questions = len(np.unique(np.concatenate([recording.question_keys for recording in recordings])))
     n_models = len({recording.model for recording in recordings})
@@ -82,7 +76,7 @@ def compare_methods(source: str, names: str, agents: Mapping[str, Rule], selecti
         data=data,
         fingerprints={source: fingerprint(recordings)},
         objective=f"error rate at {RANKING_BUDGET} mean samples per question",
-        kinds={name: "learned" if method.learned else "rule" for name, method in methods.items()} | {BASELINE: "naive"},
+        kinds=dict.fromkeys(methods, "rule") | {BASELINE: "naive"},
         naive=BASELINE,
         rule=BEST_RULE,
         columns=COLUMNS,

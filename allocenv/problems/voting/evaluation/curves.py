@@ -15,7 +15,7 @@ from allocenv.core import Array, LongArray
 from allocenv.problems.voting.samples import Recording, as_one_batch
 from allocenv.problems.voting.selection import Selection
 from allocenv.problems.voting.solvers import rules
-from allocenv.problems.voting.solvers.network import pretrained_rule
+from allocenv.problems.voting.solvers.gittins import gittins
 from allocenv.problems.voting.solvers.replay import Replay
 from allocenv.problems.voting.solvers.rules import Rule
 
@@ -38,7 +38,6 @@ class Method(NamedTuple):
     rules: Sequence[Rule]  # one that runs until the budget is spent, or several that stop, in ascending order of cost
     selection: str
     description: str = ""
-    learned: bool = False
 
 
 class Points(NamedTuple):
@@ -90,7 +89,7 @@ METHODS = {
     "ttspm_weighted": Method([rules.ttspm], "weighted", "the same, with a weighted vote"),
     "index": Method([rules.index], "weighted", "prefers close votes, few samples and short samples"),
     "index_majority": Method([rules.index], "majority", "the same, with a majority vote"),
-    "network": Method([pretrained_rule], "weighted", "the network of `allocenv train voting/evolution`", learned=True),
+    "gittins": Method([gittins], "weighted", "follows the Gittins index of synthetic questions"),
 }
 
 

@@ -1,1 +1,1 @@
-"""Rules, oracles and a trainable network that choose the question for the next sample."""
+"""Rules, a Gittins index and oracles that choose the question for the next sample."""

@@ -6,10 +6,8 @@ from allocenv.core.rollout import Policy, PolicySolver
 from allocenv.core.solver import ORACLE, SolverSpec
 from allocenv.problems.voting.problem import Voting
 from allocenv.problems.voting.solvers import rules
-from allocenv.problems.voting.solvers.network import pretrained_rule
+from allocenv.problems.voting.solvers.gittins import gittins
 from allocenv.problems.voting.solvers.policies import RulePolicy, oracle_exact, oracle_ttspm
-
-NETWORK = "network"  # the only solver with trained weights
 
 
 def policies_for(problem: Voting) -> dict[str, Policy]:
@@ -21,7 +19,7 @@ def policies_for(problem: Voting) -> dict[str, Policy]:
         "adaptive_consistency": RulePolicy(rules.adaptive_consistency),
         "ttspm": RulePolicy(partial(rules.ttspm, price=problem.price)),
         "index": RulePolicy(partial(rules.index, price=problem.price)),
-        NETWORK: RulePolicy(partial(pretrained_rule, price=problem.price)),
+        "gittins": RulePolicy(partial(gittins, price=problem.price)),
         "oracle_ttspm": oracle_ttspm,
         "oracle_exact": oracle_exact,
     }
@@ -34,4 +32,4 @@ def solvers_for(problem: Voting) -> dict[str, SolverSpec]:
 
 def _solver_spec(name: str) -> SolverSpec:
     solver = PolicySolver(lambda problem, rng: policies_for(problem)[name], name)
-    return SolverSpec(solver, role="none" if name.startswith(ORACLE) else "quick", learned=name == NETWORK)
+    return SolverSpec(solver, role="none" if name.startswith(ORACLE) else "quick")
