@@ -10,7 +10,7 @@ STORED = ROOT / "benchmarks" / "results"
 
 def page_of(name: str) -> Path:
     """Return the problem's README that holds the marks of a table."""
-    for page in sorted(ROOT.glob("allocenv/problems/*/README.md")):
+    for page in sorted([*ROOT.glob("allocenv/problems/*/README.md"), *ROOT.glob("docs/results/*.md")]):
         if f"<!-- {name}:start -->" in page.read_text(encoding="utf-8"):
             return page
     raise ValueError(f"Expected <!-- {name}:start --> in the README.md of a problem, but none has it.")

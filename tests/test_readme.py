@@ -21,7 +21,9 @@ from benchmarks.tiny_grpo import report as tiny_grpo
 from benchmarks.tiny_grpo.run import STORED_RUNS, read_runs
 
 FRONT_PAGE = (ROOT / "README.md").read_text()
-PROBLEM_PAGES = "\n".join(page.read_text() for page in sorted(ROOT.glob("allocenv/problems/*/README.md")))
+PROBLEM_PAGES = "\n".join(
+    page.read_text() for page in [*ROOT.glob("allocenv/problems/*/README.md"), *ROOT.glob("docs/results/*.md")]
+)
 
 #: For each table, options that reduce its command to one instance, one seed and a few cheap methods. `random` is
 #: not among them: its draws depend on the sizes of the arrays, which depend on the other instances.

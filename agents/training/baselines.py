@@ -1,7 +1,7 @@
 """Training baselines: the objectives that other methods achieve on the validation instances.
 
 They appear as horizontal lines in TensorBoard. There is at most one of each kind: the naive method and the best rule,
-which make the scale of the score, and then a learned policy, an oracle, a search and an exact solver. The solvers run
+which make the scale of the score, and then a learned policy, a ceiling, a search and an exact solver. The solvers run
 under the counted clock, so the baselines are the same in every run, on any machine and under any load.
 """
 
@@ -25,7 +25,7 @@ from allocenv.utils.process import Background
 from allocenv.utils.task_cache import ResultCache, run_resumable
 
 #: The kinds of solvers, in the order in which they run. The first two make the scale.
-KINDS = ("naive", "rule", "learned", "oracle", "search", "exact")
+KINDS = ("naive", "rule", "learned", "ceiling", "search", "exact")
 #: These kinds start from the best plan of the earlier kinds, so that they never end up worse.
 WARM_STARTED_KINDS = ("search", "exact")
 SEARCH_SECONDS = 1.0  # of each warm-started solver, for all instances together; the others finish their episodes
@@ -129,8 +129,8 @@ def _solvers_by_kind(problem: Problem) -> _SolversByKind:
         if kind is not None:
             solvers[kind][name] = spec
 
-    if not solvers["search"] and not solvers["exact"]:  # then an oracle shows the room for improvement
-        solvers["oracle"] = {name: specs[name] for name in _oracles(problem) if name in specs}
+    if not solvers["search"] and not solvers["exact"]:  # then another method shows the room for improvement
+        solvers["ceiling"] = _ceilings(problem, specs)
     return solvers
 
 
@@ -145,11 +145,17 @@ def _kind_of(spec: SolverSpec) -> str | None:
     return None
 
 
-def _oracles(problem: Problem) -> list[str]:
-    """Return the oracle among the problem's main baselines, or all its oracles if it names no main baselines."""
+def _ceilings(problem: Problem, specs: Mapping[str, SolverSpec]) -> dict[str, SolverSpec]:
+    """Return the oracle or the quick solver that the main baselines name in place of a search; or else all oracles."""
+    oracles = {name: spec for name, spec in specs.items() if name.startswith(ORACLE)}
     baselines_for = spec_of(problem).report.baselines
-    names = baselines_for(problem) if baselines_for else solvers_of(problem)
-    return [name for name in names if name is not None and name.startswith(ORACLE)]
+    if baselines_for is None:
+        return oracles
+
+    name = baselines_for(problem).search
+    if name in specs and (name in oracles or specs[name].role == "quick"):
+        return {name: specs[name]}
+    return {}
 
 
 def _solve_instance(validation: Validation, index: int, solvers_by_kind: _SolversByKind) -> _InstanceResult:

@@ -13,7 +13,7 @@ class Baselines(NamedTuple):
 
     naive: str  # what one would do without thinking about it
     rule: str  # the best rule
-    search: str | None  # the best search or, where the future is hidden, an oracle
+    search: str | None  # the best search or, where the future is hidden, an oracle or a nearly optimal policy
     pretrained: str | None
 
 

@@ -12,7 +12,7 @@ SPEC = ProblemSpec(
     solvers=solvers_for,
     instance_sets=INSTANCE_SETS,
     instance_set_version=VERSION,
-    n_validation_instances=100,
+    n_validation_instances=200,  # on fewer, luck can hide the rule's lead over the naive method, and there is no score
     report=REPORT,
     catalogue={"methods of `evaluate voting-curves`": {name: method.description for name, method in METHODS.items()}},
 )

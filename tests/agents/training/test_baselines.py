@@ -66,6 +66,12 @@ def test_the_best_solver_of_each_kind_becomes_a_baseline():
     assert baselines_with(solvers) == {"strong": -6.0, "trained": -5.5, "search": -7.0, "exact": -9.0}
 
 
+def test_a_quick_solver_that_stands_for_the_search_becomes_a_baseline():
+    validation = Validation(make_problem("voting", **SMALL_PARAMS["voting"]), 2)
+
+    assert set(final_baselines(validation)) == {"self_consistency", "index", "gittins"}
+
+
 def test_a_search_that_never_improves_on_its_warm_start_is_left_out():
     assert baselines_with({"rule": RULE, "search": SolverSpec(reaching(-1.0), "anytime")}) == {"rule": -6.0}
 

@@ -156,10 +156,10 @@ def test_the_log_is_an_instance_for_training_and_evaluation(log, tmp_path):
 
     config = {
         "problem": "voting",
-        "agent": "evolution",
+        "agent": "maskable_ppo",
         "params": {"source": str(log)},
-        "train": {"total_steps": 40, "n_eval_episodes": 2, "figures": False},
-        "agent_params": {"population": 4, "fitness": {"n_instances": 4}},
+        "train": {"total_steps": 32, "n_envs": 2, "n_eval_episodes": 2, "figures": False},
+        "agent_params": {"n_steps": 8, "batch_size": 16},
     }
     run = allocenv.train(config, out=tmp_path / "runs")
     results = allocenv.evaluate("voting", {"mine": run}, against="index", instances=log, limit=2)

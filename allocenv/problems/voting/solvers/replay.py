@@ -50,10 +50,7 @@ class Replay:
 
     def play(self, rule: Rule, budgets: Sequence[float]) -> ReplayResult:
         """Play a rule on every instance with every budget. The budgets are in mean samples per question, ascending."""
-        return self.play_priorities(rule(self.history), budgets)
-
-    def play_priorities(self, priorities: Array, budgets: Sequence[float]) -> ReplayResult:
-        """Like `play`, given the rule's priorities for `history`, [B, Q, M + 1]."""
+        priorities = rule(self.history)  # [B, Q, M + 1]
         n_rows, n_questions, n_columns = priorities.shape
         has_samples_left = np.arange(n_columns) < self._samples.n_samples[:, :, None]
         priorities = np.where(has_samples_left, priorities, STOP).astype(np.float64, copy=False)

@@ -3,7 +3,6 @@
 import numpy as np
 import pytest
 
-import allocenv
 from allocenv.evaluation.comparisons import compare
 from allocenv.evaluation.result_files import read_results
 from allocenv.problems.voting.evaluation.comparison import compare_methods
@@ -49,13 +48,10 @@ def test_the_command_refuses_a_method_that_needs_missing_scores(command_without_
 
 
 @pytest.mark.slow
-def test_the_command_compares_an_agent_with_all_methods_that_need_no_scores(command_without_scores, cli, tmp_path):
-    overrides = {"name": "mine", "train.total_steps": 32, "train.n_eval_episodes": 2, "train.figures": False}
-    allocenv.train("voting/evolution", overrides=overrides | {"agent_params.fitness.n_instances": 2}, progress=False)
+def test_the_command_compares_all_methods_that_need_no_scores(command_without_scores, cli, tmp_path):
+    status, out, err = cli(*command_without_scores, "--out", "out")
 
-    status, out, err = cli(*command_without_scores, "--agent", "runs/voting/evolution/mine", "--out", "out")
-
-    expected_methods = {*METHODS, "mine"} - {"best_of_n", "best_of_majority"}
+    expected_methods = set(METHODS) - {"best_of_n", "best_of_majority"}
     assert status == 0, err
     assert "agreement with the majority" in out
     assert set(read_results(tmp_path / "out").methods) == expected_methods
@@ -65,9 +61,9 @@ def test_the_command_compares_an_agent_with_all_methods_that_need_no_scores(comm
 @pytest.mark.data
 @pytest.mark.slow
 def test_the_savings_on_real_samples():
-    results = compare(compare_methods("boinf", "index,adaptive_consistency_12,network", {}, Selection()))
+    results = compare(compare_methods("boinf", "index,adaptive_consistency_12,gittins", Selection()))
     ratios = {row.method: row.metrics["token_ratio"] for row in results.rows}
 
     assert ratios["index"] <= 0.60
     assert ratios["index"] <= 0.90 * ratios["adaptive_consistency_12"]
-    assert ratios["network"] <= 1.15 * ratios["index"]
+    assert ratios["gittins"] <= 1.15 * ratios["index"]

@@ -9,11 +9,9 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from allocenv.core import Problem
 from allocenv.core.rollout import rollout
 from allocenv.problems.voting.problem import Voting
 from allocenv.problems.voting.solvers import rules
-from allocenv.problems.voting.solvers.network import NetworkFitness
 from allocenv.problems.voting.solvers.policies import RulePolicy, oracle_exact, oracle_ttspm
 from allocenv.problems.voting.solvers.registry import policies_for
 from allocenv.problems.voting.solvers.replay import Replay
@@ -22,9 +20,6 @@ from tests.reference import voting_reference as reference
 from tests.support.voting import instances, make_instance
 
 AMPLE_BUDGET = 10**6
-
-# The costs of the pretrained network on the first validation instances. Retraining it changes them.
-COSTS_AFTER_TRAINING = [0.44399812163816493, 0.27074625630797017, 0.040507832106999486]
 
 
 def n_samples_taken(policy, answers, price=0.0):
@@ -98,25 +93,3 @@ def test_the_replay_equals_the_environment(batch):
             for level, episode in enumerate(rollout(problem, variants, policy)):
                 assert solved[row, level].sum() / n_questions == pytest.approx(episode.metrics["accuracy"])
                 assert tokens[row, level].sum() / n_questions == pytest.approx(episode.metrics["tokens"])
-
-
-def test_the_fitness_is_the_return_in_the_environment():
-    problem = Voting(questions=6, budget=3.0, price=0.05)
-    fitness = NetworkFitness(problem, n_instances=4)
-    population = np.random.default_rng(0).normal(0.0, 0.5, (3, len(fitness.start())))
-    returns = fitness.returns(population, np.random.default_rng(1))
-
-    rng = np.random.default_rng(1)
-    batch = [problem.sample_instance(rng) for _ in range(4)]
-    for weights, expected in zip(population, returns, strict=True):
-        episodes = rollout(problem, batch, fitness.policy(weights))
-        assert [episode.rewards.sum() for episode in episodes] == pytest.approx(expected, abs=1e-5)
-        assert fitness.flatten(fitness.unflatten(weights)) == pytest.approx(weights, abs=1e-6)
-
-
-def test_the_pretrained_network_reproduces_the_costs_recorded_after_its_training():
-    problem = Voting()
-    instances = Problem.validation_instances(problem, 3)  # those of its training; voting now has its own
-    episodes = rollout(problem, instances, policies_for(problem)["network"])
-
-    assert [episode.cost for episode in episodes] == pytest.approx(COSTS_AFTER_TRAINING)
