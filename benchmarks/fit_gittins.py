@@ -5,7 +5,7 @@
 At a fixed price of tokens, a question is an optimal-stopping problem. We solve it for several prices at once, backwards
 from the last sample: a regression estimates the profit of going on, and a question goes on where that is positive
 (Longstaff and Schwartz, "Valuing American Options by Simulation", 2001). The index is the price at which this profit is
-zero. It takes half a CPU minute and 2 GB of memory, and overwrites the table in the package.
+zero. It takes under a CPU minute and a few GB of memory, and overwrites the table in the package.
 """
 
 from collections.abc import Sequence

@@ -4,7 +4,7 @@
 
 Each of the nine folds holds out one benchmark and one group of model families. The index is tuned on the recordings
 that share neither, and scored on the held-out recordings. The table goes into docs/results/voting.md. It needs
-`allocenv data get boinf` and about a CPU minute.
+`allocenv data get boinf` and one to two CPU minutes.
 """
 
 import itertools

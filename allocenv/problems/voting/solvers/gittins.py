@@ -37,6 +37,7 @@ def gittins(tally: Tally, price: float = 0.0) -> Array:
     """Sample the question with the highest Gittins index, until no index reaches the price.
 
     It reads only statistics that an agent observes too. The table assumes the weighted vote and one submitted answer.
+    It was fitted for prices from 0.002 upwards, so `index` makes better use of a very large budget without a price.
     """
     table = _stored_table()
     row = np.minimum(tally.n_samples, len(table) - 1)  # further samples are valued like the last one of the table

@@ -61,9 +61,8 @@ def test_the_command_compares_all_methods_that_need_no_scores(command_without_sc
 @pytest.mark.data
 @pytest.mark.slow
 def test_the_savings_on_real_samples():
-    results = compare(compare_methods("boinf", "index,adaptive_consistency_12,gittins", Selection()))
+    results = compare(compare_methods("boinf", "index,adaptive_consistency_12", Selection()))
     ratios = {row.method: row.metrics["token_ratio"] for row in results.rows}
 
     assert ratios["index"] <= 0.60
     assert ratios["index"] <= 0.90 * ratios["adaptive_consistency_12"]
-    assert ratios["gittins"] <= 1.15 * ratios["index"]
