@@ -153,9 +153,9 @@ def _ceilings(problem: Problem, specs: Mapping[str, SolverSpec]) -> dict[str, So
         return oracles
 
     name = baselines_for(problem).search
-    if name in specs and (name in oracles or specs[name].role == "quick"):
-        return {name: specs[name]}
-    return {}
+    if name is None or name not in specs:
+        return {}
+    return {name: specs[name]} if name in oracles or specs[name].role == "quick" else {}
 
 
 def _solve_instance(validation: Validation, index: int, solvers_by_kind: _SolversByKind) -> _InstanceResult:

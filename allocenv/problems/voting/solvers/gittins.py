@@ -48,7 +48,8 @@ def gittins(tally: Tally, price: float = 0.0) -> Array:
 
 def capped_lead(tally: Tally) -> IntArray:
     """Return the votes by which the most frequent answer leads, up to `MAX_LEAD`."""
-    return np.minimum(tally.leader_votes - tally.runner_up_votes, MAX_LEAD)
+    lead: IntArray = np.minimum(tally.leader_votes - tally.runner_up_votes, MAX_LEAD)
+    return lead
 
 
 def quadratic_terms(tally: Tally) -> FloatArray:
