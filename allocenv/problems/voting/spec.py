@@ -1,20 +1,18 @@
-"""The `ProblemSpec` for voting: solvers, fitness function and instance sets."""
+"""The `ProblemSpec` for voting: solvers and instance sets."""
 
 from allocenv.core.spec import ProblemSpec
 from allocenv.problems.voting.evaluation.curves import METHODS
 from allocenv.problems.voting.instances.sets import INSTANCE_SETS, VERSION
 from allocenv.problems.voting.problem import Voting
 from allocenv.problems.voting.report import REPORT
-from allocenv.problems.voting.solvers.network import NetworkFitness
 from allocenv.problems.voting.solvers.registry import solvers_for
 
 SPEC = ProblemSpec(
     Voting,
     solvers=solvers_for,
-    fitness=NetworkFitness,
     instance_sets=INSTANCE_SETS,
     instance_set_version=VERSION,
-    n_validation_instances=100,
+    n_validation_instances=200,  # on fewer, luck can hide the rule's lead over the naive method, and there is no score
     report=REPORT,
     catalogue={"methods of `evaluate voting-curves`": {name: method.description for name, method in METHODS.items()}},
 )
