@@ -1,18 +1,22 @@
 """Run the published algorithms on the benchmark, and write the leaderboard into the package and the pages.
 
 python -m benchmarks.leaderboard            # only the pages, from the stored leaderboard
-python -m benchmarks.leaderboard FOLDER     # first run what FOLDER lacks: hours on one core, with the real data
+python -m benchmarks.leaderboard FOLDER     # first run what FOLDER lacks: five CPU hours, with the real data
 """
 
-import sys
+import argparse
 from collections.abc import Sequence
 from pathlib import Path
 
+import numpy as np
+from matplotlib.figure import Figure
+
 import allocenv
+from allocenv.core.charts import COLOURS, DARK
 from allocenv.evaluation.suite.anchors import stored_anchors
 from allocenv.evaluation.suite.files import LEADERBOARD_FILE, RESULTS_FILE, leaderboard_records
 from allocenv.evaluation.suite.results import BenchmarkResults
-from allocenv.evaluation.suite.tables import markdown_results, ranking_grid
+from allocenv.evaluation.suite.tables import NO_VALUE, markdown_results, ranking_grid
 from allocenv.evaluation.suite.task import REAL, SYNTHETIC
 from allocenv.evaluation.suite.tasks import TASKS
 from allocenv.evaluation.tables import markdown_grid
@@ -20,24 +24,29 @@ from allocenv.utils.io import read_json_object, write_atomically
 from allocenv.utils.plotting import to_png
 from benchmarks.pages import ROOT, replace_table
 
-ALGORITHMS = ["two_stage", "maskable_ppo", "allocenv.examples.single_file_ppo:train", "linear_policy", "random"]
+OUR_AGENT = "two_stage"
+ALGORITHMS = [OUR_AGENT, "linear_policy", "maskable_ppo", "allocenv.examples.single_file_ppo:train", "random"]
 N_SEEDS = 5
-TRAINED_AGENTS = ["generalist"]
+
+GENERALIST = "generalist"
+FAMILIAR_TO_GENERALIST = ("vm-chunks", REAL)  # it has trained on the VM sizes of T1
 
 PAGE = ROOT / "docs" / "benchmark.md"
 FRONT_PAGE = ROOT / "README.md"
 PICTURES = ROOT / "docs" / "pictures"
+BAR_HEIGHT = 0.38
 
 
-def run(folder: Path, n_seeds: int, processes: int) -> None:
+def run(folder: Path, n_seeds: int, processes: int | None) -> None:
     """Carry out the runs that the folder lacks, and store its results as the leaderboard."""
-    allocenv.benchmark(ALGORITHMS, agents=TRAINED_AGENTS, seeds=n_seeds, real=True, processes=processes, out=folder)
+    allocenv.benchmark(ALGORITHMS, agents=[GENERALIST], seeds=n_seeds, real=True, processes=processes, out=folder)
     write_atomically(LEADERBOARD_FILE, (folder / RESULTS_FILE).read_bytes())
 
 
-def stored_results() -> BenchmarkResults:
-    """Return the leaderboard that the package holds."""
-    return BenchmarkResults(TASKS, leaderboard_records(TASKS))
+def stored_results(of_generalist: bool = False) -> BenchmarkResults:
+    """Return the package's results of the algorithms that were held to the budget, or those of the generalist."""
+    records = [record for record in leaderboard_records(TASKS) if (record.algorithm == GENERALIST) == of_generalist]
+    return BenchmarkResults(TASKS, records)
 
 
 def tables() -> dict[tuple[Path, str], str]:
@@ -46,34 +55,66 @@ def tables() -> dict[tuple[Path, str], str]:
     machine = read_json_object(LEADERBOARD_FILE)["provenance"]["machine"]
     footer = f"Written by `python -m benchmarks.leaderboard`; {machine}."
 
-    ranking = markdown_grid(*ranking_grid(results))
     return {
-        (FRONT_PAGE, "ranking"): f"{ranking}\n\nThe data is synthetic, and the time is one seed's training. {footer}\n",
+        (FRONT_PAGE, "ranking"): f"{_short_ranking(results)}\n\n{footer}\n",
         (PAGE, "leaderboard"): f"{markdown_results(results)}\n{footer}\n",
+        (PAGE, "generalist"): _generalist_table(),
         (PAGE, "tasks"): _tasks_table(),
         (PAGE, "real_tasks"): _real_tasks_table(),
     }
 
 
+def plot_our_scores(results: BenchmarkResults) -> Figure:
+    """Return the front page's plot: a bar for our agent's mean score on each task and track, and a dot per seed."""
+    figure = Figure(figsize=(8, 4.8), layout="constrained")
+    axes = figure.add_subplot()
+
+    tracks = {SYNTHETIC: ("synthetic data", COLOURS[0], -1), REAL: ("real or published data", COLOURS[1], 1)}
+    for track, (label, colour, side) in tracks.items():
+        tasks = results.tasks_of(track)
+        rows = np.array([TASKS.index(task) for task in tasks]) + side * BAR_HEIGHT / 2
+        scores = np.array([list(results.task_scores(OUR_AGENT, task.name, track).values()) for task in tasks])
+
+        axes.barh(rows, scores.mean(axis=1), BAR_HEIGHT, color=colour, label=label)
+        axes.plot(scores, rows, "o", markersize=3.5, color="black", markerfacecolor="white", markeredgewidth=0.7)
+
+    axes.axvline(1, color=DARK, linestyle="--", linewidth=1)
+    axes.set_xticks([0, 0.5, 1], ["0\nthe naive method", "0.5", "1\nthe best rule"])
+    axes.set_yticks(range(len(TASKS)), [task.name for task in TASKS])
+    axes.set_ylim(len(TASKS) - 0.5, -0.5)
+    axes.set_title("The score of our agent on each task; a dot is one training", loc="left", fontsize=11)
+    axes.spines[["top", "right"]].set_visible(False)
+    figure.legend(loc="outside lower center", ncols=2, frameon=False)
+    return figure
+
+
+def _short_ranking(results: BenchmarkResults) -> str:
+    headers = ["algorithm", "seeds", "mean score on synthetic data (95 %)", "CPU minutes of training per seed"]
+    return markdown_grid(headers, [[*row[:3], row[-1]] for row in ranking_grid(results).rows])
+
+
+def _generalist_table() -> str:
+    results = stored_results(of_generalist=True)
+
+    def cell(task_name: str, track: str) -> str:
+        scores = results.task_scores(GENERALIST, task_name, track)
+        mark = " †" if (task_name, track) == FAMILIAR_TO_GENERALIST else ""
+        return f"{scores[0]:.2f}{mark}" if scores else NO_VALUE
+
+    rows = [[task.name, cell(task.name, SYNTHETIC), cell(task.name, REAL)] for task in TASKS]
+    return markdown_grid(["task", "synthetic data", "real or published data"], rows) + "\n"
+
+
 def _tasks_table() -> str:
-    headers = [
-        "task",
-        "the agent's job",
-        "decisions",
-        "score 0",
-        "score 1",
-        "ceiling",
-        "test instances",
-        "anchors apart",
-    ]
+    headers = ["task", "decisions", "score 0", "score 1", "search", "oracle", "test instances", "anchors apart"]
     rows = [
         [
             task.name,
-            task.description,
             f"{task.decisions:,}",
             task.naive,
             task.rule,
-            task.ceiling,
+            task.search or NO_VALUE,
+            task.oracle or NO_VALUE,
             str(task.test_sets[SYNTHETIC].size),
             _anchors_apart(task.name, SYNTHETIC),
         ]
@@ -97,12 +138,22 @@ def _text_table(headers: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
 
 
 def main() -> None:
-    if len(sys.argv) > 1:
-        run(Path(sys.argv[1]))
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("folder", nargs="?", type=Path, help="the folder of the runs")
+    parser.add_argument("--seeds", type=int, default=N_SEEDS, help="the seeds of each algorithm")
+    parser.add_argument("--processes", type=int, help="the runs at once")
+    arguments = parser.parse_args()
+
+    if arguments.folder is not None:
+        run(arguments.folder, arguments.seeds, arguments.processes)
 
     for (page, name), table in tables().items():
         replace_table(page, name, table)
-    write_atomically(PICTURE, to_png(stored_results().figure()))
+
+    results = stored_results()
+    figures = {"scores": plot_our_scores(results), "benchmark": results.figure(), "curves": results.curves_figure()}
+    for name, figure in figures.items():
+        write_atomically(PICTURES / f"{name}.png", to_png(figure))
 
 
 if __name__ == "__main__":
