@@ -45,13 +45,14 @@ trl: setup  ## install TRL, in which `make test-all` then runs `Allocator`, with
 	$(INSTALL) -e '.[trl]'
 
 SMALL_CLUSTER := --set n_pms=20 --set max_moves=10
-DEMO_TRAINING := $(SMALL_CLUSTER) --set train.n_eval_episodes=20 --out out/demo/runs --no-resume
+DEMO_TRAINING := $(SMALL_CLUSTER) --set train.n_eval_episodes=20 --out out/demo/runs
 
 demo: $(LIBRARY_MARK)  ## train both agents to reschedule VMs, and compare them with the rules and the optimum
+	rm -rf out/demo
 	$(BIN)/allocenv train vm --steps 12000 $(DEMO_TRAINING)
 	$(BIN)/allocenv train vm/maskable_ppo --steps 24000 $(DEMO_TRAINING)
-	$(BIN)/allocenv evaluate out/demo/runs/vm --against greedy,look_ahead,exact --out out/demo/evaluation
-	$(BIN)/allocenv compare out/demo/evaluation out/demo/runs/vm --html out/demo/report.html
+	$(BIN)/allocenv evaluate out/demo/runs/vm --against greedy,look_ahead,exact --seconds 0.5 --out out/demo/evaluation
+	$(BIN)/allocenv compare out/demo/evaluation out/demo/runs/vm --html out/demo/report.html >/dev/null
 	@$(BIN)/python docs/summarize_demo.py out/demo
 
 test: setup  ## the fast tests, on every layer and every problem; ARGS='tests/problems/vm' for a part

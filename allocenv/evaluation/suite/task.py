@@ -55,7 +55,6 @@ class Task:
 
     Args:
         name: the name in tables and options.
-        description: what is decided, in a few words.
         problem: the name of the problem.
         params: the problem's parameters in training.
         decisions: the training budget. A decision is one slot with its placement, whether chosen in one step or in two.
@@ -68,7 +67,6 @@ class Task:
     """
 
     name: str
-    description: str
     problem: str
     params: Mapping[str, Any]
     decisions: int

@@ -22,7 +22,6 @@ _FEW_SAMPLES = {"questions": 16, "budget": 3.0, "max_samples": 12}
 TASKS = (
     Task(
         name="vm-chunks",
-        description="make room for 16-core VMs, with new VM sizes in every cluster",
         problem="vm",
         params=_VARIED_VMS,
         decisions=25_600,
@@ -36,7 +35,6 @@ TASKS = (
     ),
     Task(
         name="vm-plain",
-        description="the same, without seeing any of the rule's look-ahead",
         problem="vm",
         params=_PLAIN_VMS,
         decisions=153_600,
@@ -47,7 +45,6 @@ TASKS = (
     ),
     Task(
         name="vm-pods",
-        description="make room for 4-core pods among many small ones",
         problem="vm",
         params=_SMALL_PODS,
         decisions=25_600,
@@ -58,7 +55,6 @@ TASKS = (
     ),
     Task(
         name="vm-gpus",
-        description="free whole GPUs in a cluster that is short of cores",
         problem="vm",
         params={**_GPUS, "n_pms": 60, "max_moves": 16},
         decisions=25_600,
@@ -74,7 +70,6 @@ TASKS = (
     ),
     Task(
         name="storage-placement",
-        description="choose the device for each request",
         problem="storage",
         params=_PLACEMENT,
         decisions=320_000,
@@ -88,7 +83,6 @@ TASKS = (
     ),
     Task(
         name="storage-migration",
-        description="choose the data to fetch while the devices are idle",
         problem="storage",
         params={**_MIGRATION, "source": "workstation", "episode": 1_000, "warm": 4_000},
         decisions=320_000,
@@ -108,7 +102,6 @@ TASKS = (
     ),
     Task(
         name="task",
-        description="send teams to tasks whose value decays, or wait",
         problem="task",
         params={"step_limit": 200},
         decisions=200_000,
@@ -119,7 +112,6 @@ TASKS = (
     ),
     Task(
         name="missions-robots",
-        description="schedule 20 robots for 50 tasks that need teams",
         problem="missions",
         params={"preset": "dcmrta"},
         decisions=250_000,
@@ -135,7 +127,6 @@ TASKS = (
     ),
     Task(
         name="missions-technicians",
-        description="schedule a working day with skills and time windows",
         problem="missions",
         params={"preset": "technicians"},
         decisions=250_000,
@@ -146,7 +137,6 @@ TASKS = (
     ),
     Task(
         name="budget",
-        description="choose the prompts of GRPO, and their group sizes",
         problem="budget",
         params=_SMALL_POOLS,
         decisions=160_000,
@@ -160,7 +150,6 @@ TASKS = (
     ),
     Task(
         name="voting",
-        description="choose the question that gets the next sample",
         problem="voting",
         params=_FEW_SAMPLES,
         decisions=400_000,
