@@ -5,6 +5,7 @@ python -m benchmarks.leaderboard FOLDER     # first run what FOLDER lacks: five 
 """
 
 import argparse
+import json
 from collections.abc import Sequence
 from pathlib import Path
 
@@ -22,13 +23,13 @@ from allocenv.evaluation.suite.tasks import TASKS
 from allocenv.evaluation.tables import markdown_grid
 from allocenv.utils.io import read_json_object, write_atomically
 from allocenv.utils.plotting import to_png
-from benchmarks.pages import ROOT, replace_table
+from benchmarks.pages import ROOT, STORED, replace_table
 
 OUR_AGENT = "two_stage"
 ALGORITHMS = [OUR_AGENT, "linear_policy", "maskable_ppo", "allocenv.examples.single_file_ppo:train", "random"]
 N_SEEDS = 5
 
-GENERALIST = "generalist"
+GENERALIST_FILE = STORED / "generalist.json"
 FAMILIAR_TO_GENERALIST = ("vm-chunks", REAL)  # it has trained on the VM sizes of T1
 
 PAGE = ROOT / "docs" / "benchmark.md"
@@ -39,14 +40,18 @@ BAR_HEIGHT = 0.38
 
 def run(folder: Path, n_seeds: int, processes: int | None) -> None:
     """Carry out the runs that the folder lacks, and store its results as the leaderboard."""
-    allocenv.benchmark(ALGORITHMS, agents=[GENERALIST], seeds=n_seeds, real=True, processes=processes, out=folder)
+    allocenv.benchmark(ALGORITHMS, seeds=n_seeds, real=True, processes=processes, out=folder)
     write_atomically(LEADERBOARD_FILE, (folder / RESULTS_FILE).read_bytes())
 
+    tasks = [task.name for task in TASKS if "observation" not in task.params]  # it needs the full one
+    results = allocenv.benchmark(agents="generalist", tasks=tasks, real=True, processes=processes, out=folder / "apart")
+    scores = {record.task: record.scores for record in results.records}
+    write_atomically(GENERALIST_FILE, json.dumps(scores, indent=1) + "\n")
 
-def stored_results(of_generalist: bool = False) -> BenchmarkResults:
-    """Return the package's results of the algorithms that were held to the budget, or those of the generalist."""
-    records = [record for record in leaderboard_records(TASKS) if (record.algorithm == GENERALIST) == of_generalist]
-    return BenchmarkResults(TASKS, records)
+
+def stored_results() -> BenchmarkResults:
+    """Return the leaderboard that the package holds."""
+    return BenchmarkResults(TASKS, leaderboard_records(TASKS))
 
 
 def tables() -> dict[tuple[Path, str], str]:
@@ -94,14 +99,13 @@ def _short_ranking(results: BenchmarkResults) -> str:
 
 
 def _generalist_table() -> str:
-    results = stored_results(of_generalist=True)
+    scores = read_json_object(GENERALIST_FILE)
 
     def cell(task_name: str, track: str) -> str:
-        scores = results.task_scores(GENERALIST, task_name, track)
         mark = " †" if (task_name, track) == FAMILIAR_TO_GENERALIST else ""
-        return f"{scores[0]:.2f}{mark}" if scores else NO_VALUE
+        return f"{scores[task_name][track]:.2f}{mark}" if track in scores[task_name] else NO_VALUE
 
-    rows = [[task.name, cell(task.name, SYNTHETIC), cell(task.name, REAL)] for task in TASKS]
+    rows = [[task.name, cell(task.name, SYNTHETIC), cell(task.name, REAL)] for task in TASKS if task.name in scores]
     return markdown_grid(["task", "synthetic data", "real or published data"], rows) + "\n"
 
 

@@ -1,8 +1,8 @@
 """Find the weights of the rules called `linear`, and store them in the package.
 
-    python -m benchmarks.tune_linear_rules [TASK...]
+    python -m benchmarks.tune_linear_rules [NAME...]
 
-Each is the benchmark's entry `linear_policy`, trained on its task's own training instances for several times the
+Each is the benchmark's entry `linear_policy`, trained on the training instances of a task for several times the
 budget. These rules are anchors, so run `python -m benchmarks.anchors` afterwards.
 """
 
@@ -26,10 +26,14 @@ from allocenv.problems.missions.solvers.registry import WEIGHTS_WITH_DEADLINES, 
 from allocenv.problems.storage.solvers.registry import MIGRATION_WEIGHTS
 from allocenv.utils.io import write_atomically
 
-FILE_BY_TASK = {
-    "storage-migration": MIGRATION_WEIGHTS,
-    "missions-robots": WEIGHTS_WITHOUT_DEADLINES,
-    "missions-technicians": WEIGHTS_WITH_DEADLINES,
+MIGRATION, ROBOTS, TECHNICIANS = choose_tasks("storage-migration,missions")
+DEFAULT_MIGRATION = replace(MIGRATION, params={**MIGRATION.params, "devices": "H,M", "source": "workstation,phased"})
+
+TASKS_AND_FILES = {
+    "migration_m": (DEFAULT_MIGRATION, MIGRATION_WEIGHTS["H,M"]),
+    "migration_l_ssd": (MIGRATION, MIGRATION_WEIGHTS["H,L_SSD"]),
+    "robots": (ROBOTS, WEIGHTS_WITHOUT_DEADLINES),
+    "technicians": (TECHNICIANS, WEIGHTS_WITH_DEADLINES),
 }
 N_BUDGETS = 4
 
@@ -53,9 +57,10 @@ def as_rule(weights: Weights, sizes: Sizes) -> LinearRule:
 
 
 def main() -> None:
-    for task in choose_tasks(sys.argv[1:] or list(FILE_BY_TASK)):
-        write_atomically(FILE_BY_TASK[task.name], save(tuned_rule(task)._asdict()))
-        print(f"Written: {FILE_BY_TASK[task.name]}")
+    for name in sys.argv[1:] or TASKS_AND_FILES:
+        task, file = TASKS_AND_FILES[name]
+        write_atomically(file, save(tuned_rule(task)._asdict()))
+        print(f"Written: {file}")
 
 
 if __name__ == "__main__":

@@ -15,6 +15,7 @@ from allocenv.problems.storage.problem import Storage
 from allocenv.problems.storage.simulator.metrics import LATENCY_CURVE, latency_curve
 from allocenv.problems.storage.simulator.simulation import MIN_RELIABLE_REQUESTS
 from allocenv.problems.storage.simulator.system import ACCOUNTING_DESCRIPTIONS
+from allocenv.problems.storage.solvers.registry import linear_weights_for
 
 MAX_LOAD = 1.05  # slightly above 1, to allow for work that is still queued at the end
 ALWAYS_PLOTTED = ("slow_only",)
@@ -23,7 +24,8 @@ ALWAYS_PLOTTED = ("slow_only",)
 def baselines(problem: Storage) -> Baselines:
     """Return the main baselines of the problem's mode. Its oracle has the agent's own actions."""
     if problem.mode == "migration":
-        return Baselines(naive="no_prefetch", rule="linear", search="oracle_prefetch", pretrained="migration")
+        rule = "linear" if linear_weights_for(problem) else "heat"
+        return Baselines(naive="no_prefetch", rule=rule, search="oracle_prefetch", pretrained="migration")
     return Baselines(naive="slow_only", rule="heat", search="oracle_placement", pretrained="two_stage")
 
 

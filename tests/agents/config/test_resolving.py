@@ -55,10 +55,10 @@ def test_an_agent_without_a_config_borrows_the_environment_and_names_the_run(ori
 
 
 def test_training_settings_that_the_new_agent_does_not_use_are_dropped():
-    borrowed = RunConfig.load("missions/maskable_ppo").train
+    borrowed = RunConfig.load("task/maskable_ppo").train
     assert borrowed.n_envs != TrainConfig().n_envs
 
-    config = RunConfig.load("missions/evolution")
+    config = RunConfig.load("task/evolution")
 
     assert config.train.total_steps == borrowed.total_steps
     for name in agent_class("evolution").unused_settings:

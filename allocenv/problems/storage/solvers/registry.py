@@ -86,8 +86,11 @@ RANDOM_PLAY: Mapping[str, ReplayerFactory] = {
     "migration": lambda trace, system, seed: HeatReplayer(trace, system, AT_RANDOM),
 }
 
-#: The weights of `linear`, the best rule of mode `migration`. They were tuned on synthetic traces, for H,L_SSD.
-MIGRATION_WEIGHTS = Path(__file__).with_name("migration.safetensors")
+#: The weights of `linear`, the best rule of mode `migration`, by the devices for which they were tuned.
+MIGRATION_WEIGHTS = {
+    "H,M": Path(__file__).with_name("migration_m.safetensors"),
+    "H,L_SSD": Path(__file__).with_name("migration_l_ssd.safetensors"),
+}
 
 OPEN_LOOP_POLICIES = ("no_prefetch", "oracle_prefetch")
 PREFETCHING_POLICIES = ("heat", "oracle_prefetch", "random")
@@ -105,10 +108,18 @@ def solvers_for(problem: Storage) -> dict[str, SolverSpec]:
     solvers = {"random": SolverSpec(_as_solver("random"), "none")}
     for name in names:
         solvers[name] = SolverSpec(_as_solver(name), "none", learned=POLICIES[name].learned)
-    if problem.mode == "migration":
-        linear = PolicySolver(lambda problem, rng: read_linear_rule(MIGRATION_WEIGHTS), "linear")
+
+    if file := linear_weights_for(problem):
+        linear = PolicySolver(lambda problem, rng: read_linear_rule(file), "linear")
         solvers["linear"] = SolverSpec(linear, "none", learned=True)
     return solvers
+
+
+def linear_weights_for(problem: Storage) -> Path | None:
+    """Return the file with the weights of `linear`; None if it has none for the problem's mode and devices."""
+    if problem.mode != "migration":
+        return None
+    return MIGRATION_WEIGHTS.get(",".join(device.name for device in problem.system.devices))
 
 
 def replay_policy(name: str, problem: Storage, seed: int = 0) -> ReplayPolicy:
