@@ -22,18 +22,21 @@ from allocenv.core.linear_rule import LinearRule
 from allocenv.evaluation.suite.algorithms import LINEAR_OVERRIDES, ConfigAlgorithm
 from allocenv.evaluation.suite.task import Task
 from allocenv.evaluation.suite.tasks import choose_tasks
-from allocenv.problems.missions.solvers.registry import WEIGHTS_WITH_DEADLINES, WEIGHTS_WITHOUT_DEADLINES
+from allocenv.problems.missions.solvers.registry import LINEAR_WEIGHTS
 from allocenv.problems.storage.solvers.registry import MIGRATION_WEIGHTS
+from allocenv.problems.vm.solvers.look_ahead import GPU_WEIGHTS
 from allocenv.utils.io import write_atomically
 
-MIGRATION, ROBOTS, TECHNICIANS = choose_tasks("storage-migration,missions")
+GPUS, MIGRATION, ROBOTS, TECHNICIANS = choose_tasks("vm-gpus,storage-migration,missions")
 DEFAULT_MIGRATION = replace(MIGRATION, params={**MIGRATION.params, "devices": "H,M", "source": "workstation,phased"})
 
 TASKS_AND_FILES = {
+    "gpus": (GPUS, GPU_WEIGHTS),
     "migration_m": (DEFAULT_MIGRATION, MIGRATION_WEIGHTS["H,M"]),
     "migration_l_ssd": (MIGRATION, MIGRATION_WEIGHTS["H,L_SSD"]),
-    "robots": (ROBOTS, WEIGHTS_WITHOUT_DEADLINES),
-    "technicians": (TECHNICIANS, WEIGHTS_WITH_DEADLINES),
+    "dcmrta": (ROBOTS, LINEAR_WEIGHTS["dcmrta"]),
+    "heteromrta": (replace(ROBOTS, params={"preset": "heteromrta"}), LINEAR_WEIGHTS["heteromrta"]),
+    "technicians": (TECHNICIANS, LINEAR_WEIGHTS["technicians"]),
 }
 N_BUDGETS = 4
 

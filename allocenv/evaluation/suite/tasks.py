@@ -59,7 +59,7 @@ TASKS = (
         params={**_GPUS, "n_pms": 60, "max_moves": 16},
         decisions=25_600,
         naive="greedy",
-        rule="look_ahead",
+        rule="linear",
         search="planner",
         test_sets={
             SYNTHETIC: TestSet(200, {**_GPUS, "n_pms": 100, "max_moves": 40}),

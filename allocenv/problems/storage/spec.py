@@ -11,7 +11,8 @@ from allocenv.problems.storage.solvers.registry import OPEN_LOOP_POLICIES, solve
 SPEC = ProblemSpec(
     Storage,
     solvers=solvers_for,
-    solver_requirements={name: {"loop": "open"} for name in OPEN_LOOP_POLICIES} | {"linear": {"mode": "migration", "devices": "H,L_SSD"}},
+    solver_requirements={name: {"loop": "open"} for name in OPEN_LOOP_POLICIES}
+    | {"linear": {"mode": "migration", "devices": "H,L_SSD"}},
     online_learners=ONLINE_LEARNERS,
     instance_sets=INSTANCE_SETS,
     instance_set_params=INSTANCE_SET_PARAMS,

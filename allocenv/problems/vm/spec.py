@@ -6,13 +6,17 @@ from allocenv.core.spec import ProblemSpec
 from allocenv.problems.vm.instances.sets import INSTANCE_SETS, VERSION
 from allocenv.problems.vm.problem import VMRescheduling
 from allocenv.problems.vm.solvers.large.divide_and_conquer import divide_if_large
-from allocenv.problems.vm.solvers.look_ahead import LookAhead
+from allocenv.problems.vm.solvers.look_ahead import GPU_OBJECTIVE, LookAhead
 from allocenv.problems.vm.solvers.registry import solvers_for
 
 
 def baselines(problem: VMRescheduling) -> Baselines:
     """Return the main baselines. The planner combines search and the exact solver, so neither does better."""
-    rule = "ejection" if problem.places_vms else "look_ahead"
+    rule = "look_ahead"
+    if problem.places_vms:
+        rule = "ejection"
+    elif problem.objective == GPU_OBJECTIVE:
+        rule = "linear"
     return Baselines(naive="greedy", rule=rule, search="planner", pretrained="two_stage")
 
 

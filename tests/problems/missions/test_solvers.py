@@ -12,7 +12,7 @@ from allocenv.core.solver import SolverOptions, never
 from allocenv.heuristics import random_legal
 from allocenv.problems.missions.problem import Missions
 from allocenv.problems.missions.routing.annealing import anneal
-from allocenv.problems.missions.solvers.registry import linear, planner_objective
+from allocenv.problems.missions.solvers.registry import LINEAR_WEIGHTS, linear, planner_objective
 from allocenv.problems.registry import solvers_of
 from tests.support.mission_episodes import parse_content, play, random_file
 
@@ -74,7 +74,7 @@ def test_sampling_improves_on_the_networks_episode_unless_the_temperature_is_nea
 
 def test_the_linear_rule_plays_each_mission_of_a_mixed_batch_as_it_would_alone():
     rng = np.random.default_rng(0)
-    missions = [Missions(preset=preset, n_tasks=12).sample_instance(rng) for preset in ("dcmrta", "technicians")]
+    missions = [Missions(preset=preset, n_tasks=12).sample_instance(rng) for preset in LINEAR_WEIGHTS]
     problem = Missions().for_instances(missions)
 
     costs_together = [episode.cost for episode in rollout(problem, missions, linear)]

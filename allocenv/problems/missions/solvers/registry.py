@@ -19,9 +19,10 @@ from allocenv.problems.missions.solvers.priority import EARLIEST_START, HARDEST_
 from allocenv.problems.missions.solvers.sampling import PrioritySampler
 from allocenv.problems.missions.state import day_length, time_weight
 
-# The weights of `linear`, tuned on the presets `technicians` and `dcmrta`
-WEIGHTS_WITH_DEADLINES = Path(__file__).with_name("with_deadlines.safetensors")
-WEIGHTS_WITHOUT_DEADLINES = Path(__file__).with_name("without_deadlines.safetensors")
+#: The weights of `linear`, by the preset on which they were tuned.
+LINEAR_WEIGHTS = {
+    preset: Path(__file__).with_name(f"{preset}.safetensors") for preset in ("dcmrta", "heteromrta", "technicians")
+}
 
 
 def solvers_for(problem: Missions) -> dict[str, SolverSpec]:
@@ -40,13 +41,14 @@ def _one_episode(name: str, policy: Policy, learned: bool = False) -> SolverSpec
 
 
 def linear(batch: Batch[Missions]) -> IntArray:
-    """Return the actions [B, 2] of the `LinearRule` that was tuned for each row's kind of mission."""
-    actions = np.zeros((batch.n, 2), np.int32)
-    has_deadlines = batch.state.mission.has_deadlines
+    """Return the actions [B, 2] of the `LinearRule` that was tuned on the preset most like each row's mission."""
+    mission = batch.state.mission
+    presets = np.select([mission.has_deadlines, mission.n_skills > 1], ["technicians", "heteromrta"], "dcmrta")
 
-    for rows, file in ((has_deadlines, WEIGHTS_WITH_DEADLINES), (~has_deadlines, WEIGHTS_WITHOUT_DEADLINES)):
-        if rows.any():
-            actions[rows] = read_linear_rule(file)(batch)[rows]
+    actions = np.zeros((batch.n, 2), np.int32)
+    for preset in set(presets):
+        rows = presets == preset
+        actions[rows] = read_linear_rule(LINEAR_WEIGHTS[preset])(batch)[rows]
     return actions
 
 
