@@ -31,6 +31,7 @@ from allocenv.utils.pause import paused
 
 CHECKSUM_BYTES = 16
 UNUSED_SECONDS = 30 * 24 * 3600.0  # entries that were not loaded for this long are removed
+MAX_WAIT_SECONDS = 60.0  # for another process that compiles the same kernel; Ctrl-Z may have suspended it
 QUIET_SECONDS = 2.0  # of compiling, before a message explains the delay
 
 _log = logging.getLogger("allocenv")
@@ -64,8 +65,8 @@ class KernelCache(_Cache):  # type: ignore[misc]
 
         lock = FileLock(path.with_suffix(".lock"))
         try:
-            lock.acquire()
-        except (OSError, NotImplementedError):  # a read-only folder, or a file system without locks
+            lock.acquire(timeout=MAX_WAIT_SECONDS)
+        except (OSError, NotImplementedError):  # a timeout, a read-only folder, or a file system without locks
             return None
 
         self._locks.append(lock)

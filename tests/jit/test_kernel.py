@@ -9,8 +9,10 @@ from types import ModuleType
 
 import numpy as np
 import pytest
+from numba import types
 
 from allocenv.jit import decorators, interpreted, kernel
+from allocenv.jit.cache import KernelCache
 from allocenv.jit.cache_key import source_digest
 from allocenv.utils.pause import paused
 from tests.support.processes import environment_with_cache, run_python
@@ -82,6 +84,21 @@ def test_concurrent_processes_compile_a_kernel_only_once(tmp_path):
 
     assert sorted(outputs) == ["25", "25 1", "25 1"]
     assert not list((tmp_path / "cache").rglob("*.lock"))
+
+
+def test_a_suspended_process_does_not_keep_others_from_compiling(monkeypatch, tmp_path):
+    monkeypatch.setenv("NUMBA_CACHE_DIR", str(tmp_path))
+    monkeypatch.setattr("allocenv.jit.cache.MAX_WAIT_SECONDS", 0.01)
+
+    @kernel
+    def double(x):
+        return 2 * x
+
+    suspended = KernelCache(double)
+    suspended.load_overload((types.float64,), double.targetctx)
+
+    assert suspended.n_locks == 1
+    assert double(1.5) == 3.0
 
 
 @pytest.mark.slow
