@@ -94,6 +94,8 @@ def solve_exact(
             return search.result(shortest, shortest.n_moves, min_moves)
 
     plan, bound = search.minimise_value(plan)
+    if np.isfinite(bound):  # one that was cut short can be below the objective without any fragment or machine in use
+        bound = max(bound, 0.0 - rules.empty_weight)
     return search.result(plan, plan.value, bound)
 
 

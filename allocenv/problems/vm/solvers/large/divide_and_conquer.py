@@ -106,7 +106,7 @@ def divide_if_large(problem: VMRescheduling, solvers: Mapping[str, SolverSpec]) 
     if count_parts(problem.dims.pms, problem.max_moves) < MIN_PARTS:
         return dict(solvers)
 
-    agents = [name for name, spec in solvers.items() if spec.learned]
+    agents = [name for name, spec in solvers.items() if spec.learned and spec.role != "none"]
     rules = [name for name, spec in solvers.items() if spec.role == "start" and not spec.learned]
 
     portfolio = {name: spec for name, spec in solvers.items() if name not in agents + rules}

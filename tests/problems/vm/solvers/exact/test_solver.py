@@ -273,3 +273,12 @@ def test_the_solver_stops_near_its_time_limit():
 
     assert counted_seconds < 1.0
     assert result.bound <= result.value
+
+
+def test_a_bound_that_was_cut_short_is_no_negative_fragment_rate():
+    clusters = [calibrated_cluster(20, np.random.default_rng(seed)) for seed in range(3)]
+
+    with counted():
+        bounds = np.array([solve(cluster, max_moves=10, seconds=0.05).bound for cluster in clusters])
+
+    assert bounds[np.isfinite(bounds)].min() >= 0
