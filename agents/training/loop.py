@@ -47,6 +47,7 @@ from allocenv.utils.errors import InputError, WriteError, is_bug, one_line
 from allocenv.utils.io import writing
 
 LOCK_FILE = "train.lock"
+NOTABLE_DECLINE = 0.05  # of the score; the end of such a curve no longer shows the agent that is evaluated
 FIGURE_SEED = 2**31 - 1  # seed of the instance in the pictures
 
 #: Called after each evaluation with the step and the lowest `ranking_cost` so far.
@@ -492,9 +493,18 @@ class Trainer:
             self.progress.print(
                 "No checkpoint acts legally to the end of every episode. The best has the fewest invalid episodes."
             )
-        else:
-            best_step = read_header(run_dir.find_checkpoint(self.folder, "best")).step
-            self.progress.print(f"The best checkpoint is that of step {best_step:,}.")
+            return
+
+        best_step = read_header(run_dir.find_checkpoint(self.folder, "best")).step
+        self.progress.print(f"The best checkpoint is that of step {best_step:,}.")
+
+        best_score = self._score(self.best_cost)
+        last_score = self._score(ranking_cost(self.evaluations[-1]))
+        if best_score is not None and last_score is not None and last_score < best_score - NOTABLE_DECLINE:
+            self.progress.print(
+                f"The curve has since fallen from {best_score:.2f} to {last_score:.2f}. "
+                "`load` and `evaluate` use the best weights, not the last."
+            )
 
     def _format(self, cost: float, with_score: bool = True) -> str:
         """Return an objective in its natural sign, followed by its score if that is known."""

@@ -17,7 +17,7 @@ SPEC = ProblemSpec(
     instance_sets=INSTANCE_SETS,
     instance_set_params=INSTANCE_SET_PARAMS,
     instance_set_version=VERSION,
-    n_validation_instances=12,
+    n_validation_instances=21,  # seven of each generator; the score on one trace ranges from 0.7 to 1.7
     catalogue=CATALOGUE,
     report=REPORT,
 )
