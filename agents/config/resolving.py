@@ -1,7 +1,7 @@
 """From the name of a config to its tables.
 
-A config is a TOML file, a built-in config such as `vm/demo`, `PROBLEM/AGENT` for any agent, or a problem alone for its
-two-stage agent. An agent without a built-in config borrows the environment and the training length of MaskablePPO's.
+A config is a TOML file, a built-in config such as `vm/varied`, `PROBLEM/AGENT` for any agent, or a problem alone for
+its two-stage agent. An agent without a built-in config borrows MaskablePPO's environment and training length.
 """
 
 from collections.abc import Mapping

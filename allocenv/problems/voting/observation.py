@@ -44,7 +44,7 @@ PRICE_SCALE = 100.0
 MAX_FEATURE = 4.0
 
 
-def question_features(tally: Tally) -> FloatArray:
+def _question_features(tally: Tally) -> FloatArray:
     """Return the first `N_QUESTION_FEATURES` bin features for a tally of any shape [...], as [..., F]."""
     n_samples = np.maximum(tally.n_samples, 1).astype(np.float32)
 
@@ -66,7 +66,7 @@ def observe_rows(state: State, price: float, out: Observation, lo: int, hi: int)
     n_questions = state.alloc.n_bins[lo:hi]
     is_question = np.arange(tally.n_samples.shape[1]) < n_questions[:, None]
 
-    out.bins[lo:hi, :-1, :N_QUESTION_FEATURES] = question_features(tally)
+    out.bins[lo:hi, :-1, :N_QUESTION_FEATURES] = _question_features(tally)
     out.bins[lo:hi, :-1, IS_UNSAMPLED] = is_question & (tally.n_samples == 0)
     out.bins[lo:hi, -1, IS_STOP] = 1.0
 

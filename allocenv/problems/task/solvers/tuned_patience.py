@@ -1,4 +1,4 @@
-"""The rule `tuned_patience` for whole teams: the baseline that an agent has to beat."""
+"""The rule `tuned_patience` for whole teams: the best hand-written rule."""
 
 from typing import NamedTuple
 
