@@ -26,6 +26,7 @@ def measure(task: Task, track: str) -> Anchors:
     problem, instances = task.test_sets[track].load(task.problem)
     naive = baseline_objectives(problem, instances, task.naive)
     rule = baseline_objectives(problem, instances, task.rule)
+    anchors = Anchors.of(naive, rule)
 
     def ceiling(method: str | None) -> float | None:
         if method is None:
@@ -33,10 +34,10 @@ def measure(task: Task, track: str) -> Anchors:
 
         n_instances = N_SEARCHED if method in SEARCHES else len(instances)
         objectives = baseline_objectives(problem, instances[:n_instances], method, SEARCH_SECONDS)
-        return float(1 + (rule[:n_instances] - objectives).mean() / (naive - rule).mean())
+        return float(anchors.scores_on_first(objectives).mean())
 
     sources = tuple(filter(None, map(spec_of(problem).report.source, instances)))
-    return replace(Anchors.of(naive, rule), search=ceiling(task.search), oracle=ceiling(task.oracle), sources=sources)
+    return replace(anchors, search=ceiling(task.search), oracle=ceiling(task.oracle), sources=sources)
 
 
 def main() -> None:

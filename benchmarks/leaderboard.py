@@ -1,13 +1,17 @@
 """Run the published algorithms on the benchmark, and write the leaderboard into the package and the pages.
 
 python -m benchmarks.leaderboard            # only the pages, from the stored leaderboard
-python -m benchmarks.leaderboard FOLDER     # first run what FOLDER lacks: five CPU hours, with the real data
+python -m benchmarks.leaderboard FOLDER     # first run what FOLDER lacks: five to ten CPU hours, with the real data
+
+With `--extend`, the published runs are kept, and only the missing seeds and algorithms are run. A changed task or
+config is noticed, but a change inside the library is not: after one that alters a training, start anew.
 """
 
 import argparse
 import json
 from collections.abc import Sequence
 from pathlib import Path
+from typing import Any
 
 import numpy as np
 from matplotlib.figure import Figure
@@ -16,6 +20,7 @@ import allocenv
 from allocenv.core.charts import COLOURS, DARK
 from allocenv.evaluation.suite.anchors import stored_anchors
 from allocenv.evaluation.suite.files import LEADERBOARD_FILE, RESULTS_FILE, leaderboard_records
+from allocenv.evaluation.suite.records import write_record
 from allocenv.evaluation.suite.results import BenchmarkResults
 from allocenv.evaluation.suite.tables import NO_VALUE, markdown_results, ranking_grid
 from allocenv.evaluation.suite.task import REAL, SYNTHETIC
@@ -38,11 +43,20 @@ PICTURES = ROOT / "docs" / "pictures"
 BAR_HEIGHT = 0.38
 
 
-def run(folder: Path, n_seeds: int, processes: int | None) -> None:
+def run(folder: Path, algorithms: Sequence[str], n_seeds: int, processes: int | None, extend: bool) -> None:
     """Carry out the runs that the folder lacks, and store its results as the leaderboard."""
-    allocenv.benchmark(ALGORITHMS, seeds=n_seeds, real=True, processes=processes, out=folder)
-    write_atomically(LEADERBOARD_FILE, (folder / RESULTS_FILE).read_bytes())
+    if extend:
+        for record in leaderboard_records(TASKS):
+            write_record(folder, record)
 
+    allocenv.benchmark(list(algorithms), seeds=n_seeds, real=True, processes=processes, out=folder)
+
+    document = read_json_object(folder / RESULTS_FILE) | {"extends": _provenances() if extend else []}
+    write_atomically(LEADERBOARD_FILE, json.dumps(document, indent=1) + "\n")
+
+
+def run_generalist(folder: Path, processes: int | None) -> None:
+    """Test the pretrained generalist, and store its scores."""
     tasks = [task.name for task in TASKS if "observation" not in task.params]  # it needs the full one
     results = allocenv.benchmark(agents="generalist", tasks=tasks, real=True, processes=processes, out=folder / "apart")
     scores = {record.task: record.scores for record in results.records}
@@ -57,8 +71,8 @@ def stored_results() -> BenchmarkResults:
 def tables() -> dict[tuple[Path, str], str]:
     """Return each table by its page and the name of its marks."""
     results = stored_results()
-    machine = read_json_object(LEADERBOARD_FILE)["provenance"]["machine"]
-    footer = f"Written by `python -m benchmarks.leaderboard`; {machine}."
+    machines = " and ".join(dict.fromkeys(provenance["machine"] for provenance in _provenances()))
+    footer = f"Written by `python -m benchmarks.leaderboard`; {machines}."
 
     return {
         (FRONT_PAGE, "ranking"): f"{_short_ranking(results)}\n\n{footer}\n",
@@ -91,6 +105,12 @@ def plot_our_scores(results: BenchmarkResults) -> Figure:
     axes.spines[["top", "right"]].set_visible(False)
     figure.legend(loc="outside lower center", ncols=2, frameon=False)
     return figure
+
+
+def _provenances() -> list[dict[str, Any]]:
+    """Return the commit and the machine of each command that has added runs to the stored leaderboard."""
+    document = read_json_object(LEADERBOARD_FILE)
+    return [*document["extends"], document["provenance"]]
 
 
 def _short_ranking(results: BenchmarkResults) -> str:
@@ -144,12 +164,16 @@ def _text_table(headers: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("folder", nargs="?", type=Path, help="the folder of the runs")
+    parser.add_argument("--algorithms", nargs="+", default=ALGORITHMS, help="those to run (default: all)")
+    parser.add_argument("--extend", action="store_true", help="keep the published runs")
     parser.add_argument("--seeds", type=int, default=N_SEEDS, help="the seeds of each algorithm")
     parser.add_argument("--processes", type=int, help="the runs at once")
     arguments = parser.parse_args()
 
     if arguments.folder is not None:
-        run(arguments.folder, arguments.seeds, arguments.processes)
+        run(arguments.folder, arguments.algorithms, arguments.seeds, arguments.processes, arguments.extend)
+        if not arguments.extend:
+            run_generalist(arguments.folder, arguments.processes)
 
     for (page, name), table in tables().items():
         replace_table(page, name, table)

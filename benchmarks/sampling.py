@@ -3,7 +3,7 @@
     python -m benchmarks.sampling                    # only the page, from the stored results
     python -m benchmarks.sampling FOLDER [TASK...]   # first measure; FOLDER is that of `allocenv benchmark two_stage`
 
-The two methods take turns on the instances of the synthetic test set, so a busy machine slows both alike.
+The two methods take turns on the first instances of the synthetic test set, so a busy machine slows both alike.
 """
 
 import json
@@ -33,6 +33,7 @@ from allocenv.utils.validation import convert
 from benchmarks.pages import ROOT, STORED, replace_table
 
 N_EPISODES = 16
+SHARE_OF_INSTANCES = 0.2
 SEED = 0  # of the training run
 SEARCHES = ("planner", "annealing")
 WARM_UP_SECONDS = 0.5  # long enough for a search to load all its kernels and libraries
@@ -45,6 +46,7 @@ RESULTS_FILE = STORED / "sampling.json"
 class Comparison:
     """The results on one task. Scores are on the benchmark's scale, and times are mean CPU seconds per instance."""
 
+    task_key: str  # scores against other anchors must not stay on the page
     n_instances: int
     sampling_score: float
     sampling_seconds: float
@@ -99,18 +101,21 @@ def take_turns(problem: Problem, instances: list[Instance], sampler: Solver, sea
 
 
 def compare(task: Task, folder: Path) -> Comparison:
-    """Run both methods on the task's whole synthetic test set."""
+    """Run both methods on the first instances of the task's synthetic test set."""
     problem, instances = task.test_sets[SYNTHETIC].load(task.problem)
     validate_anchors_hold(task, SYNTHETIC, problem, instances)
+    instances = instances[: round(SHARE_OF_INSTANCES * len(instances))]
+
     agent = TrainedAgent.from_run(run_folder(folder, "two_stage", task.name, SEED), "last")
     search = available_baselines(problem, instances)[task.search].solver
 
     pairs = take_turns(problem, instances, best_of_episodes(agent, problem), search)
-    anchors = stored_anchors()[task.name][SYNTHETIC]
-    sampling_scores, search_scores = np.array([[anchors.score(row.objective) for row in pair] for pair in pairs]).T
+    objectives = np.array([[row.objective for row in pair] for pair in pairs]).T
+    sampling_scores, search_scores = stored_anchors()[task.name][SYNTHETIC].scores_on_first(objectives)
     sampling_seconds, search_seconds = np.mean([[row.cpu for row in pair] for pair in pairs], axis=0)
 
     return Comparison(
+        task_key=task.key,
         n_instances=len(instances),
         sampling_score=float(sampling_scores.mean()),
         sampling_seconds=float(sampling_seconds),
@@ -162,7 +167,7 @@ def measure(folder: Path, task_names: list[str]) -> None:
     comparisons = stored_comparisons() if RESULTS_FILE.exists() else {}
 
     for task in choose_tasks(task_names or "all"):
-        if task.search in SEARCHES:
+        if task.search in SEARCHES and "observation" not in task.params:  # the search would see more than the agent
             comparisons[task.name] = compare(task, folder)
             print(task.name, comparisons[task.name], flush=True)
 

@@ -9,6 +9,7 @@ import pytest
 
 from allocenv.cli.app import app
 from allocenv.evaluation.result_files import read_results
+from allocenv.evaluation.suite.tasks import TASKS
 from allocenv.problems.registry import REGISTRY
 from benchmarks import admitted_gpus, large, leaderboard, sampling
 from benchmarks.gpu_trace import churned_cluster
@@ -138,6 +139,12 @@ def test_the_tables_of_the_benchmark_are_what_the_leaderboard_gives():
 
 def test_the_table_of_sampling_against_search_is_that_of_the_stored_results():
     assert f"<!-- sampling:start -->\n{sampling.table()}<!-- sampling:end -->" in sampling.PAGE.read_text()
+
+
+def test_sampling_was_measured_against_the_present_anchors():
+    task_keys = {comparison.task_key for comparison in sampling.stored_comparisons().values()}
+
+    assert task_keys <= {task.key for task in TASKS}
 
 
 def test_the_tables_of_the_tiny_model_are_what_its_stored_runs_give():

@@ -73,6 +73,15 @@ class Anchors:
         """Return the score of a mean objective."""
         return Scale(self.naive, self.rule).score(mean_objective)
 
+    def scores_on_first(self, objectives: Array) -> Array:
+        """Return a score for each objective [..., n] on the first n instances, from its lead over the rule's.
+
+        Their mean estimates the score on the whole set, for a method that is too slow to run on it.
+        """
+        leads = unpack(self.rule_objectives)[: objectives.shape[-1]] - objectives
+        scores: Array = 1 + leads / (self.naive - self.rule)
+        return scores
+
     def score_deviations(self, objectives: Array) -> Array:
         """Return how much each instance raises the score of these objectives [I]. The deviations' mean is zero.
 
