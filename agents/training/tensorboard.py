@@ -32,6 +32,7 @@ from allocenv.core.score import ObjectiveLabel
 from allocenv.utils.io import writing
 
 EVALUATION_GROUPS = {SCORE: "eval", OBJECTIVE: "eval_objective"}
+LOWEST_DRAWN_SCORE = -1.0  # an untrained agent can score -90, which would squeeze the range from 0 to 1 into a line
 
 # The hyperparameter table takes its columns from one of the runs, so these tags are the same for all problems.
 BEST_SCORE_TAG = "summary/best_score"
@@ -78,7 +79,7 @@ class TensorBoardWriter:
         """Record the scores that the curve lacks. They may be of earlier steps, since the baselines take time."""
         for step, score in score_by_step.items():
             if step not in self._scored_steps:
-                self._output.writer.add_scalar(self._score_tag, score, step)
+                self._output.writer.add_scalar(self._score_tag, max(score, LOWEST_DRAWN_SCORE), step)
                 self._scored_steps.add(step)
 
     def record_best(self, step: int, objective: float, score: float | None) -> None:

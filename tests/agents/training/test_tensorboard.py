@@ -9,7 +9,7 @@ from tensorboard.summary.writer import event_file_writer
 from allocenv.agents.sb3.algorithms import PPOAgent
 from allocenv.agents.training.baselines import Baselines
 from allocenv.agents.training.loop import train
-from allocenv.agents.training.tensorboard import TensorBoardWriter
+from allocenv.agents.training.tensorboard import TensorBoardWriter, read_scalars
 from allocenv.core.score import ObjectiveLabel, Scale
 from allocenv.problems.vm.problem import VMRescheduling
 
@@ -174,3 +174,12 @@ def test_a_gain_is_shown_with_its_natural_sign(tmp_path):
     tag = "eval_objective/task/net value, higher is better"
     assert points(read_events(tmp_path), tag) == [(0, 74.5)]
     assert points(read_events(tmp_path / "baselines/greedy"), tag) == [(0, 60.0), (10, 60.0)]
+
+
+def test_a_very_low_score_does_not_squeeze_the_chart(tmp_path):
+    writer = TensorBoardWriter(tmp_path, "voting", ObjectiveLabel("cost"))
+
+    writer.record_scores({0: -90.0, 10: -0.5, 20: 1.25})
+    writer.close()
+
+    assert [event.value for event in read_scalars(tmp_path, "eval/voting/score")] == [-1.0, -0.5, 1.25]
