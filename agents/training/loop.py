@@ -458,7 +458,8 @@ class Trainer:
 
         resume_note = f", resumed at step {self.step:,}" if self.step else ""
         logdir = self.baselines_folder.parent  # it holds the curves of both the run and the baselines
-        self.progress.print(f"Training in {self.folder}{resume_note}. Curves: tensorboard --logdir {logdir}")
+        self.progress.print(f"Training for {self.total_steps:,} steps in {self.folder}{resume_note}.")
+        self.progress.print(f"Curves: tensorboard --logdir {logdir}")
         if self.evaluate_fn is not None:
             self.progress.print(f"Validation: {self.label}.")
 

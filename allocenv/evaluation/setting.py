@@ -151,7 +151,7 @@ def _notes(problem: Problem, params: Mapping[str, Any], agent_groups: Mapping[st
             key: value for key, value in training_params.items() if getattr(own_problem, key, None) != value
         }
         if changed_params:
-            notes.append(f"{name} was trained with {_format_params(changed_params)}.")
+            notes.append(f"The training episodes of {name} had {_format_params(changed_params)}.")
     return notes
 
 

@@ -178,7 +178,7 @@ def test_an_evaluation_ignores_the_training_parameters_but_mentions_them(tiny, t
 
     assert results.methods == [run.name]
     assert results.params == {"max_moves": "4"}
-    assert f"{run.name} was trained with n_pms=3." in str(results)
+    assert f"The training episodes of {run.name} had n_pms=3." in str(results)
 
 
 def test_a_file_is_evaluated_once_and_leakage_is_flagged(tiny, tmp_path):
