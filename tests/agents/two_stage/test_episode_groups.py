@@ -175,6 +175,7 @@ def test_every_problem_trains_with_groups(problem, critic):
 @pytest.mark.parametrize(("critic", "n_steps"), [(True, PART_OF_AN_EPISODE), (False, WHOLE_EPISODE)])
 def test_a_resumed_run_ends_with_the_same_weights(critic, n_steps, tmp_path):
     config = group_config(critic=critic, n_steps=n_steps)
+    config = replace(config, train=replace(config.train, learning_rate_decay=False))  # a decay depends on the total
     train(config, tmp_path / "whole", progress=False)
     train(replace(config, train=replace(config.train, total_steps=40)), tmp_path / "resumed", progress=False)
     train(config, tmp_path / "resumed", progress=False)

@@ -58,7 +58,12 @@ def to_tensors(value):
 
 
 @pytest.mark.parametrize("name", AGENTS)
-def test_the_log_probabilities_of_a_rollout_and_an_update_on_it_are_those_of_sb3(tiny, name):
+def test_the_log_probabilities_of_a_rollout_and_an_update_on_it_are_those_of_sb3(tiny, name, monkeypatch):
+    # Both get the samples in the same order. The gradient of a bias on all logits is nothing but rounding error, which
+    # depends on that order, and which the optimiser scales up to a full step.
+    monkeypatch.setattr(torch, "randperm", torch.arange)
+    monkeypatch.setattr(np.random, "permutation", np.arange)
+
     config = tiny(name)
     agent, columns = collect_rollout(config)
     learner = make_learner(config, agent)
