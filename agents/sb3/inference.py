@@ -107,7 +107,7 @@ class _Buffers(NamedTuple):
     bins: FloatArray  # [B, N, W]
     summaries: FloatArray  # [B, W]
     pooled: FloatArray  # [4 W + C]
-    vectors: FloatArray  # [4, W]  scratch space
+    vectors: tuple[FloatArray, ...]  # four of [W]  scratch space
 
     @classmethod
     def zeros(cls, network: FrozenSetNetwork, obs: Observation) -> "_Buffers":
@@ -117,7 +117,7 @@ class _Buffers(NamedTuple):
             bins=np.zeros((*obs.bins.shape[:2], width), np.float32),
             summaries=np.zeros((len(obs.slots), width), np.float32),
             pooled=np.zeros(len(network.summary_in) - 1, np.float32),
-            vectors=np.zeros((4, width), np.float32),
+            vectors=tuple(np.zeros((4, width), np.float32)),
         )
 
 

@@ -17,7 +17,7 @@ from allocenv.jit import by_address
 
 @by_address
 class FusedWeights(NamedTuple):
-    """Linear layers as matrices [inputs + 1, outputs] whose last row is the bias."""
+    """Linear layers as matrices [inputs + 1, outputs] whose last row is the bias; with one output, as vectors."""
 
     embed_slot: FloatArray  # F -> D
     embed_bin: FloatArray  # G -> D
@@ -77,14 +77,14 @@ def fuse(state_dict: Mapping[str, Array]) -> FusedWeights:
         slot_hidden=_chain(slot_encoding, layers["slot_hidden"]),
         global_view=global_view,
         slot_view=_chain(layers["view.2"], layers["slot_view"]),
-        slot_out=layers["slot_out"],
+        slot_out=layers["slot_out"].ravel(),
         place_slot=_chain(slot_encoding, layers["place_slot"]),
         place_view=_chain(layers["view.2"], layers["place_view"]),
         place_features=layers["place_features"],
         place_mix=layers["place_mix"],
-        place_out=layers["place_out"],
+        place_out=layers["place_out"].ravel(),
         value_hidden=_chain(layers["view.2"], layers["value_out.0"]),
-        value_out=layers["value_out.2"],
+        value_out=layers["value_out.2"].ravel(),
     )
     return FusedWeights._make(np.ascontiguousarray(layer, np.float32) for layer in fused)
 

@@ -13,7 +13,7 @@ import numpy as np
 
 from allocenv.agents.live_features import refusing_non_finite
 from allocenv.agents.two_stage.fused_weights import FusedWeights, fuse
-from allocenv.agents.two_stage.kernels import FORBIDDEN, Encoding, predict_values, score_placements, score_slots
+from allocenv.agents.two_stage.kernels import Encoding, choose_action, predict_values, score_placements, score_slots
 from allocenv.core import Array, BoolArray, FloatArray, IntArray, Observation
 from allocenv.core.compiled import Chooser, LiveObservation
 from allocenv.core.observation import validate_finite
@@ -43,30 +43,12 @@ class FrozenNetwork(NamedTuple):
         scorer = Scorer(self, obs)
         _validate_features("a placement", features, len(self.weights.place_features) - 1)
 
-        # The scorer's `last_obs` stays as it is, so everything is encoded anew. Little would be the same.
+        last_obs = Observation._make(array.copy() for array in scorer.last_obs)
         slot_logits = np.empty(obs.slot_mask.shape, np.float32)
-        slot_arguments = (self.weights, scorer.encoding, scorer.last_obs, obs, slot_logits)
-        run_stage_one = partial(direct(score_slots, *slot_arguments), *slot_arguments)
+        placement_logits = np.empty(masks.shape[1], np.float32)
 
-        logits = np.empty((1, masks.shape[1]), np.float32)
-        placement_arguments = [
-            (self.weights, scorer.encoding, np.array([slot], np.int32), features[None, slot], masks[None, slot], logits)
-            for slot in range(len(masks))
-        ]
-        run_stage_two = direct(score_placements, *placement_arguments[0])
-
-        def choose() -> tuple[int, int]:
-            run_stage_one()
-            slot = int(slot_logits.argmax())
-
-            is_legal = masks[slot].tolist()
-            if sum(is_legal) == 1:
-                return slot, is_legal.index(True)
-
-            logits.fill(FORBIDDEN)
-            run_stage_two(*placement_arguments[slot])
-            return slot, int(logits.argmax())
-
+        arguments = (self.weights, scorer.encoding, last_obs, live, slot_logits, placement_logits)
+        choose = partial(direct(choose_action, *arguments), *arguments)
         return refusing_non_finite(choose, live)
 
 
@@ -128,7 +110,7 @@ class Scorer:
         _validate_features("a placement", features, len(weights.place_features) - 1)
         validate_finite({"placements": features})
 
-        logits = np.full(mask.shape, FORBIDDEN, np.float32)
+        logits = np.empty(mask.shape, np.float32)
         score_placements(weights, self.encoding, chosen, features, mask, logits)
         return logits
 

@@ -11,7 +11,8 @@ import numpy as np
 
 from allocenv.agents.layers import ONE, ZERO, add, dot, linear, relu
 from allocenv.agents.two_stage.fused_weights import FusedWeights
-from allocenv.core import BoolArray, FloatArray, IntArray, Observation
+from allocenv.core import Array, BoolArray, FloatArray, IntArray, Observation
+from allocenv.core.compiled import LiveObservation
 from allocenv.jit import by_address, kernel
 
 CLIP = 8.0  # attention scores are clipped before exp, which avoids searching for the maximum
@@ -60,11 +61,11 @@ def score_slots(
         # The last layer, with the slots in the inner loop so that it is vectorised.
         row_logits = logits[row]
         for slot in range(n_slots):
-            row_logits[slot] = weights.slot_out[-1, 0]
+            row_logits[slot] = weights.slot_out[-1]
         for j in range(len(shared)):
             hidden = encoding.slot_hidden[row, j]
             shift = shared[j]
-            weight = weights.slot_out[j, 0]
+            weight = weights.slot_out[j]
             for slot in range(n_slots):
                 unit = hidden[slot] + shift
                 row_logits[slot] += weight * (unit if unit > ZERO else ZERO)
@@ -78,27 +79,34 @@ def score_slots(
 def score_placements(
     weights: FusedWeights, encoding: Encoding, chosen: IntArray, features: FloatArray, mask: BoolArray, out: FloatArray
 ) -> None:
-    """Write the stage-two logits of the legal placements of the chosen slots [B] into `out`, [B, L]."""
-    shared = encoding.scratch[0]
-    inputs = encoding.scratch[1]
-    hidden = encoding.scratch[2]
-    width = len(shared)
-    n_variants = mask.shape[1] // encoding.bins.shape[1]
-
+    """Write the stage-two logits of the chosen slots [B] into `out`, [B, L]."""
     for row in range(len(out)):
-        linear(shared, encoding.slots[row, chosen[row]], weights.place_slot)
-        linear(inputs, encoding.global_view[row], weights.place_view)
-        add(shared, inputs, ONE)
+        _score_placements(weights, encoding, row, chosen[row], features[row], mask[row], out[row])
 
-        for placement in range(mask.shape[1]):
-            if mask[row, placement]:
-                linear(inputs, features[row, placement], weights.place_features)
-                add(inputs, encoding.bins[row, placement // n_variants, 2 * width : 3 * width], ONE)
-                add(inputs, shared, ONE)
-                relu(inputs)
-                linear(hidden, inputs, weights.place_mix)
-                relu(hidden)
-                out[row, placement] = dot(hidden, weights.place_out[:, 0])
+
+@kernel
+def choose_action(
+    weights: FusedWeights,
+    encoding: Encoding,
+    last_obs: Observation,
+    live: LiveObservation,
+    slot_logits: FloatArray,
+    placement_logits: FloatArray,
+) -> tuple[int, int]:
+    """Return the most likely slot and placement, and copy the observation into `last_obs` for the next call.
+
+    The logits, [1, S] and [L], are scratch space.
+    """
+    score_slots(weights, encoding, last_obs, live.obs, slot_logits)
+    slot = _argmax(slot_logits[0])
+
+    _copy(last_obs.slots[0], live.obs.slots[0])
+    _copy(last_obs.bins[0], live.obs.bins[0])
+    _copy(last_obs.slot_bin, live.obs.slot_bin)
+
+    features = live.placement_features[slot]
+    _score_placements(weights, encoding, 0, slot, features, live.placement_mask[slot], placement_logits)
+    return slot, _argmax(placement_logits)
 
 
 @kernel
@@ -108,7 +116,56 @@ def predict_values(weights: FusedWeights, encoding: Encoding, out: FloatArray) -
     for row in range(len(out)):
         linear(hidden, encoding.global_view[row], weights.value_hidden)
         relu(hidden)
-        out[row] = dot(hidden, weights.value_out[:, 0])
+        out[row] = dot(hidden, weights.value_out)
+
+
+@kernel
+def _score_placements(
+    weights: FusedWeights,
+    encoding: Encoding,
+    row: int,
+    slot: int,
+    features: FloatArray,
+    mask: BoolArray,
+    out: FloatArray,
+) -> None:
+    """Write the logits [L] of one slot's placements, given their features [L, P] and their mask [L]."""
+    shared = encoding.scratch[0]
+    inputs = encoding.scratch[1]
+    hidden = encoding.scratch[2]
+    width = len(shared)
+    n_variants = len(mask) // encoding.bins.shape[1]
+
+    linear(shared, encoding.slots[row, slot], weights.place_slot)
+    linear(inputs, encoding.global_view[row], weights.place_view)
+    add(shared, inputs, ONE)
+
+    for placement in range(len(mask)):
+        out[placement] = FORBIDDEN
+        if mask[placement]:
+            linear(inputs, features[placement], weights.place_features)
+            add(inputs, encoding.bins[row, placement // n_variants, 2 * width : 3 * width], ONE)
+            add(inputs, shared, ONE)
+            relu(inputs)
+            linear(hidden, inputs, weights.place_mix)
+            relu(hidden)
+            out[placement] = dot(hidden, weights.place_out)
+
+
+@kernel
+def _argmax(logits: FloatArray) -> int:
+    best = 0
+    for option in range(len(logits)):
+        if logits[option] > logits[best]:
+            best = option
+    return best
+
+
+@kernel
+def _copy(target: Array, source: Array) -> None:
+    for i in range(source.shape[0]):
+        for j in range(source.shape[1]):
+            target[i, j] = source[i, j]
 
 
 @kernel
@@ -252,7 +309,8 @@ def _summarise_bins(out: FloatArray, bins: FloatArray, is_real_bin: BoolArray, c
         for j in range(width):
             mean[j] /= n_real
 
-    add(out[(n_queries + 1) * width :], context, ONE)
+    for j in range(len(context)):  # not `add`, since an observation need not be contiguous
+        out[(n_queries + 1) * width + j] = context[j]
 
 
 @kernel

@@ -20,7 +20,7 @@ from allocenv.core.resource_state import ResourceState, clear, empty_resource_st
 from allocenv.jit import by_address, kernel
 from allocenv.problems.voting.samples import Questions
 from allocenv.problems.voting.selection import Selection, submission_history
-from allocenv.problems.voting.tally import Tally, tally_after, tally_history, value_after
+from allocenv.problems.voting.tally import Tally, tally_history, value_after
 from allocenv.utils.errors import UserError
 
 # The resources of a question.
@@ -38,6 +38,7 @@ class State(NamedTuple):
 
     alloc: ResourceState  # item `question * M + n` is the question's sample n, and has a shape of its own
     history: Tally  # [B, Q, M + 1]  hidden beyond the samples drawn
+    tally: Tally  # [B, Q]  the entries of `history` for the samples drawn
     solved: BoolArray  # [B, Q, M + 1]  whether the submission after n samples is correct; hidden
     success_rate: Array  # [B, Q]  the share of correct samples; hidden
     budget: LongArray  # [B]  tokens
@@ -57,6 +58,7 @@ def empty_state(n_rows: int, n_questions: int, max_samples: int) -> State:
     state = State(
         alloc=empty_resource_state(n_rows, n_items, n_questions, N_RESOURCES, shapes=n_items, variants=1),
         history=Tally._make(array.reshape(n_rows, n_questions, -1) for array in flat_history),
+        tally=Tally._make(np.zeros((n_rows, n_questions), array.dtype) for array in flat_history),
         solved=np.zeros((n_rows, n_questions, max_samples + 1), np.bool_),
         success_rate=np.zeros((n_rows, n_questions)),
         budget=np.ones(n_rows, np.int64),
@@ -82,6 +84,8 @@ def reset_row(state: State, row: int, instance: Questions, selection: Selection)
 
     for target, source in zip(state.history, tally_history(samples, instance.mean_tokens), strict=True):
         copy_padded(target[row], source)
+    for array in state.tally:
+        array[row] = 0
     copy_padded(state.solved[row], submission_history(samples, selection).solved)
     copy_padded(state.success_rate[row], samples.correct.sum(axis=1) / samples.n_samples)
     copy_padded(sample_tokens(state)[row], samples.tokens)
@@ -108,9 +112,8 @@ def sample_tokens(state: State) -> IntArray:
 
 
 def current_tally(state: State, lo: int, hi: int) -> Tally:
-    """Return the tally of each question, [hi - lo, Q]."""
-    history = Tally._make(array[lo:hi] for array in state.history)
-    return tally_after(history, state.alloc.used[lo:hi, SAMPLES])
+    """Return a copy of the tally of each question, [hi - lo, Q]."""
+    return Tally._make(array[lo:hi].copy() for array in state.tally)
 
 
 def solved_questions(state: State, row: int) -> BoolArray:
@@ -178,9 +181,23 @@ def _draw_sample(state: State, row: int, question: int, price: float) -> float:
 @kernel
 def _place_next_sample(state: State, row: int, question: int) -> None:
     place(state.alloc, row, _next_sample(state, row, question), question, 0)
+    _update_tally(state.tally, state.history, row, question, state.alloc.used[row, SAMPLES, question])
     state.last_question[row] = question
     if state.alloc.used[row, SAMPLES, question] == state.alloc.capacity[row, SAMPLES, question]:
         state.n_open[row] -= 1
+
+
+@kernel
+def _update_tally(tally: Tally, history: Tally, row: int, question: int, n_drawn: int) -> None:
+    tally.n_samples[row, question] = history.n_samples[row, question, n_drawn]
+    tally.leader_votes[row, question] = history.leader_votes[row, question, n_drawn]
+    tally.runner_up_votes[row, question] = history.runner_up_votes[row, question, n_drawn]
+    tally.n_distinct[row, question] = history.n_distinct[row, question, n_drawn]
+    tally.n_unanswered[row, question] = history.n_unanswered[row, question, n_drawn]
+    tally.streak[row, question] = history.streak[row, question, n_drawn]
+    tally.log_upset[row, question] = history.log_upset[row, question, n_drawn]
+    tally.log_length[row, question] = history.log_length[row, question, n_drawn]
+    tally.length_spread[row, question] = history.length_spread[row, question, n_drawn]
 
 
 @kernel

@@ -81,5 +81,5 @@ def observe_rows(state: State, price: float, out: Observation, lo: int, hi: int)
 
 def write_placement_features(state: State, out: FloatArray, lo: int, hi: int) -> None:
     """Write the features [B, Q + 1, P] of sampling each question. They are 0 for closed questions and for stopping."""
-    upset_probability = np.exp(current_tally(state, lo, hi).log_upset)
+    upset_probability = np.exp(state.tally.log_upset[lo:hi])
     out[lo:hi, :-1, UPSET_PROBABILITY] = upset_probability * open_questions(state, lo, hi)
