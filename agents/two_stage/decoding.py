@@ -13,6 +13,7 @@ from allocenv.agents.two_stage.inference import FrozenNetwork
 from allocenv.agents.two_stage.kernels import FORBIDDEN
 from allocenv.core import Array, BoolArray, FloatArray, IntArray, Observation, Problem, Sizes
 from allocenv.core.batch import Batch
+from allocenv.core.observation import FEATURE_KEYS
 from allocenv.wrappers.conversion import from_dict
 from allocenv.wrappers.spaces import PLACEMENT
 
@@ -120,6 +121,7 @@ class TwoStageActor(Agent):
         self._scorer: LogitScorer | None = None
 
     def act(self, obs: Observations, state: Any, episode_start: Array | None, deterministic: bool) -> tuple[Array, Any]:
+        obs = {**obs, **{key: np.ascontiguousarray(obs[key], np.float32) for key in FEATURE_KEYS}}
         observation = Observation._make(array.copy() for array in from_dict(obs))  # the scorer keeps it
         if self._scorer is None or not self._scorer.fits(observation):
             self._scorer = self.network.scorer(observation)
@@ -136,7 +138,7 @@ class TwoStageActor(Agent):
             _mask_unlikely_stop(slot_logits, stop[0])
             _allow_only_stop(mask, chosen_slots, stop)
 
-        placement_logits = self._scorer.placement_logits(chosen_slots, np.ascontiguousarray(obs["placements"]), mask)
+        placement_logits = self._scorer.placement_logits(chosen_slots, obs["placements"], mask)
         slots = self._pick(slot_logits, deterministic)
         placements = self._pick(placement_logits, deterministic)
         return np.where(is_placing, placements, slots), None

@@ -49,13 +49,13 @@ def lane_sum(vector: NDArray[np.float32]) -> np.float32:
 # The type
 
 
-class _VectorType(types.Type):
+class _VectorType(types.Type):  # type: ignore[misc]
     def __init__(self) -> None:
         super().__init__("lanes")
 
 
 @register_model(_VectorType)
-class _VectorModel(models.PrimitiveModel):
+class _VectorModel(models.PrimitiveModel):  # type: ignore[misc]
     def __init__(self, manager: Any, vector_type: _VectorType) -> None:
         super().__init__(manager, vector_type, _VECTOR)
 

@@ -30,3 +30,16 @@ def test_a_short_training_from_rewards_alone_goes_most_of_the_way(tmp_path):
     overrides = {"train.total_steps": 40_960, "train.n_eval_episodes": 1}
     run = allocenv.train("budget", overrides=overrides, out=tmp_path, progress=False)
     assert value_relative_to_the_rule(run) > 0.88  # the best equal groups have about 0.78
+
+
+def test_an_agent_acts_alike_on_features_in_double_precision():
+    agent = allocenv.load("budget_two_stage")
+    env = allocenv.make("budget")
+    obs, _ = env.reset(seed=0)
+
+    for _ in range(4):
+        wide_obs = {key: array.astype(np.float64) if array.dtype == np.float32 else array for key, array in obs.items()}
+        action, _ = agent.predict(obs, deterministic=True)
+
+        assert agent.predict(wide_obs, deterministic=True)[0] == action
+        obs, *_ = env.step(action)
