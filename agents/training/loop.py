@@ -10,9 +10,10 @@ import threading
 import time
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import closing, contextmanager
+from copy import deepcopy
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, TypeAlias
+from typing import Any, NamedTuple, TypeAlias
 
 import torch
 from filelock import FileLock, Timeout
@@ -39,6 +40,7 @@ from allocenv.agents.training.validation import (
     PolicyEvaluator,
     ranking_cost,
 )
+from allocenv.agents.training.validator import Validator
 from allocenv.core import Problem
 from allocenv.core.batch import Batch
 from allocenv.core.rollout import Policy, SimulatedPolicy
@@ -69,6 +71,14 @@ class RunResult:
     best: Path | None  # the checkpoint with the best evaluation; None if there was no evaluation
     metrics: dict[str, float]  # metrics from the last evaluation
     baselines: Baselines  # empty unless this session has computed them
+
+
+class _PendingStep(NamedTuple):
+    """A step that is being validated in the background. Its state is kept, since it may turn out to be the best."""
+
+    step: int
+    state: dict[str, Any]
+    is_checkpoint_due: bool
 
 
 def train(
@@ -163,7 +173,7 @@ class Trainer:
         self.problem = problem
         self.label = ObjectiveLabel.of(problem)
         self.folder = folder
-        self.evaluate_fn = evaluate_fn
+        self.validator = None if evaluate_fn is None else Validator(evaluate_fn, config.train)
         self.cost_callback = cost_callback
         self.iteration_callback = iteration_callback
         self.weights_only = weights_only
@@ -177,6 +187,7 @@ class Trainer:
         self.evaluations: list[dict[str, float]] = []  # the step and metrics of each evaluation
         self.best_cost: float | None = None  # the lowest `ranking_cost` so far
         self.saved_step: int | None = None  # step of the last checkpoint
+        self.pending_step: _PendingStep | None = None
 
         self.checkpoints = Checkpoints(folder / CHECKPOINTS_FOLDER, config.train.keep_checkpoints)
         checkpoint = self.checkpoints.load_newest()
@@ -226,6 +237,7 @@ class Trainer:
                 self._run_iteration()
                 self._poll_baselines()
 
+            self._collect_evaluation(wait=True)
             if self.saved_step != self.step:
                 self._save(is_best=False)
 
@@ -250,7 +262,9 @@ class Trainer:
         )
 
     def close(self) -> None:
-        """Release the agent's threads and the event file."""
+        """Release the background process, the agent's threads and the event file."""
+        if self.validator is not None:
+            self.validator.close()
         self.agent.close()
         self.writer.close()
 
@@ -296,13 +310,22 @@ class Trainer:
         if self.iteration_callback is not None:
             self.iteration_callback(self.agent)
 
-        is_best = False
-        eval_interval = self.config.train.eval_interval(self.total_steps)
-        if self.agent.is_finished or is_due(previous_step, self.step, eval_interval):
-            is_best = self._evaluate()
         self.writer.flush(self.step)
+        self._evaluate_and_save_if_due(previous_step)
 
-        if is_best or self.agent.is_finished or is_due(previous_step, self.step, self.config.train.checkpoint_every):
+    def _evaluate_and_save_if_due(self, previous_step: int) -> None:
+        settings = self.config.train
+        is_finished = self.agent.is_finished
+        is_evaluation_due = is_finished or is_due(previous_step, self.step, settings.eval_interval(self.total_steps))
+        is_checkpoint_due = is_finished or is_due(previous_step, self.step, settings.checkpoint_every)
+
+        # Evaluations and checkpoints are recorded in the order of their steps.
+        self._collect_evaluation(wait=is_evaluation_due or is_checkpoint_due)
+        if is_evaluation_due and self._try_to_evaluate_in_background(is_checkpoint_due):
+            return
+
+        is_best = is_evaluation_due and self._evaluate()
+        if is_best or is_checkpoint_due:
             self._save(is_best)
 
     def _finish(self) -> None:
@@ -325,28 +348,64 @@ class Trainer:
 
     def _evaluate(self) -> bool:
         """Evaluate the agent without affecting its training. Return whether it is the best so far."""
-        if self.evaluate_fn is None:
+        if self.validator is None:
             return False
 
-        with preserve_rng_state():
-            policy = without_torch(self.agent.policy(), self.problem.sizes)
-            metrics = {name: float(value) for name, value in self.evaluate_fn(policy).items()}
-            if self._is_figure_due() and not isinstance(policy, SimulatedPolicy):
-                self.writer.record_figure("solved/instance", _render_solved_instance(self.problem, policy))
+        policy = self._policy()
+        metrics = self.validator.run(policy)
+        self._draw_if_due(policy)
+        return self._record_evaluation(self.step, metrics)
 
+    def _try_to_evaluate_in_background(self, is_checkpoint_due: bool) -> bool:
+        """Start the evaluation of this step in the background if that saves time, and return whether it does."""
+        is_needed_now = self.agent.is_finished or self.cost_callback is not None
+        if is_needed_now or self.validator is None or not self.validator.prefers_background:
+            return False
+
+        policy = self._policy()
+        self.validator.start(policy)
+        self.pending_step = _PendingStep(self.step, deepcopy(self._state()), is_checkpoint_due)
+        self._draw_if_due(policy)
+        return True
+
+    def _collect_evaluation(self, wait: bool) -> None:
+        """Record the result of the evaluation in the background, and save its step if that is the best or is due."""
+        if self.validator is None or self.pending_step is None or not (wait or self.validator.has_result):
+            return
+
+        step, state, is_checkpoint_due = self.pending_step
+        self.pending_step = None
+
+        is_best = self._record_evaluation(step, self.validator.result())
+        if is_best or is_checkpoint_due:
+            self._write_checkpoint(step, state, is_best)
+
+    def _policy(self) -> Policy:
+        with preserve_rng_state():
+            return without_torch(self.agent.policy(), self.problem.sizes)
+
+    def _record_evaluation(self, step: int, metrics: Metrics) -> bool:
+        """Store, draw and print the evaluation of a step. Return whether it is the best so far."""
         cost = ranking_cost(metrics)
         is_best = self.best_cost is None or cost < self.best_cost or self.agent.latest_is_best
         if is_best:
             self.best_cost = cost
 
-        self.evaluations.append({"step": self.step, **metrics})
+        self.evaluations.append({"step": step, **metrics})
         self.writer.record_evaluation(metrics)
-        self._print_evaluation(metrics, is_best)
+        self._print_evaluation(step, metrics, is_best)
         self._record_results()
+        self.writer.flush(step)
 
         if self.cost_callback is not None and self.best_cost is not None:
-            self.cost_callback(self.step, self.best_cost)
+            self.cost_callback(step, self.best_cost)
         return is_best
+
+    def _draw_if_due(self, policy: Policy) -> None:
+        if self._is_figure_due() and not isinstance(policy, SimulatedPolicy):
+            with preserve_rng_state():
+                self.writer.record_figure("solved/instance", _render_solved_instance(self.problem, policy))
+            self.writer.flush(self.step)
 
     def _is_figure_due(self) -> bool:
         """Return whether this is the first evaluation, the one in the middle or the last. Drawing is slow."""
@@ -364,7 +423,7 @@ class Trainer:
         self.writer.record_scores({step: score for step, score in scores.items() if score is not None})
 
         if self.best_cost is not None and self.best_cost < INVALID_COST:
-            self.writer.record_best(self.step, self.best_cost, self._score(self.best_cost))
+            self.writer.record_best(max(scores), self.best_cost, self._score(self.best_cost))
 
     def _score(self, cost: float) -> float | None:
         """Return the score of a `ranking_cost`; None without a scale, or if an episode was invalid."""
@@ -414,19 +473,23 @@ class Trainer:
     # Checkpoints
 
     def _save(self, is_best: bool) -> None:
-        state = {"weights": self.agent.weights()} if self.weights_only else self._resumable_state()
-        self._record_session()
-        self.checkpoints.save(self._header(self.step), state, is_best)
-        self.saved_step = self.step
+        self._write_checkpoint(self.step, self._state(), is_best)
 
-    def _resumable_state(self) -> dict[str, Any]:
+    def _write_checkpoint(self, step: int, state: dict[str, Any], is_best: bool) -> None:
+        results = {} if self.weights_only else {"history": self.evaluations, "best": self.best_cost}
+        self._record_session()
+        self.checkpoints.save(self._header(step), state | results, is_best)
+        self.saved_step = step
+
+    def _state(self) -> dict[str, Any]:
+        if self.weights_only:
+            return {"weights": self.agent.weights()}
+
         agent_state = self.agent.state_dict()
         return {
             "weights": agent_state.pop("weights"),  # stored separately, so that inference need not read the rest
             "agent": agent_state,
             "random": get_rng_state(),
-            "history": self.evaluations,
-            "best": self.best_cost,
         }
 
     def _restore(self, checkpoint: Path, state: dict[str, Any]) -> None:
@@ -460,7 +523,7 @@ class Trainer:
         logdir = self.baselines_folder.parent  # it holds the curves of both the run and the baselines
         self.progress.print(f"Training for {self.total_steps:,} steps in {self.folder}{resume_note}.")
         self.progress.print(f"Curves: tensorboard --logdir {logdir}")
-        if self.evaluate_fn is not None:
+        if self.validator is not None:
             self.progress.print(f"Validation: {self.label}.")
 
     def _print_stop(self) -> None:
@@ -477,9 +540,9 @@ class Trainer:
                 "The steps get no score: these instances do not show that a rule beats the naive method."
             )
 
-    def _print_evaluation(self, metrics: Metrics, is_best: bool) -> None:
+    def _print_evaluation(self, step: int, metrics: Metrics, is_best: bool) -> None:
         result = self._format(metrics[OBJECTIVE], with_score=not metrics.get(INVALID))
-        message = f"step {self.step:,}: {self.label.name} {result}"
+        message = f"step {step:,}: {self.label.name} {result}"
         if is_best:
             message += " (best)"
         if metrics.get(INVALID):

@@ -53,13 +53,17 @@ class Background(Generic[T]):
             raise error from RemoteTracebackError(remote_traceback)
         return cast(T, value)
 
+    def close(self) -> None:
+        """Kill the process."""
+        if self.process is not None:
+            self.process.kill()
+            self.process.join()
+
     def __enter__(self) -> "Background[T]":
         return self
 
     def __exit__(self, *exception: object) -> None:
-        if self.process is not None:
-            self.process.kill()
-            self.process.join()
+        self.close()
 
     def _run(self, sender: Connection) -> None:
         """Call the function in the child process, and send back its return value or exception."""

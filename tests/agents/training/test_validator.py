@@ -1,0 +1,124 @@
+"""Validation in the background leaves the same run folder as validation in the training's own process."""
+
+import json
+import multiprocessing
+import os
+import signal
+import sys
+
+import pytest
+
+from allocenv.agents.training import validator
+from allocenv.agents.training.loop import train
+from allocenv.agents.training.tensorboard import read_scalars
+from allocenv.agents.training.validation import Validation
+from tests.support.training import assert_same_weights, make_evaluator
+
+pytestmark = [
+    pytest.mark.skipif(sys.platform != "linux", reason="only Linux validates in the background"),
+    pytest.mark.usefixtures("every_validation_is_slow"),
+]
+
+SETTINGS = {"total_steps": 192, "eval_every": 32, "checkpoint_every": 48, "keep_checkpoints": 99, "n_eval_episodes": 8}
+
+
+@pytest.fixture
+def every_validation_is_slow(monkeypatch):
+    monkeypatch.setattr(validator, "SLOW_SECONDS", 0.0)
+    monkeypatch.setattr(validator, "SLOW_SHARE", 0.0)
+
+
+def train_with_validation(config, folder, **options):
+    return train(config, folder, progress=False, evaluate_fn=Validation.of(config), **options)
+
+
+def evaluations_of(run):
+    return json.loads((run / "results.json").read_text())["evaluations"]
+
+
+def curves_of(run):
+    return [(event.step, event.value) for group in ("eval", "summary") for event in read_scalars(run, group)]
+
+
+def checkpoint_arrays_of(run):
+    return {file.parent.name: file.read_bytes() for file in run.glob("checkpoints/*/*.safetensors")}
+
+
+@pytest.mark.parametrize("agent", ["maskable_ppo", "two_stage"])
+def test_evaluations_curves_and_checkpoints_are_the_same_in_both_places(agent, tiny, monkeypatch, tmp_path):
+    config = tiny(agent, **SETTINGS)
+
+    background = train_with_validation(config, tmp_path / "background")
+    monkeypatch.setattr(validator, "SLOW_SECONDS", float("inf"))
+    foreground = train_with_validation(config, tmp_path / "foreground")
+
+    assert evaluations_of(background.folder) == evaluations_of(foreground.folder)
+    assert curves_of(background.folder) == curves_of(foreground.folder)
+    assert checkpoint_arrays_of(background.folder) == checkpoint_arrays_of(foreground.folder)
+    assert background.best.name == foreground.best.name
+
+
+@pytest.mark.parametrize(("num_threads", "steps_here"), [(1, [0, 192]), (2, list(range(0, 193, 32)))])
+def test_all_but_the_first_and_the_last_move_unless_torch_has_threads(
+    num_threads, steps_here, tiny, monkeypatch, tmp_path
+):
+    monkeypatch.setattr(Validation, "__call__", lambda self, policy: {"objective": os.getpid()})
+    monkeypatch.setattr("torch.set_num_threads", lambda count: None)
+
+    train_with_validation(tiny(num_threads=num_threads, **SETTINGS), tmp_path)
+
+    assert [entry["step"] for entry in evaluations_of(tmp_path) if entry["objective"] == os.getpid()] == steps_here
+
+
+def test_a_users_function_keeps_its_effects(tiny, tmp_path):
+    config = tiny(**SETTINGS)
+    policies = []
+
+    def evaluate(policy):
+        policies.append(policy)
+        return make_evaluator(config)(policy)
+
+    train(config, tmp_path, progress=False, evaluate_fn=evaluate)
+
+    assert len(policies) == 7
+
+
+def test_a_stop_waits_for_the_running_validation(tiny, tmp_path):
+    def stop_at_step_64(agent):
+        if agent.steps_done == 64:
+            signal.raise_signal(signal.SIGINT)
+
+    result = train_with_validation(tiny(**SETTINGS), tmp_path, iteration_callback=stop_at_step_64)
+
+    assert result.step == 64
+    assert [entry["step"] for entry in evaluations_of(tmp_path)] == [0, 32, 64]
+
+
+def test_a_crash_during_a_validation_leaves_no_process_and_the_run_resumes_exactly(tiny, tmp_path):
+    def crash_after_step_128(agent):
+        if agent.steps_done > 128:
+            raise MemoryError
+
+    config = tiny(**SETTINGS)
+    other_processes = set(multiprocessing.active_children())
+    with pytest.raises(MemoryError):
+        train_with_validation(config, tmp_path / "resumed", iteration_callback=crash_after_step_128)
+    assert set(multiprocessing.active_children()) <= other_processes
+
+    resumed = train_with_validation(config, tmp_path / "resumed")
+    whole = train_with_validation(config, tmp_path / "whole")
+
+    assert evaluations_of(resumed.folder) == evaluations_of(whole.folder)
+    assert_same_weights(resumed.folder, whole.folder)
+
+
+def test_an_error_in_the_background_ends_the_training(tiny, monkeypatch, tmp_path):
+    training_process = os.getpid()
+
+    def fail_in_the_background(self, policy):
+        return {"objective": 1 / (os.getpid() == training_process)}
+
+    monkeypatch.setattr(Validation, "__call__", fail_in_the_background)
+
+    with pytest.raises(ZeroDivisionError):
+        train_with_validation(tiny(**SETTINGS), tmp_path)
