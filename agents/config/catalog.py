@@ -1,6 +1,7 @@
 """The built-in configs, such as `vm/two_stage`, which are stored in the `configs` folder."""
 
 import os
+import re
 from difflib import get_close_matches
 from pathlib import Path
 
@@ -49,7 +50,10 @@ def _suggestion(path: Path) -> str:
     if name in names:
         return f"nearest: {name}"
 
-    similar_names = get_close_matches(name, names, n=3)
+    first_word = re.split(r"[\W_]", name)[0]  # as in `task-allocation`
+    configs_of_problem = [other for other in names if other.startswith(f"{first_word}/")]
+
+    similar_names = get_close_matches(name, names, n=3) or configs_of_problem
     if similar_names:
         return f"nearest: {', '.join(similar_names)}"
     return "`allocenv list` names them"

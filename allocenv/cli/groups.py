@@ -10,6 +10,8 @@ from allocenv.cli.commands import Command, commands_of
 from allocenv.cli.evaluate import evaluate_episodes
 from allocenv.problems.registry import PROBLEMS, REGISTRY
 from allocenv.tools.registry import validate_can_plan
+from allocenv.utils.errors import UserError
+from allocenv.utils.spelling import did_you_mean
 
 
 class ProblemGroup(typer.core.TyperGroup):
@@ -48,6 +50,15 @@ class EvaluateGroup(ProblemGroup):
         if command is None and (os.sep in cmd_name or os.path.exists(cmd_name)):
             return _to_click_command(cmd_name, evaluate_episodes)
         return command
+
+    def resolve_command(self, ctx: Any, args: list[str]) -> Any:
+        name = args[0]
+        if not ctx.resilient_parsing and self.get_command(ctx, name) is None:
+            raise UserError(
+                f"evaluate: expected a problem ({', '.join(REGISTRY)}) or the folder of a run, such as runs/vm; "
+                f"got {name!r}{did_you_mean(name, REGISTRY)}."
+            )
+        return super().resolve_command(ctx, args)
 
 
 class PlanGroup(ProblemGroup):

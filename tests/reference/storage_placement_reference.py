@@ -99,10 +99,9 @@ class SlowGains:
 
     Args:
         rule: a `SlowHeat` before its first request. It serves the whole trace here, to find the prices of room.
-        price_factor: the ratio of these prices to the mean cost of its victims.
     """
 
-    def __init__(self, rule, price_factor):
+    def __init__(self, rule):
         self.rule = rule
         self.history = rule.history
         self.n_requests = len(rule.storage.requests)
@@ -113,9 +112,7 @@ class SlowGains:
             setattr(self, name, cache(getattr(self, name)))
 
         victims, eviction_us = self._replay_rule()
-        self.price_us = [
-            price_factor * self._mean_cost_us(device, victims[device], eviction_us[device]) for device in victims
-        ]
+        self.price_us = [self._mean_cost_us(device, victims[device], eviction_us[device]) for device in victims]
 
     def gain_us(self, episode, device):
         """Return the gain of the next request of a `SlowPlacement`."""
@@ -142,7 +139,7 @@ class SlowGains:
 
         time_us, room = self.worth(page, storage.next_request, storage.next_request, device)
         used_fraction = len(storage.devices[device].pages) / storage.devices[device].capacity
-        return time_us + (room - 1) * self.price_us[device] * (0.65 + 0.35 * used_fraction)
+        return time_us + (room - 1) * self.price_us[device] * used_fraction
 
     def worth(self, page, last_use, now, device):
         """Return the time and the room that a page on the device will save, as seen at the request `now`."""

@@ -13,7 +13,6 @@ from allocenv.problems.storage.instances.sources import find_trace
 from allocenv.problems.storage.problem import Storage
 from allocenv.problems.storage.reward import PAYOUT_REQUESTS
 from allocenv.problems.storage.simulator.heat import tuned_settings
-from allocenv.problems.storage.simulator.placement_gain import PRICE_FACTOR
 from allocenv.problems.storage.solvers.heat import heat_policy
 from allocenv.problems.storage.solvers.registry import replay_policy
 from tests.reference.storage_heat_reference import SlowHeat
@@ -65,7 +64,7 @@ def test_episodes_match_the_reference(devices, simulation, seed):
     _, system, rules, params, _ = batch.problem.setup_of(batch.state, 0)
 
     twin = SlowPlacement(slow_twin(trace, system), tuned_settings(rules), rules.wear_us)
-    gains = SlowGains(SlowHeat(slow_twin(trace, system), tuned_settings(rules), rules.wear_us), PRICE_FACTOR)
+    gains = SlowGains(SlowHeat(slow_twin(trace, system), tuned_settings(rules), rules.wear_us))
     paid_us = 0.0
 
     while not twin.is_over:

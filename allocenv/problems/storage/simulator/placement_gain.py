@@ -10,7 +10,7 @@ The value of a page on a device is measured against the slowest one, and comes f
 - A write goes to any device without a move, so before it the page is worth only the room that it will need.
 - The page pays for its own eviction, as far as the discount says that it will leave unused.
 - It pays for its room. On a full device, the price is what the evictions of the rule `heat` cost beyond this. It is
-  lower while the device is emptier, or else a cautious agent would never fill it.
+  in proportion to how full the device is: if room on an empty one cost anything, a cautious agent would never fill it.
 
 Axes: M pages, T requests, P page accesses and D devices. Times are in microseconds.
 """
@@ -46,8 +46,6 @@ SECOND_CHANCE = 0.7  # the probability that a page which is left out would be pr
 
 # The backward pass needs a price of room before the real one is known. It takes this fraction of a typical eviction.
 ASSUMED_PRICE = 0.5
-PRICE_FACTOR = 1.4  # an agent admits more than the rule, which makes room dearer than the rule's evictions show
-EMPTY_PRICE = 0.65  # of room on an empty device, as a fraction of the price on a full one
 PRIOR_VICTIMS = 32  # that cost nothing, so that room is cheap on a device that has hardly had to evict
 
 
@@ -100,7 +98,7 @@ def page_values(trace: Trace, rules: Rules, history: History, horizon: int) -> P
         next_use = np.full(trace.n_pages, NEVER, np.int64)
         _look_back(requests, rules, history.clock, first_access, run_pages, device, lifetime, next_use, prospects)
 
-        price_us = PRICE_FACTOR * _room_price_us(rules, history, evictions, prospects, device, lifetime)
+        price_us = _room_price_us(rules, history, evictions, prospects, device, lifetime)
         saving_us[:, device], room = _discounted(prospects, clock, lifetime)
         room_us[:, device] = price_us * (1.0 - room)
     return PageValues(first_access, saving_us, room_us)
@@ -138,9 +136,7 @@ def placement_gain_us(
 @kernel
 def _value_us(rules: Rules, values: PageValues, state: State, row: int, access: int, device: int) -> float:
     used_fraction = state.alloc.used[row, 0, device] / rules.capacity[device]
-    scarcity = EMPTY_PRICE + (1.0 - EMPTY_PRICE) * used_fraction
-
-    value_us: float = values.saving_us[access, device] - scarcity * values.room_us[access, device]
+    value_us: float = values.saving_us[access, device] - used_fraction * values.room_us[access, device]
     return value_us
 
 
