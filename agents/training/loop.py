@@ -363,8 +363,8 @@ class Trainer:
             return False
 
         policy = self._policy()
-        self.validator.start(policy)
         self.pending_step = _PendingStep(self.step, deepcopy(self._state()), is_checkpoint_due)
+        self.validator.start(policy)
         self._draw_if_due(policy)
         return True
 

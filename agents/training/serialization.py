@@ -30,7 +30,7 @@ def encode(value: object, arrays: dict[str, Array], path: str = "") -> Any:
 
     Args:
         value: the state, or a part of it.
-        arrays: an output dictionary that receives a copy of each array and tensor, keyed by path.
+        arrays: an output dictionary that receives each array and a copy of each tensor, keyed by path.
         path: the location of `value` within the full state, such as `/weights/net.0.bias`.
 
     Raises:
@@ -41,7 +41,7 @@ def encode(value: object, arrays: dict[str, Array], path: str = "") -> Any:
         return {_TENSOR: path}
 
     if isinstance(value, np.ndarray):
-        arrays[path] = np.array(value, order="C")
+        arrays[path] = np.asarray(value, order="C")  # no copy, since a replay buffer can take gigabytes
         return {_ARRAY: path}
 
     if isinstance(value, Mapping):

@@ -11,7 +11,6 @@ from allocenv.cli.evaluate import evaluate_episodes
 from allocenv.problems.registry import PROBLEMS, REGISTRY
 from allocenv.tools.registry import validate_can_plan
 from allocenv.utils.errors import UserError
-from allocenv.utils.spelling import did_you_mean
 
 
 class ProblemGroup(typer.core.TyperGroup):
@@ -56,7 +55,7 @@ class EvaluateGroup(ProblemGroup):
         if not ctx.resilient_parsing and self.get_command(ctx, name) is None:
             raise UserError(
                 f"evaluate: expected a problem ({', '.join(REGISTRY)}) or the folder of a run, such as runs/vm; "
-                f"got {name!r}{did_you_mean(name, REGISTRY)}."
+                f"got {name!r}."
             )
         return super().resolve_command(ctx, args)
 

@@ -118,9 +118,10 @@ def rollout(
         complete |= running & outcome.terminated
 
         ended = running & (outcome.terminated | outcome.truncated)
-        record_episodes(ended)
-        running &= ~ended
-        batch.is_idle = ~running
+        if ended.any():
+            record_episodes(ended)
+            running &= ~ended
+            batch.is_idle = ~running
 
     record_episodes(running)
     return [episodes[row] for row in range(batch.n)]

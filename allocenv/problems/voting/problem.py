@@ -255,7 +255,7 @@ class Voting(Problem[State, Questions]):
 
     def metrics(self, state: State, row: int) -> dict[str, float]:
         n_questions = state.alloc.n_bins[row]
-        accuracy = float(model.solved_questions(state, row).mean())
+        accuracy = float(np.count_nonzero(model.solved_questions(state, row)) / n_questions)
         tokens = float(state.spent[row] / state.mean_tokens[row] / n_questions)  # in mean samples per question
 
         return {
