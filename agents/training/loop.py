@@ -79,6 +79,7 @@ class _PendingStep(NamedTuple):
     step: int
     state: dict[str, Any]
     is_checkpoint_due: bool
+    later_checkpoint: tuple[int, dict[str, Any]] | None = None  # the step and state of one that fell due meanwhile
 
 
 def train(
@@ -320,6 +321,9 @@ class Trainer:
         is_checkpoint_due = is_finished or is_due(previous_step, self.step, settings.checkpoint_every)
 
         # Evaluations and checkpoints are recorded in the order of their steps.
+        if is_checkpoint_due and not is_evaluation_due and self._try_to_save_later():
+            return
+
         self._collect_evaluation(wait=is_evaluation_due or is_checkpoint_due)
         if is_evaluation_due and self._try_to_evaluate_in_background(is_checkpoint_due):
             return
@@ -373,12 +377,14 @@ class Trainer:
         if self.validator is None or self.pending_step is None or not (wait or self.validator.has_result):
             return
 
-        step, state, is_checkpoint_due = self.pending_step
+        step, state, is_checkpoint_due, later_checkpoint = self.pending_step
         self.pending_step = None
 
         is_best = self._record_evaluation(step, self.validator.result())
         if is_best or is_checkpoint_due:
             self._write_checkpoint(step, state, is_best)
+        if later_checkpoint is not None:
+            self._write_checkpoint(*later_checkpoint, is_best=False)
 
     def _policy(self) -> Policy:
         with preserve_rng_state():
@@ -474,6 +480,14 @@ class Trainer:
 
     def _save(self, is_best: bool) -> None:
         self._write_checkpoint(self.step, self._state(), is_best)
+
+    def _try_to_save_later(self) -> bool:
+        """Leave this step's checkpoint to the evaluation in the background, if there is one that holds none yet."""
+        if self.pending_step is None or self.pending_step.later_checkpoint is not None:
+            return False
+
+        self.pending_step = self.pending_step._replace(later_checkpoint=(self.step, deepcopy(self._state())))
+        return True
 
     def _write_checkpoint(self, step: int, state: dict[str, Any], is_best: bool) -> None:
         results = {} if self.weights_only else {"history": self.evaluations, "best": self.best_cost}
