@@ -455,6 +455,7 @@ class Trainer:
             raise
         except Exception as error:  # a failing solver must not end the training
             _log.warning("No baselines: %s: %s", type(error).__name__, one_line(str(error)), exc_info=is_bug(error))
+            self.progress.print("The training goes on without scores. The same command will try the baselines again.")
             baselines = None
 
         if baselines is None:
@@ -533,7 +534,7 @@ class Trainer:
             self.progress.print(f"Nothing to train: {self.folder} has already reached step {self.step:,}.")
             return
 
-        resume_note = f", resumed at step {self.step:,}" if self.step else ""
+        resume_note = f", resumed at step {self.step:,}" if self.resumed_from is not None else ""
         logdir = self.baselines_folder.parent  # it holds the curves of both the run and the baselines
         self.progress.print(f"Training for {self.total_steps:,} steps in {self.folder}{resume_note}.")
         self.progress.print(f"Curves: tensorboard --logdir {logdir}")

@@ -52,7 +52,7 @@ def train_command(
         typer.Option(min=0, help="Ray only: processes that share the update (default: 0, the main process)."),
     ] = None,
 ) -> None:
-    """Train an agent. A run that was stopped or killed resumes exactly where it left off.
+    """Train an agent. A run that was stopped or killed resumes from its last checkpoint.
 
     `--engine ray` trains two_stage, ppo and maskable_ppo with RLlib's PPO on a cluster. It writes the same files, and a
     run can switch engines. A run resumed on a cluster keeps its weights and optimiser state but starts fresh episodes.
