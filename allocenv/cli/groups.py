@@ -10,7 +10,6 @@ from allocenv.cli.commands import Command, commands_of
 from allocenv.cli.evaluate import evaluate_episodes
 from allocenv.problems.registry import PROBLEMS, REGISTRY
 from allocenv.tools.registry import validate_can_plan
-from allocenv.utils.errors import UserError
 
 
 class ProblemGroup(typer.core.TyperGroup):
@@ -53,8 +52,8 @@ class EvaluateGroup(ProblemGroup):
     def resolve_command(self, ctx: Any, args: list[str]) -> Any:
         name = args[0]
         if not ctx.resilient_parsing and self.get_command(ctx, name) is None:
-            raise UserError(
-                f"evaluate: expected a problem ({', '.join(REGISTRY)}) or the folder of a run, such as runs/vm; "
+            ctx.fail(
+                f"Expected a problem ({', '.join(REGISTRY)}) or the folder of a run, such as runs/vm; "
                 f"got {name!r}."
             )
         return super().resolve_command(ctx, args)

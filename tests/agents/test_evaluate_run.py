@@ -130,5 +130,7 @@ def test_a_mistyped_run_gets_a_hint(fails, tmp_path):
     assert "no such folder (did you mean `runs/task`?)" in fails("evaluate", "runs/tsak")
 
 
-def test_the_name_of_a_run_in_place_of_its_folder_gets_a_hint(fails):
-    assert "or the folder of a run, such as runs/vm; got 'two_stage-seed0'" in fails("evaluate", "two_stage-seed0")
+def test_the_name_of_a_run_in_place_of_its_folder_gets_a_hint(cli):
+    _, _, err = cli("evaluate", "two_stage-seed0")
+
+    assert "or the folder of a run, such as runs/vm; got 'two_stage-seed0'" in err
