@@ -42,6 +42,7 @@ TASKS = (
         rule="look_ahead",
         search="planner",
         test_sets={SYNTHETIC: TestSet(500, _PLAIN_VMS)},
+        configs={"two_stage": "vm/plain"},
     ),
     Task(
         name="vm-pods",
