@@ -1,7 +1,7 @@
 """Run the published algorithms on the benchmark, and write the leaderboard into the package and the pages.
 
 python -m benchmarks.leaderboard            # only the pages, from the stored leaderboard
-python -m benchmarks.leaderboard FOLDER     # first run what FOLDER lacks: five to ten CPU hours, with the real data
+python -m benchmarks.leaderboard FOLDER     # first run what FOLDER lacks: about ten CPU hours, with the real data
 
 With `--extend`, the published runs are kept, and only the missing seeds and algorithms are run. A changed task or
 config is noticed, but a change inside the library is not: after one that alters a training, start anew.

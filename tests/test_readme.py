@@ -137,6 +137,11 @@ def test_the_tables_of_the_benchmark_are_what_the_leaderboard_gives():
         assert f"<!-- {name}:start -->\n{table}<!-- {name}:end -->" in page.read_text()
 
 
+def test_the_leaderboard_has_every_seed_of_every_algorithm():
+    seed_counts = [len(scores) for scores in leaderboard.stored_results().scores().values()]
+    assert seed_counts == [leaderboard.N_SEEDS] * len(leaderboard.ALGORITHMS)
+
+
 def test_the_table_of_sampling_against_search_is_that_of_the_stored_results():
     assert f"<!-- sampling:start -->\n{sampling.table()}<!-- sampling:end -->" in sampling.PAGE.read_text()
 
