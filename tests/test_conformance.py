@@ -52,6 +52,7 @@ OTHER_SETTINGS = {
     "task/linear": {"action": "entity"},
     "task/preassign": {"action": "entity"},
     "task/preassign_almighty": {"preset": "almighty", "action": "entity"},
+    "vm/plain": {"observation": "plain"},
 }
 
 DISCOUNT = 0.99  # Stable-Baselines3's default
