@@ -46,7 +46,7 @@ SHORT_TRAINING = {
     "agent_params.batch_size": 32,
 }
 
-#: The configs whose agents need another kind of action or simulation. Each has charts and baselines of its own.
+#: The configs whose agents need another kind of action, observation or simulation. Each has its own charts.
 OTHER_SETTINGS = {
     "storage/harmonia": {"loop": "open", "accounting": "background"},
     "task/linear": {"action": "entity"},
