@@ -53,8 +53,7 @@ class EvaluateGroup(ProblemGroup):
         name = args[0]
         if not ctx.resilient_parsing and self.get_command(ctx, name) is None:
             ctx.fail(
-                f"Expected a problem ({', '.join(REGISTRY)}) or the folder of a run, such as runs/vm; "
-                f"got {name!r}."
+                f"Expected a problem ({', '.join(REGISTRY)}) or the folder of a run, such as runs/vm; got {name!r}."
             )
         return super().resolve_command(ctx, args)
 
