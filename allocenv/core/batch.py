@@ -3,6 +3,7 @@
 import itertools
 from collections.abc import Callable, Iterable, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from functools import cached_property
 from inspect import unwrap
 from typing import Any, Generic
 
@@ -10,6 +11,9 @@ import numpy as np
 from typing_extensions import TypeVar
 
 from allocenv.core.arrays import copy_arrays, load_arrays, named_arrays
+from allocenv.core.graph import Graph
+from allocenv.core.graph_variants import own_schema, with_extra_features
+from allocenv.core.graph_writer import GraphBuilder
 from allocenv.core.observation import Observation
 from allocenv.core.problem import Outcome, Problem
 from allocenv.core.types import Array, BoolArray, FloatArray, Instance, IntArray, State
@@ -151,6 +155,30 @@ class Batch(Generic[ProblemT]):
         features = np.zeros((self.n, sizes.placements, sizes.placement_features), np.float32)
         self._for_all_rows(self.problem.placement_features, self.state, self._as_slots(slots), features)
         return features
+
+    def graph(self, n_rows: int | None = None) -> Graph:
+        """Return the graph of the first `n_rows` episodes, or of all. Raises UserError if the problem has none."""
+        problem = self.problem
+        n_rows = self.n if n_rows is None else n_rows
+        graph = self._graph_builder.build(lambda out: problem.write_graph(self.state, out, n_rows), n_rows)
+
+        if type(problem).shapes_reward:  # the bounds hold only for the problem's own rewards
+            graph.return_bounds.fill(np.inf)
+        return with_extra_features(problem, graph, self.observe()) if problem.adds_features else graph
+
+    @cached_property
+    def _graph_builder(self) -> GraphBuilder:
+        return GraphBuilder(own_schema(self.problem), self.n)
+
+    def item_rewards(self) -> FloatArray:
+        """Return the parts that add up to the latest rewards, [B, S + 1]: one for each slot, and then the rest.
+
+        Call it before a restart, and only read the rows that have taken the step.
+        """
+        parts = np.zeros((self.n, self.problem.sizes.slots), np.float32)
+        self._for_all_rows(self.problem.item_rewards, self.state, parts)
+        parts[self.outcome.illegal] = 0.0
+        return np.column_stack([parts, self.outcome.rewards - parts.sum(axis=1)])
 
     def costs(self) -> Array:
         """Return the current objective of each row, [B]."""

@@ -14,6 +14,7 @@ import numpy as np
 from numpy.typing import ArrayLike
 from typing_extensions import Self, TypeVar
 
+from allocenv.core.graph import GraphSchema
 from allocenv.core.hooks import (
     FEATURE_HOOKS,
     NO_FEATURES,
@@ -38,10 +39,12 @@ from allocenv.core.instance_sets import (
 from allocenv.core.observation import FeatureNames, Observation, Sizes
 from allocenv.core.supply import InstanceList, Supply
 from allocenv.core.transition import EpisodeState, Transition
-from allocenv.core.types import Array, BoolArray, FloatArray, IntArray
+from allocenv.core.types import Array, BoolArray, FloatArray, IntArray, LongArray
 
 if TYPE_CHECKING:
     from matplotlib.figure import Figure
+
+    from allocenv.core.graph_writer import GraphWriter
 
 ILLEGAL_REWARD = -1.0
 PYTHON_STEP_SECONDS = 3e-4  # a guess for a problem that is not compiled
@@ -230,6 +233,32 @@ class Problem(Immutable, ABC, Generic[StateT, InstanceT]):
 
     def placement_features(self, state: StateT, slots: IntArray, out: FloatArray, lo: int, hi: int) -> None:
         """Write the features of each placement of the chosen slots into `out`, [B, N * V, P], which starts as zeros."""
+
+    # The optional graph; see `graph.py`
+
+    @property
+    def graph_schema(self) -> GraphSchema | None:
+        """The types of the nodes and edges that `write_graph` adds; None if there is no graph."""
+        return None
+
+    def write_graph(self, state: StateT, out: "GraphWriter", n_rows: int) -> None:
+        """Describe the first `n_rows` episodes in turn, with exactly the decisions that their masks allow."""
+        raise self._not_defined("write_graph", "`graph_schema`")
+
+    def item_rewards(self, state: StateT, out: FloatArray, lo: int, hi: int) -> None:
+        """Write each slot's part of the latest reward into `out`, [B, S], which starts as zeros.
+
+        What they leave over belongs to no item. A critic that predicts each part learns faster than from their sum.
+        The slots must persist, and the graph's schema must set `has_item_rewards`.
+        """
+
+    def decision_keys(self, state: StateT, rows: IntArray, actions: IntArray) -> LongArray | None:
+        """Return integers that describe each of these legal actions [n, 2] in its row [n], as [n, k].
+
+        Two plans whose decisions have the same keys, in any order, must lead to equivalent states. A beam search then
+        keeps only one of them. None means that the order matters.
+        """
+        return None
 
     # Hooks for variants. Each sees one episode, and costs nothing unless it is overridden.
 
