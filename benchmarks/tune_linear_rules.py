@@ -8,8 +8,10 @@ budget. These rules are anchors, so run `python -m benchmarks.anchors` afterward
 
 import sys
 import tempfile
+from collections.abc import Mapping
 from dataclasses import replace
 from pathlib import Path
+from typing import cast
 
 import numpy as np
 from safetensors.numpy import save
@@ -17,9 +19,11 @@ from safetensors.numpy import save
 from allocenv.agents.files.weights import Weights
 from allocenv.agents.loading.trained import TrainedAgent
 from allocenv.agents.training import loop
-from allocenv.core import Sizes
+from allocenv.agents.two_stage.agent import TwoStageAgent
+from allocenv.agents.two_stage.graph.linear_network import LinearGraphNetwork
+from allocenv.core import FloatArray, Sizes
 from allocenv.core.linear_rule import LinearRule
-from allocenv.evaluation.suite.algorithms import LINEAR_OVERRIDES, ConfigAlgorithm
+from allocenv.evaluation.suite.algorithms import LinearPolicy
 from allocenv.evaluation.suite.task import Task
 from allocenv.evaluation.suite.tasks import choose_tasks
 from allocenv.problems.missions.solvers.registry import LINEAR_WEIGHTS
@@ -41,15 +45,18 @@ TASKS_AND_FILES = {
 N_BUDGETS = 4
 
 
-def tuned_rule(task: Task) -> LinearRule:
-    """Train the linear policy on a task, and return it as a rule."""
+def tuned_rule(task: Task) -> Mapping[str, FloatArray]:
+    """Train the linear policy on a task, and return the weights of its rule."""
     longer_task = replace(task, decisions=N_BUDGETS * task.decisions)
-    config = ConfigAlgorithm("two_stage", LINEAR_OVERRIDES).config(longer_task, seed=0)
+    config = LinearPolicy().config(longer_task, seed=0)
 
     with tempfile.TemporaryDirectory() as folder:
         loop.train(config, Path(folder), resume=False, weights_only=True)
-        weights = TrainedAgent.from_run(Path(folder), "last").weights
-    return as_rule(weights, config.make_problem().sizes)
+        agent = cast(TwoStageAgent, TrainedAgent.from_run(Path(folder), "last").build())
+
+    if isinstance(agent.network, LinearGraphNetwork):
+        return agent.network.as_rule().weights
+    return as_rule(agent.weights(), agent.problem.sizes)._asdict()
 
 
 def as_rule(weights: Weights, sizes: Sizes) -> LinearRule:
@@ -62,7 +69,7 @@ def as_rule(weights: Weights, sizes: Sizes) -> LinearRule:
 def main() -> None:
     for name in sys.argv[1:] or TASKS_AND_FILES:
         task, file = TASKS_AND_FILES[name]
-        write_atomically(file, save(tuned_rule(task)._asdict()))
+        write_atomically(file, save(dict(tuned_rule(task))))
         print(f"Written: {file}")
 
 

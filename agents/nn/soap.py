@@ -21,6 +21,7 @@ from torch import Tensor
 
 FIRST_RENEWALS = (1, 2, 4)  # the steps after which the bases are renewed, besides every `renew_every`
 MAX_ROTATED_SIZE = 512  # a longer side keeps its axes, since finding eigenvectors takes cubic time
+MAX_OUTPUTS = 2  # a matrix with more rows belongs to a hidden layer
 TINY = 1e-30
 
 #: The state of one parameter, which is taken as a matrix [M, N]:
@@ -41,6 +42,7 @@ class SOAP(torch.optim.Optimizer):
         damping: what is added to the size of each rotated gradient, as a fraction of their mean. Without it, rounding
             errors would become full steps in the directions that have no gradient.
         renew_every: the number of steps between two renewals of the bases.
+        weight_decay: as in AdamW, for the matrices of hidden layers.
     """
 
     def __init__(
@@ -50,8 +52,10 @@ class SOAP(torch.optim.Optimizer):
         betas: tuple[float, float] = (0.9, 0.99),
         damping: float = 1e-3,
         renew_every: int = 10,
+        weight_decay: float = 0.0,
     ) -> None:
-        super().__init__(params, {"lr": lr, "betas": betas, "damping": damping, "renew_every": renew_every})
+        defaults = {"lr": lr, "betas": betas, "damping": damping, "renew_every": renew_every}
+        super().__init__(params, {**defaults, "weight_decay": weight_decay})
 
     @torch.no_grad()
     def step(self) -> None:  # type: ignore[override]
@@ -83,6 +87,9 @@ class SOAP(torch.optim.Optimizer):
 
         bias_correction = (1 - square_decay**step) ** 0.5 / (1 - mean_decay**step)
         parameter.sub_(direction.view_as(parameter), alpha=group["lr"] * bias_correction)
+
+        if group["weight_decay"] and is_matrix and len(parameter) > MAX_OUTPUTS:
+            parameter.mul_(1 - group["lr"] * group["weight_decay"])
 
         if is_matrix:
             _update_covariances(state, gradient, square_decay)

@@ -22,12 +22,18 @@ from torch.nn.functional import mse_loss
 KL_MARGIN = 1.5  # an update stops once the KL divergence exceeds `target_kl` by this factor
 LOSS_METHODS = ("loss", "policy_loss", "value_loss", "entropy_loss")
 
+# The keys under which the buffer of a graph network adds the critic's targets to the observations
+ITEM_RETURNS = "item_returns"  # [B, P]
+ERROR_SCALES = "error_scales"  # [B, 2]  the rollout's mean squared errors: summed over the parts, and of the whole
+
+WHOLE_RETURN_SHARE = 0.15  # of the critic's loss. The parts say more, but their errors must not all point one way.
+
 
 class Minibatch(NamedTuple):
     """Steps of a rollout, with the present policy's outputs for them. Only those outputs have gradients.
 
     Args:
-        observations: the observations by key, [B, ...].
+        observations: the observations by key, [B, ...]. A graph network has a `Graph` under `graph` instead.
         actions: the actions taken, [B]; or [B, 2] if a slot and its placement are one step.
         advantages: their advantages, [B], normalised if `normalize_advantage` is set.
         returns: the targets of the critic, [B].
@@ -36,6 +42,7 @@ class Minibatch(NamedTuple):
         log_prob: the log-probabilities of the actions now, [B].
         values: the critic's values now, [B].
         entropy: the entropy of the policy now, [B].
+        item_values: the P parts that add up to `values`, [B, P]. P is 1 unless the critic predicts each item's return.
     """
 
     observations: dict[str, Tensor]
@@ -47,6 +54,7 @@ class Minibatch(NamedTuple):
     log_prob: Tensor
     values: Tensor
     entropy: Tensor
+    item_values: Tensor
 
     @property
     def ratio(self) -> Tensor:
@@ -62,6 +70,7 @@ def evaluate_samples(model: OnPolicyAlgorithm, samples: Any) -> Minibatch:
 
     mask_kwargs = {"action_masks": samples.action_masks} if hasattr(samples, "action_masks") else {}
     values, log_prob, entropy = model.policy.evaluate_actions(samples.observations, actions, **mask_kwargs)
+    item_values = values.reshape(len(actions), -1)
 
     return Minibatch(
         observations=samples.observations,
@@ -71,8 +80,9 @@ def evaluate_samples(model: OnPolicyAlgorithm, samples: Any) -> Minibatch:
         old_log_prob=samples.old_log_prob,
         old_values=samples.old_values,
         log_prob=log_prob,
-        values=values.flatten(),
+        values=item_values.sum(dim=1),
         entropy=-log_prob if entropy is None else entropy,  # an estimate, where there is no analytical form
+        item_values=item_values,
     )
 
 
@@ -103,12 +113,21 @@ class PPOUpdate(OnPolicyAlgorithm):
         return -torch.min(batch.advantages * ratio, batch.advantages * clipped_ratio).mean()
 
     def value_loss(self, batch: Minibatch) -> Tensor:
-        """Return the critic's mean squared error, a scalar. Its weight is `vf_coef`."""
+        """Return the critic's mean squared error, a scalar. Its weight is `vf_coef`.
+
+        With a graph network, it covers each item's return too, and is relative to the errors during the rollout.
+        """
         values = batch.values
         if self.clip_range_vf is not None:
             clip_range = self.clip_range_vf(self._current_progress_remaining)
             values = batch.old_values + (values - batch.old_values).clamp(-clip_range, clip_range)
-        return mse_loss(batch.returns, values)
+        whole_loss = mse_loss(batch.returns, values)
+        if not isinstance(batch.observations, dict) or ITEM_RETURNS not in batch.observations:
+            return whole_loss
+
+        item_loss = (batch.observations[ITEM_RETURNS] - batch.item_values).square().sum(dim=1).mean()
+        item_scale, whole_scale = batch.observations[ERROR_SCALES].mean(dim=0)
+        return torch.lerp(item_loss / item_scale, whole_loss / whole_scale, WHOLE_RETURN_SHARE)
 
     def entropy_loss(self, batch: Minibatch) -> Tensor:
         """Return the negative of the mean entropy, a scalar. Its weight is `ent_coef`."""

@@ -23,18 +23,28 @@ from allocenv.agents.nn.optimizers import find_optimizer
 from allocenv.agents.sb3.on_policy import OnPolicyAgent
 from allocenv.agents.sb3.params import PPOParams, is_from_sb3
 from allocenv.agents.sb3.ppo import PPO
-from allocenv.agents.two_stage.base_network import BaseTwoStageNetwork, Widths
+from allocenv.agents.two_stage.base_network import Widths
 from allocenv.agents.two_stage.decoding import TwoStageActor, TwoStagePolicy
 from allocenv.agents.two_stage.episode_groups import GroupBuffer, GroupVecEnv, collect_groups
+from allocenv.agents.two_stage.graph.network import GraphNetwork
+from allocenv.agents.two_stage.graph.rollouts import GraphActorCritic, GraphBuffer, GraphVecEnv
 from allocenv.agents.two_stage.network import DEFAULT_N_QUERIES, TwoStageNetwork
+from allocenv.agents.two_stage.networks import TREE, Network, find_network, reads_graph
 from allocenv.agents.two_stage.policy import StepInputs, TwoStageActorCritic, TwoStageBuffer
 from allocenv.core import Problem
+from allocenv.core.graph import GraphSchema
+from allocenv.core.graph_variants import observed_schema, why_no_graph
 from allocenv.core.rollout import Policy
 from allocenv.utils.errors import FieldError, UserError
-from allocenv.utils.imports import import_subclass, validate_arguments
+from allocenv.utils.imports import validate_arguments
 from allocenv.wrappers.sb3 import AllocVecEnv
 
-_METHODS = ("encode", "slot_logits", "placement_logits", "value")
+#: The methods that the agent calls, by built-in network.
+_METHODS = {
+    TwoStageNetwork: ("encode", "slot_logits", "placement_logits", "value"),
+    GraphNetwork: ("encode", "scores", "values"),
+}
+_SETTINGS_FOR_ARRAYS = ("group_size", "macro_credit", "sequence_length")
 
 
 @dataclass(frozen=True)
@@ -43,8 +53,12 @@ class TwoStageParams(PPOParams):
 
     Args:
         n_queries: the number of learned queries that summarise the bins.
-        network: a subclass of `allocenv.BaseTwoStageNetwork` as `module:Class`, in place of the built-in one. It is
-            built with `network_kwargs`, and with `width` and `n_queries` if it has such arguments.
+        network: `tree`, which reads the arrays that every problem has; `graph`, which reads the problem's graph;
+            `linear` or `linear_graph`, their controls without hidden layers; or a subclass of
+            `allocenv.BaseTwoStageNetwork` or `allocenv.BaseGraphNetwork` as `module:Class`. It is built with
+            `network_kwargs`, and with `width` and `n_queries` if it has such arguments.
+        optimizer_kwargs: further arguments of the optimiser, such as `weight_decay`.
+        ent_coef_decay: whether `ent_coef` falls linearly to zero over the training.
         ortho_init: whether the linear layers start with orthogonal weights, unless the network initialises them.
         output_gain: with `ortho_init`, the initial norm of the output layers. With Adam, a large one lets the logits
             move fast at a low learning rate, where a high rate would saturate the hidden units.
@@ -66,8 +80,10 @@ class TwoStageParams(PPOParams):
     gamma: UnitInterval = 1.0  # episodes are short and their return is the objective
     vf_coef: Coefficient = 0.2
     n_queries: Size = DEFAULT_N_QUERIES
-    network: str | None = None
+    network: str = TREE
     network_kwargs: dict[str, Any] = field(default_factory=dict)
+    optimizer_kwargs: dict[str, Any] = field(default_factory=dict)
+    ent_coef_decay: bool = False
     ortho_init: bool = True
     output_gain: Coefficient = 1.0
     group_size: Size = 1
@@ -102,9 +118,7 @@ class TwoStageAgent(OnPolicyAgent):
     Params = TwoStageParams
     two_step = False  # its policy makes both choices in one step
 
-    def __init__(
-        self, config: RunConfig, problem: Problem, logger: Logger, network: BaseTwoStageNetwork | None = None
-    ) -> None:
+    def __init__(self, config: RunConfig, problem: Problem, logger: Logger, network: Network | None = None) -> None:
         if network is not None:
             self.network = network
 
@@ -113,19 +127,24 @@ class TwoStageAgent(OnPolicyAgent):
             super().__init__(config, problem, logger)
 
     @cached_property
-    def network(self) -> BaseTwoStageNetwork:
+    def reads_graph(self) -> bool:
+        """Whether the network reads the problem's graph, and not its plain arrays."""
+        return reads_graph(self.config.agent_params.network)
+
+    @cached_property
+    def network(self) -> Network:
         """The configured network. Raises ConfigError if it cannot be built."""
         params = self.config.agent_params
-        network_class: type[BaseTwoStageNetwork] = TwoStageNetwork
-        if params.network is not None:
-            network_class = import_subclass(params.network, BaseTwoStageNetwork)
+        network_class: Any = find_network(params.network)
+        built_in = GraphNetwork if self.reads_graph else TwoStageNetwork
 
-        if _overrides_only_forward(network_class):
-            raise self._config_error("network", f"a change to one of {', '.join(_METHODS)}: none calls forward")
+        if _overrides_only_forward(network_class, built_in):
+            methods = ", ".join(_METHODS[built_in])
+            raise self._config_error("network", f"a change to one of {methods}: none calls forward")
 
         parameters = inspect.signature(network_class).parameters
         has_kwargs = any(parameter.kind is parameter.VAR_KEYWORD for parameter in parameters.values())
-        forwards_sizes = has_kwargs and issubclass(network_class, TwoStageNetwork)
+        forwards_sizes = has_kwargs and issubclass(network_class, built_in)
 
         arguments = {}
         for name in ("width", "n_queries"):
@@ -137,21 +156,31 @@ class TwoStageAgent(OnPolicyAgent):
                 expected = f"none: {network_class.__name__} has no such argument; use agent_params.network_kwargs"
                 raise self._config_error(name, expected)
 
-        widths = Widths.of(self.problem.sizes)
+        features = self._features_of(self.problem)
         arguments |= params.network_kwargs
         try:
-            validate_arguments(network_class, widths, **arguments)
+            validate_arguments(network_class, features, **arguments)
         except UserError as error:
-            expected = f"a network that can be built from `widths` and agent_params.network_kwargs ({error})"
+            first = "schema" if self.reads_graph else "widths"
+            expected = f"a network that can be built from `{first}` and agent_params.network_kwargs ({error})"
             raise ConfigError(self.config.name, "agent_params.network", network_class.__name__, expected) from error
 
-        build = partial(network_class, widths, **arguments)
+        build = partial(network_class, features, **arguments)
         return build_orthogonal(build, params.output_gain) if params.ortho_init else build()
 
+    def _features_of(self, problem: Problem) -> Widths | GraphSchema:
+        """Return what the shapes of the network's weights depend on."""
+        if not self.reads_graph:
+            return Widths.of(problem.sizes)
+
+        if reason := why_no_graph(problem):
+            raise self._config_error("network", f"{TREE!r}, since {reason}")
+        return observed_schema(problem)
+
     @cached_property
-    def inputs(self) -> StepInputs:
-        """The masks and placement features of the latest step, shared between PPO's policy and its rollout buffer."""
-        return StepInputs(self.env.batch)
+    def inputs(self) -> StepInputs | GraphVecEnv:
+        """What the latest step has used besides the observation, shared between PPO's policy and its rollout buffer."""
+        return self.env if isinstance(self.env, GraphVecEnv) else StepInputs(self.env.batch)
 
     @cached_property
     def variant_agents(self) -> tuple["TwoStageAgent", ...]:
@@ -167,7 +196,7 @@ class TwoStageAgent(OnPolicyAgent):
             except UserError as error:
                 raise self._config_error("ppo_variants", f"changes to this config ({error})") from error
 
-            if config.agent != self.config.agent or Widths.of(problem.sizes) != self.network.widths:
+            if config.agent != self.config.agent or self._features_of(problem) != self._features_of(self.problem):
                 raise self._config_error("ppo_variants", "this agent, and as many features as with [params]")
             agents.append(type(self)(config, problem, Logger(folder=None, output_formats=[]), self.network))
         return tuple(agents)
@@ -178,23 +207,32 @@ class TwoStageAgent(OnPolicyAgent):
     def make_env(self) -> AllocVecEnv:
         train = self.config.train
         group_size = self.config.agent_params.group_size
+        if self.reads_graph:
+            return GraphVecEnv(self.problem, train.n_envs, self.config.seed, train.env_threads)
         if group_size == 1:
             return super().make_env()
         return GroupVecEnv(self.problem, train.n_envs, group_size, self.config.seed, train.env_threads)
 
     def choose_policy(self) -> tuple[Any, dict[str, Any]]:
-        optimizer = find_optimizer(self.config.agent_params.optimizer)
-        return TwoStageActorCritic, {"inputs": self.inputs, "network": self.network, **optimizer.policy_kwargs()}
+        params = self.config.agent_params
+        optimizer = find_optimizer(params.optimizer)
+        optimizer = optimizer._replace(arguments={**optimizer.arguments, **params.optimizer_kwargs})
+        try:
+            validate_arguments(optimizer.optimizer_class, [], lr=optimizer.learning_rate, **optimizer.arguments)
+        except UserError as error:
+            raise self._config_error("optimizer_kwargs", f"arguments of {params.optimizer} ({error})") from error
+
+        policy_class = GraphActorCritic if self.reads_graph else TwoStageActorCritic
+        return policy_class, {"inputs": self.inputs, "network": self.network, **optimizer.policy_kwargs()}
 
     def algorithm_kwargs(self) -> dict[str, Any]:
         params = self.config.agent_params
-        buffer_class: type[TwoStageBuffer] = TwoStageBuffer
-        buffer_kwargs = {
-            "inputs": self.inputs,
-            "macro_credit": params.macro_credit,
-            "sequence_length": params.sequence_length,
-        }
-        if params.group_size > 1:
+        buffer_class: type[GraphBuffer | TwoStageBuffer] = GraphBuffer
+        buffer_kwargs = {"inputs": self.inputs}
+        if not self.reads_graph:
+            buffer_class = TwoStageBuffer
+            buffer_kwargs |= {"macro_credit": params.macro_credit, "sequence_length": params.sequence_length}
+        if isinstance(self.env, GroupVecEnv):
             buffer_class = GroupBuffer
             buffer_kwargs |= {"group_size": params.group_size, "critic": params.critic}
 
@@ -202,12 +240,15 @@ class TwoStageAgent(OnPolicyAgent):
         return super().algorithm_kwargs() | buffer
 
     def run_iteration(self) -> None:
+        params = self.config.agent_params
         previous_step = self.model.num_timesteps
+        if params.ent_coef_decay:
+            self.model.ent_coef = params.ent_coef * (1 - previous_step / self.total_steps)
+
         super().run_iteration()
         if self.is_stopped:
             return
 
-        params = self.config.agent_params
         has_started = self.steps_done >= params.ppo_variants_start * self.config.train.total_steps
         if not has_started or not is_due(previous_step, self.model.num_timesteps, params.ppo_variants_every):
             return
@@ -226,6 +267,11 @@ class TwoStageAgent(OnPolicyAgent):
 
     def validate_settings(self) -> None:
         params = self.config.agent_params
+        for name in _SETTINGS_FOR_ARRAYS if self.reads_graph else ():
+            default = getattr(TwoStageParams, name)
+            if getattr(params, name) != default:
+                raise self._config_error(name, f"{str(default).lower()}: a network on a graph does not use it")
+
         if self.config.train.n_envs % params.group_size != 0:
             raise self._config_error("group_size", f"a divisor of train.n_envs, {self.config.train.n_envs}")
         if params.group_size > 1 and not is_from_sb3(self.model.collect_rollouts):
@@ -233,7 +279,9 @@ class TwoStageAgent(OnPolicyAgent):
             raise self._config_error("group_size", expected)
 
     def policy(self) -> Policy:
-        return TwoStagePolicy(self.network.for_decoding(), temperature=self.config.agent_params.sampling_temperature)
+        params = self.config.agent_params
+        network = self.network.for_decoding()
+        return TwoStagePolicy(network, temperature=params.sampling_temperature, has_critic=params.vf_coef > 0)
 
     def actor(self) -> Agent:
         rng = np.random.default_rng(self.config.seed)
@@ -260,6 +308,6 @@ class TwoStageAgent(OnPolicyAgent):
             agent.close()
 
 
-def _overrides_only_forward(network_class: type[BaseTwoStageNetwork]) -> bool:
-    inherits_methods = all(getattr(network_class, name) is getattr(TwoStageNetwork, name) for name in _METHODS)
-    return inherits_methods and network_class.forward is not TwoStageNetwork.forward
+def _overrides_only_forward(network_class: type[Network], built_in: Any) -> bool:
+    inherits_methods = all(getattr(network_class, name) is getattr(built_in, name) for name in _METHODS[built_in])
+    return inherits_methods and network_class.forward is not built_in.forward

@@ -3,8 +3,10 @@
 Shapes: B instances, S slots, L placements, P features of a placement.
 """
 
+from abc import ABC, abstractmethod
+from collections.abc import Callable
 from dataclasses import dataclass, field
-from typing import Any, Protocol
+from typing import Any, NamedTuple, Protocol, TypeAlias, cast
 
 import numpy as np
 
@@ -14,6 +16,7 @@ from allocenv.agents.two_stage.compiled.inference import FrozenNetwork
 from allocenv.agents.two_stage.compiled.kernels import FORBIDDEN
 from allocenv.core import Array, BoolArray, FloatArray, IntArray, Observation, Problem, Sizes
 from allocenv.core.batch import Batch
+from allocenv.core.graph import GRAPH, Graph
 from allocenv.core.observation import FEATURE_KEYS
 from allocenv.wrappers.conversion import from_dict
 from allocenv.wrappers.spaces import PLACEMENT
@@ -48,6 +51,25 @@ class Decodable(Protocol):
         """Return a scorer for observations of this shape."""
 
 
+class Scores(NamedTuple):
+    """What a network of either kind makes of the present states. Illegal actions have the logit FORBIDDEN."""
+
+    slot_logits: FloatArray  # [B, S]
+    placement_logits: Callable[[IntArray], FloatArray]  # [B, L], for the chosen slots [B]
+    values: Callable[[], FloatArray]  # the predicted returns, [B]
+
+
+class GraphDecodable(ABC):
+    """A network with fixed weights that reads a problem's graph."""
+
+    @abstractmethod
+    def score(self, graph: Graph, n_slots: int, n_placements: int) -> Scores:
+        """Score the decisions of a graph. Raises UserError if it has another schema than the network."""
+
+
+AnyDecodable: TypeAlias = Decodable | GraphDecodable
+
+
 @dataclass
 class TwoStagePolicy:
     """A policy that decodes a two-stage network's logits into actions.
@@ -64,29 +86,41 @@ class TwoStagePolicy:
         slot_choices: the number of most likely slots to sample from.
         placement_choices: the number of most likely placements to sample from.
         temperature: the softmax temperature for sampling.
+        has_critic: whether the network has learned its values, so that a beam search can rely on them.
     """
 
-    network: Decodable
+    network: AnyDecodable
     rng: np.random.Generator | None = None
     slot_choices: int = 12
     placement_choices: int = 8
     temperature: float = 1.0
+    has_critic: bool = False
     _scorer: LogitScorer | None = field(default=None, repr=False)
 
     def __call__(self, batch: Batch) -> IntArray:
+        scores = self.score(batch)
+        if batch.problem.has_stop_slot:
+            _mask_unlikely_stop(scores.slot_logits, batch.problem.noop_action[0])
+
+        slots = self._pick(scores.slot_logits, self.slot_choices)
+        placements = self._pick(scores.placement_logits(slots), self.placement_choices)
+        return np.stack([slots, placements], axis=1)
+
+    def score(self, batch: Batch) -> Scores:
+        """Return the network's outputs for the batch. They are valid until its next step."""
+        if isinstance(self.network, GraphDecodable):
+            sizes = batch.problem.sizes
+            return self.network.score(batch.graph(), sizes.slots, sizes.placements)
+
         obs = batch.observe()
         if self._scorer is None or self._scorer.network is not self.network or not self._scorer.fits(obs):
             self._scorer = self.network.scorer(obs)
+        scorer = self._scorer
 
-        slot_logits = self._scorer.slot_logits(obs)
-        if batch.problem.has_stop_slot:
-            _mask_unlikely_stop(slot_logits, batch.problem.noop_action[0])
-        slots = self._pick(slot_logits, self.slot_choices)
+        def placement_logits(slots: IntArray) -> FloatArray:
+            return scorer.placement_logits(slots, batch.placement_features(slots), allowed_placements(batch, slots))
 
-        features = batch.placement_features(slots)
-        placement_logits = self._scorer.placement_logits(slots, features, allowed_placements(batch, slots))
-        placements = self._pick(placement_logits, self.placement_choices)
-        return np.stack([slots, placements], axis=1)
+        return Scores(scorer.slot_logits(obs), placement_logits, scorer.values)
 
     def compiled_network(self, sizes: Sizes) -> FrozenNetwork | None:
         """Return the network if it is the built-in one, and the policy takes its most likely actions."""
@@ -115,7 +149,7 @@ class TwoStageActor(Agent):
         rng: the generator for non-deterministic actions.
     """
 
-    def __init__(self, network: Decodable, problem: Problem, name: str, rng: np.random.Generator) -> None:
+    def __init__(self, network: AnyDecodable, problem: Problem, name: str, rng: np.random.Generator) -> None:
         super().__init__(name)
         self.network = network
         self.problem = problem
@@ -136,11 +170,7 @@ class TwoStageActor(Agent):
 
     def _logits(self, obs: Observations) -> tuple[FloatArray, FloatArray]:
         """Return the masked logits of the slots [B, S] and the placements [B, L]. A row's stage says which count."""
-        obs = {**obs, **{key: np.ascontiguousarray(obs[key], np.float32) for key in FEATURE_KEYS}}
-        observation = Observation._make(array.copy() for array in from_dict(obs))  # the scorer keeps it
-        if self._scorer is None or not self._scorer.fits(observation):
-            self._scorer = self.network.scorer(observation)
-        slot_logits = self._scorer.slot_logits(observation)
+        slot_logits, score_placements = self._score(obs)
 
         n_slots = slot_logits.shape[1]
         n_placements = obs["placements"].shape[1]
@@ -156,7 +186,24 @@ class TwoStageActor(Agent):
             may_stop = mask[:, stop[1]]  # the caller may have forbidden it
             _allow_only_stop(mask, np.where(may_stop, chosen_slots, NO_CHOICE), stop)
 
-        return slot_logits, self._scorer.placement_logits(chosen_slots, obs["placements"], mask)
+        return slot_logits, score_placements(chosen_slots, mask)
+
+    def _score(self, obs: Observations) -> tuple[FloatArray, Callable[[IntArray, BoolArray], FloatArray]]:
+        """Return the slots' logits, and a function that gives the placements' for the chosen slots and a mask."""
+        if isinstance(self.network, GraphDecodable):
+            graph = cast(Graph, obs[GRAPH])
+            scores = self.network.score(graph, obs["slots"].shape[1], obs["placements"].shape[1])
+            return scores.slot_logits, lambda slots, mask: np.where(mask, scores.placement_logits(slots), FORBIDDEN)
+
+        obs = {**obs, **{key: np.ascontiguousarray(obs[key], np.float32) for key in FEATURE_KEYS}}
+        observation = Observation._make(array.copy() for array in from_dict(obs))  # the scorer keeps it
+        if self._scorer is None or not self._scorer.fits(observation):
+            self._scorer = self.network.scorer(observation)
+
+        scorer = self._scorer
+        return scorer.slot_logits(observation), lambda slots, mask: scorer.placement_logits(
+            slots, obs["placements"], mask
+        )
 
     def _stop_action(self, n_slots: int, n_placements: int) -> tuple[int, int]:
         """Return the stop action at this size. If it uses the last slot or placement, it does so at every size."""

@@ -28,6 +28,7 @@ from allocenv.agents.two_stage.base_network import Widths
 from allocenv.agents.two_stage.compiled.inference import TRUNK
 from allocenv.agents.two_stage.decoding import TwoStageActor, TwoStagePolicy
 from allocenv.agents.two_stage.network import TwoStageNetwork
+from allocenv.agents.two_stage.networks import TREE
 from allocenv.core import Problem
 from allocenv.core.rollout import Policy
 from allocenv.core.score import ObjectiveLabel
@@ -76,8 +77,9 @@ class GeneralistParams:
             expected = "configs of the agent two_stage, one per problem or mode, with the same width and n_queries"
             raise ConfigError("generalist", "agent_params.configs", list(self.configs), expected)
 
-        if any(config.init or config.agent_params.network or config.agent_params.network_kwargs for config in configs):
-            expected = "configs without `init`, `network` and `network_kwargs`: the trunk is the built-in network"
+        has_other_network = any(config.agent_params.network != TREE for config in configs)
+        if has_other_network or any(config.init or config.agent_params.network_kwargs for config in configs):
+            expected = "configs without `init`, `network` and `network_kwargs`: the trunk is the tree network"
             raise ConfigError("generalist", "agent_params.configs", list(self.configs), expected)
         return by_adapter
 

@@ -109,17 +109,16 @@ class TwoStageActorCritic(ActorCriticPolicy):
             self._scorer = self.network.for_rollouts().scorer(observation)
 
         slot_logits = torch.from_numpy(self._scorer.slot_logits(observation))
-        slots = _choose(slot_logits, deterministic)
+        slots = choose(slot_logits, deterministic)
 
         chosen = slots.numpy().astype(np.int32)
         features, mask = self.inputs.for_stage_two(chosen)
         placement_logits = torch.from_numpy(self._scorer.placement_logits(chosen, features, mask))
-        placements = _choose(placement_logits, deterministic)
+        placements = choose(placement_logits, deterministic)
 
         values = torch.from_numpy(self._scorer.values())
-        log_prob = _log_prob(slot_logits, slots) + _log_prob(placement_logits, placements)
-        actions = placements if isinstance(self.action_space, spaces.Discrete) else torch.stack([slots, placements], -1)
-        return actions, values, log_prob
+        log_prob = log_prob_of(slot_logits, slots) + log_prob_of(placement_logits, placements)
+        return self._join_actions(slots, placements), values, log_prob
 
     def evaluate_actions(self, obs: PyTorchObs, actions: Tensor) -> tuple[Tensor, Tensor, Tensor]:
         """Return values, log-probabilities and entropies [B] of past actions, with their stored stage-two inputs."""
@@ -127,15 +126,10 @@ class TwoStageActorCritic(ActorCriticPolicy):
         outputs = self._outputs(obs)
         slot_logits = outputs.slot_logits()
 
-        if actions.ndim == 2:
-            slots, placements = actions.long().unbind(-1)
-        else:
-            placements = actions.long()
-            slots = torch.zeros_like(placements)
-
+        slots, placements = split_actions(actions)
         placement_logits = outputs.placement_logits(slots, obs[FEATURES], obs[MASK].bool())
-        log_prob = _log_prob(slot_logits, slots) + _log_prob(placement_logits, placements)
-        return outputs.value(), log_prob, _entropy(slot_logits) + _entropy(placement_logits)
+        log_prob = log_prob_of(slot_logits, slots) + log_prob_of(placement_logits, placements)
+        return outputs.value(), log_prob, entropy_of(slot_logits) + entropy_of(placement_logits)
 
     def predict_values(self, obs: PyTorchObs) -> Tensor:
         """Return the predicted returns: [B]."""
@@ -149,6 +143,9 @@ class TwoStageActorCritic(ActorCriticPolicy):
         problem = self.inputs.batch.problem
         actor = TwoStageActor(self.network.for_decoding(), problem, "two_stage", np.random.default_rng(seed))
         return actor.predict(observation, state, episode_start, deterministic)
+
+    def _join_actions(self, slots: Tensor, placements: Tensor) -> Tensor:
+        return placements if isinstance(self.action_space, spaces.Discrete) else torch.stack([slots, placements], -1)
 
     def _outputs(self, obs: PyTorchObs) -> ForwardPass:
         assert isinstance(obs, dict)
@@ -252,7 +249,14 @@ def share_credit(rewards: Array, sources: Array, starts: Array) -> None:
                 rewards[macro_move, row] = reward / len(macro_move)
 
 
-def _choose(logits: Tensor, deterministic: bool) -> Tensor:
+def split_actions(actions: Tensor) -> tuple[Tensor, Tensor]:
+    """Return the slots and the placements, [B] each, of actions [B, 2]; or of [B] if there is one slot."""
+    actions = actions.long()
+    return (actions[:, 0], actions[:, 1]) if actions.ndim == 2 else (torch.zeros_like(actions), actions)
+
+
+def choose(logits: Tensor, deterministic: bool) -> Tensor:
+    """Sample an option [B] from each row of logits [B, n], or take the most likely one."""
     if deterministic:
         return logits.argmax(-1)
 
@@ -265,9 +269,11 @@ def _choose(logits: Tensor, deterministic: bool) -> Tensor:
     return torch.searchsorted(cumulative, thresholds).squeeze(-1)
 
 
-def _log_prob(logits: Tensor, chosen: Tensor) -> Tensor:
+def log_prob_of(logits: Tensor, chosen: Tensor) -> Tensor:
+    """Return the log-probabilities [B] of the chosen options [B]."""
     return logits.log_softmax(-1).gather(-1, chosen[:, None]).squeeze(-1)
 
 
-def _entropy(logits: Tensor) -> Tensor:
+def entropy_of(logits: Tensor) -> Tensor:
+    """Return the entropy [B] of each row of logits [B, n]."""
     return -(logits.softmax(-1) * logits.log_softmax(-1)).sum(-1)

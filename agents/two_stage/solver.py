@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 import numpy as np
 
-from allocenv.agents.two_stage.decoding import Decodable, TwoStagePolicy
+from allocenv.agents.two_stage.decoding import AnyDecodable, TwoStagePolicy
 from allocenv.core import Instance, IntArray, Problem
 from allocenv.core.batch import Batch
 from allocenv.core.clock import is_counted, perf_counter
@@ -33,7 +33,7 @@ class TwoStageSolver:
     """A solver that decodes greedily once, then samples until the time is up or `trajectories` have been tried."""
 
     def __init__(
-        self, network: Decodable, trajectories: int | None = None, name: str = "two_stage", temperature: float = 1.0
+        self, network: AnyDecodable, trajectories: int | None = None, name: str = "two_stage", temperature: float = 1.0
     ) -> None:
         self.network = network
         self.trajectories = trajectories
@@ -80,7 +80,7 @@ def _row_seconds(problem: Problem, instance: Instance) -> float:
 
 
 def best_trajectory(
-    network: Decodable,
+    network: AnyDecodable,
     problem: Problem,
     instance: Instance,
     n_rows: int,

@@ -22,6 +22,8 @@ from numpy.typing import ArrayLike
 from allocenv.core.types import Array, FloatArray, IntArray
 from allocenv.utils.errors import UserError
 
+GRAPH = "graph"  # its key in an observation
+
 NO_NODE = -1
 NO_SLOT = -1
 

@@ -152,6 +152,12 @@ def add_option(out: GraphWriter, menu: int, placement: int, node: int) -> int:
 
 
 @inlined
+def placement_of(out: GraphWriter, option: int) -> int:
+    """Return the placement of an option that has been added."""
+    return int(out.decisions.integers[OPTIONS, 0, option])
+
+
+@inlined
 def add_pick(out: GraphWriter, slot: int, menu: int, node: int) -> None:
     """Add a pick for a menu that has at least one option. Its node may be NO_NODE."""
     if not (0 <= menu < next_menu(out) and NO_NODE <= node < out.nodes.lengths[out.choice_type]):

@@ -13,7 +13,7 @@ from allocenv.utils.errors import UserError
 from allocenv.utils.spelling import closest_name
 
 HOOKS = (REWARD_HOOK, *FEATURE_HOOKS.values())
-OBSERVING_MEMBERS = ("observe", "placement_features", "sizes", "feature_names")
+OBSERVING_MEMBERS = ("observe", "placement_features", "sizes", "feature_names", "graph_schema", "write_graph")
 MISSPELLING_SIMILARITY = 0.85
 
 # Baselines depend on none of these, so a variant stays comparable with its control.

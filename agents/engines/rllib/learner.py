@@ -59,7 +59,8 @@ class PPOLearner(PPOTorchLearner):  # type: ignore[misc]
             old_log_prob=batch[Columns.ACTION_LOGP],
             old_values=batch[Columns.VF_PREDS],
             log_prob=fwd_out[Columns.ACTION_LOGP],
-            values=fwd_out[Columns.VF_PREDS],
+            values=fwd_out[Columns.VF_PREDS].sum(dim=1),
+            item_values=fwd_out[Columns.VF_PREDS],
             entropy=fwd_out[ENTROPY],
         )
         loss, metrics = algorithm.loss_and_metrics(minibatch)

@@ -44,7 +44,7 @@ class PolicyModule(TorchRLModule, ValueFunctionAPI):  # type: ignore[misc]
         if entropy is None:
             entropy = -log_prob  # SB3's approximation where there is no analytical form
 
-        return {Columns.VF_PREDS: values.flatten(), Columns.ACTION_LOGP: log_prob, ENTROPY: entropy}
+        return {Columns.VF_PREDS: values.reshape(len(actions), -1), Columns.ACTION_LOGP: log_prob, ENTROPY: entropy}
 
     def compute_values(self, batch: dict[str, Any], embeddings: Tensor | None = None) -> Tensor:
         """Return the predicted returns, [B]."""

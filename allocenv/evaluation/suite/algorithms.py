@@ -5,7 +5,7 @@ import json
 import os
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, fields
+from dataclasses import dataclass, field, fields
 from functools import partial
 from pathlib import Path
 from typing import Any, ClassVar, NamedTuple
@@ -25,7 +25,7 @@ from allocenv.agents.sb3.policy_choice import has_masked_default_policy
 from allocenv.agents.training import loop
 from allocenv.agents.training.event_file import remove_curves
 from allocenv.agents.two_stage.agent import TwoStageParams
-from allocenv.agents.two_stage.linear_network import LinearNetwork
+from allocenv.agents.two_stage.networks import reads_graph
 from allocenv.evaluation.baselines import RANDOM
 from allocenv.evaluation.suite.curve import CURVE_FOLDER
 from allocenv.evaluation.suite.random_agent import RandomAgent
@@ -43,13 +43,8 @@ from allocenv.utils.spelling import did_you_mean
 #: The entries of a config that belong to the task, or to the benchmark.
 FIXED_KEYS = ("problem", "params", "train_params", "name", "seed", "train.total_steps")
 
-#: The linear entry is `two_stage` with these changes, so the two differ only in their policies.
+#: This entry is `two_stage` without hidden layers, so the two differ only in their policies.
 LINEAR_POLICY = "linear_policy"
-LINEAR_OVERRIDES = {
-    "agent_params.network": import_path(LinearNetwork),
-    "agent_params.width": TwoStageParams.width,  # the defaults, since it has neither
-    "agent_params.n_queries": TwoStageParams.n_queries,
-}
 
 
 class Training(NamedTuple):
@@ -156,6 +151,23 @@ class ConfigAlgorithm(Algorithm):
 
 
 @dataclass(frozen=True)
+class LinearPolicy(ConfigAlgorithm):
+    """The agent `two_stage` with a linear policy on what its network reads: the task's graph, or its plain arrays."""
+
+    source: str = "two_stage"
+    overrides: Mapping[str, Any] = field(default_factory=dict)
+
+    def config(self, task: Task, seed: int) -> RunConfig:
+        network = ConfigAlgorithm(self.source, {}).config(task, seed).agent_params.network
+        changes = {
+            "agent_params.network": "linear_graph" if reads_graph(network) else "linear",
+            "agent_params.width": TwoStageParams.width,  # the defaults, since its policy has neither
+            "agent_params.n_queries": TwoStageParams.n_queries,
+        }
+        return ConfigAlgorithm(self.source, {**changes, **self.overrides}).config(task, seed)
+
+
+@dataclass(frozen=True)
 class FunctionAlgorithm(Algorithm):
     """A user's function `train(task, seed)`, which gets a `TrainingTask` and returns anything that `load` accepts."""
 
@@ -256,7 +268,7 @@ def as_algorithm(source: Any, overrides: Mapping[str, Any]) -> Algorithm:
     if name == RANDOM:
         return RandomPlay()
     if name == LINEAR_POLICY:
-        return ConfigAlgorithm("two_stage", {**LINEAR_OVERRIDES, **overrides})
+        return LinearPolicy(overrides=overrides)
     if is_import_path(name) and not isinstance(imported := import_object(name), type):
         return as_algorithm(imported, overrides)
 
@@ -333,7 +345,7 @@ def _is_problem_param(key: str) -> bool:
         return False
 
     problem_classes: list[Any] = list(PROBLEMS.values())
-    return any(key == field.name for problem_class in problem_classes for field in fields(problem_class))
+    return any(key == param.name for problem_class in problem_classes for param in fields(problem_class))
 
 
 def _validate_config_exists(name: str) -> None:

@@ -245,6 +245,11 @@ def placement_features(
     _describe_placements(rules, scale, state, cache.outlook, slots, out, lo, hi)
 
 
+def slot_masks(rules: Rules, scale: Scale, state: State, cache: FeatureCache, n_rows: int) -> BoolArray:
+    """Return the shortlists of the first rows, [n_rows, M + 1]."""
+    return _refresh_cache(rules, scale, state, cache, 0, n_rows)[:n_rows]
+
+
 def check(rules: Rules, scale: Scale, state: State, cache: FeatureCache, row: int) -> None:
     """Raise ValueError if the row's cached features differ from those computed from scratch."""
     _refresh_cache(rules, scale, state, cache, row, row + 1)
@@ -259,12 +264,13 @@ def check(rules: Rules, scale: Scale, state: State, cache: FeatureCache, row: in
             raise ValueError(f"Row {row}: the cached `{name}` differs from its recomputed value.")
 
 
-def _refresh_cache(rules: Rules, scale: Scale, state: State, cache: FeatureCache, lo: int, hi: int) -> None:
-    """Observe for the sake of the cache. A kernel of its own would take seconds to compile."""
+def _refresh_cache(rules: Rules, scale: Scale, state: State, cache: FeatureCache, lo: int, hi: int) -> BoolArray:
+    """Observe for the cache and the slot masks. A kernel of its own would take seconds to compile."""
     n_rows, n_vms = state.movable.shape
-    unused = Observation.zeros(n_rows, Sizes(n_vms + 1, 0, 0, 0, 0, len(CONTEXT_FEATURES)))
+    obs = Observation.zeros(n_rows, Sizes(n_vms + 1, 0, 0, 0, 0, len(CONTEXT_FEATURES)))
     write = _observe_plain if cache.is_plain else _observe
-    write(rules, scale, state, cache, unused, lo, hi)
+    write(rules, scale, state, cache, obs, lo, hi)
+    return obs.slot_mask
 
 
 @kernel

@@ -13,23 +13,32 @@ from allocenv.core import (
     FeatureNames,
     FloatArray,
     IntArray,
+    LongArray,
     Observation,
     Outcome,
     Problem,
     Sizes,
     resource_state,
 )
+from allocenv.core.graph import GraphSchema
+from allocenv.core.graph_writer import GraphWriter
 from allocenv.core.instance_sets import SAMPLED_SETS, TEST
 from allocenv.core.supply import Supply, UserSource, find_supply, source_names
+from allocenv.jit import interpreted
 from allocenv.problems.vm import look_ahead, model, observation, render
 from allocenv.problems.vm.cluster import MAX_COST, Cluster
 from allocenv.problems.vm.fragmentation import view_of_row
+from allocenv.problems.vm.graph.migrations import allocate_directory
+from allocenv.problems.vm.graph.schema import SCHEMA
+from allocenv.problems.vm.graph.survey import allocate_survey
+from allocenv.problems.vm.graph.writing import write_graph
 from allocenv.problems.vm.instances.sets import named_set
 from allocenv.problems.vm.instances.sources import FixedSource, Source, find_source
 from allocenv.problems.vm.objective import Objective, Rules, coefficients_of, compile_rules, term_rows
 from allocenv.problems.vm.observation import FEATURES_BY_OBSERVATION, FULL, Scale
 from allocenv.problems.vm.pending import waiting_mask
 from allocenv.problems.vm.placement import Placement
+from allocenv.problems.vm.shortlist import counts_one_chunk_size
 from allocenv.problems.vm.workload import MAX_TYPICAL_SIZES
 from allocenv.utils.errors import UserError
 
@@ -244,6 +253,21 @@ class VMRescheduling(Problem[Episode, Cluster]):
 
     def placement_features(self, state: Episode, slots: IntArray, out: FloatArray, lo: int, hi: int) -> None:
         observation.placement_features(self.rules, self.scale, state.model, state.obs_cache, slots, out, lo, hi)
+
+    @property
+    def graph_schema(self) -> GraphSchema | None:
+        has_graph = not self.places_vms and interpreted(counts_one_chunk_size)(self.rules)
+        return SCHEMA if has_graph else None
+
+    def write_graph(self, state: Episode, out: GraphWriter, n_rows: int) -> None:
+        slot_masks = observation.slot_masks(self.rules, self.scale, state.model, state.obs_cache, n_rows)
+        merges_vms = not self.extra_feature_names.slots  # a user's feature may tell equal VMs apart
+        survey = allocate_survey(self.dims, self.scale)
+        directory = allocate_directory(self.dims)
+        write_graph(self.scale, float(self.move_price), merges_vms, state.model, slot_masks, survey, directory, out)
+
+    def decision_keys(self, state: Episode, rows: IntArray, actions: IntArray) -> LongArray:
+        return actions.astype(np.int64)  # an agent moves no VM twice
 
     # Results
 

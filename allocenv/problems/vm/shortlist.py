@@ -23,7 +23,7 @@ from allocenv.problems.vm.objective import Rules
 @kernel
 def write_shortlist(rules: Rules, state: State, outlook: Outlook, row: int, slot_mask: BoolArray) -> None:
     """Write the row's shortlist into `slot_mask`, [M + 1]. The outlook must be up to date."""
-    counts_one_size = _counts_one_chunk_size(rules)
+    counts_one_size = counts_one_chunk_size(rules)
 
     for vm in range(state.alloc.n_items[row]):
         is_whole = counts_one_size and _is_whole_chunks(rules, state.alloc, row, vm)
@@ -41,7 +41,7 @@ def write_plain_shortlist(state: State, row: int, slot_mask: BoolArray) -> None:
 
 
 @kernel
-def _counts_one_chunk_size(rules: Rules) -> bool:
+def counts_one_chunk_size(rules: Rules) -> bool:
     """Return whether the objective is a single fragment rate, of chunks that do not span cells."""
     has_other_parts = rules.empty_weight != 0 or rules.load_weight != 0 or rules.fill_weight != 0
     return not has_other_parts and rules.term_resource.size == 1 and bool(rules.term_nodes[0] != 2)

@@ -1,0 +1,150 @@
+"""Sums and maxima over the edges of a graph.
+
+Each is defined in plain torch. On a CPU, one kernel takes the place of both: with their gradients, `index_add`,
+`scatter_reduce`, `embedding_bag`, `segment_reduce` and sparse products are all at least five times slower there.
+
+Shapes: n receivers, m senders, D channels.
+"""
+
+from typing import Any
+
+import numpy as np
+import torch
+from torch import Tensor
+
+from allocenv.core import Array, FloatArray, IntArray
+from allocenv.core.graph import Edges
+from allocenv.jit import kernel
+
+NO_EDGE = -1
+
+_NO_LABELS = np.zeros((0, 0), np.float32)
+_NO_WINNERS = np.zeros((0, 0), np.int32)
+
+
+def sum_over_edges(messages: Tensor, edges: Edges, n_receivers: int) -> Tensor:
+    """Return each receiver's weighted sum [n, D] of its senders' messages [m, D]."""
+    _validate_indices(edges, n_receivers, len(messages))
+    if _suits_kernel(messages):
+        sums: Tensor = _SumOverEdges.apply(messages, edges, n_receivers)  # type: ignore[no-untyped-call]
+        return sums
+
+    weights = torch.as_tensor(edges.weights, device=messages.device)
+    sent = weights[:, None] * messages[as_indices(edges.senders, messages)]
+    return messages.new_zeros(n_receivers, messages.shape[1]).index_add(0, as_indices(edges.receivers, messages), sent)
+
+
+def max_over_edges(messages: Tensor, edges: Edges, n_receivers: int, label_terms: Tensor | None = None) -> Tensor:
+    """Return each receiver's maximum [n, D] of zero and its senders' messages [m, D], in every channel.
+
+    `label_terms`, [labels, D], are added to the messages along the edges that have each label.
+    """
+    _validate_indices(edges, n_receivers, len(messages))
+    if label_terms is None:
+        label_terms = messages.new_zeros(1, messages.shape[1])
+    if edges.labels.max(initial=0) >= len(label_terms) or label_terms.shape[1] != messages.shape[1]:
+        raise ValueError("Expected a term for each label, as wide as a message.")
+
+    if _suits_kernel(messages) and len(edges.senders) > 0:
+        maxima: Tensor = _MaxOverEdges.apply(messages, label_terms, edges, n_receivers)  # type: ignore[no-untyped-call]
+        return maxima
+
+    sent = messages[as_indices(edges.senders, messages)] + label_terms[as_indices(edges.labels, messages)]
+    receivers = as_indices(edges.receivers, messages)[:, None].expand_as(sent)
+    return messages.new_zeros(n_receivers, messages.shape[1]).scatter_reduce(0, receivers, sent, "amax")
+
+
+def reverse(edges: Edges) -> Edges:
+    """Return the same edges in the other direction."""
+    return Edges(edges.starts, edges.senders, edges.receivers, edges.weights, edges.labels)
+
+
+def as_indices(array: Array, like: Tensor) -> Tensor:
+    """Return indices as a tensor on the device of another."""
+    return torch.as_tensor(array.astype(np.int64, copy=False), device=like.device)
+
+
+def _validate_indices(edges: Edges, n_receivers: int, n_senders: int) -> None:
+    """The kernel would write beyond its arrays if a network mixed up two types of node."""
+    if edges.receivers.max(initial=-1) >= n_receivers or edges.senders.max(initial=-1) >= n_senders:
+        raise IndexError(f"These edges do not run from {n_senders} senders to {n_receivers} receivers.")
+
+
+def _suits_kernel(messages: Tensor) -> bool:
+    return messages.device.type == "cpu" and messages.dtype == torch.float32
+
+
+def _as_array(tensor: Tensor) -> FloatArray:
+    return np.ascontiguousarray(tensor.detach().numpy())
+
+
+class _SumOverEdges(torch.autograd.Function):
+    @staticmethod
+    def forward(ctx: Any, messages: Tensor, edges: Edges, n_receivers: int) -> Tensor:
+        ctx.edges = edges
+        ctx.n_senders = len(messages)
+
+        sums = messages.new_zeros(n_receivers, messages.shape[1])
+        _pool(sums.numpy(), _NO_WINNERS, _as_array(messages), _NO_LABELS, *edges[1:])
+        return sums
+
+    @staticmethod
+    def backward(ctx: Any, gradient: Tensor) -> tuple[Tensor, None, None]:
+        return sum_over_edges(gradient, reverse(ctx.edges), ctx.n_senders), None, None
+
+
+class _MaxOverEdges(torch.autograd.Function):
+    @staticmethod
+    def forward(ctx: Any, messages: Tensor, label_terms: Tensor, edges: Edges, n_receivers: int) -> Tensor:
+        maxima = messages.new_zeros(n_receivers, messages.shape[1])
+        ctx.winners = np.full(maxima.shape, NO_EDGE, np.int32)
+        ctx.edges = edges
+        ctx.shapes = (messages.shape, label_terms.shape)
+
+        _pool(maxima.numpy(), ctx.winners, _as_array(messages), _as_array(label_terms), *edges[1:])
+        return maxima
+
+    @staticmethod
+    def backward(ctx: Any, gradient: Tensor) -> tuple[Tensor, Tensor | None, None, None]:
+        winners = ctx.winners.astype(np.int64)
+        message_shape, label_shape = ctx.shapes
+
+        def pass_to(source_of_edge: IntArray, n_sources: int, n_channels: int) -> Tensor:
+            sources = np.append(source_of_edge, n_sources)[winners]  # NO_EDGE leads to a spare row
+            return gradient.new_zeros(n_sources + 1, n_channels).scatter_add(
+                0, as_indices(sources, gradient), gradient
+            )[:-1]
+
+        label_gradient = pass_to(ctx.edges.labels, *label_shape) if ctx.needs_input_grad[1] else None
+        return pass_to(ctx.edges.senders, *message_shape), label_gradient, None, None
+
+
+@kernel
+def _pool(
+    out: FloatArray,
+    winners: IntArray,
+    messages: FloatArray,
+    label_terms: FloatArray,
+    receivers: IntArray,
+    senders: IntArray,
+    weights: FloatArray,
+    labels: IntArray,
+) -> None:
+    """Add the messages to `out`, [n, D]. With `winners`, [n, D], keep their maximum instead, and note its edge."""
+    for edge in range(len(receivers)):
+        pooled = out[receivers[edge]]
+        message = messages[senders[edge]]
+
+        if winners.size == 0:
+            weight = weights[edge]
+            for channel in range(len(pooled)):
+                pooled[channel] += weight * message[channel]
+            continue
+
+        label_term = label_terms[labels[edge]]
+        winner = winners[receivers[edge]]
+        for channel in range(len(pooled)):
+            value = message[channel] + label_term[channel]
+            candidate = np.int32(edge) if value > pooled[channel] else np.int32(NO_EDGE)
+            winner[channel] = max(winner[channel], candidate)  # a branch here would be mispredicted
+            pooled[channel] = max(pooled[channel], value)
