@@ -180,18 +180,21 @@ class Update(nn.Module):
             name: relation for name, relation in schema.relations.items() if relation.receiver == node_type
         }
 
-        self.own = nn.Linear(width, width, bias=False)
+        # The choices are by far the most nodes, and get their own hidden layer with their scores.
+        self.own = None if node_type == schema.choices else nn.Linear(width, width, bias=False)
         self.messages = nn.ModuleList(
             SumMessage(width) if relation.pooling == "sum" else MaxMessage(relation, width)
             for relation in self.relations.values()
         )
 
     def forward(self, nodes: Mapping[str, Tensor], edges: Mapping[str, Edges]) -> Tensor:
-        hidden: Tensor = self.own(nodes[self.node_type])
-        hidden += nodes[self.node_type]
+        hidden = nodes[self.node_type]
+        if self.own is not None:
+            hidden = hidden + self.own(hidden)
+
         for (name, relation), message in zip(self.relations.items(), self.messages, strict=True):
-            hidden += message(nodes[relation.sender], edges[name], len(hidden))
-        return hidden.relu_()
+            hidden = message(nodes[relation.sender], edges[name], len(hidden)).add_(hidden)
+        return hidden.relu()
 
 
 class SumMessage(nn.Module):
