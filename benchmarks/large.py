@@ -265,7 +265,7 @@ def measure_agent(n_pms: int, is_divided: bool) -> Measurement:
     """Measure the pretrained agent without a time limit."""
     cluster = cluster_of(n_pms)
     problem = VMRescheduling.on(cluster, max_moves=n_pms // PMS_PER_MOVE)
-    agent = pretrained_starts(problem)["two_stage"].solver
+    agent = pretrained_starts(problem)["vmr2l"].solver
     solver = Divided(agent, max_rounds=1) if is_divided else agent
 
     options = SolverOptions(FOREVER, np.random.default_rng(0), workers=N_CORES)

@@ -1,14 +1,14 @@
 """Agents as solvers, so that they can join heuristics and search in evaluations and plans."""
 
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
 import numpy as np
-import torch
 
 from allocenv.agents.acting import Agent, ObservationPolicy
+from allocenv.agents.nn.threads import one_thread
 from allocenv.agents.two_stage import TwoStagePolicy, TwoStageSolver
+from allocenv.agents.two_stage.beam import BeamSolver
 from allocenv.core import Instance, Problem
 from allocenv.core.rollout import PlaysCompiled, PolicySolver, SimulatedPolicy, compiled_network, rollout
 from allocenv.core.solver import Solution, Solver, SolverOptions
@@ -35,7 +35,7 @@ def batch_solver(agent: Agent) -> Callable[[Problem, Sequence[Instance]], list[S
     """Return a function that plays the episodes of `episode_solver` on many instances, all in one batch."""
 
     def solve(problem: Problem, instances: Sequence[Instance]) -> list[Solution]:
-        with _one_thread():
+        with one_thread():
             episodes = rollout(problem, instances, agent.policy(problem))
         return [
             Solution(episode.actions, episode.cost if episode.valid else np.inf, found_by=agent.name)
@@ -59,6 +59,17 @@ def sampling_solver(agent: Agent, problem: Problem) -> Solver | None:
     return _SingleThreaded(TwoStageSolver(policy.network, name=agent.name, temperature=policy.temperature))
 
 
+def beam_solver(agent: Agent, problem: Problem) -> Solver | None:
+    """Return the beam search of a two-stage agent with a critic; otherwise None, as from `sampling_solver`."""
+    if not problem.fully_observable:
+        return None
+
+    policy = agent.policy(problem)
+    if not isinstance(policy, TwoStagePolicy) or not policy.has_critic:
+        return None
+    return _SingleThreaded(BeamSolver(policy, agent.name))
+
+
 def planning_solver(agent: Agent, problem: Problem) -> Solver:
     """Return the solver that plays one episode for the planner. A two-stage agent's is cut at its best step.
 
@@ -77,16 +88,5 @@ class _SingleThreaded(NamedTuple):
     solver: Solver
 
     def __call__(self, problem: Problem, instance: Instance, options: SolverOptions) -> Solution:
-        with _one_thread():
+        with one_thread():
             return self.solver(problem, instance, options)
-
-
-@contextmanager
-def _one_thread() -> Iterator[None]:
-    """Run torch on one thread. More threads are slower on such small inputs, and round differently."""
-    n_threads = torch.get_num_threads()
-    torch.set_num_threads(1)
-    try:
-        yield
-    finally:
-        torch.set_num_threads(n_threads)

@@ -10,8 +10,12 @@ from safetensors.numpy import load_file
 from allocenv.agents.files.model_cards import ModelCard, Requirements, model_cards, requirements_for, weights_file
 from allocenv.agents.nn.definitions import SET_EXTRACTOR, SET_POLICIES, TWO_STAGE_NETWORK
 from allocenv.agents.two_stage import FrozenNetwork, TwoStagePolicy, TwoStageSolver
+from allocenv.agents.two_stage.beam import BeamSolver
 from allocenv.agents.two_stage.compiled.inference import TRUNK
+from allocenv.agents.two_stage.decoding import GraphDecodable, Scores
 from allocenv.core import Instance, Problem
+from allocenv.core.graph import Graph, GraphSchema
+from allocenv.core.graph_variants import why_no_graph
 from allocenv.core.interface import with_interface
 from allocenv.core.rollout import PolicySolver
 from allocenv.core.solver import Solution, Solver, SolverOptions, SolverSpec
@@ -52,8 +56,8 @@ def pretrained_starts(problem: Problem) -> dict[str, SolverSpec]:
     """Return the solvers that give the planner a start: a two-stage agent's episode, cut at its best step."""
     starts = {}
     for name, card, _ in _suitable_agents(problem):
-        if _may_choose_among_plans(card, problem):
-            solver = TwoStageSolver(load_two_stage_network(name), trajectories=1)
+        if _may_choose_among_plans(card, problem) and not _reads_graph(card):
+            solver = TwoStageSolver(load_two_stage_network(name), trajectories=1, name=_solver_name(name, card))
             starts[solver.name] = SolverSpec(solver, role="start", learned=True)
     return starts
 
@@ -106,8 +110,14 @@ def _suitable_agents(problem: Problem) -> Iterator[tuple[str, ModelCard, Require
     """Yield the name, the card and the requirements of each pretrained agent that is meant for the problem."""
     for name, card in model_cards().items():
         requirements = requirements_for(card, built_in(type(problem)))
-        if requirements is not None and _meets(problem, requirements) and _has_its_network(card):
+        if requirements is None or not _meets(problem, requirements):
+            continue
+        if not (_reads_graph(card) and why_no_graph(problem)) and _has_its_network(card):
             yield name, card, requirements
+
+
+def _reads_graph(card: ModelCard) -> bool:
+    return bool(card["config"]["agent_params"].get("network") == "graph")
 
 
 def _has_its_network(card: ModelCard) -> bool:
@@ -153,16 +163,47 @@ def _unmet_params(problem: Problem, requirements: Requirements) -> dict[str, Any
 
 
 def _two_stage_solvers(name: str, card: ModelCard) -> dict[str, SolverSpec]:
-    """Return a two-stage network's rows: one episode of its most likely actions, and the best of many episodes."""
-    network = load_two_stage_network(name)
-    temperature = card["config"]["agent_params"].get("sampling_temperature", 1.0)
-    one_episode = PolicySolver(lambda problem, rng: TwoStagePolicy(network), "two_stage")
-    sampled = TwoStageSolver(network, name="two_stage_sampled", temperature=temperature)
+    """Return a two-stage network's rows: its most likely episode, the best of many and, with a critic, its beam."""
+    network = _LazyGraphNetwork(name, card) if _reads_graph(card) else load_two_stage_network(name)
+    params = card["config"]["agent_params"]
+    temperature = params.get("sampling_temperature", 1.0)
+    row = _solver_name(name, card)
 
-    return {
-        "two_stage": SolverSpec(one_episode, role="none", learned=True),
-        "two_stage_sampled": SolverSpec(sampled, role="none", learned=True),
-    }
+    solvers: list[PolicySolver | TwoStageSolver | BeamSolver] = [
+        PolicySolver(lambda problem, rng: TwoStagePolicy(network), row),
+        TwoStageSolver(network, name=f"{row}_sampled", temperature=temperature),
+    ]
+    if params["critic"]:
+        solvers.append(BeamSolver(TwoStagePolicy(network), f"{row}_beam"))
+    return {solver.name: SolverSpec(solver, role="none", learned=True) for solver in solvers}
+
+
+class _LazyGraphNetwork(GraphDecodable):
+    """A pretrained graph network, which is built for the first graph. It needs torch, but not Stable-Baselines3."""
+
+    def __init__(self, name: str, card: ModelCard) -> None:
+        self.name = name
+        self.params = card["config"]["agent_params"]
+        self._network: GraphDecodable | None = None
+
+    def score(self, graph: Graph, n_slots: int, n_placements: int) -> Scores:
+        from allocenv.agents.nn.threads import one_thread
+
+        if self._network is None:
+            self._network = self._load(graph.schema)
+        with one_thread():
+            return self._network.score(graph, n_slots, n_placements)
+
+    def _load(self, schema: GraphSchema) -> GraphDecodable:
+        import safetensors.torch
+        import torch
+
+        from allocenv.agents.two_stage.graph.network import GraphNetwork
+
+        with torch.random.fork_rng(devices=[]):
+            network = GraphNetwork(schema, self.params["width"], **self.params["network_kwargs"])
+        network.load_state_dict(safetensors.torch.load_file(weights_file(self.name)))
+        return network.for_decoding()
 
 
 class _LazySolver:

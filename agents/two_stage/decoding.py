@@ -57,6 +57,7 @@ class Scores(NamedTuple):
     slot_logits: FloatArray  # [B, S]
     placement_logits: Callable[[IntArray], FloatArray]  # [B, L], for the chosen slots [B]
     values: Callable[[], FloatArray]  # the predicted returns, [B]
+    return_bounds: FloatArray | float = np.inf  # those of a graph, [B]
 
 
 class GraphDecodable(ABC):
@@ -100,7 +101,7 @@ class TwoStagePolicy:
     def __call__(self, batch: Batch) -> IntArray:
         scores = self.score(batch)
         if batch.problem.has_stop_slot:
-            _mask_unlikely_stop(scores.slot_logits, batch.problem.noop_action[0])
+            mask_unlikely_stop(scores.slot_logits, batch.problem.noop_action[0])
 
         slots = self._pick(scores.slot_logits, self.slot_choices)
         placements = self._pick(scores.placement_logits(slots), self.placement_choices)
@@ -181,7 +182,7 @@ class TwoStageActor(Agent):
 
         if self.problem.has_stop_slot:
             stop = self._stop_action(n_slots, n_placements)
-            _mask_unlikely_stop(slot_logits, stop[0])
+            mask_unlikely_stop(slot_logits, stop[0])
 
             may_stop = mask[:, stop[1]]  # the caller may have forbidden it
             _allow_only_stop(mask, np.where(may_stop, chosen_slots, NO_CHOICE), stop)
@@ -239,7 +240,7 @@ def _allow_only_stop(mask: BoolArray, slots: IntArray, stop: tuple[int, int]) ->
     mask[is_stop, stop[1]] = True
 
 
-def _mask_unlikely_stop(logits: FloatArray, stop_slot: int) -> None:
+def mask_unlikely_stop(logits: FloatArray, stop_slot: int) -> None:
     """Mask the stop slot in rows of `logits` [B, S] where its probability is at most `MIN_STOP_PROBABILITY`."""
     unnormalised_probs = np.exp(logits - logits.max(1, keepdims=True))
     is_unlikely = unnormalised_probs[:, stop_slot] <= MIN_STOP_PROBABILITY * unnormalised_probs.sum(1)

@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 import numpy as np
 
-from allocenv.agents.two_stage.decoding import AnyDecodable, TwoStagePolicy
+from allocenv.agents.two_stage.decoding import AnyDecodable, GraphDecodable, TwoStagePolicy
 from allocenv.core import Instance, IntArray, Problem
 from allocenv.core.batch import Batch
 from allocenv.core.clock import is_counted, perf_counter
@@ -42,10 +42,10 @@ class TwoStageSolver:
 
     def __call__(self, problem: Problem, instance: Instance, options: SolverOptions) -> Solution:
         start_time = perf_counter()
-        row_seconds = _row_seconds(problem, instance)
+        seconds_per_row = row_seconds(self.network, problem, instance)
 
         def should_stop(n_rows: int = 1, must_finish: bool = False) -> bool:
-            elapsed = perf_counter(SECONDS_PER_STEP + row_seconds * n_rows) - start_time
+            elapsed = perf_counter(SECONDS_PER_STEP + seconds_per_row * n_rows) - start_time
             return options.stop() or (elapsed >= options.seconds and not must_finish)
 
         # As in `PolicySolver`, a partial plan may be invalid. And the best of many episodes needs at least a whole one.
@@ -72,8 +72,11 @@ class TwoStageSolver:
         return Solution(best.actions, best.objective, found_by=self.name, seconds=perf_counter() - start_time)
 
 
-def _row_seconds(problem: Problem, instance: Instance) -> float:
-    """Return about how long one step of one trajectory takes."""
+def row_seconds(network: AnyDecodable, problem: Problem, instance: Instance) -> float:
+    """Return about how long one step of one trajectory takes. A graph network charges its own share itself."""
+    if isinstance(network, GraphDecodable):
+        return problem.step_seconds(instance)
+
     sizes = problem.sizes
     network_seconds = SECONDS_PER_ROW + SECONDS_PER_SLOT * sizes.slots + SECONDS_PER_PLACEMENT * sizes.placements
     return network_seconds + problem.step_seconds(instance)

@@ -84,6 +84,13 @@ def named_arrays(state: State, prefix: str = "") -> Iterator[tuple[str, Array]]:
             yield from named_arrays(value, f"{prefix}{field}.")
 
 
+def take_rows(state: State, rows: Array) -> State:
+    """Return a new state that holds copies of these rows."""
+    return state._make(
+        part.take(rows, axis=0) if isinstance(part, np.ndarray) else take_rows(part, rows) for part in state
+    )
+
+
 def copy_arrays(state: State) -> dict[str, Array]:
     """Return a copy of every array, keyed by its dotted field name."""
     return {name: array.copy() for name, array in named_arrays(state)}

@@ -8,9 +8,9 @@ from inspect import unwrap
 from typing import Any, Generic
 
 import numpy as np
-from typing_extensions import TypeVar
+from typing_extensions import Self, TypeVar
 
-from allocenv.core.arrays import copy_arrays, load_arrays, named_arrays
+from allocenv.core.arrays import copy_arrays, load_arrays, named_arrays, take_rows
 from allocenv.core.graph import Graph
 from allocenv.core.graph_variants import own_schema, with_extra_features
 from allocenv.core.graph_writer import GraphBuilder
@@ -101,6 +101,17 @@ class Batch(Generic[ProblemT]):
         for _, array in named_arrays(self.state):
             array[1:] = array[0]
 
+    def take(self, rows: Array) -> Self:
+        """Return a batch with copies of these episodes, for a search. It shares their random generators."""
+        batch = object.__new__(type(self))
+        vars(batch).update(vars(self), n=len(rows), _threads=1, _pool=None)
+
+        batch.state = take_rows(self.state, rows)
+        batch.outcome = Outcome.zeros(batch.n)
+        batch.is_idle = self.is_idle[rows]
+        batch.rngs = [self.rngs[row] for row in rows.tolist()]
+        return batch
+
     def step(self, actions: IntArray) -> Outcome:
         """Apply one action (slot, placement) per row, [B, 2]. The next step overwrites the returned arrays."""
         actions = np.ascontiguousarray(actions, np.int32)
@@ -156,11 +167,10 @@ class Batch(Generic[ProblemT]):
         self._for_all_rows(self.problem.placement_features, self.state, self._as_slots(slots), features)
         return features
 
-    def graph(self, n_rows: int | None = None) -> Graph:
-        """Return the graph of the first `n_rows` episodes, or of all. Raises UserError if the problem has none."""
+    def graph(self) -> Graph:
+        """Return the graph of all episodes in new arrays. Raises UserError if the problem has none."""
         problem = self.problem
-        n_rows = self.n if n_rows is None else n_rows
-        graph = self._graph_builder.build(lambda out: problem.write_graph(self.state, out, n_rows), n_rows)
+        graph = self._graph_builder.build(lambda out: problem.write_graph(self.state, out, self.n), self.n)
 
         if type(problem).shapes_reward:  # the bounds hold only for the problem's own rewards
             graph.return_bounds.fill(np.inf)
@@ -168,7 +178,7 @@ class Batch(Generic[ProblemT]):
 
     @cached_property
     def _graph_builder(self) -> GraphBuilder:
-        return GraphBuilder(own_schema(self.problem), self.n)
+        return GraphBuilder(own_schema(self.problem))
 
     def item_rewards(self) -> FloatArray:
         """Return the parts that add up to the latest rewards, [B, S + 1]: one for each slot, and then the rest.

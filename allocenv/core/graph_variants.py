@@ -59,7 +59,7 @@ def with_extra_features(problem: Problem, graph: Graph, obs: Observation) -> Gra
         of_bins = _gather(_last_columns(obs.bins, len(extra.bins)), rows, table.bins)
         nodes[name] = table._replace(features=np.hstack([table.features, of_slots, of_bins]))
 
-    context = np.hstack([graph.context, _last_columns(obs.context[: graph.n_rows], len(extra.context))])
+    context = np.hstack([graph.context, _last_columns(obs.context, len(extra.context))])
     return replace(graph, schema=observed_schema(problem), context=context, nodes=nodes)
 
 

@@ -20,7 +20,7 @@ from allocenv.core.types import FloatArray, IntArray, LongArray
 from allocenv.jit import by_address, inlined, kernel
 from allocenv.utils.errors import UserError
 
-INITIAL_ROOM = 1_000  # entries of each table
+INITIAL_ROOM = 10_000  # entries of each table
 GROWTH = 3
 
 # The tables of `GraphWriter.decisions`
@@ -208,15 +208,14 @@ def _append(tables: Tables, table: int, first: int, second: int, third: int, num
 
 
 class GraphBuilder:
-    """Builds graphs of up to `max_rows` episodes, and keeps its memory from one to the next."""
+    """Builds graphs, and keeps its memory from one to the next."""
 
-    def __init__(self, schema: GraphSchema, max_rows: int) -> None:
+    def __init__(self, schema: GraphSchema) -> None:
         self.schema = schema
-        self.max_rows = max_rows
-        self._writer = self._allocate(INITIAL_ROOM, INITIAL_ROOM, INITIAL_ROOM)
+        self._writer = self._allocate(1, INITIAL_ROOM, INITIAL_ROOM, INITIAL_ROOM)
 
-    def __reduce__(self) -> tuple[type, tuple[GraphSchema, int]]:
-        return GraphBuilder, (self.schema, self.max_rows)
+    def __reduce__(self) -> tuple[type, tuple[GraphSchema]]:
+        return GraphBuilder, (self.schema,)
 
     def build(self, write: Callable[[GraphWriter], None], n_rows: int) -> Graph:
         """Return, in new arrays, the graph of the episodes that `write` describes. It may be called several times.
@@ -224,9 +223,9 @@ class GraphBuilder:
         Raises:
             UserError: a row was not finished, or a feature or a weight is not finite.
         """
-        while not self._try_writing(write):
+        while n_rows > len(self._writer.context) or not self._try_writing(write):
             writer = self._writer
-            self._writer = self._allocate(*map(_needed_room, (writer.nodes, writer.edges, writer.decisions)))
+            self._writer = self._allocate(n_rows, *map(_needed_room, (writer.nodes, writer.edges, writer.decisions)))
 
         if self._writer.nodes.starts[0, : n_rows + 1].min() < 0:
             raise UserError("write_graph: expected a call of `finish_row(row)` at the end of every row.")
@@ -249,7 +248,7 @@ class GraphBuilder:
             return False
         return True
 
-    def _allocate(self, node_room: int, edge_room: int, decision_room: int) -> GraphWriter:
+    def _allocate(self, n_rows: int, node_room: int, edge_room: int, decision_room: int) -> GraphWriter:
         schema = self.schema
         n_features = np.array([len(names) for names in schema.nodes.values()], np.int32)
         relations = [
@@ -260,14 +259,14 @@ class GraphBuilder:
         def tables(n_tables: int, room: int) -> Tables:
             return Tables(
                 lengths=np.zeros(n_tables, np.int64),
-                starts=np.zeros((n_tables, self.max_rows + 1), np.int32),
+                starts=np.zeros((n_tables, n_rows + 1), np.int32),
                 integers=np.empty((n_tables, N_COLUMNS, room), np.int32),
                 floats=np.empty((n_tables, room), np.float32),
             )
 
         return GraphWriter(
-            context=np.empty((self.max_rows, len(schema.context)), np.float32),
-            return_bounds=np.empty(self.max_rows, np.float32),
+            context=np.empty((n_rows, len(schema.context)), np.float32),
+            return_bounds=np.empty(n_rows, np.float32),
             features=np.empty((len(n_features), node_room, n_features.max()), np.float32),
             nodes=tables(len(n_features), node_room),
             edges=tables(len(relations), edge_room),

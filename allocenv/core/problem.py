@@ -242,7 +242,7 @@ class Problem(Immutable, ABC, Generic[StateT, InstanceT]):
         return None
 
     def write_graph(self, state: StateT, out: "GraphWriter", n_rows: int) -> None:
-        """Describe the first `n_rows` episodes in turn, with exactly the decisions that their masks allow."""
+        """Describe all `n_rows` episodes in turn, with exactly the decisions that their masks allow."""
         raise self._not_defined("write_graph", "`graph_schema`")
 
     def item_rewards(self, state: StateT, out: FloatArray, lo: int, hi: int) -> None:

@@ -10,8 +10,14 @@ from torch import Tensor, nn
 from allocenv.agents.two_stage.decoding import GraphDecodable, Scores
 from allocenv.agents.two_stage.graph.decisions import DecisionLogits
 from allocenv.core import FloatArray, IntArray
+from allocenv.core.clock import perf_counter
 from allocenv.core.graph import Graph, GraphSchema
 from allocenv.utils.errors import UserError
+
+# The cost of building and scoring a graph, for each round of its schema, as charged to the counted clock
+SECONDS_PER_ROUND = 1e-3
+SECONDS_PER_NODE = 5e-7
+SECONDS_PER_EDGE = 2e-8
 
 
 class BaseGraphNetwork(nn.Module, ABC):
@@ -88,6 +94,8 @@ class _FrozenGraphNetwork(GraphDecodable):
     def score(self, graph: Graph, n_slots: int, n_placements: int) -> Scores:
         if graph.schema != self.module.schema:
             raise UserError("The agent was trained on a graph with other nodes, edges or features than this one.")
+
+        perf_counter(_counted_seconds(graph))
         outputs = GraphPass(self.module, graph, n_slots, n_placements)
 
         @torch.inference_mode()
@@ -98,4 +106,10 @@ class _FrozenGraphNetwork(GraphDecodable):
         def values() -> FloatArray:
             return outputs.values().sum(dim=1).numpy()
 
-        return Scores(outputs.logits.slots().numpy(), placement_logits, values)
+        return Scores(outputs.logits.slots().numpy(), placement_logits, values, graph.return_bounds)
+
+
+def _counted_seconds(graph: Graph) -> float:
+    n_nodes = sum(len(nodes.slots) for nodes in graph.nodes.values())
+    n_edges = sum(len(edges.senders) for edges in graph.edges.values())
+    return graph.schema.rounds * (SECONDS_PER_ROUND + SECONDS_PER_NODE * n_nodes + SECONDS_PER_EDGE * n_edges)

@@ -83,9 +83,10 @@ class VMRescheduling(Problem[Episode, Cluster]):
 
     Args:
         source: `calibrated`, `roomy` or `crowded` (synthetic clusters with ByteDance's sizes), `odd` or `pods`
-            (like these sets), `varied` (new sizes and constraints every time), `gpus` or `gridlocked` (synthetic GPU
-            clusters, for the objectives `gpu:1` and `fill`), `t1` (simulated churn), `medium` or `large` (real
-            snapshots), snapshot files or a folder of them, a list of clusters, or a function of `rng` that returns one.
+            (like these sets), `varied` (new sizes and constraints every time), `mixed` (`varied` and `calibrated`),
+            `gpus` or `gridlocked` (synthetic GPU clusters, for the objectives `gpu:1` and `fill`), `t1` (simulated
+            churn), `medium` or `large` (real snapshots), snapshot files or a folder of them, a list of clusters, or a
+            function of `rng` that returns one.
             For the objective `pending`, `calibrated` has pending pods, and files are limited to a single snapshot.
         n_pms: the number of machines of a synthetic cluster; the largest number where it varies.
         objective: what to minimise, such as `cpu:16` or, for GPUs, `fill`; see `objective.py`.

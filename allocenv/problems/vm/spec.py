@@ -17,7 +17,11 @@ def baselines(problem: VMRescheduling) -> Baselines:
         rule = "ejection"
     elif problem.objective == GPU_OBJECTIVE:
         rule = "linear"
-    return Baselines(naive="greedy", rule=rule, search="planner", pretrained="two_stage")
+
+    has_graph_agent = problem.graph_schema is not None and problem.objective != GPU_OBJECTIVE
+    return Baselines(
+        naive="greedy", rule=rule, search="planner", pretrained="two_stage" if has_graph_agent else "vmr2l"
+    )
 
 
 SPEC = ProblemSpec(

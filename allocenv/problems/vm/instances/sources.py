@@ -27,6 +27,8 @@ MAX_VMS_FACTOR = 1.25
 EXTRA_VMS = 16
 MAX_DRAWS = 100
 
+CALIBRATED_SHARE = 0.25  # of the source `mixed`
+
 
 class Source(Protocol):
     """A distribution of clusters that all have the same cells and resources."""
@@ -90,12 +92,33 @@ class GeneratedSource:
         raise UserError(f"None of {MAX_DRAWS} clusters had at most {max_vms} VMs.")
 
 
+@dataclass(frozen=True)
+class MixedSource:
+    """A source that draws from `second` with a probability, and otherwise from `first`. Their resources agree."""
+
+    first: Source
+    second: Source
+    probability: float
+
+    @property
+    def example(self) -> Cluster:
+        return self.first.example
+
+    @property
+    def max_dims(self) -> Dimensions:
+        return Dimensions._make(map(max, self.first.max_dims, self.second.max_dims))
+
+    def sample_instance(self, rng: np.random.Generator) -> Cluster:
+        source = self.second if rng.random() < self.probability else self.first
+        return source.sample_instance(rng)
+
+
 def find_source(names: Sequence[str], n_pms: int, places_vms: bool = False) -> Source:
     """Return the source with this name, or of these files.
 
     Args:
-        names: a key of `CALIBRATIONS` or `FAMILIES`, `varied`, `gpus`, `gridlocked`, `t1`, a real snapshot, or the
-            paths of snapshots or of folders of them.
+        names: a key of `CALIBRATIONS` or `FAMILIES`, `varied`, `mixed`, `gpus`, `gridlocked`, `t1`, a real snapshot,
+            or the paths of snapshots or of folders of them.
         n_pms: the number of machines in a synthetic cluster.
         places_vms: whether the clusters should have waiting VMs, for the `pending` objective.
 
@@ -116,6 +139,8 @@ def find_source(names: Sequence[str], n_pms: int, places_vms: bool = False) -> S
         return GeneratedSource(generate(np.random.default_rng(0)), generate)
     if name == "varied":
         return VariedSource(n_pms)
+    if name == "mixed":
+        return MixedSource(VariedSource(n_pms), find_source(["calibrated"], n_pms), CALIBRATED_SHARE)
     if name in FAMILIES:
         generate = partial(family_cluster, FAMILIES[name], n_pms)
         return GeneratedSource(generate(np.random.default_rng(0)), generate)
@@ -129,7 +154,7 @@ def find_source(names: Sequence[str], n_pms: int, places_vms: bool = False) -> S
     if Path(name).exists():
         return _read_source([Path(name)])
 
-    known = ", ".join([*CALIBRATIONS, "varied", *FAMILIES, "gpus", "gridlocked", "t1", *REAL_SNAPSHOTS])
+    known = ", ".join([*CALIBRATIONS, "varied", "mixed", *FAMILIES, "gpus", "gridlocked", "t1", *REAL_SNAPSHOTS])
     raise UserError(f"{name}: there is no such file, nor a built-in source ({known}).")
 
 

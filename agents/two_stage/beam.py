@@ -1,0 +1,212 @@
+"""Beam search with a two-stage network: its policy proposes the decisions, and its critic ranks the partial plans.
+
+A child is ranked before its step is taken, by its parent's predicted return and by how much the decision surprises the
+policy. So the network sees only one state for each place in the beam. The first place always follows the most likely
+actions, and the result is therefore no worse than the agent's own episode.
+
+Shapes: B plans in the beam, n children.
+
+Source: Kool et al., "Deep policy dynamic programming for vehicle routing problems", CPAIOR 2022, section 3, for a beam
+that a policy guides and that merges equal states.
+"""
+
+from dataclasses import replace
+from typing import NamedTuple
+
+import numpy as np
+
+from allocenv.agents.two_stage.compiled.kernels import FORBIDDEN
+from allocenv.agents.two_stage.decoding import Scores, TwoStagePolicy, mask_unlikely_stop
+from allocenv.agents.two_stage.solver import SECONDS_PER_STEP, Trajectory, row_seconds
+from allocenv.core import Array, FloatArray, Instance, IntArray, LongArray, Problem
+from allocenv.core.arrays import named_arrays
+from allocenv.core.batch import Batch
+from allocenv.core.clock import is_counted, perf_counter
+from allocenv.core.solver import Solution, SolverOptions
+
+N_SLOTS = 4  # tried in each state
+N_PLACEMENTS = 2  # tried for each of these
+TIE = 1e-5  # actions whose logits are this close are taken to be symmetric, and only one of them is tried
+
+SURPRISE_COST = 0.1  # the reward that a child is taken to lose for each nat of surprise
+SURPRISE_MEMORY = 0.3  # the share of its parent's surprise that it inherits, in case the critic has missed the damage
+RETURN_TOLERANCE = 1e-4
+
+MAX_WIDTH = 512
+MAX_STATE_BYTES = 100e6  # of the whole beam
+SPARE_STEPS = 0.5  # the time that is held back, since the width can only follow the time of the step before
+
+
+class Plans(NamedTuple):
+    """Partial plans of equal length."""
+
+    actions: IntArray  # [B, steps, 2]
+    returns: Array  # [B]  the rewards so far
+    surprises: Array  # [B]
+    keys: LongArray  # [B]  equal for plans that lead to equivalent states
+
+    def take(self, rows: Array) -> "Plans":
+        return Plans._make(column[rows] for column in self)
+
+
+class Beam:
+    """A beam search on one instance. Call `advance` until `is_finished`.
+
+    Attributes:
+        best: the best valid plan so far. Its objective is infinite if there is none.
+    """
+
+    def __init__(self, policy: TwoStagePolicy, problem: Problem, instance: Instance) -> None:
+        self.policy = replace(policy, _scorer=None)  # a scorer must not be shared between threads
+        self.problem = problem
+        self.batch = Batch(problem, 1)
+        self.batch.load([instance])
+        self.plans = Plans(np.zeros((1, 0, 2), np.int32), np.zeros(1), np.zeros(1), np.zeros(1, np.int64))
+        self.is_finished = False
+
+        self.best = Trajectory(np.inf, self.plans.actions[0])
+        self._best_return = -np.inf
+        if problem.may_stop:
+            self._keep_if_best(0)
+
+    def advance(self, width: int) -> None:
+        """Extend the plans by one decision, and keep the best `width` of the results that go on."""
+        parents, children, ranks = self._children(self.policy.score(self.batch))
+        if len(parents) == 0:
+            self.is_finished = True
+            return
+
+        order = np.argsort(-ranks, kind="stable")
+        _, first_of_each_key = np.unique(children.keys[order], return_index=True)
+        chosen = order[np.sort(first_of_each_key)[:width]]
+
+        self.plans = children.take(chosen)
+        self.batch = self.batch.take(parents[chosen])
+        outcome = self.batch.step(self.plans.actions[:, -1])
+        self.plans.returns[:] += outcome.rewards
+
+        for row in np.flatnonzero(~outcome.illegal & (outcome.terminated | self.problem.may_stop)).tolist():
+            self._keep_if_best(row)
+
+        running = np.flatnonzero(~(outcome.terminated | outcome.truncated | outcome.illegal))
+        self.is_finished = len(running) == 0
+        if 0 < len(running) < len(chosen):
+            self.plans = self.plans.take(running)
+            self.batch = self.batch.take(running)
+
+    def _children(self, scores: Scores) -> tuple[Array, Plans, Array]:
+        """Return the parent [n] of each child worth a try, the children before their rewards, and their ranks [n]."""
+        if self.problem.has_stop_slot:
+            mask_unlikely_stop(scores.slot_logits, self.problem.noop_action[0])
+        actions, surprises = likely_actions(scores)
+
+        may_improve = self.plans.returns + scores.return_bounds > self._best_return + RETURN_TOLERANCE
+        parents, columns = np.nonzero(np.isfinite(surprises) & may_improve[:, None])
+        actions = actions[parents, columns]
+
+        before = self.plans.take(parents)
+        children = Plans(
+            actions=np.concatenate([before.actions, actions[:, None]], axis=1),
+            returns=before.returns,
+            surprises=surprises[parents, columns] + SURPRISE_MEMORY * before.surprises,
+            keys=self._keys(parents, actions),
+        )
+
+        ranks = children.returns + scores.values()[parents] - SURPRISE_COST * children.surprises
+        ranks[:1] = np.inf  # the most likely action of the first plan
+        return parents, children, ranks
+
+    def _keys(self, parents: Array, actions: IntArray) -> LongArray:
+        """Return the children's keys. A sum of hashes does not depend on the order of the decisions."""
+        decision_keys = self.problem.decision_keys(self.batch.state, parents.astype(np.int32), actions)
+        if decision_keys is None:
+            return np.arange(len(parents))
+
+        keys: LongArray = self.plans.keys[parents] + _hashes(decision_keys)
+        return keys
+
+    def _keep_if_best(self, row: int) -> None:
+        objective = self.problem.cost(self.batch.state, row)
+        if objective < self.best.objective:
+            self.best = Trajectory(objective, self.plans.actions[row])
+            self._best_return = self.plans.returns[row]
+
+
+class BeamSolver(NamedTuple):
+    """A solver that runs one beam search, as wide in each step as the time left allows.
+
+    Args:
+        policy: a policy whose network has learned its values.
+        name: the solver name reported in `Solution.found_by`.
+        max_width: the largest number of plans. Without a time limit, the beam has this width throughout.
+    """
+
+    policy: TwoStagePolicy
+    name: str = "two_stage_beam"
+    max_width: int = MAX_WIDTH
+
+    def __call__(self, problem: Problem, instance: Instance, options: SolverOptions) -> Solution:
+        start_time = perf_counter()
+        beam = Beam(self.policy, problem, instance)
+        seconds_per_row = row_seconds(self.policy.network, problem, instance)
+        steps_left = problem.for_instances([instance]).max_steps
+
+        state_bytes = sum(array.nbytes for _, array in named_arrays(beam.batch.state))
+        max_width = np.clip(MAX_STATE_BYTES / state_bytes, 1, self.max_width)
+        width = max_width if options.seconds == np.inf else min(N_SLOTS, max_width)
+
+        while not beam.is_finished and not options.stop():
+            n_rows = beam.batch.n
+            step_start = perf_counter(0.0)
+            beam.advance(round(width))
+            now = perf_counter(SECONDS_PER_STEP + n_rows * seconds_per_row)
+
+            # Under the counted clock, an episode always ends, as in `PolicySolver`.
+            seconds_left = options.seconds - (now - start_time)
+            if seconds_left <= 0 and not is_counted():
+                break
+
+            steps_left = max(steps_left - 1, 1)
+            allowed_seconds = seconds_left / (steps_left + SPARE_STEPS)
+            width = np.clip(n_rows * allowed_seconds / (now - step_start), 1, max_width)
+
+        if options.start is not None and options.start.objective <= beam.best.objective:
+            return options.start
+        return Solution(beam.best.actions, beam.best.objective, found_by=self.name, seconds=perf_counter() - start_time)
+
+
+def likely_actions(scores: Scores) -> tuple[IntArray, Array]:
+    """Return k likely actions of each row, [B, k, 2], and their surprises [B, k], which are infinite for padding.
+
+    The surprise is the log-probability that an action gives up against the best one, summed over both stages.
+    """
+    slots, slot_surprises = _best_distinct(scores.slot_logits, N_SLOTS)
+    placement_logits = np.stack([scores.placement_logits(column.copy()) for column in slots.T], axis=1)
+    placements, placement_surprises = _best_distinct(placement_logits.reshape(slots.size, -1), N_PLACEMENTS)
+
+    actions = np.column_stack([slots.repeat(N_PLACEMENTS), placements.ravel()])
+    surprises = slot_surprises.reshape(-1, 1) + placement_surprises
+    return actions.reshape(len(slots), -1, 2), surprises.reshape(len(slots), -1)
+
+
+def _best_distinct(logits: FloatArray, n_options: int) -> tuple[IntArray, Array]:
+    """Return the options with the highest distinct logits in each row, and how far each is below the first."""
+    options = np.empty((len(logits), n_options), np.int32)
+    best_logits = np.empty(options.shape)
+    for rank in range(n_options):
+        options[:, rank] = logits.argmax(axis=1)
+        best_logits[:, rank] = logits.max(axis=1)
+        logits = np.where(logits < best_logits[:, rank, None] - TIE, logits, FORBIDDEN)
+
+    return options, np.where(best_logits > FORBIDDEN / 2, best_logits[:, :1] - best_logits, np.inf)
+
+
+def _hashes(keys: LongArray) -> LongArray:
+    """Return a hash [n] of each row of integers [n, k], mixed so that sums of different hashes differ (SplitMix64)."""
+    hashes = np.zeros(len(keys), np.uint64)
+    for column in keys.T.astype(np.uint64):
+        hashes += column + np.uint64(0x9E3779B97F4A7C15)
+        for multiplier in (0xBF58476D1CE4E5B9, 0x94D049BB133111EB):
+            hashes *= np.uint64(multiplier)
+            hashes ^= hashes >> np.uint64(31)
+    return hashes.view(np.int64)
