@@ -90,8 +90,8 @@ def add_departures(
 
 @kernel
 def add_arrivals(scale: Scale, state: State, survey: Survey, out: GraphWriter, row: int, pm: int) -> None:
-    """Add the arrivals on the surveyed machine, after its departures, and put each into its list."""
-    survey.first_internal[pm] = NONE
+    """Add the arrivals on the surveyed machine, after its departures."""
+    survey.machine_arrivals[pm, 0] = survey.n_arrivals[0]
 
     for form in range(survey.n_forms[0]):
         if not survey.has_room[form] and not _fits_internally(state, survey, row, pm, form):
@@ -102,13 +102,13 @@ def add_arrivals(scale: Scale, state: State, survey: Survey, out: GraphWriter, r
         survey.arrival_node[arrival] = _add_half_move(scale, state, survey, out, row, pm, form, as_index(NO_SLOT))
         survey.arrival_pm[arrival] = pm
         survey.arrival_form[arrival] = form
+        survey.is_internal[arrival] = not survey.has_room[form]
 
         if survey.has_room[form]:
             survey.next_arrival[arrival] = survey.first_arrival[survey.shape[form]]
             survey.first_arrival[survey.shape[form]] = arrival
-        else:
-            survey.next_arrival[arrival] = survey.first_internal[pm]
-            survey.first_internal[pm] = arrival
+
+    survey.machine_arrivals[pm, 1] = survey.n_arrivals[0]
 
 
 @inlined

@@ -104,12 +104,10 @@ SCHEMA = GraphSchema(
     relations={
         "on_cell": Relation("cell", "half_move", "max"),
         "partner": Relation("kind", "half_move", "max"),
-        "opposite": Relation("kind", "kind"),
         "own_cell": Relation("half_move", "cell"),
         "own_kind": Relation("half_move", "kind"),
         "follow_up": Relation("half_move", "kind", "max", tuple(itertools.starmap(_describe_label, _LABELS))),
     },
-    rounds=2,
 )
 HALF_MOVE, CELL, KIND = range(len(SCHEMA.nodes))
-ON_CELL, PARTNER, OPPOSITE, OWN_CELL, OWN_KIND, FOLLOW_UP = range(len(SCHEMA.relations))
+ON_CELL, PARTNER, OWN_CELL, OWN_KIND, FOLLOW_UP = range(len(SCHEMA.relations))

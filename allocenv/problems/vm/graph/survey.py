@@ -59,16 +59,17 @@ class Survey(NamedTuple):
     holder: Annotated[IntArray, "Q"]  # one of these VMs, or NONE
     has_room: Annotated[BoolArray, "Q"]
 
-    # The nodes. Arrivals are in linked lists: that of their shape or, if they are internal, that of their machine.
+    # The nodes. Those arrivals for which there is room form a linked list for each shape.
     kind_node: Annotated[IntArray, "S"]  # of its departures; that of its arrivals follows
     departure_node: Annotated[IntArray, "M"]
     n_arrivals: Annotated[LongArray, "1"]
     first_arrival: Annotated[IntArray, "S"]
-    first_internal: Annotated[IntArray, "N"]
+    machine_arrivals: Annotated[IntArray, "N 2"]  # the first, and one past the last
     next_arrival: Annotated[IntArray, "H"]
     arrival_node: Annotated[IntArray, "H"]
     arrival_pm: Annotated[IntArray, "H"]
     arrival_form: Annotated[IntArray, "H"]
+    is_internal: Annotated[BoolArray, "H"]  # it fits only if the VM leaves another cell of the same machine
 
 
 def allocate_survey(dims: Dimensions, scale: Scale) -> Survey:

@@ -2,7 +2,7 @@
 
 from allocenv.core import BoolArray
 from allocenv.core.graph import NO_NODE, NO_SLOT
-from allocenv.core.graph_writer import GraphWriter, add_edge, add_node, add_option, add_pick, finish_row, next_menu
+from allocenv.core.graph_writer import GraphWriter, add_node, add_option, add_pick, finish_row, next_menu
 from allocenv.core.observation import NO_BIN
 from allocenv.jit import kernel
 from allocenv.problems.vm.graph.half_moves import add_arrivals, add_cells, add_departures
@@ -29,7 +29,6 @@ from allocenv.problems.vm.graph.schema import (
     KIND_RIVALS_PER_MOVE,
     KIND_SIGN,
     MOVE_IS_STOP,
-    OPPOSITE,
 )
 from allocenv.problems.vm.graph.survey import Survey, main_resource, survey_cluster, survey_machine
 from allocenv.problems.vm.model import State
@@ -84,7 +83,6 @@ def _add_kinds(scale: Scale, state: State, survey: Survey, out: GraphWriter, row
             sign = 1 - 2 * direction
             n_rivals = counts[direction]
             n_partners = counts[1 - direction]
-            add_edge(out, OPPOSITE, first_node + direction, first_node + 1 - direction, 1.0, 0)
 
             features = out.features[KIND, first_node + direction]
             features[KIND_SIGN] = sign

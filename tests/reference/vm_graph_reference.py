@@ -1,0 +1,60 @@
+"""The half-moves of a cluster and their follow-ups, found by trying each on a copy of its machine's free amounts."""
+
+import math
+from collections import Counter
+
+import numpy as np
+
+from allocenv.problems.vm.graph.schema import REMAINDER_STEPS
+
+LEAVES = 1
+ARRIVES = -1
+
+
+def half_moves(start, cluster, scale):
+    """Return (machine, sign, remainder after it, its wraps, its follow-ups) for each half-move that is not internal.
+
+    A follow-up is (sign, whether it needs the room, its wraps, the step of the remainder after it).
+    """
+    may_move = cluster.can_move & (cluster.bin_of == start.bin_of) & (cluster.variant_of == start.variant_of)
+    forms = [(shape, v) for shape in set(cluster.shape_of[may_move]) for v in range(cluster.n_variants[shape])]
+    main_resources = scale.resource + scale.stride * np.arange(scale.n_cells)
+
+    def cells_of(form):
+        return [resource for resource in main_resources if cluster.demand[form][resource] > 0]
+
+    def fits(form, free):
+        return all(need <= max(room, 0) for need, room in zip(cluster.demand[form], free, strict=True))
+
+    def outcome(form, sign, free):
+        """Return the remainder of the first cell in chunks, and the number of remainders that wrap."""
+        demand = cluster.demand[form]
+        ends = [free[cell] % scale.chunk + sign * (demand[cell] % scale.chunk) for cell in cells_of(form)]
+        remainder = ends[0] % scale.chunk / scale.chunk if ends else 0.0
+        return remainder, sum(not 0 <= end < scale.chunk for end in ends)
+
+    def follow_ups(form, sign, free, held):
+        after = free + sign * cluster.demand[form]
+        still_held = held - Counter([form] * (sign == LEAVES))
+        possible = [(other, LEAVES) for other in still_held] + [
+            (other, ARRIVES) for other in forms if fits(other, after)
+        ]
+
+        for other, other_sign in possible:
+            remainder, wraps = outcome(other, other_sign, after)
+            needs_room = other_sign == ARRIVES and not fits(other, free)
+            is_related = needs_room or set(cells_of(form)) & set(cells_of(other))
+            is_pointless = (other, other_sign) == (form, -sign) or (other_sign == ARRIVES and wraps > 0)
+            if is_related and not is_pointless:
+                yield other_sign, needs_room, wraps, math.ceil(round(REMAINDER_STEPS * remainder, 9))
+
+    found = []
+    for pm in np.flatnonzero(cluster.active):
+        free = cluster.capacity[:, pm] - cluster.used[:, pm]
+        vms = np.flatnonzero(may_move & (cluster.bin_of == pm))
+        held = Counter((cluster.shape_of[vm], cluster.variant_of[vm]) for vm in vms)
+
+        for form, sign in [(form, LEAVES) for form in held] + [(form, ARRIVES) for form in forms if fits(form, free)]:
+            remainder, wraps = outcome(form, sign, free)
+            found.append((pm, sign, round(remainder * scale.chunk), wraps, sorted(follow_ups(form, sign, free, held))))
+    return sorted(found)
