@@ -19,13 +19,17 @@ from typing import Any, Literal, NamedTuple, TypeAlias
 import numpy as np
 from numpy.typing import ArrayLike
 
-from allocenv.core.types import Array, FloatArray, IntArray
+from allocenv.core.types import Array, BoolArray, FloatArray, IntArray
 from allocenv.utils.errors import UserError
 
 GRAPH = "graph"  # its key in an observation
 
 NO_NODE = -1
 NO_SLOT = -1
+
+# A softmax can sum each menu once, and subtract a pick's exclusions. If less than this share of the best option is
+# left, rounding would spoil it even in double precision, and the pick's own options must be summed.
+MIN_MASS = 1e-7
 
 
 class Relation(NamedTuple):
@@ -186,20 +190,23 @@ class Graph:
 
         There may be as many as slots times placements, so this is for small instances.
         """
-        picks = np.arange(*self.picks.starts[row : row + 2])
-        options = np.arange(*self.options.starts[row : row + 2])
-        is_legal = self.picks.menus[picks, None] == self.options.menus[options]
-
-        exclusions = slice(*self.exclusions.starts[row : row + 2])
-        excluded_picks = self.exclusions.picks[exclusions] - self.picks.starts[row]
-        excluded_options = self.exclusions.options[exclusions] - self.options.starts[row]
-        is_legal[excluded_picks, excluded_options] = False
-
-        pick_positions, option_positions = np.nonzero(is_legal)
-        picks = picks[pick_positions]
-        options = options[option_positions]
+        picks, options = self.pairs(rows_of(self.picks) == row)
         actions = [self.picks.slots[picks], self.options.placements[options]]
         return np.column_stack([*actions, self.picks.nodes[picks], self.options.nodes[options]])
+
+    def pairs(self, pick_mask: BoolArray) -> tuple[Array, Array]:
+        """List the decisions of the picks in a mask, as the index of each one's pick and that of its option."""
+        picks = np.flatnonzero(pick_mask)
+        menus = self.picks.menus[picks]
+        counts = self.options.menus.searchsorted(menus, side="right") - menus
+        offsets = menus - _starts_of(counts)[:-1]  # from a pair's position to its option
+        options = np.arange(counts.sum()) + offsets.repeat(counts)
+
+        exclusions = np.flatnonzero(pick_mask.take(self.exclusions.picks))
+        exclusion_offsets = offsets[picks.searchsorted(self.exclusions.picks[exclusions])]
+        is_legal = np.ones(len(options), np.bool_)
+        is_legal[self.exclusions.options[exclusions] - exclusion_offsets] = False
+        return picks.repeat(counts)[is_legal], options[is_legal]
 
     def take(self, rows: ArrayLike) -> "Graph":
         """Return a copy of these episodes, in this order. A row may occur more than once."""

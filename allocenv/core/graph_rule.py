@@ -12,9 +12,8 @@ import numpy as np
 from safetensors.numpy import load_file
 
 from allocenv.core.batch import Batch
-from allocenv.core.graph import NO_NODE, Exclusions, Graph, Options, Picks
+from allocenv.core.graph import MIN_MASS, NO_NODE, Graph, rows_of
 from allocenv.core.types import Array, BoolArray, FloatArray, IntArray
-from allocenv.jit import kernel
 
 # The keys of the weights. A relation to the choices has weights under its name, and under NAME + LABELS if it has any.
 AS_OPTION = "as_option"
@@ -23,8 +22,9 @@ LABELS = "_labels"
 
 
 class GraphRule(NamedTuple):
-    """A policy that takes the decision with the highest score. It stops an episode only when nothing else is legal.
+    """A policy that takes the most likely slot of a softmax over all decisions, and then that slot's best placement.
 
+    It stops an episode only when nothing else is legal.
     Features that a subclass of the problem has appended get no weight.
     """
 
@@ -36,17 +36,21 @@ class GraphRule(NamedTuple):
         scores = np.append(self.scores(graph), 0.0)  # for NO_NODE
         pick_scores = scores[graph.picks.nodes]
         option_scores = scores[graph.options.nodes]
-        if batch.problem.has_stop_slot:
-            pick_scores[graph.picks.slots == batch.problem.noop_action[0]] = -np.inf
+        pick_rows = rows_of(graph.picks)
+        problem = batch.problem
 
-        menu_scores = np.full(len(option_scores), -np.inf)
-        np.maximum.at(menu_scores, graph.options.menus, option_scores)
+        slot_logits = np.full((batch.n, problem.sizes.slots), -np.inf)
+        np.logaddexp.at(slot_logits, (pick_rows, graph.picks.slots), pick_scores + _log_sums(graph, option_scores))
+        if problem.has_stop_slot:
+            slot_logits[:, problem.noop_action[0]] = np.finfo(float).min
+        slots = slot_logits.argmax(axis=1)
 
-        actions = np.tile(np.array(batch.problem.noop_action, np.int32), (batch.n, 1))
-        excluded_by = np.full(len(option_scores), -1, np.int32)
-        tables = (graph.picks, graph.options, graph.exclusions)
-        _best_decisions(*tables, pick_scores, option_scores, menu_scores, excluded_by, actions)
-        return actions
+        picks, options = graph.pairs(graph.picks.slots == slots[pick_rows])
+        decision_scores = np.full((batch.n, problem.sizes.placements), -np.inf)
+        decision_scores[pick_rows[picks], graph.options.placements[options]] = (
+            pick_scores[picks] + option_scores[options]
+        )
+        return np.column_stack([slots, decision_scores.argmax(axis=1)]).astype(np.int32)
 
     def scores(self, graph: Graph) -> Array:
         """Return the score of each choice, [n]."""
@@ -89,36 +93,19 @@ def read_graph_rule(file: Path) -> GraphRule:
     return GraphRule(load_file(file))
 
 
-@kernel
-def _best_decisions(
-    picks: Picks,
-    options: Options,
-    exclusions: Exclusions,
-    pick_scores: Array,
-    option_scores: Array,
-    menu_scores: Array,
-    excluded_by: IntArray,
-    actions: IntArray,
-) -> None:
-    """Write each row's best decision into `actions`, [B, 2]. Only the menus that might hold it are searched."""
-    exclusion = 0
-    for row in range(len(actions)):
-        best_score = -np.inf
+def _log_sums(graph: Graph, option_scores: Array) -> Array:
+    """Return for each pick the logarithm of the sum of its options' exponentials."""
+    menus = graph.options.menus
+    best_scores = np.full(len(menus), -np.inf)
+    np.maximum.at(best_scores, menus, option_scores)
 
-        for pick in range(picks.starts[row], picks.starts[row + 1]):
-            while exclusion < len(exclusions.picks) and exclusions.picks[exclusion] == pick:
-                excluded_by[exclusions.options[exclusion]] = pick
-                exclusion += 1
+    option_mass = np.exp(option_scores - best_scores[menus])
+    excluded_mass = np.bincount(graph.exclusions.picks, option_mass[graph.exclusions.options], len(graph.picks.menus))
+    pick_mass = np.bincount(menus, option_mass)[graph.picks.menus] - excluded_mass
+    log_sums: Array = best_scores[graph.picks.menus] + np.log(pick_mass.clip(min=MIN_MASS))
 
-            menu = picks.menus[pick]
-            if pick_scores[pick] + menu_scores[menu] <= best_score:
-                continue
-
-            for option in range(menu, len(options.menus)):
-                if options.menus[option] != menu:
-                    break
-                score = pick_scores[pick] + option_scores[option]
-                if score > best_score and excluded_by[option] != pick:
-                    best_score = score
-                    actions[row, 0] = picks.slots[pick]
-                    actions[row, 1] = options.placements[option]
+    is_imprecise = pick_mass < MIN_MASS
+    picks, options = graph.pairs(is_imprecise)
+    log_sums[is_imprecise] = -np.inf
+    np.logaddexp.at(log_sums, picks, option_scores[options])
+    return log_sums

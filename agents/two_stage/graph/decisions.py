@@ -1,7 +1,7 @@
 """The softmax over all decisions of a graph, as two stages: its marginal over the slots, and its conditional.
 
 A decision's score is that of its pick plus that of its option. So the sum over a menu is the same for all its picks,
-apart from their exclusions, and no pair has to be listed.
+apart from their exclusions, and hardly any pair has to be listed.
 
 Shapes: B episodes, S slots, L placements.
 """
@@ -15,14 +15,7 @@ from torch import Tensor
 from allocenv.agents.two_stage.compiled.kernels import FORBIDDEN
 from allocenv.agents.two_stage.graph.pooling import as_indices
 from allocenv.core import Array
-from allocenv.core.graph import Graph, rows_of
-
-# An option counts as at most this far below the best of its menu. Excluded options are subtracted from their menu's
-# sum, and the rest would otherwise be lost in rounding, even in double precision.
-SCORE_RANGE = 20.0
-MIN_MASS = 0.5 * math.exp(-SCORE_RANGE)  # a pick with less has no option left
-
-NO_PICK = -1
+from allocenv.core.graph import MIN_MASS, Graph, rows_of
 
 
 class DecisionLogits:
@@ -42,43 +35,40 @@ class DecisionLogits:
         self._pick_rows = rows_of(graph.picks)
 
         scores = torch.nn.functional.pad(scores.cpu(), (1, 0))  # NO_NODE scores zero
-        option_scores = _take(scores, graph.options.nodes + 1)
-        menu_scores = _maxima(option_scores, graph.options.menus)
-
-        # Each pick is credited with the best option of its menu, and the options are measured against that.
-        self._pick_scores = _take(scores, graph.picks.nodes + 1) + _take(menu_scores, graph.picks.menus)
-        self._option_scores = (option_scores - _take(menu_scores, graph.options.menus)).clamp(min=-SCORE_RANGE)
+        self._pick_scores = _take(scores, graph.picks.nodes + 1)
+        self._option_scores = _take(scores, graph.options.nodes + 1)
 
     def slots(self) -> Tensor:
         """Return each slot's logarithm of the sum of its decisions' exponentials, [B, S]; FORBIDDEN without any."""
         picks = self.graph.picks
+        menus = self.graph.options.menus
         exclusions = self.graph.exclusions
 
-        option_mass = self._option_scores.double().exp()
-        menu_mass = _sums(option_mass, self.graph.options.menus, len(option_mass))
+        best_scores = _maxima(self._option_scores, menus)
+        option_mass = (self._option_scores - _take(best_scores, menus)).double().exp()
         excluded_mass = _sums(_take(option_mass, exclusions.options), exclusions.picks, len(picks.slots))
-        pick_mass = (_take(menu_mass, picks.menus) - excluded_mass).float()
+        pick_mass = (_take(_sums(option_mass, menus, len(menus)), picks.menus) - excluded_mass).float()
 
-        is_empty = pick_mass < MIN_MASS
-        pick_logits = (self._pick_scores + pick_mass.clamp(min=MIN_MASS).log()).masked_fill(is_empty, FORBIDDEN)
+        # A slot's sum has a term for each of its picks or, where the subtraction has left too little, for each pair.
+        terms = _take(best_scores, picks.menus) + pick_mass.clamp(min=MIN_MASS).log()
+        is_imprecise = (pick_mass < MIN_MASS).numpy()
+        pick_of_term = np.flatnonzero(~is_imprecise)
+        if is_imprecise.any():
+            listed_picks, listed_options = self.graph.pairs(is_imprecise)
+            terms = torch.cat([_take(terms, pick_of_term), _take(self._option_scores, listed_options)])
+            pick_of_term = np.concatenate([pick_of_term, listed_picks])
+        terms = terms + _take(self._pick_scores, pick_of_term)
 
-        positions, slot_of_pick = np.unique(self._pick_rows * self.n_slots + picks.slots, return_inverse=True)
-        best_logits = _maxima(pick_logits, slot_of_pick)[: len(positions)]
-        slot_mass = _sums((pick_logits - _take(best_logits, slot_of_pick)).exp(), slot_of_pick, len(positions))
-        return self._padded(best_logits + slot_mass.log(), positions, self.n_slots)
+        position_of_pick = self._pick_rows * self.n_slots + picks.slots
+        positions, slot_of_term = np.unique(position_of_pick[pick_of_term], return_inverse=True)
+        best_terms = _maxima(terms, slot_of_term)[: len(positions)]
+        slot_mass = _sums((terms - _take(best_terms, slot_of_term)).exp(), slot_of_term, len(positions))
+        return self._padded(best_terms + slot_mass.log(), positions, self.n_slots)
 
     def placements(self, slots: Array) -> Tensor:
         """Return the scores [B, L] of the decisions of each row's chosen slot, [B]; FORBIDDEN where there is none."""
         graph = self.graph
-        is_chosen = graph.picks.slots == slots[self._pick_rows]
-
-        pick_of_menu = np.full(len(graph.options.menus), NO_PICK)
-        pick_of_menu[graph.picks.menus[is_chosen]] = np.flatnonzero(is_chosen)
-        pick_of_option = pick_of_menu[graph.options.menus]
-        pick_of_option[graph.exclusions.options[is_chosen[graph.exclusions.picks]]] = NO_PICK
-
-        options = np.flatnonzero(pick_of_option != NO_PICK)
-        picks = pick_of_option[options]
+        picks, options = graph.pairs(graph.picks.slots == slots[self._pick_rows])
         scores = _take(self._pick_scores, picks) + _take(self._option_scores, options)
         positions = self._pick_rows[picks] * self.n_placements + graph.options.placements[options]
         return self._padded(scores, positions, self.n_placements)

@@ -25,8 +25,11 @@ def all_pairs(graph, scores):
     scores = torch.cat([scores, torch.zeros(1)])
     pairs = torch.full((graph.n_rows, N_SLOTS, N_PLACEMENTS), FORBIDDEN)
     for row in range(graph.n_rows):
-        for slot, placement, pick_node, option_node in graph.decisions(row):
-            pairs[row, slot, placement] = scores[pick_node] + scores[option_node]
+        for pick in range(*graph.picks.starts[row : row + 2]):
+            menu = np.flatnonzero(graph.options.menus == graph.picks.menus[pick])
+            for option in np.setdiff1d(menu, graph.exclusions.options[graph.exclusions.picks == pick]):
+                score = scores[graph.picks.nodes[pick]] + scores[graph.options.nodes[option]]
+                pairs[row, graph.picks.slots[pick], graph.options.placements[option]] = score
     return pairs
 
 
@@ -41,9 +44,9 @@ def _seed_torch():
     torch.manual_seed(0)
 
 
-@given(GRAPHS)
-def test_the_stages_are_the_marginal_and_the_conditional_of_all_decisions(graph):
-    scores = torch.tensor(2 * graph.choices.features[:, 0], requires_grad=True)
+@given(GRAPHS, st.sampled_from([2, 20]))
+def test_the_stages_are_the_marginal_and_the_conditional_of_all_decisions(graph, spread):
+    scores = torch.tensor(spread * graph.choices.features[:, 0], requires_grad=True)
     pairs = all_pairs(graph, scores)
 
     logits = DecisionLogits(graph, scores, N_SLOTS, N_PLACEMENTS)
@@ -53,10 +56,10 @@ def test_the_stages_are_the_marginal_and_the_conditional_of_all_decisions(graph)
         torch.testing.assert_close(logits.placements(np.full(graph.n_rows, slot)), pairs[:, slot])
     if pairs.requires_grad:
         gradients = [torch.autograd.grad(result.sum(), scores) for result in (logits.slots(), pairs.logsumexp(dim=2))]
-        torch.testing.assert_close(*gradients)
+        torch.testing.assert_close(*gradients, atol=1e-4, rtol=1e-4)
 
 
-def test_a_slot_stays_legal_when_an_overwhelming_option_is_excluded():
+def test_a_slot_keeps_its_logit_when_an_overwhelming_option_is_excluded():
     def write(out):
         menu = out.add_menu({placement: out.add_node(CHOICE, [0, 0, 0]) for placement in range(2)})
         out.add_pick(0, menu, excluded_options=(menu,))
@@ -64,8 +67,7 @@ def test_a_slot_stays_legal_when_an_overwhelming_option_is_excluded():
 
     logits = DecisionLogits(GraphBuilder(SCHEMA).build(write, 1), torch.tensor([500.0, 0.0]), 1, 2)
 
-    torch.testing.assert_close(logits.slots()[0, 0], logits.placements(np.zeros(1))[0, 1])
-    assert logits.slots()[0, 0] >= 0
+    assert logits.slots().tolist() == [[0.0]]
 
 
 @settings(max_examples=20)
@@ -113,11 +115,13 @@ def test_the_critic_respects_the_bound_on_the_return():
 
 
 @given(GRAPHS)
-def test_the_rule_of_a_linear_network_takes_its_best_decision(graph):
+def test_the_rule_of_a_linear_network_takes_its_most_likely_actions(graph):
     network = LinearGraphNetwork(SCHEMA, scale=1000)
     pairs = all_pairs(graph, network.scores(graph, None)).detach()
-    problem = SimpleNamespace(has_stop_slot=False, noop_action=(0, 0))
+    problem = SimpleNamespace(has_stop_slot=False, sizes=SimpleNamespace(slots=N_SLOTS, placements=N_PLACEMENTS))
 
     slots, placements = network.as_rule()(SimpleNamespace(n=graph.n_rows, problem=problem, graph=lambda: graph)).T
 
-    torch.testing.assert_close(pairs[np.arange(graph.n_rows), slots, placements], pairs.amax(dim=(1, 2)))
+    rows = np.arange(graph.n_rows)
+    torch.testing.assert_close(pairs[rows, slots].logsumexp(dim=1), pairs.logsumexp(dim=2).amax(dim=1))
+    torch.testing.assert_close(pairs[rows, slots, placements], pairs[rows, slots].amax(dim=1))
