@@ -277,6 +277,7 @@ def benchmark(
     real: bool = False,
     validation: bool = False,
     quick: bool = False,
+    budget: int = 1,
     leaderboard: bool = False,
     reference: str | None = None,
     out: PathLike = "benchmark",
@@ -308,6 +309,7 @@ def benchmark(
         validation: whether to score on validation instances instead of the test sets, in `OUT/validation`. Tune on
             these scores.
         quick: whether to run a smoke test instead: one seed and a fiftieth of each budget, in `OUT/quick`.
+        budget: a factor on every task's decisions. Such runs are ranked apart, as in `OUT/budget4`.
         leaderboard: whether to show the published scores beside these.
         reference: the algorithm for the probability of improvement; by default the best.
         out: the folder for the runs, the tables, the plots, and `scores.npz` for rliable.
@@ -326,17 +328,19 @@ def benchmark(
     from allocenv.evaluation.suite.task import REAL, SYNTHETIC
     from allocenv.evaluation.suite.tasks import choose_tasks
 
-    _validate_counts(seeds=seeds, processes=processes)
+    _validate_counts(seeds=seeds, processes=processes, budget=budget)
     if not 0 <= seed <= MAX_SEED + 1 - seeds:
         raise ArgumentError(f"`seed`: expected seeds from 0 to {MAX_SEED}, got {seed} to {seed + seeds - 1}.")
     if quick and leaderboard:
         raise ArgumentError("`leaderboard`: cannot be combined with `quick`, whose budgets are smaller.")
+    if budget > 1 and (quick or leaderboard):
+        raise ArgumentError("`budget`: cannot be combined with `quick` or `leaderboard`, which have their own.")
     if validation and (real or leaderboard):
         raise ArgumentError("`validation`: cannot be combined with `real` or `leaderboard`, which show test scores.")
 
     engine_options = EngineOptions(engine, address, processes)
-    chosen_tasks = choose_tasks(tasks, quick, validation)
-    folder = results_folder(Path(out), quick, validation)
+    chosen_tasks = choose_tasks(tasks, quick, validation, budget)
+    folder = results_folder(Path(out), quick, validation, budget)
     BENCHMARK_FILES.validate_folder(folder)
 
     if algorithms or agents:
@@ -355,7 +359,7 @@ def benchmark(
             raise ArgumentError(f"`reference`: expected one of these algorithms or of {folder}; got {reference!r}.")
 
         run_seeds = range(seed, seed + (1 if quick else seeds))
-        run_suite(job, run_seeds, engine_options, resume, all_tasks=choose_tasks("all", quick, validation))
+        run_suite(job, run_seeds, engine_options, resume, all_tasks=choose_tasks("all", quick, validation, budget))
 
     results = collect_results(folder, chosen_tasks, quick, leaderboard, real, reference)
     write_results(results, folder)

@@ -1,11 +1,16 @@
 """Run the published algorithms on the benchmark, and write the leaderboard into the package and the pages.
 
-python -m benchmarks.leaderboard            # only the pages, from the stored leaderboard
-python -m benchmarks.leaderboard FOLDER     # first run what FOLDER lacks: about ten CPU hours, with the real data
+python -m benchmarks.leaderboard                  # write the pages from the stored runs, and list the stale cells
+python -m benchmarks.leaderboard FOLDER           # first repeat the stale cells; this needs the real data
+python -m benchmarks.leaderboard FOLDER --probe   # repeat one run of each algorithm, to see that the others still hold
+
+The seeds count up from the first four hex digits of the commit, so that none has played a part in tuning. Each cell is
+stored as soon as it is complete.
 """
 
 import argparse
 import json
+import sys
 from collections.abc import Sequence
 from pathlib import Path
 
@@ -15,19 +20,22 @@ from matplotlib.figure import Figure
 import allocenv
 from allocenv.core.charts import COLOURS, DARK
 from allocenv.evaluation.suite.anchors import stored_anchors
-from allocenv.evaluation.suite.files import LEADERBOARD_FILE, RESULTS_FILE, leaderboard_records
+from allocenv.evaluation.suite.files import leaderboard_records
+from allocenv.evaluation.suite.records import Record
 from allocenv.evaluation.suite.results import BenchmarkResults
 from allocenv.evaluation.suite.tables import NO_VALUE, markdown_results, ranking_grid
 from allocenv.evaluation.suite.task import REAL, SYNTHETIC
-from allocenv.evaluation.suite.tasks import TASKS
+from allocenv.evaluation.suite.tasks import TASKS, choose_tasks
 from allocenv.evaluation.tables import markdown_grid
 from allocenv.utils.io import read_json_object, write_atomically
 from allocenv.utils.plotting import to_png
+from allocenv.utils.provenance import provenance
+from benchmarks.cells import ALGORITHMS, Board
 from benchmarks.pages import ROOT, STORED, replace_table
 
 OUR_AGENT = "two_stage"
-ALGORITHMS = [OUR_AGENT, "linear_policy", "maskable_ppo", "allocenv.examples.single_file_ppo:train", "random"]
 N_SEEDS = 5
+PROBE_TOLERANCE = 0.03  # beyond the range of a cell's seeds, since another processor trains as another seed would
 
 GENERALIST_FILE = STORED / "generalist.json"
 FAMILIAR_TO_GENERALIST = ("vm-chunks", REAL)  # it has trained on the VM sizes of T1
@@ -38,12 +46,45 @@ PICTURES = ROOT / "docs" / "pictures"
 BAR_HEIGHT = 0.38
 
 
-def run(folder: Path, algorithms: Sequence[str], n_seeds: int, processes: int | None) -> None:
-    """Carry out the runs that the folder lacks, and store its results as the leaderboard."""
-    allocenv.benchmark(list(algorithms), seeds=n_seeds, real=True, processes=processes, out=folder)
+def run_stale_cells(folder: Path, algorithms: Sequence[str], tasks: Sequence[str], processes: int | None) -> None:
+    """Repeat those cells of these algorithms and tasks that are stale or missing."""
+    commit = provenance()["commit"]
+    first_seed = int(commit[:4], 16)
 
-    document = read_json_object(folder / RESULTS_FILE)
-    write_atomically(LEADERBOARD_FILE, json.dumps(document, indent=1) + "\n")
+    for algorithm, task in Board.read().to_run():
+        if algorithm in algorithms and task in tasks:
+            records = _run(algorithm, task, range(first_seed, first_seed + N_SEEDS), folder / commit[:8], processes)
+            Board.read().with_runs(records, commit).refreshed().write()
+
+
+def probe(folder: Path, algorithms: Sequence[str], tasks: Sequence[str]) -> bool:
+    """Repeat each algorithm's cheapest run that is not stale. Return whether all are within their cells' ranges."""
+    results = stored_results()
+    all_hold = True
+
+    for algorithm in algorithms:
+        candidates = set(tasks) - results.stale_tasks(algorithm)
+        runs = [run for run in results.records if run.algorithm == algorithm and run.task in candidates]
+        if not runs:
+            continue
+
+        stored = min(runs, key=lambda run: run.cpu_seconds or 0.0)
+        (repeated,) = _run(algorithm, stored.task, [stored.seed], folder / "probe", processes=1)
+        score = repeated.scores[SYNTHETIC]
+        scores = results.task_scores(algorithm, stored.task).values()
+        all_hold &= min(scores) - PROBE_TOLERANCE <= score <= max(scores) + PROBE_TOLERANCE
+        print(f"{algorithm} on {stored.task}: {score:.3f}; its cell has {min(scores):.3f} to {max(scores):.3f}.")
+    return all_hold
+
+
+def _run(algorithm: str, task: str, seeds: Sequence[int], folder: Path, processes: int | None) -> list[Record]:
+    options = {"seed": seeds[0], "seeds": len(seeds), "real": True, "processes": processes, "out": folder}
+    results = allocenv.benchmark({algorithm: ALGORITHMS[algorithm]}, tasks=task, **options)
+
+    records = [record for record in results.records if record.algorithm == algorithm and record.seed in seeds]
+    if any(record.errors for record in records):
+        sys.exit(f"{algorithm} has failed on {task}, so its cell stays as it was.")
+    return records
 
 
 def run_generalist(folder: Path, processes: int | None) -> None:
@@ -62,7 +103,7 @@ def stored_results() -> BenchmarkResults:
 def tables() -> dict[tuple[Path, str], str]:
     """Return each table by its page and the name of its marks."""
     results = stored_results()
-    machine = read_json_object(LEADERBOARD_FILE)["provenance"]["machine"]
+    machine = " and ".join(sorted({cell.machine for cell in Board.read().cells}))
     footer = f"Written by `python -m benchmarks.leaderboard`; {machine}."
 
     return {
@@ -149,14 +190,28 @@ def _text_table(headers: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("folder", nargs="?", type=Path, help="the folder of the runs")
-    parser.add_argument("--algorithms", nargs="+", default=ALGORITHMS, help="those to run (default: all)")
-    parser.add_argument("--seeds", type=int, default=N_SEEDS, help="the seeds of each algorithm")
+    parser.add_argument("--algorithms", nargs="*", choices=ALGORITHMS, default=ALGORITHMS, help="default: all")
+    parser.add_argument("--tasks", default="all", help="tasks or problems, with commas")
     parser.add_argument("--processes", type=int, help="the runs at once")
+    parser.add_argument("--probe", action="store_true", help="check the cells that are not stale, and store nothing")
+    parser.add_argument("--generalist", action="store_true", help="also test the pretrained generalist")
     arguments = parser.parse_args()
 
+    tasks = [task.name for task in choose_tasks(arguments.tasks)]
+    if arguments.folder is None and (arguments.probe or arguments.generalist):
+        parser.error("--probe and --generalist need a folder")
+    if arguments.probe:
+        sys.exit(0 if probe(arguments.folder, arguments.algorithms, tasks) else "A cell no longer holds.")
+
     if arguments.folder is not None:
-        run(arguments.folder, arguments.algorithms, arguments.seeds, arguments.processes)
+        run_stale_cells(arguments.folder, arguments.algorithms, tasks, arguments.processes)
+    if arguments.generalist:
         run_generalist(arguments.folder, arguments.processes)
+
+    board = Board.read().refreshed()
+    board.write()
+    for (algorithm, task), reasons in board.to_run().items():
+        print(f"Stale: {algorithm} on {task} ({', '.join(reasons)})")
 
     for (page, name), table in tables().items():
         replace_table(page, name, table)

@@ -11,7 +11,7 @@ from allocenv.cli.app import app
 from allocenv.evaluation.result_files import read_results
 from allocenv.evaluation.suite.tasks import TASKS
 from allocenv.problems.registry import REGISTRY
-from benchmarks import admitted_gpus, large, leaderboard, sampling
+from benchmarks import admitted_gpus, beam, large, leaderboard
 from benchmarks.gpu_trace import churned_cluster
 from benchmarks.pages import ROOT, STORED, problem_pages, replace_table
 from benchmarks.storage_tables import TABLES as STORAGE_TABLES
@@ -142,12 +142,12 @@ def test_the_leaderboard_has_every_seed_of_every_algorithm():
     assert seed_counts == [leaderboard.N_SEEDS] * len(leaderboard.ALGORITHMS)
 
 
-def test_the_table_of_sampling_against_search_is_that_of_the_stored_results():
-    assert f"<!-- sampling:start -->\n{sampling.table()}<!-- sampling:end -->" in sampling.PAGE.read_text("utf-8")
+def test_the_table_of_the_beam_against_search_is_that_of_the_stored_results():
+    assert f"<!-- beam:start -->\n{beam.table()}<!-- beam:end -->" in beam.PAGE.read_text("utf-8")
 
 
-def test_sampling_was_measured_against_the_present_anchors():
-    task_keys = {comparison.task_key for comparison in sampling.stored_comparisons().values()}
+def test_the_beam_was_measured_against_the_present_anchors():
+    task_keys = {comparison.task_key for comparison in beam.stored_comparisons().values()}
 
     assert task_keys <= {task.key for task in TASKS}
 

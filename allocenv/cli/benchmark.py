@@ -40,6 +40,9 @@ def benchmark_command(
     quick: Annotated[
         bool, typer.Option("--quick", help="A smoke test: one seed, and a fiftieth of each budget.")
     ] = False,
+    budget: Annotated[
+        int, typer.Option(min=1, max=1000, help="Train this many times as long; ranked apart, as in OUT/budget4.")
+    ] = 1,
     leaderboard: Annotated[bool, typer.Option("--leaderboard", help="Show the published scores too.")] = False,
     reference: Annotated[
         str | None, typer.Option(help="The algorithm for the probability of improvement (default: the best).")
@@ -64,7 +67,7 @@ def benchmark_command(
 
     console = report_console()
     if list_:
-        console.print(summary_table(f"allocenv benchmark v{VERSION}", *tasks_grid(choose_tasks(tasks))))
+        console.print(summary_table(f"allocenv benchmark v{VERSION}", *tasks_grid(choose_tasks(tasks, budget=budget))))
         return
 
     named_algorithms = _by_name(algorithms or [])
@@ -80,6 +83,7 @@ def benchmark_command(
             real=real,
             validation=validation,
             quick=quick,
+            budget=budget,
             leaderboard=leaderboard,
             reference=reference,
             out=out,
@@ -99,7 +103,7 @@ def benchmark_command(
         typer.echo(traceback, err=True)
 
     print_results(results, console)
-    folder = results_folder(out, quick, validation)
+    folder = results_folder(out, quick, validation, budget)
     typer.echo(f"Written in {folder}: the plot scores.png, table.md, results.json, and scores.npz for rliable.")
     if tasks != "all":
         typer.echo(

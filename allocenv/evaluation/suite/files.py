@@ -24,16 +24,18 @@ from allocenv.utils.provenance import provenance
 from allocenv.utils.validation import convert
 
 RESULTS_FILE = "results.json"
-LEADERBOARD_FILE = Path(__file__).with_name("leaderboard.json")  # the `RESULTS_FILE` of the published runs
+LEADERBOARD_FILE = Path(__file__).with_name("leaderboard.json")  # the published runs; see benchmarks/cells.py
 
 BENCHMARK_FILES = OutputFiles(RESULTS_FILE, '"is_quick"', ("table.md", "scores.png", "scores.npz", "curves.png"))
 
 _log = logging.getLogger(__name__)
 
 
-def results_folder(out: Path, is_quick: bool, is_validation: bool) -> Path:
+def results_folder(out: Path, is_quick: bool, is_validation: bool, budget: int = 1) -> Path:
     """Return the folder within `out` for runs of this kind. Their scores cannot be compared with those of others."""
     folder = out / VALIDATION if is_validation else out
+    if budget > 1:
+        return folder / f"budget{budget}"
     return folder / "quick" if is_quick else folder
 
 
@@ -104,6 +106,7 @@ def write_results(results: BenchmarkResults, out: Path) -> None:
         "version": VERSION,
         "is_quick": results.is_quick,
         "is_validation": results.is_validation,
+        "budget": results.budget,
         "tasks": {track: [task.name for task in results.tasks_of(track)] for track in results.tracks},
         "provenance": provenance(),
         "records": [asdict(record) for record in results.records],

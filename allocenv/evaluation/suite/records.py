@@ -37,6 +37,7 @@ class Record:
         curve: the decisions and the validation score at each point of the learning curve.
         code_key: the `Task.code_key`.
         higher_is_better: whether the objectives are gains.
+        is_stale: whether it is a published run whose environment or config has changed since.
     """
 
     algorithm: str
@@ -54,6 +55,7 @@ class Record:
     curve: list[tuple[int, float]] = field(default_factory=list)
     code_key: str = ""
     higher_is_better: bool = False
+    is_stale: bool = False
 
     def instance_costs(self, track: str) -> Array:
         """Return the cost on each instance of a track, [I]."""

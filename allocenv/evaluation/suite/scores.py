@@ -20,6 +20,7 @@ from allocenv.evaluation.suite.aggregates import (
 from allocenv.evaluation.suite.anchors import Anchors, stored_anchors
 from allocenv.evaluation.suite.records import Record
 from allocenv.evaluation.suite.task import REAL, SYNTHETIC, Task
+from allocenv.evaluation.suite.tasks import TASKS
 from allocenv.utils.errors import UserError
 from allocenv.utils.spelling import did_you_mean
 
@@ -62,6 +63,16 @@ class BenchmarkScores:
         return all(task.is_for_validation for task in self.tasks)
 
     @property
+    def budget(self) -> int:
+        """How many times the usual number of decisions the algorithms had."""
+        usual = {task.name: task.decisions for task in TASKS}
+        return max(1, *(task.decisions // usual.get(task.name, task.decisions) for task in self.tasks))
+
+    def stale_tasks(self, algorithm: str) -> set[str]:
+        """Return the tasks on which an algorithm's published scores wait to be measured again."""
+        return {record.task for record in self.records if record.algorithm == algorithm and record.is_stale}
+
+    @property
     def failures(self) -> list[Record]:
         """The records of the runs that have an error."""
         return [record for record in self.records if record.errors]
@@ -81,7 +92,7 @@ class BenchmarkScores:
         """Return each ranked algorithm's scores, [seeds, tasks], as rliable takes them. The best comes first.
 
         An algorithm is left out if a run has failed, since the others alone would flatter it, or has exceeded its
-        budget. Seeds that have not yet been run on every task are left out too. Agents that came trained are last.
+        budget. Each task counts with as many of its first seeds as all tasks have. Agents that came trained are last.
         The real track is not ranked; `task_scores` has its scores.
         """
         matrices = {
@@ -162,10 +173,12 @@ class BenchmarkScores:
             if self.budget_excess(algorithm) or any(SYNTHETIC not in record.scores for record in records.values()):
                 continue
 
-            seeds = sorted({seed for seed, _ in records})
-            whole_seeds = [seed for seed in seeds if all((seed, task.name) in records for task in self.tasks)]
-            if whole_seeds:
-                ranked_records[algorithm] = [[records[seed, task.name] for task in self.tasks] for seed in whole_seeds]
+            # The runs of different tasks are independent, so their seeds need not be the same.
+            columns = [
+                [records[seed, name] for seed, name in sorted(records) if name == task.name] for task in self.tasks
+            ]
+            if all(columns):
+                ranked_records[algorithm] = [list(row) for row in zip(*columns, strict=False)]
         return ranked_records
 
     def _on_resampled_instances(self, records: Sequence[Record], seed: int) -> Array:

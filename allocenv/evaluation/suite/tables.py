@@ -15,6 +15,7 @@ from allocenv.utils.console import print_lines, summary_table
 from allocenv.utils.escaping import markdown_text
 
 NO_VALUE = "–"
+STALE = "†"
 CEILINGS = ["search", "oracle"]
 MAX_HEADER_WIDTH = 58  # of the algorithms' columns in one terminal table; further ones get another
 MIN_COLUMN_WIDTH = 6
@@ -55,7 +56,8 @@ def title(results: BenchmarkScores, track: str) -> str:
     """Return the line above a track's table or plot."""
     kind = "smoke test" if results.is_quick else "benchmark"
     data = "real or published" if track == REAL else track
-    return f"allocenv {kind} v{VERSION}, {data} {'validation' if results.is_validation else 'test'} data"
+    budget = f" with {results.budget} x its budget" if results.budget > 1 else ""
+    return f"allocenv {kind} v{VERSION}{budget}, {data} {'validation' if results.is_validation else 'test'} data"
 
 
 def task_grid(results: BenchmarkScores, track: str, algorithms: Sequence[str] | None = None) -> Grid:
@@ -87,7 +89,9 @@ def ranking_grid(results: BenchmarkScores) -> Grid:
         minutes = results.cpu_minutes(algorithm)
         rows.append(
             [
-                algorithm + ("*" if results.came_trained(algorithm) else ""),
+                algorithm
+                + ("*" if results.came_trained(algorithm) else "")
+                + (STALE if results.stale_tasks(algorithm) else ""),
                 str(len(scores)),
                 _interval_text(results.mean_score(algorithm), len(scores)),
                 f"{results.iqm(algorithm).mean:.2f}",
@@ -113,6 +117,10 @@ def notes(results: BenchmarkScores) -> list[str]:
     ]
     if REAL in results.tracks:
         lines.append("The real track is not ranked: its test sets are small, and seeds differ widely on them.")
+    if any(record.is_stale for record in results.records):
+        lines.append(
+            f"{STALE} marks scores of an earlier environment or config, on the same instances, and means with them."
+        )
     if results.is_quick:
         lines.append("A smoke test trains only briefly. It shows that an algorithm runs, not how good it is.")
 
@@ -162,7 +170,11 @@ def _task_cell(results: BenchmarkScores, algorithm: str, task: Task, track: str)
         return "failed"
 
     scores = list(results.task_scores(algorithm, task.name, track).values())
-    return f"{round(float(np.mean(scores)), 2) + 0.0:.2f}" if scores else NO_VALUE  # adding 0 turns -0.0 into 0.0
+    if not scores:
+        return NO_VALUE
+
+    mark = STALE if task.name in results.stale_tasks(algorithm) else ""
+    return f"{mark}{round(float(np.mean(scores)), 2) + 0.0:.2f}"  # adding 0 turns -0.0 into 0.0
 
 
 def _interval_text(interval: Interval, n_seeds: int) -> str:

@@ -7,7 +7,7 @@ from allocenv.evaluation.suite.task import REAL, SYNTHETIC, Task, TestSet
 from allocenv.utils.errors import ArgumentError, UserError
 from allocenv.utils.spelling import parse_names
 
-VERSION = 2  # incremented whenever a task, its environment or its anchors change
+VERSION = 3  # incremented whenever a task, its environment or its anchors change
 QUICK_FRACTION = 0.02  # of each budget, in a smoke test
 
 _VARIED_VMS = {"source": "varied", "n_pms": 40, "max_moves": 10}
@@ -166,8 +166,12 @@ TASKS = (
 )
 
 
-def choose_tasks(names: str | Sequence[str] = "all", quick: bool = False, validation: bool = False) -> list[Task]:
+def choose_tasks(
+    names: str | Sequence[str] = "all", quick: bool = False, validation: bool = False, budget: int = 1
+) -> list[Task]:
     """Return the tasks with these names, in the order of the suite. A problem's name stands for all of its tasks.
+
+    `allocenv.benchmark` describes the other arguments.
 
     Raises:
         UserError: a name is unknown.
@@ -179,7 +183,11 @@ def choose_tasks(names: str | Sequence[str] = "all", quick: bool = False, valida
         raise ArgumentError(str(error)) from None
 
     # Copies, so that each benchmark reads their `code_key` anew.
-    tasks = [replace(task) for task in TASKS if task.name in chosen or task.problem in chosen]
+    tasks = [
+        replace(task, decisions=budget * task.decisions)
+        for task in TASKS
+        if task.name in chosen or task.problem in chosen
+    ]
     if quick:
         tasks = [replace(task, decisions=round(QUICK_FRACTION * task.decisions)) for task in tasks]
     if validation:

@@ -43,6 +43,22 @@ def test_the_best_rule_scores_1():
 
 @pytest.mark.slow
 @pytest.mark.usefixtures("small_test_sets")
+def test_a_larger_budget_is_granted_and_ranked_apart(cli, fails):
+    Path("longer.py").write_text(
+        FIRST_LEGAL.replace("    return First", "    assert task.decisions == 640_000\n    return First")
+    )
+
+    status, out, _ = cli("benchmark", "longer:train", "--tasks", "budget", "--seeds", "1", "--budget", "4")
+
+    assert status == 0
+    assert "4 x its budget" in " ".join(out.split())
+    assert len(record_files(Path("benchmark/budget4"))) == 1
+    assert "holds no results" in fails("benchmark", "--tasks", "budget")
+    assert "--budget: cannot be combined" in fails("benchmark", "--budget", "4", "--leaderboard")
+
+
+@pytest.mark.slow
+@pytest.mark.usefixtures("small_test_sets")
 def test_the_example_is_compared_with_a_copy_in_which_one_line_differs(cli):
     assert cli("export", "example", "--out", "original.py")[0] == 0
     changed_code = Path("original.py").read_text().replace("LEARNING_RATE = 5e-3", "LEARNING_RATE = 0.0")

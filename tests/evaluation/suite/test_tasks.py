@@ -8,6 +8,7 @@ import pytest
 from stable_baselines3.common.logger import Logger
 
 from allocenv.agents.base import build_agent
+from allocenv.agents.two_stage.graph.linear_network import LinearGraphNetwork
 from allocenv.agents.two_stage.linear_network import LinearNetwork
 from allocenv.evaluation.suite.algorithms import as_algorithm
 from allocenv.evaluation.suite.anchors import N_PROBES, baseline_objectives, stored_anchors
@@ -124,7 +125,9 @@ def test_the_linear_entry_trains_as_two_stage_does(task):
     linear = as_algorithm("linear_policy", {}).config(task, seed=0)
 
     with closing(build_agent(linear.for_acting(), linear.make_problem(), Logger(None, []))) as agent:
-        assert type(agent.network) is LinearNetwork
+        assert (
+            type(agent.network) is {"tree": LinearNetwork, "graph": LinearGraphNetwork}[two_stage.agent_params.network]
+        )
     assert (linear.train, linear.agent_params.gamma) == (two_stage.train, two_stage.agent_params.gamma)
 
 

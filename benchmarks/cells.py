@@ -1,0 +1,138 @@
+"""The cells of the leaderboard: what the runs of one algorithm on one task depend on, and whether they still hold.
+
+A cell is *stale* once its task, its environment's version or its algorithm's settings have changed. New anchors do not
+make it stale, since its objectives can be scored again. Other changes to the code are meant to leave results as they
+are, and `python -m benchmarks.leaderboard FOLDER --probe` tests that.
+"""
+
+import inspect
+import json
+import math
+from collections.abc import Sequence
+from dataclasses import asdict, dataclass, replace
+
+from allocenv.core.score import ObjectiveLabel
+from allocenv.evaluation.suite.algorithms import ConfigAlgorithm, FunctionAlgorithm, as_algorithm
+from allocenv.evaluation.suite.anchors import stored_anchors
+from allocenv.evaluation.suite.files import LEADERBOARD_FILE
+from allocenv.evaluation.suite.records import Record
+from allocenv.evaluation.suite.task import SYNTHETIC, Task
+from allocenv.evaluation.suite.tasks import TASKS, VERSION
+from allocenv.problems.registry import REGISTRY
+from allocenv.utils.hashing import checksum
+from allocenv.utils.io import read_json_object, write_atomically
+from allocenv.utils.provenance import machine
+from allocenv.utils.validation import convert
+
+#: The published algorithms by name, as `allocenv.benchmark` takes them.
+ALGORITHMS = {
+    "two_stage": "two_stage",
+    "linear_policy": "linear_policy",
+    "maskable_ppo": "maskable_ppo",
+    "single_file_ppo": "allocenv.examples.single_file_ppo:train",
+    "random": "random",
+}
+TASKS_BY_NAME = {task.name: task for task in TASKS}
+TRAINING_SETTINGS = ("n_envs", "learning_rate", "learning_rate_decay")  # the others change no weight
+
+
+@dataclass(frozen=True)
+class Cell:
+    """Where the runs of an algorithm on a task come from."""
+
+    algorithm: str
+    task: str
+    commit: str
+    machine: str
+    depends_on: dict[str, str]
+
+    @property
+    def changes(self) -> list[str]:
+        """What has changed since its runs; empty unless it is stale."""
+        present = dependencies(self.algorithm, TASKS_BY_NAME[self.task])
+        return [name for name, value in present.items() if self.depends_on.get(name) != value]
+
+    def holds(self, record: Record) -> bool:
+        """Return whether a run belongs to this cell."""
+        return (record.algorithm, record.task) == (self.algorithm, self.task)
+
+
+@dataclass(frozen=True)
+class Board:
+    """The content of the package's `leaderboard.json`."""
+
+    version: int
+    cells: list[Cell]
+    records: list[Record]
+
+    @classmethod
+    def read(cls) -> "Board":
+        return convert(read_json_object(LEADERBOARD_FILE), cls, str(LEADERBOARD_FILE))
+
+    def write(self) -> None:
+        write_atomically(LEADERBOARD_FILE, json.dumps(asdict(self), indent=1) + "\n")
+
+    def to_run(self) -> dict[tuple[str, str], list[str]]:
+        """Return the algorithm and the task of each cell that is stale or missing, with the reasons."""
+        reasons = {(algorithm, task.name): ["no runs"] for algorithm in ALGORITHMS for task in TASKS}
+        reasons |= {(cell.algorithm, cell.task): cell.changes for cell in self.cells}
+        return {key: changes for key, changes in reasons.items() if changes}
+
+    def with_runs(self, records: Sequence[Record], commit: str) -> "Board":
+        """Return the board with these new runs of one cell, in place of its earlier ones."""
+        algorithm = records[0].algorithm
+        task = TASKS_BY_NAME[records[0].task]
+        new_cell = Cell(algorithm, task.name, commit, machine(), dependencies(algorithm, task))
+
+        cells = [cell for cell in self.cells if not cell.holds(records[0])]
+        kept_records = [record for record in self.records if not new_cell.holds(record)]
+        return Board(self.version, [*cells, new_cell], [*kept_records, *records])
+
+    def refreshed(self) -> "Board":
+        """Return the board on the present anchors, with the stale runs marked, and without those of other tasks."""
+        cells = []
+        records = []
+        for cell in sorted(self.cells, key=lambda cell: (cell.algorithm, cell.task)):
+            changes = cell.changes if cell.task in TASKS_BY_NAME else ["task"]
+            if "task" not in changes:
+                cells.append(cell)
+                runs = filter(cell.holds, self.records)
+                records += [replace(_rescored(record), is_stale=bool(changes)) for record in runs]
+        return Board(VERSION, cells, records)
+
+
+def dependencies(algorithm: str, task: Task) -> dict[str, str]:
+    """Return what a cell's objectives are meant to depend on."""
+    entry = REGISTRY[task.problem]
+    forms = [name for name, params in entry.forms.items() if params.items() <= task.params.items()]
+    return {
+        "task": replace(task, naive="", rule="").key,
+        "environment": forms[0] if forms else entry.env_name,
+        "settings": _settings(algorithm, task),
+    }
+
+
+def _settings(name: str, task: Task) -> str:
+    """Return a config's entries that are not defaults, so that a new option changes nothing; or a function's hash."""
+    algorithm = as_algorithm(ALGORITHMS[name], {})
+    if isinstance(algorithm, FunctionAlgorithm):
+        return checksum(inspect.getsource(inspect.getmodule(algorithm.function)))
+    if not isinstance(algorithm, ConfigAlgorithm):
+        return ""
+
+    config = algorithm.config(task, seed=0)
+    defaults = asdict(type(config.agent_params)())
+    entries = {key: getattr(config.train, key) for key in TRAINING_SETTINGS}
+    entries |= {key: value for key, value in asdict(config.agent_params).items() if value != defaults[key]}
+    return ", ".join(f"{key}={value}" for key, value in sorted(entries.items()))
+
+
+def _rescored(record: Record) -> Record:
+    """Return the run on the present anchors. Its curve has no objectives to score again, and goes if they changed."""
+    label = ObjectiveLabel(higher_is_better=record.higher_is_better)
+    anchors = stored_anchors()[record.task]
+    scores = {track: anchors[track].score(label.natural(objective)) for track, objective in record.objectives.items()}
+
+    is_same_scale = math.isclose(scores[SYNTHETIC], record.scores[SYNTHETIC], abs_tol=1e-6)
+    curve = record.curve if is_same_scale else []
+    return replace(record, scores=scores, curve=curve, task_key=TASKS_BY_NAME[record.task].key)

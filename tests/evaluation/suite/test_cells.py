@@ -1,0 +1,63 @@
+"""The leaderboard knows which of its cells are stale, and says so."""
+
+from dataclasses import replace
+
+import pytest
+
+from allocenv.evaluation.suite.results import BenchmarkResults
+from allocenv.evaluation.suite.tables import STALE, markdown_results
+from allocenv.evaluation.suite.task import SYNTHETIC
+from allocenv.evaluation.suite.tasks import VERSION, choose_tasks
+from benchmarks.cells import Board
+
+KEY = ("two_stage", "voting")
+
+
+@pytest.fixture(scope="module")
+def board():
+    """A board of one cell that has just been run."""
+    records = [record for record in Board.read().records if (record.algorithm, record.task) == KEY]
+    return Board(VERSION, [], []).with_runs(records, commit="abcd").refreshed()
+
+
+def with_earlier(dependency, board):
+    (cell,) = board.cells
+    return replace(board, cells=[replace(cell, depends_on=cell.depends_on | {dependency: "earlier"})]).refreshed()
+
+
+def table_of(board):
+    return markdown_results(BenchmarkResults(choose_tasks("voting"), board.records))
+
+
+def test_the_published_marks_and_scores_are_up_to_date():
+    published = Board.read()
+
+    assert published.refreshed() == published, "Run python -m benchmarks.leaderboard."
+
+
+def test_a_cell_that_holds_is_neither_repeated_nor_marked(board):
+    assert KEY not in board.to_run()
+    assert STALE not in table_of(board)
+
+
+@pytest.mark.parametrize("dependency", ["environment", "settings"])
+def test_a_stale_cell_is_marked_until_it_is_repeated(board, dependency):
+    stale_board = with_earlier(dependency, board)
+
+    assert stale_board.to_run()[KEY] == [dependency]
+    assert f"| voting | {STALE}" in table_of(stale_board)
+    assert f"| two_stage{STALE} |" in table_of(stale_board)
+    assert stale_board.with_runs(board.records, commit="abcd").refreshed() == board
+
+
+def test_runs_on_other_instances_or_with_another_budget_are_dropped(board):
+    assert with_earlier("task", board).records == []
+
+
+def test_runs_on_other_anchors_are_scored_again_and_lose_their_curves(board):
+    record = board.records[0]
+
+    (rescored,) = replace(board, records=[replace(record, scores={SYNTHETIC: 2.0})]).refreshed().records
+
+    assert record.curve
+    assert rescored == replace(record, curve=[])
