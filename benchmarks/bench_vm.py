@@ -3,9 +3,16 @@
 pytest -o python_files='bench_*.py' benchmarks/bench_vm.py
 """
 
+import time
+import timeit
+import tracemalloc
+
 import numpy as np
 import pytest
+import torch
 
+import allocenv
+from allocenv.agents.nn.threads import one_thread
 from allocenv.core.batch import Batch
 from allocenv.core.clock import counted
 from allocenv.core.solver import SolverOptions
@@ -16,6 +23,7 @@ from allocenv.problems.vm.solvers.greedy import greedy
 from allocenv.problems.vm.solvers.registry import SOLVERS
 
 ROWS, MOVES = 16, 50
+GROWING_SIZES = (125, 500, 2000)  # machines
 
 
 @pytest.fixture(scope="module")
@@ -79,3 +87,36 @@ def test_a_tenth_of_a_counted_second_of_ruin_and_recreate(benchmark, batch, clus
 
 def test_the_optimum_and_its_proof(benchmark, batch, cluster):
     benchmark.pedantic(lambda: solve_exact(cluster, batch.problem.rules, MOVES, 60.0), rounds=3, warmup_rounds=1)
+
+
+@pytest.mark.parametrize(("source", "objective"), [("calibrated", "cpu:16"), ("pods", "cpu:4")])
+def test_how_a_decision_of_the_graph_agent_grows(benchmark, capsys, source, objective):
+    agent = allocenv.load("vm_two_stage")
+
+    costs = []
+    for n_pms in GROWING_SIZES:
+        batch = Batch(VMRescheduling(source, n_pms, objective), 1)
+        batch.reset(seed=0)
+        policy = agent.policy(batch.problem)
+
+        def decide(batch=batch, policy=policy):
+            with one_thread():
+                batch.step(policy(batch))
+
+        seconds = min(timeit.repeat(decide, timer=time.process_time, number=1, repeat=6))
+        costs.append((seconds, bytes_taken_by(decide)))
+
+    benchmark.pedantic(decide, rounds=5)
+    time_exponent, memory_exponent = np.polyfit(np.log(GROWING_SIZES), np.log(costs), deg=1)[0]
+    with capsys.disabled():
+        print(f"\n{source}: time grows as n^{time_exponent:.2f}, and memory as n^{memory_exponent:.2f}.")
+
+
+def bytes_taken_by(function):
+    """Return the peak of NumPy's memory during a call, plus all that torch allocates in it."""
+    with torch.profiler.profile(profile_memory=True) as profile:
+        tracemalloc.start()
+        function()
+        _, peak = tracemalloc.get_traced_memory()
+        tracemalloc.stop()
+    return peak + sum(max(event.self_cpu_memory_usage, 0) for event in profile.events())

@@ -32,6 +32,8 @@ from allocenv.problems.vm.graph.schema import (
     MOVE_IS_INTERNAL,
     MOVE_IS_WIDE,
     MOVE_ODD_SIZE,
+    MOVE_OTHER_REMAINDERS,
+    MOVE_OTHER_ROOM,
     MOVE_OTHER_SIZE,
     MOVE_PRICE,
     MOVE_SIGN,
@@ -44,7 +46,7 @@ from allocenv.problems.vm.graph.schema import (
     REMAINDER_STEPS,
     follow_up_label,
 )
-from allocenv.problems.vm.graph.survey import NONE, Survey, form_fits, form_of, main_resource, may_move
+from allocenv.problems.vm.graph.survey import CELL_BITS, NONE, Survey, form_fits, form_of, main_resource, may_move
 from allocenv.problems.vm.model import State
 from allocenv.problems.vm.observation import Scale
 
@@ -185,6 +187,11 @@ def _describe(scale: Scale, survey: Survey, form: int, direction: int, features:
             wraps += max(survey.free_after[resource], 0) // scale.chunk - max(survey.free[resource], 0) // scale.chunk
             wraps -= sign * (survey.size[form] // scale.chunk)
 
+    other_remainders = 0
+    for other_cell in range(scale.n_cells):
+        if survey.cells[form] >> (other_cell % CELL_BITS) & 1 == 0:
+            other_remainders += survey.remainder_after[other_cell]
+
     features[MOVE_SIGN] = sign
     features[MOVE_SIZE] = 2 * min(survey.size[form] / scale.chunk, 2) - 1
     features[MOVE_ODD_SIZE] = 2 * survey.odd_size[form] / scale.chunk - 1
@@ -195,6 +202,7 @@ def _describe(scale: Scale, survey: Survey, form: int, direction: int, features:
     features[MOVE_EQUALS] = math.log(1 + survey.n_held[form])
     features[MOVE_CELL_LOAD] = min(survey.cell_load[cell] / scale.chunk, 2) - 1
     features[MOVE_FEW_VMS] = 2 / (1 + survey.cell_vms[cell])
+    features[MOVE_OTHER_REMAINDERS] = sign * math.sqrt(other_remainders / scale.chunk)
 
 
 @kernel
@@ -225,27 +233,38 @@ def _describe_amounts(scale: Scale, survey: Survey, form: int, free: LongArray, 
 
 @kernel
 def _add_follow_ups(scale: Scale, survey: Survey, out: GraphWriter, node: int, form: int, direction: int) -> None:
-    """Link a half-move to those that could follow on its cells, or for which it makes room. None merely undoes it."""
+    """Link a half-move to those that could follow on its cells, or for which it makes room.
+
+    Left out are those that would undo it, and arrivals that would break a chunk.
+    """
+    other_room = 0
     for other in range(survey.n_forms[0]):
         is_same = other == form
         shares_cell = survey.cells[other] & survey.cells[form] != 0
-        needs_room = not survey.has_room[other]
         kind = survey.kind_node[survey.shape[other]]
 
-        if shares_cell and survey.n_held[other] > is_same and not (is_same and direction == ARRIVAL):
+        if survey.n_held[other] > is_same and shares_cell and not (is_same and direction == ARRIVAL):
             wraps, step = _outcome(scale, survey, other, survey.odd_size[other])
             label = follow_up_label(direction, DEPARTURE, False, wraps, step)
             add_edge(out, FOLLOW_UP, node, kind + DEPARTURE, 1.0, label)
 
-        may_arrive = shares_cell and not needs_room
-        if direction == DEPARTURE:
-            may_arrive = (shares_cell or needs_room) and not is_same
+        remainder = min(
+            survey.remainder_after[survey.first_cell[other]], survey.remainder_after[survey.last_cell[other]]
+        )
+        if survey.odd_size[other] > remainder or (is_same and direction == DEPARTURE):
+            continue
 
-        if may_arrive and form_fits(survey, other, survey.free_after):
+        had_room = survey.has_room[other]
+        has_room = form_fits(survey, other, survey.free_after)
+        if has_room != had_room and not shares_cell:
+            other_room = max(other_room, survey.odd_size[other])
+
+        if has_room and (shares_cell or not had_room):
             wraps, step = _outcome(scale, survey, other, -survey.odd_size[other])
-            if wraps == 0:  # to break a chunk is no use of the room
-                label = follow_up_label(direction, ARRIVAL, needs_room, wraps, step)
-                add_edge(out, FOLLOW_UP, node, kind + ARRIVAL, 1.0, label)
+            label = follow_up_label(direction, ARRIVAL, not had_room, wraps, step)
+            add_edge(out, FOLLOW_UP, node, kind + ARRIVAL, 1.0, label)
+
+    out.features[HALF_MOVE, node, MOVE_OTHER_ROOM] = 2 * (1 - 2 * direction) * math.sqrt(other_room / scale.chunk)
 
 
 @inlined

@@ -44,6 +44,8 @@ MOVE_EQUALS = MOVE_FEATURES.add("the logarithm of the number of such VMs on thes
 MOVE_FEW_PARTNERS = MOVE_FEATURES.add("how few half-moves would complete it")
 MOVE_CELL_LOAD = MOVE_FEATURES.add("the size of the cell's VMs that may move")
 MOVE_FEW_VMS = MOVE_FEATURES.add("how few these are")
+MOVE_OTHER_REMAINDERS = MOVE_FEATURES.add("the remainders of the machine's other cells")
+MOVE_OTHER_ROOM = MOVE_FEATURES.add("the largest arrival into one of these that it makes possible, or impossible")
 MOVE_PRICE = MOVE_FEATURES.add("the price of the VM's migration, for a departure")
 MOVE_IS_STOP = MOVE_FEATURES.add("whether this is no half-move, but the stop action")
 
