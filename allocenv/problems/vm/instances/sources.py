@@ -27,7 +27,7 @@ MAX_VMS_FACTOR = 1.25
 EXTRA_VMS = 16
 MAX_DRAWS = 100
 
-CALIBRATED_SHARE = 0.25  # of the source `mixed`
+CALIBRATED_SHARE = 0.5  # of the source `mixed`
 
 
 class Source(Protocol):
