@@ -11,7 +11,7 @@ from allocenv.utils.task_cache import ResultCache
 from tests.support.paths import ROOT
 from tests.support.training import train_briefly
 
-RUN = Path("runs/vm/two_stage/two_stage-seed0")
+RUN = Path("runs/vm/two_stage/vmr2l-seed0")
 WORK = b"a month's work"
 
 

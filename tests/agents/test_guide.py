@@ -58,7 +58,7 @@ def test_a_subclass_of_the_built_in_network_acts_with_its_own_code():
 
     def objective_of(network_class):
         network = network_class(Widths.of(problem.sizes))
-        network.load_state_dict(allocenv.load("vm_two_stage").weights)
+        network.load_state_dict(allocenv.load("vm_vmr2l").weights)
         (episode,) = rollout(problem, [instance], TwoStagePolicy(network.for_decoding()))
         return episode.cost
 

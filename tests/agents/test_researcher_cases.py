@@ -115,7 +115,7 @@ def test_a_missing_gpu_is_an_error(fails, monkeypatch):
         ("train tiny.toml --set agent=own_rule:rule", "expected a subclass of OnPolicyAlgorithm"),
         ("train tiny.toml --set agent=own_algoritm:Cooling", "No module named 'own_algoritm'"),
         ("train tiny.toml --set agent=stable_baselines3:A2C --set agent_params.n_epochs=2", "agent_params.n_epochs"),
-        ("train vm --init vm_two_stage --set agent_params.width=16", "has shape (64,), expected (32,)"),
+        ("train vm/vmr2l --init vm_vmr2l --set agent_params.width=16", "has shape (64,), expected (32,)"),
         ("train dqn_small.toml --set agent=stable_baselines3:SAC", "only supports"),
         ("train task/preassign --set train.device=cuda", "preassign does not use it"),
         ("train task/linear --set train.learning_rate=0.1", "evolution does not use it"),

@@ -62,7 +62,7 @@ def assert_same_weights(first_run: Path, second_run: Path) -> None:
     torch.testing.assert_close(first, second, rtol=0, atol=0)
 
 
-def train_briefly(overrides: Mapping[str, object] | None = None, config: str = "vm", **options) -> Path:
+def train_briefly(overrides: Mapping[str, object] | None = None, config: str = "vm/vmr2l", **options) -> Path:
     """Train on tiny clusters for a few steps, and return the run folder."""
     settings = {"train.total_steps": 64, "train.n_eval_episodes": 2, "train.figures": False}
     all_overrides = {**SMALL_PARAMS["vm"], **settings, **(overrides or {})}

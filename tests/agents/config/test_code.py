@@ -78,7 +78,7 @@ def test_every_class_that_a_config_names_is_covered(name, key, path):
 
 
 def test_a_process_that_has_not_loaded_an_edit_passes_for_neither_version():
-    config = RunConfig.load("vm", OWN_NETWORK)
+    config = RunConfig.load("vm/vmr2l", OWN_NETWORK)
     old = code_of(config)
 
     Path("parts.py").write_text(PARTS.format(factor=2))

@@ -126,7 +126,7 @@ def test_a_run_and_its_export_act_on_its_second_problem(config, tmp_path, monkey
     np.testing.assert_array_equal(episode.actions, expected.actions)
 
 
-@pytest.mark.parametrize("configs", ["[]", '["vm/two_stage", "vm/varied"]', '["vm/two_stage", "storage/ppo"]'])
+@pytest.mark.parametrize("configs", ["[]", '["vm/vmr2l", "vm/varied"]', '["vm/vmr2l", "storage/ppo"]'])
 def test_configs_that_cannot_share_a_trunk_are_refused(configs):
     with pytest.raises(ConfigError, match="one per problem"):
         RunConfig.load("vm/generalist", [f"agent_params.configs={configs}", "agent_params.set=[]"]).agent_params.load(0)
