@@ -17,11 +17,15 @@ if TYPE_CHECKING:
     from allocenv.agents.sb3.ppo import PPO, MaskablePPO, Minibatch
     from allocenv.agents.two_stage.agent import TwoStageAgent
     from allocenv.agents.two_stage.base_network import BaseTwoStageNetwork
+    from allocenv.agents.two_stage.graph.base_network import BaseGraphNetwork
+    from allocenv.agents.two_stage.graph.network import GraphNetwork
     from allocenv.agents.two_stage.network import TwoStageNetwork
     from allocenv.api import benchmark, evaluate, load, plan, train
     from allocenv.checker.check import check_problem
     from allocenv.core import Problem, Sizes
     from allocenv.core.batch import Batch
+    from allocenv.core.graph import Graph, GraphSchema, Relation
+    from allocenv.core.graph_writer import GraphWriter
     from allocenv.core.resource_state import ResourceState
     from allocenv.core.rollout import Policy, PolicySolver
     from allocenv.core.solver import Solution, SolverSpec
@@ -49,9 +53,14 @@ __all__ = [
     "PROBLEMS",
     "Agent",
     "Allocator",
+    "BaseGraphNetwork",
     "BaseTwoStageNetwork",
     "Batch",
     "BenchmarkResults",
+    "Graph",
+    "GraphNetwork",
+    "GraphSchema",
+    "GraphWriter",
     "MaskablePPO",
     "MaskablePPOAgent",
     "Minibatch",
@@ -62,6 +71,7 @@ __all__ = [
     "Problem",
     "ProblemSpec",
     "Question",
+    "Relation",
     "ResourceState",
     "Results",
     "Sample",

@@ -28,8 +28,7 @@ def why_no_graph(problem: Problem) -> str:
     """Return why an agent cannot have the problem's graph; empty if it can."""
     name = type(problem).__name__
     if problem.graph_schema is None:
-        has_any = type(problem).write_graph is not Problem.write_graph
-        return f"{name} has none for the {problem.minimises}" if has_any else f"{name} has none"
+        return f"{name} has none {problem.no_graph_condition}".rstrip()
     if problem.extra_feature_names.placements:
         return f"a graph has no place for {name}.extra_placement_features"
 
@@ -37,6 +36,15 @@ def why_no_graph(problem: Problem) -> str:
     for method in MIRRORED_METHODS:
         if unwrap(getattr(type(problem), method)) is not unwrap(getattr(author, method)):
             return f"{name} changes `{method}` and not `write_graph`, so its graph would ignore the change"
+    return ""
+
+
+def why_features_are_lost(problem: Problem, graph: Graph) -> str:
+    """Return why no node of this graph gets some of the problem's extra features; empty if all are used."""
+    for noun, column in (("slot", "slots"), ("bin", "bins")):
+        is_described = any((getattr(nodes, column) >= 0).any() for nodes in graph.nodes.values())
+        if getattr(problem.extra_feature_names, column) and not is_described:
+            return f"none of its nodes describes a {noun}, as {type(problem).__name__}.extra_{noun}_features needs"
     return ""
 
 

@@ -241,6 +241,11 @@ class Problem(Immutable, ABC, Generic[StateT, InstanceT]):
         """The types of the nodes and edges that `write_graph` adds; None if there is no graph."""
         return None
 
+    @property
+    def no_graph_condition(self) -> str:
+        """The words that follow "has none" in a message, if the graph is missing only with some parameters."""
+        return ""
+
     def write_graph(self, state: StateT, out: "GraphWriter", n_rows: int) -> None:
         """Describe all `n_rows` episodes in turn, with exactly the decisions that their masks allow."""
         raise self._not_defined("write_graph", "`graph_schema`")

@@ -9,11 +9,12 @@ from numpy.typing import ArrayLike
 
 from allocenv.core import Array, BoolArray, IntArray, Observation, Problem, Sizes
 from allocenv.core.batch import Batch
+from allocenv.core.graph import GRAPH
 from allocenv.problems.registry import PROBLEMS, make_problem, validate_generator_params, validate_subclass
 from allocenv.utils.errors import UserError
 from allocenv.wrappers.spaces import PLACEMENT
 
-ObsDict: TypeAlias = dict[str, Array]  # an observation as Gymnasium's `Dict` spaces describe it
+ObsDict: TypeAlias = dict[str, Any]  # an observation of Gymnasium's `Dict` spaces: arrays, and perhaps a `Graph`
 
 
 def as_problem(problem: str | Problem, params: Mapping[str, Any]) -> Problem:
@@ -45,7 +46,7 @@ def from_dict(obs: Mapping[str, Array]) -> Observation:
 
 def copy_row(obs: Mapping[str, Array], row: int) -> ObsDict:
     """Return a copy of one row of a batch's observation."""
-    return {name: array[row].copy() for name, array in obs.items()}
+    return {name: part.take([row]) if name == GRAPH else part[row].copy() for name, part in obs.items()}
 
 
 def one_slot_choices(batch: Batch) -> ObsDict:

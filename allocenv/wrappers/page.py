@@ -8,6 +8,8 @@ from inspect import getdoc
 from gymnasium import spaces
 
 from allocenv.core import Problem
+from allocenv.core.graph import GraphSchema
+from allocenv.core.graph_variants import observed_schema, why_no_graph
 from allocenv.core.score import ObjectiveLabel
 from allocenv.problems.registry import PROBLEMS, REGISTRY
 from allocenv.utils.errors import UserError
@@ -81,8 +83,9 @@ def environment_page(name: str, picture: str | None = None) -> str:
 
 
 def feature_lists(problem: Problem) -> list[str]:
-    """Return a Markdown section for each array of features, with the meaning of its columns."""
-    return [_feature_list(key, names) for key, names in problem.feature_names._asdict().items()]
+    """Return a Markdown section for each array of features, with the meaning of its columns. The graph's come last."""
+    sections = [_feature_list(key, names) for key, names in problem.feature_names._asdict().items()]
+    return sections if why_no_graph(problem) else sections + _graph_sections(observed_schema(problem))
 
 
 def split_sections(docstring: str) -> tuple[str, dict[str, str]]:
@@ -125,6 +128,20 @@ def _observation_table(space: spaces.Dict) -> str:
 def _feature_list(key: str, feature_names: Sequence[str]) -> str:
     items = [f"{column}. {name}" for column, name in enumerate(feature_names)]
     return "\n".join([f"### Features of `{key}`", "", *items])
+
+
+def _graph_sections(schema: GraphSchema) -> list[str]:
+    relations = [
+        f"| `{name}` | `{relation.receiver}` | `{relation.sender}` | {relation.pooling} |"
+        for name, relation in schema.relations.items()
+    ]
+    return [
+        "### The graph",
+        f'With `graph=True`, `obs["graph"]` is a `Graph`. An agent scores its nodes of the type `{schema.choices}`.',
+        "\n".join(["| relation | receiver | sender | pooling |", "| --- | --- | --- | --- |", *relations]),
+        *(_feature_list(f'graph.nodes["{name}"]', features) for name, features in schema.nodes.items()),
+        _feature_list("graph.context", schema.context),
+    ]
 
 
 def _argument_list(problem_class: type, args_section: str) -> str:

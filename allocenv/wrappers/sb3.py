@@ -263,6 +263,9 @@ def make_sb3(
 
     `problem`, `two_step` and `params` are described in `make`, and the other arguments in `AllocVecEnv`.
     """
+    if params.pop("graph", False):
+        raise UserError("graph=True: Stable-Baselines3 learns only from arrays. Use `make` or `make_vec` for a graph.")
+
     problem = as_problem(problem, params)
     env_class = TwoStepVecEnv if is_two_step(problem, two_step) else AllocVecEnv
     return env_class(problem, n_envs, seed, threads, render_mode)

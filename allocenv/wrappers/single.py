@@ -10,9 +10,11 @@ from numpy.typing import ArrayLike
 
 from allocenv.core import Array, BoolArray, Instance, Observation, Outcome, Problem
 from allocenv.core.batch import Batch
+from allocenv.core.graph import GRAPH
 from allocenv.core.score import ObjectiveLabel
 from allocenv.utils.errors import UserError
 from allocenv.wrappers.conversion import ObsDict, action_masks, as_indices, as_pairs, as_problem, validate_is_reset
+from allocenv.wrappers.graphs import ITEM_REWARDS, GraphObserver
 from allocenv.wrappers.info import Info, metric_infos
 from allocenv.wrappers.rendering import HUMAN, RENDER_FPS, RENDER_MODES, render_row, validate_render_mode
 from allocenv.wrappers.seeding import validate_seed
@@ -34,6 +36,7 @@ class AllocEnv(gymnasium.Env[ObsDict, Any]):
     - `metrics/objective` and the problem's other metrics: float64. The objective has its natural sign, as in tables.
     - `slot_mask`: int8 [S], the slots that may be chosen. A problem with one slot has `action_mask` instead,
       int8 [N * V]; its observation then has the keys of `TwoStepEnv`.
+    - `item_rewards`, with `graph`: float32 [S + 1], each slot's part of the reward, and then the rest.
 
     `reset(seed=s)` starts the same episode as row 0 of any `Batch` with seed s. `copy.deepcopy` and `pickle` give
     an independent environment that continues from the same state.
@@ -41,6 +44,7 @@ class AllocEnv(gymnasium.Env[ObsDict, Any]):
     Args:
         problem: a name such as `vm`, `module:Class`, or a `Problem`.
         render_mode: `ansi`, `rgb_array`, `human` or None.
+        graph: whether the observation also holds the problem's `Graph`; see `make`.
         params: the problem's parameters, if it is given by name.
     """
 
@@ -48,15 +52,19 @@ class AllocEnv(gymnasium.Env[ObsDict, Any]):
     observation_space: spaces.Space[Any]
     action_space: spaces.Space[Any]
 
-    def __init__(self, problem: str | Problem, render_mode: str | None = None, **params: Any) -> None:
+    def __init__(
+        self, problem: str | Problem, render_mode: str | None = None, *, graph: bool = False, **params: Any
+    ) -> None:
         validate_render_mode(render_mode, RENDER_MODES)
         self.render_mode = render_mode
         self.problem = as_problem(problem, params)
         self.batch = Batch(self.problem, 1)
+        self._graphs = GraphObserver(self.batch) if graph else None
+
+        array_space, self.action_space = self._spaces()
+        self.observation_space = self._graphs.extend_space(array_space) if self._graphs else array_space
 
         sizes = self.problem.sizes
-        self.observation_space = observation_space(sizes)
-        self.action_space = action_space(sizes)
         self._label = ObjectiveLabel.of(self.problem)
         self._has_one_slot = sizes.slots == 1
         self._is_seeded = False
@@ -81,9 +89,15 @@ class AllocEnv(gymnasium.Env[ObsDict, Any]):
         self._has_ended = False
 
         obs = self._observe()
+        info = self._info(obs, illegal=False)
+        if self._graphs:
+            self._graphs.discard()
+            obs[GRAPH] = self._graphs.observe()
+            info[ITEM_REWARDS] = self._graphs.no_item_rewards()[0]
+
         if self.render_mode == HUMAN:
             self.render()
-        return obs, self._info(obs, illegal=False)
+        return obs, info
 
     def step(self, action: ArrayLike) -> tuple[ObsDict, float, bool, bool, Info]:
         """Apply an action. Return the observation, the reward, `terminated`, `truncated` and `info`.
@@ -99,6 +113,9 @@ class AllocEnv(gymnasium.Env[ObsDict, Any]):
         self._has_ended = outcome.terminated.item(0)
         obs = self._observe()
         info = self._info(obs, outcome.illegal.item(0))
+        if self._graphs:
+            info[ITEM_REWARDS] = self._graphs.after_step(self._has_decided())[0]
+            obs[GRAPH] = self._graphs.observe()
 
         if self.render_mode == HUMAN:
             self.render()
@@ -129,6 +146,14 @@ class AllocEnv(gymnasium.Env[ObsDict, Any]):
         self.batch.close()
 
     # `TwoStepEnv` overrides the methods below.
+
+    def _spaces(self) -> tuple[spaces.Dict, spaces.Space[Any]]:
+        """Return the space of the observation's arrays, and the action space."""
+        return observation_space(self.problem.sizes), action_space(self.problem.sizes)
+
+    def _has_decided(self) -> BoolArray:
+        """Return whether the latest step has completed a decision, [1]."""
+        return np.ones(1, np.bool_)
 
     def _start_episode(self, instance: Instance | None) -> None:
         if instance is None:
@@ -190,16 +215,22 @@ class TwoStepEnv(AllocEnv):
     Everything else is as in `AllocEnv`.
     """
 
-    def __init__(self, problem: str | Problem, render_mode: str | None = None, **params: Any) -> None:
-        super().__init__(problem, render_mode, **params)
+    def __init__(
+        self, problem: str | Problem, render_mode: str | None = None, *, graph: bool = False, **params: Any
+    ) -> None:
+        super().__init__(problem, render_mode, graph=graph, **params)
         self.two_step = TwoStepBatch(self.batch)
-        self.observation_space = two_step_space(self.problem.sizes)
-        self.action_space = spaces.Discrete(n_choices(self.problem.sizes))
 
     def action_masks(self) -> BoolArray:
         """Return the legal choices, [max(S, N * V)]."""
         mask: BoolArray = self.two_step.action_masks()[0]
         return mask
+
+    def _spaces(self) -> tuple[spaces.Dict, spaces.Space[Any]]:
+        return two_step_space(self.problem.sizes), spaces.Discrete(n_choices(self.problem.sizes))
+
+    def _has_decided(self) -> BoolArray:
+        return self.two_step.is_between_decisions
 
     def _start_episode(self, instance: Instance | None) -> None:
         if instance is None:
@@ -215,7 +246,12 @@ class TwoStepEnv(AllocEnv):
 
 
 def make(
-    problem: str | Problem, render_mode: str | None = None, *, two_step: bool | None = None, **params: Any
+    problem: str | Problem,
+    render_mode: str | None = None,
+    *,
+    two_step: bool | None = None,
+    graph: bool = False,
+    **params: Any,
 ) -> AllocEnv:
     """Create a Gymnasium environment. By default its actions are Discrete, with an exact mask in the observation.
 
@@ -224,14 +260,16 @@ def make(
         render_mode: `ansi`, `rgb_array`, `human` or None.
         two_step: whether slot and placement are chosen in two steps, which is the default. If False, an action is a
             (slot, placement) pair, which cannot be masked exactly. A problem with one slot always takes one step.
+        graph: whether to add the problem's `Graph` as `obs["graph"]`, and the parts of the reward as
+            `info["item_rewards"]`, [S + 1]. Both steps of a decision share their graph, so do not change it in place.
         params: the problem's parameters, if it is given by name; `allocenv list PROBLEM` shows them.
 
     Raises:
-        UserError: the problem or render mode is unknown, or a parameter is invalid.
+        UserError: the problem or render mode is unknown, a parameter is invalid, or there is no graph to add.
     """
     problem = as_problem(problem, params)
     env_class = TwoStepEnv if is_two_step(problem, two_step) else AllocEnv
-    return env_class(problem, render_mode)
+    return env_class(problem, render_mode, graph=graph)
 
 
 def _instance_option(options: dict[str, Any]) -> Instance | None:

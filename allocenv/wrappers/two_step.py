@@ -40,6 +40,11 @@ class TwoStepBatch:
         self._sizes = batch.problem.sizes
         self._observed_slot_mask: BoolArray | None = None  # of the present state, if it has been observed
 
+    @property
+    def is_between_decisions(self) -> BoolArray:
+        """Whether each row's next choice is a slot, [B]."""
+        return np.asarray(self.stage == SLOT)
+
     def reset(self, seed: int | None = None) -> None:
         """Start a new episode in every row."""
         self.batch.reset(seed)

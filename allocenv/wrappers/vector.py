@@ -12,6 +12,7 @@ from numpy.typing import ArrayLike
 
 from allocenv.core import Array, BoolArray, Instance, IntArray, Outcome, Problem
 from allocenv.core.batch import Batch
+from allocenv.core.graph import GRAPH
 from allocenv.utils.errors import UserError
 from allocenv.wrappers.conversion import (
     ObsDict,
@@ -24,6 +25,7 @@ from allocenv.wrappers.conversion import (
     one_slot_choices,
     validate_is_reset,
 )
+from allocenv.wrappers.graphs import ITEM_REWARDS, GraphObserver
 from allocenv.wrappers.info import Info, vector_metric_infos
 from allocenv.wrappers.rendering import RENDER_FPS, VECTOR_RENDER_MODES, render_row, validate_render_mode
 from allocenv.wrappers.seeding import Seeds, batch_seed, row_generators
@@ -48,6 +50,8 @@ class AllocVectorEnv(VectorEnv[ObsDict, Any, Array]):
             `reset` it.
         threads: the number of threads that step the rows. It does not affect the results.
         render_mode: `ansi`, `rgb_array` or None.
+        graph: whether to add one `Graph` of B rows as `obs["graph"]`. `infos["item_rewards"]`, [B, S + 1], then holds
+            the parts of the rewards that the same call returns, in every autoreset mode.
         params: the problem's parameters, if it is given by name.
     """
 
@@ -58,6 +62,8 @@ class AllocVectorEnv(VectorEnv[ObsDict, Any, Array]):
         autoreset_mode: AutoresetMode | str = AutoresetMode.NEXT_STEP,
         threads: int = 1,
         render_mode: str | None = None,
+        *,
+        graph: bool = False,
         **params: Any,
     ) -> None:
         super().__init__()
@@ -74,7 +80,9 @@ class AllocVectorEnv(VectorEnv[ObsDict, Any, Array]):
             "autoreset_mode": self.autoreset_mode,
         }
 
-        self.single_observation_space, self.single_action_space = self._single_spaces()
+        self._graphs = GraphObserver(self.batch) if graph else None
+        array_space, self.single_action_space = self._single_spaces()
+        self.single_observation_space = self._graphs.extend_space(array_space) if self._graphs else array_space
         self.observation_space: spaces.Space[Any] = batch_space(self.single_observation_space, num_envs)
         self.action_space: spaces.Space[Any] = batch_space(self.single_action_space, num_envs)
 
@@ -99,8 +107,9 @@ class AllocVectorEnv(VectorEnv[ObsDict, Any, Array]):
         self._needs_reset[rows] = False
         self._was_reset[rows] = True
 
-        obs = self._observe()
-        return obs, self._infos(obs, illegal=np.zeros(self.num_envs, np.bool_))
+        obs = self._with_graph(self._observe())
+        no_rows = np.zeros(self.num_envs, np.bool_)
+        return obs, self._infos(obs, illegal=no_rows) | self._item_reward_infos(has_decided=no_rows)
 
     def step(self, actions: ArrayLike) -> tuple[ObsDict, Array, BoolArray, BoolArray, Info]:
         """Apply one action per row. Return the observations, rewards, `terminated`, `truncated` and `infos`."""
@@ -111,20 +120,21 @@ class AllocVectorEnv(VectorEnv[ObsDict, Any, Array]):
 
         # The batch overwrites its outcome in the next step, so the caller gets a copy.
         outcome = Outcome._make(array.copy() for array in self._apply(actions, reset_rows))
+        item_reward_infos = self._item_reward_infos(self._has_decided() & ~self._needs_reset)
         if reset_rows:
             self._start_episodes(reset_rows)
             for array in outcome:
                 array[reset_rows] = 0
 
         dones = outcome.terminated | outcome.truncated
-        obs = self._observe()
+        obs = self._with_graph(self._observe())
         if self.autoreset_mode == AutoresetMode.SAME_STEP:
             obs, infos = self._reset_in_same_step(obs, dones, outcome.illegal)
         else:
             self._needs_reset = dones
             infos = self._infos(obs, outcome.illegal) | vector_metric_infos(self.batch, dones)
 
-        return obs, outcome.rewards, outcome.terminated, outcome.truncated, infos
+        return obs, outcome.rewards, outcome.terminated, outcome.truncated, infos | item_reward_infos
 
     def placement_mask(self, slots: IntArray) -> BoolArray:
         """Return the legal placements, [B, N * V], of each row's chosen slot, [B]."""
@@ -185,7 +195,7 @@ class AllocVectorEnv(VectorEnv[ObsDict, Any, Array]):
         final_info = {"illegal": illegal, "_illegal": dones.copy(), **vector_metric_infos(self.batch, dones)}
 
         self._start_episodes(rows)
-        obs = self._refresh_observation(obs, rows)
+        obs = self._with_graph(self._refresh_observation(obs, rows))
 
         return obs, {
             "final_obs": final_obs,
@@ -204,13 +214,30 @@ class AllocVectorEnv(VectorEnv[ObsDict, Any, Array]):
             infos["_action_mask"] = all_rows.copy()
         return infos
 
+    def _with_graph(self, obs: ObsDict) -> ObsDict:
+        return obs | {GRAPH: self._graphs.observe()} if self._graphs else obs
+
+    def _item_reward_infos(self, has_decided: BoolArray) -> Info:
+        if not self._graphs:
+            return {}
+
+        item_rewards = self._graphs.after_step(has_decided)
+        return {ITEM_REWARDS: item_rewards, f"_{ITEM_REWARDS}": np.ones(self.num_envs, np.bool_)}
+
     # `TwoStepVectorEnv` overrides the methods below.
 
-    def _single_spaces(self) -> tuple[spaces.Space[Any], spaces.Space[Any]]:
+    def _has_decided(self) -> BoolArray:
+        """Return the rows in which the latest step has completed a decision, [B]."""
+        return np.ones(self.num_envs, np.bool_)
+
+    def _single_spaces(self) -> tuple[spaces.Dict, spaces.Space[Any]]:
         """Return the observation space and the action space of one row."""
         return observation_space(self.problem.sizes), action_space(self.problem.sizes)
 
     def _start_episodes(self, rows: list[int], instances: Sequence[Instance] | None = None) -> None:
+        if self._graphs:
+            self._graphs.discard()
+
         if instances is None:
             self.batch.restart(rows)
             return
@@ -248,7 +275,10 @@ class TwoStepVectorEnv(AllocVectorEnv):
         """Return the legal choices, [B, max(S, N * V)]."""
         return self.two_step.action_masks()
 
-    def _single_spaces(self) -> tuple[spaces.Space[Any], spaces.Space[Any]]:
+    def _has_decided(self) -> BoolArray:
+        return self.two_step.is_between_decisions
+
+    def _single_spaces(self) -> tuple[spaces.Dict, spaces.Space[Any]]:
         sizes = self.problem.sizes
         return two_step_space(sizes), spaces.Discrete(n_choices(sizes))
 
@@ -275,6 +305,7 @@ def make_vec(
     render_mode: str | None = None,
     *,
     two_step: bool | None = None,
+    graph: bool = False,
     **params: Any,
 ) -> AllocVectorEnv:
     """Create a native Gymnasium vector environment of `num_envs` instances.
@@ -283,4 +314,4 @@ def make_vec(
     """
     problem = as_problem(problem, params)
     env_class = TwoStepVectorEnv if is_two_step(problem, two_step) else AllocVectorEnv
-    return env_class(problem, num_envs, autoreset_mode, threads, render_mode)
+    return env_class(problem, num_envs, autoreset_mode, threads, render_mode, graph=graph)

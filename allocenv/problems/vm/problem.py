@@ -257,8 +257,15 @@ class VMRescheduling(Problem[Episode, Cluster]):
 
     @property
     def graph_schema(self) -> GraphSchema | None:
-        has_graph = not self.places_vms and interpreted(counts_one_chunk_size)(self.rules)
-        return SCHEMA if has_graph else None
+        return None if self.no_graph_condition else SCHEMA
+
+    @property
+    def no_graph_condition(self) -> str:
+        if self.observation != FULL:  # it would do the arithmetic that the plain observation leaves to the agent
+            return f"with observation={self.observation}"
+        if self.places_vms or not interpreted(counts_one_chunk_size)(self.rules):
+            return f"for the objective {self.objective}"
+        return ""
 
     def write_graph(self, state: Episode, out: GraphWriter, n_rows: int) -> None:
         slot_masks = observation.slot_masks(self.rules, self.scale, state.model, state.obs_cache, n_rows)
