@@ -1,4 +1,4 @@
-"""Checks that need no episode: the sizes, and the layout of the state."""
+"""Checks that need no episode: the sizes, the layout of the state, and the schema of the graph."""
 
 import itertools
 from collections.abc import Iterator
@@ -6,8 +6,9 @@ from numbers import Integral
 
 import numpy as np
 
-from allocenv.checker.findings import fault, has_default_step
+from allocenv.checker.findings import defines, fault, has_default_step
 from allocenv.core import Array, Problem, Sizes, State
+from allocenv.core.graph import GraphSchema
 
 ROW_COUNTS = (1, 3)  # two, since a fixed axis may happen to be as long as one of them
 
@@ -16,6 +17,7 @@ def check_definition(problem: Problem) -> None:
     """Raise ProblemError unless episodes of the problem can be set up."""
     _check_sizes(problem)
     _check_state(problem)
+    _check_graph_schema(problem)
 
     if has_default_step(problem):
         _check_default_step(problem)
@@ -69,10 +71,32 @@ def _arrays_of(problem: Problem, value: State, name: str = "") -> Iterator[tuple
 
 def _check_default_step(problem: Problem) -> None:
     for method in ("act", "is_over"):
-        if getattr(type(problem), method) is getattr(Problem, method):
+        if not defines(problem, method):
             raise fault(problem, method, "it is not defined", "Define both `act` and `is_over`, or else `step`")
 
     steps = getattr(problem.allocate_state(1), "steps", None)
     if not isinstance(steps, np.ndarray) or steps.ndim != 1 or steps.dtype == np.bool_:
         seen = "the state needs a field `steps` [B] for `step` to count"
         raise fault(problem, "allocate_state", seen, "Add an array of integers, which `reset_row` sets to 0")
+
+
+def _check_graph_schema(problem: Problem) -> None:
+    for method in ("write_graph", "item_rewards"):
+        if defines(problem, method) and not defines(problem, "graph_schema"):
+            raise fault(problem, method, "nothing calls it", "Define `graph_schema` too")
+
+    schema: object = problem.graph_schema
+    if schema is None:
+        return
+    if not isinstance(schema, GraphSchema):
+        advice = "Make it a `GraphSchema`, or a @property that returns one"
+        raise fault(problem, "graph_schema", f"it is a {type(schema).__name__}", advice)
+    if not defines(problem, "write_graph"):
+        raise fault(problem, "write_graph", "it is not defined", "Define it, or leave out `graph_schema`")
+
+    if schema.has_item_rewards != defines(problem, "item_rewards"):
+        seen = f"`has_item_rewards` is {schema.has_item_rewards}"
+        raise fault(problem, "graph_schema", seen, "Set it exactly if the problem defines `item_rewards`")
+    if schema.has_item_rewards and not problem.slots_persist:
+        advice = "Keep each item in one slot throughout an episode, and set `slots_persist = True`"
+        raise fault(problem, "item_rewards", "the slots do not persist", advice)

@@ -5,14 +5,21 @@ from typing import TypeAlias
 
 import numpy as np
 
+from allocenv.checker.decision_keys import check_decision_keys
 from allocenv.checker.findings import ProblemError, fault, has_default_step
+from allocenv.checker.graph import check_decisions, slots_with_decisions
 from allocenv.checker.rows import Rows
 from allocenv.core import BoolArray, Instance, Observation, Outcome, Problem
+from allocenv.core.graph import Graph
 
 #: Chooses one of the indices at which a mask is True.
 Choice: TypeAlias = Callable[[BoolArray], int]
 
 SLOTS_PER_STEP = 4  # of both the offered and the other slots, so many have their placements checked
+GRAPH_SLOTS_PER_STEP = 8  # have their decisions in the graph compared with their placements
+STEPS_PER_KEY_CHECK = 3
+BOUND_TOLERANCE = 1e-4  # relative to the return
+
 SLOT_MASK_ADVICE = "Set `out.slot_mask[row, slot]` exactly where `placement_mask` allows a placement of that slot"
 
 
@@ -42,6 +49,7 @@ class Episode:
         self.n_steps = 0
         self.total_reward = 0.0
         self.is_stuck = False
+        self._return_limit = np.inf  # the lowest that the graph's bounds have promised for the whole episode
 
     def next_action(self, obs: Observation) -> tuple[int, int]:
         """Check the masks of the current state, and return a legal action; `noop_action` if the episode is stuck."""
@@ -78,7 +86,29 @@ class Episode:
         self.n_steps += 1
         self.total_reward += float(outcome.rewards[0])
         self._check_length(outcome)
+        if outcome.terminated[0] or outcome.truncated[0]:
+            self._check_return()
         return outcome
+
+    def check_graph(self, slot_mask: BoolArray) -> Graph:
+        """Check the decisions of the current graph against the masks, and return it."""
+        problem = self.problem
+        graph = self.rows.graph()
+        if not problem.shapes_reward:  # otherwise, no agent gets the bounds
+            self._return_limit = min(self._return_limit, self.total_reward + float(graph.return_bounds[0]))
+
+        is_suspect = slots_with_decisions(graph, len(slot_mask)) != slot_mask
+        for slot in (*self._sample(is_suspect, 1), *self._sample(slot_mask, GRAPH_SLOTS_PER_STEP)):
+            is_allowed = self._placements(slot) & slot_mask[slot]
+            if problem.has_stop_slot and slot == problem.noop_action[0]:
+                is_allowed &= np.arange(len(is_allowed)) == problem.noop_action[1]
+            check_decisions(problem, graph, slot, is_allowed, self._when)
+        return graph
+
+    def check_keys(self) -> None:
+        """Check the decision keys of short plans from the current state. That is slow, so most steps go without."""
+        if self.n_steps % STEPS_PER_KEY_CHECK == 0:
+            check_decision_keys(self.rows, self._trial, self.rng)
 
     @property
     def _when(self) -> str:
@@ -162,6 +192,12 @@ class Episode:
 
         seen = f"it {step_verb} the action {action} {self._when}, which `placement_mask` {mask_verb}"
         return fault(self.problem, "step", seen, "Set `out.illegal[row]` by the same conditions as the mask")
+
+    def _check_return(self) -> None:
+        excess = self.total_reward - self._return_limit
+        if excess > BOUND_TOLERANCE * (1 + abs(self.total_reward)):
+            seen = f"the rest of an episode has brought {excess:.3g} more reward than `return_bounds` allowed"
+            raise fault(self.problem, "write_graph", seen, "Write a bound that no policy exceeds, or leave it infinite")
 
     def _check_length(self, outcome: Outcome) -> None:
         problem = self.problem

@@ -34,3 +34,8 @@ def has_default_step(problem: Problem) -> bool:
 def dynamics_method(problem: Problem) -> str:
     """Return the name of the problem's own method that applies an action."""
     return "act" if has_default_step(problem) else "step"
+
+
+def defines(problem: Problem, member: str) -> bool:
+    """Return whether the problem overrides an optional member of `Problem`."""
+    return getattr(type(problem), member) is not getattr(Problem, member)

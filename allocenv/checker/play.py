@@ -11,12 +11,14 @@ from typing import Any, NamedTuple
 import numpy as np
 
 from allocenv.checker.episode import Choice, Episode
-from allocenv.checker.findings import ProblemError, dynamics_method, fault, has_default_step, quoted
+from allocenv.checker.findings import ProblemError, defines, dynamics_method, fault, has_default_step, quoted
 from allocenv.checker.global_rng import RANDOMNESS_ADVICE, call_without_global_rng
+from allocenv.checker.graph import graph_arrays
 from allocenv.checker.rows import Rows, are_close
 from allocenv.core import Instance, Observation, Outcome, Problem
 from allocenv.core.arrays import named_arrays
 from allocenv.core.batch import Batch
+from allocenv.core.graph_variants import why_no_graph
 from allocenv.heuristics import random_legal
 from allocenv.problems.registry import built_in
 from allocenv.utils.hashing import checksum, fingerprint
@@ -54,6 +56,7 @@ class Play:
         self.can_hash_instances = True
         self.largest_features: dict[str, float] = {}
 
+        self._has_graph = not why_no_graph(problem)
         self._instance_seeds: dict[int, int] = {}  # by row
         self._stale_arrays: dict[int, list[str]] = {}  # by row
         self._rng = np.random.default_rng(SEED)
@@ -66,9 +69,16 @@ class Play:
         observations = self._observe()
         actions = [episode.next_action(obs) for episode, obs in zip(self._episodes.values(), observations, strict=True)]
         self._compare_placements([slot for slot, _ in actions])
+        if self._has_graph:
+            self._compare_graphs(observations)
+        if defines(self.problem, "decision_keys"):
+            self._compare_keys(actions)
 
         outcomes = [episode.step(action) for episode, action in zip(self._episodes.values(), actions, strict=True)]
         self._compare_step(self._batch.step(actions), outcomes)
+        if defines(self.problem, "item_rewards"):
+            parts = np.concatenate([episode.rows.item_rewards() for episode in self._episodes.values()])
+            self._compare("item_rewards", {"out": self._batch.item_rewards()}, {"out": parts})
 
         for (row, episode), outcome in zip(list(self._episodes.items()), outcomes, strict=True):
             if outcome.terminated[0] or outcome.truncated[0] or episode.is_stuck:
@@ -96,6 +106,9 @@ class Play:
 
         self._batch.observe()
         self._batch.cost(row)
+        if self._has_graph:
+            self._batch.graph()
+
         self._episodes[row] = self._start(row, is_reused=True)
         self._observe()
 
@@ -177,6 +190,8 @@ class Play:
         alone = episode.rows
         alone.observe()
         alone.check(0)
+        if self._has_graph:
+            alone.graph()
 
         cost = alone.cost(0)
         self._compare("cost", {"cost": self._batch.cost(row)}, {"cost": cost})
@@ -218,6 +233,23 @@ class Play:
         features = np.concatenate([episode.rows.placement_features([slot]) for episode, slot in pairs])
         self._compare("placement_features", {"out": self._batch.placement_features(slots)}, {"out": features})
         self._record_largest({"placements": features})
+
+    def _compare_graphs(self, observations: list[Observation]) -> None:
+        batch_graph = self._batch.graph()
+        for (row, episode), obs in zip(self._episodes.items(), observations, strict=True):
+            graph = episode.check_graph(obs.slot_mask[0])
+            self._compare("write_graph", graph_arrays(batch_graph.take([row])), graph_arrays(graph))
+
+    def _compare_keys(self, actions: list[tuple[int, int]]) -> None:
+        episodes = self._episodes.values()
+        are_legal = not any(episode.is_stuck for episode in episodes)
+        batch_keys = self._batch.decision_keys(actions) if are_legal else None
+        if batch_keys is None:
+            return
+
+        for episode, action, key in zip(episodes, actions, batch_keys, strict=True):
+            self._compare("decision_keys", {"keys": key[None]}, {"keys": episode.rows.decision_keys([action])})
+            episode.check_keys()
 
     def _compare_step(self, batch_outcome: Outcome, outcomes: list[Outcome]) -> None:
         problem = self.problem

@@ -4,15 +4,20 @@ Shapes: R rows in play, S slots, L placements, P features of a placement.
 """
 
 from collections.abc import Mapping, Sequence
+from functools import cached_property
 from typing import Any
 
 import numpy as np
 
 from allocenv.checker.findings import dynamics_method, fault, has_default_step, quoted
 from allocenv.checker.global_rng import call_without_global_rng
+from allocenv.checker.graph import check_tables
 from allocenv.checker.truncation import refusing_fractions
 from allocenv.core import Array, BoolArray, FloatArray, Instance, Observation, Outcome, Problem
 from allocenv.core.arrays import named_arrays
+from allocenv.core.graph import Graph
+from allocenv.core.graph_variants import own_schema
+from allocenv.core.graph_writer import GraphBuilder
 from allocenv.core.observation import NO_BIN, describe_non_finite
 
 FINITE_ADVICE = "Look for a division by zero or a logarithm of zero, also in padding and once the episode is over"
@@ -108,6 +113,35 @@ class Rows:
         features = self._fill("placement_features", {"out": out}, self._for_all_rows(slots), out)["out"]
         self._check_finite("placement_features", {"placements": features})
         return features
+
+    def graph(self) -> Graph:
+        """Return the graph of all rows, in play or not, without any extra features."""
+        graph = self._graph_builder.build(lambda out: self._call("write_graph", out, self.n_rows), self.n_rows)
+        check_tables(self.problem, graph)
+        return graph
+
+    @cached_property
+    def _graph_builder(self) -> GraphBuilder:
+        return GraphBuilder(own_schema(self.problem))
+
+    def item_rewards(self) -> FloatArray:
+        """Return each slot's part of the latest reward, [R, S]."""
+        out = np.zeros((self.n_rows, self.problem.sizes.slots), np.float32)
+        parts = self._fill("item_rewards", {"out": out}, out)["out"]
+        if not np.isfinite(parts).all():
+            raise fault(self.problem, "item_rewards", f"it writes {parts[~np.isfinite(parts)][0]}", FINITE_ADVICE)
+        return parts
+
+    def decision_keys(self, actions: Sequence[tuple[int, int]]) -> Array | None:
+        """Return the keys of one legal action in each row in play, [R, k], if the problem has any."""
+        keys = self._call("decision_keys", np.array(self.in_play, np.int32), np.array(actions, np.int32))
+        if keys is None:
+            return None
+
+        if not isinstance(keys, np.ndarray) or keys.shape[:-1] != (len(actions),) or keys.dtype.kind not in "iu":
+            advice = "Return an array of integers with a row for each action, [n, k], or None"
+            raise fault(self.problem, "decision_keys", f"it returns {_describe(keys)}", advice)
+        return keys
 
     def cost(self, row: int) -> float:
         """Return a row's objective."""
