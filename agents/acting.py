@@ -16,16 +16,18 @@ from allocenv.agents.shapes import INDEX_KEYS, validate_indices
 from allocenv.core import Array, BoolArray, Instance, IntArray, Problem, Sizes
 from allocenv.core.batch import Batch
 from allocenv.core.compiled import CompiledNetwork
+from allocenv.core.graph import GRAPH, Graph
 from allocenv.core.observation import validate_finite
 from allocenv.core.rollout import Policy
 from allocenv.utils.errors import UserError
 from allocenv.utils.log import warn_once
-from allocenv.wrappers.conversion import as_dict, as_pairs, one_slot_choices
+from allocenv.wrappers.conversion import ObsDict, as_dict, as_pairs, one_slot_choices
+from allocenv.wrappers.graphs import as_graph
 from allocenv.wrappers.single import AllocEnv, make
 from allocenv.wrappers.spaces import PLACEMENT
 from allocenv.wrappers.two_step import TwoStepBatch, is_two_step
 
-#: A batch of observations from B environments: every array has B rows.
+#: A batch of observations from B environments: every array has B rows, and so has the `Graph`, if there is one.
 Observations: TypeAlias = Mapping[str, Array]
 #: An agent's recurrent state, such as an LSTM's hidden state; None for stateless agents.
 AgentState: TypeAlias = Any
@@ -40,6 +42,8 @@ class Agent(ABC):
 
     #: Whether the agent expects the two-step environment; see `allocenv.make`.
     two_step: bool | None = None
+    #: Whether the agent reads `obs["graph"]`. Only then do evaluations and `predict` pass it on to `act`.
+    graph: bool = False
     #: Whether `act` handles many observations at once, so that an evaluation gains by playing episodes side by side.
     acts_in_batches: bool = True
     #: The checkpoint that the weights were read from; None unless the agent comes from a run folder.
@@ -108,13 +112,29 @@ class Agent(ABC):
                 f"{self.name}: expected an observation with `action_mask`, got one for actions that are pairs. "
                 "Create the environment without two_step=False."
             )
+        if self.graph and GRAPH not in obs:
+            raise UserError(
+                f"{self.name}: expected an observation with `graph`. Use `make` or `make_vec` with graph=True. "
+                "If a function of yours passes its observation on, set `function.graph = True`."
+            )
         validate_indices(self.name, {key: np.asarray(obs[key]) for key in INDEX_KEYS if key in obs})
         validate_finite(obs)
 
-        batched_obs = dict(obs) if _is_batched(obs) else {key: np.asarray(array)[None] for key, array in obs.items()}
+        batched_obs: ObsDict = {key: array for key, array in obs.items() if key != GRAPH}
+        if not _is_batched(obs):
+            batched_obs = {key: np.asarray(array)[None] for key, array in batched_obs.items()}
+        if self.graph:
+            batched_obs[GRAPH] = self._graph_of(obs, n_rows=len(batched_obs["context"]))
         if action_masks is not None:
             batched_obs["action_mask"] = narrowed_mask(batched_obs, action_masks)
         return batched_obs
+
+    def _graph_of(self, obs: Mapping[str, Array], n_rows: int) -> Graph:
+        graph = as_graph(obs[GRAPH])
+        if graph.n_rows != n_rows:
+            advice = "Select rows with `graph.take(rows)`, and join them with `Graph.concatenate`"
+            raise UserError(f"{self.name}: expected a graph of {n_rows} rows as in the arrays, got {graph}. {advice}.")
+        return graph
 
     @abstractmethod
     def act(
@@ -133,7 +153,7 @@ class Agent(ABC):
         """
         if problem is None:
             raise UserError(f"{self.name}: expected a problem, such as make_env('vm'): this agent does not name one.")
-        return make(problem, two_step=self.two_step, **params)
+        return make(problem, two_step=self.two_step, **{"graph": self.graph, **params})
 
     def policy(self, problem: Problem) -> Policy:
         """Return a policy for new episodes of a `Batch`. It chooses the same actions as `predict`."""
@@ -202,37 +222,48 @@ class ObservationPolicy:
 
     def __call__(self, batch: Batch) -> IntArray:
         """Return the action (slot, placement) of each row, [B, 2]."""
+        graph = _running_graph(batch) if self.agent.graph else None
         if is_two_step(batch.problem, self.agent.two_step):
-            return self._act_in_two_steps(batch)
+            return self._act_in_two_steps(batch, graph)
 
         obs = as_dict(batch.observe()) | one_slot_choices(batch)
-        return as_pairs(self._act(obs, batch.is_idle), batch.n, batch.problem.sizes)
+        return as_pairs(self._act(obs, graph, batch.is_idle), batch.n, batch.problem.sizes)
 
     def compiled_network(self, sizes: Sizes) -> CompiledNetwork | None:
         """Return the agent's compiled network, unless the policy samples."""
         return self.agent.compiled_network(sizes) if self.deterministic else None
 
-    def _act_in_two_steps(self, batch: Batch) -> IntArray:
+    def _act_in_two_steps(self, batch: Batch, graph: Graph | None) -> IntArray:
         """Ask the agent for a slot, and then for its placement."""
         two_step_batch = TwoStepBatch(batch)
 
-        slots = self._act(two_step_batch.observe(), batch.is_idle)
+        slots = self._act(two_step_batch.observe(), graph, batch.is_idle)
         two_step_batch.chosen = two_step_batch.accepted_slots(slots)
 
         two_step_batch.stage[:] = PLACEMENT
-        placements = self._act(two_step_batch.observe(), batch.is_idle)
+        placements = self._act(two_step_batch.observe(), graph, batch.is_idle)
 
         return np.stack([two_step_batch.chosen, placements], axis=1).astype(np.int32)
 
-    def _act(self, obs: Observations, is_idle: BoolArray) -> Array:
+    def _act(self, obs: ObsDict, graph: Graph | None, is_idle: BoolArray) -> Array:
         if is_idle.any():
             running_row = is_idle.argmin()
             for array in obs.values():
                 array[is_idle] = array[running_row]
         validate_finite(obs)
+        if graph is not None:
+            obs[GRAPH] = graph
 
         episode_start = np.full(len(is_idle), not self._has_acted)
         self._has_acted = True
 
         actions, self._state = self.agent.act(obs, self._state, episode_start, self.deterministic)
         return actions
+
+
+def _running_graph(batch: Batch) -> Graph:
+    """Return the batch's graph, with the first running episode in every idle row."""
+    graph = batch.graph()
+    if not batch.is_idle.any():
+        return graph
+    return graph.take(np.where(batch.is_idle, batch.is_idle.argmin(), np.arange(batch.n)))

@@ -22,6 +22,7 @@ from allocenv.core.clock import validate_seconds
 from allocenv.evaluation.baselines import split_own_rules
 from allocenv.evaluation.from_runs import has_seen_all_its_data, names_runs, setting_of_runs
 from allocenv.evaluation.job import EvaluationJob
+from allocenv.evaluation.kinds import BEAM, SAMPLED
 from allocenv.evaluation.results import Results
 from allocenv.evaluation.run import run_evaluation
 from allocenv.evaluation.saving import EVALUATION_FILES
@@ -181,6 +182,7 @@ def evaluate(
     seed: int = 0,
     seeds: int = 1,
     sampled: bool = False,
+    beam: bool = False,
     animate: bool = False,
     processes: int | None = None,
     engine: str = "local",
@@ -211,6 +213,7 @@ def evaluate(
         seed: the first seed for randomised solvers.
         seeds: the number of seeds to run each method with on each instance.
         sampled: whether each two-stage agent also gets a row `NAME_sampled`, its best of many episodes in `seconds`.
+        beam: whether each two-stage agent with a critic also gets a row `NAME_beam`, a beam search of `seconds`.
         animate: whether to also save the first instance's best plan as a GIF. Requires `out`.
         processes: the number of parallel processes on this machine.
         engine: `"local"` or `"ray"`.
@@ -260,7 +263,7 @@ def evaluate(
         seconds=seconds,
         seed=seed,
         seeds=seeds,
-        sampled=sampled,
+        searches=tuple(search for search, is_asked in ((SAMPLED, sampled), (BEAM, beam)) if is_asked),
         own_rules=tuple(rule_groups),
     )
     return run_evaluation(job, engine_options, reference, folder, animate)

@@ -17,7 +17,7 @@ PAGE = (ROOT / "docs" / "change_one_thing.md").read_text(encoding="utf-8")
 FILES = {code.split()[1]: code for language, code in BLOCK.findall(PAGE) if language == "python"}
 COMMANDS = [line for language, code in BLOCK.findall(PAGE) if language == "bash" for line in code.splitlines()]
 
-SHORTER = "--steps 256 --set train.figures=false --set train.n_eval_episodes=4"
+SHORTER = "--steps 40 --set train.n_envs=4 --set train.figures=false --set train.n_eval_episodes=4"
 
 
 @pytest.fixture
@@ -34,7 +34,7 @@ def _saved_files(tmp_path, monkeypatch):
 
 def learned_weights(run_name):
     (run,) = Path().glob(f"*/*/two_stage/{run_name}")
-    return fingerprint(allocenv.load(run / "checkpoints" / "last").weights["slot_out.weight"].numpy())
+    return fingerprint(allocenv.load(run / "checkpoints" / "last").weights["score_out.2.weight"].numpy())
 
 
 @pytest.mark.slow
@@ -47,8 +47,9 @@ def test_the_page_runs_and_each_change_trains_another_agent(succeeds):
         else:
             succeeds(*arguments)
 
-    names = ["control", "attentive", "imitating", "frugal", "counting", "two_stage-seed0", "myopic-seed0"]
+    names = ["control", "normed", "imitating", "frugal", "counting", "two_stage-seed0", "myopic-seed0"]
     assert learned_weights("control") == learned_weights("control-seed0")
     assert len({learned_weights(name) for name in names}) == len(names)
+    assert "attention.in_proj_weight" in allocenv.load("runs/vm/two_stage/attentive").weights
 
     assert {file.name for file in Path("paper").iterdir()} == set(re.findall(r"^\| `(ablation\S+)`", PAGE, re.M))

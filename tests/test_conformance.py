@@ -363,21 +363,26 @@ def test_an_option_has_one_name_everywhere():
 # Tables
 
 
-def test_a_row_is_one_episode_and_its_sampled_twin_the_best_of_many():
+def test_a_row_is_one_episode_and_its_searches_are_no_worse():
     results = allocenv.evaluate(
         "vm",
         {"mine": "vm_two_stage"},
-        against="two_stage,two_stage_sampled",
+        against="two_stage,two_stage_sampled,two_stage_beam",
         sampled=True,
+        beam=True,
         limit=2,
-        seconds=0.2,
+        seconds=0.05,
         n_pms=10,
+        max_moves=5,
     )
     objectives = results.to_pandas().objective
 
     assert objectives["mine"] == pytest.approx(objectives["two_stage"])
-    assert objectives["mine_sampled"] == pytest.approx(objectives["two_stage_sampled"])
-    assert objectives["two_stage_sampled"] <= objectives["two_stage"]
+    for search in ("sampled", "beam"):
+        assert objectives[f"mine_{search}"] == pytest.approx(objectives[f"two_stage_{search}"])
+        assert objectives[f"two_stage_{search}"] <= objectives["two_stage"]
+        assert {row.limit for row in results.rows if row.method.endswith(search)} == {0.05}
+        assert f"NAME_{search} " in str(results)
 
 
 def test_the_best_of_many_episodes_has_at_least_one_whole_episode():

@@ -11,7 +11,7 @@ from dataclasses import fields
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from allocenv.agents.config.catalog import config_names, find_config
+from allocenv.agents.config.catalog import config_names, configs_for_problem, find_config
 from allocenv.agents.config.errors import ConfigError
 from allocenv.agents.config.stored_code import read_config_file
 from allocenv.agents.registry import AGENTS, agent_class, base_agent
@@ -108,6 +108,19 @@ def with_agent(config: ConfigTables, agent: str | None) -> ConfigTables:
     if isinstance(settings, Mapping):
         tables["train"] = {name: settings[name] for name in settings if name not in dropped_settings}
     return config._replace(tables=tables)
+
+
+def tree_configs(problem: str) -> list[str]:
+    """Return the built-in configs that train the tree network on a problem or variant, the simplest first."""
+    parent = built_in(PROBLEMS[problem]) or problem
+
+    n_settings = {}
+    for name, agent in configs_for_problem(parent).items():
+        tables = _read(name).tables
+        agent_params = tables.get("agent_params", {})
+        if agent == DEFAULT_AGENT and "network" not in agent_params and "params" not in tables:
+            n_settings[problem + name.removeprefix(parent)] = len(agent_params)
+    return sorted(n_settings, key=n_settings.__getitem__)
 
 
 def is_agent(name: str) -> bool:

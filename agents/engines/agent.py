@@ -67,7 +67,7 @@ class RayAgent(Trainable):
         if self.steps_done == 0:
             self._check_network()
 
-        model._update_current_progress_remaining(model.num_timesteps, self.config.train.total_steps)
+        self.local.set_progress(model.num_timesteps, self.config.train.total_steps)
         learning_rate = model.lr_schedule(model._current_progress_remaining)
         result = self._iterate_with_retries(learning_rate)
 
@@ -136,7 +136,7 @@ class RayAgent(Trainable):
             self._algorithm = self._start_algorithm()
 
         policy = self.local.model.policy
-        result = self._algorithm.iterate(policy.state_dict(), learning_rate)
+        result = self._algorithm.iterate(policy.state_dict(), learning_rate, self.local.model.ent_coef)
 
         weights, optimizer_state = self._algorithm.policy_state()
         policy.load_state_dict(weights)

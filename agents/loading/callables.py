@@ -11,6 +11,7 @@ from torch import Tensor, nn
 from allocenv.agents.acting import Agent, AgentState, Observations
 from allocenv.agents.shapes import HasShape, describe_shapes
 from allocenv.core import Array
+from allocenv.core.graph import GRAPH
 from allocenv.utils.errors import UserError
 from allocenv.wrappers.conversion import copy_row
 from allocenv.wrappers.spaces import PLACEMENT
@@ -24,6 +25,7 @@ class FunctionAgent(Agent):
     def __init__(self, function: Callable[[Mapping[str, Array]], object], name: str) -> None:
         super().__init__(name)
         self.function = function
+        self.graph = _asks_for_graph(function)
 
     def act(
         self, obs: Observations, state: AgentState, episode_start: Array | None, deterministic: bool
@@ -53,6 +55,7 @@ class PredictorAgent(Agent):
     def __init__(self, predictor: Predictor, name: str) -> None:
         super().__init__(name)
         self.predictor = predictor
+        self.graph = _asks_for_graph(predictor)
 
     def act(
         self, obs: Observations, state: AgentState, episode_start: Array | None, deterministic: bool
@@ -87,6 +90,7 @@ class ModuleAgent(Agent):
     def __init__(self, module: nn.Module, name: str) -> None:
         super().__init__(name)
         self.module = module
+        self.graph = _asks_for_graph(module)
 
     def act(
         self, obs: Observations, state: AgentState, episode_start: Array | None, deterministic: bool
@@ -124,7 +128,9 @@ class ModuleAgent(Agent):
     def _call_module(self, obs: Mapping[str, Array]) -> Any:
         first_parameter = next(self.module.parameters(), None)
         device = None if first_parameter is None else first_parameter.device
-        tensors = {key: torch.as_tensor(array[None], device=device) for key, array in obs.items()}
+        tensors = {
+            key: part if key == GRAPH else torch.as_tensor(part[None], device=device) for key, part in obs.items()
+        }
 
         was_training = self.module.training
         self.module.eval()
@@ -146,6 +152,11 @@ class ModuleAgent(Agent):
         if legal_scores.isnan().any():
             raise UserError(f"{self.name}: expected a score for every legal action, got NaN.")
         return legal_actions, legal_scores
+
+
+def _asks_for_graph(source: object) -> bool:
+    """Return whether a user's object has `graph = True`. In a traced torch module, that name means something else."""
+    return getattr(source, "graph", False) is True
 
 
 def _is_scores(output: object) -> bool:

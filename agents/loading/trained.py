@@ -22,7 +22,9 @@ from allocenv.agents.loading.training_data import trained_on
 from allocenv.agents.nn.random_state import preserve_rng_state
 from allocenv.agents.shapes import describe_problem_shapes, describe_shapes, feature_counts, shape_mismatch
 from allocenv.agents.training.run_dir import find_checkpoint, recorded_code
+from allocenv.agents.two_stage.networks import reads_graph
 from allocenv.core import Array, Instance, Problem
+from allocenv.core.graph_variants import why_no_graph
 from allocenv.core.rollout import Policy
 from allocenv.core.supply import is_supplied
 from allocenv.problems.registry import PROBLEMS, are_related, built_in
@@ -147,6 +149,11 @@ class TrainedAgent(Agent):
 
     # Acting
 
+    @cached_property
+    def graph(self) -> bool:  # type: ignore[override]
+        """Whether the agent's network reads the graph. Finding that out may import a user's module."""
+        return self.config.base_agent == "two_stage" and reads_graph(self.config.agent_params.network)
+
     def act(
         self, obs: Observations, state: AgentState, episode_start: Array | None, deterministic: bool
     ) -> tuple[Array, AgentState]:
@@ -239,6 +246,9 @@ class TrainedAgent(Agent):
         return problem
 
     def _build_trainable(self, config: RunConfig, problem: Problem) -> Trainable:
+        if self.graph and (reason := why_no_graph(problem)):
+            raise UserError(f"{self.name}: the agent reads a graph, but {reason}. Use one with the tree network.")
+
         trainable = _build_untrained(config, problem)
         try:
             trainable.load_weights(match_weights(self.weights, trainable.weights()))

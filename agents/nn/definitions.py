@@ -2,7 +2,8 @@
 
 The tests show that these forms give the outputs and gradients of exactly this code. After an edit to one of the files,
 they are no longer used. To have them back, change them likewise, and enter the checksum that
-`tests/agents/nn/test_changes.py` prints.
+`tests/agents/nn/test_changes.py` prints. An edit also leaves out the agents that were pretrained with the file.
+For the graph network, which has no faster form, that is the only effect.
 
 This module does not import torch, and neither does a planner that uses the compiled forms.
 """
@@ -19,7 +20,7 @@ _AGENTS_FOLDER = Path(__file__).parents[1]
 
 @dataclass(frozen=True)
 class Definition:
-    """A file of plain torch that has faster forms. It is read once in a process."""
+    """A file of plain torch that has faster forms or pretrained weights. It is read once in a process."""
 
     file: Path
     expected_checksum: str
@@ -50,3 +51,4 @@ class Definition:
 TWO_STAGE_NETWORK = Definition(_AGENTS_FOLDER / "two_stage" / "network.py", "75cad45236a9cc5e")
 SET_EXTRACTOR = Definition(_AGENTS_FOLDER / "sb3" / "extractor.py", "98b23e3ce0de5b98")
 SET_POLICIES = Definition(_AGENTS_FOLDER / "sb3" / "policies.py", "35952e1e089d4429")
+GRAPH_NETWORK = Definition(_AGENTS_FOLDER / "two_stage" / "graph" / "network.py", "b26008974b976676")

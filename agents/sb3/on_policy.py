@@ -11,7 +11,7 @@ class OnPolicyAgent(SB3Agent[OnPolicyAlgorithm]):
 
     def run_iteration(self) -> None:
         # SB3 measures the progress after the rollout. A decaying rate would then be zero in the last update.
-        self.model._update_current_progress_remaining(self.model.num_timesteps, self.config.train.total_steps)
+        self.set_progress(self.model.num_timesteps, self.config.train.total_steps)
 
         self.collect_rollout()
         if self.is_stopped:
@@ -23,6 +23,10 @@ class OnPolicyAgent(SB3Agent[OnPolicyAlgorithm]):
             self.model.train()
 
         self.log_episodes()
+
+    def set_progress(self, n_steps: int, total_steps: int) -> None:
+        """Set everything that decays over the training, such as the learning rate, for the next update."""
+        self.model._update_current_progress_remaining(n_steps, total_steps)
 
     def collect_rollout(self) -> None:
         """Fill the model's rollout buffer with `n_steps` steps of each environment, unless a callback stops it."""

@@ -1,17 +1,16 @@
 """Agents as solvers, so that they can join heuristics and search in evaluations and plans."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from typing import NamedTuple
-
-import numpy as np
 
 from allocenv.agents.acting import Agent, ObservationPolicy
 from allocenv.agents.nn.threads import one_thread
+from allocenv.agents.solvers.batches import graph_batch_size, solve_in_batches
 from allocenv.agents.two_stage import TwoStagePolicy, TwoStageSolver
 from allocenv.agents.two_stage.beam import BeamSolver
 from allocenv.core import Instance, Problem
-from allocenv.core.rollout import PlaysCompiled, PolicySolver, SimulatedPolicy, compiled_network, rollout
-from allocenv.core.solver import Solution, Solver, SolverOptions
+from allocenv.core.rollout import PlaysCompiled, PolicySolver, SimulatedPolicy, compiled_network
+from allocenv.core.solver import BatchSolver, Solution, Solver, SolverOptions
 
 
 def episode_solver(agent: Agent) -> Solver:
@@ -24,6 +23,8 @@ def gains_from_batches(agent: Agent, problem: Problem) -> bool:
     policy = agent.policy(problem)
     if isinstance(policy, SimulatedPolicy) or compiled_network(problem, policy) is not None:
         return False
+    if agent.graph:
+        return agent.acts_in_batches and graph_batch_size(problem) > 1
     if isinstance(policy, ObservationPolicy):
         return policy.agent.acts_in_batches
 
@@ -31,16 +32,13 @@ def gains_from_batches(agent: Agent, problem: Problem) -> bool:
     return isinstance(problem, PlaysCompiled) and agent.acts_in_batches
 
 
-def batch_solver(agent: Agent) -> Callable[[Problem, Sequence[Instance]], list[Solution]]:
-    """Return a function that plays the episodes of `episode_solver` on many instances, all in one batch."""
+def batch_solver(agent: Agent) -> BatchSolver:
+    """Return a function that plays the episodes of `episode_solver` on many instances, side by side."""
 
     def solve(problem: Problem, instances: Sequence[Instance]) -> list[Solution]:
+        batch_size = graph_batch_size(problem) if agent.graph else len(instances)
         with one_thread():
-            episodes = rollout(problem, instances, agent.policy(problem))
-        return [
-            Solution(episode.actions, episode.cost if episode.valid else np.inf, found_by=agent.name)
-            for episode in episodes
-        ]
+            return solve_in_batches(lambda: agent.policy(problem), agent.name, batch_size, problem, instances)
 
     return solve
 

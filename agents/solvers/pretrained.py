@@ -2,13 +2,14 @@
 
 from collections.abc import Iterator
 from dataclasses import replace
-from functools import cached_property
+from functools import cached_property, partial
 from typing import Any
 
 from safetensors.numpy import load_file
 
 from allocenv.agents.files.model_cards import ModelCard, Requirements, model_cards, requirements_for, weights_file
-from allocenv.agents.nn.definitions import SET_EXTRACTOR, SET_POLICIES, TWO_STAGE_NETWORK
+from allocenv.agents.nn.definitions import GRAPH_NETWORK, SET_EXTRACTOR, SET_POLICIES, TWO_STAGE_NETWORK
+from allocenv.agents.solvers.batches import graph_batch_size, solve_in_batches
 from allocenv.agents.two_stage import FrozenNetwork, TwoStagePolicy, TwoStageSolver
 from allocenv.agents.two_stage.beam import BeamSolver
 from allocenv.agents.two_stage.compiled.inference import TRUNK
@@ -19,13 +20,14 @@ from allocenv.core.graph_variants import why_no_graph
 from allocenv.core.interface import with_interface
 from allocenv.core.rollout import PolicySolver
 from allocenv.core.solver import Solution, Solver, SolverOptions, SolverSpec
-from allocenv.problems.registry import built_in
+from allocenv.core.subclasses import changes_observation
+from allocenv.problems.registry import PROBLEMS, built_in
 from allocenv.utils.errors import UserError
 from allocenv.utils.log import warn_once
 
 PREASSIGN_TRIES = 16  # attempts per round in the row `preassign_sampled`
 
-#: The files that define each agent's network.
+#: The files that define each agent's network, unless it reads a graph.
 _DEFINITIONS = {
     "two_stage": [TWO_STAGE_NETWORK],
     "generalist": [TWO_STAGE_NETWORK],
@@ -39,7 +41,7 @@ def pretrained_solvers(problem: Problem) -> dict[str, SolverSpec]:
     solvers: dict[str, SolverSpec] = {}
     for name, card, requirements in _suitable_agents(problem):
         if _may_choose_among_plans(card, problem):
-            specs = _two_stage_solvers(name, card)
+            specs = _two_stage_solvers(name, card, problem)
         else:
             interface = _interface(problem, requirements)
             spec = SolverSpec(_LazySolver(name), role="none", learned=True, interface=interface)
@@ -112,7 +114,7 @@ def _suitable_agents(problem: Problem) -> Iterator[tuple[str, ModelCard, Require
         requirements = requirements_for(card, built_in(type(problem)))
         if requirements is None or not _meets(problem, requirements):
             continue
-        if not (_reads_graph(card) and why_no_graph(problem)) and _has_its_network(card):
+        if (not _reads_graph(card) or _has_its_graph(card, problem)) and _has_its_network(card):
             yield name, card, requirements
 
 
@@ -120,11 +122,17 @@ def _reads_graph(card: ModelCard) -> bool:
     return bool(card["config"]["agent_params"].get("network") == "graph")
 
 
+def _has_its_graph(card: ModelCard, problem: Problem) -> bool:
+    return not why_no_graph(problem) and not changes_observation(type(problem), PROBLEMS[card["problem"]])
+
+
 def _has_its_network(card: ModelCard) -> bool:
     """Return whether the network that a pretrained agent has learned with is still there. If not, say so once."""
-    for definition in _DEFINITIONS.get(card["agent"], ()):
+    definitions = [GRAPH_NETWORK] if _reads_graph(card) else _DEFINITIONS.get(card["agent"], [])
+    for definition in definitions:
         if definition.is_edited:
-            warn_once(f"{definition.file.name} has been edited, so the agents pretrained with it are left out.")
+            file = f"{definition.file.parent.name}/{definition.file.name}"
+            warn_once(f"{file} has been edited, so the agents pretrained with it are left out.")
             return False
     return True
 
@@ -162,7 +170,7 @@ def _unmet_params(problem: Problem, requirements: Requirements) -> dict[str, Any
     }
 
 
-def _two_stage_solvers(name: str, card: ModelCard) -> dict[str, SolverSpec]:
+def _two_stage_solvers(name: str, card: ModelCard, problem: Problem) -> dict[str, SolverSpec]:
     """Return a two-stage network's rows: its most likely episode, the best of many and, with a critic, its beam."""
     network = _LazyGraphNetwork(name, card) if _reads_graph(card) else load_two_stage_network(name)
     params = card["config"]["agent_params"]
@@ -175,7 +183,12 @@ def _two_stage_solvers(name: str, card: ModelCard) -> dict[str, SolverSpec]:
     ]
     if params["critic"]:
         solvers.append(BeamSolver(TwoStagePolicy(network), f"{row}_beam"))
-    return {solver.name: SolverSpec(solver, role="none", learned=True) for solver in solvers}
+    specs = {solver.name: SolverSpec(solver, role="none", learned=True) for solver in solvers}
+
+    if _reads_graph(card) and (batch_size := graph_batch_size(problem)) > 1:
+        batch_solver = partial(solve_in_batches, partial(TwoStagePolicy, network), row, batch_size)
+        specs[row] = specs[row]._replace(batch_solver=batch_solver)
+    return specs
 
 
 class _LazyGraphNetwork(GraphDecodable):

@@ -18,6 +18,7 @@ from allocenv.agents.acting import Agent
 from allocenv.agents.base import is_due
 from allocenv.agents.config import ConfigError, RunConfig
 from allocenv.agents.config.bounds import Coefficient, Size, UnitInterval
+from allocenv.agents.config.resolving import tree_configs
 from allocenv.agents.nn.initialisation import build_orthogonal
 from allocenv.agents.nn.optimizers import find_optimizer
 from allocenv.agents.sb3.on_policy import OnPolicyAgent
@@ -33,7 +34,7 @@ from allocenv.agents.two_stage.networks import TREE, Network, find_network, read
 from allocenv.agents.two_stage.policy import StepInputs, TwoStageActorCritic, TwoStageBuffer
 from allocenv.core import Problem
 from allocenv.core.graph import GraphSchema
-from allocenv.core.graph_variants import observed_schema, why_no_graph
+from allocenv.core.graph_variants import observed_schema, why_features_are_lost, why_no_graph
 from allocenv.core.rollout import Policy
 from allocenv.utils.errors import FieldError, UserError
 from allocenv.utils.imports import validate_arguments
@@ -174,8 +175,13 @@ class TwoStageAgent(OnPolicyAgent):
             return Widths.of(problem.sizes)
 
         if reason := why_no_graph(problem):
-            raise self._config_error("network", f"{TREE!r}, since {reason}")
+            raise self._needs_tree(reason)
         return observed_schema(problem)
+
+    def _needs_tree(self, reason: str) -> UserError:
+        configs = " or ".join(tree_configs(self.config.problem))
+        advice = f"Train {configs} instead" if configs else f"Set agent_params.network={TREE}"
+        return ConfigError.saying(self.config.name, f"the network reads a graph, but {reason}. {advice}")
 
     @cached_property
     def inputs(self) -> StepInputs | GraphVecEnv:
@@ -220,7 +226,8 @@ class TwoStageAgent(OnPolicyAgent):
         try:
             validate_arguments(optimizer.optimizer_class, [], lr=optimizer.learning_rate, **optimizer.arguments)
         except UserError as error:
-            raise self._config_error("optimizer_kwargs", f"arguments of {params.optimizer} ({error})") from error
+            expected = f"arguments of {params.optimizer}, or {{}} for none ({error})"
+            raise self._config_error("optimizer_kwargs", expected) from error
 
         policy_class = GraphActorCritic if self.reads_graph else TwoStageActorCritic
         return policy_class, {"inputs": self.inputs, "network": self.network, **optimizer.policy_kwargs()}
@@ -239,12 +246,16 @@ class TwoStageAgent(OnPolicyAgent):
         buffer = {"rollout_buffer_class": buffer_class, "rollout_buffer_kwargs": buffer_kwargs}
         return super().algorithm_kwargs() | buffer
 
+    def set_progress(self, n_steps: int, total_steps: int) -> None:
+        super().set_progress(n_steps, total_steps)
+
+        params = self.config.agent_params
+        if params.ent_coef_decay:
+            self.model.ent_coef = params.ent_coef * (1 - n_steps / total_steps)
+
     def run_iteration(self) -> None:
         params = self.config.agent_params
         previous_step = self.model.num_timesteps
-        if params.ent_coef_decay:
-            self.model.ent_coef = params.ent_coef * (1 - previous_step / self.total_steps)
-
         super().run_iteration()
         if self.is_stopped:
             return
@@ -255,7 +266,7 @@ class TwoStageAgent(OnPolicyAgent):
 
         for agent in self.variant_agents:
             agent.collect_rollout()
-            agent.model._current_progress_remaining = self.model._current_progress_remaining  # for the learning rate
+            agent.set_progress(previous_step, self.config.train.total_steps)
             agent.model.train()
 
     def collect_rollout(self) -> None:
@@ -271,6 +282,9 @@ class TwoStageAgent(OnPolicyAgent):
             default = getattr(TwoStageParams, name)
             if getattr(params, name) != default:
                 raise self._config_error(name, f"{str(default).lower()}: a network on a graph does not use it")
+
+        if isinstance(self.env, GraphVecEnv) and (reason := why_features_are_lost(self.problem, self.env.graph)):
+            raise self._needs_tree(reason)
 
         if self.config.train.n_envs % params.group_size != 0:
             raise self._config_error("group_size", f"a divisor of train.n_envs, {self.config.train.n_envs}")

@@ -153,6 +153,7 @@ class TwoStageActor(Agent):
     def __init__(self, network: AnyDecodable, problem: Problem, name: str, rng: np.random.Generator) -> None:
         super().__init__(name)
         self.network = network
+        self.graph = isinstance(network, GraphDecodable)
         self.problem = problem
         self.rng = rng
         self._scorer: LogitScorer | None = None

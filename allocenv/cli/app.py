@@ -27,9 +27,8 @@ MAX_ERROR_LENGTH = 1000
 
 #: A keyword argument in the message of an `ArgumentError`, such as `out` or `engine='ray'`.
 _KEYWORD_ARGUMENT = re.compile(
-    r"`(?P<name>address|against|agents|animate|compare|engine|env_runners|export|leaderboard|learners|limit|out|"
-    r"budget|"
-    r"processes|quick|real|reference|resume|rule|sampled|seconds|seed|seeds|tasks|validation)"
+    r"`(?P<name>address|against|agents|animate|beam|budget|compare|engine|env_runners|export|leaderboard|learners|"
+    r"limit|out|processes|quick|real|reference|resume|rule|sampled|seconds|seed|seeds|tasks|validation)"
     r"(?:='(?P<value>\w+)'|(?P<is_off>=False))?`"
 )
 

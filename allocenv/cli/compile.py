@@ -24,14 +24,15 @@ _SMALL_CLUSTER = "--set n_pms=12 --set max_moves=4"
 _THEN = " && "
 
 
-def _trainings(problem: str) -> str:
-    return _THEN.join(f"train {problem}/{agent} {_ONE_UPDATE}" for agent in ("two_stage", "maskable_ppo"))
+def _trainings(problem: str, *other_configs: str) -> str:
+    configs = ("two_stage", "maskable_ppo", *other_configs)
+    return _THEN.join(f"train {problem}/{config} {_ONE_UPDATE}" for config in configs)
 
 
 #: The jobs of each problem. A job is one or more commands, which run in an empty folder.
 JOBS = {
     "vm": (
-        f"evaluate vm {_ALL_METHODS} {_SMALL_CLUSTER} && {_trainings('vm')}",
+        f"evaluate vm {_ALL_METHODS} {_SMALL_CLUSTER} && {_trainings('vm', 'vmr2l')}",
         "data generate vm --out cluster.json --machines 12"
         " && plan vm --input cluster.json --seconds 1"
         " && plan vm --input cluster.json --seconds 1 --objective empty"

@@ -27,7 +27,13 @@ EXAMPLES = {
         "allocenv.agents.two_stage",
         "network.py",
         "my_network.py",
-        "allocenv train vm --set name={module} --set agent_params.network={module}:TwoStageNetwork",
+        "allocenv train vm/vmr2l --set name={module} --set agent_params.network={module}:TwoStageNetwork",
+    ),
+    "graph_network": Example(
+        "allocenv.agents.two_stage.graph",
+        "network.py",
+        "my_graph_network.py",
+        "allocenv train vm --set name={module} --set agent_params.network={module}:GraphNetwork",
     ),
 }
 
@@ -53,7 +59,9 @@ def export_weights(
 
 
 def export_example(
-    name: Annotated[str, typer.Argument(help="ppo: PPO in a single file. network: the two-stage network.")] = "ppo",
+    name: Annotated[
+        str, typer.Argument(help="ppo: PPO in a single file. network, graph_network: the tree or graph network.")
+    ] = "ppo",
     out: Annotated[Path | None, typer.Option(help="The file to write.")] = None,
 ) -> None:
     """Write a file to edit, as a start for an algorithm or a network of your own."""

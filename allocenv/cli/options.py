@@ -61,6 +61,9 @@ Seconds = Annotated[
         "rules have none."
     ),
 ]
+Beam = Annotated[
+    bool, typer.Option("--beam", help="Add a row for each two-stage agent with a critic: a beam search of --seconds.")
+]
 Sampled = Annotated[
     bool, typer.Option("--sampled", help="Add a row for each two-stage agent: its best of many episodes in --seconds.")
 ]

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any, Literal, NamedTuple, Protocol
+from typing import Any, Literal, NamedTuple, Protocol, TypeAlias
 
 import numpy as np
 
@@ -74,6 +74,10 @@ class Solver(Protocol):
         """Return the best solution found. Most solvers support only one class of problem."""
 
 
+#: A solver that plays many instances of a problem side by side.
+BatchSolver: TypeAlias = Callable[[Any, Sequence[Instance]], Sequence[Solution]]
+
+
 class SolverSpec(NamedTuple):
     """A solver and its role in the planner's portfolio.
 
@@ -94,3 +98,4 @@ class SolverSpec(NamedTuple):
     learned: bool = False  # whether the solver uses trained weights
     trained_for: str = ""  # what those weights were trained to minimise, as `Problem.minimises`; empty if unknown
     interface: Mapping[str, object] = {}  # the values that it needs of the problem's `interface_params`
+    batch_solver: BatchSolver | None = None  # a faster form of `solver`, which evaluations then use

@@ -99,7 +99,7 @@ def takes_one_pass(problem: Problem, name: str, solver: SolverSpec) -> bool:
 
     naive, rules = scale_methods(problem)
     is_one_episode = isinstance(solver.solver, PolicySolver) or solver.learned
-    return name in (naive, *rules) or (is_one_episode and not name.endswith(kinds.SAMPLED_SUFFIX))
+    return name in (naive, *rules) or (is_one_episode and kinds.agent_of(name) == name)
 
 
 def _main_baselines(problem: Problem, available: Mapping[str, SolverSpec]) -> list[str]:

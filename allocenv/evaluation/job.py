@@ -38,7 +38,7 @@ class EvaluationJob:
     seconds: float
     seed: int
     seeds: int
-    sampled: bool = False
+    searches: tuple[str, ...] = ()  # those of `kinds.AGENT_SEARCHES` that were asked for
     own_rules: Collection[str] = ()  # the names of those `agents` that the user has given as baselines
 
     @property
@@ -54,7 +54,7 @@ class EvaluationJob:
             self.seconds,
             self.seed,
             self.seeds,
-            self.sampled,
+            self.searches,
             repr(sorted(setting.params.items())),
         )
         code = problem_fingerprint(setting.problem)
@@ -78,15 +78,18 @@ class EvaluationJob:
         naive, *rules = (BUILT_IN_PREFIX + name if name in self.agents else name for name in (naive, *rules))
         return naive, tuple(rules)
 
+    def search_rows(self, agent_name: str) -> dict[str, str]:
+        """Return an agent's searches by the names of their rows, apart from names that other agents have."""
+        rows = {kinds.search_row(agent_name, search): search for search in self.searches}
+        return {row: search for row, search in rows.items() if row not in self.agents}
+
     def checkpoints(self, method_names: Collection[str]) -> dict[str, tuple[CheckpointInfo, ...]]:
         """Return the checkpoint of each training run, for those of these methods that come from run folders."""
         checkpoints = {}
         for name, runs in self.agents.items():
             if infos := tuple(agent.checkpoint for agent in runs if agent.checkpoint is not None):
                 checkpoints[name] = infos
-                sampled_name = name + kinds.SAMPLED_SUFFIX
-                if sampled_name in method_names and sampled_name not in self.agents:
-                    checkpoints[sampled_name] = infos
+                checkpoints |= {row: infos for row in self.search_rows(name) if row in method_names}
         return checkpoints
 
     def objective_notes(self, method_names: Collection[str]) -> list[str]:
@@ -121,11 +124,14 @@ class EvaluationJob:
     def _methods(self) -> dict[str, Method]:
         """Return the user's agents, followed by the baselines, so that an incompatible agent fails early."""
         methods = self._agent_methods() if self.agents else {}
-        if self.sampled and methods.keys() == self.agents.keys():
-            raise ArgumentError(
-                "`sampled`: needs a two-stage agent under `agents`, on a problem without a hidden future. "
-                "For a pretrained agent, name its row in `against`, such as two_stage_sampled."
-            )
+        search_rows = methods.keys() - self.agents.keys()
+        for search in self.searches:
+            if search_rows.isdisjoint(kinds.search_row(name, search) for name in self.agents):
+                agent = "a two-stage agent with a critic" if search == kinds.BEAM else "a two-stage agent"
+                raise ArgumentError(
+                    f"`{search}`: needs {agent} under `agents`, on a problem without a hidden future. "
+                    f"For a pretrained agent, name its row in `against`, such as two_stage_{search}."
+                )
 
         for name, baseline in self._baselines().items():
             if name in methods:
@@ -134,13 +140,16 @@ class EvaluationJob:
         return methods
 
     def _agent_methods(self) -> dict[str, Method]:
-        """Return a deterministic method for each agent and, on request, a best-of-many-samples method."""
+        """Return a deterministic method for each agent and, on request, its searches."""
         from allocenv.agents.solvers.episodes import (  # imports torch
             batch_solver,
+            beam_solver,
             episode_solver,
             gains_from_batches,
             sampling_solver,
         )
+
+        make_solver = {kinds.SAMPLED: sampling_solver, kinds.BEAM: beam_solver}
 
         methods = {}
         for name, runs in self.agents.items():
@@ -150,11 +159,11 @@ class EvaluationJob:
             if all(gains_from_batches(agent, problem) for agent in runs):
                 methods[name] = replace(methods[name], batch_solvers=[batch_solver(agent) for agent in runs])
 
-            candidates = [sampling_solver(agent, problem) for agent in runs if self.sampled]
-            samplers = [solver for solver in candidates if solver is not None]
-            sampled_name = name + kinds.SAMPLED_SUFFIX
-            if len(samplers) == len(runs) and sampled_name not in self.agents:
-                methods[sampled_name] = Method(samplers, kinds.YOURS, self.seconds, problem)
+            for row, search in self.search_rows(name).items():
+                candidates = [make_solver[search](agent, problem) for agent in runs]
+                solvers = [solver for solver in candidates if solver is not None]
+                if len(solvers) == len(runs):
+                    methods[row] = Method(solvers, kinds.YOURS, self.seconds, problem)
         return methods
 
     def _baselines(self) -> dict[str, Method]:
@@ -170,7 +179,8 @@ class EvaluationJob:
             spec = available[name]
             kind = kind_of(problem, name, spec)
             limit = np.inf if takes_one_pass(problem, name, spec) else self.seconds
-            baselines[name] = Method([spec.solver], kind, limit, with_interface(problem, spec.interface))
+            batch_solvers = [spec.batch_solver] if spec.batch_solver else []
+            baselines[name] = Method([spec.solver], kind, limit, with_interface(problem, spec.interface), batch_solvers)
         return baselines
 
 

@@ -24,7 +24,14 @@ DESCRIPTIONS = {
     PUBLISHED: "as reported by its authors",
 }
 
-SAMPLED_SUFFIX = "_sampled"  # ends the name of a method that keeps the best of many episodes
+SAMPLED = "sampled"
+BEAM = "beam"
+
+#: What each search with an agent does. Its name is an option of `evaluate`, and ends the name of its row.
+AGENT_SEARCHES = {
+    SAMPLED: "keeps the best of many episodes",
+    BEAM: "follows many plans at once, and keeps those that its critic prefers",
+}
 
 #: These use all the time that they get.
 ANYTIME = (SEARCH, EXACT, PLANNER)
@@ -32,4 +39,15 @@ ANYTIME = (SEARCH, EXACT, PLANNER)
 
 def is_search(method: str, kind: str) -> bool:
     """Return whether a method is meant to go on until its time is up."""
-    return kind in ANYTIME or method.endswith(SAMPLED_SUFFIX)
+    return kind in ANYTIME or agent_of(method) != method
+
+
+def search_row(agent: str, search: str) -> str:
+    """Return the name of the row for one of an agent's `AGENT_SEARCHES`."""
+    return f"{agent}_{search}"
+
+
+def agent_of(method: str) -> str:
+    """Return the agent behind a `search_row`, and any other name as it is."""
+    agent, _, search = method.rpartition("_")
+    return agent if agent and search in AGENT_SEARCHES else method

@@ -17,7 +17,7 @@ from allocenv.core.solver import SolverOptions
 from allocenv.evaluation.comparisons import progress_listener
 from allocenv.evaluation.drawing import draw_plan
 from allocenv.evaluation.job import EvaluationJob
-from allocenv.evaluation.kinds import SAMPLED_SUFFIX
+from allocenv.evaluation.kinds import AGENT_SEARCHES, search_row
 from allocenv.evaluation.leakage import (
     REWARDS_READ_TEST_DATA,
     TRAINED_ON_THESE,
@@ -129,7 +129,7 @@ def _check_leakage(job: EvaluationJob, runner: MethodRunner) -> dict[str, str]:
             warning = REWARDS_READ_TEST_DATA
         else:
             continue
-        warnings |= dict.fromkeys(methods.keys() & {name, name + SAMPLED_SUFFIX}, warning)
+        warnings |= dict.fromkeys(methods.keys() & {name, *job.search_rows(name)}, warning)
     return warnings
 
 
@@ -179,12 +179,11 @@ def _draw_best_plan(results: Results, runner: MethodRunner, animate: bool) -> li
 
 
 def _agent_notes(job: EvaluationJob, methods: Mapping[str, Method]) -> list[str]:
-    """Return the notes that explain the sampled rows, and the times of agents that play in batches."""
-    notes = []
-    if any(name + SAMPLED_SUFFIX in methods for name in job.agents):
-        notes.append(
-            f"NAME{SAMPLED_SUFFIX} keeps the best of many episodes. That is search, and helps an untrained agent too."
-        )
+    """Return the notes that explain the agents' searches, and the times of agents that play in batches."""
+    notes = [
+        f"{search_row('NAME', search)} {AGENT_SEARCHES[search]}. That is search, and helps an untrained agent too."
+        for search in job.searches
+    ]
 
     batched_names = [name for name, method in methods.items() if method.batch_solvers]
     if batched_names and len(job.setting.instances) > 1:

@@ -8,9 +8,9 @@ that it reports are measured.
 import itertools
 import math
 import traceback
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
-from typing import Any, TypeAlias
+from typing import Any
 
 import numpy as np
 
@@ -18,7 +18,7 @@ from allocenv.core import Instance, Problem
 from allocenv.core.clock import counted, ran_out_of
 from allocenv.core.replay import replay
 from allocenv.core.rows import Row
-from allocenv.core.solver import Solution, Solver, SolverOptions
+from allocenv.core.solver import BatchSolver, Solution, Solver, SolverOptions
 from allocenv.evaluation import kinds
 from allocenv.evaluation.comparisons import RowListener, collect_rows
 from allocenv.problems.registry import spec_of
@@ -26,9 +26,6 @@ from allocenv.utils.errors import is_bug, one_line
 from allocenv.utils.pool import Pool, TaskName, local_pool
 from allocenv.utils.profiling import Usage
 from allocenv.utils.task_cache import ResultCache
-
-#: A solver that plays all of the instances at once.
-BatchSolver: TypeAlias = Callable[[Problem, Sequence[Instance]], Sequence[Solution]]
 
 BATCH_INSTANCES = 32  # that a `BatchSolver` gets at a time
 BATCH_MARK = "+"  # follows the first of them in the name of a task

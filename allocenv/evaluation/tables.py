@@ -185,7 +185,7 @@ def describe_warnings(results: ResultData) -> list[str]:
 def _checkpoint_warnings(results: ResultData) -> list[str]:
     sentences = []
     for method, checkpoints in results.checkpoints.items():
-        agent_name = method.removesuffix(kinds.SAMPLED_SUFFIX)
+        agent_name = kinds.agent_of(method)
         if agent_name != method and results.checkpoints.get(agent_name) == checkpoints:
             continue
 

@@ -17,6 +17,7 @@ AGENT_PARAMS = {
     "ppo": PPO_PARAMS,
     "maskable_ppo": PPO_PARAMS,
     "two_stage": PPO_PARAMS,
+    "graph": PPO_PARAMS | {"network": "graph", "ent_coef_decay": True},  # also the agent `two_stage`
     "sb3_contrib:TRPO": {"n_steps": 8, "batch_size": 16, "width": 8},
     "sb3_contrib:RecurrentPPO": {"n_steps": 8, "batch_size": 16, "policy_kwargs": {"lstm_hidden_size": 4}},
     "stable_baselines3:A2C": {"n_steps": 8, "width": 8},
@@ -32,7 +33,7 @@ def tiny():
     def make_config(agent="ppo", **train):
         tables = {
             "problem": "vm",
-            "agent": agent,
+            "agent": "two_stage" if agent == "graph" else agent,
             "params": {"n_pms": 3, "max_moves": 4},
             "train": TRAIN | train,
             "agent_params": AGENT_PARAMS[agent],

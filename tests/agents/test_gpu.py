@@ -8,11 +8,14 @@ from tests.support.fake_gpu import DEVICE, fake_gpu
 
 TRAIN = {"device": "auto", "n_envs": 2, "total_steps": 8, "n_eval_episodes": 1, "figures": False}
 PPO = {"n_steps": 4, "batch_size": 8, "n_epochs": 1}
+GRAPH = PPO | {"network": "graph"}
 DQN = {"learning_starts": 4, "steps_per_iteration": 8, "buffer_size": 100}
 VM = {"n_pms": 4, "max_moves": 2}
 
 CONFIGS = {
     "two_stage": {"problem": "vm", "agent": "two_stage", "params": VM, "agent_params": PPO},
+    "graph": {"problem": "vm", "agent": "two_stage", "params": VM, "agent_params": GRAPH},
+    "item_rewards": {"problem": "tests.support.graph_knapsack:GraphKnap", "agent": "two_stage", "agent_params": GRAPH},
     "truncation": {
         "problem": "storage",
         "agent": "two_stage",

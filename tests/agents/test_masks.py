@@ -11,7 +11,15 @@ from allocenv.agents.loading.rules import rule_problems
 
 SMALL = {"n_pms": 6, "max_moves": 4}
 UNTRAINED = ["ppo", "stable_baselines3:DQN"]
-WITH_PROBABILITIES = ["vm_two_stage", "storage_two_stage", "budget_maskable_ppo", "look_ahead", "module", *UNTRAINED]
+WITH_PROBABILITIES = [
+    "vm_two_stage",
+    "vm_vmr2l",
+    "storage_two_stage",
+    "budget_maskable_ppo",
+    "look_ahead",
+    "module",
+    *UNTRAINED,
+]
 
 
 class FirstFeature(nn.Module):
@@ -79,7 +87,7 @@ def test_the_probabilities_are_those_of_sampling(tiny_agent):
 
 
 def test_the_evaluation_of_sb3_contrib_plays_a_loaded_agent():
-    agent = allocenv.load("vm_two_stage")
+    agent = allocenv.load("vm_vmr2l")
     mean_return, _ = evaluate_policy(agent, allocenv.make_sb3("vm", 2, **SMALL), 4, warn=False)
     assert mean_return > 0
 

@@ -24,6 +24,7 @@ GUIDE = (DOCS / "problems.md").read_text("utf-8")
 (FITTING_CODE,) = re.findall(r"```python\n(import numpy.*?)```", GUIDE, re.S)
 (PLANNING_CODE,) = re.findall(r"```python\n(import allocenv\n.*?)```", GUIDE, re.S)
 (REPORTING_CODE,) = re.findall(r"```python\n(import math.*?)```", GUIDE, re.S)
+(GRAPH_CODE,) = re.findall(r"```python\n(from allocenv import GraphSchema.*?)```", GUIDE, re.S)
 
 PACKING = "packing:Packing"
 FIT_PACKING = "fitting:FitPacking"  # a subclass with a solver of its own
@@ -75,6 +76,7 @@ def _example_files(tmp_path, monkeypatch):
     Path("packing.py").write_text(PACKING_CODE)
     Path("fitting.py").write_text(FITTING_CODE)
     Path("reporting.py").write_text(REPORTING_CODE)
+    Path("graph_packing.py").write_text(GRAPH_CODE)
     Path("late.py").write_text(LATE_CODE)
 
 
@@ -239,3 +241,15 @@ def test_a_state_that_does_not_count_its_steps_is_refused_at_the_start(fails):
     Path("uncounted.py").write_text(code)
 
     assert "Late.allocate_state: the state needs a field `steps`" in fails("evaluate", "uncounted:Late")
+
+
+def test_the_graph_of_the_guide_passes_the_check_and_trains(succeeds):
+    (command,) = re.findall(r"^allocenv (train graph_packing.*)", GUIDE, re.M)
+    allocenv.check_problem(allocenv.make_problem("graph_packing:GraphPacking", n_items=8), episodes=2)
+
+    out = succeeds(*command.split(), *SHORT_TRAINING, *EIGHT_ITEMS, "--set", "train.figures=false", "--no-progress")
+    agent = allocenv.load(re.search(r"Finished: (\S+)", out)[1] + "/checkpoints/last")
+    obs, _ = agent.make_env().reset(seed=0)
+
+    assert agent.weights["shortcut"].all()  # it starts at zero
+    assert obs["action_mask"][agent.predict(obs)[0]]

@@ -16,7 +16,7 @@ from ray.rllib.policy.sample_batch import MultiAgentBatch, SampleBatch, concat_s
 from ray.rllib.utils.metrics import LEARNER_RESULTS, NUM_ENV_STEPS_SAMPLED_LIFETIME
 
 from allocenv.agents.config import RunConfig
-from allocenv.agents.engines.rllib.learner import LEARNING_RATE, METRIC_NAMES, OptimizerState, PPOLearner
+from allocenv.agents.engines.rllib.learner import ENT_COEF, LEARNING_RATE, METRIC_NAMES, OptimizerState, PPOLearner
 from allocenv.agents.engines.rllib.module import PolicyModule
 from allocenv.agents.engines.rllib.runner import RolloutRunner
 from allocenv.agents.files.weights import Weights
@@ -39,8 +39,8 @@ class IterationResult(NamedTuple):
 class RolloutPPO(PPO):  # type: ignore[misc]
     """PPO that trains on exactly one rollout per runner, re-collecting any that are lost with a runner."""
 
-    def iterate(self, weights: Weights, learning_rate: float) -> IterationResult:
-        """Collect a rollout with these weights, and update on it at this learning rate.
+    def iterate(self, weights: Weights, learning_rate: float, ent_coef: float) -> IterationResult:
+        """Collect a rollout with these weights, and update on it at this learning rate and entropy bonus.
 
         Raises:
             RuntimeError: no runner has answered for `RUNNER_TIMEOUT_SECONDS`.
@@ -48,7 +48,7 @@ class RolloutPPO(PPO):  # type: ignore[misc]
         """
         # `train` calls `training_step` without arguments, so its inputs and outputs are attributes.
         self._weights_ref = ray.put({name: tensor.cpu() for name, tensor in weights.items()})
-        self._learning_rate = learning_rate
+        self._scheduled = {LEARNING_RATE: learning_rate, ENT_COEF: ent_coef}
         self._n_steps = 0
         self._episodes: list[EpisodeInfo] = []
 
@@ -86,7 +86,7 @@ class RolloutPPO(PPO):  # type: ignore[misc]
 
         results = self.learner_group.update(
             batch=MultiAgentBatch({DEFAULT_MODULE_ID: batch}, len(batch)),
-            timesteps={LEARNING_RATE: self._learning_rate, NUM_ENV_STEPS_SAMPLED_LIFETIME: 0},
+            timesteps={**self._scheduled, NUM_ENV_STEPS_SAMPLED_LIFETIME: 0},
             num_epochs=self.config.num_epochs,
             minibatch_size=self.config.minibatch_size,
             shuffle_batch_per_epoch=True,

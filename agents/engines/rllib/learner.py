@@ -15,7 +15,10 @@ from allocenv.agents.engines.rllib.module import ENTROPY
 from allocenv.agents.files.weights import Weights
 from allocenv.agents.sb3.ppo import Minibatch, PPOUpdate
 
-LEARNING_RATE = "learning_rate"  # a key in `timesteps`, the only argument that RLlib passes to every update
+# Keys in `timesteps`, the only argument that RLlib passes to every update
+LEARNING_RATE = "learning_rate"
+ENT_COEF = "ent_coef"
+
 METRIC_NAMES = ("policy_gradient_loss", "value_loss", "entropy_loss", "approx_kl")  # as in SB3
 
 OptimizerState: TypeAlias = dict[str, Any]
@@ -44,6 +47,7 @@ class PPOLearner(PPOTorchLearner):  # type: ignore[misc]
         self._stopped_early = False
         self._last_minibatch_result = None
 
+        self.module[DEFAULT_MODULE_ID].unwrapped().algorithm.ent_coef = timesteps[ENT_COEF]
         for optimizer in self._optimizer_parameters:
             self._set_optimizer_lr(optimizer, timesteps[LEARNING_RATE])
 

@@ -10,6 +10,8 @@ from torch import Tensor
 
 from allocenv.agents.config import RunConfig
 from allocenv.agents.engines.rllib.runner import ACTION_MASKS, build_worker_agent
+from allocenv.core.graph import GRAPH
+from allocenv.wrappers.graphs import as_graph
 
 ENTROPY = "entropy"  # the key for entropies in the output of `_forward_train`
 
@@ -40,7 +42,7 @@ class PolicyModule(TorchRLModule, ValueFunctionAPI):  # type: ignore[misc]
             actions = actions.long().flatten()
 
         mask_kwargs = {ACTION_MASKS: batch[ACTION_MASKS]} if ACTION_MASKS in batch else {}
-        values, log_prob, entropy = self.policy.evaluate_actions(batch[Columns.OBS], actions, **mask_kwargs)
+        values, log_prob, entropy = self.policy.evaluate_actions(_observations(batch), actions, **mask_kwargs)
         if entropy is None:
             entropy = -log_prob  # SB3's approximation where there is no analytical form
 
@@ -48,4 +50,9 @@ class PolicyModule(TorchRLModule, ValueFunctionAPI):  # type: ignore[misc]
 
     def compute_values(self, batch: dict[str, Any], embeddings: Tensor | None = None) -> Tensor:
         """Return the predicted returns, [B]."""
-        return self.policy.predict_values(batch[Columns.OBS]).flatten()
+        return self.policy.predict_values(_observations(batch)).flatten()
+
+
+def _observations(batch: dict[str, Any]) -> dict[str, Any]:
+    """Return the observations of a minibatch, with the graphs of its steps joined into one."""
+    return {key: as_graph(part) if key == GRAPH else part for key, part in batch[Columns.OBS].items()}

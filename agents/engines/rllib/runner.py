@@ -23,6 +23,8 @@ from allocenv.agents.registry import agent_class
 from allocenv.agents.sb3.base import EpisodeInfo
 from allocenv.agents.sb3.on_policy import OnPolicyAgent
 from allocenv.core import Array
+from allocenv.core.graph import GRAPH
+from allocenv.wrappers.graphs import split_graph
 
 ACTION_MASKS = "action_masks"  # both the column name and MaskablePPO's argument name
 
@@ -38,6 +40,7 @@ COLUMN_NAMES = {
 }
 
 #: A rollout by column name. Each array has a row for each step; the observations are a dictionary of such arrays.
+#: Graphs are an array of objects, which RLlib can shuffle and divide like any other.
 Rollout: TypeAlias = dict[str, Array | dict[str, Array]]
 
 
@@ -120,7 +123,7 @@ def rollout_columns(buffer: RolloutBuffer) -> Rollout:
 
         values = samples[field]
         if isinstance(values, dict):
-            rollout[column] = {key: tensor.numpy() for key, tensor in values.items()}
+            rollout[column] = {key: split_graph(part) if key == GRAPH else part.numpy() for key, part in values.items()}
         else:
             rollout[column] = values.numpy()
     return rollout

@@ -12,7 +12,7 @@ import pytest
 import torch
 
 from allocenv.agents.engines.builders import ray_builder
-from allocenv.agents.files.checkpoint import Checkpoints, read_header
+from allocenv.agents.files.checkpoint import Checkpoints, read_checkpoint, read_header
 from allocenv.agents.loading.trained import TrainedAgent
 from allocenv.agents.training.loop import train
 from tests.support.training import make_evaluator
@@ -27,7 +27,7 @@ ITERATION_STEPS = 16  # two environments, eight steps each
 
 @pytest.fixture(scope="module")
 def cluster():
-    """One cluster for both tests. The one that kills a node comes last, since Ray would keep waiting for that node."""
+    """One cluster for all tests. The one that kills a node comes last, since Ray would keep waiting for that node."""
     os.environ.setdefault("RAY_worker_niceness", "0")  # otherwise workers starve on a busy machine
     ray_cluster = two_raylets()
     yield ray_cluster
@@ -74,6 +74,16 @@ class FaultInjector:
 def last_saved_step(run):
     checkpoint = Checkpoints(run / "checkpoints").find("last")
     return read_header(checkpoint).step if checkpoint else 0
+
+
+def test_graphs_reach_a_learner_in_another_process(cluster, tiny, tmp_path):
+    config = tiny("graph", total_steps=2 * ITERATION_STEPS)
+    with ray_builder(config, address=cluster.address, n_runners=1, n_learners=1) as build_on_cluster:
+        train(config, tmp_path, progress=False, build_agent_fn=build_on_cluster)
+
+    state = read_checkpoint(Checkpoints(tmp_path / "checkpoints").find("last"))
+    assert state["weights"]["shortcut"].any()  # it starts at zero
+    assert state["agent"]["counters"]["ent_coef"] == config.agent_params.ent_coef / 2
 
 
 def test_a_killed_runner_is_replaced_and_a_killed_driver_resumes(cluster, tiny_file, tmp_path):

@@ -9,7 +9,7 @@ import torch
 from torch import nn
 
 import allocenv
-from allocenv.agents.nn.definitions import SET_EXTRACTOR, SET_POLICIES, TWO_STAGE_NETWORK
+from allocenv.agents.nn.definitions import GRAPH_NETWORK, SET_EXTRACTOR, SET_POLICIES, TWO_STAGE_NETWORK
 from allocenv.agents.sb3.fused import may_use_fast_forms
 from allocenv.agents.solvers.pretrained import pretrained_solvers, pretrained_starts
 from allocenv.agents.two_stage import FrozenNetwork
@@ -130,14 +130,23 @@ def test_another_head_of_the_set_policy_is_found(tiny_agent):
 
 def test_an_edit_of_our_file_leaves_out_the_faster_forms_and_the_pretrained_agent(monkeypatch, log):
     problem = allocenv.make_problem("vm")
-    assert pretrained_starts(problem)
+    assert "vmr2l" in pretrained_starts(problem)
 
     monkeypatch.setitem(vars(TWO_STAGE_NETWORK), "actual_checksum", "edited")
 
     assert fast_forms(allocenv.TwoStageNetwork(WIDTHS)) == {False}
-    assert not pretrained_starts(problem)
-    assert "two_stage" not in pretrained_solvers(problem)
+    assert "vmr2l" not in pretrained_starts(problem)
+    assert pretrained_solvers(problem).keys() & {"two_stage", "vmr2l"} == {"two_stage"}
     assert "left out" in log.text
+
+
+def test_an_edit_of_the_graph_network_leaves_out_only_its_own_pretrained_agent(monkeypatch, log):
+    assert not GRAPH_NETWORK.is_edited, f"Retrain its agents, and enter {GRAPH_NETWORK.actual_checksum}."
+
+    monkeypatch.setitem(vars(GRAPH_NETWORK), "actual_checksum", "edited")
+
+    assert pretrained_solvers(allocenv.make_problem("vm")).keys() & {"two_stage", "vmr2l"} == {"vmr2l"}
+    assert "graph/network.py has been edited" in log.text
 
 
 def test_the_exported_copy_is_fast_until_it_is_edited(succeeds, tmp_path):

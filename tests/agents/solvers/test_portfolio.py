@@ -44,7 +44,7 @@ def test_the_planner_is_no_worse_than_its_starts_where_the_exact_model_is_too_la
         }
         result = run_portfolio(problem, cluster, portfolio, seconds=0.5)
 
-    assert result.solution.objective <= min(alone["two_stage"].objective, alone["look_ahead"].objective)
+    assert result.solution.objective <= min(alone["vmr2l"].objective, alone["look_ahead"].objective)
     assert result.solution.objective < 0.5 * alone["greedy"].objective
     assert alone["exact"].bound == -np.inf
     assert result.seconds > 0.45  # the time that the exact solver left went to the search
@@ -68,10 +68,10 @@ def test_the_planner_leaves_out_the_agent_on_objectives_that_it_does_not_cover(o
 @pytest.mark.parametrize(("objective", "is_covered"), [("cpu:8", True), ("empty", False)])
 def test_an_evaluation_says_when_an_agent_was_trained_for_another_objective(objective, is_covered):
     results = allocenv.evaluate(
-        "vm", {"mine": "vm_two_stage"}, against="two_stage", limit=1, seconds=0.01, n_pms=6, objective=objective
+        "vm", {"mine": "vm_vmr2l"}, against="vmr2l", limit=1, seconds=0.01, n_pms=6, objective=objective
     )
     notes = [note for note in results.details["notes"] if "another objective (fragment rate)" in note]
-    assert [note.partition(": ")[2] for note in notes] == ([] if is_covered else ["two_stage, mine."])
+    assert [note.partition(": ")[2] for note in notes] == ([] if is_covered else ["vmr2l, mine."])
 
 
 def test_an_agent_that_does_not_fit_is_reported_and_left_out(caplog):

@@ -11,6 +11,7 @@ from tests.support.training import assert_same_weights
 
 AGENTS = {
     "two_stage": ("two_stage", {}),
+    "graph": ("graph", {}),
     "groups": ("two_stage", {"agent_params.group_size": 2}),
     "maskable_ppo": ("maskable_ppo", {}),
     "dqn": ("stable_baselines3:DQN", {}),
@@ -34,7 +35,7 @@ class Recorder(BaseCallback):
 
     def _on_step(self):
         assert {len(self.locals[name]) for name in ("actions", "rewards", "dones", "infos")} == {2}
-        assert "slots" in self.locals["new_obs"]
+        assert ("row" if hasattr(self.training_env, "graph") else "slots") in self.locals["new_obs"]
         self.events += "s"
         return self.n_calls != self.last_call
 
@@ -46,10 +47,15 @@ class Recorder(BaseCallback):
 
 
 @pytest.fixture(params=AGENTS)
-def train(request, tiny, tmp_path, monkeypatch):
+def name(request):
+    return request.param
+
+
+@pytest.fixture
+def train(name, tiny, tmp_path, monkeypatch):
     """A function that trains one of the agents with a callback."""
     monkeypatch.setattr("allocenv.agents.training.baselines.start_baselines", lambda *args: iter([]))
-    agent, overrides = AGENTS[request.param]
+    agent, overrides = AGENTS[name]
     config = RunConfig.load(tiny(agent, total_steps=32, n_eval_episodes=1).to_dict(), overrides).to_dict()
     return lambda callback, out="runs": allocenv.train(config, callback=callback, out=tmp_path / out, progress=False)
 
@@ -76,8 +82,9 @@ def test_false_ends_the_training_at_once_and_it_can_be_resumed(train):
 
 @pytest.mark.slow
 @pytest.mark.filterwarnings("ignore:Training and eval env are not of the same type")
-def test_the_callbacks_of_sb3_evaluate_and_save(train, tmp_path):
-    env = allocenv.make_sb3("vm", 1, n_pms=3, max_moves=4)
+def test_the_callbacks_of_sb3_evaluate_and_save(name, train, tmp_path):
+    params = {"n_pms": 3, "max_moves": 4}
+    env = allocenv.make("vm", graph=True, **params) if name == "graph" else allocenv.make_sb3("vm", 1, **params)
     evaluation = EvalCallback(env, n_eval_episodes=1, eval_freq=10, warn=False, verbose=0)
 
     train([evaluation, CheckpointCallback(10, str(tmp_path))])

@@ -64,6 +64,12 @@ def states_of(trials):
 
 
 @pytest.mark.slow
+def test_the_ranges_of_the_graph_agent_can_be_searched(tiny, folder):
+    config = replace(tiny("graph", total_steps=16), search=RunConfig.load("vm").search)
+    assert states_of(tune(config, folder, n_trials=2)) == [COMPLETE] * 2
+
+
+@pytest.mark.slow
 def test_each_trial_is_a_run_and_the_best_one_is_written_as_a_config(config, folder):
     trials = tune(config, folder, n_trials=2, objectives=[4.0, 4.0, 3.0, 4.0, 9.0])
     write_trials(folder, config, trials)

@@ -39,14 +39,23 @@ def test_a_variant_trains_the_same_network_when_its_turn_comes():
     assert variant.model.gamma == 0.5
 
 
-def test_training_with_variants_resumes_exactly(tmp_path):
-    agent = make_agent()
+def test_a_variant_follows_the_decay_of_the_entropy_bonus():
+    agent = make_agent(ent_coef=0.08, ent_coef_decay=True)
+    agent.run_iteration()
+    agent.run_iteration()
+
+    assert agent.variant_agents[0].model.ent_coef == agent.model.ent_coef == pytest.approx(0.07)
+
+
+@pytest.mark.parametrize("network", ["tree", "graph"])
+def test_training_with_variants_resumes_exactly(network, tmp_path):
+    agent = make_agent(network=network)
     agent.run_iteration()
     torch.save(agent.state_dict(), tmp_path / "state")
     rng_state = get_rng_state()
     agent.run_iteration()
 
-    resumed = make_agent()
+    resumed = make_agent(network=network)
     resumed.load_state_dict(torch.load(tmp_path / "state", weights_only=False))
     set_rng_state(rng_state)
     resumed.run_iteration()

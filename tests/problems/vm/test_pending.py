@@ -69,5 +69,5 @@ def test_ejection_ends_with_a_placement_and_only_placements_are_rewarded():
 
 
 def test_the_planner_does_not_use_the_agent_for_fragments_on_pending_vms():
-    assert "two_stage" in default_portfolio(VMRescheduling(objective="cpu:16", n_pms=4))
-    assert "two_stage" not in default_portfolio(VMRescheduling(objective="pending", n_pms=4))
+    assert "vmr2l" in default_portfolio(VMRescheduling(objective="cpu:16", n_pms=4))
+    assert "vmr2l" not in default_portfolio(VMRescheduling(objective="pending", n_pms=4))

@@ -13,13 +13,14 @@ from ray.rllib.core.rl_module.multi_rl_module import MultiRLModuleSpec
 from ray.rllib.policy.sample_batch import MultiAgentBatch, SampleBatch
 
 from allocenv.agents.engines.rllib.algorithm import algorithm_config
-from allocenv.agents.engines.rllib.learner import LEARNING_RATE
+from allocenv.agents.engines.rllib.learner import ENT_COEF, LEARNING_RATE
 from allocenv.agents.engines.rllib.runner import build_worker_agent, rollout_columns
 
 pytestmark = [pytest.mark.slow, pytest.mark.ray, pytest.mark.xdist_group("ray"), pytest.mark.filterwarnings("default")]
 
-AGENTS = ("two_stage", "ppo", "maskable_ppo")
+AGENTS = ("two_stage", "graph", "ppo", "maskable_ppo")
 ROLLOUT_STEPS = 16
+PRESENT_ENT_COEF = 0.3  # not the config's, as after a decay
 
 
 def collect_rollout(config):
@@ -47,14 +48,14 @@ def make_learner(config, agent):
 def update(learner, columns, learning_rate, n_epochs, minibatch_size=ROLLOUT_STEPS):
     samples = SampleBatch(columns)
     batch = MultiAgentBatch({DEFAULT_MODULE_ID: samples}, len(samples))
-    timesteps = {LEARNING_RATE: learning_rate}
+    timesteps = {LEARNING_RATE: learning_rate, ENT_COEF: PRESENT_ENT_COEF}
     learner.update(batch=batch, timesteps=timesteps, num_epochs=n_epochs, minibatch_size=minibatch_size)
 
 
 def to_tensors(value):
     if isinstance(value, dict):
         return {key: to_tensors(entry) for key, entry in value.items()}
-    return torch.as_tensor(value)
+    return value if value.dtype == object else torch.as_tensor(value)
 
 
 @pytest.mark.parametrize("name", AGENTS)
@@ -72,6 +73,7 @@ def test_the_log_probabilities_of_a_rollout_and_an_update_on_it_are_those_of_sb3
     np.testing.assert_allclose(outputs["action_logp"].detach(), columns["action_logp"], atol=1e-5)
 
     agent.model.n_epochs = 1
+    agent.model.ent_coef = PRESENT_ENT_COEF
     agent.model.train()  # its minibatch is the whole rollout
     update(learner, columns, config.train.learning_rate, n_epochs=1)
 
@@ -91,7 +93,7 @@ def test_weights_trained_by_rllib_choose_the_same_actions_in_sb3(tiny, name):
     sb3_policy = agent.model.policy
     weights, _ = learner.policy_state()
     sb3_policy.load_state_dict(weights)
-    if name == "two_stage":
+    if name in ("two_stage", "graph"):
         rllib_policy.inputs = sb3_policy.inputs  # both get the placements from the same environments
 
     masks = {"action_masks": agent.env.action_masks()} if name == "maskable_ppo" else {}

@@ -212,10 +212,10 @@ def test_later_rounds_give_the_moves_to_the_pool_that_can_use_them():
 def test_the_planner_divides_a_large_cluster_and_ends_near_the_undivided_agent(monkeypatch):
     cluster = calibrated_cluster(400, np.random.default_rng(1000))
     problem = VMRescheduling.on(cluster, max_moves=100)
-    undivided = solve(default_portfolio(problem)["two_stage"].solver, problem)
+    undivided = solve(default_portfolio(problem)["vmr2l"].solver, problem)
 
     monkeypatch.setattr(divide_and_conquer, "PMS_PER_PART", 100)
-    agent = default_portfolio(problem)["two_stage"]
+    agent = default_portfolio(problem)["vmr2l"]
     result = run_portfolio(problem, cluster, {"agent": agent}, seconds=5.0)
 
     assert isinstance(agent.solver, Divided)
