@@ -32,7 +32,7 @@ SCENES = {
 def play(problem: str, agent_name: str, params: dict, seed: int) -> Iterator[gym.Env]:
     """Yield the environment at the start of an episode, and after each of the agent's decisions."""
     agent = allocenv.load(agent_name)
-    env = allocenv.make(problem, render_mode="rgb_array", **params)
+    env = allocenv.make(problem, render_mode="rgb_array", graph=agent.graph, **params)
     obs, _ = env.reset(seed=seed)
     first_stage = obs["stage"].item()
     yield env
