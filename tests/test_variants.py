@@ -9,6 +9,7 @@ import pytest
 import allocenv
 from allocenv import UserError
 from allocenv.agents.config import RunConfig, config_names
+from allocenv.agents.config.resolving import tree_configs
 from allocenv.agents.training.run_dir import read_baselines
 from allocenv.core.batch import Batch
 from allocenv.evaluation import kinds
@@ -67,7 +68,7 @@ def test_an_empty_subclass_trains_the_same_weights(name):
 
 
 def test_a_new_default_applies_to_training_too():
-    for config in (RunConfig.load(f"{MODULE}:Priced"), RunConfig.load("vm", {"problem": variants.Priced})):
+    for config in (RunConfig.load(f"{MODULE}:Priced/vmr2l"), RunConfig.load("vm/vmr2l", {"problem": variants.Priced})):
         assert config.make_problem() == variants.Priced(n_pms=32, max_moves=3)
 
 
@@ -168,7 +169,8 @@ def test_storage_plays_compiled_only_where_that_ignores_nothing():
 @pytest.mark.slow
 @every_problem
 def test_a_variant_shares_a_table_with_its_control(name):
-    runs = {"control": train(name, name), "variant": train(f"{MODULE}:{name}.Changed", name)}
+    configs = {"control": name, "variant": tree_configs(f"{MODULE}:{name}.Changed")[0]}  # for its placement features
+    runs = {role: train(config, name) for role, config in configs.items()}
     naive, rules = scale_methods(allocenv.make_problem(name))
     options = {"against": [naive, *rules], "limit": 2, "seconds": 0.01}
 
@@ -195,8 +197,8 @@ def test_the_reward_of_a_variant_does_not_alter_the_baselines():
 
 @pytest.mark.slow
 def test_runs_may_differ_in_a_parameter_of_the_variant():
-    cheap = train_briefly({"name": "cheap", "price": 0.0}, f"{MODULE}:Priced")
-    dear = train_briefly({"name": "dear"}, f"{MODULE}:Priced")
+    cheap = train_briefly({"name": "cheap", "price": 0.0}, f"{MODULE}:Priced/vmr2l")
+    dear = train_briefly({"name": "dear"}, f"{MODULE}:Priced/vmr2l")
 
     assert {"cheap", "dear"} <= set(allocenv.evaluate("runs", against=[], limit=1, seconds=0.01).kinds)
     with pytest.raises(AssertionError, match="not equal"):

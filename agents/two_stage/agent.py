@@ -33,7 +33,7 @@ from allocenv.agents.two_stage.network import DEFAULT_N_QUERIES, TwoStageNetwork
 from allocenv.agents.two_stage.networks import TREE, Network, find_network, reads_graph
 from allocenv.agents.two_stage.policy import StepInputs, TwoStageActorCritic, TwoStageBuffer
 from allocenv.core import Problem
-from allocenv.core.graph import GraphSchema
+from allocenv.core.graph import Graph, GraphSchema
 from allocenv.core.graph_variants import observed_schema, why_features_are_lost, why_no_graph
 from allocenv.core.rollout import Policy
 from allocenv.utils.errors import FieldError, UserError
@@ -278,19 +278,25 @@ class TwoStageAgent(OnPolicyAgent):
 
     def validate_settings(self) -> None:
         params = self.config.agent_params
-        for name in _SETTINGS_FOR_ARRAYS if self.reads_graph else ():
-            default = getattr(TwoStageParams, name)
-            if getattr(params, name) != default:
-                raise self._config_error(name, f"{str(default).lower()}: a network on a graph does not use it")
-
-        if isinstance(self.env, GraphVecEnv) and (reason := why_features_are_lost(self.problem, self.env.graph)):
-            raise self._needs_tree(reason)
+        if isinstance(self.env, GraphVecEnv):
+            self._validate_graph_settings(self.env.graph)
 
         if self.config.train.n_envs % params.group_size != 0:
             raise self._config_error("group_size", f"a divisor of train.n_envs, {self.config.train.n_envs}")
         if params.group_size > 1 and not is_from_sb3(self.model.collect_rollouts):
             expected = f"1, since {self.algorithm.__name__} overrides collect_rollouts(), which groups do not call"
             raise self._config_error("group_size", expected)
+
+    def _validate_graph_settings(self, graph: Graph) -> None:
+        for name in _SETTINGS_FOR_ARRAYS:
+            default = getattr(TwoStageParams, name)
+            if getattr(self.config.agent_params, name) != default:
+                raise self._config_error(name, f"{str(default).lower()}: a network on a graph does not use it")
+
+        if graph.schema.has_item_rewards and not isinstance(self.model, PPO):
+            raise self._config_error("algorithm", "a subclass of allocenv.PPO: SB3's own has no loss for item rewards")
+        if reason := why_features_are_lost(self.problem, graph):
+            raise self._needs_tree(reason)
 
     def policy(self) -> Policy:
         params = self.config.agent_params

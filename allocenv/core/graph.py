@@ -220,7 +220,7 @@ class Graph:
             starts = new_starts(table)
             counts = np.diff(starts)
             entries = np.arange(starts[-1]) + np.repeat(table.starts[indices] - starts[:-1], counts)
-            taken = table._make([starts, *(column.take(entries, axis=0) for column in table[1:])])
+            taken = _table_like(table, starts, *(column.take(entries, axis=0) for column in table[1:]))
 
             for name, get_target in targets.items():
                 target = get_target(self)
@@ -239,7 +239,7 @@ class Graph:
         def join_tables(get: _Getter, **targets: _Getter) -> Any:
             all_starts, *columns = zip(*map(get, graphs), strict=True)
             counts = np.concatenate([np.diff(starts) for starts in all_starts])
-            joined = get(graphs[0])._make([_starts_of(counts), *map(np.concatenate, columns)])
+            joined = _table_like(get(graphs[0]), _starts_of(counts), *map(np.concatenate, columns))
 
             for name, get_target in targets.items():
                 _shift(getattr(joined, name), _starts_of(lengths(get_target))[:-1], lengths(get))
@@ -285,6 +285,10 @@ def _assemble(schema: GraphSchema, context: FloatArray, return_bounds: FloatArra
         options=build(options, nodes=choices, menus=options),
         exclusions=build(exclusions, picks=picks, options=options),
     )
+
+
+def _table_like(table: Table, *columns: Array) -> Table:
+    return type(table)(*columns)
 
 
 def _starts_of(counts: Array) -> IntArray:

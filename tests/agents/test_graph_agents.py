@@ -125,9 +125,18 @@ def test_the_pretrained_agent_never_reads_the_graph_of_a_variant(variant):
         allocenv.load("vm_two_stage").predict(allocenv.make(problem, graph=True).reset(seed=0)[0])
 
 
-def test_a_feature_that_no_node_would_get_is_refused():
-    config = RunConfig.load({"problem": WithoutBins, "agent": "two_stage", "agent_params": {"network": "graph"}})
-    with pytest.raises(allocenv.UserError, match=r"describes a bin, .* Set agent_params\.network=tree"):
+@pytest.mark.parametrize(
+    ("overrides", "message"),
+    [
+        ({"problem": WithoutBins}, r"describes a bin, .* Set agent_params\.network=tree"),
+        ({"agent_params.algorithm": "stable_baselines3:PPO"}, "no loss for item rewards"),
+    ],
+)
+def test_a_change_that_the_graph_network_cannot_follow_is_refused(overrides, message):
+    tables = {"problem": GraphKnap, "agent": "two_stage", "agent_params": {"network": "graph"}}
+    config = RunConfig.load(tables, overrides)
+
+    with pytest.raises(allocenv.UserError, match=message):
         untrained_agent(config).validate_settings()
 
 

@@ -12,7 +12,7 @@ from allocenv.agents.config import RunConfig
 from allocenv.evaluation.suite.algorithms import as_algorithm, validate_configs
 from allocenv.evaluation.suite.tasks import TASKS
 from allocenv.utils.imports import import_path
-from tests.support.training import assert_same_weights, train_briefly, untrained_agent
+from tests.support.training import SHORT_TRAINING, assert_same_weights, train_briefly, untrained_agent
 
 
 class Positive(allocenv.PPO):
@@ -99,8 +99,8 @@ def test_a_subclass_of_an_agent_has_its_configs_in_the_benchmark():
 
 @pytest.mark.slow
 def test_both_ways_to_name_a_loss_train_the_same_agent(tmp_path):
-    by_agent = train_briefly(config=f"vm/{import_path(PositiveAgent)}", out=tmp_path)
-    by_algorithm = train_briefly({"agent_params.algorithm": Positive}, out=tmp_path)
+    by_agent = train_briefly(SHORT_TRAINING, f"vm/{import_path(PositiveAgent)}", out=tmp_path)
+    by_algorithm = train_briefly(SHORT_TRAINING | {"agent_params.algorithm": Positive}, "vm", out=tmp_path)
 
     assert_same_weights(by_agent, by_algorithm)
     assert type(allocenv.load(by_agent).build().model) is Positive
@@ -124,7 +124,7 @@ def test_both_ways_to_name_a_loss_train_the_same_agent(tmp_path):
 )
 def test_what_would_train_something_else_is_refused(overrides, message):
     with pytest.raises(allocenv.UserError, match=message):
-        untrained_agent(RunConfig.load("vm/two_stage", {"n_pms": 3, **overrides})).validate_settings()
+        untrained_agent(RunConfig.load("vm/vmr2l", {"n_pms": 3, **overrides})).validate_settings()
 
 
 def test_an_algorithm_in_place_of_the_default_agent_gets_a_warning(log):
