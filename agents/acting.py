@@ -216,13 +216,14 @@ class ObservationPolicy:
 
     def __init__(self, agent: Agent, deterministic: bool = True) -> None:
         self.agent = agent
+        self.reads_graph = agent.graph
         self.deterministic = deterministic
         self._state: AgentState = None
         self._has_acted = False
 
     def __call__(self, batch: Batch) -> IntArray:
         """Return the action (slot, placement) of each row, [B, 2]."""
-        graph = _running_graph(batch) if self.agent.graph else None
+        graph = _running_graph(batch) if self.reads_graph else None
         if is_two_step(batch.problem, self.agent.two_step):
             return self._act_in_two_steps(batch, graph)
 

@@ -5,11 +5,17 @@ from typing import NamedTuple
 
 from allocenv.agents.acting import Agent, ObservationPolicy
 from allocenv.agents.nn.threads import one_thread
-from allocenv.agents.solvers.batches import graph_batch_size, solve_in_batches
 from allocenv.agents.two_stage import TwoStagePolicy, TwoStageSolver
 from allocenv.agents.two_stage.beam import BeamSolver
 from allocenv.core import Instance, Problem
-from allocenv.core.rollout import PlaysCompiled, PolicySolver, SimulatedPolicy, compiled_network
+from allocenv.core.rollout import (
+    PlaysCompiled,
+    PolicySolver,
+    SimulatedPolicy,
+    compiled_network,
+    graph_batch_size,
+    solve_together,
+)
 from allocenv.core.solver import BatchSolver, Solution, Solver, SolverOptions
 
 
@@ -36,9 +42,8 @@ def batch_solver(agent: Agent) -> BatchSolver:
     """Return a function that plays the episodes of `episode_solver` on many instances, side by side."""
 
     def solve(problem: Problem, instances: Sequence[Instance]) -> list[Solution]:
-        batch_size = graph_batch_size(problem) if agent.graph else len(instances)
         with one_thread():
-            return solve_in_batches(lambda: agent.policy(problem), agent.name, batch_size, problem, instances)
+            return solve_together(agent.policy(problem), agent.name, problem, instances)
 
     return solve
 

@@ -9,7 +9,6 @@ from safetensors.numpy import load_file
 
 from allocenv.agents.files.model_cards import ModelCard, Requirements, model_cards, requirements_for, weights_file
 from allocenv.agents.nn.definitions import GRAPH_NETWORK, SET_EXTRACTOR, SET_POLICIES, TWO_STAGE_NETWORK
-from allocenv.agents.solvers.batches import graph_batch_size, solve_in_batches
 from allocenv.agents.two_stage import FrozenNetwork, TwoStagePolicy, TwoStageSolver
 from allocenv.agents.two_stage.beam import BeamSolver
 from allocenv.agents.two_stage.compiled.inference import TRUNK
@@ -18,7 +17,7 @@ from allocenv.core import Instance, Problem
 from allocenv.core.graph import Graph, GraphSchema
 from allocenv.core.graph_variants import why_no_graph
 from allocenv.core.interface import with_interface
-from allocenv.core.rollout import PolicySolver
+from allocenv.core.rollout import PolicySolver, graph_batch_size, solve_together
 from allocenv.core.solver import Solution, Solver, SolverOptions, SolverSpec
 from allocenv.core.subclasses import changes_observation
 from allocenv.problems.registry import PROBLEMS, built_in
@@ -185,8 +184,8 @@ def _two_stage_solvers(name: str, card: ModelCard, problem: Problem) -> dict[str
         solvers.append(BeamSolver(TwoStagePolicy(network), f"{row}_beam"))
     specs = {solver.name: SolverSpec(solver, role="none", learned=True) for solver in solvers}
 
-    if _reads_graph(card) and (batch_size := graph_batch_size(problem)) > 1:
-        batch_solver = partial(solve_in_batches, partial(TwoStagePolicy, network), row, batch_size)
+    if _reads_graph(card) and graph_batch_size(problem) > 1:
+        batch_solver = partial(solve_together, TwoStagePolicy(network), row)
         specs[row] = specs[row]._replace(batch_solver=batch_solver)
     return specs
 

@@ -166,7 +166,7 @@ class TwoStageAgent(OnPolicyAgent):
             expected = f"a network that can be built from `{first}` and agent_params.network_kwargs ({error})"
             raise ConfigError(self.config.name, "agent_params.network", network_class.__name__, expected) from error
 
-        build = partial(network_class, features, **arguments)
+        build: partial[Network] = partial(network_class, features, **arguments)
         return build_orthogonal(build, params.output_gain) if params.ortho_init else build()
 
     def _features_of(self, problem: Problem) -> Widths | GraphSchema:

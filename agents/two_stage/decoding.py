@@ -98,6 +98,11 @@ class TwoStagePolicy:
     has_critic: bool = False
     _scorer: LogitScorer | None = field(default=None, repr=False)
 
+    @property
+    def reads_graph(self) -> bool:
+        """Whether the network reads the graph, so that `rollout` limits the size of a batch."""
+        return isinstance(self.network, GraphDecodable)
+
     def __call__(self, batch: Batch) -> IntArray:
         scores = self.score(batch)
         if batch.problem.has_stop_slot:

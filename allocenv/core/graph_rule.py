@@ -30,6 +30,11 @@ class GraphRule(NamedTuple):
 
     weights: Mapping[str, FloatArray]
 
+    @property
+    def reads_graph(self) -> bool:
+        """True, so that `rollout` limits the size of a batch."""
+        return True
+
     def __call__(self, batch: Batch) -> IntArray:
         """Return one action per row, [B, 2]."""
         graph = batch.graph()

@@ -223,7 +223,7 @@ class GraphBuilder:
         Raises:
             UserError: a row was not finished, or a feature or a weight is not finite.
         """
-        while n_rows > len(self._writer.context) or not self._try_writing(write):
+        while n_rows > len(self._writer.context) or not self._try_writing(write, n_rows):
             writer = self._writer
             self._writer = self._allocate(n_rows, *map(_needed_room, (writer.nodes, writer.edges, writer.decisions)))
 
@@ -234,7 +234,7 @@ class GraphBuilder:
         _validate_finite(graph)
         return graph
 
-    def _try_writing(self, write: Callable[[GraphWriter], None]) -> bool:
+    def _try_writing(self, write: Callable[[GraphWriter], None], n_rows: int) -> bool:
         writer = self._writer
         writer.context.fill(0.0)
         writer.return_bounds.fill(np.inf)
@@ -243,7 +243,7 @@ class GraphBuilder:
             tables.lengths.fill(0)
 
         try:
-            write(writer)
+            write(writer._replace(context=writer.context[:n_rows], return_bounds=writer.return_bounds[:n_rows]))
         except TableFullError:
             return False
         return True

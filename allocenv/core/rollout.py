@@ -1,5 +1,6 @@
 """The policy interface, and rollouts of a policy over whole episodes."""
 
+import copy
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Sequence
 from typing import Any, NamedTuple, Protocol, runtime_checkable
@@ -13,6 +14,8 @@ from allocenv.core.problem import Problem
 from allocenv.core.solver import Measurement, Solution, SolverOptions, never
 from allocenv.core.types import BoolArray, FloatArray, Instance, IntArray
 from allocenv.utils.errors import UserError
+
+MAX_GRAPH_SLOTS = 8_000  # in all rows of a batch. A larger graph takes more memory, and no less time for each row.
 
 
 class Policy(Protocol):
@@ -72,6 +75,8 @@ def rollout(
 ) -> list[Rollout]:
     """Run a policy for one episode on each instance, all in one batch.
 
+    If the policy sets `reads_graph`, a copy of it plays each `graph_batch_size` instances, to limit the memory.
+
     Args:
         problem: a problem large enough for the instances; see `Problem.for_instances`.
         instances: the starting instance of each episode.
@@ -85,6 +90,11 @@ def rollout(
     network = compiled_network(problem, policy) if steps is None else None
     if network is not None and isinstance(problem, PlaysCompiled):
         return [problem.play_compiled(instance, network) for instance in instances]
+
+    batch_size = graph_batch_size(problem)
+    if getattr(policy, "reads_graph", False) and len(instances) > batch_size:
+        parts = [instances[first : first + batch_size] for first in range(0, len(instances), batch_size)]
+        return [episode for part in parts for episode in rollout(problem, part, copy.copy(policy), steps, stop)]
 
     batch = Batch(problem, len(instances))
     batch.load(instances)
@@ -125,6 +135,17 @@ def rollout(
 
     record_episodes(running)
     return [episodes[row] for row in range(batch.n)]
+
+
+def graph_batch_size(problem: Problem) -> int:
+    """Return the number of episodes that a policy on the graph plays at once."""
+    return max(MAX_GRAPH_SLOTS // problem.sizes.slots, 1)
+
+
+def solve_together(policy: Policy, name: str, problem: Problem, instances: Sequence[Instance]) -> list[Solution]:
+    """Return the solutions of a `PolicySolver`, from episodes that are played side by side."""
+    episodes = rollout(problem, instances, policy)
+    return [Solution(episode.actions, episode.cost if episode.valid else np.inf, found_by=name) for episode in episodes]
 
 
 def compiled_network(problem: Problem, policy: Policy) -> CompiledNetwork | None:

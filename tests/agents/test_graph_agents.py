@@ -1,6 +1,7 @@
 """Agents that read the graph, ours and a user's, get it wherever they act, and are refused where there is none."""
 
 from dataclasses import replace
+from unittest.mock import patch
 
 import numpy as np
 import pytest
@@ -11,6 +12,7 @@ import allocenv
 from allocenv.agents.acting import ObservationPolicy
 from allocenv.agents.config import RunConfig
 from allocenv.agents.solvers.pretrained import pretrained_solvers
+from allocenv.agents.training.validation import Validation
 from allocenv.core.rollout import rollout
 from allocenv.problems.vm.graph.schema import SCHEMA
 from tests.support.graph_knapsack import GraphKnap
@@ -66,7 +68,7 @@ class WithoutBins(GraphKnap):
 
 
 def test_a_users_agents_get_the_graph_in_batches_of_limited_size(monkeypatch):
-    monkeypatch.setattr("allocenv.agents.solvers.batches.MAX_GRAPH_SLOTS", 4 * GraphKnap().sizes.slots)
+    monkeypatch.setattr("allocenv.core.rollout.MAX_GRAPH_SLOTS", 4 * GraphKnap().sizes.slots)
     agent = FirstDecision()
     agents = [agent, first_decision, FirstDecisionModule(), lambda obs: obs["action_mask"].argmax()]
 
@@ -75,6 +77,16 @@ def test_a_users_agents_get_the_graph_in_batches_of_limited_size(monkeypatch):
     assert table.valid.tolist() == [True] * 4
     assert table.objective.nunique() == 1
     assert max(agent.batch_sizes) == 4
+
+
+def test_a_validation_builds_no_graph_of_all_its_instances(tiny_agent, monkeypatch):
+    agent = tiny_agent("graph")
+    validation = Validation(agent.problem, 3)
+    monkeypatch.setattr("allocenv.core.rollout.MAX_GRAPH_SLOTS", 2 * agent.problem.sizes.slots)
+
+    with patch.object(allocenv.Batch, "graph", autospec=True, side_effect=allocenv.Batch.graph) as build:
+        validation(agent.policy())
+    assert {call.args[0].n for call in build.call_args_list} == {2, 1}
 
 
 def test_an_idle_row_shows_the_graph_of_a_running_episode():

@@ -90,3 +90,14 @@ def test_an_index_of_nothing_is_refused(write):
 def test_a_slip_is_named(slip, message):
     with pytest.raises(UserError, match=message):
         slip()
+
+
+def test_a_reused_builder_shows_only_the_rows_to_write():
+    def write(out):
+        out.context[:, 0] = out.return_bounds[:] = range(n_rows)
+        for row in range(n_rows):
+            out.finish_row(row)
+
+    builder = GraphBuilder(GraphSchema({"node": ()}, "node", context=("row",)))
+    for n_rows in (3, 2):
+        assert builder.build(write, n_rows).return_bounds.tolist() == list(range(n_rows))

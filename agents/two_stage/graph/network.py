@@ -46,7 +46,7 @@ class RowEdges(NamedTuple):
         rows = rows_of(nodes)
         indices = np.arange(len(rows), dtype=np.int32)
         labels = np.zeros(len(rows), np.int32)
-        shares = 1 / (MEAN_PRIOR + np.diff(nodes.starts).astype(np.float32))
+        shares = np.reciprocal(MEAN_PRIOR + np.diff(nodes.starts), dtype=np.float32)
 
         up = Edges(nodes.starts, rows, indices, shares.take(rows), labels)
         down = Edges(nodes.starts, indices, rows, np.ones(len(rows), np.float32), labels)
@@ -122,9 +122,11 @@ class GraphNetwork(BaseGraphNetwork):
 
     def item_values(self, graph: Graph, encoding: Encoding, n_items: int) -> Tensor:
         """Return the predicted return of each slot, [B, n_items]: a sum over the nodes that answer for it."""
-        values = encoding.global_view.new_zeros(graph.n_rows * (n_items + 1))
+        if self.item_value_out is None:
+            return encoding.global_view.new_zeros(graph.n_rows, n_items)
 
-        for name in self.scene if self.item_value_out is not None else ():
+        values = encoding.global_view.new_zeros(graph.n_rows * (n_items + 1))
+        for name in self.scene:
             nodes = graph.nodes[name]
             stake_logits, others = self.item_value_out(encoding.nodes[name]).unbind(1)
             due_stakes = self.as_tensor(nodes.stakes) * (stake_logits + STAKE_LOGIT).sigmoid()
