@@ -51,6 +51,10 @@ class Trainable(ABC):
         """Return the most decisions, each a slot with its placement, that one of the agent's training steps takes."""
         return 1.0
 
+    @classmethod
+    def validate_problem(cls, config: RunConfig, problem: Problem) -> None:
+        """Raise UserError if the config's agent cannot act on the problem, as far as is known without building it."""
+
     def validate_settings(self) -> None:  # noqa: B027 (most agents check everything in their constructor)
         """Raise ConfigError for settings that allow the agent to act, but not to train."""
 

@@ -9,7 +9,7 @@ import pytest
 import allocenv
 from allocenv import UserError
 from allocenv.agents.config import RunConfig, config_names
-from allocenv.agents.config.resolving import tree_configs
+from allocenv.agents.config.resolving import tree_config
 from allocenv.agents.training.run_dir import read_baselines
 from allocenv.core.batch import Batch
 from allocenv.evaluation import kinds
@@ -169,7 +169,7 @@ def test_storage_plays_compiled_only_where_that_ignores_nothing():
 @pytest.mark.slow
 @every_problem
 def test_a_variant_shares_a_table_with_its_control(name):
-    configs = {"control": name, "variant": tree_configs(f"{MODULE}:{name}.Changed")[0]}  # for its placement features
+    configs = {"control": name, "variant": tree_config(f"{MODULE}:{name}.Changed")}  # for its placement features
     runs = {role: train(config, name) for role, config in configs.items()}
     naive, rules = scale_methods(allocenv.make_problem(name))
     options = {"against": [naive, *rules], "limit": 2, "seconds": 0.01}

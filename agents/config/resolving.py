@@ -110,8 +110,8 @@ def with_agent(config: ConfigTables, agent: str | None) -> ConfigTables:
     return config._replace(tables=tables)
 
 
-def tree_configs(problem: str) -> list[str]:
-    """Return the built-in configs that train the tree network on a problem or variant, the simplest first."""
+def tree_config(problem: str) -> str | None:
+    """Return the simplest built-in config that trains the tree network on a problem or variant, if there is any."""
     parent = built_in(PROBLEMS[problem]) or problem
 
     n_settings = {}
@@ -120,7 +120,7 @@ def tree_configs(problem: str) -> list[str]:
         agent_params = tables.get("agent_params", {})
         if agent == DEFAULT_AGENT and "network" not in agent_params and "params" not in tables:
             n_settings[problem + name.removeprefix(parent)] = len(agent_params)
-    return sorted(n_settings, key=n_settings.__getitem__)
+    return min(n_settings, key=n_settings.__getitem__, default=None)
 
 
 def is_agent(name: str) -> bool:

@@ -15,7 +15,7 @@ from allocenv.agents.two_stage.compiled.inference import TRUNK
 from allocenv.agents.two_stage.decoding import GraphDecodable, Scores
 from allocenv.core import Instance, Problem
 from allocenv.core.graph import Graph, GraphSchema
-from allocenv.core.graph_variants import why_no_graph
+from allocenv.core.graph_variants import own_schema, why_no_graph
 from allocenv.core.interface import with_interface
 from allocenv.core.rollout import PolicySolver, graph_batch_size, solve_together
 from allocenv.core.solver import Solution, Solver, SolverOptions, SolverSpec
@@ -113,7 +113,7 @@ def _suitable_agents(problem: Problem) -> Iterator[tuple[str, ModelCard, Require
         requirements = requirements_for(card, built_in(type(problem)))
         if requirements is None or not _meets(problem, requirements):
             continue
-        if (not _reads_graph(card) or _has_its_graph(card, problem)) and _has_its_network(card):
+        if (not _reads_graph(card) or _has_its_graph(name, card, problem)) and _has_its_network(card):
             yield name, card, requirements
 
 
@@ -121,8 +121,17 @@ def _reads_graph(card: ModelCard) -> bool:
     return bool(card["config"]["agent_params"].get("network") == "graph")
 
 
-def _has_its_graph(card: ModelCard, problem: Problem) -> bool:
-    return not why_no_graph(problem) and not changes_observation(type(problem), PROBLEMS[card["problem"]])
+def _has_its_graph(name: str, card: ModelCard, problem: Problem) -> bool:
+    """Return whether the problem has the built-in graph, with as many features as the agent's first layers read."""
+    if why_no_graph(problem) or changes_observation(type(problem), PROBLEMS[card["problem"]]):
+        return False
+
+    schema = own_schema(problem)
+    n_features = {f"embed.{index}.weight": len(features) for index, features in enumerate(schema.nodes.values())}
+    n_features["embed_context.weight"] = len(schema.context)
+
+    weights = load_file(weights_file(name))
+    return all(key in weights and weights[key].shape[1] == count for key, count in n_features.items())
 
 
 def _has_its_network(card: ModelCard) -> bool:

@@ -12,6 +12,7 @@ from stable_baselines3.common.logger import Logger
 from allocenv.agents.base import build_agent
 from allocenv.agents.config import RunConfig
 from allocenv.agents.nn.random_state import preserve_rng_state
+from allocenv.agents.registry import agent_class
 from allocenv.core import Instance, Problem
 from allocenv.core.rollout import Policy, rollout
 from allocenv.problems.registry import spec_of
@@ -96,6 +97,7 @@ def with_params_that_fit(config: RunConfig) -> RunConfig:
     """Return the config, with `train_params` moved into `params` if its network cannot act on other sizes."""
     training_problem = config.make_problem()
     validation_problem = config.make_validation_problem()
+    agent_class(config.agent).validate_problem(config, validation_problem)
 
     if not config.train_params or training_problem.sizes == validation_problem.sizes:
         return config

@@ -18,7 +18,7 @@ from allocenv.agents.acting import Agent
 from allocenv.agents.base import is_due
 from allocenv.agents.config import ConfigError, RunConfig
 from allocenv.agents.config.bounds import Coefficient, Size, UnitInterval
-from allocenv.agents.config.resolving import tree_configs
+from allocenv.agents.config.resolving import tree_config
 from allocenv.agents.nn.initialisation import build_orthogonal
 from allocenv.agents.nn.optimizers import find_optimizer
 from allocenv.agents.sb3.on_policy import OnPolicyAgent
@@ -174,14 +174,13 @@ class TwoStageAgent(OnPolicyAgent):
         if not self.reads_graph:
             return Widths.of(problem.sizes)
 
-        if reason := why_no_graph(problem):
-            raise self._needs_tree(reason)
+        self.validate_problem(self.config, problem)
         return observed_schema(problem)
 
-    def _needs_tree(self, reason: str) -> UserError:
-        configs = " or ".join(tree_configs(self.config.problem))
-        advice = f"Train {configs} instead" if configs else f"Set agent_params.network={TREE}"
-        return ConfigError.saying(self.config.name, f"the network reads a graph, but {reason}. {advice}")
+    @classmethod
+    def validate_problem(cls, config: RunConfig, problem: Problem) -> None:
+        if reads_graph(config.agent_params.network) and (reason := why_no_graph(problem)):
+            raise _needs_tree(config, reason)
 
     @cached_property
     def inputs(self) -> StepInputs | GraphVecEnv:
@@ -296,7 +295,7 @@ class TwoStageAgent(OnPolicyAgent):
         if graph.schema.has_item_rewards and not isinstance(self.model, PPO):
             raise self._config_error("algorithm", "a subclass of allocenv.PPO: SB3's own has no loss for item rewards")
         if reason := why_features_are_lost(self.problem, graph):
-            raise self._needs_tree(reason)
+            raise _needs_tree(self.config, reason)
 
     def policy(self) -> Policy:
         params = self.config.agent_params
@@ -326,6 +325,12 @@ class TwoStageAgent(OnPolicyAgent):
         super().close()
         for agent in vars(self).get("variant_agents", ()):
             agent.close()
+
+
+def _needs_tree(config: RunConfig, reason: str) -> UserError:
+    other_config = tree_config(config.problem)
+    advice = f"Train {other_config} instead" if other_config else f"Set agent_params.network={TREE}"
+    return ConfigError.saying(config.name, f"the network reads a graph, but {reason}. {advice}")
 
 
 def _overrides_only_forward(network_class: type[Network], built_in: Any) -> bool:

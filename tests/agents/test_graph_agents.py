@@ -97,12 +97,6 @@ def test_an_idle_row_shows_the_graph_of_a_running_episode():
     assert all(episode.valid for episode in episodes)
 
 
-@pytest.mark.slow
-def test_a_users_agent_gets_the_graph_in_the_benchmark():
-    results = allocenv.benchmark(agents={"first": FirstDecision()}, tasks="vm-chunks", quick=True)
-    assert np.isfinite(results.scores()["first"]).all()
-
-
 def test_predict_needs_a_graph_of_as_many_rows_as_the_arrays():
     agent = allocenv.load("vm_two_stage")
     obs, _ = allocenv.make_vec("vm", 2, graph=True, **SMALL).reset(seed=0)
@@ -122,10 +116,17 @@ def test_an_agent_on_arrays_acts_in_an_environment_with_a_graph(tiny_agent):
 
 def test_sb3_evaluates_a_model_in_an_environment_with_a_graph(tiny_agent):
     model = tiny_agent("graph").model
-    _, lengths = evaluate_policy(
-        model, allocenv.make("vm", graph=True, **SMALL), 2, return_episode_rewards=True, warn=False
-    )
-    assert lengths == [2 * SMALL["max_moves"]] * 2
+    env = allocenv.make("vm", graph=True, **SMALL)
+    infos = []
+
+    evaluate_policy(model, env, 2, warn=False, callback=lambda variables, _: infos.append(variables["info"]))
+
+    assert {bool(info["illegal"]) for info in infos} == {False}
+
+
+def test_a_new_feature_of_our_graph_leaves_out_only_the_agent_that_reads_it(monkeypatch):
+    monkeypatch.setattr("allocenv.problems.vm.problem.SCHEMA", replace(SCHEMA, context=(*SCHEMA.context, "new")))
+    assert pretrained_solvers(allocenv.make_problem("vm")).keys() & {"two_stage", "vmr2l"} == {"vmr2l"}
 
 
 @pytest.mark.parametrize("variant", [ExtraFeature, OtherGraph])

@@ -273,3 +273,18 @@ def test_the_example_is_not_written_over_a_file(fails):
     Path("single_file_ppo.py").write_text("my changes")
 
     assert "may hold your changes" in fails("export", "example")
+
+
+@pytest.mark.usefixtures("small_test_sets")
+def test_a_users_algorithm_gets_the_graph_in_training_and_in_the_test():
+    def first_decision(obs):
+        return obs["graph"].decisions()[0, obs["stage"].item()]
+
+    def train(task, seed):
+        env = task.make(graph=True)
+        env.step(first_decision(env.reset(seed=seed)[0]))
+        first_decision.graph = True
+        return first_decision
+
+    results = allocenv.benchmark({"first": train}, tasks="vm-chunks", quick=True)
+    assert results.scores()["first"].item() < 1
