@@ -51,7 +51,7 @@ class Trainable(ABC):
         """Return the most decisions, each a slot with its placement, that one of the agent's training steps takes."""
         return 1.0
 
-    @classmethod
+    @classmethod  # noqa: B027 (most agents suit every problem)
     def validate_problem(cls, config: RunConfig, problem: Problem) -> None:
         """Raise UserError if the config's agent cannot act on the problem, as far as is known without building it."""
 
