@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from functools import cached_property
 from inspect import unwrap
-from typing import Any, Generic
+from typing import TYPE_CHECKING, Any, Generic
 
 import numpy as np
 from typing_extensions import Self, TypeVar
@@ -13,11 +13,13 @@ from typing_extensions import Self, TypeVar
 from allocenv.core.arrays import copy_arrays, load_arrays, named_arrays, take_rows
 from allocenv.core.graph import Graph
 from allocenv.core.graph_variants import own_schema, with_extra_features
-from allocenv.core.graph_writer import GraphBuilder
 from allocenv.core.observation import Observation
 from allocenv.core.problem import Outcome, Problem
 from allocenv.core.types import Array, BoolArray, FloatArray, Instance, IntArray, State
 from allocenv.utils.errors import UserError
+
+if TYPE_CHECKING:
+    from allocenv.core.graph_writer import GraphBuilder
 
 ProblemT = TypeVar("ProblemT", bound=Problem, default=Problem, covariant=True)
 
@@ -177,7 +179,9 @@ class Batch(Generic[ProblemT]):
         return with_extra_features(problem, graph, self.observe()) if problem.adds_features else graph
 
     @cached_property
-    def _graph_builder(self) -> GraphBuilder:
+    def _graph_builder(self) -> "GraphBuilder":
+        from allocenv.core.graph_writer import GraphBuilder  # imports numba, which `import allocenv` must not
+
         return GraphBuilder(own_schema(self.problem))
 
     def item_rewards(self) -> FloatArray:

@@ -15,7 +15,7 @@ from allocenv.core.solver import Measurement, Solution, SolverOptions, never
 from allocenv.core.types import BoolArray, FloatArray, Instance, IntArray
 from allocenv.utils.errors import UserError
 
-MAX_GRAPH_SLOTS = 8_000  # in all rows of a batch. A larger graph takes more memory, and no less time for each row.
+MAX_GRAPH_SLOTS = 8_000  # in all rows of a batch. A larger graph takes more memory, and saves little more time.
 
 
 class Policy(Protocol):
