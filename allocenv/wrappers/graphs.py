@@ -103,5 +103,5 @@ def _concatenate(space: GraphSpace, items: Iterable[Graph], out: Any) -> Graph:
 
 
 @utils.iterate.register(GraphSpace)
-def _iterate(space: GraphSpace, items: Graph) -> Iterator[Graph]:
+def _iterate(space: GraphSpace, items: Graph) -> Iterator[Graph]:  # type: ignore[misc]
     return iter(split_graph(items))

@@ -222,7 +222,8 @@ class TwoStepVecEnv(AllocVecEnv):
 
     def action_masks(self) -> BoolArray:
         """Return the legal choices, [B, max(S, N * V)]."""
-        return self._obs["action_mask"].view(np.bool_)
+        masks: BoolArray = self._obs["action_mask"].view(np.bool_)
+        return masks
 
     def state_dict(self) -> dict[str, Any]:
         return super().state_dict() | {"stage": self.two_step.stage.copy(), "chosen": self.two_step.chosen.copy()}
