@@ -61,7 +61,7 @@ def test_a_custom_algorithm_is_trained_and_evaluated(succeeds):
 
 
 def test_a_pretrained_agent_acts_on_observations_alone():
-    runpy.run_path(CASES / "pretrained_in_gym.py")
+    runpy.run_path(str(CASES / "pretrained_in_gym.py"))
 
 
 @pytest.mark.slow
