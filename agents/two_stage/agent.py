@@ -18,6 +18,7 @@ from allocenv.agents.acting import Agent
 from allocenv.agents.base import is_due
 from allocenv.agents.config import ConfigError, RunConfig
 from allocenv.agents.config.bounds import Coefficient, Size, UnitInterval
+from allocenv.agents.config.resolving import tree_config
 from allocenv.agents.nn.initialisation import build_orthogonal
 from allocenv.agents.nn.optimizers import find_optimizer
 from allocenv.agents.sb3.on_policy import OnPolicyAgent
@@ -32,8 +33,8 @@ from allocenv.agents.two_stage.network import DEFAULT_N_QUERIES, TwoStageNetwork
 from allocenv.agents.two_stage.networks import TREE, Network, find_network, reads_graph
 from allocenv.agents.two_stage.policy import StepInputs, TwoStageActorCritic, TwoStageBuffer
 from allocenv.core import Problem
-from allocenv.core.graph import GraphSchema
-from allocenv.core.graph_variants import observed_schema, why_no_graph
+from allocenv.core.graph import Graph, GraphSchema
+from allocenv.core.graph_variants import observed_schema, why_features_are_lost, why_no_graph
 from allocenv.core.rollout import Policy
 from allocenv.utils.errors import FieldError, UserError
 from allocenv.utils.imports import validate_arguments
@@ -165,7 +166,7 @@ class TwoStageAgent(OnPolicyAgent):
             expected = f"a network that can be built from `{first}` and agent_params.network_kwargs ({error})"
             raise ConfigError(self.config.name, "agent_params.network", network_class.__name__, expected) from error
 
-        build = partial(network_class, features, **arguments)
+        build: partial[Network] = partial(network_class, features, **arguments)
         return build_orthogonal(build, params.output_gain) if params.ortho_init else build()
 
     def _features_of(self, problem: Problem) -> Widths | GraphSchema:
@@ -173,9 +174,13 @@ class TwoStageAgent(OnPolicyAgent):
         if not self.reads_graph:
             return Widths.of(problem.sizes)
 
-        if reason := why_no_graph(problem):
-            raise self._config_error("network", f"{TREE!r}, since {reason}")
+        self.validate_problem(self.config, problem)
         return observed_schema(problem)
+
+    @classmethod
+    def validate_problem(cls, config: RunConfig, problem: Problem) -> None:
+        if reads_graph(config.agent_params.network) and (reason := why_no_graph(problem)):
+            raise _needs_tree(config, reason)
 
     @cached_property
     def inputs(self) -> StepInputs | GraphVecEnv:
@@ -220,7 +225,8 @@ class TwoStageAgent(OnPolicyAgent):
         try:
             validate_arguments(optimizer.optimizer_class, [], lr=optimizer.learning_rate, **optimizer.arguments)
         except UserError as error:
-            raise self._config_error("optimizer_kwargs", f"arguments of {params.optimizer} ({error})") from error
+            expected = f"arguments of {params.optimizer}, or {{}} for none ({error})"
+            raise self._config_error("optimizer_kwargs", expected) from error
 
         policy_class = GraphActorCritic if self.reads_graph else TwoStageActorCritic
         return policy_class, {"inputs": self.inputs, "network": self.network, **optimizer.policy_kwargs()}
@@ -239,12 +245,16 @@ class TwoStageAgent(OnPolicyAgent):
         buffer = {"rollout_buffer_class": buffer_class, "rollout_buffer_kwargs": buffer_kwargs}
         return super().algorithm_kwargs() | buffer
 
+    def set_progress(self, n_steps: int, total_steps: int) -> None:
+        super().set_progress(n_steps, total_steps)
+
+        params = self.config.agent_params
+        if params.ent_coef_decay:
+            self.model.ent_coef = params.ent_coef * (1 - n_steps / total_steps)
+
     def run_iteration(self) -> None:
         params = self.config.agent_params
         previous_step = self.model.num_timesteps
-        if params.ent_coef_decay:
-            self.model.ent_coef = params.ent_coef * (1 - previous_step / self.total_steps)
-
         super().run_iteration()
         if self.is_stopped:
             return
@@ -255,7 +265,7 @@ class TwoStageAgent(OnPolicyAgent):
 
         for agent in self.variant_agents:
             agent.collect_rollout()
-            agent.model._current_progress_remaining = self.model._current_progress_remaining  # for the learning rate
+            agent.set_progress(previous_step, self.config.train.total_steps)
             agent.model.train()
 
     def collect_rollout(self) -> None:
@@ -267,16 +277,25 @@ class TwoStageAgent(OnPolicyAgent):
 
     def validate_settings(self) -> None:
         params = self.config.agent_params
-        for name in _SETTINGS_FOR_ARRAYS if self.reads_graph else ():
-            default = getattr(TwoStageParams, name)
-            if getattr(params, name) != default:
-                raise self._config_error(name, f"{str(default).lower()}: a network on a graph does not use it")
+        if isinstance(self.env, GraphVecEnv):
+            self._validate_graph_settings(self.env.graph)
 
         if self.config.train.n_envs % params.group_size != 0:
             raise self._config_error("group_size", f"a divisor of train.n_envs, {self.config.train.n_envs}")
         if params.group_size > 1 and not is_from_sb3(self.model.collect_rollouts):
             expected = f"1, since {self.algorithm.__name__} overrides collect_rollouts(), which groups do not call"
             raise self._config_error("group_size", expected)
+
+    def _validate_graph_settings(self, graph: Graph) -> None:
+        for name in _SETTINGS_FOR_ARRAYS:
+            default = getattr(TwoStageParams, name)
+            if getattr(self.config.agent_params, name) != default:
+                raise self._config_error(name, f"{str(default).lower()}: a network on a graph does not use it")
+
+        if graph.schema.has_item_rewards and not isinstance(self.model, PPO):
+            raise self._config_error("algorithm", "a subclass of allocenv.PPO: SB3's own has no loss for item rewards")
+        if reason := why_features_are_lost(self.problem, graph):
+            raise _needs_tree(self.config, reason)
 
     def policy(self) -> Policy:
         params = self.config.agent_params
@@ -306,6 +325,12 @@ class TwoStageAgent(OnPolicyAgent):
         super().close()
         for agent in vars(self).get("variant_agents", ()):
             agent.close()
+
+
+def _needs_tree(config: RunConfig, reason: str) -> UserError:
+    other_config = tree_config(config.problem)
+    advice = f"Train {other_config} instead" if other_config else f"Set agent_params.network={TREE}"
+    return ConfigError.saying(config.name, f"the network reads a graph, but {reason}. {advice}")
 
 
 def _overrides_only_forward(network_class: type[Network], built_in: Any) -> bool:

@@ -98,6 +98,11 @@ class TwoStagePolicy:
     has_critic: bool = False
     _scorer: LogitScorer | None = field(default=None, repr=False)
 
+    @property
+    def reads_graph(self) -> bool:
+        """Whether the network reads the graph, so that `rollout` limits the size of a batch."""
+        return isinstance(self.network, GraphDecodable)
+
     def __call__(self, batch: Batch) -> IntArray:
         scores = self.score(batch)
         if batch.problem.has_stop_slot:
@@ -153,6 +158,7 @@ class TwoStageActor(Agent):
     def __init__(self, network: AnyDecodable, problem: Problem, name: str, rng: np.random.Generator) -> None:
         super().__init__(name)
         self.network = network
+        self.graph = isinstance(network, GraphDecodable)
         self.problem = problem
         self.rng = rng
         self._scorer: LogitScorer | None = None

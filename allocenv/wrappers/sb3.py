@@ -222,7 +222,8 @@ class TwoStepVecEnv(AllocVecEnv):
 
     def action_masks(self) -> BoolArray:
         """Return the legal choices, [B, max(S, N * V)]."""
-        return self._obs["action_mask"].view(np.bool_)
+        masks: BoolArray = self._obs["action_mask"].view(np.bool_)
+        return masks
 
     def state_dict(self) -> dict[str, Any]:
         return super().state_dict() | {"stage": self.two_step.stage.copy(), "chosen": self.two_step.chosen.copy()}
@@ -263,6 +264,9 @@ def make_sb3(
 
     `problem`, `two_step` and `params` are described in `make`, and the other arguments in `AllocVecEnv`.
     """
+    if params.pop("graph", False):
+        raise UserError("graph=True: Stable-Baselines3 learns only from arrays. Use `make` or `make_vec` for a graph.")
+
     problem = as_problem(problem, params)
     env_class = TwoStepVecEnv if is_two_step(problem, two_step) else AllocVecEnv
     return env_class(problem, n_envs, seed, threads, render_mode)
