@@ -67,7 +67,7 @@ REGISTRY = {
     "budget": BuiltInProblem(
         class_path="allocenv.problems.budget.problem:Budget",
         spec_path="allocenv.problems.budget.spec:SPEC",
-        env_name="RolloutBudget-v2",
+        env_name="RolloutBudget-v3",
         summary="Choose the prompts on which a GRPO trainer spends its rollouts.",
     ),
     "voting": BuiltInProblem(

@@ -50,9 +50,9 @@ def estimate(groups, sources, prompt, guessed_length):
     )
 
 
-def wear(groups, prompt, passes):
+def wear(groups, prompt):
     is_mixed = [0 < correct < rollouts for other, correct, rollouts, _ in groups if other == prompt]
-    forgotten = is_mixed[:-7] if passes > 4 else []
+    forgotten = is_mixed[:-7]
     return max(sum(is_mixed), len(forgotten))
 
 

@@ -19,8 +19,6 @@ PROMPT_DISCOUNT = 0.85
 SOURCE_DISCOUNT = 0.998
 REMEMBERED_VISITS = round(1 / (1 - PROMPT_DISCOUNT))  # the most evidence that a prompt's posterior can hold
 
-SHORT_RUN_PASSES = 4.0  # the longest runs on which the rule was tuned and the agents were trained; see `wear`
-
 # The columns of `Beliefs.source_sums`: a count of first visits, and sums over them
 N_VISITS = 0
 RATE = 1  # the share of correct rollouts
@@ -160,17 +158,15 @@ def estimate(beliefs: Beliefs, row: int, prompt: int) -> Estimate:
 
 
 @kernel
-def wear(beliefs: Beliefs, row: int, prompt: int, passes: float) -> int:
-    """Return how many of a prompt's groups count against choosing it again, after so many passes with groups of 8.
+def wear(beliefs: Beliefs, row: int, prompt: int) -> int:
+    """Return how many of a prompt's groups count against choosing it again.
 
-    In a short run, these are its mixed groups, as in the reward. But the posterior forgets, so a prompt that is always
-    right or always wrong keeps some chance of a mixed group, while useful prompts wear out without limit. In the end,
-    it would outrank them all. So in a long run, a prompt is at least as worn as the visits that have been forgotten.
+    The reward counts only its mixed groups. But the posterior forgets, so a prompt that is always right or always
+    wrong keeps some chance of a mixed group, while useful prompts wear out without limit. In the end, it would outrank
+    them all. So a prompt is at least as worn as the visits that have been forgotten.
     """
-    n_mixed = int(beliefs.n_mixed[row, prompt])
-    if passes <= SHORT_RUN_PASSES:
-        return n_mixed
-    return max(n_mixed, int(beliefs.n_visits[row, prompt]) - REMEMBERED_VISITS)
+    n_forgotten = int(beliefs.n_visits[row, prompt]) - REMEMBERED_VISITS
+    return max(int(beliefs.n_mixed[row, prompt]), n_forgotten)
 
 
 @kernel

@@ -28,7 +28,7 @@ LOG_CORRECT = SLOT_FEATURES.add("log(1 + its discounted correct rollouts) / 2")
 LOG_WRONG = SLOT_FEATURES.add("log(1 + its discounted wrong rollouts) / 2")
 CENTRED_RATE = SLOT_FEATURES.add("2 x the posterior mean of its success rate p, less 1")
 LOG_VARIANCE = SLOT_FEATURES.add("log(4 x the posterior mean of p (1-p))")
-LOG_FRESHNESS = SLOT_FEATURES.add("log(the share of value left by its mixed groups, or in a long run by its visits)")
+LOG_FRESHNESS = SLOT_FEATURES.add("log(the share of value left by its mixed groups, or by its forgotten visits)")
 LOG_LENGTH = SLOT_FEATURES.add("log(its expected tokens per rollout / those of all sources)")
 LOG_LENGTH_IN_SOURCE = SLOT_FEATURES.add("log(its expected tokens per rollout / those of its source)")
 CENTRED_SOURCE_RATE = SLOT_FEATURES.add("2 x the mean success rate of its source, less 1")
@@ -65,10 +65,9 @@ def observe(rules: Rules, state: State, out: Observation, lo: int, hi: int) -> N
 
     for row in range(lo, hi):
         n_offered = alloc.n_items[row]
-        passes = state.update[row] * n_offered / (GRPO_GROUP * state.n_prompts[row])
         for slot in range(n_offered):
             prompt = state.offered[row, slot]
-            describe_prompt(rules.repeat_discount, passes, state.beliefs, row, prompt, out.slots[row, slot])
+            describe_prompt(rules.repeat_discount, state.beliefs, row, prompt, out.slots[row, slot])
             out.slot_bin[row, slot] = alloc.bin_of[row, slot]
             out.slot_mask[row, slot] = is_legal(state, row, slot, 0)
 
@@ -84,17 +83,15 @@ def observe(rules: Rules, state: State, out: Observation, lo: int, hi: int) -> N
 
 
 @kernel
-def describe_prompt(
-    repeat_discount: float, passes: float, beliefs: Beliefs, row: int, prompt: int, out: FloatArray
-) -> None:
-    """Write the features of a prompt into `out`, [F], after so many passes with groups of 8."""
+def describe_prompt(repeat_discount: float, beliefs: Beliefs, row: int, prompt: int, out: FloatArray) -> None:
+    """Write the features of a prompt into `out`, [F]."""
     correct = beliefs.correct[row, prompt]
     wrong = beliefs.wrong[row, prompt]
     out[IS_NEW] = beliefs.n_visits[row, prompt] == 0
     out[UNCERTAINTY] = 1.0 / (1.0 + (correct + wrong) / 2.0)
     out[LOG_CORRECT] = _clipped_log(1.0 + correct) / 2.0
     out[LOG_WRONG] = _clipped_log(1.0 + wrong) / 2.0
-    out[LOG_FRESHNESS] = _clipped_log(freshness(repeat_discount, wear(beliefs, row, prompt, passes)))
+    out[LOG_FRESHNESS] = _clipped_log(freshness(repeat_discount, wear(beliefs, row, prompt)))
 
     expected = estimate(beliefs, row, prompt)
     evidence = expected.alpha + expected.beta

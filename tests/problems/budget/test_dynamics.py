@@ -98,8 +98,8 @@ def test_the_observed_freshness_agrees_with_the_reference_in_short_and_long_runs
     batch = started(Budget(prompts=2, offered=2, passes=6.0), uniform_instance(2, rate, passes=6.0))
     groups = []
 
-    for update in range(48):
-        wear = reference.wear(groups, prompt=0, passes=update / 8)
+    for _ in range(48):
+        wear = reference.wear(groups, prompt=0)
         assert batch.observe().slots[0, 0, observation.LOG_FRESHNESS] == pytest.approx(-np.log(1 + wear / 4))
         give_group(batch, 0, 2)
         groups.append((0, batch.state.group_correct[0, 0], 2, 20))

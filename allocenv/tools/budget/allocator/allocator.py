@@ -29,7 +29,7 @@ from allocenv.problems.budget.observation import SLOT_FEATURES, describe_prompt
 from allocenv.problems.budget.rewards import Groups, RewardScale, summarise_groups
 from allocenv.problems.budget.solvers.knapsack_rl import MAX_ROLLOUTS, knapsack_rl
 from allocenv.problems.budget.solvers.value_per_token import TUNED_RULE
-from allocenv.problems.budget.value import DEFAULT_REPEAT_DISCOUNT, GRPO_GROUP, MIN_GROUP
+from allocenv.problems.budget.value import DEFAULT_REPEAT_DISCOUNT, MIN_GROUP
 from allocenv.tools.budget.allocator import serialization, validation
 from allocenv.tools.budget.allocator.agent_ranking import agent_priorities, load_agent
 from allocenv.tools.budget.allocator.diagnosis import Counts, Diagnosis
@@ -351,10 +351,8 @@ class Allocator:
         if self._is_shuffling:
             return np.random.default_rng([self._loader.seed, int(self._stats["rollouts"])]).random(len(candidates))
 
-        # Only the candidates count, because a user's data loader may keep to a small part of the data set.
-        passes = float(self._beliefs.n_visits[ROW, candidates].mean()) * self.group_size / GRPO_GROUP
         features = np.zeros((len(candidates), len(SLOT_FEATURES)), np.float32)
-        _describe_prompts(passes, self._beliefs, ROW, candidates, features)
+        _describe_prompts(self._beliefs, ROW, candidates, features)
 
         if self._agent is None:
             return TUNED_RULE.score_slots(features)
@@ -384,9 +382,9 @@ class Allocator:
 
 
 @kernel
-def _describe_prompts(passes: float, beliefs: Beliefs, row: int, rows: LongArray, out: FloatArray) -> None:
+def _describe_prompts(beliefs: Beliefs, row: int, rows: LongArray, out: FloatArray) -> None:
     for i in range(len(rows)):
-        describe_prompt(DEFAULT_REPEAT_DISCOUNT, passes, beliefs, row, rows[i], out[i])
+        describe_prompt(DEFAULT_REPEAT_DISCOUNT, beliefs, row, rows[i], out[i])
 
 
 @kernel

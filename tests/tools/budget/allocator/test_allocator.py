@@ -130,6 +130,11 @@ def test_short_solved_prompts_do_not_take_over_a_long_run(group_size):
     assert shares[-10:].mean() > 0.5
 
 
+def test_it_keeps_up_with_shuffling_if_nearly_all_prompts_are_useful():
+    shares = mixed_shares(Allocator(1200), np.repeat([0.0, 0.5], [120, 1080]), passes=5)
+    assert shares.min() > 0.65  # shuffling has 0.675, and the standard error is 0.008
+
+
 def test_a_run_is_long_if_its_candidates_are_a_small_part_of_the_data_set():
     shares = mixed_shares(Allocator(60_000), RATES, passes=20, candidates=np.arange(600))
     assert shares[-5:].mean() > 0.5
