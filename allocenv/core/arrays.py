@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator
 from functools import cache
+from operator import gt
 from typing import Annotated, Any, NamedTuple, TypeVar, get_args, get_origin, get_type_hints
 
 import numpy as np
@@ -68,11 +69,11 @@ def _scalar_type(array_type: object) -> Any:
 
 def copy_padded(target: Array, source: Array, padding: float = 0) -> None:
     """Copy an array into the corner of a larger one, and pad the rest. Raises ValueError if it does not fit."""
-    if any(needed > length for needed, length in zip(source.shape, target.shape, strict=True)):
+    if source.ndim != target.ndim or any(map(gt, source.shape, target.shape)):
         raise ValueError(f"Expected an array that fits into the shape {target.shape}, got {source.shape}.")
 
     target[...] = padding
-    target[tuple(slice(length) for length in source.shape)] = source
+    target[tuple(map(slice, source.shape))] = source
 
 
 def named_arrays(state: State, prefix: str = "") -> Iterator[tuple[str, Array]]:

@@ -61,7 +61,7 @@ REGISTRY = {
     "missions": BuiltInProblem(
         class_path="allocenv.problems.missions.problem:Missions",
         spec_path="allocenv.problems.missions.spec:SPEC",
-        env_name="MissionScheduling-v1",
+        env_name="MissionScheduling-v2",
         summary="Choose the next task of a mission, and the team that travels there.",
     ),
     "budget": BuiltInProblem(

@@ -10,20 +10,26 @@ from typing import TYPE_CHECKING, get_args
 import numpy as np
 from typing_extensions import Self
 
-from allocenv.core import BoolArray, FeatureNames, FloatArray, IntArray, Observation, Outcome, Problem, Sizes
+from allocenv.core import BoolArray, FeatureNames, FloatArray, IntArray, LongArray, Observation, Outcome, Problem, Sizes
+from allocenv.core.graph import GraphSchema
+from allocenv.core.graph_writer import GraphWriter
 from allocenv.core.instance_sets import TEST, VALIDATION, sample_set
 from allocenv.core.resource_state import check_links
 from allocenv.core.size_ranges import Range, as_range
 from allocenv.core.supply import InstanceList, Supply, UserSource, find_supply, is_supplied, source_names
-from allocenv.problems.missions import model, observation
+from allocenv.problems.missions import model, reward
 from allocenv.problems.missions.instance import MissionInstance, Shape, largest_shape
 from allocenv.problems.missions.instances.generators import PRESETS, MissionGenerator
 from allocenv.problems.missions.instances.sets import HELD_OUT_SEED, N_HELD_OUT, named_set
+from allocenv.problems.missions.loading import load_mission
+from allocenv.problems.missions.objective import end_of_day
+from allocenv.problems.missions.observation import arrays, graph
+from allocenv.problems.missions.observation.columns import FEATURE_NAMES
 from allocenv.problems.missions.readers.folders import read_missions
 from allocenv.problems.missions.readers.values import parse_number, parse_time
 from allocenv.problems.missions.render import render_figure
 from allocenv.problems.missions.routing.model import Objective, Schedule
-from allocenv.problems.missions.state import State, empty_state, load_mission, to_schedule
+from allocenv.problems.missions.state import N_TEAMS, READY, State, empty_state, to_schedule
 from allocenv.utils.errors import UserError
 
 if TYPE_CHECKING:
@@ -47,17 +53,21 @@ class Missions(Problem[State, MissionInstance]):
     Entities with skills form teams for tasks, under time windows, shifts and precedences. Every file that
     `allocenv plan missions` reads is an instance, and every episode gives a plan that satisfies all its constraints.
 
-    Action: a task, and one of up to four proposed teams: the one that can start first, one that balances start and
-        travel, the nearest, and the cheapest. The task is appended to the members' routes, and starts as early as
-        possible. A team that equals an earlier one is masked. If no task can be served, (0, 0) ends the episode.
+    Action: an offer, which is a task and one of up to six teams for it. The 20 pairs with the least idle time and the
+        earliest start are offered, and team 0 of each of their tasks, which is the rules' choice. The task is appended
+        to the members' routes, and starts as early as possible. If no task can be served, (0, 0) ends the episode.
 
-    Observation: slots are the tasks, each with its earliest team, and the only bin is the fleet. Times are measured in
-        half the mean time per task (work plus travel). Times and counts x are squashed to x / (1 + |x| / 4).
+    Observation: slots are the tasks, the only bin is the fleet, and placements are a task's offers. The graph has the
+        same features, on offers, tasks and crews. A crew is a set of equal entities at one place. `Now` is the mean
+        time at which the entities are free, the `expected end` supposes that they share the open tasks evenly, and the
+        `due time` is a likely makespan. With deadlines, a crew's `load` is the fraction of its time left that its share
+        of the tasks would fill. Times are measured in half the mean time per task (work plus travel), and clipped at
+        10. Each feature x is squashed to x / (1 + |x| / 5).
 
     Rewards: the decrease in a forecast of the objective, which grows when a team waits, travels far or is
-        paid, and when a task can no longer be served. The return is a constant minus the objective, in units of the
-        mean time per task or, if the mission has deadlines, of four days. The objective is that of `plan missions` (for
-        the benchmarks, the makespan), plus the length of a day for each task of mean value that is left out.
+        paid, and when a task can no longer be served. The return is a constant minus the objective, in fifths of the
+        mean time per task or, with deadlines or the objective `travel`, in days. The objective is that of
+        `plan missions` (for the benchmarks, the makespan), plus a day for each task of mean value that is left out.
 
     Start: no task is scheduled, and each entity is at its depot.
 
@@ -84,9 +94,10 @@ class Missions(Problem[State, MissionInstance]):
     """
 
     fully_observable = True
+    shortlists_slots = True
     sampling_params = ("source", *GENERATOR_PARAMS, *FILE_PARAMS)
     generator_params = (*GENERATOR_PARAMS, *FILE_PARAMS)
-    scratch_fields = ("scratch",)
+    scratch_fields = ("outlook", "features", "scratch")
 
     minimises = "makespan plus penalties"
 
@@ -188,11 +199,11 @@ class Missions(Problem[State, MissionInstance]):
 
     @cached_property
     def sizes(self) -> Sizes:
-        names = observation.FEATURE_NAMES
+        names = FEATURE_NAMES
         return Sizes(
             slots=self.shape.tasks,
             bins=1,
-            variants=model.N_TEAMS,
+            variants=N_TEAMS,
             slot_features=len(names.slots),
             bin_features=len(names.bins),
             context=len(names.context),
@@ -208,10 +219,10 @@ class Missions(Problem[State, MissionInstance]):
         return True
 
     def allocate_state(self, n_rows: int) -> State:
-        return empty_state(n_rows, self.shape, model.N_TEAMS)
+        return empty_state(n_rows, self.shape)
 
     def reset_row(self, state: State, row: int, instance: MissionInstance) -> None:
-        load_mission(state, row, instance)
+        load_mission(state, row, instance.routing)
         model.restart(state, row)
 
     def step_seconds(self, instance: MissionInstance) -> float:
@@ -222,6 +233,15 @@ class Missions(Problem[State, MissionInstance]):
 
     def step(self, state: State, actions: IntArray, out: Outcome, lo: int, hi: int) -> None:
         model.step(state, actions, out, lo, hi)
+
+    def item_rewards(self, state: State, out: FloatArray, lo: int, hi: int) -> None:
+        reward.item_rewards(state, out, lo, hi)
+
+    def decision_keys(self, state: State, rows: IntArray, actions: IntArray) -> LongArray:
+        starts = np.zeros(len(rows))
+        members = np.zeros((len(rows), self.shape.entities), np.bool_)
+        model.write_teams(state, rows, actions, starts, members)
+        return np.column_stack([actions[:, 0], starts.view(np.int64), np.packbits(members, axis=1)])
 
     def check(self, state: State, row: int) -> None:
         alloc = state.alloc
@@ -237,13 +257,20 @@ class Missions(Problem[State, MissionInstance]):
 
     @property
     def feature_names(self) -> FeatureNames:
-        return observation.FEATURE_NAMES
+        return FEATURE_NAMES
 
     def observe(self, state: State, out: Observation, lo: int, hi: int) -> None:
-        observation.observe(state, out, lo, hi)
+        arrays.observe(state, out, lo, hi)
 
     def placement_features(self, state: State, slots: IntArray, out: FloatArray, lo: int, hi: int) -> None:
-        observation.placement_features(state, slots, out, lo, hi)
+        arrays.placement_features(state, slots, out, lo, hi)
+
+    @property
+    def graph_schema(self) -> GraphSchema:
+        return graph.SCHEMA
+
+    def write_graph(self, state: State, out: GraphWriter, n_rows: int) -> None:
+        graph.write_graph(state, out, n_rows)
 
     # Results
 
@@ -251,7 +278,7 @@ class Missions(Problem[State, MissionInstance]):
         return float(state.schedule.objective[row])
 
     def metrics(self, state: State, row: int) -> dict[str, float]:
-        makespan, travel_home = model.end_of_day(state, row)
+        makespan, travel_home = end_of_day(state, row)
         return {
             "objective": self.cost(state, row),
             "makespan": float(makespan),
@@ -261,7 +288,7 @@ class Missions(Problem[State, MissionInstance]):
 
     def schedule(self, state: State, row: int) -> Schedule:
         """Return the row's start times, teams and routes."""
-        makespan, _ = model.end_of_day(state, row)
+        makespan, _ = end_of_day(state, row)
         return to_schedule(state, row, float(makespan))
 
     def explain_illegal(self, instance: MissionInstance, state: State, row: int, slot: int, placement: int) -> str:
@@ -270,9 +297,9 @@ class Missions(Problem[State, MissionInstance]):
             return f"{action}: the mission has no such task"
         if np.isfinite(state.schedule.task_end[row, slot]):
             return f"{action}: the task has been served already"
-        if np.isinf(state.proposals.start[row, slot]):
+        if state.tasks.status[row, slot] != READY:
             return f"{action}: a predecessor has not been served, or no team can serve the task in time"
-        return f"{action}: no such team is proposed"
+        return f"{action}: no such team is offered"
 
     def render_figure(self, state: State, row: int) -> "Figure":
         return render_figure(state, row, self.schedule(state, row))

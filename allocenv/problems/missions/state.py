@@ -1,25 +1,40 @@
 """The arrays that hold the missions of a batch and their unfinished schedules.
 
-Axes: B rows, T tasks, M entities, K skills, A predecessors of a task, V proposed teams. Each row numbers its places as
-`Routing` does: first its own tasks, then the depots of its entities.
+Axes: B rows, T tasks, M entities or crews, K skills, A predecessors of a task, C its candidate teams, V its offers,
+L shortlisted candidates, O offers, E edges of a node. Each row numbers its places as `Routing` does: first its own
+tasks, then the depots of its entities.
 """
 
-from typing import Annotated, NamedTuple
+from typing import Annotated, NamedTuple, TypeAlias
 
 import numpy as np
+from numpy.typing import NDArray
 
-from allocenv.core import Array, BoolArray, IntArray, LongArray
-from allocenv.core.arrays import allocate_arrays, copy_padded
+from allocenv.core import Array, BoolArray, FloatArray, IntArray, LongArray
+from allocenv.core.arrays import allocate_arrays
 from allocenv.core.resource_state import ResourceState, empty_resource_state
-from allocenv.jit import by_address
-from allocenv.problems.missions.instance import MissionInstance, Shape
-from allocenv.problems.missions.routing.data import objective_weights
-from allocenv.problems.missions.routing.dispatch import make_layout
-from allocenv.problems.missions.routing.model import NO_TASK, Routing, Schedule
+from allocenv.jit import by_address, inlined
+from allocenv.problems.missions.instance import Shape
+from allocenv.problems.missions.observation import columns
+from allocenv.problems.missions.routing.model import Schedule
 from allocenv.utils.errors import UserError
 
+#: Kernels index faster with unsigned numbers, which cannot count from the end.
+Indices: TypeAlias = NDArray[np.uint32]
+
 MAX_TRAVEL_BYTES = 4e9  # every row has its own travel matrix, which dominates the memory of a batch
-LOST_TASK_REWARD = 0.25  # what losing a task of mean value costs in a mission with deadlines; see `_reward_unit`
+
+MAX_CANDIDATES = 6  # C
+N_TEAMS = 6  # V
+N_SHORTLISTED = 20  # L
+MAX_OFFERS = 2 * N_SHORTLISTED  # O; each candidate may bring its task's default team along
+MAX_EDGES = 6  # E
+
+# The status of a task. The first two are *open*.
+READY = 0  # it can be served next
+BLOCKED = 1  # it waits for an open predecessor
+LOST = 2  # no team can serve it in time; this is final unless a detour can be quicker than the direct route
+SERVED = 3
 
 
 @by_address
@@ -37,14 +52,12 @@ class MissionArrays(NamedTuple):
     need: Annotated[LongArray, "B T K"]
     duration: Annotated[Array, "B T"]
     earliest_start: Annotated[Array, "B T"]
-    latest_start: Annotated[Array, "B M T"]
+    latest_start: Annotated[Array, "B M T"]  # -inf if the entity has no skill that the task needs
     predecessors: Annotated[LongArray, "B T A"]
 
     # As in `Routing`
-    shift_start: Annotated[Array, "B M"]
+    shift: Annotated[Array, "B M 2"]
     return_time: Annotated[Array, "B M T"]
-    mean_travel_to: Annotated[Array, "B T"]
-    n_successors: Annotated[LongArray, "B T"]
     place_xy: Annotated[Array, "B T+M 2"]  # for pictures
 
     # As in `ObjectiveWeights`
@@ -53,12 +66,26 @@ class MissionArrays(NamedTuple):
     urgency: Annotated[Array, "B T"]
     travel_weight: Annotated[Array, "B"]
 
-    # Scales
-    time_weight: Annotated[Array, "B"]  # converts the planner's objective TIME into ours; see `time_weight`
-    day_length: Annotated[Array, "B"]  # the objective's price for an `unserved_penalty` of 1; see `day_length`
-    task_time: Annotated[Array, "B"]  # the mean work plus the mean travel time of a task
-    reward_unit: Annotated[Array, "B"]
+    # Derived tables
+    kind: Annotated[Indices, "B M"]  # the first entity that equals this one
+    n_needed: Annotated[Indices, "B T"]
+    skills: Annotated[Indices, "B T K"]  # the first `n_needed` are those that the task needs
+    team_size: Annotated[Array, "B T"]  # a lower bound of the number of members
+    way_home: Annotated[Array, "B T"]  # a lower bound of the longest journey home of a member
+    likely_time: Annotated[Array, "B T"]  # that a member travels, waits and works
+    tasks_in_order: Annotated[Indices, "B T"]  # predecessors first
+    tasks_by_yield: Annotated[Indices, "B T"]  # the most value per time first
+    tasks_by_distance: Annotated[Indices, "B T T"]  # from each task, the nearest first
+
+    # Scales; see `loading.py`
+    time_weight: Annotated[Array, "B"]  # converts the planner's objective TIME into ours
+    day_length: Annotated[Array, "B"]  # the objective's price for an `unserved_penalty` of 1
+    mean_travel: Annotated[Array, "B"]  # from a place to a task; never 0
+    time_unit: Annotated[Array, "B"]  # the time that is observed as 1
+    reward_unit: Annotated[Array, "B"]  # the change of the objective that is worth a reward of 1
     has_deadlines: Annotated[BoolArray, "B"]
+    has_prices: Annotated[BoolArray, "B"]
+    has_bound: Annotated[BoolArray, "B"]  # no open task can be lost, and no detour saves time
 
 
 @by_address
@@ -75,24 +102,113 @@ class ScheduleArrays(NamedTuple):
     total_price: Annotated[Array, "B"]
 
     objective: Annotated[Array, "B"]
-    forecast: Annotated[Array, "B"]  # of the final objective; a reward is its decrease
     steps: Annotated[LongArray, "B"]
     has_ended: Annotated[BoolArray, "B"]  # a step has reported the end of the episode
 
 
 @by_address
-class Proposals(NamedTuple):
-    """The earliest team for each task that has not been served."""
+class Forecast(NamedTuple):
+    """The forecast of the final objective; see `reward.py`."""
 
-    n_ready: Annotated[LongArray, "B"]  # the number of tasks that have a team
-    first_start: Annotated[Array, "B"]  # the earliest start among them
-    start: Annotated[Array, "B T"]  # inf if the task has no team now; the fields below are then out of date
-    members: Annotated[BoolArray, "B T M"]
-    size: Annotated[LongArray, "B T"]
-    waiting: Annotated[Array, "B T"]  # summed over the members
-    travel: Annotated[Array, "B T"]  # summed over the members
-    way_home: Annotated[Array, "B T"]  # the longest journey home of a member
-    slack: Annotated[Array, "B T"]  # how much later the team could start
+    total: Annotated[Array, "B"]
+    pending: Annotated[Array, "B T"]  # the likely cost of an open task, or the penalty of a lost one
+    increase: Annotated[Array, "B T"]  # the task's part of the latest step's change of the total
+
+
+@by_address
+class Crews(NamedTuple):
+    """The groups of equal entities at one place; see `crews.py`."""
+
+    length: Annotated[LongArray, "B"]
+    entity: Annotated[Indices, "B M"]  # the crew's first member, which stands for all
+    size: Annotated[LongArray, "B M"]
+    place: Annotated[Indices, "B M"]
+    free_at: Annotated[Array, "B M"]
+
+    # By entity
+    crew_of: Annotated[Indices, "B M"]
+    rank: Annotated[LongArray, "B M"]  # within its crew; a team takes the lowest ranks
+
+
+@by_address
+class Tasks(NamedTuple):
+    """The prospects of the tasks. Those of a blocked one suppose that its predecessors start as early as they can."""
+
+    status: Annotated[LongArray, "B T"]
+    n_open: Annotated[LongArray, "B"]
+    open: Annotated[Indices, "B T"]  # predecessors first
+    release: Annotated[Array, "B T"]  # when its window is open and its predecessors have ended
+    ready_at: Annotated[Array, "B T M"]  # when a crew could start it; inf if the crew is too late or of no use
+    start: Annotated[Array, "B T"]  # the earliest one of an open task, the real one of a served task, or else inf
+    total_distance: Annotated[Array, "B T"]  # the sum of the finite travel times to the tasks that are not served
+
+
+@by_address
+class Candidates(NamedTuple):
+    """The teams of each open task, in the order of their starts; see `teams.py`."""
+
+    length: Annotated[LongArray, "B T"]
+    lead: Annotated[Indices, "B T C"]  # with `n_first`, the arguments from which `form_team` gives the members
+    n_first: Annotated[IntArray, "B T C"]
+    start: Annotated[Array, "B T C"]
+    idle_time: Annotated[Array, "B T C"]
+
+
+@by_address
+class Offers(NamedTuple):
+    """The tasks with teams that an agent can choose from; see `offers.py`."""
+
+    length: Annotated[LongArray, "B"]
+    task: Annotated[Indices, "B O"]
+    start: Annotated[Array, "B O"]
+    n_taken: Annotated[IntArray, "B O M"]  # the number of members from each crew
+    size: Annotated[LongArray, "B O"]
+    idle_time: Annotated[Array, "B O"]  # the mean time that a member travels and waits
+
+    n_of_task: Annotated[LongArray, "B T"]
+    of_task: Annotated[Indices, "B T V"]  # the offer that each action stands for
+
+
+@by_address
+class Outlook(NamedTuple):
+    """The estimates of `observation/outlook.py`."""
+
+    now: Annotated[Array, "B"]
+    first_start: Annotated[Array, "B"]  # of any open task
+    expected_end: Annotated[Array, "B"]
+    skill_end: Annotated[Array, "B K"]
+    earliest_makespan: Annotated[Array, "B"]
+    due_time: Annotated[Array, "B"]
+
+    # By open task
+    spare: Annotated[LongArray, "B T K"]  # the units of a needed skill that could come in time, less the need
+    least_spare: Annotated[Array, "B T"]
+    slack: Annotated[Array, "B T"]  # the longest that a crew could put it off
+    chain_value: Annotated[Array, "B T"]  # its own value and that of the open tasks that wait for it
+    prior_load: Annotated[Array, "B T"]  # the mean load of its crews, without the tasks of less value per time
+    load_share: Annotated[FloatArray, "B T M"]  # its part of each crew's load
+
+    # By crew
+    time_left: Annotated[Array, "B M"]
+    load: Annotated[Array, "B M"]
+    best_use: Annotated[Array, "B M"]  # the least idle time among its offers
+    best_task: Annotated[LongArray, "B M"]  # the task of that offer
+    second_best_use: Annotated[Array, "B M"]  # the least idle time among its offers for other tasks
+
+
+@by_address
+class Features(NamedTuple):
+    """The features of `observation/columns.py` before they are squashed, and what the graph's edges share with them."""
+
+    is_current: Annotated[BoolArray, "B"]  # whether these arrays and the outlook describe the present state
+    tasks: Annotated[FloatArray, "B T task_columns"]
+    crews: Annotated[FloatArray, "B M crew_columns"]
+    offers: Annotated[FloatArray, "B O offer_columns"]
+    context: Annotated[FloatArray, "B context_columns"]
+
+    n_neighbours: Annotated[LongArray, "B"]
+    neighbours: Annotated[Indices, "B T E"]  # the nearest open tasks, in order
+    harm: Annotated[FloatArray, "B O T"]  # from 0 to 1, in the order of `Tasks.open`
 
 
 @by_address
@@ -105,17 +221,21 @@ class Scratch(NamedTuple):
     rank: Annotated[Array, "B M"]
     lacking: Annotated[LongArray, "B K"]
 
-    # The teams that are proposed for one task
-    team_start: Annotated[Array, "B V"]  # inf if there is no such team, or if it equals an earlier one
-    team_members: Annotated[BoolArray, "B V M"]
+    # For forming teams
+    queue: Annotated[Array, "B M"]  # when the crews that have not led a team yet could start
+    absent: Annotated[LongArray, "B K"]  # what the others lack together
+    team: Annotated[Indices, "B M"]
 
-    skill_load: Annotated[Array, "B K"]  # the remaining work per unit of the skill in the fleet
+    # The shortlist
+    listed_key: Annotated[Array, "B L+1"]
+    listed_task: Annotated[Indices, "B L+1"]
+    listed_candidate: Annotated[Indices, "B L+1"]
 
-    # The tasks whose earliest team an entity is in
-    n_uses: Annotated[LongArray, "B M"]
-    best_use: Annotated[LongArray, "B M"]  # the one that wastes least; see `observation._waste`
-    least_waste: Annotated[Array, "B M"]
-    second_least_waste: Annotated[Array, "B M"]
+    # For the observation
+    next_start: Annotated[Array, "B T"]  # when the members of one offer could start each other task
+    task_node: Annotated[Indices, "B T"]
+    weights: Annotated[FloatArray, "B T+M"]  # of one node's possible edges
+    senders: Annotated[Indices, "B T+M"]
 
 
 @by_address
@@ -125,11 +245,17 @@ class State(NamedTuple):
     alloc: ResourceState  # items are entities, bins are places and resources are skills
     mission: MissionArrays
     schedule: ScheduleArrays
-    proposals: Proposals
+    forecast: Forecast
+    crews: Crews
+    tasks: Tasks
+    candidates: Candidates
+    offers: Offers
+    outlook: Outlook
+    features: Features
     scratch: Scratch
 
 
-def empty_state(n_rows: int, shape: Shape, n_teams: int) -> State:
+def empty_state(n_rows: int, shape: Shape) -> State:
     """Return a state with room for `n_rows` missions of this shape. Raises UserError if it would be too large."""
     n_places = shape.tasks + shape.entities
     n_bytes = n_rows * n_places * shape.tasks * np.dtype(np.float64).itemsize
@@ -140,59 +266,24 @@ def empty_state(n_rows: int, shape: Shape, n_teams: int) -> State:
         )
 
     axes = {"B": n_rows, "T": shape.tasks, "M": shape.entities, "K": shape.skills, "A": shape.predecessors}
+    axes |= {"C": MAX_CANDIDATES, "V": N_TEAMS, "L": N_SHORTLISTED, "O": MAX_OFFERS, "E": MAX_EDGES}
+    axes |= {"task_columns": len(columns.TASK), "crew_columns": len(columns.CREW)}
+    axes |= {"offer_columns": len(columns.OFFER), "context_columns": len(columns.CONTEXT)}
     return State(
         alloc=empty_resource_state(
             n_rows, items=shape.entities, bins=n_places, resources=shape.skills, shapes=shape.entities, variants=1
         ),
         mission=allocate_arrays(MissionArrays, **axes),
         schedule=allocate_arrays(ScheduleArrays, **axes),
-        proposals=allocate_arrays(Proposals, **axes),
-        scratch=allocate_arrays(Scratch, **axes, V=n_teams),
+        forecast=allocate_arrays(Forecast, **axes),
+        crews=allocate_arrays(Crews, **axes),
+        tasks=allocate_arrays(Tasks, **axes),
+        candidates=allocate_arrays(Candidates, **axes),
+        offers=allocate_arrays(Offers, **axes),
+        outlook=allocate_arrays(Outlook, **axes),
+        features=allocate_arrays(Features, **axes),
+        scratch=allocate_arrays(Scratch, **axes),
     )
-
-
-def load_mission(state: State, row: int, instance: MissionInstance) -> None:
-    """Copy a mission into a row. `model.restart` must follow. Raises ValueError if the arrays are too small."""
-    routing = instance.routing
-    mission = state.mission
-    layout = make_layout(routing)
-    weights = objective_weights(routing)
-
-    for name, array in layout._asdict().items():
-        copy_padded(getattr(mission, name)[row], array, padding=NO_TASK if name == "predecessors" else 0)
-    copy_padded(mission.shift_start[row], routing.shift_start)
-    copy_padded(mission.return_time[row], routing.return_times)
-    copy_padded(mission.mean_travel_to[row], routing.mean_travel_to)
-    copy_padded(mission.n_successors[row], (routing.successors != NO_TASK).sum(axis=1))
-    copy_padded(mission.place_xy[row], np.concatenate([routing.task_xy, routing.start_xy]))
-    copy_padded(mission.tasks_by_value[row], weights.tasks_by_value)
-    copy_padded(mission.unserved_penalty[row], weights.unserved_penalty)
-    copy_padded(mission.urgency[row], weights.urgency)
-
-    mission.n_tasks[row] = routing.n_tasks
-    mission.n_entities[row] = routing.n_entities
-    mission.n_skills[row] = instance.shape.skills
-    mission.travel_weight[row] = weights.travel_weight
-    mission.time_weight[row] = time_weight(routing)
-    mission.day_length[row] = day_length(routing)
-    mission.task_time[row] = float((routing.duration + routing.mean_travel_to).mean()) or 1.0
-    mission.has_deadlines[row] = np.isfinite(layout.latest_start).any()
-    mission.reward_unit[row] = _reward_unit(mission, row)
-
-    _load_resources(state.alloc, row, routing)
-
-
-def time_weight(routing: Routing) -> float:
-    """Return the factor that turns the planner's objective TIME into a time, or into the total travel time."""
-    return 1.0 / objective_weights(routing).travel_weight if routing.objective == "travel" else 1.0
-
-
-def day_length(routing: Routing) -> float:
-    """Estimate how long it takes to serve all tasks. This is more than leaving out one task usually saves."""
-    last_release = max(routing.earliest_start.max(), routing.shift_start.max())
-    time_per_entity = (routing.duration + routing.mean_travel_to).sum() / routing.n_entities
-    longest_round_trip = (routing.duration + 2.0 * routing.mean_travel_to).max()
-    return float(last_release + time_per_entity + longest_round_trip) or 1.0
 
 
 def to_schedule(state: State, row: int, makespan: float) -> Schedule:
@@ -206,21 +297,30 @@ def to_schedule(state: State, row: int, makespan: float) -> Schedule:
     return Schedule(state.schedule.task_start[row, :n_tasks].copy(), team, makespan, routes)
 
 
-def _reward_unit(mission: MissionArrays, row: int) -> float:
-    """Return the change of the objective that is worth a reward of 1.
-
-    A lost task costs a whole day. Without a larger unit, missions with deadlines would dominate a mixed training batch.
-    """
-    if mission.has_deadlines[row]:
-        return float(mission.day_length[row] / LOST_TASK_REWARD)
-    return float(mission.task_time[row])
+@inlined
+def is_served(state: State, row: int, task: int) -> bool:
+    """Return whether the task is part of the schedule."""
+    return bool(state.schedule.task_end[row, task] < np.inf)
 
 
-def _load_resources(alloc: ResourceState, row: int, routing: Routing) -> None:
-    alloc.n_items[row] = routing.n_entities
-    alloc.n_bins[row] = routing.n_tasks + routing.n_entities
-    alloc.shape_of[row] = np.arange(alloc.shape_of.shape[1])
-    alloc.n_variants[row] = 1
+@inlined
+def is_open(state: State, row: int, task: int) -> bool:
+    """Return whether the task can still be served, now or after its predecessors."""
+    return bool(state.tasks.status[row, task] <= BLOCKED)
 
-    copy_padded(alloc.demand[row, :, 0], routing.ability)
-    copy_padded(alloc.capacity[row], routing.need.T)
+
+@inlined
+def offer_end(state: State, row: int, offer: int) -> float:
+    """Return when the offer's team would finish its task."""
+    end: float = state.offers.start[row, offer] + state.mission.duration[row, state.offers.task[row, offer]]
+    return end
+
+
+@inlined
+def list_member_crews(state: State, row: int, offer: int) -> int:
+    """Write the crews from which the offer takes members to `scratch.team`, and return their number."""
+    n_crews = 0
+    for crew in range(state.crews.length[row]):
+        state.scratch.team[row, n_crews] = crew
+        n_crews += state.offers.n_taken[row, offer, crew] > 0
+    return n_crews

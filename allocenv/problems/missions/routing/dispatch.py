@@ -1,6 +1,6 @@
 """Builds a team for a task that is appended to the routes of its members.
 
-Used by the `missions` environment to propose teams, and by the planner to explain why a task is left out.
+Used by the `missions` environment for its default teams, and by the planner to explain why a task is left out.
 """
 
 from typing import NamedTuple

@@ -87,8 +87,8 @@ class Routing:
         depots = _broadcast(start_xy, n_entities, 2)
         positions = _broadcast(task_xy, n_tasks, 2)
         if travel_times is None:
-            places = np.concatenate([positions, depots])
-            travel_times = np.linalg.norm(places[:, None] - places[None], axis=2) / speed
+            x, y = np.concatenate([positions, depots]).T
+            travel_times = np.sqrt((x[:, None] - x) ** 2 + (y[:, None] - y) ** 2) / speed
 
         return cls(
             start_xy=depots,

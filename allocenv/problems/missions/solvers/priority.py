@@ -1,7 +1,7 @@
-"""Priority rules: the task with the lowest score is served next, by the proposed team with the lowest cost.
+"""Priority rules: the task with the lowest score is served next, by its default team.
 
 A task's score is the start time of its earliest team, in the observation's unit of time, less three bonuses. The
-choice of the team has no weights; see `model.team_cost`.
+rules consider every ready task, also those that agents are not offered.
 
 Axes: B rows.
 """
@@ -15,19 +15,17 @@ from allocenv.core.batch import Batch
 from allocenv.jit import kernel
 from allocenv.jit.indices import as_index
 from allocenv.jit.random import KernelRng, make_rng, standard_normal
-from allocenv.problems.missions.model import (
-    EARLIEST,
-    N_TEAMS,
-    is_ready,
-    propose_teams,
-    restart,
-    serve,
-    team_cost,
-    update_objective,
-)
-from allocenv.problems.missions.observation import TYPICAL_TEAM, time_unit, value_at_risk
+from allocenv.problems.missions.default_team import default_team, fleet_of, layout_of
+from allocenv.problems.missions.model import DEFAULT_TEAM, clear_schedule, serve
+from allocenv.problems.missions.objective import objective
+from allocenv.problems.missions.observation.scales import MIN_TEAM_TIME
 from allocenv.problems.missions.problem import Missions
-from allocenv.problems.missions.state import State
+from allocenv.problems.missions.routing.dispatch import earliest_team
+from allocenv.problems.missions.routing.model import NO_TASK
+from allocenv.problems.missions.state import State, is_served
+
+TYPICAL_TEAM = 3.0
+LONG_SLACK = 4.0  # in units of time; it halves a task's risk
 
 _UNUSED_RNG = make_rng(0)  # for episodes without noise
 
@@ -61,36 +59,38 @@ HARDEST_FIRST = PriorityRule(size_bonus=0.3, distance_bonus=1.0, risk_bonus=3.0)
 def _choose_actions(state: State, rule: PriorityRule, rng: KernelRng, actions: IntArray) -> None:
     for row in range(len(actions)):
         task = _best_task(state, row, rule, 0.0, rng)
-        actions[row, 0] = task
-        actions[row, 1] = _best_team(state, row, task)
+        actions[row, 0] = 0 if task == NO_TASK else task
+        actions[row, 1] = DEFAULT_TEAM
 
 
 @kernel
 def play_episode(state: State, row: int, rule: PriorityRule, noise: float, rng: KernelRng) -> float:
-    """Restart the row's mission, play it to the end and return its objective. `noise` perturbs the scores."""
-    scratch = state.scratch
-    restart(state, row)
+    """Schedule the row's mission anew, and return the objective. `noise` perturbs the scores.
 
-    while state.proposals.n_ready[row] > 0:
+    This makes no offers, so the row must be restarted before it is observed or stepped.
+    """
+    clear_schedule(state, row)
+    while True:
         task = _best_task(state, row, rule, noise, rng)
-        team = _best_team(state, row, task)
-        serve(state, row, task, team, scratch.team_members[row, team], scratch.team_start[row, team])
-
-    update_objective(state, row)
-    objective: float = state.schedule.objective[row]
-    return objective
+        if task == NO_TASK:
+            return objective(state, row)
+        serve(state, row, task, as_index(DEFAULT_TEAM), default_team(state, row, task))
 
 
 @kernel
 def _best_task(state: State, row: int, rule: PriorityRule, noise: float, rng: KernelRng) -> int:
-    """Return the task with the lowest score, plus normal noise with this deviation; 0 if no task is ready."""
-    best_task = as_index(0)
+    """Return the task with the lowest score, plus normal noise with this deviation; NO_TASK if none is ready."""
+    layout = layout_of(state, row)
+    fleet = fleet_of(state, row)
+    best_task = as_index(NO_TASK)
     best_score = np.inf
 
     for task in range(state.mission.n_tasks[row]):
-        if not is_ready(state, row, task):
+        start = np.inf if is_served(state, row, task) else earliest_team(layout, fleet, task)
+        if start == np.inf:
             continue
-        score = _score(state, row, task, rule)
+
+        score = _score(state, row, task, start, rule)
         if noise > 0.0:
             score += noise * standard_normal(rng)
         if score < best_score:
@@ -100,31 +100,26 @@ def _best_task(state: State, row: int, rule: PriorityRule, noise: float, rng: Ke
 
 
 @kernel
-def _best_team(state: State, row: int, task: int) -> int:
-    """Propose the teams for a task, and return the one with the lowest cost.
+def _score(state: State, row: int, task: int, start: float, rule: PriorityRule) -> float:
+    """Return the score of a task whose earliest team is in `scratch.is_member`."""
+    mission = state.mission
+    size = 0
+    travel = 0.0
+    way_home = 0.0
+    slack = np.inf
+    for entity in range(mission.n_entities[row]):
+        if state.scratch.is_member[row, entity]:
+            size += 1
+            travel += mission.travel[row, state.alloc.bin_of[row, entity], task]
+            way_home = max(way_home, mission.return_time[row, entity, task])
+            slack = min(slack, mission.latest_start[row, entity, task] - start)
 
-    With deadlines, a team that starts later than necessary is never chosen: the delay tends to cost other tasks.
-    """
-    propose_teams(state, row, task)
-    starts = state.scratch.team_start[row]
+    unit = mission.time_unit[row]
+    team_time = MIN_TEAM_TIME + (size * mission.duration[row, task] + travel) / unit
+    tightness = 1.0 / (1.0 + slack / unit / LONG_SLACK)
+    risk: float = mission.unserved_penalty[row, task] / team_time * tightness
 
-    best_team = as_index(EARLIEST)
-    for team in range(N_TEAMS):
-        if state.mission.has_deadlines[row] and starts[team] > starts[EARLIEST]:
-            continue
-        if team_cost(state, row, task, team) < team_cost(state, row, task, best_team):
-            best_team = team
-    return best_team
-
-
-@kernel
-def _score(state: State, row: int, task: int, rule: PriorityRule) -> float:
-    proposals = state.proposals
-    unit = time_unit(state, row)
-    size = proposals.size[row, task]
-    risk = value_at_risk(state, row, task, size, proposals.travel[row, task], proposals.slack[row, task])
-
-    score: float = proposals.start[row, task] / unit
+    score: float = start / unit
     score -= rule.size_bonus * (size / TYPICAL_TEAM)
-    score -= rule.distance_bonus * (proposals.way_home[row, task] / unit)
+    score -= rule.distance_bonus * (way_home / unit)
     return score - rule.risk_bonus * risk

@@ -7,17 +7,17 @@ import numpy as np
 
 from allocenv.core import IntArray
 from allocenv.core.batch import Batch
-from allocenv.core.linear_rule import read_linear_rule
+from allocenv.core.graph_rule import read_graph_rule
 from allocenv.core.rollout import Policy, PolicySolver
 from allocenv.core.solver import Solution, SolverOptions, SolverSpec
 from allocenv.problems.missions.instance import MissionInstance
+from allocenv.problems.missions.loading import day_length, time_weight
 from allocenv.problems.missions.problem import Missions
 from allocenv.problems.missions.routing.annealing import anneal
 from allocenv.problems.missions.routing.model import Routing
 from allocenv.problems.missions.routing.objective import LOST_VALUE, TIME
 from allocenv.problems.missions.solvers.priority import EARLIEST_START, HARDEST_FIRST
 from allocenv.problems.missions.solvers.sampling import PrioritySampler
-from allocenv.problems.missions.state import day_length, time_weight
 
 #: The weights of `linear`, by the preset on which they were tuned.
 LINEAR_WEIGHTS = {
@@ -41,21 +41,21 @@ def _one_episode(name: str, policy: Policy, learned: bool = False) -> SolverSpec
 
 
 def linear(batch: Batch[Missions]) -> IntArray:
-    """Return the actions [B, 2] of the `LinearRule` that was tuned on the preset most like each row's mission."""
+    """Return the actions [B, 2] of the `GraphRule` that was tuned on the preset most like each row's mission."""
     mission = batch.state.mission
     presets = np.select([mission.has_deadlines, mission.n_skills > 1], ["technicians", "heteromrta"], "dcmrta")
 
     actions = np.zeros((batch.n, 2), np.int32)
     for preset in set(presets):
         rows = presets == preset
-        actions[rows] = read_linear_rule(LINEAR_WEIGHTS[preset])(batch)[rows]
+        actions[rows] = read_graph_rule(LINEAR_WEIGHTS[preset])(batch)[rows]
     return actions
 
 
 def solve_by_annealing(problem: Missions, instance: MissionInstance, options: SolverOptions) -> Solution:
     """Return the objective that the search of `plan missions` reaches.
 
-    It may form any team, not only the proposed ones, so its schedule cannot be written as actions.
+    It may form any team, not only the offered ones, so its schedule cannot be written as actions.
     """
     result = anneal(instance.routing, options.seconds, options.draw_seed(), stop=options.stop)
     return Solution.without_actions(planner_objective(instance.routing, result.objectives), found_by="annealing")

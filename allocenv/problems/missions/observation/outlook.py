@@ -1,0 +1,187 @@
+"""Estimates of how the rest of the mission will go, on which the features build.
+
+- *Now* is the mean time at which the entities are free.
+- The *expected end* is when the fleet would finish if it shared the open tasks evenly. Each skill has one too.
+- The *due time* is a likely makespan: the last expected end plus a journey home, or the earliest makespan if later.
+- With deadlines, a crew's *time left* lasts until the latest end of a task that it can serve. Each task's work is
+  spread over those who can serve it, in proportion to their time left. A crew's *load* is the fraction that this fills.
+  Without deadlines, both are 0.
+"""
+
+import numpy as np
+
+from allocenv.jit import inlined, kernel
+from allocenv.problems.missions.objective import earliest_makespan
+from allocenv.problems.missions.routing.model import NO_TASK
+from allocenv.problems.missions.state import SERVED, State, is_open
+
+LIKELY_WAY_HOME = 0.6  # as a fraction of the mean travel time
+MIN_ROOM = 1e-3  # in units of time; keeps a load finite
+WORST_USE = 3.0  # the idle time, in units, of a crew without an offer
+
+
+@kernel
+def update_outlook(state: State, row: int) -> None:
+    """Write `state.outlook`. At least one task must be open."""
+    _update_ends(state, row)
+    _update_options(state, row)
+    _update_chains(state, row)
+    _update_uses(state, row)
+
+    if state.mission.has_deadlines[row]:
+        for task in state.mission.tasks_by_yield[row, : state.mission.n_tasks[row]]:
+            if is_open(state, row, task):
+                _spread_work(state, row, task)
+
+
+@kernel
+def _update_ends(state: State, row: int) -> None:
+    mission = state.mission
+    outlook = state.outlook
+    n_entities = mission.n_entities[row]
+
+    busy_time = 0.0
+    for entity in range(n_entities):
+        busy_time += state.schedule.free_at[row, entity]
+
+    demand = 0.0
+    first_start = np.inf
+    for task in state.tasks.open[row, : state.tasks.n_open[row]]:
+        demand += mission.team_size[row, task] * mission.likely_time[row, task]
+        first_start = min(first_start, state.tasks.start[row, task])
+
+    outlook.now[row] = busy_time / n_entities
+    outlook.first_start[row] = first_start
+    outlook.expected_end[row] = (busy_time + demand) / n_entities
+    outlook.earliest_makespan[row] = earliest_makespan(state, row)
+
+    last_end = outlook.expected_end[row]
+    for skill in range(mission.n_skills[row]):
+        outlook.skill_end[row, skill] = _skill_end(state, row, skill)
+        last_end = max(last_end, outlook.skill_end[row, skill])
+    outlook.due_time[row] = max(outlook.earliest_makespan[row], last_end + LIKELY_WAY_HOME * mission.mean_travel[row])
+
+
+@kernel
+def _skill_end(state: State, row: int, skill: int) -> float:
+    """Return when the entities with a skill would finish if they shared its work evenly; 0 if there are none."""
+    mission = state.mission
+    supply = 0
+    total_time = 0.0
+    for entity in range(mission.n_entities[row]):
+        supply += mission.ability[row, entity, skill]
+        total_time += mission.ability[row, entity, skill] * state.schedule.free_at[row, entity]
+
+    for task in state.tasks.open[row, : state.tasks.n_open[row]]:
+        total_time += mission.need[row, task, skill] * mission.likely_time[row, task]
+    return total_time / max(supply, 1)
+
+
+@kernel
+def _update_options(state: State, row: int) -> None:
+    """Write each task's spare skills and slack, and each crew's time left. Clear the loads."""
+    mission = state.mission
+    crews = state.crews
+    outlook = state.outlook
+    longest_time_left = mission.day_length[row] if mission.has_deadlines[row] else 0.0
+
+    for crew in range(crews.length[row]):
+        outlook.time_left[row, crew] = 0.0
+        outlook.load[row, crew] = 0.0
+
+    for task in state.tasks.open[row, : state.tasks.n_open[row]]:
+        ready_at = state.tasks.ready_at[row, task]
+        slack = 0.0
+        for crew in range(crews.length[row]):
+            outlook.load_share[row, task, crew] = 0.0
+            if ready_at[crew] < np.inf:
+                latest_start = mission.latest_start[row, crews.entity[row, crew], task]
+                slack = max(slack, latest_start - ready_at[crew])
+                time_left = latest_start + mission.duration[row, task] - crews.free_at[row, crew]
+                outlook.time_left[row, crew] = max(outlook.time_left[row, crew], min(time_left, longest_time_left))
+
+        least_spare = np.inf
+        for skill in mission.skills[row, task, : mission.n_needed[row, task]]:
+            spare = -mission.need[row, task, skill]
+            for crew in range(crews.length[row]):
+                supply = crews.size[row, crew] * mission.ability[row, crews.entity[row, crew], skill]
+                spare += supply * (ready_at[crew] < np.inf)
+            outlook.spare[row, task, skill] = spare
+            least_spare = min(least_spare, spare)
+
+        outlook.slack[row, task] = slack
+        outlook.least_spare[row, task] = least_spare
+        outlook.prior_load[row, task] = 0.0
+
+
+@kernel
+def _update_chains(state: State, row: int) -> None:
+    """Write the value that depends on each task. A successor counts once for each path to it, hence the limit."""
+    mission = state.mission
+    chain_value = state.outlook.chain_value[row]
+    for task in state.tasks.open[row, : state.tasks.n_open[row]]:
+        chain_value[task] = mission.unserved_penalty[row, task]
+
+    for task in state.tasks.open[row, : state.tasks.n_open[row]][::-1]:
+        for predecessor in mission.predecessors[row, task]:
+            if predecessor == NO_TASK:
+                break
+            if state.tasks.status[row, predecessor] != SERVED:
+                chain_value[predecessor] += min(chain_value[task], mission.n_tasks[row])
+
+
+@kernel
+def _update_uses(state: State, row: int) -> None:
+    """Write the least idle time among each crew's offers, and that among its offers for the other tasks."""
+    offers = state.offers
+    for crew in range(state.crews.length[row]):
+        best_task = NO_TASK
+        best = WORST_USE * state.mission.time_unit[row]
+        second_best = best
+
+        for offer in range(offers.length[row]):
+            if offers.n_taken[row, offer, crew] == 0:
+                continue
+            if offers.task[row, offer] != best_task:
+                second_best = min(second_best, max(best, offers.idle_time[row, offer]))
+            if offers.idle_time[row, offer] < best:
+                best = offers.idle_time[row, offer]
+                best_task = offers.task[row, offer]
+
+        state.outlook.best_task[row, crew] = best_task
+        state.outlook.best_use[row, crew] = best
+        state.outlook.second_best_use[row, crew] = second_best
+
+
+@kernel
+def _spread_work(state: State, row: int, task: int) -> None:
+    """Add a task to the loads. A member brings all its skills at once, so only its largest share counts."""
+    mission = state.mission
+    crews = state.crews
+    outlook = state.outlook
+    ready_at = state.tasks.ready_at[row, task]
+    shares = outlook.load_share[row, task]
+
+    for skill in mission.skills[row, task, : mission.n_needed[row, task]]:
+        room = MIN_ROOM * mission.time_unit[row]
+        for crew in range(crews.length[row]):
+            ability = mission.ability[row, crews.entity[row, crew], skill] * (ready_at[crew] < np.inf)
+            room += ability * crews.size[row, crew] * outlook.time_left[row, crew]
+
+        share = mission.need[row, task, skill] * mission.likely_time[row, task] / room
+        for crew in range(crews.length[row]):
+            if mission.ability[row, crews.entity[row, crew], skill] > 0 and ready_at[crew] < np.inf:
+                shares[crew] = max(shares[crew], share)
+
+    for crew in range(crews.length[row]):
+        outlook.load[row, crew] += shares[crew]
+        outlook.prior_load[row, task] += work_share(state, row, task, crew) * outlook.load[row, crew]
+
+
+@inlined
+def work_share(state: State, row: int, task: int, crew: int) -> float:
+    """Return the fraction of a task's work that has been spread to a crew."""
+    outlook = state.outlook
+    time: float = outlook.load_share[row, task, crew] * outlook.time_left[row, crew] * state.crews.size[row, crew]
+    total_time: float = state.mission.team_size[row, task] * state.mission.likely_time[row, task]
+    return time / total_time if total_time > 0.0 else 0.0
