@@ -10,6 +10,7 @@ import numpy as np
 from allocenv.core.batch import Batch
 from allocenv.heuristics import random_legal
 from allocenv.problems.missions.instance import MissionInstance
+from allocenv.problems.missions.instances.generators import MissionGenerator
 from allocenv.problems.missions.problem import Missions
 from allocenv.problems.missions.readers.mission import parse_mission
 from allocenv.problems.missions.readers.to_routing import to_routing_mission
@@ -36,6 +37,22 @@ def random_file(rng, max_entities=40, max_tasks=100):
 
 def parse_content(content):
     return to_routing_mission(parse_mission("mission.json", content))
+
+
+def small_routing(rng):
+    """Return a mission from a random file, or from one of the generators."""
+    if rng.random() < 0.3:
+        return MissionGenerator("mixed", entities=(1, 6), tasks=(1, 8)).sample(rng).routing
+    return parse_content(random_file(rng, max_entities=6, max_tasks=8)).problem
+
+
+def start(routing, padding=()):
+    """Return a batch of one episode, with room for the `padding` missions too, which its row has held before."""
+    instances = [MissionInstance(each) for each in (*padding, routing)]
+    batch = Batch(Missions(source=tuple(instances)), 1)
+    for instance in instances:
+        batch.load([instance])
+    return batch
 
 
 def play(routing, policy):

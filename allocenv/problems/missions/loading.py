@@ -39,10 +39,9 @@ def load_mission(state: State, row: int, routing: Routing) -> None:
     mission.n_entities[row] = routing.n_entities
     mission.travel_weight[row] = weights.travel_weight
     mission.has_prices[row] = layout.price.any()
-    mission.has_deadlines[row] = np.isfinite(layout.latest_start).any()
-    mission.has_bound[row] = not mission.has_deadlines[row] and _has_straight_routes(
-        place_xy, routing.travel_times.copy()
-    )
+    has_deadlines = np.isfinite(layout.latest_start).any()
+    mission.has_deadlines[row] = has_deadlines
+    mission.has_bound[row] = not has_deadlines and _has_straight_routes(place_xy, routing.travel_times.copy())
 
     _load_scales(mission, row, routing)
     _load_tables(mission, row, routing)

@@ -1,7 +1,7 @@
-"""The dynamics and the observation of `missions`: by hand, against a plain-Python twin, and against a judge."""
+"""The dynamics and the offers of `missions`: by hand, against a plain-Python twin, and against a judge."""
 
 from dataclasses import replace
-from itertools import combinations
+from itertools import combinations, filterfalse
 
 import numpy as np
 import pytest
@@ -13,32 +13,16 @@ from allocenv.core.batch import Batch
 from allocenv.core.replay import replay
 from allocenv.heuristics import random_legal
 from allocenv.problems.missions.instance import MissionInstance
-from allocenv.problems.missions.instances.generators import MissionGenerator, technicians
-from allocenv.problems.missions.model import CHEAPEST, EARLIEST
-from allocenv.problems.missions.observation import IS_BLOCKED
+from allocenv.problems.missions.instances.generators import technicians
+from allocenv.problems.missions.model import DEFAULT_TEAM
 from allocenv.problems.missions.problem import Missions
 from allocenv.problems.missions.routing.model import Routing
 from allocenv.problems.missions.solvers.priority import PriorityRule
-from tests.reference.missions_reference import Observer, Twin
-from tests.support.mission_episodes import check_episodes, parse_content, random_file
+from tests.reference.missions_offers_reference import Prospects, take_step
+from tests.reference.missions_reference import Twin
+from tests.support.mission_episodes import check_episodes, small_routing, start
 
 SEEDS = st.integers(0, 2**32)
-
-
-def small_routing(rng):
-    """Return a mission from a random file, or from one of the generators."""
-    if rng.random() < 0.3:
-        return MissionGenerator("mixed", entities=(1, 6), tasks=(1, 8)).sample(rng).routing
-    return parse_content(random_file(rng, max_entities=6, max_tasks=8)).problem
-
-
-def start(routing, padding=()):
-    """Return a batch of one episode, with room for the `padding` missions too, which its row has held before."""
-    instances = [MissionInstance(each) for each in (*padding, routing)]
-    batch = Batch(Missions(source=tuple(instances)), 1)
-    for instance in instances:
-        batch.load([instance])
-    return batch
 
 
 def on_a_line(**fields):
@@ -47,25 +31,13 @@ def on_a_line(**fields):
     return Routing.create([0, 0], [[1], [1]], [[1, 0], [2, 0]], **(defaults | fields))
 
 
-def assert_same_observation(batch, twin):
-    obs = batch.observe()
-    observer = Observer(twin)
-    assert np.flatnonzero(obs.slot_mask[0]).tolist() == list(observer.ready)
-    assert obs.bins[0, 0].tolist() == pytest.approx(observer.fleet_features(), abs=1e-5)
-    assert obs.context[0].tolist() == pytest.approx(observer.context(), abs=1e-5)
+def legal_teams(twin):
+    """Return the teams of each ready task. One without offers has only its default team."""
+    return {task: [twin.default_team(task)] for task in twin.ready_teams()} | Prospects(twin).offers
 
-    for task, features in enumerate(obs.slots[0]):
-        if task in observer.ready:
-            np.testing.assert_allclose(features, observer.ready_task_features(task), atol=1e-5)
-        else:
-            assert features.any() == features[IS_BLOCKED] == twin.is_blocked(task)
 
-    for task in observer.ready:
-        is_proposed = [team is not None for team in twin.teams(task)]
-        assert batch.placement_mask(np.array([task]))[0].tolist() == is_proposed
-        features = batch.placement_features(np.array([task]))[0]
-        for team in np.flatnonzero(is_proposed):
-            np.testing.assert_allclose(features[team], observer.placement_features(task, team), atol=1e-5)
+def keys_of(batch, actions):
+    return batch.problem.decision_keys(batch.state, np.zeros(len(actions), np.int32), np.array(actions, np.int32))
 
 
 @settings(max_examples=60)
@@ -78,25 +50,71 @@ def test_a_random_episode_goes_as_in_the_twin(seed):
     rule = PriorityRule(*rng.normal(size=3).tolist())
 
     while twin.ready_teams():
-        assert_same_observation(batch, twin)
+        teams = legal_teams(twin)
+        assert np.flatnonzero(batch.observe().slot_mask[0]).tolist() == sorted(Prospects(twin).offers)
+        for task in range(batch.problem.sizes.slots):
+            assert batch.placement_mask(np.array([task])).sum() == len(teams.get(task, ()))
 
-        observer = Observer(twin)
-        scores = {task: observer.priority(task, rule) for task in observer.ready}
+        scores = {task: twin.priority(task, team, rule) for task, team in twin.ready_teams().items()}
         task, team = rule(batch)[0].tolist()
-        latest_start = observer.ready[task].start if twin.has_deadlines else np.inf
-        allowed_teams = [each for each in twin.teams(task) if each and each.start <= latest_start]
         assert scores[task] == pytest.approx(min(scores.values()))
-        assert twin.teams(task)[team] == min(allowed_teams, key=lambda each: twin.team_cost(task, each))
+        assert teams[task][team] == twin.default_team(task)
 
         actions = random_legal(rng)(batch)
+        task, team = actions[0].tolist()
         outcome = batch.step(actions)
-        assert outcome.rewards[0] == pytest.approx(twin.step(*actions[0].tolist()), rel=1e-5, abs=1e-6)
+        reward, parts = take_step(twin, task, teams[task][team])
+        assert outcome.rewards[0] == pytest.approx(reward, rel=1e-5, abs=1e-6)
+        assert batch.item_rewards()[0, : routing.n_tasks] == pytest.approx(parts, rel=1e-5, abs=1e-6)
         assert outcome.terminated[0] == (not twin.ready_teams())
         assert batch.costs()[0] == pytest.approx(twin.objective())
         batch.problem.check(batch.state, 0)
 
     assert batch.problem.schedule(batch.state, 0).routes == twin.routes
-    assert batch.state.proposals.n_ready[0] == 0
+    assert batch.state.tasks.n_open[0] == 0
+
+
+def test_solvers_may_serve_a_task_that_is_not_offered():
+    routing = technicians(np.random.default_rng(0), n_entities=8, n_tasks=40)
+    batch = start(routing)
+    twin = Twin(routing)
+    task = next(task for task in twin.ready_teams() if not batch.observe().slot_mask[0, task])
+
+    assert batch.step(np.array([[task, DEFAULT_TEAM + 1]])).illegal[0]
+    assert not batch.step(np.array([[task, DEFAULT_TEAM]])).illegal[0]
+    assert set(np.flatnonzero(batch.state.schedule.team[0, task])) == twin.default_team(task).members
+
+
+def test_no_episode_earns_more_than_its_bound_and_some_reach_it():
+    margins = []
+    for seed in range(100):
+        rng = np.random.default_rng(seed)
+        batch = start(small_routing(rng))
+        remaining = np.zeros(0)
+        while not batch.outcome.terminated[0]:
+            remaining = np.append(remaining, batch.graph().return_bounds)
+            remaining -= batch.step(random_legal(rng)(batch)).rewards[0]
+        margins += remaining[:-1].tolist()
+
+    assert min(margins) == pytest.approx(0.0, abs=1e-4)
+
+
+def test_there_is_no_bound_if_a_detour_can_save_time():
+    travel_times = on_a_line().travel_times.copy()
+    travel_times[2:, 1] = 100.0
+
+    assert start(on_a_line()).graph().return_bounds[0] < np.inf
+    assert start(on_a_line(travel_times=travel_times)).graph().return_bounds[0] == np.inf
+
+
+def test_decisions_have_the_same_key_only_if_their_task_team_and_start_agree():
+    batch = start(on_a_line(need=[[1], [1]], cost=[1, 9]))
+    by_first_robot, by_second_robot = keys_of(batch, [[1, 0], [1, 1]]).tolist()
+    batch.step(np.array([[0, DEFAULT_TEAM]]))  # which delays the first robot
+    later_keys = keys_of(batch, [[1, 0], [1, 1]]).tolist()
+
+    assert by_second_robot in later_keys
+    assert by_first_robot not in later_keys
 
 
 @pytest.mark.slow
@@ -110,13 +128,14 @@ def test_no_team_at_all_can_start_before_the_earliest_one(seed):
     all_teams = [team for size in twin.entities for team in combinations(twin.entities, size + 1)]
 
     while True:
-        for task in twin.open_tasks():
-            assert batch.state.proposals.start[0, task] == min(twin.start_of(team, task) for team in all_teams)
+        for task in filterfalse(twin.is_blocked, twin.unserved_tasks()):
+            assert batch.state.tasks.start[0, task] == min(twin.start_of(team, task) for team in all_teams)
         if not twin.ready_teams():
             break
         actions = random_legal(rng)(batch)
         batch.step(actions)
-        twin.step(*actions[0].tolist())
+        task, team = actions[0].tolist()
+        twin.serve(task, legal_teams(twin)[task][team])
 
 
 @pytest.mark.slow
@@ -132,17 +151,17 @@ def test_the_objective_of_a_benchmark_is_the_time_at_which_all_are_home(order, s
     batch = start(on_a_line())
     for task in order:
         assert batch.costs()[0] > 8.0  # an unfinished schedule is never better
-        outcome = batch.step(np.array([[task, EARLIEST]]))
+        outcome = batch.step(np.array([[task, DEFAULT_TEAM]]))
 
     assert outcome.terminated[0]
     assert batch.problem.schedule(batch.state, 0).start.tolist() == starts
     assert batch.costs()[0] == 8.0
 
 
-def test_the_cheapest_team_waits_for_the_cheap_entity():
+def test_a_further_offer_waits_for_the_cheap_entity():
     batch = start(on_a_line(need=[[1], [1]], cost=[1, 9], shift=[[5, 99], [0, 99]], objective="finish"))
-    batch.step(np.array([[0, CHEAPEST]]))
-    batch.step(np.array([[1, EARLIEST]]))
+    batch.step(np.array([[0, 1]]))
+    batch.step(np.array([[1, DEFAULT_TEAM]]))
 
     schedule = batch.problem.schedule(batch.state, 0)
     assert schedule.routes == [[0], [1]]

@@ -1,0 +1,373 @@
+"""The features and edges of `missions` in plain Python, computed entity by entity rather than by crew.
+
+Features are in the order of their columns, and not squashed. Edges are weights by sender, not limited in number.
+"""
+
+import math
+from statistics import fmean
+
+import numpy as np
+
+from tests.reference.missions_offers_reference import Prospects
+
+
+def squash(features):
+    return np.array(features, float) / (1 + np.abs(features) / 5)
+
+
+class Observer(Prospects):
+    """What an agent sees of a twin's present state. At least one task must be open."""
+
+    def __init__(self, twin):
+        super().__init__(twin)
+        self.routing = twin.routing
+        self.work = twin.routing.duration
+        self.team_time = {task: twin.team_size(task) * twin.likely_times[task] for task in self.open}
+        self.able_for = {task: self.able(task) for task in self.open}
+
+        self.now = fmean(map(twin.free_at, twin.entities))
+        self.end = self.now + sum(self.team_time.values()) / len(twin.entities)
+        self.earliest_makespan = max(twin.makespan(), *map(self.earliest_return, self.open))
+        last_end = max(self.end, self.skill_end(self.routing.ability.sum(axis=0)))
+        self.due = max(self.earliest_makespan, last_end + 0.6 * twin.mean_travel)
+
+        self.time_left = np.array([self._time_left(entity) for entity in twin.entities])
+        self.shares = {task: self._load_shares(task) for task in self.open}
+        self.load = sum(self.shares.values())
+
+    # Estimates
+
+    def units(self, time):
+        return min(max(time / self.twin.unit, -10), 10)
+
+    def tightness(self, slack):
+        return 3 / (1 + slack / self.twin.unit / 2)
+
+    def per_time(self, value, task):
+        return value / (0.1 + self.team_time[task] / self.twin.unit)
+
+    def nearness(self, entity, task):
+        return max(0, 1 - self.twin.leg(entity, task) / (0.8 * self.twin.mean_travel)) * (entity in self.able_for[task])
+
+    def task_nearness(self, time):
+        return max(0, 1 - time / (0.6 * self.twin.mean_travel))
+
+    def in_step(self, entity, task, time):
+        return max(0, 1 - self.units(self.twin.leg(entity, task) + abs(self.twin.free_at(entity) - time)) / 1.4)
+
+    def skills(self, task):
+        return np.flatnonzero(self.routing.need[task])
+
+    def shortest_way_home(self, task):
+        return max(
+            self.routing.return_times[self.routing.ability[:, skill] > 0, task].min() for skill in self.skills(task)
+        )
+
+    def earliest_return(self, task):
+        return self.start[task] + self.work[task] + self.shortest_way_home(task)
+
+    def skill_end(self, amounts):
+        """Return the last expected end among the skills with a positive amount."""
+        busy = sum(self.routing.ability[entity] * self.twin.free_at(entity) for entity in self.twin.entities)
+        demand = sum(self.routing.need[task] * self.twin.likely_times[task] for task in self.open)
+        return max((busy + demand)[amounts > 0] / self.routing.ability.sum(axis=0)[amounts > 0], default=0)
+
+    def spare(self, task):
+        return (self.routing.ability[self.able_for[task]].sum(axis=0) - self.routing.need[task])[self.skills(task)]
+
+    def slack(self, task):
+        return max(self.twin.latest_start(entity, task) - self.ready_at(entity, task) for entity in self.able_for[task])
+
+    def successors(self, task):
+        return [second for first, second in self.routing.precedences if first == task and second in self.open]
+
+    def chain_value(self, task):
+        later_values = [min(self.chain_value(later), len(self.twin.tasks)) for later in self.successors(task)]
+        return self.twin.penalty[task] + sum(later_values)
+
+    def neighbours(self, task):
+        """Return the travel times to the nearest open tasks."""
+        others = sorted((self.routing.travel_times[task, other], other) for other in self.open if other != task)
+        return {other: travel for travel, other in others[:6]}
+
+    def change_penalty(self, task, other):
+        spare = self.routing.need[task] - self.routing.need[other]
+        return np.maximum(0.15 * spare, -0.4 * spare).sum() * self.twin.team_size(task) / self.routing.need[task].sum()
+
+    def best_next(self, task):
+        legs = self.neighbours(task)
+        return min([2, *(self.units(legs[other]) + self.change_penalty(task, other) for other in legs)])
+
+    def uses(self, entity, without=None):
+        """Return the least idle time of each task for which the entity's crew is offered, in order and padded."""
+        first = next(crew[0] for crew in self.crews if entity in crew)
+        idle_times = [
+            min([3, *(self.units(self.idle_time(team)) for team in teams if first in team.members)])
+            for task, teams in self.offers.items()
+            if task != without
+        ]
+        return sorted([*idle_times, 3, 3])
+
+    def work_shares(self, task):
+        return self.shares[task] * self.time_left / (self.team_time[task] or math.inf)
+
+    def _time_left(self, entity):
+        twin = self.twin
+        ends = [
+            twin.latest_start(entity, task) + self.work[task] for task in self.open if entity in self.able_for[task]
+        ]
+        return min(max(ends) - twin.free_at(entity), twin.day) if ends and twin.has_deadlines else 0.0
+
+    def _load_shares(self, task):
+        ability = self.routing.ability * np.isin(self.twin.entities, self.able_for[task])[:, None]
+        room = 1e-3 * self.twin.unit + self.time_left @ ability
+        shares = (ability > 0) * self.routing.need[task] * self.twin.likely_times[task] / room
+        return shares.max(axis=1) * self.twin.has_deadlines
+
+    # Tasks, crews and the context
+
+    def task_features(self, task):
+        twin = self.twin
+        units = self.units
+        size = twin.team_size(task)
+        able = self.able_for[task]
+        legs = self.neighbours(task)
+        distances = [self.routing.travel_times[task, other] for other in twin.unserved_tasks() if other != task]
+
+        by_yield = sorted(self.open, key=lambda each: (self.team_time[each] / twin.penalty[each], each))
+        prior_load = sum(self.shares[each] for each in by_yield[: by_yield.index(task) + 1])
+        latest_end = min((self.start[later] + self.slack(later) for later in self.successors(task)), default=math.inf)
+
+        return [
+            units(self.work[task]),
+            size / 2,
+            size * units(self.work[task]) / 3,
+            size == 1,
+            twin.penalty[task],
+            math.log(self.per_time(twin.penalty[task], task)),
+            twin.urgency[task],
+            twin.is_blocked(task),
+            units(self.start[task] - self.now) / 2,
+            2 * units(min(map(self.idle_time, self.candidates[task]))),
+            units(self.shortest_way_home(task)),
+            units(self.earliest_return(task) - self.end) / 2,
+            2 * math.exp(units(self.earliest_return(task) - self.due)),
+            units(self.skill_end(self.routing.need[task]) - self.end),
+            2 * min([2, *map(units, legs.values())]),
+            2 * min([2, *(units(legs[other]) for other in legs if not self.change_penalty(task, other))]),
+            2 * self.best_next(task),
+            2 * units(sum(filter(math.isfinite, distances)) / max(len(distances), 1)),
+            sum(twin.team_size(other) * self.task_nearness(legs[other]) for other in legs) / 5,
+            sum(self.nearness(entity, task) for entity in able) / size,
+            self.tightness(self.slack(task)),
+            twin.has_deadlines * units(self.start[task] + self.slack(task) - self.now) / 4,
+            2 / (1 + min(self.spare(task))),
+            2 * self.work_shares(task) @ prior_load,
+            2 * self.load[able].mean(),
+            2 * self.load[able].min(),
+            self.chain_value(task) - twin.penalty[task],
+            self.tightness(latest_end - self.start[task] - self.work[task]),
+            sum(twin.team_size(later) * units(self.work[later]) for later in self.successors(task)) / 2,
+        ]
+
+    def task_edges(self, task):
+        weights = {crew: self.nearness(crew[0], task) + self.work_shares(task)[list(crew)].sum() for crew in self.crews}
+        neighbours = {other: self.task_nearness(leg) / 2 for other, leg in self.neighbours(task).items()}
+        return {"neighbours": neighbours, "likely_crews": weights}
+
+    def crew_features(self, crew):
+        twin = self.twin
+        entity = crew[0]
+        free_at = twin.free_at(entity)
+        way_home = twin.ways_home().get(entity, 0)
+        tasks = [task for task in self.open if twin.has_deadlines and entity in self.able_for[task]]
+        others = set(twin.entities) - set(crew) if twin.routes[entity] else ()
+
+        return [
+            len(crew) / 2,
+            self.units(free_at - self.now),
+            self.units(self.time_left[entity]) / 4,
+            twin.has_deadlines * self.units(self.routing.shift_end[entity] - self.now) / 4,
+            np.count_nonzero(self.routing.ability[entity]) - 1,
+            self.units(self.skill_end(self.routing.ability[entity]) - self.end),
+            2 * self.load[entity],
+            *self.uses(entity)[:2],
+            self.units(way_home),
+            self.units(free_at + way_home - self.end) / 2,
+            2 * sum(self.shares[task][entity] * self.per_time(twin.penalty[task], task) for task in tasks),
+            sum(twin.penalty[task] / (1 + min(self.spare(task))) ** 2 for task in tasks) / 2,
+            sum(self.in_step(other, twin.place(entity), free_at) for other in others) / 2,
+        ]
+
+    def crew_edges(self, crew):
+        weights = {task: self.nearness(crew[0], task) / 2 + min(self.shares[task][crew[0]], 0.5) for task in self.open}
+        return {"likely_tasks": weights}
+
+    def context(self):
+        twin = self.twin
+        units = self.units
+        n_open = min(len(self.open), 50)
+        n_entities = len(twin.entities)
+        n_rounds = sum(map(twin.team_size, self.open)) / n_entities
+
+        return [
+            n_open / 20,
+            4 / (1 + n_open),
+            min(n_entities, 20) / 10,
+            2 * len(self.crews) / n_entities,
+            units(self.end - self.now) / 3,
+            3 * math.exp(units(self.now - self.end) / 2),
+            max(units(twin.makespan() - self.end), -2),
+            max(units(self.earliest_makespan - self.end), -2),
+            2 * units(self.due - self.end - 0.6 * twin.mean_travel),
+            units(twin.weighted_end() - self.now) / 2,
+            units(min(self.start.values()) - self.now) / 2,
+            2 * max(2 - n_rounds, 0),
+            3 * max(1 - n_rounds, 0),
+            fmean(twin.penalty[task] for task in self.open),
+            twin.has_deadlines * 2 * sum(self.team_time.values()) / (twin.unit + self.time_left.sum()),
+            self.load.max(),
+            units(self.time_left.mean()) / 4,
+            units(sum(twin.ways_home().values()) / n_entities),
+            units(fmean(abs(twin.free_at(entity) - self.now) for entity in twin.entities)),
+            units(twin.mean_travel),
+            twin.has_deadlines,
+            min(twin.travel_weight * n_entities, 1),
+            twin.time_weight * twin.unit / twin.reward_unit,
+            min(twin.urgency),
+        ]
+
+    # Offers
+
+    def next_starts(self, task, team):
+        arrivals = team.start + self.work[task] + self.routing.travel_times[task]
+        return {other: max(arrivals[other], self.release[other]) for other in self.open if other != task}
+
+    def removed_shares(self, task, team):
+        shares = {}
+        for other, start in self.next_starts(task, team).items() if self.twin.has_deadlines else ():
+            removed = [
+                each for each in team.members & set(self.able_for[other]) if start > self.twin.latest_start(each, other)
+            ]
+            shares[other] = min(
+                1, max(self.routing.ability[removed].sum(axis=0)[self.skills(other)] / (1 + self.spare(other)))
+            )
+        return shares
+
+    def delays(self, task, team):
+        """Return the lateness of the other tasks afterwards, and the increase in their pressure."""
+        lateness = {}
+        pressure = {}
+        for other, members_arrive in () if self.twin.has_deadlines else self.next_starts(task, team).items():
+            times = {
+                each: members_arrive if each in team.members else self.ready_at(each, other)
+                for each in self.able_for[other]
+            }
+            queue = sorted(times, key=times.get)
+            last = next(each for n, each in enumerate(queue, 1) if not self.twin.lacking_skills(queue[:n], other))
+
+            before = self.earliest_return(other) - self.due
+            lateness[other] = self.units(before + max(times[last] - self.start[other], 0))
+            pressure[other] = max(lateness[other] + 1, 0) ** 2 - max(self.units(before) + 1, 0) ** 2
+        return lateness, pressure
+
+    def offer_features(self, task, team):
+        return [*self._costs(task, team), *self._entities(task, team), *self._consequences(task, team)]
+
+    def offer_edges(self, task, team):
+        end = team.start + self.work[task]
+        starts = self.next_starts(task, team)
+        next_tasks = {}
+        for other in self.neighbours(task):
+            fraction = fmean(self.twin.can_start(each, other, starts[other]) for each in team.members)
+            next_tasks[other] = fraction * self.task_nearness(starts[other] - end) / 2
+
+        harm = {other: share / 2 for other, share in self.removed_shares(task, team).items()}
+        harm |= {other: min(pressure, 1) for other, pressure in self.delays(task, team)[1].items()}
+        return {
+            "own_task": {task: 1},
+            "next_tasks": next_tasks,
+            "harmed_tasks": harm,
+            "members": {crew: fmean(each in crew for each in team.members) for crew in self.crews},
+            "companions": {crew: self.in_step(crew[0], task, end) for crew in self.crews if set(crew) - team.members},
+        }
+
+    def _costs(self, task, team):
+        twin = self.twin
+        units = self.units
+        size = len(team.members)
+        end = team.start + self.work[task]
+        travel = fmean(twin.leg(each, task) for each in team.members)
+        idle_time = units(self.idle_time(team))
+        way_home = max(twin.way_home(each, task) for each in team.members)
+
+        return [
+            units(team.start - min(self.start.values())),
+            units(team.start - self.start[task]),
+            units(end - self.now) / 2,
+            size * (idle_time - units(travel)),
+            size * units(travel),
+            3 * (idle_time - units(travel)),
+            3 * units(travel),
+            3 * (idle_time - units(min(map(self.idle_time, self.candidates[task])))),
+            (size - twin.team_size(task)) * units(self.work[task]),
+            units(way_home),
+            units(end + way_home - self.end) / 2,
+            3 * max(units(end + way_home - max(self.end, self.earliest_makespan)), 0),
+            2 * math.exp(units(self.earliest_return(task) - self.due)),
+            self.tightness(min(twin.latest_start(each, task) for each in team.members) - team.start),
+            2 * twin.penalty[task] / (0.1 + size * (units(self.work[task]) + idle_time)),
+            50 * twin.time_weight * twin.price[list(team.members)].sum() / twin.reward_unit,
+            30 * twin.time_weight * twin.travel_weight * size * travel / twin.reward_unit,
+            size * self.best_next(task) / 2,
+        ]
+
+    def _entities(self, task, team):
+        twin = self.twin
+        units = self.units
+        members = team.members
+        others = set(twin.entities) - members
+        end = team.start + self.work[task]
+        left_behind = [len(set(crew) - members) for crew in self.crews if set(crew) & members]
+        idle_times = {each: units(team.start - twin.free_at(each)) for each in members}
+
+        return [
+            len(left_behind) / 2,
+            sum(left_behind) / 2,
+            left_behind.count(1),
+            2 * fmean(units(self.uses(each, without=task)[0] * twin.unit - self.idle_time(team)) for each in members),
+            fmean(units(self._left_after(each, end)) for each in members) / 3,
+            sum(self.load[each] * units(end - twin.free_at(each)) for each in members) / 2,
+            2 * sum(self.load[each] * idle_times[each] for each in members),
+            sum(units(self.skill_end(self.routing.ability[each]) - self.end) * idle_times[each] for each in members),
+            2 * min([2, *(units(twin.leg(each, task)) for each in others if each in self.able_for[task])]),
+            sum(self.nearness(each, task) for each in others) / len(members),
+            sum(max(0, 1 - units(abs(twin.free_at(each) - end))) for each in others) / 3,
+            sum(self.in_step(each, task, end) for each in others) / 2,
+        ]
+
+    def _consequences(self, task, team):
+        twin = self.twin
+        end = team.start + self.work[task]
+        starts = self.next_starts(task, team)
+        gaps = {
+            each: [start - end for other, start in starts.items() if twin.can_start(each, other, start)]
+            for each in team.members
+        }
+        shares = self.removed_shares(task, team)
+        lateness, pressure = self.delays(task, team)
+        own_lateness = self.units(end + max(twin.way_home(each, task) for each in team.members) - self.due)
+
+        return [
+            2 * fmean(self.units(min(gaps[each], default=self._left_after(each, end))) for each in team.members),
+            2 * fmean(1 / (1 + len(gaps[each])) for each in team.members),
+            sum(self.chain_value(other) for other in shares if shares[other] == 1),
+            sum(self.chain_value(other) * shares[other] for other in shares) / 2,
+            sum(self.per_time(self.chain_value(other), other) * shares[other] ** 2 for other in shares),
+            0 if twin.has_deadlines else 5 * max(0, own_lateness, *lateness.values()),
+            sum(pressure.values()),
+            sum(pressure[other] * twin.team_size(other) for other in pressure) / 3,
+        ]
+
+    def _left_after(self, entity, time):
+        return max(self.twin.free_at(entity) + self.time_left[entity] - time, 0)
