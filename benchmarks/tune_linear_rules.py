@@ -44,11 +44,22 @@ TASKS_AND_FILES = {
 }
 N_BUDGETS = 4
 
+# With so many missions, one pass over each is enough, and so is a narrow critic.
+OVERRIDES = {
+    "missions": {
+        "train.n_envs": 128,
+        "agent_params.batch_size": 400,
+        "agent_params.n_epochs": 1,
+        "agent_params.ent_coef": 0.02,
+        "agent_params.width": 16,
+    }
+}
+
 
 def tuned_rule(task: Task) -> Mapping[str, FloatArray]:
     """Train the linear policy on a task, and return the weights of its rule."""
     longer_task = replace(task, decisions=N_BUDGETS * task.decisions)
-    config = LinearPolicy().config(longer_task, seed=0)
+    config = LinearPolicy(overrides=OVERRIDES.get(task.problem, {})).config(longer_task, seed=0)
 
     with tempfile.TemporaryDirectory() as folder:
         loop.train(config, Path(folder), resume=False, weights_only=True)

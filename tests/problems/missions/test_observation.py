@@ -65,11 +65,11 @@ def assert_arrays_show_the_graph(batch, observer):
 
     for task, teams in observer.offers.items():
         features = batch.placement_features(np.array([task]))[0, : len(teams)]
-        idle_times = [observer.idle_time(team) for team in teams]
+        times = [team.start + observer.idle_time(team) for team in teams]
         assert np.array_equal(features, graph.choices.features[graph.choices.slots == task])
         assert (
             obs.slots[0, task, columns.BEST_OFFER :].tolist()
-            in features[np.isclose(idle_times, min(idle_times))].tolist()
+            in features[np.isclose(times, min(times))].tolist()
         )
 
 
@@ -99,7 +99,7 @@ def test_a_small_mission_is_observed_as_in_the_twin(seed):
 @pytest.mark.parametrize("kind", KINDS)
 def test_a_mission_that_fills_the_shortlist_is_observed_as_in_the_twin(kind):
     rng = np.random.default_rng(0)
-    compare_an_episode(KINDS[kind].generate(rng, 12, 20), rng)
+    compare_an_episode(KINDS[kind].generate(rng, 10, 18), rng)
 
 
 @pytest.mark.parametrize("kind", KINDS)

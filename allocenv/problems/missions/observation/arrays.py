@@ -5,6 +5,8 @@ Tasks that are served, or that no team can serve in time, have rows of zeros.
 Axes: B rows, V offers of a task, P features of an offer.
 """
 
+import numpy as np
+
 from allocenv.core import FloatArray, IntArray, Observation
 from allocenv.jit import kernel
 from allocenv.jit.indices import as_index
@@ -52,10 +54,14 @@ def placement_features(state: State, tasks: IntArray, out: FloatArray, lo: int, 
 
 @kernel
 def _best_offer(state: State, row: int, task: int) -> int:
-    best: int = state.offers.of_task[row, task, 0]
-    for offer in state.offers.of_task[row, task, : state.offers.n_of_task[row, task]]:
-        if state.offers.idle_time[row, offer] < state.offers.idle_time[row, best]:
+    offers = state.offers
+    best = as_index(0)
+    best_time = np.inf
+    for offer in offers.of_task[row, task, : offers.n_of_task[row, task]]:
+        time = offers.start[row, offer] + offers.idle_time[row, offer]
+        if time < best_time:
             best = offer
+            best_time = time
     return best
 
 

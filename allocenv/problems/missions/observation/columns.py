@@ -127,8 +127,8 @@ TEAM_PRESSURE = OFFER.add("the same, weighted by their members, / 3")
 
 # The plain arrays; see `arrays.py`
 SLOT = FeatureTable(TASK.descriptions)
-IS_OFFERED = SLOT.add("has offers")
-BEST_OFFER = SLOT.add(*(f"offer with the least idle time: {description}" for description in OFFER.descriptions))
+IS_OFFERED = SLOT.add("has offers, of which the best has the lowest start plus idle time")
+BEST_OFFER = SLOT.add(*(f"best offer: {description}" for description in OFFER.descriptions))
 FLEET = FeatureTable(tuple(f"mean over the crews: {description}" for description in CREW.descriptions))
 IS_FLEET = FLEET.add("1")
 
