@@ -11,9 +11,12 @@ from allocenv.core.solver import Solution, SolverOptions
 from allocenv.problems.missions.instance import MissionInstance
 from allocenv.problems.missions.problem import Missions
 from allocenv.problems.missions.routing.model import Routing, Schedule
+from allocenv.problems.missions.solvers.registry import solvers_for
 from allocenv.utils.errors import UserError
+from allocenv.utils.pause import paused
 
 MIN_TASKS_FOR_PRETRAINED = 150  # with 100 tasks, the search does as well alone in the default time
+NETWORK_SLOWDOWN = 4.0  # an episode of the network takes about so many times as long as one of `linear`
 
 
 def schedule_with(agent: Agent, routing: Routing, seconds: float, seed: int) -> Schedule:
@@ -28,9 +31,9 @@ def schedule_with(agent: Agent, routing: Routing, seconds: float, seed: int) -> 
 
 
 def pretrained_schedule(routing: Routing, seconds: float, seed: int) -> Schedule | None:
-    """Return the best schedule that the pretrained agent samples in time, on missions where that helps the search.
+    """Return the best schedule that `linear` and the pretrained agent's beam find in time, where it helps the search.
 
-    These are large missions without deadlines, in which the time counts rather than the travel. With deadlines, the
+    That is on large missions without deadlines, in which the time counts rather than the travel. With deadlines, the
     search makes better use of the time. The result is None for other missions, and if no episode ends in time.
     """
     has_deadlines = np.isfinite(routing.latest_end).any() or np.isfinite(routing.shift[:, 1]).any()
@@ -39,11 +42,18 @@ def pretrained_schedule(routing: Routing, seconds: float, seed: int) -> Schedule
 
     instance = MissionInstance(routing)
     problem = Missions(source=(instance,))
-    sampler = pretrained_solvers(problem).get("two_stage_sampled")
-    if sampler is None or routing.n_tasks * problem.step_seconds(instance) > seconds:
+    if routing.n_tasks * problem.step_seconds(instance) > seconds:
         return None
 
-    solution = sampler.solver(problem, instance, SolverOptions(seconds, np.random.default_rng(seed)))
+    rng = np.random.default_rng(seed)
+    solution = solvers_for(problem)["linear"].solver(problem, instance, SolverOptions(seconds, rng))
+
+    beam = pretrained_solvers(problem).get("two_stage_beam")
+    seconds_left = seconds - solution.seconds
+    if beam is not None and seconds_left > NETWORK_SLOWDOWN * solution.seconds:
+        with paused():  # the import does not count against the time limit
+            import torch  # noqa: F401
+        solution = beam.solver(problem, instance, SolverOptions(seconds_left, rng, start=solution))
     return _schedule_of(problem, instance, solution) if np.isfinite(solution.objective) else None
 
 
@@ -56,13 +66,13 @@ def _schedule_of(problem: Missions, instance: MissionInstance, solution: Solutio
 
 
 def _best_episode(agent: Agent, problem: Missions, instance: MissionInstance, seconds: float, seed: int) -> Solution:
-    """Return the agent's episode with its most likely actions, or a better one that it samples in the time left.
+    """Return the agent's episode with its most likely actions, or a better one that it finds in the time left.
 
-    The first episode is always played to its end.
+    The first episode is always played to its end. An agent with a critic then searches by a beam, and others sample.
     """
-    from allocenv.agents.solvers.episodes import episode_solver, sampling_solver  # imports torch
+    from allocenv.agents.solvers.episodes import beam_solver, episode_solver, sampling_solver  # imports torch
 
-    sampler = sampling_solver(agent, problem)
+    search = beam_solver(agent, problem) or sampling_solver(agent, problem)
     rng = np.random.default_rng(seed)
 
     start_time = perf_counter()
@@ -72,6 +82,6 @@ def _best_episode(agent: Agent, problem: Missions, instance: MissionInstance, se
         raise UserError(f"{agent.name}: expected a valid plan, but {reason}.")
 
     seconds_left = seconds - (perf_counter() - start_time)
-    if sampler is None or seconds_left <= 0:
+    if search is None or seconds_left <= 0:
         return solution
-    return sampler(problem, instance, SolverOptions(seconds_left, rng, start=solution))
+    return search(problem, instance, SolverOptions(seconds_left, rng, start=solution))

@@ -14,7 +14,7 @@ from allocenv.tools.missions.agent_schedule import pretrained_schedule, schedule
 from allocenv.tools.missions.document import Plan, mission_time
 from allocenv.tools.missions.schedule import schedule_to_plan
 
-AGENT_FRACTION = 0.25  # of the search's time, for sampling episodes of an agent
+AGENT_FRACTION = 0.25  # of the search's time, for an agent's schedule
 
 
 def plan_day(

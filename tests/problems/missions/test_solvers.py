@@ -4,7 +4,6 @@ import numpy as np
 import pytest
 
 import allocenv
-from allocenv.agents.solvers.pretrained import load_two_stage_network
 from allocenv.agents.two_stage.solver import best_trajectory
 from allocenv.core.replay import replay
 from allocenv.core.rollout import rollout
@@ -59,7 +58,7 @@ def test_sampling_improves_on_one_episode_and_reports_the_objective_of_its_actio
 def test_sampling_improves_on_the_networks_episode_unless_the_temperature_is_near_zero():
     problem = Missions(preset="heteromrta")
     missions = [problem.sample_instance(np.random.default_rng(seed)) for seed in range(3)]
-    network = load_two_stage_network("missions_two_stage")
+    network = allocenv.load("missions_two_stage").policy(problem).network
 
     def best_of(n_rows, temperature=1.0):
         rng = np.random.default_rng(0)
