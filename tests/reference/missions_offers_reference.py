@@ -106,8 +106,9 @@ class Prospects:
                 key = min(keys) if index == keys.index(min(keys)) else 2 * keys[index] - min(keys) + handicap
                 entries.append((key, task, Team(frozenset(team.members), team.start)))
 
+        length = min(max(len(twin.tasks) // 3, 20), 100) if twin.has_deadlines else 20
         offers = {}
-        for _, task, team in sorted(entries, key=lambda entry: entry[0])[:20]:
+        for _, task, team in sorted(entries, key=lambda entry: entry[0])[:length]:
             teams = offers.setdefault(task, [twin.default_team(task)])
             if team not in teams and len(teams) < 6:
                 teams.append(team)

@@ -9,7 +9,7 @@ from allocenv.jit import kernel
 from allocenv.problems.missions.routing.data import objective_weights
 from allocenv.problems.missions.routing.dispatch import make_layout
 from allocenv.problems.missions.routing.model import NO_TASK, TOLERANCE, Routing, topological_order
-from allocenv.problems.missions.state import MissionArrays, State
+from allocenv.problems.missions.state import MIN_SHORTLISTED, MissionArrays, State, shortlist_length
 
 TIME_UNIT = 0.5  # as a fraction of the mean time per task, which is its work plus its mean travel time
 REWARD_UNIT = 0.4  # in units of time, for missions without deadlines
@@ -41,6 +41,7 @@ def load_mission(state: State, row: int, routing: Routing) -> None:
     mission.has_prices[row] = layout.price.any()
     has_deadlines = np.isfinite(layout.latest_start).any()
     mission.has_deadlines[row] = has_deadlines
+    mission.n_shortlisted[row] = shortlist_length(routing.n_tasks) if has_deadlines else MIN_SHORTLISTED
     mission.has_bound[row] = not has_deadlines and _has_straight_routes(place_xy, routing.travel_times.copy())
 
     _load_scales(mission, row, routing)

@@ -1,8 +1,8 @@
 """Finds the tasks that can still be served, and makes the offers. An offer is a task together with a team.
 
 The candidates of all ready tasks compete for a shortlist, on which little idle time and an early start count. A task
-on that list is offered with its default team, and then with its shortlisted ones. So the number of offers does not
-grow with the mission.
+on that list is offered with its default team, and then with its shortlisted ones. So the number of offers is bounded,
+however large the mission.
 """
 
 import numpy as np
@@ -12,7 +12,7 @@ from allocenv.jit.indices import as_index
 from allocenv.problems.missions.crews import update_crews
 from allocenv.problems.missions.default_team import default_team
 from allocenv.problems.missions.routing.model import NO_TASK
-from allocenv.problems.missions.state import BLOCKED, LOST, N_SHORTLISTED, N_TEAMS, READY, SERVED, State
+from allocenv.problems.missions.state import BLOCKED, LOST, N_TEAMS, READY, SERVED, State
 from allocenv.problems.missions.teams import find_candidates, form_team
 
 START_WEIGHT = 0.8  # relative to the idle time
@@ -128,7 +128,7 @@ def _insert(state: State, row: int, length: int, key: float, task: int, candidat
     keys[position] = key
     tasks[position] = task
     candidates[position] = candidate
-    return min(length + 1, N_SHORTLISTED)
+    return min(length + 1, as_index(state.mission.n_shortlisted[row]))
 
 
 @kernel

@@ -41,7 +41,10 @@ MAX_GENERATED_SIZE = 10_000
 GENERATOR_PARAMS = ("preset", "n_entities", "n_tasks")
 FILE_SETTINGS = ("horizon", "speed", "return_home", "objective")
 FILE_PARAMS = ("task_table", "carry", *FILE_SETTINGS)
-SECONDS_PER_PAIR = 7e-8  # of a task and an entity in one step, as charged to the counted clock
+
+# The cost of one step, as charged to the counted clock
+SECONDS_FOR_OFFERS = 4e-5
+SECONDS_PER_PAIR = 7e-8  # of a task and an entity
 
 _SHAPE_OF = attrgetter("shape")
 
@@ -54,8 +57,9 @@ class Missions(Problem[State, MissionInstance]):
     `allocenv plan missions` reads is an instance, and every episode gives a plan that satisfies all its constraints.
 
     Action: an offer, which is a task and one of up to six teams for it. The 20 pairs with the least idle time and the
-        earliest start are offered, and team 0 of each of their tasks, which is the rules' choice. The task is appended
-        to the members' routes, and starts as early as possible. If no task can be served, (0, 0) ends the episode.
+        earliest start are offered (up to 100 in large missions with deadlines), and team 0 of each of their tasks,
+        which is the rules' choice. The task is appended to the members' routes, and starts as early as possible. If no
+        task can be served, (0, 0) ends the episode.
 
     Observation: slots are the tasks, the only bin is the fleet, and placements are a task's offers. The graph has the
         same features, on offers, tasks and crews. A crew is a set of equal entities at one place. `Now` is the mean
@@ -226,7 +230,7 @@ class Missions(Problem[State, MissionInstance]):
         model.restart(state, row)
 
     def step_seconds(self, instance: MissionInstance) -> float:
-        return SECONDS_PER_PAIR * instance.routing.n_tasks * instance.routing.n_entities
+        return SECONDS_FOR_OFFERS + SECONDS_PER_PAIR * instance.routing.n_tasks * instance.routing.n_entities
 
     def placement_mask(self, state: State, slots: IntArray, out: BoolArray, lo: int, hi: int) -> None:
         model.placement_mask(state, slots, out, lo, hi)

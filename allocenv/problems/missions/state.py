@@ -26,9 +26,12 @@ MAX_TRAVEL_BYTES = 4e9  # every row has its own travel matrix, which dominates t
 
 MAX_CANDIDATES = 6  # C
 N_TEAMS = 6  # V
-N_SHORTLISTED = 20  # L
-MAX_OFFERS = 2 * N_SHORTLISTED  # O; each candidate may bring its task's default team along
 MAX_EDGES = 6  # E
+
+# The length of the shortlist, L
+MIN_SHORTLISTED = 20
+MAX_SHORTLISTED = 100
+TASKS_PER_SHORTLISTED = 3
 
 # The status of a task. The first two are *open*.
 READY = 0  # it can be served next
@@ -44,6 +47,7 @@ class MissionArrays(NamedTuple):
     n_tasks: Annotated[LongArray, "B"]
     n_entities: Annotated[LongArray, "B"]
     n_skills: Annotated[LongArray, "B"]
+    n_shortlisted: Annotated[LongArray, "B"]
 
     # As in `Layout`
     travel: Annotated[Array, "B T+M T"]
@@ -255,6 +259,11 @@ class State(NamedTuple):
     scratch: Scratch
 
 
+def shortlist_length(n_tasks: int) -> int:
+    """Return the number of candidates to offer with deadlines. A task that is never offered in time would be lost."""
+    return min(max(n_tasks // TASKS_PER_SHORTLISTED, MIN_SHORTLISTED), MAX_SHORTLISTED)
+
+
 def empty_state(n_rows: int, shape: Shape) -> State:
     """Return a state with room for `n_rows` missions of this shape. Raises UserError if it would be too large."""
     n_places = shape.tasks + shape.entities
@@ -266,7 +275,8 @@ def empty_state(n_rows: int, shape: Shape) -> State:
         )
 
     axes = {"B": n_rows, "T": shape.tasks, "M": shape.entities, "K": shape.skills, "A": shape.predecessors}
-    axes |= {"C": MAX_CANDIDATES, "V": N_TEAMS, "L": N_SHORTLISTED, "O": MAX_OFFERS, "E": MAX_EDGES}
+    axes |= {"C": MAX_CANDIDATES, "V": N_TEAMS, "E": MAX_EDGES, "L": shortlist_length(shape.tasks)}
+    axes |= {"O": 2 * axes["L"]}  # each candidate may bring its task's default team along
     axes |= {"task_columns": len(columns.TASK), "crew_columns": len(columns.CREW)}
     axes |= {"offer_columns": len(columns.OFFER), "context_columns": len(columns.CONTEXT)}
     return State(

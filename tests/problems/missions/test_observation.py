@@ -9,7 +9,7 @@ from allocenv.core.graph import NO_SLOT
 from allocenv.heuristics import random_legal
 from allocenv.problems.missions.instances.generators import KINDS
 from allocenv.problems.missions.observation import columns
-from allocenv.problems.missions.state import MAX_EDGES, MAX_OFFERS
+from allocenv.problems.missions.state import MAX_EDGES
 from tests.reference.missions_observation_reference import Observer, squash
 from tests.reference.missions_reference import Twin
 from tests.support.mission_episodes import small_routing, start
@@ -67,10 +67,7 @@ def assert_arrays_show_the_graph(batch, observer):
         features = batch.placement_features(np.array([task]))[0, : len(teams)]
         times = [team.start + observer.idle_time(team) for team in teams]
         assert np.array_equal(features, graph.choices.features[graph.choices.slots == task])
-        assert (
-            obs.slots[0, task, columns.BEST_OFFER :].tolist()
-            in features[np.isclose(times, min(times))].tolist()
-        )
+        assert obs.slots[0, task, columns.BEST_OFFER :].tolist() in features[np.isclose(times, min(times))].tolist()
 
 
 def compare_an_episode(routing, rng):
@@ -102,8 +99,8 @@ def test_a_mission_that_fills_the_shortlist_is_observed_as_in_the_twin(kind):
     compare_an_episode(KINDS[kind].generate(rng, 10, 18), rng)
 
 
-@pytest.mark.parametrize("kind", KINDS)
-def test_offers_and_edges_per_node_stay_few_in_a_large_mission(kind):
+@pytest.mark.parametrize(("kind", "n_shortlisted"), [("dcmrta", 20), ("heteromrta", 20), ("technicians", 66)])
+def test_offers_and_edges_per_node_stay_few_in_a_large_mission(kind, n_shortlisted):
     rng = np.random.default_rng(0)
     batch = start(KINDS[kind].generate(rng, 100, 200))
     for _ in range(80):
@@ -111,5 +108,5 @@ def test_offers_and_edges_per_node_stay_few_in_a_large_mission(kind):
 
     graph = batch.graph()
     batch.problem.check(batch.state, 0)
-    assert len(graph.decisions()) <= MAX_OFFERS
+    assert n_shortlisted <= len(graph.decisions()) <= 2 * n_shortlisted
     assert max(np.bincount(edges.receivers).max(initial=0) for edges in graph.edges.values()) == MAX_EDGES
