@@ -35,6 +35,7 @@ RETURN_TOLERANCE = 1e-4
 MAX_WIDTH = 512
 MAX_STATE_BYTES = 100e6  # of the whole beam
 SPARE_STEPS = 0.5  # the time that is held back, since the width can only follow the time of the step before
+RESERVE = 0.1  # the share of a wall-time limit that is held back too, if an unfinished plan is worth nothing
 
 
 class Plans(NamedTuple):
@@ -154,6 +155,7 @@ class BeamSolver(NamedTuple):
         state_bytes = sum(array.nbytes for _, array in named_arrays(beam.batch.state))
         max_width = np.clip(MAX_STATE_BYTES / state_bytes, 1, self.max_width)
         width = max_width if options.seconds == np.inf else min(N_SLOTS, max_width)
+        share = 1.0 if problem.may_stop or is_counted() else 1.0 - RESERVE
 
         while not beam.is_finished and not options.stop():
             n_rows = beam.batch.n
@@ -167,7 +169,7 @@ class BeamSolver(NamedTuple):
                 break
 
             steps_left = max(steps_left - 1, 1)
-            allowed_seconds = seconds_left / (steps_left + SPARE_STEPS)
+            allowed_seconds = (share * options.seconds - (now - start_time)) / (steps_left + SPARE_STEPS)
             width = np.clip(n_rows * allowed_seconds / (now - step_start), 1, max_width)
 
         if options.start is not None and options.start.objective <= beam.best.objective:
