@@ -223,7 +223,7 @@ class Missions(Problem[State, MissionInstance]):
         return True
 
     def allocate_state(self, n_rows: int) -> State:
-        return empty_state(n_rows, self.shape)
+        return empty_state(n_rows, self.shape, graph.SCHEMA)
 
     def reset_row(self, state: State, row: int, instance: MissionInstance) -> None:
         load_mission(state, row, instance.routing)

@@ -12,10 +12,10 @@ from numpy.typing import NDArray
 
 from allocenv.core import Array, BoolArray, FloatArray, IntArray, LongArray
 from allocenv.core.arrays import allocate_arrays
+from allocenv.core.graph import GraphSchema
 from allocenv.core.resource_state import ResourceState, empty_resource_state
 from allocenv.jit import by_address, inlined
 from allocenv.problems.missions.instance import Shape
-from allocenv.problems.missions.observation import columns
 from allocenv.problems.missions.routing.model import Schedule
 from allocenv.utils.errors import UserError
 
@@ -264,7 +264,7 @@ def shortlist_length(n_tasks: int) -> int:
     return min(max(n_tasks // TASKS_PER_SHORTLISTED, MIN_SHORTLISTED), MAX_SHORTLISTED)
 
 
-def empty_state(n_rows: int, shape: Shape) -> State:
+def empty_state(n_rows: int, shape: Shape, schema: GraphSchema) -> State:
     """Return a state with room for `n_rows` missions of this shape. Raises UserError if it would be too large."""
     n_places = shape.tasks + shape.entities
     n_bytes = n_rows * n_places * shape.tasks * np.dtype(np.float64).itemsize
@@ -277,8 +277,8 @@ def empty_state(n_rows: int, shape: Shape) -> State:
     axes = {"B": n_rows, "T": shape.tasks, "M": shape.entities, "K": shape.skills, "A": shape.predecessors}
     axes |= {"C": MAX_CANDIDATES, "V": N_TEAMS, "E": MAX_EDGES, "L": shortlist_length(shape.tasks)}
     axes |= {"O": 2 * axes["L"]}  # each candidate may bring its task's default team along
-    axes |= {"task_columns": len(columns.TASK), "crew_columns": len(columns.CREW)}
-    axes |= {"offer_columns": len(columns.OFFER), "context_columns": len(columns.CONTEXT)}
+    axes |= {f"{node_type}_columns": len(features) for node_type, features in schema.nodes.items()}
+    axes |= {"context_columns": len(schema.context)}
     return State(
         alloc=empty_resource_state(
             n_rows, items=shape.entities, bins=n_places, resources=shape.skills, shapes=shape.entities, variants=1

@@ -15,6 +15,7 @@ from allocenv.tools.missions.document import Plan, mission_time
 from allocenv.tools.missions.schedule import schedule_to_plan
 
 AGENT_FRACTION = 0.25  # of the search's time, for an agent's schedule
+PRETRAINED_FRACTION = 0.6  # where the pretrained agent is used, the search adds little to its schedule
 
 
 def plan_day(
@@ -22,7 +23,7 @@ def plan_day(
 ) -> tuple[Plan, tuple[str, ...]]:
     """Return the best plan found in time and, with an agent, a note on the agent's own schedule."""
     start_time = perf_counter()
-    agent_seconds = AGENT_FRACTION * seconds
+    agent_seconds = (PRETRAINED_FRACTION if agent is None else AGENT_FRACTION) * seconds
     if agent is None:
         agent_schedule = pretrained_schedule(mission.problem, agent_seconds, seed)
     else:
