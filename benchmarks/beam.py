@@ -36,13 +36,18 @@ from allocenv.utils.provenance import machine
 from allocenv.utils.validation import convert
 from benchmarks.pages import ROOT, STORED, replace_table
 
-TASK_NAMES = ("vm-chunks", "vm-pods", "missions-robots", "missions-technicians")
 SEARCHES = {"vm": "planner", "missions": "annealing"}
 
-#: The beam's limits in counted seconds, each with the most instances that it is run on.
-INSTANCES_BY_LIMIT = {0.1: 300, 1.0: 40}
-N_PLOTTED = min(INSTANCES_BY_LIMIT.values())
-SHARE_OF_INSTANCES = 0.6  # at most
+#: The beam's limit in counted seconds, and the number of instances. The short limit is that of about two episodes.
+SHORT_RUNS = {
+    "vm-chunks": (0.06, 300),
+    "vm-pods": (0.08, 80),
+    "missions-robots": (0.3, 40),
+    "missions-technicians": (0.2, 80),
+}
+TASK_NAMES = tuple(SHORT_RUNS)
+N_PLOTTED = 20
+LONG_RUN = (1.0, N_PLOTTED)
 WARM_UP_SECONDS = 0.5  # long enough for a search to load all its kernels and libraries
 
 PAGE = ROOT / "docs" / "benchmark.md"
@@ -119,8 +124,7 @@ def compare(task: Task, folder: Path) -> Comparison:
     for solver in (beam, search, *episodes):
         run(solver, 0, WARM_UP_SECONDS)
 
-    max_instances = round(SHARE_OF_INSTANCES * len(instances))
-    pairs = [take_turns(run, beam, search, limit, min(n, max_instances)) for limit, n in INSTANCES_BY_LIMIT.items()]
+    pairs = [take_turns(run, beam, search, limit, n) for limit, n in (SHORT_RUNS[task.name], LONG_RUN)]
     rule, episode = (Series.of([run(solver, index) for index in range(N_PLOTTED)]) for solver in episodes)
     beams, searches = map(list, zip(*pairs, strict=True))
     return Comparison(task.key, seed, machine(), search_name, rule, episode, beams, searches)
@@ -144,7 +148,7 @@ def table() -> str:
     machines = ", ".join(sorted({comparison.machine for comparison in comparisons.values()}))
     footer = (
         "The data is synthetic, and the times are measured CPU time per instance. ± is half the 95 % interval "
-        "(Student's t) of the paired difference over instances, for the agent of the leaderboard's first seed. "
+        "(Student's t) of the paired difference over instances, for one training within the task's budget. "
         f"Written by `python -m benchmarks.beam FOLDER`; {machines}."
     )
     return f"{markdown_grid(headers, rows)}\n\n{footer}\n"

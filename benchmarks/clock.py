@@ -31,7 +31,7 @@ class Case(NamedTuple):
     methods: tuple[str, ...]
 
 
-_FOR_CHUNKS = ("two_stage_sampled", "ruin_recreate", "planner")
+_FOR_CHUNKS = ("two_stage_beam", "vmr2l_sampled", "ruin_recreate", "planner")
 _FOR_MISSIONS = ("two_stage_beam", "two_stage_sampled", "hardest_first_sampled", "annealing")
 
 CASES = {
@@ -39,7 +39,7 @@ CASES = {
     "calibrated": Case("vm", {"n_pms": 280}, (*_FOR_CHUNKS, "exact")),
     "pods": Case("vm", {"source": "pods", "objective": "cpu:4"}, _FOR_CHUNKS),
     "gpus": Case("vm", {"source": "gridlocked", "objective": "gpu:1", "max_moves": 40}, _FOR_CHUNKS),
-    "fill": Case("vm", {"source": "gridlocked", "objective": "fill"}, ("two_stage_sampled", "ruin_recreate")),
+    "fill": Case("vm", {"source": "gridlocked", "objective": "fill"}, ("vmr2l_sampled", "ruin_recreate")),
     "empty": Case("vm", {"objective": "empty"}, ("emptying",)),
     "pending": Case("vm", {"objective": "pending", "n_pms": 30}, ("room", "exact")),
     "dcmrta": Case("missions", {"preset": "dcmrta"}, _FOR_MISSIONS),

@@ -35,7 +35,7 @@ GPUS, MIGRATION, ROBOTS, TECHNICIANS = choose_tasks("vm-gpus,storage-migration,m
 DEFAULT_MIGRATION = replace(MIGRATION, params={**MIGRATION.params, "devices": "H,M", "source": "workstation,phased"})
 
 TASKS_AND_FILES = {
-    "gpus": (GPUS, GPU_WEIGHTS),
+    "gpus": (replace(GPUS, configs={"two_stage": "vm/vmr2l"}), GPU_WEIGHTS),  # this rule reads the arrays
     "migration_m": (DEFAULT_MIGRATION, MIGRATION_WEIGHTS["H,M"]),
     "migration_l_ssd": (MIGRATION, MIGRATION_WEIGHTS["H,L_SSD"]),
     "dcmrta": (ROBOTS, LINEAR_WEIGHTS["dcmrta"]),

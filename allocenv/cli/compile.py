@@ -46,7 +46,7 @@ JOBS = {
     ),
     "task": (f"evaluate task {_ALL_METHODS} && {_trainings('task')}",),
     "missions": (
-        f"evaluate missions {_ALL_METHODS} && {_trainings('missions')}",
+        f"evaluate missions {_ALL_METHODS} && {_trainings('missions', 'tree')}",
         "data generate missions --out mission.json && plan missions --input mission.json --seconds 1",
     ),
     "budget": (

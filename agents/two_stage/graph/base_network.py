@@ -15,7 +15,7 @@ from allocenv.core.graph import Graph, GraphSchema
 from allocenv.utils.errors import UserError
 
 # The cost of building and scoring a graph, for each round of its schema, as charged to the counted clock
-SECONDS_PER_ROUND = 1e-3
+SECONDS_PER_ROUND = 3e-3
 SECONDS_PER_NODE = 5e-7
 SECONDS_PER_EDGE = 2e-8
 

@@ -24,7 +24,7 @@ def setting(problem="vm", network="graph"):
     """Return an untrained policy, its problem, and some instances."""
     tables = {"problem": problem, "agent": "two_stage", "params": PARAMS[problem], "agent_params": {"network": network}}
     agent = untrained_agent(RunConfig.load(tables).for_acting())
-    return agent.policy(), agent.problem, agent.problem.validation_instances(4)
+    return agent.policy(), agent.problem, agent.problem.validation_instances(8)
 
 
 @pytest.mark.parametrize("network", ["graph", "tree"])
