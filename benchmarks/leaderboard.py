@@ -14,11 +14,7 @@ import sys
 from collections.abc import Sequence
 from pathlib import Path
 
-import numpy as np
-from matplotlib.figure import Figure
-
 import allocenv
-from allocenv.core.charts import COLOURS, DARK
 from allocenv.evaluation.suite.anchors import stored_anchors
 from allocenv.evaluation.suite.files import leaderboard_records
 from allocenv.evaluation.suite.records import Record
@@ -33,7 +29,6 @@ from allocenv.utils.provenance import provenance
 from benchmarks.cells import ALGORITHMS, Board
 from benchmarks.pages import ROOT, STORED, replace_table
 
-OUR_AGENT = "two_stage"
 N_SEEDS = 5
 PROBE_TOLERANCE = 0.03  # beyond the range of a cell's seeds, since another processor trains as another seed would
 
@@ -43,7 +38,6 @@ FAMILIAR_TO_GENERALIST = ("vm-chunks", REAL)  # it has trained on the VM sizes o
 PAGE = ROOT / "docs" / "benchmark.md"
 FRONT_PAGE = ROOT / "README.md"
 PICTURES = ROOT / "docs" / "pictures"
-BAR_HEIGHT = 0.38
 
 
 def run_stale_cells(folder: Path, algorithms: Sequence[str], tasks: Sequence[str], processes: int | None) -> None:
@@ -113,30 +107,6 @@ def tables() -> dict[tuple[Path, str], str]:
         (PAGE, "tasks"): _tasks_table(),
         (PAGE, "real_tasks"): _real_tasks_table(),
     }
-
-
-def plot_our_scores(results: BenchmarkResults) -> Figure:
-    """Return the front page's plot: a bar for our agent's mean score on each task and track, and a dot per seed."""
-    figure = Figure(figsize=(8, 4.8), layout="constrained")
-    axes = figure.add_subplot()
-
-    tracks = {SYNTHETIC: ("synthetic data", COLOURS[0], -1), REAL: ("real or published data", COLOURS[1], 1)}
-    for track, (label, colour, side) in tracks.items():
-        tasks = results.tasks_of(track)
-        rows = np.array([TASKS.index(task) for task in tasks]) + side * BAR_HEIGHT / 2
-        scores = np.array([list(results.task_scores(OUR_AGENT, task.name, track).values()) for task in tasks])
-
-        axes.barh(rows, scores.mean(axis=1), BAR_HEIGHT, color=colour, label=label)
-        axes.plot(scores, rows, "o", markersize=3.5, color="black", markerfacecolor="white", markeredgewidth=0.7)
-
-    axes.axvline(1, color=DARK, linestyle="--", linewidth=1)
-    axes.set_xticks([0, 0.5, 1], ["0\nthe naive method", "0.5", "1\nthe best rule"])
-    axes.set_yticks(range(len(TASKS)), [task.name for task in TASKS])
-    axes.set_ylim(len(TASKS) - 0.5, -0.5)
-    axes.set_title("The score of our agent on each task; a dot is one training", loc="left", fontsize=11)
-    axes.spines[["top", "right"]].set_visible(False)
-    figure.legend(loc="outside lower center", ncols=2, frameon=False)
-    return figure
 
 
 def _short_ranking(results: BenchmarkResults) -> str:
@@ -217,7 +187,9 @@ def main() -> None:
         replace_table(page, name, table)
 
     results = stored_results()
-    figures = {"scores": plot_our_scores(results), "benchmark": results.figure(), "curves": results.curves_figure()}
+    with_curves = [record for record in results.records if record.curve and not record.is_stale]
+    curves = BenchmarkResults(choose_tasks([record.task for record in with_curves]), with_curves).curves_figure()
+    figures = {"benchmark": results.figure(), "curves": curves}
     for name, figure in figures.items():
         write_atomically(PICTURES / f"{name}.png", to_png(figure))
 
