@@ -109,6 +109,20 @@ def test_predict_needs_a_graph_of_as_many_rows_as_the_arrays():
         agent.predict(allocenv.make("vm", **SMALL).reset(seed=0)[0])
 
 
+def test_the_pretrained_agent_plays_the_same_episode_from_observations_alone():
+    agent = allocenv.load("vm_two_stage")
+    env = agent.make_env(n_pms=20, max_moves=8)
+    (instance,) = env.problem.validation_instances(1)
+    (episode,) = rollout(env.problem, [instance], agent.policy(env.problem))
+
+    obs, info = env.reset(options={"instance": instance})
+    for expected_action in episode.actions.ravel():
+        assert agent.predict(obs)[0] == expected_action
+        obs, *_, info = env.step(expected_action)
+
+    assert info["metrics/gain"] > 0
+
+
 def test_an_agent_on_arrays_acts_in_an_environment_with_a_graph(tiny_agent):
     obs, _ = allocenv.make("vm", graph=True, **SMALL).reset(seed=0)
     assert obs["action_mask"][tiny_agent("ppo").actor().predict(obs)[0]]
