@@ -7,7 +7,7 @@ import torch
 from allocenv.agents.two_stage import TwoStagePolicy
 from allocenv.agents.two_stage.base_network import Widths
 from allocenv.agents.two_stage.compiled.kernels import FORBIDDEN
-from allocenv.agents.two_stage.decoding import _mask_unlikely_stop, allowed_placements
+from allocenv.agents.two_stage.decoding import allowed_placements, mask_unlikely_stop
 from allocenv.agents.two_stage.network import TwoStageNetwork
 from allocenv.core.batch import Batch
 from allocenv.problems.registry import make_problem
@@ -63,7 +63,7 @@ def test_a_stop_is_masked_unless_it_is_very_likely_or_the_only_choice():
     logits = np.log(np.array([[0.7, 0.2, 0.1], [0.9, 0.06, 0.04], [1.0, 1.0, 1.0]]))
     logits[2, 1:] = FORBIDDEN
 
-    _mask_unlikely_stop(logits, stop_slot)
+    mask_unlikely_stop(logits, stop_slot)
 
     assert (logits[:, stop_slot] == FORBIDDEN).tolist() == [True, False, False]
     assert logits.argmax(-1).tolist() == [1, stop_slot, stop_slot]
