@@ -187,7 +187,7 @@ def topological_order(n_tasks: int, precedences: Iterable[Precedence]) -> list[i
     Raises:
         CycleError: the precedences form a cycle. The second argument of the error lists its tasks.
     """
-    sorter = TopologicalSorter[int](dict.fromkeys(range(n_tasks), ()))
+    sorter: TopologicalSorter[int] = TopologicalSorter(dict.fromkeys(range(n_tasks), ()))
     for first, second in precedences:
         sorter.add(second, first)
     sorter.prepare()
