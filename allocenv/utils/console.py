@@ -95,8 +95,12 @@ def summary_table(
 @contextmanager
 def spinner(console: Console) -> Iterator[Callable[[str], None]]:
     """Show a spinner with the elapsed time, and yield a function that sets its text. Only a terminal shows it."""
+    if not _can_erase(console):
+        yield lambda text: None
+        return
+
     columns = (SpinnerColumn(), TextColumn("{task.description}", markup=False), TimeElapsedColumn())
-    with Progress(*columns, console=console, transient=True, disable=not _can_erase(console)) as progress:
+    with Progress(*columns, console=console, transient=True) as progress:
         task = progress.add_task("")
         yield lambda text: progress.update(task, description=text)
 
