@@ -32,9 +32,11 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 @pytest.hookimpl(wrapper=True)
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> Generator[None, None, None]:
-    """Mark the notebooks as slow, skip what Windows lacks, and give every test a group that runs in one process."""
+    """Mark the notebooks as long, skip what Windows lacks, and give every test a group that runs in one process."""
     for item in items:
         if item.path.suffix == ".ipynb":
+            item.add_marker(pytest.mark.long)
+        if item.get_closest_marker("long"):
             item.add_marker(pytest.mark.slow)
         if posix := item.get_closest_marker("posix"):
             item.add_marker(pytest.mark.skipif(sys.platform == "win32", reason=f"needs {posix.args[0]}"))

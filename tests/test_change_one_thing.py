@@ -37,7 +37,7 @@ def learned_weights(run_name):
     return fingerprint(allocenv.load(run / "checkpoints" / "last").weights["score_out.2.weight"].numpy())
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.usefixtures("_saved_files")
 def test_the_page_runs_and_each_change_trains_another_agent(succeeds):
     for command in COMMANDS:

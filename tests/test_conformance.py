@@ -172,7 +172,7 @@ def discounted_return(problem, rewards):
     return rewards @ DISCOUNT**steps
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @every_problem
 def test_discounted_rewards_order_policies_as_the_objective_does(name):
     params = {"max_requests": 8_000} if name == "storage" else {}

@@ -155,7 +155,7 @@ def allocator_state(folder: Path) -> Written:
     return [path], read
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("write", "n_positions"),
     [

@@ -110,12 +110,12 @@ def fail_every_write(cli, command, earlier_command=None):
     return undisturbed.n_writes
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_train(cli):
     assert fail_every_write(cli, ["train", "packing.toml", "--no-progress"]) > 30
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_train_for_longer(cli):
     command = ["train", "packing.toml", "--no-progress"]
     assert fail_every_write(cli, [*command, "--set", "train.total_steps=12"], earlier_command=command) > 10

@@ -25,7 +25,7 @@ def test_a_pretrained_agent_is_close_to_the_tuned_rule(name):
     assert value_relative_to_the_rule(name) > 0.95
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_short_training_from_rewards_alone_goes_most_of_the_way(tmp_path):
     overrides = {"train.total_steps": 40_960, "train.n_eval_episodes": 1}
     run = allocenv.train("budget", overrides=overrides, out=tmp_path, progress=False)

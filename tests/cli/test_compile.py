@@ -11,7 +11,7 @@ def test_every_problem_has_jobs():
     assert JOBS.keys() == REGISTRY.keys()
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_later_commands_find_all_their_kernels(tmp_path):
     environment = environment_with_cache(tmp_path)
 

@@ -143,7 +143,7 @@ def test_an_untested_version_of_numba_gets_the_fallback(monkeypatch, tmp_path):
     assert paused.seconds() > paused_before  # compiling does not count against time limits
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_first_step_compiles_few_functions(tmp_path):
     """Only this test would notice if a new version of numba defeated the savings of `jit/dispatcher.py`."""
     code = """
@@ -276,7 +276,7 @@ print(json.dumps(rewards))
 """
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_environments_give_the_same_rewards_without_the_compiler(tmp_path, capsys):
     environment = environment_with_cache(tmp_path, NUMBA_DISABLE_JIT="1")
     as_python = json.loads(run_python("-c", EPISODES, environment=environment))

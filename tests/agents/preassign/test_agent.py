@@ -160,7 +160,7 @@ def test_the_number_of_updates_follows_the_rounds_however_many_are_played_at_onc
     assert agent.round_buffer.count >= n_envs
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_short_training_improves(tmp_path):
     config = RunConfig.load(TINY_RUN, {"train.total_steps": 60, "train.n_envs": 12, "train.checkpoint_every": 60})
     result = train(config, tmp_path, progress=False)
@@ -176,7 +176,7 @@ def test_a_short_training_improves(tmp_path):
     assert mean_net_value("last", tries=8) > mean_net_value("step-0000000000")
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_last_checkpoint_reaches_the_optimum_of_almighty_in_one_attempt(tmp_path):
     config = RunConfig.load("task/preassign_almighty")
     train(config, tmp_path, progress=False)

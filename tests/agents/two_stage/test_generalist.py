@@ -132,7 +132,7 @@ def test_configs_that_cannot_share_a_trunk_are_refused(configs):
         RunConfig.load("vm/generalist", [f"agent_params.configs={configs}", "agent_params.set=[]"]).agent_params.load(0)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("problem_name", REGISTRY)
 def test_the_pretrained_generalist_gains_more_than_half_as_much_on_the_naive_method_as_the_rule(problem_name):
     """Just beating the naive method would not do, since random play does that on some problems."""

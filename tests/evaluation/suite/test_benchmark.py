@@ -214,7 +214,7 @@ def test_a_damaged_record_is_run_again():
 @pytest.mark.slow
 @pytest.mark.posix("fork")
 def test_killed_and_resumed_in_two_processes_it_gives_the_scores_of_one(cli):
-    arguments = ["benchmark", "two_stage", "random", "--tasks", "budget,missions-robots", "--quick"]
+    arguments = ["benchmark", "two_stage", "random", "--tasks", "budget,voting", "--quick"]
     process = subprocess.Popen([sys.executable, "-m", "allocenv", *arguments, "--processes", "2", "--out", "killed"])
     wait_until(lambda: record_files(Path("killed/quick")) or process.poll() is not None)
     process.kill()

@@ -89,7 +89,7 @@ def test_a_missing_invalid_or_empty_path_is_refused(name: str, path: str, tmp_pa
         read_cluster(tmp_path / path)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_mutated_documents_give_a_legal_plan_or_one_clear_line() -> None:
     tally = run(N_MUTATIONS, 0)
 

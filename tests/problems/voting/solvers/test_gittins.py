@@ -43,7 +43,7 @@ def test_a_tie_comes_before_a_clear_vote_even_beyond_the_table():
     assert tie > clear_vote > rules.STOP
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_stored_table_beats_the_rule_on_the_task_of_the_benchmark():
     problem = Voting(questions=16, budget=3.0, max_samples=12)
     replay = Replay(problem.validation_instances(8000), problem.selection_settings)

@@ -114,7 +114,7 @@ def test_the_solver_reports_what_the_policy_earns():
     assert -solution.objective == pytest.approx(earned_by_pretrained(problem, [mission])[0])
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("preset", "weights", "rule_name", "factor"),
     [
