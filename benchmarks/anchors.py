@@ -15,41 +15,34 @@ from allocenv.evaluation.suite.tasks import TASKS, choose_tasks
 from allocenv.problems.registry import spec_of
 from allocenv.utils.io import read_json_object, write_atomically
 
-# A search is slow, so it runs only on the first instances.
-SEARCH_SECONDS = 0.5
-N_SEARCHED = 50
-SEARCHES = ("annealing", "exact", "planner", "oracle_planner")
+SEARCH_SECONDS = 0.5  # of the counted clock, for each instance
 
 
 def measure(task: Task, track: str) -> Anchors:
     """Run the task's baselines on a test set."""
     problem, instances = task.test_sets[track].load(task.problem)
     naive = baseline_objectives(problem, instances, task.naive)
-    rule = baseline_objectives(problem, instances, task.rule)
+    rule = baseline_objectives(problem, instances, task.rule_on(track))
     anchors = replace(Anchors.of(naive, rule), higher_is_better=bool(problem.maximises))
 
     def ceiling(method: str | None) -> float | None:
         if method is None:
             return None
-
-        n_instances = N_SEARCHED if method in SEARCHES else len(instances)
-        objectives = baseline_objectives(problem, instances[:n_instances], method, SEARCH_SECONDS)
-        return float(anchors.scores_on_first(objectives).mean())
+        return anchors.score(float(baseline_objectives(problem, instances, method, SEARCH_SECONDS).mean()))
 
     sources = tuple(filter(None, map(spec_of(problem).report.source, instances)))
     return replace(anchors, search=ceiling(task.search), oracle=ceiling(task.oracle), sources=sources)
 
 
 def main() -> None:
-    stored = read_json_object(ANCHORS_FILE)
-
     for task in choose_tasks(sys.argv[1:] or "all"):
-        stored[task.name] = {}
+        by_track = {}
         for track in task.test_sets:
             anchors = measure(task, track)
-            stored[task.name][track] = asdict(anchors.converted())
+            by_track[track] = asdict(anchors.converted())
             print(f"{task.name}, {track}: {anchors.standard_errors:.0f} standard errors apart")
 
+        stored = read_json_object(ANCHORS_FILE) | {task.name: by_track}  # another process may measure other tasks
         document = {task.name: stored[task.name] for task in TASKS if task.name in stored}
         write_atomically(ANCHORS_FILE, json.dumps(document, indent=1) + "\n")
 

@@ -28,14 +28,17 @@ from allocenv.evaluation.suite.task import Task
 from allocenv.evaluation.suite.tasks import choose_tasks
 from allocenv.problems.missions.solvers.registry import LINEAR_WEIGHTS
 from allocenv.problems.storage.solvers.registry import MIGRATION_WEIGHTS
-from allocenv.problems.vm.solvers.look_ahead import GPU_WEIGHTS
+from allocenv.problems.vm.solvers.linear import LINEAR_WEIGHTS as VM_WEIGHTS
 from allocenv.utils.io import write_atomically
 
-GPUS, MIGRATION, ROBOTS, TECHNICIANS = choose_tasks("vm-gpus,storage-migration,missions")
+CHUNKS, PODS, GPUS = choose_tasks("vm-chunks,vm-pods,vm-gpus")
+MIGRATION, ROBOTS, TECHNICIANS = choose_tasks("storage-migration,missions")
 DEFAULT_MIGRATION = replace(MIGRATION, params={**MIGRATION.params, "devices": "H,M", "source": "workstation,phased"})
 
 TASKS_AND_FILES = {
-    "gpus": (replace(GPUS, configs={"two_stage": "vm/vmr2l"}), GPU_WEIGHTS),  # this rule reads the arrays
+    "chunks": (CHUNKS, VM_WEIGHTS["cpu:16"]),
+    "pods": (PODS, VM_WEIGHTS["cpu:4"]),
+    "gpus": (GPUS, VM_WEIGHTS["gpu:1"]),
     "migration_m": (DEFAULT_MIGRATION, MIGRATION_WEIGHTS["H,M"]),
     "migration_l_ssd": (MIGRATION, MIGRATION_WEIGHTS["H,L_SSD"]),
     "dcmrta": (ROBOTS, LINEAR_WEIGHTS["dcmrta"]),

@@ -26,6 +26,7 @@ class TestSet:
         params: the problem's parameters.
         instances: an instance set of the problem. Without one, they are sampled with seeds that training never uses.
         origin: where the data comes from, for pages.
+        rule: the method that scores 1 on them, where that is not the task's.
     """
 
     __test__ = False  # tells pytest that this is no test
@@ -34,6 +35,7 @@ class TestSet:
     params: Mapping[str, Any] = field(default_factory=dict)
     instances: str | None = None
     origin: str = "synthetic"
+    rule: str | None = None
 
     def load(self, problem_name: str) -> tuple[Problem, list[Instance]]:
         """Return the problem, sized to fit the instances, and the instances. Raises MissingData without their files."""
@@ -78,6 +80,10 @@ class Task:
     search: str | None = None
     oracle: str | None = None
     configs: Mapping[str, str] = field(default_factory=dict)
+
+    def rule_on(self, track: str) -> str:
+        """Return the method that scores 1 on a track."""
+        return self.test_sets[track].rule or self.rule
 
     def for_validation(self) -> "Task":
         """Return the task with other instances of the same kind and number in place of its test sets.

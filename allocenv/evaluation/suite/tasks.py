@@ -26,11 +26,16 @@ TASKS = (
         params=_VARIED_VMS,
         decisions=25_600,
         naive="greedy",
-        rule="look_ahead",
+        rule="linear",
         search="planner",
         test_sets={
             SYNTHETIC: TestSet(500, _VARIED_VMS),
-            REAL: TestSet(20, instances="t1", origin="T1: simulated changes to one real snapshot from ByteDance"),
+            REAL: TestSet(
+                20,
+                instances="t1",
+                origin="T1: simulated changes to one real snapshot from ByteDance",
+                rule="look_ahead",
+            ),
         },
     ),
     Task(
@@ -50,7 +55,7 @@ TASKS = (
         params=_SMALL_PODS,
         decisions=25_600,
         naive="greedy",
-        rule="look_ahead",
+        rule="linear",
         search="planner",
         test_sets={SYNTHETIC: TestSet(160, _SMALL_PODS)},
     ),
@@ -118,7 +123,7 @@ TASKS = (
         decisions=250_000,
         naive="earliest_start",
         rule="linear",
-        search="annealing",
+        search="two_stage_beam",
         test_sets={
             SYNTHETIC: TestSet(500, {"preset": "dcmrta"}),
             REAL: TestSet(

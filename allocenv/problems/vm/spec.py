@@ -1,12 +1,16 @@
 """The problem spec for VM rescheduling: its solvers and instance sets."""
 
+from collections.abc import Mapping
+
 from allocenv.core.instance_sets import SAMPLED_SETS
 from allocenv.core.report import Baselines, Report
+from allocenv.core.solver import SolverSpec
 from allocenv.core.spec import ProblemSpec
 from allocenv.problems.vm.instances.sets import INSTANCE_SETS, VERSION
 from allocenv.problems.vm.problem import VMRescheduling
-from allocenv.problems.vm.solvers.large.divide_and_conquer import divide_if_large
-from allocenv.problems.vm.solvers.look_ahead import GPU_OBJECTIVE, LookAhead
+from allocenv.problems.vm.solvers.large.divide_and_conquer import divide_if_large, is_large
+from allocenv.problems.vm.solvers.linear import GPU_OBJECTIVE, is_tuned_for
+from allocenv.problems.vm.solvers.look_ahead import LookAhead
 from allocenv.problems.vm.solvers.registry import solvers_for
 
 
@@ -15,7 +19,7 @@ def baselines(problem: VMRescheduling) -> Baselines:
     rule = "look_ahead"
     if problem.places_vms:
         rule = "ejection"
-    elif problem.objective == GPU_OBJECTIVE:
+    elif "linear" in solvers_for(problem) and is_tuned_for(problem):
         rule = "linear"
 
     has_graph_agent = problem.graph_schema is not None and problem.objective != GPU_OBJECTIVE
@@ -24,10 +28,22 @@ def baselines(problem: VMRescheduling) -> Baselines:
     )
 
 
+def adapt_portfolio(problem: VMRescheduling, solvers: Mapping[str, SolverSpec]) -> dict[str, SolverSpec]:
+    """Return the planner's portfolio. Unless the cluster is large, the rule `linear` gives the search a start.
+
+    On validation clusters, that gains as much as the pretrained agent's beam, and needs no torch. It is the slowest of
+    the starts, and so comes last.
+    """
+    portfolio = divide_if_large(problem, solvers)
+    if "linear" in portfolio and not is_large(problem):
+        portfolio["linear"] = portfolio.pop("linear")._replace(role="start")
+    return portfolio
+
+
 SPEC = ProblemSpec(
     VMRescheduling,
     solvers=solvers_for,
-    adapt_portfolio=divide_if_large,
+    adapt_portfolio=adapt_portfolio,
     instance_sets=SAMPLED_SETS | {name: instances.description for name, instances in INSTANCE_SETS.items()},
     instance_set_params={name: instances.params for name, instances in INSTANCE_SETS.items()},
     instance_set_version=VERSION,

@@ -15,6 +15,7 @@ from allocenv.wrappers.sb3 import AllocVecEnv
 TRAIN_AND_DIE = """
 import os, signal, sys, warnings
 warnings.simplefilter("error")
+warnings.filterwarnings("ignore", category=DeprecationWarning, module="matplotlib")  # an old one, with a new pyparsing
 from allocenv.agents.config import RunConfig
 from allocenv.agents.files import checkpoint
 from allocenv.agents.training.loop import train

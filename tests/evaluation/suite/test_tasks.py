@@ -82,7 +82,7 @@ def test_the_anchors_were_measured_on_these_instances(task, track):
 def test_the_anchors_were_measured_with_this_rule(task, track):
     problem, instances = replace(task.test_sets[track], size=N_RULE_PROBES).load(task.problem)
 
-    objectives = baseline_objectives(problem, instances, task.rule)
+    objectives = baseline_objectives(problem, instances, task.rule_on(track))
 
     expected = unpack(stored_anchors()[task.name][track].rule_objectives)[:N_RULE_PROBES]
     np.testing.assert_allclose(objectives, expected, rtol=1e-6)

@@ -22,6 +22,7 @@ from allocenv.problems.vm.instances.calibrated import (
 from allocenv.problems.vm.model import Dimensions
 from allocenv.problems.vm.units import UNITS
 
+FAMILY_SOURCE = "synthetic family"  # in `Cluster.source`
 RESOURCES = ("cpu", "memory")
 ARRIVALS_PER_PM = 60  # the VMs that are offered to each machine; those that do not fit are dropped
 
@@ -87,7 +88,7 @@ def family_cluster(family: Family, n_pms: int, rng: np.random.Generator, n_cells
     n_vms = len(bin_of)
 
     return Cluster(
-        source="synthetic",
+        source=FAMILY_SOURCE,
         cell_resources=RESOURCES,
         host_resources=(),
         n_cells=n_cells,

@@ -1,12 +1,10 @@
 """The rule `look_ahead`: move the VM that gains most within a few moves, or that makes room for one that does.
 
 `greedy` only makes moves with an immediate gain. This rule also makes moves that set up a later gain, using only the
-agent's observation, so it is the baseline for agents to beat. For freeing whole GPUs, that is `linear`, a tuned
-weighted sum of all the observed features.
+agent's observation, so it is the baseline for agents to beat. On some clusters, `linear.py` has a better one.
 """
 
 from dataclasses import dataclass
-from pathlib import Path
 
 import numpy as np
 
@@ -14,7 +12,6 @@ from allocenv.core import Array, FloatArray, Instance, IntArray, Problem
 from allocenv.core.batch import Batch
 from allocenv.core.clock import perf_counter
 from allocenv.core.interface import with_interface
-from allocenv.core.linear_rule import read_linear_rule
 from allocenv.core.replay import best_solution
 from allocenv.core.rollout import Policy, rollout
 from allocenv.core.solver import Solution, SolverOptions
@@ -25,9 +22,6 @@ from allocenv.problems.vm.solvers.actions import actions_of, moves_of
 from allocenv.utils.errors import UserError
 
 PRIORITY = 100.0  # a weight that outranks all tuned ones
-
-GPU_OBJECTIVE = "gpu:1"
-GPU_WEIGHTS = Path(__file__).with_name("linear.safetensors")  # tuned on the source `gridlocked`
 
 MAX_BONUS = 0.5  # for `Completion`
 
@@ -124,19 +118,11 @@ class LookAhead:
         return scores
 
     def solve(self, problem: Problem, instance: Instance, options: SolverOptions) -> Solution:
-        """Follow the rule for one episode; see `_follow`."""
-        return _follow(self, "look_ahead", problem, instance, options)
+        """Follow the rule for one episode; see `follow_rule`."""
+        return follow_rule(self, "look_ahead", problem, instance, options)
 
 
-def solve_linearly(problem: Problem, instance: Instance, options: SolverOptions) -> Solution:
-    """Follow the rule `linear` for one episode. It stops only if no VM can move; see `_follow`."""
-    rule = read_linear_rule(GPU_WEIGHTS)
-    slot_weights = rule.slot.copy()
-    slot_weights[columns.IS_STOP_SLOT] = -PRIORITY
-    return _follow(rule._replace(slot=slot_weights), "linear", problem, instance, options)
-
-
-def _follow(rule: Policy, name: str, problem: Problem, instance: Instance, options: SolverOptions) -> Solution:
+def follow_rule(rule: Policy, name: str, problem: Problem, instance: Instance, options: SolverOptions) -> Solution:
     """Follow a rule for one episode or until the time is up, and drop trailing moves that do not pay off."""
     start_time = perf_counter()
     step_seconds = SECONDS_PER_STEP + problem.step_seconds(instance)

@@ -18,7 +18,8 @@ from allocenv.problems.vm.solvers.actions import actions_of, moves_of, target_of
 from allocenv.problems.vm.solvers.baselines import filter_score, pop, vector_packing
 from allocenv.problems.vm.solvers.exact.solver import TOLERANCE, solve_exact
 from allocenv.problems.vm.solvers.greedy import greedy
-from allocenv.problems.vm.solvers.look_ahead import GPU_OBJECTIVE, Completion, LookAhead, solve_linearly
+from allocenv.problems.vm.solvers.linear import solve_linearly
+from allocenv.problems.vm.solvers.look_ahead import Completion, LookAhead
 from allocenv.problems.vm.solvers.ordering import order_moves
 from allocenv.problems.vm.solvers.packing.drain import drain
 from allocenv.problems.vm.solvers.packing.ejection import eject
@@ -179,7 +180,7 @@ SOLVERS = {
 }
 
 SINGLE_NODE_SOLVERS = SOLVERS | {"look_ahead": SolverSpec(LookAhead().solve, "start")}
-GPU_SOLVERS = SINGLE_NODE_SOLVERS | {"linear": SolverSpec(solve_linearly, "none", learned=True)}
+GRAPH_SOLVERS = SINGLE_NODE_SOLVERS | {"linear": SolverSpec(solve_linearly, "none", learned=True)}
 
 # Emptying machines requires tight packing, which takes more than a few moves of foresight.
 EMPTYING_SOLVERS = SOLVERS | {
@@ -213,10 +214,8 @@ def solvers_for(problem: VMRescheduling) -> dict[str, SolverSpec]:
         return FILL_SOLVERS
     if problem.rules.load_weight:
         return BALANCING_SOLVERS
-    if problem.objective == GPU_OBJECTIVE:
-        return GPU_SOLVERS
     if _only_frees_single_nodes(problem):
-        return SINGLE_NODE_SOLVERS
+        return SINGLE_NODE_SOLVERS if problem.no_graph_condition else GRAPH_SOLVERS
     if _only_empties(problem) and problem.goal is None:
         return EMPTYING_SOLVERS
     return SOLVERS

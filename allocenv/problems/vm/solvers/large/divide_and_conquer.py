@@ -96,13 +96,18 @@ def count_parts(n_pms: int, max_moves: int) -> int:
     return max(min(n_pms // PMS_PER_PART, max_moves // MIN_MOVES_PER_PART), 1)
 
 
+def is_large(problem: VMRescheduling) -> bool:
+    """Return whether the planner divides the problem's clusters."""
+    return count_parts(problem.dims.pms, problem.max_moves) >= MIN_PARTS
+
+
 def divide_if_large(problem: VMRescheduling, solvers: Mapping[str, SolverSpec]) -> dict[str, SolverSpec]:
     """Return the planner's portfolio, in which agents and rules work on parts if the cluster is large.
 
     They then run before the searches, agents first, and may take all the time: on such a cluster, a search is too slow
     to make up for an unfinished episode. The other solvers still see the whole cluster.
     """
-    if count_parts(problem.dims.pms, problem.max_moves) < MIN_PARTS:
+    if not is_large(problem):
         return dict(solvers)
 
     agents = [name for name, spec in solvers.items() if spec.learned and spec.role != "none"]

@@ -18,10 +18,10 @@ from allocenv.problems.vm.instances.calibrated import calibrated_cluster
 from allocenv.problems.vm.problem import VMRescheduling
 from allocenv.problems.vm.solvers.actions import actions_of, moves_of
 from allocenv.problems.vm.solvers.large import divide_and_conquer
-from allocenv.problems.vm.solvers.large.divide_and_conquer import Divided, divide_if_large
+from allocenv.problems.vm.solvers.large.divide_and_conquer import Divided
 from allocenv.problems.vm.solvers.large.division import Divider
 from allocenv.problems.vm.solvers.large.reunion import best_moves, rate_moves
-from allocenv.problems.vm.solvers.registry import PENDING_SOLVERS, SOLVERS, as_solver, solvers_for
+from allocenv.problems.vm.solvers.registry import PENDING_SOLVERS, SOLVERS, as_solver
 from allocenv.tools.vm.scenarios import close_machines, evacuate
 from allocenv.utils.errors import UserError
 from tests.reference import vm_reference as reference
@@ -293,10 +293,10 @@ def test_a_solver_that_fails_on_every_part_is_not_taken_for_one_that_finds_nothi
         solve(Divided(lambda problem, cluster, options: fail(problem), n_parts=2), problem)
 
 
-def test_a_tuned_rule_that_is_only_a_baseline_does_not_join_the_planner():
+def test_the_rule_on_the_graph_does_not_join_the_planner():
     problem = VMRescheduling(source="gridlocked", objective="gpu:1", n_pms=1_000, max_moves=200)
 
-    portfolio = divide_if_large(problem, solvers_for(problem))
+    portfolio = default_portfolio(problem)
 
     assert isinstance(portfolio["look_ahead"].solver, Divided)
     assert portfolio["linear"].role == "none"

@@ -1,0 +1,42 @@
+"""The rule `linear`: a tuned weighted sum of the features in the agent's graph.
+
+It is the best rule for whole GPUs, and on the synthetic families of clusters. With ByteDance's VM sizes, on which it
+was not tuned, it wastes moves and stays far behind `look_ahead`.
+"""
+
+from pathlib import Path
+
+from allocenv.core.graph_rule import read_graph_rule
+from allocenv.core.solver import Solution, SolverOptions
+from allocenv.problems.vm.cluster import Cluster
+from allocenv.problems.vm.instances.families import FAMILY_SOURCE
+from allocenv.problems.vm.instances.sources import FixedSource, MixedSource
+from allocenv.problems.vm.problem import VMRescheduling
+from allocenv.problems.vm.solvers.look_ahead import follow_rule
+
+GPU_OBJECTIVE = "gpu:1"
+
+#: The weights by the objective on which they were tuned. Amounts are in chunks, so the first suit any other size.
+LINEAR_WEIGHTS = {
+    "cpu:16": Path(__file__).with_name("chunks.safetensors"),
+    "cpu:4": Path(__file__).with_name("pods.safetensors"),
+    GPU_OBJECTIVE: Path(__file__).with_name("gpus.safetensors"),
+}
+
+
+def solve_linearly(problem: VMRescheduling, cluster: Cluster, options: SolverOptions) -> Solution:
+    """Follow the rule for one episode; see `follow_rule`."""
+    file = LINEAR_WEIGHTS.get(problem.objective, LINEAR_WEIGHTS["cpu:16"])
+    return follow_rule(read_graph_rule(file), "linear", problem, cluster, options)
+
+
+def is_tuned_for(problem: VMRescheduling) -> bool:
+    """Return whether the problem's clusters are of a kind on which the rule beats `look_ahead`."""
+    if problem.objective == GPU_OBJECTIVE:
+        return True
+
+    source = problem.clusters
+    if isinstance(source, MixedSource):
+        return False
+    clusters = source.clusters if isinstance(source, FixedSource) else [source.example]
+    return all(cluster.source == FAMILY_SOURCE for cluster in clusters)
