@@ -25,7 +25,7 @@ METHODS = {  # name -> label and marker
 
 def draw_quality_over_time() -> None:
     """Write the picture: one chart per instance set, with one point per method and time limit."""
-    figure, charts = panels("Fragment rate after 50 moves, with one counted second for each search", len(TITLES))
+    figure, charts = panels("Fragment rate after 50 moves, with time limits of 0.01, 0.1 and 1 s", len(TITLES))
     for axes, (name, title) in zip(charts, TITLES.items(), strict=True):
         _plot_methods(axes, read_results(STORED / name))
         axes.set(title=title, xscale="log", xlabel="measured CPU seconds per cluster")

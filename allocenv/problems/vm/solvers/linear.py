@@ -15,6 +15,7 @@ from allocenv.problems.vm.problem import VMRescheduling
 from allocenv.problems.vm.solvers.look_ahead import follow_rule
 
 GPU_OBJECTIVE = "gpu:1"
+SLOWDOWN = 5.0  # with its graph, a step takes three to seven times as long as one of `look_ahead`
 
 #: The weights by the objective on which they were tuned. Amounts are in chunks, so the first suit any other size.
 LINEAR_WEIGHTS = {
@@ -27,7 +28,7 @@ LINEAR_WEIGHTS = {
 def solve_linearly(problem: VMRescheduling, cluster: Cluster, options: SolverOptions) -> Solution:
     """Follow the rule for one episode; see `follow_rule`."""
     file = LINEAR_WEIGHTS.get(problem.objective, LINEAR_WEIGHTS["cpu:16"])
-    return follow_rule(read_graph_rule(file), "linear", problem, cluster, options)
+    return follow_rule(read_graph_rule(file), "linear", problem, cluster, options, SLOWDOWN)
 
 
 def is_tuned_for(problem: VMRescheduling) -> bool:

@@ -122,10 +122,15 @@ class LookAhead:
         return follow_rule(self, "look_ahead", problem, instance, options)
 
 
-def follow_rule(rule: Policy, name: str, problem: Problem, instance: Instance, options: SolverOptions) -> Solution:
-    """Follow a rule for one episode or until the time is up, and drop trailing moves that do not pay off."""
+def follow_rule(
+    rule: Policy, name: str, problem: Problem, instance: Instance, options: SolverOptions, slowdown: float = 1.0
+) -> Solution:
+    """Follow a rule for one episode or until the time is up, and drop trailing moves that do not pay off.
+
+    The counted clock takes each step to last `slowdown` times as long as one of `look_ahead`.
+    """
     start_time = perf_counter()
-    step_seconds = SECONDS_PER_STEP + problem.step_seconds(instance)
+    step_seconds = slowdown * (SECONDS_PER_STEP + problem.step_seconds(instance))
 
     def should_stop() -> bool:
         return options.stop() or perf_counter(step_seconds) - start_time > options.seconds
