@@ -136,6 +136,18 @@ def test_a_stored_set_is_a_list(name):
     evaluate_naive(name, instances="my_set")
 
 
+@pytest.mark.parametrize(
+    ("name", "source"), [("vm", "pods"), ("storage", "workstation"), ("budget", "boinf"), ("voting", "boinf")]
+)
+def test_a_stored_set_does_not_silently_replace_a_built_in_source(name, source):
+    members = list(islice(allocenv.make_problem(name, **SMALL_PARAMS[name]).instance_set("test"), 1))
+    write_set(Path(source), name, "test-v1", {}, members)
+
+    with pytest.raises(UserError, match="both a folder here and a built-in source"):
+        allocenv.make(name, source=source)
+    assert len(RunConfig.load(name, {"source": f"./{source}"}).make_problem().instance_supply.examples) == 1
+
+
 @pytest.mark.slow
 @every_problem
 def test_a_run_on_a_function_resumes_and_reloads(name):

@@ -2,11 +2,12 @@
 
 import logging
 from collections.abc import Mapping
+from functools import partial
 
 from allocenv.agents.acting import Agent
 from allocenv.agents.solvers.pretrained import pretrained_starts
-from allocenv.core import Problem
-from allocenv.core.solver import SolverSpec
+from allocenv.core import Instance, Problem
+from allocenv.core.solver import Solution, Solver, SolverOptions, SolverSpec
 from allocenv.problems.registry import solvers_of, spec_of
 from allocenv.utils.errors import UserError
 
@@ -27,7 +28,15 @@ def portfolio_with(agent: Agent, problem: Problem) -> Mapping[str, SolverSpec]:
     except UserError as error:
         _log.warning("Planning without the agent. %s", error)
         return default_portfolio(problem)
-    return _adapted(problem, {agent.name: SolverSpec(solver, "quick", learned=True), **_default_solvers(problem)})
+
+    portfolio = _adapted(problem, {agent.name: SolverSpec(solver, "quick", learned=True), **_default_solvers(problem)})
+    spec = portfolio[agent.name]
+    return portfolio | {agent.name: spec._replace(solver=partial(_solve_in_half_the_time, spec.solver))}
+
+
+def _solve_in_half_the_time(solver: Solver, problem: Problem, instance: Instance, options: SolverOptions) -> Solution:
+    """Run a solver that may be slow, and leave time for the rules, whose plan may be better than half an episode."""
+    return solver(problem, instance, options._replace(seconds=options.seconds / 2))
 
 
 def _default_solvers(problem: Problem) -> dict[str, SolverSpec]:

@@ -142,15 +142,21 @@ def is_supplied(source: object) -> bool:
     return not is_internal and not source_names(source)
 
 
-def find_supply(source: Any, types: tuple[type, ...], size_of: Callable[[T], Sequence[int]]) -> Supply[T] | None:
+def find_supply(
+    source: Any, types: tuple[type, ...], size_of: Callable[[T], Sequence[int]], built_in_names: Container[str] = ()
+) -> Supply[T] | None:
     """Return the instances of a source that `is_supplied`, and otherwise None. See `InstanceFunction` for the rest.
 
     Raises:
-        UserError: the source has none of the forms, or its instances are not of these types.
+        UserError: the source has none of the forms, its instances are not of these types, or it names both a stored
+            set and one of the problem's own sources.
     """
     if not is_supplied(source):
         return None
     if isinstance(source, str | os.PathLike):
+        if source in built_in_names:
+            advice = f"Write ./{source} for the folder, or rename it to use the built-in source"
+            raise UserError(f"source: {source} is both a folder here and a built-in source. {advice}.")
         if is_stored_set(source):
             return InstanceList([instance for _, instance in read_members(Path(source), types[0])])
         source = import_object(os.fspath(source))

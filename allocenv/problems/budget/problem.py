@@ -142,7 +142,7 @@ class Budget(Problem[State, Instance]):
 
     @cached_property
     def instance_supply(self) -> Supply[Instance] | None:
-        return find_supply(self.source, (Instance,), _size_of)
+        return find_supply(self.source, (Instance,), _size_of, (SYNTHETIC, *PUBLISHED_FILES))
 
     def sample_instance(self, rng: np.random.Generator) -> Instance:
         if self.instance_supply is not None:

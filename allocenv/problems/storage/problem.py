@@ -55,7 +55,7 @@ from allocenv.problems.storage.instances.sets import (
     with_other_future,
     with_other_held_out,
 )
-from allocenv.problems.storage.instances.sources import REAL_TRACES, TraceOptions
+from allocenv.problems.storage.instances.sources import REAL_TRACES, TraceOptions, known_traces
 from allocenv.problems.storage.instances.supplied import GeneratedWindows, ListedWindows, as_replay
 from allocenv.problems.storage.instances.synthetic import N_MIGRATION_TRACES, SET_SIZES, synthetic_traces
 from allocenv.problems.storage.invariants import check_episode
@@ -229,7 +229,7 @@ class Storage(Problem[Episode, Window]):
 
     @cached_property
     def instance_supply(self) -> Supply[Trace | Window] | None:
-        return find_supply(self.source, (Window, Trace), lambda instance: [len(instance)])
+        return find_supply(self.source, (Window, Trace), lambda instance: [len(instance)], known_traces())
 
     @cached_property
     def windows(self) -> WindowSource:

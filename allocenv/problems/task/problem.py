@@ -163,7 +163,7 @@ class TaskAllocation(Problem[Episode, Mission]):
 
     @cached_property
     def instance_supply(self) -> Supply[Mission] | None:
-        return find_supply(self.source, (Mission,), shape_of)
+        return find_supply(self.source, (Mission,), shape_of, ("generated", "published"))
 
     @cached_property
     def missions(self) -> Source:

@@ -33,7 +33,7 @@ from allocenv.problems.vm.graph.schema import SCHEMA
 from allocenv.problems.vm.graph.survey import allocate_survey
 from allocenv.problems.vm.graph.writing import write_graph
 from allocenv.problems.vm.instances.sets import named_set
-from allocenv.problems.vm.instances.sources import FixedSource, Source, find_source
+from allocenv.problems.vm.instances.sources import SOURCE_NAMES, FixedSource, Source, find_source
 from allocenv.problems.vm.objective import Objective, Rules, coefficients_of, compile_rules, term_rows
 from allocenv.problems.vm.observation import FEATURES_BY_OBSERVATION, FULL, Scale
 from allocenv.problems.vm.pending import waiting_mask
@@ -143,7 +143,7 @@ class VMRescheduling(Problem[Episode, Cluster]):
 
     @cached_property
     def instance_supply(self) -> Supply[Cluster] | None:
-        return find_supply(self.source, (Cluster,), model.dimensions_of)
+        return find_supply(self.source, (Cluster,), model.dimensions_of, SOURCE_NAMES)
 
     @cached_property
     def clusters(self) -> Source:

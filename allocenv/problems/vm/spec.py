@@ -1,11 +1,12 @@
 """The problem spec for VM rescheduling: its solvers and instance sets."""
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 
 from allocenv.core.instance_sets import SAMPLED_SETS
 from allocenv.core.report import Baselines, Report
 from allocenv.core.solver import SolverSpec
 from allocenv.core.spec import ProblemSpec
+from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.instances.sets import INSTANCE_SETS, VERSION
 from allocenv.problems.vm.problem import VMRescheduling
 from allocenv.problems.vm.solvers.large.divide_and_conquer import divide_if_large, is_large
@@ -34,10 +35,20 @@ def adapt_portfolio(problem: VMRescheduling, solvers: Mapping[str, SolverSpec]) 
     On validation clusters, that gains as much as the pretrained agent's beam, and needs no torch. It is the slowest of
     the starts, and so comes last.
     """
-    portfolio = divide_if_large(problem, solvers)
-    if "linear" in portfolio and not is_large(problem):
-        portfolio["linear"] = portfolio.pop("linear")._replace(role="start")
+    portfolio = divide_if_large(problem, {name: spec for name, spec in solvers.items() if name != "linear"})
+    if "linear" in solvers and not is_large(problem):
+        portfolio["linear"] = solvers["linear"]
     return portfolio
+
+
+def notes(problem: VMRescheduling, clusters: Sequence[Cluster]) -> list[str]:
+    """Return a warning if moves have a price, since that is part of the rewards but not of the objective."""
+    if problem.move_price == 0:
+        return []
+    return [
+        "The objective leaves out move_price, so the ranking favours methods that ignore it, as the episodes of our "
+        "pretrained agents do. To compare methods at equal cost, limit max_moves instead."
+    ]
 
 
 SPEC = ProblemSpec(
@@ -48,6 +59,6 @@ SPEC = ProblemSpec(
     instance_set_params={name: instances.params for name, instances in INSTANCE_SETS.items()},
     instance_set_version=VERSION,
     n_validation_instances=10,  # a step on 100 machines is slow, and the score varies little between clusters
-    report=Report(baselines=baselines),
+    report=Report(baselines=baselines, notes=notes),
     observation_rules={"look_ahead": LookAhead()},
 )

@@ -165,7 +165,7 @@ class Voting(Problem[State, Questions]):
     def instance_supply(self) -> Supply[Questions] | None:
         if isinstance(self.source, list | tuple) and {type(entry) for entry in self.source} == {Recording}:
             return None
-        return find_supply(self.source, (Questions,), _size_of)
+        return find_supply(self.source, (Questions,), _size_of, (SYNTHETIC, *PUBLISHED_FILES))
 
     def sample_instance(self, rng: np.random.Generator) -> Questions:
         if self.instance_supply is not None:

@@ -33,6 +33,7 @@ from allocenv.tools.vm.transfers import (
     to_transfers,
     total_cost,
 )
+from allocenv.utils.pause import paused
 
 SHORTENING_FRACTION = 0.2  # fraction of the time limit spent removing moves once pending VMs are placed
 MIN_EXACT_SHORTENING_FRACTION = 0.1  # minimum fraction of the time limit for the exact search for cheaper moves
@@ -102,7 +103,8 @@ class PortfolioSearch:
             return default_portfolio(problem)
 
         if problem not in self._portfolios:  # so that an agent that does not fit is reported only once
-            self._portfolios[problem] = portfolio_with(self.agent, problem)
+            with paused():  # building the agent imports its libraries
+                self._portfolios[problem] = portfolio_with(self.agent, problem)
         return self._portfolios[problem]
 
     def _run_once(

@@ -20,7 +20,7 @@ def agent_line(planned: SnapshotPlan, name: str) -> str:
     objectives = [objective for _, solver, objective in planned.result.history if solver == name]
     if not objectives:
         return f"The agent {name} did not contribute to this plan."
-    return f"Without search, the agent {name} reaches {min(objectives):.4f}."
+    return f"Without search, the agent {name} reaches {min(objectives):.4f} in at most half of the time limit."
 
 
 def achievement(planned: SnapshotPlan) -> str:

@@ -74,6 +74,23 @@ def test_an_evaluation_says_when_an_agent_was_trained_for_another_objective(obje
     assert [note.partition(": ")[2] for note in notes] == ([] if is_covered else ["vmr2l, mine."])
 
 
+def test_an_evaluation_says_that_its_ranking_leaves_out_the_price_of_moves():
+    results = allocenv.evaluate("vm", against="greedy", limit=1, n_pms=6, move_price=0.4)
+
+    assert any("leaves out move_price" in note for note in results.details["notes"])
+
+
+@pytest.mark.slow
+def test_an_agent_that_cannot_finish_in_time_leaves_time_for_the_rules():
+    problem, cluster = first_problem("pods", objective="cpu:4")
+    portfolio = portfolio_with(allocenv.load("vm_two_stage"), problem)
+    by_rule = portfolio["look_ahead"].solver(problem, cluster, SolverOptions(np.inf, np.random.default_rng(0)))
+
+    result = run_portfolio(problem, cluster, portfolio, seconds=0.15)
+
+    assert result.solution.objective <= by_rule.objective
+
+
 def test_an_agent_that_does_not_fit_is_reported_and_left_out(caplog):
     assert (
         portfolio_with(allocenv.load("task_two_stage"), VMRescheduling()).keys()

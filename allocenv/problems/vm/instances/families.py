@@ -23,6 +23,7 @@ from allocenv.problems.vm.model import Dimensions
 from allocenv.problems.vm.units import UNITS
 
 FAMILY_SOURCE = "synthetic family"  # in `Cluster.source`
+PODS_SOURCE = "synthetic pods"
 RESOURCES = ("cpu", "memory")
 ARRIVALS_PER_PM = 60  # the VMs that are offered to each machine; those that do not fit are dropped
 
@@ -88,7 +89,7 @@ def family_cluster(family: Family, n_pms: int, rng: np.random.Generator, n_cells
     n_vms = len(bin_of)
 
     return Cluster(
-        source=FAMILY_SOURCE,
+        source=PODS_SOURCE if family == PODS else FAMILY_SOURCE,
         cell_resources=RESOURCES,
         host_resources=(),
         n_cells=n_cells,

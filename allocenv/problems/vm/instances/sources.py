@@ -21,6 +21,7 @@ from allocenv.utils.io import FileVersion, visible_entries
 from allocenv.utils.paths import data_file
 
 REAL_SNAPSHOTS = ("medium", "large")
+SOURCE_NAMES = (*CALIBRATIONS, "varied", "mixed", *FAMILIES, "gpus", "gridlocked", "t1", *REAL_SNAPSHOTS)
 
 # A generated cluster may have up to MAX_VMS_FACTOR * (the example's VM count) + EXTRA_VMS VMs.
 MAX_VMS_FACTOR = 1.25
@@ -154,7 +155,7 @@ def find_source(names: Sequence[str], n_pms: int, places_vms: bool = False) -> S
     if Path(name).exists():
         return _read_source([Path(name)])
 
-    known = ", ".join([*CALIBRATIONS, "varied", "mixed", *FAMILIES, "gpus", "gridlocked", "t1", *REAL_SNAPSHOTS])
+    known = ", ".join(SOURCE_NAMES)
     raise UserError(f"{name}: there is no such file, nor a built-in source ({known}).")
 
 

@@ -82,6 +82,10 @@ def _json_format(path: Path, content: bytes) -> str | None:
     if not start.startswith(b"{"):
         return None
 
+    if start.startswith(b'{"$type"'):
+        expected = f"{_KNOWN_FORMATS}. `train` and `evaluate` take such a set's whole folder, and `plan` does not"
+        raise InputError(str(path), "content", "one instance of a stored set", expected)
+
     key = _TOP_LEVEL_KEY.search(content)
     if key is None:
         raise InputError(str(path), "content", "other JSON", _KNOWN_FORMATS)

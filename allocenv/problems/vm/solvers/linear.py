@@ -1,7 +1,7 @@
 """The rule `linear`: a tuned weighted sum of the features in the agent's graph.
 
-It is the best rule for whole GPUs, and on the synthetic families of clusters. With ByteDance's VM sizes, on which it
-was not tuned, it wastes moves and stays far behind `look_ahead`.
+It is the best rule for whole GPUs, and on the synthetic families of clusters with their usual chunks. Where it was not
+tuned, as with ByteDance's VM sizes or with chunks that take many moves, it can be far behind `look_ahead`.
 """
 
 from pathlib import Path
@@ -9,7 +9,7 @@ from pathlib import Path
 from allocenv.core.graph_rule import read_graph_rule
 from allocenv.core.solver import Solution, SolverOptions
 from allocenv.problems.vm.cluster import Cluster
-from allocenv.problems.vm.instances.families import FAMILY_SOURCE
+from allocenv.problems.vm.instances.families import FAMILY_SOURCE, PODS_SOURCE
 from allocenv.problems.vm.instances.sources import FixedSource, MixedSource
 from allocenv.problems.vm.problem import VMRescheduling
 from allocenv.problems.vm.solvers.look_ahead import follow_rule
@@ -17,12 +17,13 @@ from allocenv.problems.vm.solvers.look_ahead import follow_rule
 GPU_OBJECTIVE = "gpu:1"
 SLOWDOWN = 5.0  # with its graph, a step takes three to seven times as long as one of `look_ahead`
 
-#: The weights by the objective on which they were tuned. Amounts are in chunks, so the first suit any other size.
+#: The weights by the objective on which they were tuned. Other objectives get the first.
 LINEAR_WEIGHTS = {
     "cpu:16": Path(__file__).with_name("chunks.safetensors"),
     "cpu:4": Path(__file__).with_name("pods.safetensors"),
     GPU_OBJECTIVE: Path(__file__).with_name("gpus.safetensors"),
 }
+TUNED_SOURCES = {"cpu:16": FAMILY_SOURCE, "cpu:4": PODS_SOURCE}
 
 
 def solve_linearly(problem: VMRescheduling, cluster: Cluster, options: SolverOptions) -> Solution:
@@ -37,7 +38,7 @@ def is_tuned_for(problem: VMRescheduling) -> bool:
         return True
 
     source = problem.clusters
-    if isinstance(source, MixedSource):
+    if isinstance(source, MixedSource) or problem.move_price > 0:
         return False
     clusters = source.clusters if isinstance(source, FixedSource) else [source.example]
-    return all(cluster.source == FAMILY_SOURCE for cluster in clusters)
+    return all(cluster.source == TUNED_SOURCES.get(problem.objective) for cluster in clusters)

@@ -180,7 +180,7 @@ SOLVERS = {
 }
 
 SINGLE_NODE_SOLVERS = SOLVERS | {"look_ahead": SolverSpec(LookAhead().solve, "start")}
-GRAPH_SOLVERS = SINGLE_NODE_SOLVERS | {"linear": SolverSpec(solve_linearly, "none", learned=True)}
+GRAPH_SOLVERS = SINGLE_NODE_SOLVERS | {"linear": SolverSpec(solve_linearly, "start")}
 
 # Emptying machines requires tight packing, which takes more than a few moves of foresight.
 EMPTYING_SOLVERS = SOLVERS | {

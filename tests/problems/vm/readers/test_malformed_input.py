@@ -39,6 +39,7 @@ def test_the_format_is_detected_from_the_content_and_not_from_the_name(tmp_path:
         (b"", "content: found ''"),
         (b"hello,world\n", "content: found 'hello,world"),
         (b'{"a": 1}', "content: found 'other JSON'"),
+        (b'{"$type":"Cluster"}', "content: found 'one instance of a stored set'"),
         (b"[]", "content: found '[]'"),
         (b"apiVersion: v1\nitems:\n- kind: Node\n", "found 'YAML', expected JSON"),
     ],

@@ -17,6 +17,7 @@ from allocenv.problems.vm.problem import VMRescheduling
         ({"source": "pods", "objective": "cpu:4", "n_pms": 24, "max_moves": 12}, "linear"),
         ({"source": "gridlocked", "objective": "gpu:1", "n_pms": 60, "max_moves": 16}, "linear"),
         ({"n_pms": 40, "max_moves": 20}, "look_ahead"),
+        ({"source": "pods", "n_pms": 20, "max_moves": 20}, "look_ahead"),
     ],
 )
 def test_the_rule_that_scores_one_is_the_better_one(params, best_rule):

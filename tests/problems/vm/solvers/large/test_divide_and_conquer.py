@@ -299,4 +299,4 @@ def test_the_rule_on_the_graph_does_not_join_the_planner():
     portfolio = default_portfolio(problem)
 
     assert isinstance(portfolio["look_ahead"].solver, Divided)
-    assert portfolio["linear"].role == "none"
+    assert "linear" not in portfolio
