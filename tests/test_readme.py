@@ -25,6 +25,7 @@ PROBLEM_PAGES = "\n".join(page.read_text("utf-8") for page in problem_pages())
 #: not among them: its draws depend on the sizes of the arrays, which depend on the other instances.
 SAMPLE_OPTIONS = {
     "vm-instances": "--limit 1 --against greedy,look_ahead,vector_packing",
+    "vm-openb": "--against greedy,linear,vmr2l --limit 2",
     "vm-pods": "--limit 1 --against greedy,look_ahead,two_stage",
     "storage-instances": "--limit 1 --against slow_only,lru,frequency,two_stage",
     "storage-real": "--limit 1 --against heat,two_stage",
