@@ -46,6 +46,7 @@ SAMPLE_OPTIONS = {
     "voting-scores": "--seeds 1 --against best_of_majority",
 }
 TABLES_OF_REAL_DATA = (
+    "vm-openb",
     "vm-instances",
     "storage-real",
     "storage-real-migration",
