@@ -36,11 +36,16 @@ def provenance() -> dict[str, Any]:
 
 def machine() -> str:
     """Return the CPU count and model, to print alongside measurements."""
-    with suppress(OSError):
-        for line in Path("/proc/cpuinfo").read_text().splitlines():
-            if line.startswith("model name"):
-                return f"{os.cpu_count()} x {line.split(':')[1].strip()}"
-    return f"{os.cpu_count()} x unknown processor"
+    return f"{os.cpu_count()} x {_processor()}"
+
+
+def _processor() -> str:
+    if platform.system() == "Linux":  # where `platform.processor` names only the architecture
+        with suppress(OSError):
+            for line in Path("/proc/cpuinfo").read_text().splitlines():
+                if line.startswith("model name"):
+                    return line.split(":")[1].strip()
+    return platform.processor() or "unknown processor"
 
 
 @cache
