@@ -83,7 +83,10 @@ def _json_format(path: Path, content: bytes) -> str | None:
         return None
 
     if start.startswith(b'{"$type"'):
-        expected = f"{_KNOWN_FORMATS}. `train` and `evaluate` take such a set's whole folder, and `plan` does not"
+        expected = (
+            "a snapshot, such as `allocenv data generate vm --out cluster.json` writes. "
+            "`train` and `evaluate` also take the set's whole folder"
+        )
         raise InputError(str(path), "content", "one instance of a stored set", expected)
 
     key = _TOP_LEVEL_KEY.search(content)
