@@ -69,6 +69,8 @@ def test_a_misspelt_baseline_gets_a_suggestion():
 def test_a_baseline_that_needs_other_problem_parameters_names_them():
     with pytest.raises(ValueError, match='no_prefetch needs the problem parameters loop="open"'):
         evaluate("storage", against="no_prefetch", max_requests=400)
+    with pytest.raises(ValueError, match='linear needs the problem parameters observation="full"'):
+        evaluate("vm", against="linear", observation="plain", n_pms=4)
 
 
 SMALL_CLUSTER = {"n_pms": 30, "max_moves": 10, "limit": 1}

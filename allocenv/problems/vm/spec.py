@@ -54,6 +54,7 @@ def notes(problem: VMRescheduling, clusters: Sequence[Cluster]) -> list[str]:
 SPEC = ProblemSpec(
     VMRescheduling,
     solvers=solvers_for,
+    solver_requirements={"linear": {"observation": "full", "objective": "cpu:16"}},
     adapt_portfolio=adapt_portfolio,
     instance_sets=SAMPLED_SETS | {name: instances.description for name, instances in INSTANCE_SETS.items()},
     instance_set_params={name: instances.params for name, instances in INSTANCE_SETS.items()},
