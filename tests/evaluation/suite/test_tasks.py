@@ -19,6 +19,7 @@ from allocenv.evaluation.suite.tasks import TASKS, choose_tasks
 from allocenv.problems.registry import REGISTRY, make_problem, scale_methods
 
 N_RULE_PROBES = 4  # more than N_PROBES, because a small change to a rule leaves many results as they were
+COLLAPSE = 0.25  # of the score; healthy seeds lie within 0.15 of their median
 
 EACH_TASK = pytest.mark.parametrize("task", TASKS, ids=lambda task: task.name)
 EACH_TEST_SET = [
@@ -55,6 +56,15 @@ def test_a_task_separates_random_play_and_the_anchors(task, leaderboard):
 @EACH_TASK
 def test_no_linear_policy_is_clearly_above_the_anchor(task, leaderboard):
     assert np.mean(list(leaderboard.task_scores("linear_policy", task.name).values())) <= 1.05
+
+
+@EACH_TASK
+@pytest.mark.parametrize("rival", ["maskable_ppo", "single_file_ppo", "linear_policy"])
+def test_no_published_training_of_a_rival_has_collapsed(task, rival, leaderboard):
+    """That would flatter our own agent. Mend the rival's config, and run all its seeds again."""
+    scores = list(leaderboard.task_scores(rival, task.name).values())
+
+    assert min(scores) >= np.median(scores) - COLLAPSE
 
 
 @EACH_TASK
