@@ -8,9 +8,12 @@ are, and `python -m benchmarks.leaderboard FOLDER --probe` tests that.
 import inspect
 import json
 import math
+import sys
 from collections.abc import Sequence
 from dataclasses import asdict, dataclass, replace
+from typing import Any
 
+import allocenv
 from allocenv.core.score import ObjectiveLabel
 from allocenv.evaluation.suite.algorithms import ConfigAlgorithm, FunctionAlgorithm, as_algorithm
 from allocenv.evaluation.suite.anchors import stored_anchors
@@ -46,6 +49,11 @@ class Cell:
     machine: str
     depends_on: dict[str, str]
 
+    @classmethod
+    def of_present(cls, algorithm: str, task: str, commit: str) -> "Cell":
+        """Return the cell of runs that this code has just carried out on this machine."""
+        return cls(algorithm, task, commit, machine(), dependencies(algorithm, TASKS_BY_NAME[task]))
+
     @property
     def changes(self) -> list[str]:
         """What has changed since its runs; empty unless it is stale."""
@@ -80,9 +88,7 @@ class Board:
 
     def with_runs(self, records: Sequence[Record], commit: str) -> "Board":
         """Return the board with these new runs of one cell, in place of its earlier ones."""
-        algorithm = records[0].algorithm
-        task = TASKS_BY_NAME[records[0].task]
-        new_cell = Cell(algorithm, task.name, commit, machine(), dependencies(algorithm, task))
+        new_cell = Cell.of_present(records[0].algorithm, records[0].task, commit)
 
         cells = [cell for cell in self.cells if not cell.holds(records[0])]
         kept_records = [record for record in self.records if not new_cell.holds(record)]
@@ -99,6 +105,23 @@ class Board:
                 runs = filter(cell.holds, self.records)
                 records += [replace(_rescored(record), is_stale=bool(changes)) for record in runs]
         return Board(VERSION, cells, records)
+
+
+def fresh_seeds(commit: str, n_seeds: int) -> range:
+    """Return seeds that count up from the commit's first four hex digits, so that none has played a part in tuning."""
+    first_seed = int(commit[:4], 16)
+    return range(first_seed, first_seed + n_seeds)
+
+
+def run_cell(algorithm: str, task: str, seeds: Sequence[int], **options: Any) -> list[Record]:
+    """Return the runs with these consecutive seeds, or exit if one fails. The options are `allocenv.benchmark`'s."""
+    entry = {algorithm: ALGORITHMS[algorithm]}
+    results = allocenv.benchmark(entry, tasks=task, seed=seeds[0], seeds=len(seeds), **options)
+
+    records = [record for record in results.records if record.algorithm == algorithm and record.seed in seeds]
+    if any(record.errors for record in records):
+        sys.exit(f"{algorithm} has failed on {task}, so its cell stays as it was.")
+    return records
 
 
 def dependencies(algorithm: str, task: Task) -> dict[str, str]:

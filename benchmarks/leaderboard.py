@@ -4,8 +4,7 @@ python -m benchmarks.leaderboard                  # write the pages from the sto
 python -m benchmarks.leaderboard FOLDER           # first repeat the stale cells; this needs the real data
 python -m benchmarks.leaderboard FOLDER --probe   # repeat one run of each algorithm, to see that the others still hold
 
-The seeds count up from the first four hex digits of the commit, so that none has played a part in tuning. Each cell is
-stored as soon as it is complete.
+Each cell gets fresh seeds, and is stored as soon as it is complete.
 """
 
 import argparse
@@ -17,7 +16,6 @@ from pathlib import Path
 import allocenv
 from allocenv.evaluation.suite.anchors import stored_anchors
 from allocenv.evaluation.suite.files import leaderboard_records
-from allocenv.evaluation.suite.records import Record
 from allocenv.evaluation.suite.results import BenchmarkResults
 from allocenv.evaluation.suite.tables import NO_VALUE, markdown_results, ranking_grid
 from allocenv.evaluation.suite.task import REAL, SYNTHETIC
@@ -26,7 +24,7 @@ from allocenv.evaluation.tables import markdown_grid
 from allocenv.utils.io import read_json_object, write_atomically
 from allocenv.utils.plotting import to_png
 from allocenv.utils.provenance import provenance
-from benchmarks.cells import ALGORITHMS, Board
+from benchmarks.cells import ALGORITHMS, Board, fresh_seeds, run_cell
 from benchmarks.pages import ROOT, STORED, replace_table
 
 N_SEEDS = 5
@@ -43,11 +41,11 @@ PICTURES = ROOT / "docs" / "pictures"
 def run_stale_cells(folder: Path, algorithms: Sequence[str], tasks: Sequence[str], processes: int | None) -> None:
     """Repeat those cells of these algorithms and tasks that are stale or missing."""
     commit = provenance()["commit"]
-    first_seed = int(commit[:4], 16)
+    seeds = fresh_seeds(commit, N_SEEDS)
 
     for algorithm, task in Board.read().to_run():
         if algorithm in algorithms and task in tasks:
-            records = _run(algorithm, task, range(first_seed, first_seed + N_SEEDS), folder / commit[:8], processes)
+            records = run_cell(algorithm, task, seeds, real=True, out=folder / commit[:8], processes=processes)
             Board.read().with_runs(records, commit).refreshed().write()
 
 
@@ -63,22 +61,12 @@ def probe(folder: Path, algorithms: Sequence[str], tasks: Sequence[str]) -> bool
             continue
 
         stored = min(runs, key=lambda run: run.cpu_seconds or 0.0)
-        (repeated,) = _run(algorithm, stored.task, [stored.seed], folder / "probe", processes=1)
+        (repeated,) = run_cell(algorithm, stored.task, [stored.seed], out=folder / "probe", resume=False, processes=1)
         score = repeated.scores[SYNTHETIC]
         scores = results.task_scores(algorithm, stored.task).values()
         all_hold &= min(scores) - PROBE_TOLERANCE <= score <= max(scores) + PROBE_TOLERANCE
         print(f"{algorithm} on {stored.task}: {score:.3f}; its cell has {min(scores):.3f} to {max(scores):.3f}.")
     return all_hold
-
-
-def _run(algorithm: str, task: str, seeds: Sequence[int], folder: Path, processes: int | None) -> list[Record]:
-    options = {"seed": seeds[0], "seeds": len(seeds), "real": True, "processes": processes, "out": folder}
-    results = allocenv.benchmark({algorithm: ALGORITHMS[algorithm]}, tasks=task, **options)
-
-    records = [record for record in results.records if record.algorithm == algorithm and record.seed in seeds]
-    if any(record.errors for record in records):
-        sys.exit(f"{algorithm} has failed on {task}, so its cell stays as it was.")
-    return records
 
 
 def run_generalist(folder: Path, processes: int | None) -> None:

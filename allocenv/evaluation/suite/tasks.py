@@ -123,7 +123,7 @@ TASKS = (
         decisions=250_000,
         naive="earliest_start",
         rule="linear",
-        search="annealing",
+        search="two_stage_beam",
         test_sets={
             SYNTHETIC: TestSet(500, {"preset": "dcmrta"}),
             REAL: TestSet(
