@@ -15,16 +15,16 @@ PICTURES = Path(__file__).parent / "pictures"
 N_COLOURS = 128
 FRAME_MILLISECONDS = 1500
 
-# The agent, the problem's parameters, the seed and the number of decisions. Each scene shows a good decision.
+# The agent, the problem's parameters, the seed and the number of decisions.
 SMALL_CLUSTER = {"source": "roomy", "n_pms": 8, "max_moves": 10}
 CLUSTER_SEED = 19
-N_ANIMATED_MOVES = 7
+N_ANIMATED_MOVES = 6
 SCENES = {
     "vm": ("vm_two_stage", SMALL_CLUSTER, CLUSTER_SEED, 2),
     "storage": ("storage_two_stage", {}, 2, 560),
     "task": ("task_two_stage", {}, 1, 12),
     "missions": ("missions_two_stage", {}, 1, 15),
-    "budget": ("budget_two_stage", {}, 1, 882),
+    "budget": ("budget_two_stage", {}, 1, 877),
     "voting": ("generalist", {}, 2, 97),
 }
 
