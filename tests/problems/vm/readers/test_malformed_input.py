@@ -39,7 +39,6 @@ def test_the_format_is_detected_from_the_content_and_not_from_the_name(tmp_path:
         (b"", "content: found ''"),
         (b"hello,world\n", "content: found 'hello,world"),
         (b'{"a": 1}', "content: found 'other JSON'"),
-        (b'{"$type":"Cluster"}', "content: found 'one instance of a stored set'"),
         (b"[]", "content: found '[]'"),
         (b"apiVersion: v1\nitems:\n- kind: Node\n", "found 'YAML', expected JSON"),
     ],
@@ -52,6 +51,13 @@ def test_unknown_content_lists_the_formats(tmp_path: Path, content: bytes, messa
 
     assert message in str(caught.value)
     assert "kubectl get nodes,pods" in str(caught.value)
+
+
+def test_a_file_of_a_stored_set_is_told_how_to_get_a_snapshot(tmp_path: Path) -> None:
+    (tmp_path / "x").write_bytes(b'{"$type":"Cluster"}')
+
+    with pytest.raises(InputError, match=r"found 'one instance of a stored set', .*`allocenv data generate vm --out"):
+        read_cluster(tmp_path / "x")
 
 
 @pytest.mark.parametrize(
