@@ -175,9 +175,7 @@ def main() -> None:
         replace_table(page, name, table)
 
     results = stored_results()
-    with_curves = [record for record in results.records if record.curve and not record.is_stale]
-    curves = BenchmarkResults(choose_tasks([record.task for record in with_curves]), with_curves).curves_figure()
-    figures = {"benchmark": results.figure(), "curves": curves}
+    figures = {"benchmark": results.figure(), "curves": results.curves_figure()}
     for name, figure in figures.items():
         write_atomically(PICTURES / f"{name}.png", to_png(figure))
 

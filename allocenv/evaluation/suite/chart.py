@@ -62,17 +62,18 @@ def plot_curves(results: BenchmarkScores) -> Figure:
     figure = Figure(figsize=(10.5, 1.0 + 2.2 * n_rows), layout="constrained")
     figure.suptitle("The score on validation instances, by thousands of decisions; one line for each seed", fontsize=11)
 
+    with_curves = [record for record in results.records if record.curve and not record.is_stale]
     lines = {}
     for index, task in enumerate(results.tasks):
         axes = figure.add_subplot(n_rows, n_columns, index + 1)
-        records = [record for record in results.records if record.task == task.name and record.curve]
+        records = [record for record in with_curves if record.task == task.name]
         for record in records:
             decisions, scores = np.array(record.curve).T
             style = {"linewidth": 1, "markersize": 2, "alpha": 0.8, **styles[record.algorithm]}
             (lines[record.algorithm],) = axes.plot(decisions / 1000, scores, **style)
 
-        highest_score = max((score for record in records for _, score in record.curve), default=1.0)
-        axes.set(xlim=(0, None), ylim=(LOWEST_CURVE_SCORE, max(highest_score, 1.0) + MARGIN))
+        heights = [1.0, *(score for record in records for _, score in record.curve)]
+        axes.set(xlim=(0, None), ylim=(max(min(heights) - MARGIN, LOWEST_CURVE_SCORE), max(heights) + MARGIN))
         axes.axhline(1, color=GREY, linestyle=":", linewidth=1, zorder=1)
         axes.set_title(task.name, fontsize=9)
         axes.spines[["top", "right"]].set_visible(False)
