@@ -25,7 +25,7 @@ SCENES = {
     "task": ("task_two_stage", {}, 1, 12),
     "missions": ("missions_two_stage", {}, 1, 15),
     "budget": ("budget_two_stage", {}, 1, 877),
-    "voting": ("generalist", {}, 2, 97),
+    "voting": ("voting_two_stage", {}, 2, 97),
 }
 
 

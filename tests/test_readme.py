@@ -41,7 +41,7 @@ SAMPLE_OPTIONS = {
     "budget": "--limit 1 --against equal_8,value_per_token,two_stage,mopps,greso",
     "budget-boinf": "--limit 1 --against equal_8,value_per_token",
     "budget-grpo": "--limit 1 --against equal_8,knapsack_rl",
-    "voting-instances": "--limit 1 --against self_consistency,index",
+    "voting-instances": "--limit 1 --against self_consistency,index,two_stage",
     "voting": "--seeds 1 --against index",
     "voting-scores": "--seeds 1 --against best_of_majority",
 }

@@ -8,7 +8,7 @@ from allocenv.core.report import Baselines, Report
 from allocenv.problems.voting.problem import Voting
 from allocenv.problems.voting.samples import Questions
 
-BASELINES = Baselines(naive="self_consistency", rule="index", search="gittins", pretrained="generalist")
+BASELINES = Baselines(naive="self_consistency", rule="index", search="gittins", pretrained="two_stage")
 
 
 def notes(problem: Voting, instances: Sequence[Questions]) -> list[str]:
