@@ -327,7 +327,13 @@ def benchmark(
 
     Source: Agarwal et al., "Deep reinforcement learning at the edge of the statistical precipice", NeurIPS 2021.
     """
-    from allocenv.evaluation.suite.files import BENCHMARK_FILES, collect_results, results_folder, write_results
+    from allocenv.evaluation.suite.files import (
+        BENCHMARK_FILES,
+        collect_results,
+        results_folder,
+        validate_same_kind,
+        write_results,
+    )
     from allocenv.evaluation.suite.task import REAL, SYNTHETIC
     from allocenv.evaluation.suite.tasks import choose_tasks
 
@@ -345,6 +351,7 @@ def benchmark(
     chosen_tasks = choose_tasks(tasks, quick, validation, budget)
     folder = results_folder(Path(out), quick, validation, budget)
     BENCHMARK_FILES.validate_folder(folder)
+    validate_same_kind(folder, quick, validation, budget)
 
     if algorithms or agents:
         from allocenv.evaluation.suite.job import SuiteJob  # imports torch

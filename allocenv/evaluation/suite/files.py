@@ -39,6 +39,21 @@ def results_folder(out: Path, is_quick: bool, is_validation: bool, budget: int =
     return folder / "quick" if is_quick else folder
 
 
+def validate_same_kind(folder: Path, is_quick: bool, is_validation: bool, budget: int) -> None:
+    """Raise ArgumentError if the folder holds runs of another kind, which would be taken for outdated ones."""
+    try:
+        stored = read_json_object(folder / RESULTS_FILE)
+    except InputError:
+        return  # missing or damaged; it is written again from the records
+
+    for field, value in {"is_quick": is_quick, "is_validation": is_validation, "budget": budget}.items():
+        if stored.get(field, value) != value:
+            raise ArgumentError(
+                f"`out`: {folder} holds runs for which `{field.removeprefix('is_')}` was {stored[field]}, not {value}. "
+                "Give the options of the command that made them, with its `out`, or choose another folder."
+            )
+
+
 def collect_results(
     out: Path, tasks: Sequence[Task], is_quick: bool, leaderboard: bool, real: bool, reference: str | None
 ) -> BenchmarkResults:
@@ -51,7 +66,10 @@ def collect_results(
     if leaderboard:
         records += leaderboard_records(tasks, taken_names=[record.algorithm for record in records])
     if not records:
-        raise ArgumentError(f"{out} holds no results yet. Name an algorithm, such as two_stage, or use `leaderboard`.")
+        raise ArgumentError(
+            f"{out} holds no results yet. Name an algorithm, such as two_stage. "
+            "For the published scores, use `leaderboard` alone."
+        )
 
     if not real:
         records = [_without_real_track(record) for record in records]

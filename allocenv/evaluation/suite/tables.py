@@ -133,7 +133,8 @@ def notes(results: BenchmarkScores) -> list[str]:
             lines.append(f"{algorithm} is not ranked: it took more decisions than the budget allows, on {tasks}.")
         elif algorithm not in results.scores():
             lines.append(
-                f"{algorithm} is not ranked, because it lacks a score on some tasks. Delete its folder to hide it."
+                f"{algorithm} is not ranked, because it lacks a score on some tasks. "
+                "Run it on those too, or choose only the tasks that it has."
             )
 
     return lines + _failure_lines(results)
