@@ -11,7 +11,7 @@ from allocenv.cli.app import app
 from allocenv.evaluation.result_files import read_results
 from allocenv.evaluation.suite.tasks import TASKS
 from allocenv.problems.registry import REGISTRY
-from benchmarks import admitted_gpus, beam, large, leaderboard
+from benchmarks import admitted_gpus, beam, large, leaderboard, scaling
 from benchmarks.gpu_trace import churned_cluster
 from benchmarks.pages import ROOT, STORED, problem_pages, replace_table
 from benchmarks.storage_tables import TABLES as STORAGE_TABLES
@@ -146,6 +146,10 @@ def test_the_leaderboard_has_every_seed_of_every_algorithm():
 
 def test_the_table_of_the_beam_against_search_is_that_of_the_stored_results():
     assert f"<!-- beam:start -->\n{beam.table()}<!-- beam:end -->" in beam.PAGE.read_text("utf-8")
+
+
+def test_the_table_of_longer_trainings_is_that_of_the_stored_runs_that_still_hold():
+    assert f"<!-- scaling:start -->\n{scaling.table()}<!-- scaling:end -->" in scaling.PAGE.read_text("utf-8")
 
 
 def test_the_beam_was_measured_against_the_present_anchors():

@@ -152,10 +152,12 @@ def test_policies_that_form_their_own_teams_refuse_team_actions(name):
 
 @pytest.mark.slow
 def test_the_pretrained_networks_beat_the_patience_rule():
-    results = allocenv.evaluate("task", instances="validation", against="two_stage,generalist,patience", limit=6)
-    objectives = results.to_pandas().objective
+    """The generalist has rare, large losses, so a few instances cannot show its mean."""
+    methods = "two_stage,generalist,patience"
+    results = allocenv.evaluate("task", instances="validation", against=methods, reference="patience", limit=100)
+    verdicts = results.to_pandas().verdict
 
-    assert min(objectives["two_stage"], objectives["generalist"]) > objectives["patience"]
+    assert verdicts["two_stage"] == verdicts["generalist"] == "better"
 
 
 def test_the_linear_policy_earns_as_much_by_teams_as_by_entities_on_small_fleets():
