@@ -90,5 +90,9 @@ def watch_gradients(policy: nn.Module, n_slots: int) -> Iterator[None]:
 
 
 def _is_idle_by_design(name: str, n_slots: int) -> bool:
-    """Return whether a weight belongs to a target network, or to a set policy's choice among a single slot."""
-    return "_net_target." in name or (n_slots == 1 and ".slot_score." in name)
+    """Return whether a weight belongs to a target network, or has no use with this number of slots.
+
+    A set policy does not choose among a single slot, and a linear policy needs its products only for a single one.
+    """
+    unused_part = ".slot_score." if n_slots == 1 else ".product_weights"
+    return "_net_target." in name or unused_part in name

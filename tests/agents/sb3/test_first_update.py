@@ -46,10 +46,13 @@ def test_a_weight_without_a_gradient_is_named_once(name, prefix, tiny_agent, log
     assert log.text.count(f"will not learn: {prefix}features_extractor.spare.weight.") == 1
 
 
-@pytest.mark.parametrize("agent", ["two_stage", "maskable_ppo"])
+@pytest.mark.parametrize(
+    ("agent", "settings"), [("two_stage", {}), ("two_stage", {"network": "linear"}), ("maskable_ppo", {})]
+)
 @pytest.mark.parametrize("problem", SMALL_PARAMS)
-def test_the_built_in_networks_get_no_warning(problem, agent, log):
+def test_the_built_in_networks_get_no_warning(problem, agent, settings, log):
     tables = {"problem": problem, "agent": agent, "params": SMALL_PARAMS[problem], "train": {"n_envs": 2}}
-    untrained_agent(RunConfig.load(tables, {"agent_params": {"n_steps": 4, "batch_size": 8}})).run_iteration()
+    agent_params = {"n_steps": 4, "batch_size": 8, **settings}
+    untrained_agent(RunConfig.load(tables, {"agent_params": agent_params})).run_iteration()
 
     assert not log.messages
