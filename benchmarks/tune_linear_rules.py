@@ -47,9 +47,9 @@ TASKS_AND_FILES = {
 }
 N_BUDGETS = 4
 
-# With so many missions, one pass over each is enough, and so is a narrow critic.
+# This rule is no anchor of the benchmark, and is as good as the pretrained agent even with these cheaper settings.
 OVERRIDES = {
-    "missions": {
+    "heteromrta": {
         "train.n_envs": 128,
         "agent_params.batch_size": 400,
         "agent_params.n_epochs": 1,
@@ -59,10 +59,10 @@ OVERRIDES = {
 }
 
 
-def tuned_rule(task: Task) -> Mapping[str, FloatArray]:
+def tuned_rule(task: Task, overrides: Mapping[str, float]) -> Mapping[str, FloatArray]:
     """Train the linear policy on a task, and return the weights of its rule."""
     longer_task = replace(task, decisions=N_BUDGETS * task.decisions)
-    config = LinearPolicy(overrides=OVERRIDES.get(task.problem, {})).config(longer_task, seed=0)
+    config = LinearPolicy(overrides=overrides).config(longer_task, seed=0)
 
     with tempfile.TemporaryDirectory() as folder:
         loop.train(config, Path(folder), resume=False, weights_only=True)
@@ -83,7 +83,8 @@ def as_rule(weights: Weights, sizes: Sizes) -> LinearRule:
 def main() -> None:
     for name in sys.argv[1:] or TASKS_AND_FILES:
         task, file = TASKS_AND_FILES[name]
-        write_atomically(file, save(dict(tuned_rule(task))))
+        weights = tuned_rule(task, OVERRIDES.get(name, {}))
+        write_atomically(file, save(dict(weights)))
         print(f"Written: {file}")
 
 
