@@ -70,11 +70,15 @@ def probe(folder: Path, algorithms: Sequence[str], tasks: Sequence[str]) -> bool
 
 
 def run_generalist(folder: Path, processes: int | None) -> None:
-    """Test the pretrained generalist, and store its scores."""
+    """Test the pretrained generalist, and store its mean costs, so that they can be scored against any anchors."""
     tasks = [task.name for task in TASKS if "observation" not in task.params]  # it needs the full one
     results = allocenv.benchmark(agents="generalist", tasks=tasks, real=True, processes=processes, out=folder / "apart")
-    scores = {record.task: record.scores for record in results.records}
-    write_atomically(GENERALIST_FILE, json.dumps(scores, indent=1) + "\n")
+
+    costs = {
+        record.task: {track: float(record.instance_costs(track).mean()) for track in record.scores}
+        for record in results.records
+    }
+    write_atomically(GENERALIST_FILE, json.dumps(costs, indent=1) + "\n")
 
 
 def stored_results() -> BenchmarkResults:
@@ -103,13 +107,17 @@ def _short_ranking(results: BenchmarkResults) -> str:
 
 
 def _generalist_table() -> str:
-    scores = read_json_object(GENERALIST_FILE)
+    costs = read_json_object(GENERALIST_FILE)
 
     def cell(task_name: str, track: str) -> str:
-        mark = " †" if (task_name, track) == FAMILIAR_TO_GENERALIST else ""
-        return f"{scores[task_name][track]:.2f}{mark}" if track in scores[task_name] else NO_VALUE
+        if track not in costs[task_name]:
+            return NO_VALUE
 
-    rows = [[task.name, cell(task.name, SYNTHETIC), cell(task.name, REAL)] for task in TASKS if task.name in scores]
+        score = stored_anchors()[task_name][track].score(costs[task_name][track])
+        mark = " †" if (task_name, track) == FAMILIAR_TO_GENERALIST else ""
+        return f"{score:.2f}{mark}"
+
+    rows = [[task.name, cell(task.name, SYNTHETIC), cell(task.name, REAL)] for task in TASKS if task.name in costs]
     return markdown_grid(["task", "synthetic data", "real or published data"], rows) + "\n"
 
 
