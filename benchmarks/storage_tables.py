@@ -1,7 +1,7 @@
 """Measure and write the tables of storage's results that combine several systems or traces. They need the real data.
 
 python -m benchmarks.storage_tables accountings   # the papers' agents, with moves charged and in the background
-python -m benchmarks.storage_tables idle RUN...   # runs of storage/migration against the rule
+python -m benchmarks.storage_tables idle          # the pretrained agent for migration against the rule
 """
 
 import argparse
@@ -30,7 +30,8 @@ IDLE_TRACES = {
     "real clock, 59 to 71 % writes": ("cloudphysics", "financial1", "hplajw"),
     "assumed clock, only reads": ("P2", "P3"),
 }
-IDLE_BASELINES = ("slow_only", "no_prefetch", "random", "oracle_prefetch")
+IDLE_AGENT = "migration"
+IDLE_METHODS = ("slow_only", "no_prefetch", "random", IDLE_AGENT, "oracle_prefetch")
 
 
 def simulate(name, problem, window):
@@ -55,7 +56,7 @@ def with_margin(results, metric):
     return f"{mean_of(results, metric):,.1f}" + (f" ± {margin:,.1f}" if margin >= 0.05 else "")
 
 
-def accountings_table(runs):
+def accountings_table():
     window = replay_of(find_trace("cloudphysics"))
     charged = Storage()
     background = Storage(loop="open", accounting="background")
@@ -75,44 +76,38 @@ def accountings_table(runs):
     )
 
 
-def idle_costs(trace_name, devices, agents):
-    """Return the cost in µs of each baseline and agent on one case."""
+def idle_costs(trace_name, devices, agent):
+    """Return the cost in µs of the rule and of each other method on one case."""
     problem = Storage(source=trace_name, devices=devices, **IDLE_PARAMS)
     ((_, window),) = problem.instance_set("test")
 
-    policies = {name: replay_policy(name, problem) for name in ("heat", *IDLE_BASELINES)}
-    policies |= {name: agent.policy(problem) for name, agent in agents.items()}
-    return {name: rollout(problem, [window], policy)[0].metrics["cost_us"] for name, policy in policies.items()}
+    costs = {}
+    for name in ("heat", *IDLE_METHODS):
+        policy = agent.policy(problem) if name == IDLE_AGENT else replay_policy(name, problem)
+        costs[name] = rollout(problem, [window], policy)[0].metrics["cost_us"]
+    return costs
 
 
-def ratio_cells(cases, runs):
+def ratio_cells(cases):
     """Return each method's cost over that of the rule, as a geometric mean over the cases."""
-
-    def ratio(name):
-        return geometric_mean(costs[name] / costs["heat"] for costs in cases)
-
-    *baseline_cells, oracle_cell = (f"{ratio(name):.2f}" for name in IDLE_BASELINES)
-    runs_cell = f"{min(map(ratio, runs)):.2f}–{max(map(ratio, runs)):.2f}"
-    return [*baseline_cells, runs_cell, oracle_cell]
+    return [f"{geometric_mean(costs[name] / costs['heat'] for costs in cases):.2f}" for name in IDLE_METHODS]
 
 
-def idle_table(runs):
-    if not runs:
-        raise SystemExit("Expected at least one run of storage/migration.")
-    agents = {name: allocenv.load(name) for name in runs}
+def idle_table():
+    agent = allocenv.load(f"storage_{IDLE_AGENT}")
 
-    rows = [["trace, devices", "heat µs", *IDLE_BASELINES[:-1], "trained", "oracle"]]
+    rows = [["trace, devices", "heat µs", *IDLE_METHODS]]
     for group, trace_names in IDLE_TRACES.items():
         cases = {
-            f"{name} {devices}": idle_costs(name, devices, agents)
+            f"{name} {devices}": idle_costs(name, devices, agent)
             for name, devices in product(trace_names, DEVICE_PAIRS)
         }
-        rows.append([f"**{group}**", "", *ratio_cells(cases.values(), runs)])
-        rows += [[label, f"{costs['heat']:.1f}", *ratio_cells([costs], runs)] for label, costs in cases.items()]
+        rows.append([f"**{group}**", "", *ratio_cells(cases.values())])
+        rows += [[label, f"{costs['heat']:.1f}", *ratio_cells([costs])] for label, costs in cases.items()]
 
     return rows, (
-        "real traces; cost relative to `heat`, and for each group the geometric mean; trained: the range of "
-        f"{len(runs)} runs; no policy's own time to decide is charged"
+        "real traces; cost relative to `heat`, and for each group the geometric mean; no policy's own time to decide "
+        "is charged"
     )
 
 
@@ -122,14 +117,13 @@ TABLES = {"accountings": accountings_table, "idle": idle_table}
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("table", choices=TABLES)
-    parser.add_argument("runs", nargs="*", metavar="RUN", help="for `idle`: anything that allocenv.load accepts")
     arguments = parser.parse_args()
 
-    (headers, *rows), caption = TABLES[arguments.table](arguments.runs)
+    (headers, *rows), caption = TABLES[arguments.table]()
     alignments = ["---", *["---:"] * (len(headers) - 1)]
     table = "".join(f"| {' | '.join(row)} |\n" for row in (headers, alignments, *rows))
 
-    command = f"python -m benchmarks.storage_tables {arguments.table}" + " RUN..." * bool(arguments.runs)
+    command = f"python -m benchmarks.storage_tables {arguments.table}"
     text = f"{table}\n`{command}`; second halves; {caption}; {machine()}.\n"
     replace_table(PAGE, f"storage_{arguments.table}", text)
     print(text)
