@@ -15,10 +15,10 @@ from allocenv.agents.masks import narrowed_mask, obeys_mask
 from allocenv.agents.shapes import INDEX_KEYS, validate_indices
 from allocenv.core import Array, BoolArray, Instance, IntArray, Problem, Sizes
 from allocenv.core.batch import Batch
-from allocenv.core.compiled import CompiledNetwork
-from allocenv.core.graph import GRAPH, Graph
+from allocenv.core.graph.graph import GRAPH, Graph
 from allocenv.core.observation import validate_finite
-from allocenv.core.rollout import Policy
+from allocenv.core.solving.compiled import CompiledNetwork
+from allocenv.core.solving.rollout import Policy
 from allocenv.utils.errors import UserError
 from allocenv.utils.log import warn_once
 from allocenv.wrappers.conversion import ObsDict, as_dict, as_pairs, one_slot_choices

@@ -9,7 +9,7 @@ from allocenv.agents.config import RunConfig
 from allocenv.agents.files.weights import Weights
 from allocenv.agents.registry import agent_class
 from allocenv.core import Problem
-from allocenv.core.rollout import Policy
+from allocenv.core.solving.rollout import Policy
 
 if TYPE_CHECKING:  # it imports torch
     from stable_baselines3.common.logger import Logger

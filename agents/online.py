@@ -18,7 +18,7 @@ from allocenv.agents.config import ConfigError, RunConfig
 from allocenv.agents.config.bounds import Size, UnitInterval
 from allocenv.agents.files.weights import Weights
 from allocenv.core import Problem
-from allocenv.core.rollout import Policy
+from allocenv.core.solving.rollout import Policy
 from allocenv.problems.registry import spec_of
 from allocenv.utils.errors import UserError
 

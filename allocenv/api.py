@@ -18,15 +18,15 @@ from allocenv.agents.config.stored_code import validate_init
 from allocenv.agents.engines.builders import agent_builder
 from allocenv.agents.engines.options import EngineOptions
 from allocenv.core import Problem
-from allocenv.core.clock import validate_seconds
-from allocenv.evaluation.baselines import split_own_rules
-from allocenv.evaluation.from_runs import has_seen_all_its_data, names_runs, setting_of_runs
-from allocenv.evaluation.job import EvaluationJob
+from allocenv.core.solving.clock import validate_seconds
+from allocenv.evaluation.files.saving import EVALUATION_FILES
+from allocenv.evaluation.inputs.baselines import split_own_rules
+from allocenv.evaluation.inputs.from_runs import has_seen_all_its_data, names_runs, setting_of_runs
+from allocenv.evaluation.inputs.setting import Instances, choose_setting
 from allocenv.evaluation.kinds import BEAM, SAMPLED
 from allocenv.evaluation.results import Results
-from allocenv.evaluation.run import run_evaluation
-from allocenv.evaluation.saving import EVALUATION_FILES
-from allocenv.evaluation.setting import Instances, choose_setting
+from allocenv.evaluation.running.job import EvaluationJob
+from allocenv.evaluation.running.run import run_evaluation
 from allocenv.evaluation.suite.results import BenchmarkResults
 from allocenv.tools.registry import find_planner
 from allocenv.utils.console import report_console, spinner
@@ -237,7 +237,7 @@ def evaluate(
 
     agent_groups = {}
     if agents is not None:
-        from allocenv.evaluation.grouping import load_agent_groups
+        from allocenv.evaluation.inputs.grouping import load_agent_groups
 
         agent_groups = load_agent_groups(agents)
 
@@ -250,7 +250,7 @@ def evaluate(
     baseline_names, own_rules = split_own_rules(against)
     rule_groups = {}
     if own_rules:
-        from allocenv.evaluation.grouping import load_agent_groups
+        from allocenv.evaluation.inputs.grouping import load_agent_groups
 
         rule_groups = load_agent_groups(own_rules)
         if duplicates := rule_groups.keys() & agent_groups.keys():

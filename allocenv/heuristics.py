@@ -7,8 +7,8 @@ import numpy as np
 from allocenv.core import BoolArray, FloatArray, IntArray, Outcome, State
 from allocenv.core.arrays import named_arrays
 from allocenv.core.batch import Batch
-from allocenv.core.rollout import Policy, PolicySolver
-from allocenv.core.solver import SolverSpec
+from allocenv.core.solving.rollout import Policy, PolicySolver
+from allocenv.core.solving.solver import SolverSpec
 
 SCRATCH_ROWS = 64  # actions that `greedy` simulates at once, each on its own copy of the episode
 

@@ -18,9 +18,9 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.core import Instance, Problem
-from allocenv.core.clock import is_counted, perf_counter
-from allocenv.core.replay import replay
-from allocenv.core.solver import BOUND_TOLERANCE, Solution, Solver, SolverOptions, SolverSpec
+from allocenv.core.solving.clock import is_counted, perf_counter
+from allocenv.core.solving.replay import replay
+from allocenv.core.solving.solver import BOUND_TOLERANCE, Solution, Solver, SolverOptions, SolverSpec
 from allocenv.utils.cores import usable_cores
 from allocenv.utils.errors import UserError, is_bug, one_line
 

@@ -17,9 +17,9 @@ import numpy as np
 
 from allocenv.agents.solvers.portfolio import default_portfolio
 from allocenv.core import LongArray
-from allocenv.core.clock import counted
-from allocenv.core.solver import SolverOptions
-from allocenv.core.statistics import margin_of_error
+from allocenv.core.reporting.statistics import margin_of_error
+from allocenv.core.solving.clock import counted
+from allocenv.core.solving.solver import SolverOptions
 from allocenv.problems.vm.cluster import Cluster, Move
 from allocenv.problems.vm.problem import VMRescheduling
 from allocenv.problems.vm.solvers.actions import moves_of

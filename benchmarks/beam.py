@@ -18,18 +18,18 @@ from matplotlib.figure import Figure
 from allocenv.agents.loading.trained import TrainedAgent
 from allocenv.agents.solvers.episodes import beam_solver, episode_solver
 from allocenv.core import Array
-from allocenv.core.charts import COLOURS, DARK
-from allocenv.core.rows import Row
-from allocenv.core.solver import Solver, SolverOptions
-from allocenv.core.statistics import difference_interval
-from allocenv.evaluation.baselines import available_baselines
-from allocenv.evaluation.runner import evaluate_method
+from allocenv.core.reporting.charts import COLOURS, DARK
+from allocenv.core.reporting.rows import Row
+from allocenv.core.reporting.statistics import difference_interval
+from allocenv.core.solving.solver import Solver, SolverOptions
+from allocenv.evaluation.inputs.baselines import available_baselines
+from allocenv.evaluation.running.runner import evaluate_method
 from allocenv.evaluation.suite.anchors import stored_anchors, validate_anchors_hold
 from allocenv.evaluation.suite.packing import pack, unpack
 from allocenv.evaluation.suite.records import read_record, record_files, run_folder
 from allocenv.evaluation.suite.task import SYNTHETIC, Task
 from allocenv.evaluation.suite.tasks import choose_tasks
-from allocenv.evaluation.tables import markdown_grid
+from allocenv.evaluation.tables.text import markdown_grid
 from allocenv.utils.io import read_json_object, write_atomically
 from allocenv.utils.plotting import to_png
 from allocenv.utils.provenance import machine

@@ -14,8 +14,8 @@ import torch
 import allocenv
 from allocenv.agents.nn.threads import one_thread
 from allocenv.core.batch import Batch
-from allocenv.core.clock import counted
-from allocenv.core.solver import SolverOptions
+from allocenv.core.solving.clock import counted
+from allocenv.core.solving.solver import SolverOptions
 from allocenv.problems.vm.instances.calibrated import calibrated_cluster
 from allocenv.problems.vm.problem import VMRescheduling
 from allocenv.problems.vm.solvers.exact.solver import solve_exact

@@ -14,7 +14,7 @@ from dataclasses import asdict, dataclass, replace
 from typing import Any
 
 import allocenv
-from allocenv.core.score import ObjectiveLabel
+from allocenv.core.reporting.score import ObjectiveLabel
 from allocenv.evaluation.suite.algorithms import ConfigAlgorithm, FunctionAlgorithm, as_algorithm
 from allocenv.evaluation.suite.anchors import stored_anchors
 from allocenv.evaluation.suite.files import LEADERBOARD_FILE

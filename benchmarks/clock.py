@@ -14,9 +14,9 @@ import numpy as np
 
 import allocenv
 from allocenv.core import Instance, Problem
-from allocenv.core.clock import counted, perf_counter
-from allocenv.core.solver import Solver, SolverOptions
-from allocenv.evaluation.baselines import available_baselines
+from allocenv.core.solving.clock import counted, perf_counter
+from allocenv.core.solving.solver import Solver, SolverOptions
+from allocenv.evaluation.inputs.baselines import available_baselines
 
 SECONDS = 0.4
 SHORT_SECONDS = 0.03  # for loading kernels, and for the yardstick

@@ -23,9 +23,9 @@ import numpy as np
 
 import allocenv
 from allocenv.agents.solvers.pretrained import pretrained_starts
-from allocenv.core.charts import COLOURS, add_legend, panels
-from allocenv.core.clock import FOREVER
-from allocenv.core.solver import SolverOptions
+from allocenv.core.reporting.charts import COLOURS, add_legend, panels
+from allocenv.core.solving.clock import FOREVER
+from allocenv.core.solving.solver import SolverOptions
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.instances.calibrated import calibrated_cluster
 from allocenv.problems.vm.problem import VMRescheduling

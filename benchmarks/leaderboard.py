@@ -20,7 +20,7 @@ from allocenv.evaluation.suite.results import BenchmarkResults
 from allocenv.evaluation.suite.tables import NO_VALUE, markdown_results, ranking_grid
 from allocenv.evaluation.suite.task import REAL, SYNTHETIC
 from allocenv.evaluation.suite.tasks import TASKS, choose_tasks
-from allocenv.evaluation.tables import markdown_grid
+from allocenv.evaluation.tables.text import markdown_grid
 from allocenv.utils.io import read_json_object, write_atomically
 from allocenv.utils.plotting import to_png
 from allocenv.utils.provenance import provenance

@@ -22,10 +22,10 @@ from typing import NamedTuple
 
 import numpy as np
 
-from allocenv.core.clock import counted
-from allocenv.core.replay import replay
-from allocenv.core.solver import SolverOptions
-from allocenv.core.statistics import margin_of_error
+from allocenv.core.reporting.statistics import margin_of_error
+from allocenv.core.solving.clock import counted
+from allocenv.core.solving.replay import replay
+from allocenv.core.solving.solver import SolverOptions
 from allocenv.problems.registry import solvers_of
 from allocenv.problems.vm.pending import waiting_mask
 from allocenv.problems.vm.problem import VMRescheduling

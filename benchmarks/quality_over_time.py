@@ -3,8 +3,8 @@
 import numpy as np
 from matplotlib.axes import Axes
 
-from allocenv.core.charts import COLOURS, add_legend, panels
-from allocenv.evaluation.result_files import read_results
+from allocenv.core.reporting.charts import COLOURS, add_legend, panels
+from allocenv.evaluation.files.result_files import read_results
 from allocenv.evaluation.results import Results
 from allocenv.utils.io import write_atomically
 from allocenv.utils.plotting import to_png

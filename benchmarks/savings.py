@@ -10,7 +10,7 @@ import sys
 
 import numpy as np
 
-from allocenv.core.clock import counted
+from allocenv.core.solving.clock import counted
 from allocenv.problems.vm.problem import planning_problem
 from allocenv.problems.vm.solvers.packing.savings import maximise_savings
 from benchmarks.karpenter import balanced, priced_cluster

@@ -17,11 +17,11 @@ from pathlib import Path
 import numpy as np
 from matplotlib.figure import Figure
 
-from allocenv.core.charts import COLOURS, DARK
+from allocenv.core.reporting.charts import COLOURS, DARK
 from allocenv.evaluation.suite.anchors import stored_anchors
 from allocenv.evaluation.suite.records import Record
 from allocenv.evaluation.suite.task import SYNTHETIC
-from allocenv.evaluation.tables import markdown_grid
+from allocenv.evaluation.tables.text import markdown_grid
 from allocenv.utils.io import read_json_object, write_atomically
 from allocenv.utils.plotting import to_png
 from allocenv.utils.provenance import provenance

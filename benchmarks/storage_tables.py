@@ -12,8 +12,8 @@ from time import process_time
 import numpy as np
 
 import allocenv
-from allocenv.core.rollout import rollout
-from allocenv.core.statistics import margin_of_error
+from allocenv.core.reporting.statistics import margin_of_error
+from allocenv.core.solving.rollout import rollout
 from allocenv.problems.storage.instances.sets import excerpt_of, replay_of
 from allocenv.problems.storage.instances.sources import find_trace
 from allocenv.problems.storage.problem import Storage

@@ -16,8 +16,8 @@ import subprocess
 import sys
 from dataclasses import replace
 
-from allocenv.evaluation.result_files import read_results
-from allocenv.evaluation.tables import markdown_metrics_table, markdown_table
+from allocenv.evaluation.files.result_files import read_results
+from allocenv.evaluation.tables.text import markdown_metrics_table, markdown_table
 from benchmarks import quality_over_time
 from benchmarks.pages import ROOT, STORED, page_of, pages_of_tables, replace_table
 

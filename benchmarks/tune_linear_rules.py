@@ -22,7 +22,7 @@ from allocenv.agents.training import loop
 from allocenv.agents.two_stage.agent import TwoStageAgent
 from allocenv.agents.two_stage.graph.linear_network import LinearGraphNetwork
 from allocenv.core import FloatArray, Sizes
-from allocenv.core.linear_rule import LinearRule
+from allocenv.core.solving.linear_rule import LinearRule
 from allocenv.evaluation.suite.algorithms import LinearPolicy
 from allocenv.evaluation.suite.task import Task
 from allocenv.evaluation.suite.tasks import choose_tasks

@@ -12,8 +12,8 @@ from statistics import fmean, geometric_mean
 import numpy as np
 from cmaes import CMA
 
-from allocenv.core.instance_sets import sample_set
-from allocenv.core.rollout import rollout
+from allocenv.core.instances.instance_sets import sample_set
+from allocenv.core.solving.rollout import rollout
 from allocenv.problems.storage.instances.synthetic import synthetic_traces
 from allocenv.problems.storage.problem import Storage
 from allocenv.problems.storage.simulator.simulation import measure_second_half

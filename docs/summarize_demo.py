@@ -5,8 +5,8 @@ from pathlib import Path
 
 from allocenv.agents.training.conclusion import VERDICT_PHRASES
 from allocenv.evaluation import kinds
-from allocenv.evaluation.result_files import read_results
-from allocenv.evaluation.summary import best_rule, summarize
+from allocenv.evaluation.analysis.summary import best_rule, summarize
+from allocenv.evaluation.files.result_files import read_results
 from allocenv.utils.shell import command_line
 
 

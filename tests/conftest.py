@@ -13,7 +13,7 @@ from gymnasium import Space
 from hypothesis import HealthCheck, settings
 
 from allocenv.cli.app import main
-from allocenv.core.clock import counted
+from allocenv.core.solving.clock import counted
 from allocenv.utils.console import WIDTH
 from allocenv.utils.paths import MissingData, data_folder
 

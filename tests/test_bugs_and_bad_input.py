@@ -7,7 +7,7 @@ import numpy as np
 import pytest
 
 import allocenv
-from allocenv.evaluation.result_files import read_results
+from allocenv.evaluation.files.result_files import read_results
 from allocenv.planner import run_portfolio
 from allocenv.problems.registry import solvers_of
 from allocenv.utils.process import Background

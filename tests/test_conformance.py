@@ -17,13 +17,13 @@ from allocenv.agents.training.loop import train
 from allocenv.agents.training.validation import Validation
 from allocenv.cli.app import app
 from allocenv.core.batch import Batch
-from allocenv.core.replay import replay
 from allocenv.core.resource_state import ResourceState
-from allocenv.core.rollout import PolicySolver
-from allocenv.core.solver import SolverOptions
+from allocenv.core.solving.replay import replay
+from allocenv.core.solving.rollout import PolicySolver
+from allocenv.core.solving.solver import SolverOptions
 from allocenv.evaluation import kinds
-from allocenv.evaluation.result_files import read_results
-from allocenv.evaluation.setting import choose_setting
+from allocenv.evaluation.files.result_files import read_results
+from allocenv.evaluation.inputs.setting import choose_setting
 from allocenv.heuristics import first_fit, random_legal
 from allocenv.problems.registry import REGISTRY, solvers_of, spec_of
 from allocenv.utils.hashing import fingerprint

@@ -19,8 +19,8 @@ from allocenv.agents.files.checkpoint import CheckpointError, Checkpoints, read_
 from allocenv.agents.training.loop import train
 from allocenv.agents.training.run_dir import find_checkpoint
 from allocenv.cli.app import app
-from allocenv.core.rows import Row
-from allocenv.evaluation.result_files import read_results, write_results
+from allocenv.core.reporting.rows import Row
+from allocenv.evaluation.files.result_files import read_results, write_results
 from allocenv.evaluation.results import Results
 from allocenv.tools.missions.current import read_current_plan
 from allocenv.tools.vm.files import read_plan, write_plan

@@ -10,7 +10,7 @@ from matplotlib.figure import Figure
 
 from allocenv.agents.files.checkpoint import read_checkpoint
 from allocenv.agents.training.tensorboard import read_scalars
-from allocenv.evaluation.result_files import read_results
+from allocenv.evaluation.files.result_files import read_results
 from allocenv.utils import provenance
 from allocenv.utils.errors import WriteError
 from allocenv.utils.io import append, write_together

@@ -21,7 +21,7 @@ from matplotlib.figure import Figure
 from matplotlib.lines import Line2D
 
 import allocenv
-from allocenv.evaluation.result_files import read_results
+from allocenv.evaluation.files.result_files import read_results
 from allocenv.problems.vm.readers.registry import read_cluster
 from allocenv.tools.vm.document import Move, Plan
 from allocenv.tools.vm.export import export_commands

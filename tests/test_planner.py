@@ -11,8 +11,8 @@ import pytest
 
 from allocenv import make_problem
 from allocenv.agents.solvers.portfolio import default_portfolio
-from allocenv.core.clock import perf_counter
-from allocenv.core.solver import Solution, SolverOptions, SolverSpec
+from allocenv.core.solving.clock import perf_counter
+from allocenv.core.solving.solver import Solution, SolverOptions, SolverSpec
 from allocenv.heuristics import HEURISTICS
 from allocenv.planner import (
     MAX_FIRST_ATTEMPT_SECONDS,

@@ -13,7 +13,7 @@ from allocenv.agents.config.resolving import tree_config
 from allocenv.agents.training.run_dir import read_baselines
 from allocenv.core.batch import Batch
 from allocenv.evaluation import kinds
-from allocenv.evaluation.leakage import READS_THE_FUTURE
+from allocenv.evaluation.running.leakage import READS_THE_FUTURE
 from allocenv.heuristics import random_legal
 from allocenv.problems.registry import REGISTRY, scale_methods, solvers_of
 from tests.support import variants

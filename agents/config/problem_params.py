@@ -16,7 +16,7 @@ from allocenv.agents.config.errors import ConfigError
 from allocenv.agents.config.overrides import to_plain
 from allocenv.agents.config.tables import read_value, validate_keys
 from allocenv.core import Problem
-from allocenv.core.supply import describe_source
+from allocenv.core.instances.supply import describe_source
 from allocenv.problems.registry import PROBLEMS
 from allocenv.utils.errors import UserError
 from allocenv.utils.imports import import_path, validate_arguments

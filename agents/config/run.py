@@ -45,7 +45,7 @@ from allocenv.agents.config.train import TrainConfig
 from allocenv.agents.files.runs import without_seed
 from allocenv.agents.registry import AGENTS, agent_class, base_agent
 from allocenv.core import Problem
-from allocenv.core.supply import source_names
+from allocenv.core.instances.supply import source_names
 from allocenv.problems.registry import PROBLEMS, validate_generator_params
 from allocenv.problems.variants import changed_defaults
 from allocenv.utils.errors import UserError

@@ -21,7 +21,7 @@ from allocenv.agents.registry import agent_class
 from allocenv.agents.sb3.on_policy import OnPolicyAgent
 from allocenv.agents.sb3.params import PPOParams
 from allocenv.core import Problem
-from allocenv.core.rollout import Policy
+from allocenv.core.solving.rollout import Policy
 from allocenv.utils.errors import ArgumentError
 
 PPO_AGENTS = ("two_stage", "ppo", "maskable_ppo")

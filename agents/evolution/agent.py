@@ -19,7 +19,7 @@ from allocenv.agents.config import ConfigError, RunConfig
 from allocenv.agents.evolution.strategy import EvolutionStrategy
 from allocenv.agents.files.weights import Weights
 from allocenv.core import Array, Problem
-from allocenv.core.rollout import Policy
+from allocenv.core.solving.rollout import Policy
 from allocenv.core.spec import FitnessFunction
 from allocenv.problems.registry import spec_of
 from allocenv.utils.errors import FieldError, UserError

@@ -11,7 +11,7 @@ from torch import Tensor, nn
 from allocenv.agents.acting import Agent, AgentState, Observations
 from allocenv.agents.shapes import HasShape, describe_shapes
 from allocenv.core import Array
-from allocenv.core.graph import GRAPH
+from allocenv.core.graph.graph import GRAPH
 from allocenv.utils.errors import UserError
 from allocenv.wrappers.conversion import copy_row
 from allocenv.wrappers.spaces import PLACEMENT

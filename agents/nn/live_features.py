@@ -5,8 +5,8 @@ from functools import partial
 import numpy as np
 
 from allocenv.core import FloatArray
-from allocenv.core.compiled import Chooser, LiveObservation
 from allocenv.core.observation import validate_finite
+from allocenv.core.solving.compiled import Chooser, LiveObservation
 from allocenv.jit import direct, kernel
 
 

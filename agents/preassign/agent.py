@@ -26,7 +26,7 @@ from allocenv.agents.preassign.replay import ReplayBuffer
 from allocenv.agents.preassign.teams import assign_candidates, select_teams
 from allocenv.core import LongArray, Problem
 from allocenv.core.batch import Batch
-from allocenv.core.rollout import Policy
+from allocenv.core.solving.rollout import Policy
 from allocenv.utils.errors import FieldError
 from allocenv.wrappers.conversion import as_dict
 

@@ -26,8 +26,8 @@ from allocenv.agents.sb3.model import SB3Model
 from allocenv.agents.sb3.params import algorithm_parameters
 from allocenv.agents.sb3.policy_choice import choose_policy
 from allocenv.core import Problem
-from allocenv.core.rollout import Policy
-from allocenv.core.score import ObjectiveLabel
+from allocenv.core.reporting.score import ObjectiveLabel
+from allocenv.core.solving.rollout import Policy
 from allocenv.utils.errors import packages_passed
 from allocenv.wrappers.sb3 import AllocVecEnv, make_sb3
 from allocenv.wrappers.two_step import is_two_step

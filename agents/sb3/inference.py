@@ -15,9 +15,9 @@ from allocenv.agents.nn.live_features import refusing_non_finite
 from allocenv.agents.sb3.extractor import SetExtractor
 from allocenv.core import BoolArray, FloatArray, IntArray, Observation, Sizes
 from allocenv.core.batch import Batch
-from allocenv.core.compiled import Chooser, CompilablePolicy, LiveObservation
 from allocenv.core.observation import validate_finite
-from allocenv.core.rollout import Policy
+from allocenv.core.solving.compiled import Chooser, CompilablePolicy, LiveObservation
+from allocenv.core.solving.rollout import Policy
 from allocenv.jit import by_address, direct, kernel
 
 

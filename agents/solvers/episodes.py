@@ -8,7 +8,7 @@ from allocenv.agents.nn.threads import one_thread
 from allocenv.agents.two_stage import TwoStagePolicy, TwoStageSolver
 from allocenv.agents.two_stage.beam import BeamSolver
 from allocenv.core import Instance, Problem
-from allocenv.core.rollout import (
+from allocenv.core.solving.rollout import (
     PlaysCompiled,
     PolicySolver,
     SimulatedPolicy,
@@ -16,7 +16,7 @@ from allocenv.core.rollout import (
     graph_batch_size,
     solve_together,
 )
-from allocenv.core.solver import BatchSolver, Solution, Solver, SolverOptions
+from allocenv.core.solving.solver import BatchSolver, Solution, Solver, SolverOptions
 
 
 def episode_solver(agent: Agent) -> Solver:

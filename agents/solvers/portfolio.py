@@ -7,7 +7,7 @@ from functools import partial
 from allocenv.agents.acting import Agent
 from allocenv.agents.solvers.pretrained import pretrained_starts
 from allocenv.core import Instance, Problem
-from allocenv.core.solver import Solution, Solver, SolverOptions, SolverSpec
+from allocenv.core.solving.solver import Solution, Solver, SolverOptions, SolverSpec
 from allocenv.problems.registry import solvers_of, spec_of
 from allocenv.utils.errors import UserError
 

@@ -13,10 +13,10 @@ import numpy as np
 
 from allocenv.agents.training.validation import OBJECTIVE, SCORE, Metrics, Validation
 from allocenv.core import Problem
-from allocenv.core.clock import counted
-from allocenv.core.interface import with_interface
-from allocenv.core.score import Scale
-from allocenv.core.solver import BOUND_TOLERANCE, ORACLE, Solution, SolverOptions, SolverSpec
+from allocenv.core.problem.interface import with_interface
+from allocenv.core.reporting.score import Scale
+from allocenv.core.solving.clock import counted
+from allocenv.core.solving.solver import BOUND_TOLERANCE, ORACLE, Solution, SolverOptions, SolverSpec
 from allocenv.heuristics import GENERAL_SOLVERS
 from allocenv.problems.registry import problem_fingerprint, scale_methods, solvers_of, spec_of
 from allocenv.problems.variants import control_of

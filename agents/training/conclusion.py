@@ -11,9 +11,9 @@ from allocenv.agents.sb3.inference import without_torch
 from allocenv.agents.training.baselines import Baselines
 from allocenv.agents.training.validation import Validation
 from allocenv.core import Array
-from allocenv.core.rollout import Policy, rollout
-from allocenv.core.score import ObjectiveLabel, Scale, verdict
-from allocenv.core.statistics import difference_interval
+from allocenv.core.reporting.score import ObjectiveLabel, Scale, verdict
+from allocenv.core.reporting.statistics import difference_interval
+from allocenv.core.solving.rollout import Policy, rollout
 
 VERDICT_PHRASES = {"better": "better than", "worse": "worse than", "undecided": "undecided against"}
 

@@ -34,7 +34,7 @@ from allocenv.agents.training.validation import (
     Metrics,
     PolicyEvaluator,
 )
-from allocenv.core.score import ObjectiveLabel
+from allocenv.core.reporting.score import ObjectiveLabel
 
 IterationCallback: TypeAlias = Callable[[Trainable], None]
 

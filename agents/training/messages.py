@@ -16,7 +16,7 @@ from allocenv.agents.training.validation import (
     Metrics,
     ranking_cost,
 )
-from allocenv.core.score import ObjectiveLabel
+from allocenv.core.reporting.score import ObjectiveLabel
 from allocenv.utils.process import may_fork_unasked
 from allocenv.utils.shell import command_line
 

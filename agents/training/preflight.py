@@ -17,7 +17,7 @@ from allocenv.agents.sb3.model import SB3Model
 from allocenv.agents.training.run_dir import find_checkpoint
 from allocenv.checker.check import check_problem
 from allocenv.core import Problem
-from allocenv.core.subclasses import changes_observation
+from allocenv.core.problem.subclasses import changes_observation
 from allocenv.problems.registry import PROBLEMS, built_in, is_user_defined
 from allocenv.utils.errors import UserError
 

@@ -22,7 +22,7 @@ from allocenv.agents.files.runs import (
 )
 from allocenv.agents.training.event_file import remove_curves
 from allocenv.agents.training.validation import OBJECTIVE, Metrics
-from allocenv.core.score import ObjectiveLabel
+from allocenv.core.reporting.score import ObjectiveLabel
 from allocenv.utils.checksums import read_verified, with_checksum
 from allocenv.utils.errors import InputError, UserError
 from allocenv.utils.hashing import checksum

@@ -19,7 +19,7 @@ from allocenv.agents.training.validation import (
 from allocenv.agents.training.validator import Validator
 from allocenv.core import Problem
 from allocenv.core.batch import Batch
-from allocenv.core.rollout import Policy, SimulatedPolicy
+from allocenv.core.solving.rollout import Policy, SimulatedPolicy
 
 FIGURE_SEED = 2**31 - 1  # seed of the instance in the pictures
 

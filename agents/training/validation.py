@@ -14,7 +14,7 @@ from allocenv.agents.config import RunConfig
 from allocenv.agents.nn.random_state import preserve_rng_state
 from allocenv.agents.registry import agent_class
 from allocenv.core import Instance, Problem
-from allocenv.core.rollout import Policy, rollout
+from allocenv.core.solving.rollout import Policy, rollout
 from allocenv.problems.registry import spec_of
 from allocenv.utils.hashing import fingerprint
 

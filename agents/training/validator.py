@@ -6,7 +6,7 @@ from functools import partial
 from allocenv.agents.config.train import TrainConfig
 from allocenv.agents.nn.random_state import preserve_rng_state
 from allocenv.agents.training.validation import PolicyEvaluator, Validation
-from allocenv.core.rollout import Policy
+from allocenv.core.solving.rollout import Policy
 from allocenv.utils.process import Background, may_fork_unasked
 
 # A fork, and the copy of the agent's state that goes with it, pay only if a validation takes longer than both of these.

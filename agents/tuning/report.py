@@ -13,7 +13,7 @@ from rich.table import Table
 from allocenv.agents.config import RunConfig
 from allocenv.agents.training.validation import INVALID_COST
 from allocenv.agents.tuning.trials import COMPLETE, PRUNED, Trial, best_trial, rank_trials, trial_config
-from allocenv.core.score import ObjectiveLabel
+from allocenv.core.reporting.score import ObjectiveLabel
 from allocenv.utils.console import report_console
 from allocenv.utils.escaping import chart_text, spreadsheet_csv
 from allocenv.utils.io import read_text, write_atomically

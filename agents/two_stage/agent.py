@@ -33,9 +33,9 @@ from allocenv.agents.two_stage.network import DEFAULT_N_QUERIES, TwoStageNetwork
 from allocenv.agents.two_stage.networks import TREE, Network, find_network, reads_graph
 from allocenv.agents.two_stage.policy import StepInputs, TwoStageActorCritic, TwoStageBuffer
 from allocenv.core import Problem
-from allocenv.core.graph import Graph, GraphSchema
-from allocenv.core.graph_variants import observed_schema, why_features_are_lost, why_no_graph
-from allocenv.core.rollout import Policy
+from allocenv.core.graph.graph import Graph, GraphSchema
+from allocenv.core.problem.graph_variants import observed_schema, why_features_are_lost, why_no_graph
+from allocenv.core.solving.rollout import Policy
 from allocenv.utils.errors import FieldError, UserError
 from allocenv.utils.imports import validate_arguments
 from allocenv.wrappers.sb3 import AllocVecEnv

@@ -21,8 +21,8 @@ from allocenv.agents.two_stage.solver import SECONDS_PER_STEP, Trajectory, row_s
 from allocenv.core import Array, FloatArray, Instance, IntArray, LongArray, Problem
 from allocenv.core.arrays import named_arrays
 from allocenv.core.batch import Batch
-from allocenv.core.clock import is_counted, perf_counter
-from allocenv.core.solver import Solution, SolverOptions
+from allocenv.core.solving.clock import is_counted, perf_counter
+from allocenv.core.solving.solver import Solution, SolverOptions
 
 N_SLOTS = 4  # tried in each state
 N_PLACEMENTS = 2  # tried for each of these

@@ -16,7 +16,7 @@ from allocenv.agents.two_stage.compiled.inference import FrozenNetwork
 from allocenv.agents.two_stage.compiled.kernels import FORBIDDEN
 from allocenv.core import Array, BoolArray, FloatArray, IntArray, Observation, Problem, Sizes
 from allocenv.core.batch import Batch
-from allocenv.core.graph import GRAPH, Graph
+from allocenv.core.graph.graph import GRAPH, Graph
 from allocenv.core.observation import FEATURE_KEYS
 from allocenv.wrappers.conversion import from_dict
 from allocenv.wrappers.spaces import PLACEMENT

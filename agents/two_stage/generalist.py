@@ -30,8 +30,8 @@ from allocenv.agents.two_stage.decoding import TwoStageActor, TwoStagePolicy
 from allocenv.agents.two_stage.network import TwoStageNetwork
 from allocenv.agents.two_stage.networks import TREE
 from allocenv.core import Problem
-from allocenv.core.rollout import Policy
-from allocenv.core.score import ObjectiveLabel
+from allocenv.core.reporting.score import ObjectiveLabel
+from allocenv.core.solving.rollout import Policy
 
 # The [train] keys that each problem reads from its own config.
 MEMBER_SETTINGS = ("total_steps", "n_envs", "learning_rate", "learning_rate_decay", "device", "env_threads")

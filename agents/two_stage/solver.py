@@ -9,8 +9,8 @@ import numpy as np
 from allocenv.agents.two_stage.decoding import AnyDecodable, GraphDecodable, TwoStagePolicy
 from allocenv.core import Instance, IntArray, Problem
 from allocenv.core.batch import Batch
-from allocenv.core.clock import is_counted, perf_counter
-from allocenv.core.solver import Solution, SolverOptions
+from allocenv.core.solving.clock import is_counted, perf_counter
+from allocenv.core.solving.solver import Solution, SolverOptions
 
 # The cost of one decoding step, as charged to the counted clock in addition to `Problem.step_seconds`
 SECONDS_PER_STEP = 3e-4

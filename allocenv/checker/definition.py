@@ -8,7 +8,7 @@ import numpy as np
 
 from allocenv.checker.findings import defines, fault, has_default_step
 from allocenv.core import Array, Problem, Sizes, State
-from allocenv.core.graph import GraphSchema
+from allocenv.core.graph.graph import GraphSchema
 
 ROW_COUNTS = (1, 3)  # two, since a fixed axis may happen to be as long as one of them
 

@@ -10,7 +10,7 @@ from allocenv.checker.findings import ProblemError, fault, has_default_step
 from allocenv.checker.graph import check_decisions, slots_with_decisions
 from allocenv.checker.rows import Rows
 from allocenv.core import BoolArray, Instance, Observation, Outcome, Problem
-from allocenv.core.graph import Graph
+from allocenv.core.graph.graph import Graph
 
 #: Chooses one of the indices at which a mask is True.
 Choice: TypeAlias = Callable[[BoolArray], int]

@@ -6,7 +6,7 @@ import numpy as np
 
 from allocenv.checker.findings import fault
 from allocenv.core import Array, BoolArray, IntArray, Problem
-from allocenv.core.graph import NO_NODE, NO_SLOT, Graph, Table, rows_of
+from allocenv.core.graph.graph import NO_NODE, NO_SLOT, Graph, Table, rows_of
 from allocenv.core.observation import NO_BIN
 
 METHOD = "write_graph"

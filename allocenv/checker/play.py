@@ -18,7 +18,7 @@ from allocenv.checker.rows import Rows, are_close
 from allocenv.core import Instance, Observation, Outcome, Problem
 from allocenv.core.arrays import named_arrays
 from allocenv.core.batch import Batch
-from allocenv.core.graph_variants import why_no_graph
+from allocenv.core.problem.graph_variants import why_no_graph
 from allocenv.heuristics import random_legal
 from allocenv.problems.registry import built_in
 from allocenv.utils.hashing import checksum, fingerprint

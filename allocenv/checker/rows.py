@@ -15,10 +15,10 @@ from allocenv.checker.graph import check_tables
 from allocenv.checker.truncation import refusing_fractions
 from allocenv.core import Array, BoolArray, FloatArray, Instance, Observation, Outcome, Problem
 from allocenv.core.arrays import named_arrays
-from allocenv.core.graph import Graph
-from allocenv.core.graph_variants import own_schema
-from allocenv.core.graph_writer import GraphBuilder
+from allocenv.core.graph.graph import Graph
+from allocenv.core.graph.graph_writer import GraphBuilder
 from allocenv.core.observation import NO_BIN, describe_non_finite
+from allocenv.core.problem.graph_variants import own_schema
 
 FINITE_ADVICE = "Look for a division by zero or a logarithm of zero, also in padding and once the episode is over"
 

@@ -18,7 +18,7 @@ from allocenv.cli.list import list_command
 from allocenv.cli.train import train_command
 from allocenv.cli.tune import tune_command
 from allocenv.cli.vote import vote_command
-from allocenv.core.clock import ended_by_interrupt
+from allocenv.core.solving.clock import ended_by_interrupt
 from allocenv.utils.errors import ArgumentError, UserError, WriteError, is_bug, one_line, reason_of
 from allocenv.utils.trust import trust_code
 

@@ -25,6 +25,6 @@ def compare_command(
     ] = None,
 ) -> None:
     """Turn runs and evaluations into tables, curves and a report."""
-    from allocenv.evaluation.compare import compare_folders
+    from allocenv.evaluation.report.compare import compare_folders
 
     compare_folders(runs, reference, html, markdown, latex)

@@ -39,7 +39,7 @@ def evaluate_episodes(
     """
     from allocenv.agents.config import parse_assignments
     from allocenv.evaluation.kinds import YOURS
-    from allocenv.evaluation.tables import print_table
+    from allocenv.evaluation.tables.text import print_table
     from allocenv.heuristics import HEURISTICS
 
     problem_or_run = context.info_name or ""
@@ -78,7 +78,7 @@ def evaluate_episodes(
 
 def _parse_agents(arguments: Sequence[str]) -> dict[str, Sequence[object]]:
     """Group the --agent values (`AGENT` or `NAME=AGENT`) by the name of their table row."""
-    from allocenv.evaluation.grouping import load_agent_groups
+    from allocenv.evaluation.inputs.grouping import load_agent_groups
 
     named_sources: dict[str, list[str]] = {}
     unnamed_sources = []

@@ -47,8 +47,8 @@ def with_instance_sets(problem: str, write_one_file: Callable[..., None]) -> Cal
 def _write_instance_set(problem: str, set_name: str, limit: int | None, assignments: Sequence[str], out: Path) -> None:
     from allocenv.agents.config import parse_assignments
     from allocenv.agents.config.overrides import PARAMS_PREFIX
-    from allocenv.core.stored_sets import write_set
-    from allocenv.evaluation.setting import choose_setting
+    from allocenv.core.instances.stored_sets import write_set
+    from allocenv.evaluation.inputs.setting import choose_setting
 
     params = {key.removeprefix(PARAMS_PREFIX): value for key, value in parse_assignments(assignments).items()}
     setting = choose_setting(problem, params, set_name, limit, agent_groups={})

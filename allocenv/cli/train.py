@@ -59,7 +59,7 @@ def train_command(
     """
     # Deferred, so that `--help` stays fast.
     from allocenv.agents.config import RunConfig
-    from allocenv.evaluation.from_runs import has_seen_all_its_data
+    from allocenv.evaluation.inputs.from_runs import has_seen_all_its_data
 
     if steps is not None:
         overrides = [*(overrides or []), f"train.total_steps={steps}"]

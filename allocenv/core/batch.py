@@ -11,15 +11,15 @@ import numpy as np
 from typing_extensions import Self, TypeVar
 
 from allocenv.core.arrays import copy_arrays, load_arrays, named_arrays, take_rows
-from allocenv.core.graph import Graph
-from allocenv.core.graph_variants import own_schema, with_extra_features
+from allocenv.core.graph.graph import Graph
 from allocenv.core.observation import Observation
-from allocenv.core.problem import Outcome, Problem
+from allocenv.core.problem.base import Outcome, Problem
+from allocenv.core.problem.graph_variants import own_schema, with_extra_features
 from allocenv.core.types import Array, BoolArray, FloatArray, Instance, IntArray, State
 from allocenv.utils.errors import UserError
 
 if TYPE_CHECKING:
-    from allocenv.core.graph_writer import GraphBuilder
+    from allocenv.core.graph.graph_writer import GraphBuilder
 
 ProblemT = TypeVar("ProblemT", bound=Problem, default=Problem, covariant=True)
 
@@ -180,7 +180,7 @@ class Batch(Generic[ProblemT]):
 
     @cached_property
     def _graph_builder(self) -> "GraphBuilder":
-        from allocenv.core.graph_writer import GraphBuilder  # imports numba, which `import allocenv` must not
+        from allocenv.core.graph.graph_writer import GraphBuilder  # imports numba, which `import allocenv` must not
 
         return GraphBuilder(own_schema(self.problem))
 

@@ -5,10 +5,10 @@ import math
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
-from allocenv.core.statistics import Interval
-from allocenv.evaluation.result_data import ResultData
-from allocenv.evaluation.summary import MethodSummary, summarize
-from allocenv.evaluation.tables import markdown_table, print_table
+from allocenv.core.reporting.statistics import Interval
+from allocenv.evaluation.analysis.result_data import ResultData
+from allocenv.evaluation.analysis.summary import MethodSummary, summarize
+from allocenv.evaluation.tables.text import markdown_table, print_table
 from allocenv.utils.console import WIDTH, report_console
 
 if TYPE_CHECKING:

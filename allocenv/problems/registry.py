@@ -15,10 +15,10 @@ from pkgutil import resolve_name
 from typing import Any, NamedTuple
 
 from allocenv.core import Problem
-from allocenv.core.solver import SolverSpec
+from allocenv.core.instances.supply import describe_source, is_supplied
+from allocenv.core.problem.subclasses import overrides, validate_fields, validate_hook_names, validate_variant
+from allocenv.core.solving.solver import SolverSpec
 from allocenv.core.spec import ProblemSpec
-from allocenv.core.subclasses import overrides, validate_fields, validate_hook_names, validate_variant
-from allocenv.core.supply import describe_source, is_supplied
 from allocenv.heuristics import GENERAL_SOLVERS
 from allocenv.utils.errors import UserError
 from allocenv.utils.hashing import fingerprint

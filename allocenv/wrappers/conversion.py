@@ -9,7 +9,7 @@ from numpy.typing import ArrayLike
 
 from allocenv.core import Array, BoolArray, IntArray, Observation, Problem, Sizes
 from allocenv.core.batch import Batch
-from allocenv.core.graph import GRAPH
+from allocenv.core.graph.graph import GRAPH
 from allocenv.problems.registry import PROBLEMS, make_problem, validate_generator_params, validate_subclass
 from allocenv.utils.errors import UserError
 from allocenv.wrappers.spaces import PLACEMENT

@@ -9,8 +9,8 @@ from gymnasium.vector import utils
 
 from allocenv.core import Array, BoolArray, FloatArray
 from allocenv.core.batch import Batch
-from allocenv.core.graph import GRAPH, Graph, GraphSchema
-from allocenv.core.graph_variants import observed_schema
+from allocenv.core.graph.graph import GRAPH, Graph, GraphSchema
+from allocenv.core.problem.graph_variants import observed_schema
 
 ITEM_REWARDS = "item_rewards"  # the key of the reward's parts in `info`
 

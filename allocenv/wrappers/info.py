@@ -13,7 +13,7 @@ import numpy as np
 
 from allocenv.core import Array, BoolArray
 from allocenv.core.batch import Batch
-from allocenv.core.score import ObjectiveLabel
+from allocenv.core.reporting.score import ObjectiveLabel
 
 Info: TypeAlias = dict[str, Any]
 

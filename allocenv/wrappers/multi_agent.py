@@ -8,7 +8,7 @@ from numpy.typing import ArrayLike
 from pettingzoo import AECEnv
 
 from allocenv.core import Array
-from allocenv.core.score import ObjectiveLabel
+from allocenv.core.reporting.score import ObjectiveLabel
 from allocenv.problems.storage.problem import Storage
 from allocenv.problems.storage.two_agents import TwoAgentEpisode
 from allocenv.utils.errors import UserError

@@ -8,9 +8,9 @@ from inspect import getdoc
 from gymnasium import spaces
 
 from allocenv.core import Problem
-from allocenv.core.graph import GraphSchema
-from allocenv.core.graph_variants import observed_schema, why_no_graph
-from allocenv.core.score import ObjectiveLabel
+from allocenv.core.graph.graph import GraphSchema
+from allocenv.core.problem.graph_variants import observed_schema, why_no_graph
+from allocenv.core.reporting.score import ObjectiveLabel
 from allocenv.problems.registry import PROBLEMS, REGISTRY
 from allocenv.utils.errors import UserError
 from allocenv.wrappers.spaces import action_space, n_choices, two_step_space

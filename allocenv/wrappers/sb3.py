@@ -13,7 +13,7 @@ from stable_baselines3.common.vec_env.base_vec_env import VecEnvIndices, VecEnvS
 from allocenv.core import Array, BoolArray, Outcome, Problem
 from allocenv.core.batch import Batch
 from allocenv.core.observation import validate_finite
-from allocenv.core.score import ObjectiveLabel
+from allocenv.core.reporting.score import ObjectiveLabel
 from allocenv.utils.errors import UserError
 from allocenv.wrappers.conversion import (
     ObsDict,

@@ -10,8 +10,8 @@ from numpy.typing import ArrayLike
 
 from allocenv.core import Array, BoolArray, Instance, Observation, Outcome, Problem
 from allocenv.core.batch import Batch
-from allocenv.core.graph import GRAPH
-from allocenv.core.score import ObjectiveLabel
+from allocenv.core.graph.graph import GRAPH
+from allocenv.core.reporting.score import ObjectiveLabel
 from allocenv.utils.errors import UserError
 from allocenv.wrappers.conversion import ObsDict, action_masks, as_indices, as_pairs, as_problem, validate_is_reset
 from allocenv.wrappers.graphs import ITEM_REWARDS, GraphObserver

@@ -12,7 +12,7 @@ from numpy.typing import ArrayLike
 
 from allocenv.core import Array, BoolArray, Instance, IntArray, Outcome, Problem
 from allocenv.core.batch import Batch
-from allocenv.core.graph import GRAPH
+from allocenv.core.graph.graph import GRAPH
 from allocenv.utils.errors import UserError
 from allocenv.wrappers.conversion import (
     ObsDict,

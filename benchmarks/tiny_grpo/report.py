@@ -12,8 +12,8 @@ import numpy as np
 from scipy.stats import spearmanr
 
 from allocenv.core import Array
-from allocenv.core.charts import COLOURS, panels
-from allocenv.core.statistics import margin_of_error
+from allocenv.core.reporting.charts import COLOURS, panels
+from allocenv.core.reporting.statistics import margin_of_error
 from allocenv.problems.budget.value import DEFAULT_REPEAT_DISCOUNT, DEFAULT_SATURATION, first_value, freshness
 from allocenv.utils.io import write_atomically
 from allocenv.utils.plotting import to_png

@@ -4,7 +4,7 @@ import numpy as np
 import pytest
 
 import allocenv
-from allocenv.core.rollout import rollout
+from allocenv.core.solving.rollout import rollout
 from allocenv.problems.budget.problem import Budget
 from allocenv.problems.budget.solvers.value_per_token import TUNED_RULE
 

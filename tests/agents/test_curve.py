@@ -10,9 +10,9 @@ import numpy as np
 import pytest
 
 from allocenv.agents.training.loop import train
-from allocenv.core.score import ObjectiveLabel, Scale
-from allocenv.evaluation.curves import CurvePoint, TrainingRun, curves_csv, learning_curves, read_training
-from allocenv.evaluation.html import render_report
+from allocenv.core.reporting.score import ObjectiveLabel, Scale
+from allocenv.evaluation.report.curves import CurvePoint, TrainingRun, curves_csv, learning_curves, read_training
+from allocenv.evaluation.report.html import render_report
 from allocenv.utils.errors import InputError
 from tests.support.training import train_briefly
 

@@ -10,8 +10,8 @@ import allocenv
 from allocenv.agents.config import RunConfig
 from allocenv.agents.files.runs import CONFIG_FILE, CheckpointInfo, place_of
 from allocenv.agents.training.loop import train
-from allocenv.evaluation.from_runs import evaluation_params
-from allocenv.evaluation.result_files import read_results
+from allocenv.evaluation.files.result_files import read_results
+from allocenv.evaluation.inputs.from_runs import evaluation_params
 from allocenv.utils.errors import UserError
 
 QUICK = {"limit": 1, "against": []}

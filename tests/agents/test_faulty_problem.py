@@ -11,8 +11,8 @@ import allocenv
 from allocenv.agents.config import RunConfig
 from allocenv.agents.training.run_dir import read_baselines
 from allocenv.core import Observation
-from allocenv.core.compiled import LiveObservation
-from allocenv.core.rollout import rollout
+from allocenv.core.solving.compiled import LiveObservation
+from allocenv.core.solving.rollout import rollout
 from tests.data.cases.rl import knap
 from tests.support.training import untrained_agent
 

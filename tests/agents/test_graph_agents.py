@@ -13,7 +13,7 @@ from allocenv.agents.acting import ObservationPolicy
 from allocenv.agents.config import RunConfig
 from allocenv.agents.solvers.pretrained import pretrained_solvers
 from allocenv.agents.training.validation import Validation
-from allocenv.core.rollout import rollout
+from allocenv.core.solving.rollout import rollout
 from allocenv.problems.vm.graph.schema import SCHEMA
 from tests.support.graph_knapsack import GraphKnap
 from tests.support.training import SHORT_TRAINING, train_briefly, untrained_agent
@@ -68,7 +68,7 @@ class WithoutBins(GraphKnap):
 
 
 def test_a_users_agents_get_the_graph_in_batches_of_limited_size(monkeypatch):
-    monkeypatch.setattr("allocenv.core.rollout.MAX_GRAPH_SLOTS", 4 * GraphKnap().sizes.slots)
+    monkeypatch.setattr("allocenv.core.solving.rollout.MAX_GRAPH_SLOTS", 4 * GraphKnap().sizes.slots)
     agent = FirstDecision()
     agents = [agent, first_decision, FirstDecisionModule(), lambda obs: obs["action_mask"].argmax()]
 
@@ -82,7 +82,7 @@ def test_a_users_agents_get_the_graph_in_batches_of_limited_size(monkeypatch):
 def test_a_validation_builds_no_graph_of_all_its_instances(tiny_agent, monkeypatch):
     agent = tiny_agent("graph")
     validation = Validation(agent.problem, 3)
-    monkeypatch.setattr("allocenv.core.rollout.MAX_GRAPH_SLOTS", 2 * agent.problem.sizes.slots)
+    monkeypatch.setattr("allocenv.core.solving.rollout.MAX_GRAPH_SLOTS", 2 * agent.problem.sizes.slots)
 
     with patch.object(allocenv.Batch, "graph", autospec=True, side_effect=allocenv.Batch.graph) as build:
         validation(agent.policy())

@@ -12,7 +12,7 @@ import allocenv
 from allocenv.agents.config import TrainConfig
 from allocenv.agents.two_stage import TwoStagePolicy
 from allocenv.agents.two_stage.base_network import Widths
-from allocenv.core.rollout import rollout
+from allocenv.core.solving.rollout import rollout
 from tests.support.paths import DOCS
 
 GUIDE = (DOCS / "agents.md").read_text("utf-8")

@@ -12,8 +12,8 @@ import allocenv
 from allocenv.agents.training.baselines import start_baselines
 from allocenv.agents.training.validation import Validation, ranking_cost
 from allocenv.core.batch import Batch
-from allocenv.core.rollout import PolicySolver
-from allocenv.core.solver import SolverSpec
+from allocenv.core.solving.rollout import PolicySolver
+from allocenv.core.solving.solver import SolverSpec
 from allocenv.planner import run_portfolio
 from allocenv.problems.registry import solvers_of
 from allocenv.utils.hashing import fingerprint

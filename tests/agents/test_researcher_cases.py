@@ -9,7 +9,7 @@ import pytest
 import torch
 
 import allocenv
-from allocenv.evaluation.result_files import read_results
+from allocenv.evaluation.files.result_files import read_results
 from tests.support.paths import DATA
 
 CASES = DATA / "cases" / "rl"

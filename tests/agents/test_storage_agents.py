@@ -12,7 +12,7 @@ from allocenv.agents.acting import ObservationPolicy
 from allocenv.agents.config import RunConfig
 from allocenv.agents.loading.trained import TrainedAgent
 from allocenv.agents.sb3.model import SB3Model
-from allocenv.core.rollout import rollout
+from allocenv.core.solving.rollout import rollout
 from allocenv.problems.storage.instances import sources
 from allocenv.problems.storage.instances.sets import replay_of
 from allocenv.problems.storage.instances.sources import find_trace

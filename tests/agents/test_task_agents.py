@@ -5,7 +5,7 @@ import pytest
 from allocenv.agents.config import RunConfig
 from allocenv.agents.loading.trained import TrainedAgent
 from allocenv.agents.training.loop import train
-from allocenv.evaluation.result_files import read_results
+from allocenv.evaluation.files.result_files import read_results
 
 ALMIGHTY_OPTIMUM = 35
 SMALL_RUN = {

@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 from allocenv.agents.config import RunConfig
-from allocenv.evaluation.from_runs import evaluation_params
-from allocenv.evaluation.result_files import read_results
+from allocenv.evaluation.files.result_files import read_results
+from allocenv.evaluation.inputs.from_runs import evaluation_params
 from allocenv.problems.storage.instances.sources import find_trace
 from allocenv.problems.storage.readers.write import write_trace
 from tests.support.paths import DATA

@@ -6,7 +6,7 @@ import json
 import numpy as np
 import pytest
 
-from allocenv.evaluation.result_files import read_results
+from allocenv.evaluation.files.result_files import read_results
 
 RATES = np.array([0.0, 0.0, 0.1, 0.3, 0.5, 0.8, 1.0, 1.0])
 

@@ -7,7 +7,7 @@ from dataclasses import replace
 
 import pytest
 
-from allocenv.evaluation.result_files import read_results
+from allocenv.evaluation.files.result_files import read_results
 
 
 def test_evaluate_compares_and_writes_what_it_shows(cli, tmp_path):

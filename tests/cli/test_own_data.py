@@ -5,7 +5,7 @@ import shutil
 
 import pytest
 
-from allocenv.evaluation.result_files import read_results
+from allocenv.evaluation.files.result_files import read_results
 from tests.support.paths import DATA
 
 BRIEF_TRAINING = ("--set", "train.total_steps=128", "--set", "train.n_envs=8", "--set", "train.n_eval_episodes=1")

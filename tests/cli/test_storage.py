@@ -5,7 +5,7 @@ import json
 import numpy as np
 import pytest
 
-from allocenv.evaluation.result_files import read_results
+from allocenv.evaluation.files.result_files import read_results
 from allocenv.problems.storage.readers import read_trace
 from allocenv.problems.storage.readers.write import write_trace
 from allocenv.problems.storage.simulator.devices import Device

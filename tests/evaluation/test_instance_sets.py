@@ -11,7 +11,7 @@ from collections.abc import Mapping
 import numpy as np
 import pytest
 
-from allocenv.core.instance_sets import TEST, VALIDATION, bare_name, full_name
+from allocenv.core.instances.instance_sets import TEST, VALIDATION, bare_name, full_name
 from allocenv.problems.registry import PROBLEMS, make_problem, spec_of
 from allocenv.utils.io import write_atomically
 from tests.support.paths import DATA

@@ -6,9 +6,9 @@ import shlex
 import pytest
 
 import allocenv
-from allocenv.core.instance_sets import take
-from allocenv.core.rows import Row
-from allocenv.evaluation.advice import advice_on_undecided
+from allocenv.core.instances.instance_sets import take
+from allocenv.core.reporting.rows import Row
+from allocenv.evaluation.analysis.advice import advice_on_undecided
 from allocenv.evaluation.results import Results
 from allocenv.utils.hashing import fingerprint
 from tests.support.training import SMALL_PARAMS

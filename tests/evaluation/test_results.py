@@ -7,8 +7,8 @@ from dataclasses import replace
 import numpy as np
 import pytest
 
-from allocenv.core.rows import Column, Row
-from allocenv.evaluation.result_files import FILE, read_results, write_results
+from allocenv.core.reporting.rows import Column, Row
+from allocenv.evaluation.files.result_files import FILE, read_results, write_results
 from allocenv.evaluation.results import Results
 from allocenv.utils.errors import InputError
 

@@ -150,7 +150,7 @@ def test_a_first_step_compiles_few_functions(tmp_path):
 import numpy as np
 from numba.core import event
 import allocenv
-from allocenv.core.rollout import Batch
+from allocenv.core.solving.rollout import Batch
 
 class Count(event.Listener):
     n = 0

@@ -7,7 +7,7 @@ from matplotlib.patches import FancyArrowPatch
 
 import allocenv
 from allocenv.core.batch import Batch
-from allocenv.core.charts import DECIDED, GAINED
+from allocenv.core.reporting.charts import DECIDED, GAINED
 from allocenv.heuristics import random_legal
 from allocenv.problems.budget.value import MIN_GROUP
 from allocenv.utils.plotting import to_pixels

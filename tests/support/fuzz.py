@@ -27,7 +27,7 @@ import numpy as np
 from allocenv.agents.config import RunConfig
 from allocenv.agents.solvers.portfolio import default_portfolio
 from allocenv.core.batch import Batch
-from allocenv.core.solver import Solution, SolverOptions
+from allocenv.core.solving.solver import Solution, SolverOptions
 from allocenv.planner import run_portfolio
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.problem import VMRescheduling

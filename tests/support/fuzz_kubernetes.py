@@ -15,7 +15,7 @@ from pathlib import Path
 
 import numpy as np
 
-from allocenv.core.clock import counted
+from allocenv.core.solving.clock import counted
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.pending import is_placeholder, place_waiting_last
 from allocenv.problems.vm.placement import Placement

@@ -2,8 +2,8 @@
 
 import numpy as np
 
-from allocenv.core.graph import NO_NODE, GraphSchema, Relation
-from allocenv.core.graph_writer import GraphBuilder
+from allocenv.core.graph.graph import NO_NODE, GraphSchema, Relation
+from allocenv.core.graph.graph_writer import GraphBuilder
 
 N_SLOTS = 4
 N_PLACEMENTS = 6

@@ -2,7 +2,7 @@
 
 import numpy as np
 
-from allocenv.core.rollout import rollout
+from allocenv.core.solving.rollout import rollout
 from allocenv.problems.task.solvers.heuristics import TeamPolicy
 
 

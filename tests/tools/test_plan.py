@@ -9,7 +9,7 @@ import typer
 
 import allocenv
 from allocenv.cli.app import app
-from allocenv.core.replay import replay
+from allocenv.core.solving.replay import replay
 from allocenv.problems.registry import REGISTRY
 from allocenv.tools.registry import PLANNERS
 from allocenv.utils.errors import UserError

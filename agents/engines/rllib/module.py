@@ -10,7 +10,7 @@ from torch import Tensor
 
 from allocenv.agents.config import RunConfig
 from allocenv.agents.engines.rllib.runner import ACTION_MASKS, build_worker_agent
-from allocenv.core.graph import GRAPH
+from allocenv.core.graph.graph import GRAPH
 from allocenv.wrappers.graphs import as_graph
 
 ENTROPY = "entropy"  # the key for entropies in the output of `_forward_train`

@@ -23,7 +23,7 @@ from allocenv.agents.registry import agent_class
 from allocenv.agents.sb3.base import EpisodeInfo
 from allocenv.agents.sb3.on_policy import OnPolicyAgent
 from allocenv.core import Array
-from allocenv.core.graph import GRAPH
+from allocenv.core.graph.graph import GRAPH
 from allocenv.wrappers.graphs import split_graph
 
 ACTION_MASKS = "action_masks"  # both the column name and MaskablePPO's argument name

@@ -12,7 +12,7 @@ import numpy as np
 from allocenv.agents.nn.layers import ONE, ZERO, add, dot, linear, relu
 from allocenv.agents.two_stage.compiled.fused_weights import FusedWeights
 from allocenv.core import Array, BoolArray, FloatArray, IntArray, Observation
-from allocenv.core.compiled import LiveObservation
+from allocenv.core.solving.compiled import LiveObservation
 from allocenv.jit import by_address, kernel
 
 CLIP = 8.0  # attention scores are clipped before exp, which avoids searching for the maximum

@@ -10,8 +10,8 @@ from torch import Tensor, nn
 from allocenv.agents.two_stage.decoding import GraphDecodable, Scores
 from allocenv.agents.two_stage.graph.decisions import DecisionLogits
 from allocenv.core import FloatArray, IntArray
-from allocenv.core.clock import perf_counter
-from allocenv.core.graph import Graph, GraphSchema
+from allocenv.core.graph.graph import Graph, GraphSchema
+from allocenv.core.solving.clock import perf_counter
 from allocenv.utils.errors import UserError
 
 # The cost of building and scoring a graph, for each round of its schema, as charged to the counted clock

@@ -15,7 +15,7 @@ from torch import Tensor
 from allocenv.agents.two_stage.compiled.kernels import FORBIDDEN
 from allocenv.agents.two_stage.graph.pooling import as_indices
 from allocenv.core import Array
-from allocenv.core.graph import MIN_MASS, Graph, rows_of
+from allocenv.core.graph.graph import MIN_MASS, Graph, rows_of
 
 
 class DecisionLogits:

@@ -8,8 +8,8 @@ from torch import Tensor, nn
 from allocenv.agents.nn.layers import DEFAULT_WIDTH
 from allocenv.agents.two_stage.graph.network import Encoding, GraphNetwork, Round
 from allocenv.agents.two_stage.graph.pooling import max_over_edges, sum_over_edges
-from allocenv.core.graph import Graph, GraphSchema
-from allocenv.core.graph_rule import AS_OPTION, AS_PICK, LABELS, GraphRule, is_picked
+from allocenv.core.graph.graph import Graph, GraphSchema
+from allocenv.core.solving.graph_rule import AS_OPTION, AS_PICK, LABELS, GraphRule, is_picked
 
 DEFAULT_SCALE = 8.0
 INITIAL_SPREAD = 1e-3  # a maximum of zeros would have no gradient

@@ -20,7 +20,7 @@ from torch import Tensor, nn
 from allocenv.agents.nn.layers import DEFAULT_WIDTH
 from allocenv.agents.two_stage.graph.base_network import BaseGraphNetwork
 from allocenv.agents.two_stage.graph.pooling import as_indices, max_over_edges, sum_over_edges
-from allocenv.core.graph import NO_SLOT, Edges, Graph, GraphSchema, Nodes, Relation, rows_of
+from allocenv.core.graph.graph import NO_SLOT, Edges, Graph, GraphSchema, Nodes, Relation, rows_of
 
 MAX_CHANNELS = 16  # of a message that is pooled by its maximum
 MEAN_PRIOR = 3  # a mean over nodes includes this many zeros, so that it also tells when there are few

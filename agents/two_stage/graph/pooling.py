@@ -13,7 +13,7 @@ import torch
 from torch import Tensor
 
 from allocenv.core import Array, FloatArray, IntArray
-from allocenv.core.graph import Edges
+from allocenv.core.graph.graph import Edges
 from allocenv.jit import kernel
 
 NO_EDGE = -1

@@ -22,7 +22,7 @@ from allocenv.agents.sb3.ppo import ERROR_SCALES, ITEM_RETURNS
 from allocenv.agents.two_stage.graph.base_network import GraphPass
 from allocenv.agents.two_stage.policy import TwoStageActorCritic, choose, entropy_of, log_prob_of, split_actions
 from allocenv.core import Array, FloatArray, Outcome
-from allocenv.core.graph import GRAPH, Graph
+from allocenv.core.graph.graph import GRAPH, Graph
 from allocenv.wrappers.conversion import ObsDict
 from allocenv.wrappers.info import Info
 from allocenv.wrappers.sb3 import AllocVecEnv

@@ -34,7 +34,7 @@ def curves_command(
     All questions of one model and data set form one batch. For episodes of the environment, and for agents, use
     `allocenv evaluate voting`.
     """
-    from allocenv.evaluation.comparisons import run_comparison
+    from allocenv.evaluation.running.comparisons import run_comparison
     from allocenv.problems.voting.evaluation.comparison import compare_methods
     from allocenv.problems.voting.readers.recordings import default_source
     from allocenv.problems.voting.selection import Selection

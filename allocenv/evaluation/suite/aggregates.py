@@ -13,7 +13,7 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.core import Array
-from allocenv.core.statistics import Interval, interquartile_mean
+from allocenv.core.reporting.statistics import Interval, interquartile_mean
 
 N_RESAMPLES = 5_000
 PERCENTILES = (2.5, 97.5)

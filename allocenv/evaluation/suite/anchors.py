@@ -12,11 +12,11 @@ from pathlib import Path
 import numpy as np
 
 from allocenv.core import Array, Instance, Problem
-from allocenv.core.interface import with_interface
-from allocenv.core.score import ObjectiveLabel, Scale
-from allocenv.core.statistics import one_per_source
-from allocenv.evaluation.baselines import available_baselines, takes_one_pass
-from allocenv.evaluation.runner import Method, run_methods
+from allocenv.core.problem.interface import with_interface
+from allocenv.core.reporting.score import ObjectiveLabel, Scale
+from allocenv.core.reporting.statistics import one_per_source
+from allocenv.evaluation.inputs.baselines import available_baselines, takes_one_pass
+from allocenv.evaluation.running.runner import Method, run_methods
 from allocenv.evaluation.suite.packing import pack, unpack
 from allocenv.evaluation.suite.task import SYNTHETIC, Task
 from allocenv.problems.registry import make_problem, problem_fingerprint

@@ -9,9 +9,9 @@ import numpy as np
 from matplotlib.axes import Axes
 from matplotlib.figure import Figure
 
-from allocenv.core.charts import GREY
-from allocenv.evaluation.baselines import RANDOM
-from allocenv.evaluation.charts import COLOURS, MARKERS
+from allocenv.core.reporting.charts import GREY
+from allocenv.evaluation.inputs.baselines import RANDOM
+from allocenv.evaluation.report.charts import COLOURS, MARKERS
 from allocenv.evaluation.suite.aggregates import score_profile
 from allocenv.evaluation.suite.scores import BenchmarkScores
 from allocenv.evaluation.suite.tables import in_order, title

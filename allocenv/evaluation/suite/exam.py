@@ -5,11 +5,11 @@ import numpy as np
 from allocenv.agents.acting import Agent, ObservationPolicy
 from allocenv.agents.loading.trained import TrainedAgent
 from allocenv.core import Array, Problem
-from allocenv.core.instance_sets import VALIDATION
-from allocenv.core.rollout import Policy, rollout
-from allocenv.core.subclasses import changes_observation
-from allocenv.evaluation.instances import with_room_for
-from allocenv.evaluation.setting import problem_for
+from allocenv.core.instances.instance_sets import VALIDATION
+from allocenv.core.problem.subclasses import changes_observation
+from allocenv.core.solving.rollout import Policy, rollout
+from allocenv.evaluation.inputs.instances import with_room_for
+from allocenv.evaluation.inputs.setting import problem_for
 from allocenv.evaluation.suite.anchors import Anchors
 from allocenv.evaluation.suite.meter import Meter, instance_fingerprint
 from allocenv.evaluation.suite.random_agent import RandomAgent

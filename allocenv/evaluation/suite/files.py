@@ -9,7 +9,7 @@ from pathlib import Path
 
 import numpy as np
 
-from allocenv.core.instance_sets import VALIDATION
+from allocenv.core.instances.instance_sets import VALIDATION
 from allocenv.evaluation.suite.anchors import anchors_of
 from allocenv.evaluation.suite.records import Record, read_record, record_files
 from allocenv.evaluation.suite.results import BenchmarkResults

@@ -12,8 +12,8 @@ from stable_baselines3.common.utils import set_random_seed
 
 from allocenv.agents.acting import Agent
 from allocenv.agents.config.run import MAX_SEED
-from allocenv.core.score import ObjectiveLabel
-from allocenv.evaluation.runner import MAX_ERROR_LENGTH
+from allocenv.core.reporting.score import ObjectiveLabel
+from allocenv.evaluation.running.runner import MAX_ERROR_LENGTH
 from allocenv.evaluation.suite.algorithms import Algorithm
 from allocenv.evaluation.suite.anchors import anchors_of, validate_anchors_hold
 from allocenv.evaluation.suite.curve import LearningCurve, curve_task

@@ -16,8 +16,8 @@ from pathlib import Path
 from typing import Any, ClassVar
 
 from allocenv.core import Instance, IntArray, Outcome, Problem, State
-from allocenv.core.compiled import CompiledNetwork
-from allocenv.core.rollout import Rollout
+from allocenv.core.solving.compiled import CompiledNetwork
+from allocenv.core.solving.rollout import Rollout
 from allocenv.utils.hashing import fingerprint
 
 DECISIONS_FILE = "decisions"  # has one byte for each

@@ -4,8 +4,8 @@ import numpy as np
 
 from allocenv.agents.acting import Agent, AgentState, Observations
 from allocenv.core import Array, Problem
-from allocenv.core.rollout import Policy
-from allocenv.evaluation.baselines import RANDOM
+from allocenv.core.solving.rollout import Policy
+from allocenv.evaluation.inputs.baselines import RANDOM
 from allocenv.heuristics import random_legal
 
 

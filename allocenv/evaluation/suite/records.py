@@ -8,7 +8,7 @@ from dataclasses import asdict, dataclass, field
 from pathlib import Path
 
 from allocenv.core import Array
-from allocenv.core.score import ObjectiveLabel
+from allocenv.core.reporting.score import ObjectiveLabel
 from allocenv.evaluation.suite.packing import unpack
 from allocenv.utils.checksums import read_verified, with_checksum
 from allocenv.utils.io import write_atomically

@@ -7,8 +7,8 @@ from functools import cached_property
 import numpy as np
 
 from allocenv.core import Array
-from allocenv.core.statistics import Interval
-from allocenv.evaluation.baselines import RANDOM
+from allocenv.core.reporting.statistics import Interval
+from allocenv.evaluation.inputs.baselines import RANDOM
 from allocenv.evaluation.suite.aggregates import (
     ScoreSample,
     cut_means,

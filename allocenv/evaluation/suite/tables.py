@@ -6,11 +6,11 @@ from typing import NamedTuple
 import numpy as np
 from rich.console import Console
 
-from allocenv.core.statistics import Interval
+from allocenv.core.reporting.statistics import Interval
 from allocenv.evaluation.suite.scores import BenchmarkScores
 from allocenv.evaluation.suite.task import REAL, SYNTHETIC, Task
 from allocenv.evaluation.suite.tasks import VERSION
-from allocenv.evaluation.tables import markdown_grid
+from allocenv.evaluation.tables.text import markdown_grid
 from allocenv.utils.console import print_lines, summary_table
 from allocenv.utils.escaping import markdown_text
 

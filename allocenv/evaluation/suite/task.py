@@ -7,8 +7,8 @@ from typing import Any
 
 from allocenv.agents.config.code import environment_code
 from allocenv.core import Instance, Problem
-from allocenv.core.instance_sets import TEST_SEED, VALIDATION, sample_set
-from allocenv.evaluation.setting import choose_setting
+from allocenv.core.instances.instance_sets import TEST_SEED, VALIDATION, sample_set
+from allocenv.evaluation.inputs.setting import choose_setting
 from allocenv.problems.registry import PROBLEMS, make_problem, spec_of
 from allocenv.utils.hashing import fingerprint
 

@@ -20,7 +20,7 @@ import numpy as np
 
 from allocenv.core import Array, IntArray, LongArray, Outcome
 from allocenv.core.arrays import allocate_arrays, copy_padded, named_arrays
-from allocenv.core.problem import ILLEGAL_REWARD
+from allocenv.core.problem.base import ILLEGAL_REWARD
 from allocenv.core.resource_state import UNPLACED, ResourceState, check_links, clear, empty_resource_state, place
 from allocenv.jit import by_address, kernel
 from allocenv.jit.random import uniform

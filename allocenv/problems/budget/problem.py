@@ -11,8 +11,8 @@ import numpy as np
 from typing_extensions import Self
 
 from allocenv.core import BoolArray, FeatureNames, FloatArray, IntArray, Observation, Outcome, Problem, Sizes
-from allocenv.core.instance_sets import INSTANCES_PER_SET, TEST, TEST_SEED, unknown_set
-from allocenv.core.supply import Supply, UserSource, find_supply, source_names
+from allocenv.core.instances.instance_sets import INSTANCES_PER_SET, TEST, TEST_SEED, unknown_set
+from allocenv.core.instances.supply import Supply, UserSource, find_supply, source_names
 from allocenv.problems.budget import model, observation, render
 from allocenv.problems.budget.instances.generator import generate_pool
 from allocenv.problems.budget.instances.pool import MAX_SEED, Instance, Pool, draw_instance

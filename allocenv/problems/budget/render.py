@@ -4,7 +4,7 @@ from typing import TYPE_CHECKING, Any
 
 import numpy as np
 
-from allocenv.core.charts import (
+from allocenv.core.reporting.charts import (
     GAINED,
     WASTED,
     add_key,

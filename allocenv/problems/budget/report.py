@@ -6,9 +6,9 @@ from functools import partial
 
 import numpy as np
 
-from allocenv.core.report import Baselines, OwnTable, Report
-from allocenv.core.rollout import rollout
-from allocenv.core.rows import Column, Row
+from allocenv.core.reporting.report import Baselines, OwnTable, Report
+from allocenv.core.reporting.rows import Column, Row
+from allocenv.core.solving.rollout import rollout
 from allocenv.problems.budget.instances.pool import Instance
 from allocenv.problems.budget.problem import Budget
 from allocenv.problems.budget.solvers.planned import PlannedPolicy, equal_groups

@@ -17,7 +17,7 @@ The arrays are described in `state.py`, and the rewards in `reward.py`.
 import numpy as np
 
 from allocenv.core import Array, BoolArray, IntArray, Outcome
-from allocenv.core.problem import ILLEGAL_REWARD
+from allocenv.core.problem.base import ILLEGAL_REWARD
 from allocenv.core.resource_state import clear, move, place
 from allocenv.jit import kernel
 from allocenv.jit.indices import as_index

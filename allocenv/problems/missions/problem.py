@@ -11,12 +11,12 @@ import numpy as np
 from typing_extensions import Self
 
 from allocenv.core import BoolArray, FeatureNames, FloatArray, IntArray, LongArray, Observation, Outcome, Problem, Sizes
-from allocenv.core.graph import GraphSchema
-from allocenv.core.graph_writer import GraphWriter
-from allocenv.core.instance_sets import TEST, VALIDATION, sample_set
+from allocenv.core.graph.graph import GraphSchema
+from allocenv.core.graph.graph_writer import GraphWriter
+from allocenv.core.instances.instance_sets import TEST, VALIDATION, sample_set
+from allocenv.core.instances.size_ranges import Range, as_range
+from allocenv.core.instances.supply import InstanceList, Supply, UserSource, find_supply, is_supplied, source_names
 from allocenv.core.resource_state import check_links
-from allocenv.core.size_ranges import Range, as_range
-from allocenv.core.supply import InstanceList, Supply, UserSource, find_supply, is_supplied, source_names
 from allocenv.problems.missions import model, reward
 from allocenv.problems.missions.instance import MissionInstance, Shape, largest_shape
 from allocenv.problems.missions.instances.generators import PRESETS, MissionGenerator

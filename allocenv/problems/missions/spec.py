@@ -1,6 +1,6 @@
 """The solvers and instance sets of `missions`."""
 
-from allocenv.core.report import Baselines, Report
+from allocenv.core.reporting.report import Baselines, Report
 from allocenv.core.spec import ProblemSpec
 from allocenv.problems.missions.instances.sets import INSTANCE_SETS, N_HELD_OUT, VERSION
 from allocenv.problems.missions.problem import Missions

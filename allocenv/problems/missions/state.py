@@ -12,7 +12,7 @@ from numpy.typing import NDArray
 
 from allocenv.core import Array, BoolArray, FloatArray, IntArray, LongArray
 from allocenv.core.arrays import allocate_arrays
-from allocenv.core.graph import GraphSchema
+from allocenv.core.graph.graph import GraphSchema
 from allocenv.core.resource_state import ResourceState, empty_resource_state
 from allocenv.jit import by_address, inlined
 from allocenv.problems.missions.instance import Shape

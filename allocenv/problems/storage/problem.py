@@ -10,8 +10,7 @@ import numpy as np
 
 from allocenv.core import BoolArray, FeatureNames, FloatArray, IntArray, Observation, Outcome, Problem, Sizes
 from allocenv.core.arrays import allocate_arrays
-from allocenv.core.compiled import CompiledNetwork, LiveObservation
-from allocenv.core.instance_sets import (
+from allocenv.core.instances.instance_sets import (
     TEST,
     TEST_SEED,
     VALIDATION,
@@ -20,10 +19,7 @@ from allocenv.core.instance_sets import (
     sample_set,
     unknown_set,
 )
-from allocenv.core.rollout import Rollout
-from allocenv.core.solver import Measurement
-from allocenv.core.subclasses import changes_observation, overrides
-from allocenv.core.supply import (
+from allocenv.core.instances.supply import (
     InstanceFunction,
     InstanceList,
     Supply,
@@ -32,6 +28,10 @@ from allocenv.core.supply import (
     find_supply,
     source_names,
 )
+from allocenv.core.problem.subclasses import changes_observation, overrides
+from allocenv.core.solving.compiled import CompiledNetwork, LiveObservation
+from allocenv.core.solving.rollout import Rollout
+from allocenv.core.solving.solver import Measurement
 from allocenv.jit import direct
 from allocenv.problems.storage.dynamics import open_window
 from allocenv.problems.storage.episode import (

@@ -5,7 +5,16 @@ from typing import TYPE_CHECKING, Any
 import numpy as np
 
 from allocenv.core import Array, IntArray, LongArray
-from allocenv.core.charts import DARK, DECIDED, GAINED, NEUTRAL, add_key, add_panel, draw_boxes, episode_figure
+from allocenv.core.reporting.charts import (
+    DARK,
+    DECIDED,
+    GAINED,
+    NEUTRAL,
+    add_key,
+    add_panel,
+    draw_boxes,
+    episode_figure,
+)
 from allocenv.problems.storage.episode import Episode
 from allocenv.problems.storage.simulator.state import State
 from allocenv.problems.storage.simulator.system import System

@@ -5,10 +5,10 @@ from dataclasses import replace
 
 import numpy as np
 
-from allocenv.core.charts import add_legend, panels, plot_lines
-from allocenv.core.comparison import Picture, leaders
-from allocenv.core.report import Baselines, OwnTable, Report
-from allocenv.core.rows import Column, Row, methods_of
+from allocenv.core.reporting.charts import add_legend, panels, plot_lines
+from allocenv.core.reporting.comparison import Picture, leaders
+from allocenv.core.reporting.report import Baselines, OwnTable, Report
+from allocenv.core.reporting.rows import Column, Row, methods_of
 from allocenv.problems.storage.episode import Episode
 from allocenv.problems.storage.instances.sets import Window, excerpt_of
 from allocenv.problems.storage.problem import Storage

@@ -11,7 +11,7 @@ from typing import Annotated, NamedTuple
 
 from allocenv.core import Array, BoolArray, FloatArray, IntArray, Outcome
 from allocenv.core.arrays import allocate_arrays
-from allocenv.core.problem import ILLEGAL_REWARD
+from allocenv.core.problem.base import ILLEGAL_REWARD
 from allocenv.jit import by_address, kernel
 from allocenv.jit.indices import as_index
 from allocenv.problems.task.forecast import forecast

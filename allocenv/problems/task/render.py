@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 import numpy as np
 
 from allocenv.core import Array, LongArray
-from allocenv.core.charts import (
+from allocenv.core.reporting.charts import (
     DARK,
     DECIDED,
     GAINED,

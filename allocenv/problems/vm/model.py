@@ -23,7 +23,7 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.core import Array, BoolArray, FloatArray, IntArray, LongArray, Outcome
-from allocenv.core.problem import ILLEGAL_REWARD
+from allocenv.core.problem.base import ILLEGAL_REWARD
 from allocenv.core.resource_state import ResourceState, empty_resource_state, fits, has_room, move, place_all, room_mask
 from allocenv.jit import by_address, inlined, kernel
 from allocenv.problems.vm.cluster import Cluster

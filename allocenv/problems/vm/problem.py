@@ -20,10 +20,10 @@ from allocenv.core import (
     Sizes,
     resource_state,
 )
-from allocenv.core.graph import GraphSchema
-from allocenv.core.graph_writer import GraphWriter
-from allocenv.core.instance_sets import SAMPLED_SETS, TEST
-from allocenv.core.supply import Supply, UserSource, find_supply, source_names
+from allocenv.core.graph.graph import GraphSchema
+from allocenv.core.graph.graph_writer import GraphWriter
+from allocenv.core.instances.instance_sets import SAMPLED_SETS, TEST
+from allocenv.core.instances.supply import Supply, UserSource, find_supply, source_names
 from allocenv.jit import interpreted
 from allocenv.problems.vm import look_ahead, model, observation, render
 from allocenv.problems.vm.cluster import MAX_COST, Cluster

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, NamedTuple
 import numpy as np
 
 from allocenv.core import Array, BoolArray, IntArray, LongArray
-from allocenv.core.charts import (
+from allocenv.core.reporting.charts import (
     DARK,
     DECIDED,
     GAINED,

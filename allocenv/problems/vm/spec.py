@@ -2,9 +2,9 @@
 
 from collections.abc import Mapping, Sequence
 
-from allocenv.core.instance_sets import SAMPLED_SETS
-from allocenv.core.report import Baselines, Report
-from allocenv.core.solver import SolverSpec
+from allocenv.core.instances.instance_sets import SAMPLED_SETS
+from allocenv.core.reporting.report import Baselines, Report
+from allocenv.core.solving.solver import SolverSpec
 from allocenv.core.spec import ProblemSpec
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.instances.sets import INSTANCE_SETS, VERSION

@@ -15,7 +15,7 @@ import numpy as np
 
 from allocenv.core import Array, BoolArray, IntArray, LongArray
 from allocenv.core.arrays import allocate_arrays, copy_padded
-from allocenv.core.problem import ILLEGAL_REWARD, Outcome
+from allocenv.core.problem.base import ILLEGAL_REWARD, Outcome
 from allocenv.core.resource_state import ResourceState, clear, empty_resource_state, place
 from allocenv.jit import by_address, kernel
 from allocenv.problems.voting.samples import Questions

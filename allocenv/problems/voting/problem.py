@@ -9,9 +9,9 @@ import numpy as np
 from typing_extensions import Self
 
 from allocenv.core import BoolArray, FeatureNames, FloatArray, IntArray, Observation, Outcome, Problem, Sizes
-from allocenv.core.instance_sets import TEST, VALIDATION, sample_set, unknown_set
+from allocenv.core.instances.instance_sets import TEST, VALIDATION, sample_set, unknown_set
+from allocenv.core.instances.supply import InstanceList, Supply, UserSource, expand_folders, find_supply, source_names
 from allocenv.core.resource_state import check
-from allocenv.core.supply import InstanceList, Supply, UserSource, expand_folders, find_supply, source_names
 from allocenv.problems.voting import model, observation
 from allocenv.problems.voting.instances.generator import generate_recording
 from allocenv.problems.voting.instances.sets import (

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 
 import numpy as np
 
-from allocenv.core.report import Baselines, Report
+from allocenv.core.reporting.report import Baselines, Report
 from allocenv.problems.voting.problem import Voting
 from allocenv.problems.voting.samples import Questions
 

@@ -5,9 +5,9 @@ import numpy as np
 from allocenv.agents.acting import Agent
 from allocenv.agents.solvers.pretrained import pretrained_solvers
 from allocenv.core.batch import Batch
-from allocenv.core.clock import perf_counter
-from allocenv.core.replay import replay
-from allocenv.core.solver import Solution, SolverOptions
+from allocenv.core.solving.clock import perf_counter
+from allocenv.core.solving.replay import replay
+from allocenv.core.solving.solver import Solution, SolverOptions
 from allocenv.problems.missions.instance import MissionInstance
 from allocenv.problems.missions.problem import Missions
 from allocenv.problems.missions.routing.model import Routing, Schedule

@@ -16,7 +16,7 @@ from typing import NamedTuple
 
 import numpy as np
 
-from allocenv.core.clock import perf_counter
+from allocenv.core.solving.clock import perf_counter
 from allocenv.problems.missions.routing.model import Routing, Schedule
 from allocenv.problems.missions.routing.planner import plan_routing
 

@@ -8,7 +8,7 @@ from pathlib import Path
 from rich.console import Console
 
 from allocenv.agents.loading.load import load
-from allocenv.core.clock import perf_counter, validate_seconds
+from allocenv.core.solving.clock import perf_counter, validate_seconds
 from allocenv.problems.missions.readers.mission import read_mission_file
 from allocenv.problems.missions.readers.records import MissionFile
 from allocenv.problems.missions.readers.tables import is_table

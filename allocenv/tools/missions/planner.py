@@ -5,7 +5,7 @@ from dataclasses import replace
 import numpy as np
 
 from allocenv.agents.acting import Agent
-from allocenv.core.clock import perf_counter
+from allocenv.core.solving.clock import perf_counter
 from allocenv.problems.missions.readers.to_routing import RoutingMission
 from allocenv.problems.missions.routing.bound import max_served_value
 from allocenv.problems.missions.routing.model import Schedule

@@ -5,7 +5,7 @@ from dataclasses import replace
 import numpy as np
 
 from allocenv.core import Array
-from allocenv.core.clock import perf_counter
+from allocenv.core.solving.clock import perf_counter
 from allocenv.planner import PlanResult
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.problem import VMRescheduling

@@ -13,7 +13,7 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.core import Array, BoolArray
-from allocenv.core.clock import perf_counter
+from allocenv.core.solving.clock import perf_counter
 from allocenv.planner import OutOfTimeError, PlanResult
 from allocenv.problems.vm.cluster import Cluster, Gang
 from allocenv.problems.vm.objective import PLACEHOLDER_RESOURCE, Rules

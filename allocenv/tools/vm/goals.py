@@ -2,8 +2,8 @@
 
 import numpy as np
 
-from allocenv.core.clock import counted
-from allocenv.core.solver import SolverOptions
+from allocenv.core.solving.clock import counted
+from allocenv.core.solving.solver import SolverOptions
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.objective import Objective, Rules, objective_of, term_rows
 from allocenv.problems.vm.problem import VMRescheduling

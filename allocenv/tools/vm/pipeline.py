@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from allocenv.agents.loading.load import load
-from allocenv.core.clock import perf_counter, validate_seconds
+from allocenv.core.solving.clock import perf_counter, validate_seconds
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.readers.registry import read_cluster
 from allocenv.tools.vm.document import HOST_CAP, WAVE_CAP

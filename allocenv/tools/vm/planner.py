@@ -9,8 +9,8 @@ import numpy as np
 
 from allocenv.agents.acting import Agent
 from allocenv.core import BoolArray
-from allocenv.core.clock import perf_counter
-from allocenv.core.solver import SolverSpec
+from allocenv.core.solving.clock import perf_counter
+from allocenv.core.solving.solver import SolverSpec
 from allocenv.planner import PlanResult
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.objective import Rules

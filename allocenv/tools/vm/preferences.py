@@ -6,8 +6,8 @@ from itertools import chain
 
 import numpy as np
 
-from allocenv.core.clock import perf_counter
 from allocenv.core.resource_state import room_mask
+from allocenv.core.solving.clock import perf_counter
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.objective import Rules
 from allocenv.problems.vm.placement import Placement

@@ -6,7 +6,7 @@ from pathlib import Path
 import numpy as np
 from rich.console import Console
 
-from allocenv.core.solver import Solution
+from allocenv.core.solving.solver import Solution
 from allocenv.problems.vm.solvers.actions import actions_of
 from allocenv.tools.vm import report, summary
 from allocenv.tools.vm.document import Plan

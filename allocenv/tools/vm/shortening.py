@@ -6,7 +6,7 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.core import BoolArray, LongArray
-from allocenv.core.clock import perf_counter
+from allocenv.core.solving.clock import perf_counter
 from allocenv.problems.vm.cluster import Cluster, Move
 from allocenv.problems.vm.objective import Rules
 from allocenv.problems.vm.pending import waiting_mask

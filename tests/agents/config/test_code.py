@@ -9,7 +9,7 @@ import allocenv
 from allocenv.agents.config import RunConfig, code
 from allocenv.agents.config.code import changed_parts, code_of
 from allocenv.agents.tuning.run import validate_same_search
-from allocenv.evaluation.grouping import load_agent_groups
+from allocenv.evaluation.inputs.grouping import load_agent_groups
 from allocenv.utils.io import write_atomically
 from allocenv.utils.source_files import folder_fingerprint
 from tests.support.training import train_briefly

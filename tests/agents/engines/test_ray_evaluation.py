@@ -13,7 +13,7 @@ import pytest
 
 import allocenv
 from allocenv.agents.training.loop import train
-from allocenv.evaluation.result_files import read_results
+from allocenv.evaluation.files.result_files import read_results
 from tests.support.two_raylets import raylet_of, two_raylets, workers_of
 from tests.support.waiting import wait_until
 

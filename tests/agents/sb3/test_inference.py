@@ -8,7 +8,7 @@ from allocenv.agents.config import RunConfig
 from allocenv.agents.loading.trained import TrainedAgent
 from allocenv.agents.sb3.inference import FrozenSetPolicy, without_torch
 from allocenv.core.batch import Batch
-from allocenv.core.rollout import rollout
+from allocenv.core.solving.rollout import rollout
 from allocenv.heuristics import first_fit
 from allocenv.problems.vm.problem import VMRescheduling
 from tests.support.training import SMALL_PARAMS, untrained_agent

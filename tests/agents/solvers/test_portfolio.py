@@ -9,8 +9,8 @@ from typer.testing import CliRunner
 import allocenv
 from allocenv.agents.solvers.portfolio import default_portfolio, portfolio_with
 from allocenv.cli.app import app
-from allocenv.core.clock import counted
-from allocenv.core.solver import SolverOptions
+from allocenv.core.solving.clock import counted
+from allocenv.core.solving.solver import SolverOptions
 from allocenv.planner import run_portfolio
 from allocenv.problems.vm.problem import VMRescheduling
 from allocenv.problems.vm.readers.bytedance import write_bytedance

@@ -10,8 +10,8 @@ import allocenv
 from allocenv.agents.config import RunConfig
 from allocenv.agents.files.model_cards import model_cards
 from allocenv.agents.solvers.pretrained import _solver_name, pretrained_solvers
-from allocenv.core.replay import replay
-from allocenv.core.solver import SolverOptions
+from allocenv.core.solving.replay import replay
+from allocenv.core.solving.solver import SolverOptions
 from allocenv.heuristics import GENERAL_SOLVERS
 from allocenv.problems.registry import PROBLEMS, make_problem, spec_of
 from allocenv.problems.task.problem import TaskAllocation

@@ -6,7 +6,7 @@ import pytest
 from allocenv import ProblemSpec, register
 from allocenv.agents.training.baselines import BOUND, scale_costs, start_baselines
 from allocenv.agents.training.validation import Validation
-from allocenv.core.solver import Solution, SolverSpec
+from allocenv.core.solving.solver import Solution, SolverSpec
 from allocenv.problems.registry import make_problem
 from tests.support.toy_problem import Toy
 from tests.support.training import SMALL_PARAMS

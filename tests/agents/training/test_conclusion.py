@@ -9,7 +9,7 @@ import allocenv
 from allocenv.agents.training.baselines import Baselines, scale_costs
 from allocenv.agents.training.conclusion import conclude
 from allocenv.agents.training.validation import Validation
-from allocenv.core.rollout import rollout
+from allocenv.core.solving.rollout import rollout
 from allocenv.heuristics import first_fit
 from tests.support.training import SMALL_PARAMS
 

@@ -19,7 +19,7 @@ from allocenv.agents.sb3.algorithms import PPOAgent
 from allocenv.agents.training.baselines import Baselines
 from allocenv.agents.training.loop import train
 from allocenv.core.batch import Batch
-from allocenv.core.score import Scale
+from allocenv.core.reporting.score import Scale
 from allocenv.problems.registry import make_problem
 from allocenv.utils.errors import InputError
 from allocenv.utils.shell import command_line

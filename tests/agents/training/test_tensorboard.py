@@ -13,7 +13,7 @@ from allocenv.agents.sb3.algorithms import PPOAgent
 from allocenv.agents.training.baselines import Baselines
 from allocenv.agents.training.loop import train
 from allocenv.agents.training.tensorboard import TensorBoardWriter, read_scalars
-from allocenv.core.score import ObjectiveLabel, Scale
+from allocenv.core.reporting.score import ObjectiveLabel, Scale
 from allocenv.problems.vm.problem import VMRescheduling
 
 OBJECTIVE_TAG = "eval_objective/vm/fragment rate, lower is better"

@@ -9,7 +9,7 @@ import urllib.request
 import pytest
 
 from allocenv.agents.training.tensorboard import BEST_SCORE_TAG, TensorBoardWriter
-from allocenv.core.score import ObjectiveLabel
+from allocenv.core.reporting.score import ObjectiveLabel
 from tests.support.browser import visit
 from tests.support.waiting import HUNG, wait_until
 

@@ -6,7 +6,7 @@ import pytest
 from allocenv.agents.config import MAX_SEED, ConfigError, RunConfig
 from allocenv.agents.training.validation import Validation, with_params_that_fit
 from allocenv.core.batch import Batch
-from allocenv.core.instance_sets import TEST_SEED, VALIDATION_SEED
+from allocenv.core.instances.instance_sets import TEST_SEED, VALIDATION_SEED
 from allocenv.heuristics import first_fit, random_legal
 from allocenv.problems.registry import make_problem, spec_of
 from allocenv.problems.vm.problem import VMRescheduling

@@ -7,10 +7,10 @@ from allocenv.agents.config import RunConfig
 from allocenv.agents.two_stage.beam import Beam, BeamSolver, likely_actions
 from allocenv.agents.two_stage.compiled.kernels import FORBIDDEN
 from allocenv.agents.two_stage.decoding import Scores
-from allocenv.core.clock import counted
-from allocenv.core.replay import replay
-from allocenv.core.rollout import rollout
-from allocenv.core.solver import Solution, SolverOptions
+from allocenv.core.solving.clock import counted
+from allocenv.core.solving.replay import replay
+from allocenv.core.solving.rollout import rollout
+from allocenv.core.solving.solver import Solution, SolverOptions
 from tests.support.training import untrained_agent
 
 PARAMS = {

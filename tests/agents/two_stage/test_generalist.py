@@ -18,7 +18,7 @@ from allocenv.agents.two_stage import TwoStagePolicy
 from allocenv.agents.two_stage.base_network import ForwardPass
 from allocenv.agents.two_stage.compiled.inference import Scorer
 from allocenv.core.batch import Batch
-from allocenv.core.rollout import rollout
+from allocenv.core.solving.rollout import rollout
 from allocenv.evaluation.suite.anchors import baseline_objectives
 from allocenv.evaluation.suite.task import SYNTHETIC
 from allocenv.evaluation.suite.tasks import TASKS

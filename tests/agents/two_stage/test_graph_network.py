@@ -14,7 +14,7 @@ from allocenv.agents.two_stage.graph.base_network import GraphPass
 from allocenv.agents.two_stage.graph.decisions import DecisionLogits
 from allocenv.agents.two_stage.graph.linear_network import LinearGraphNetwork
 from allocenv.agents.two_stage.graph.network import BOUND_SHARPNESS, GraphNetwork
-from allocenv.core.graph_writer import GraphBuilder
+from allocenv.core.graph.graph_writer import GraphBuilder
 from tests.support.random_graphs import CHOICE, N_PLACEMENTS, N_SLOTS, SCHEMA, random_graph
 
 GRAPHS = st.lists(st.integers(0, 10_000), min_size=1, max_size=3).map(random_graph)

@@ -8,7 +8,7 @@ import torch
 
 from allocenv.agents.config import ConfigError, RunConfig
 from allocenv.agents.sb3.ppo import ITEM_RETURNS, evaluate_samples
-from allocenv.core.graph import GRAPH, GraphSchema, rows_of
+from allocenv.core.graph.graph import GRAPH, GraphSchema, rows_of
 from tests.support.toy_problem import BINS, ITEMS, ROOM, Toy
 from tests.support.training import untrained_agent
 

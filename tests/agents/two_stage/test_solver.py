@@ -6,9 +6,9 @@ import pytest
 from allocenv.agents.two_stage import TwoStagePolicy, TwoStageSolver
 from allocenv.agents.two_stage.solver import BATCH_ROWS, best_trajectory
 from allocenv.core.batch import Batch
-from allocenv.core.replay import replay
-from allocenv.core.rollout import rollout
-from allocenv.core.solver import Solution, SolverOptions, never
+from allocenv.core.solving.replay import replay
+from allocenv.core.solving.rollout import rollout
+from allocenv.core.solving.solver import Solution, SolverOptions, never
 
 
 @pytest.fixture

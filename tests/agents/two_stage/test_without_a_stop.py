@@ -8,8 +8,8 @@ import pytest
 
 from allocenv import Problem, Sizes
 from allocenv.agents.two_stage import TwoStageSolver
-from allocenv.core.replay import replay
-from allocenv.core.solver import SolverOptions
+from allocenv.core.solving.replay import replay
+from allocenv.core.solving.solver import SolverOptions
 
 JOBS = np.array([1.0, 4.0, 3.0, 2.0])
 OPTIMAL_MAKESPAN = 5

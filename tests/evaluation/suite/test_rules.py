@@ -11,8 +11,8 @@ from gymnasium.vector import AsyncVectorEnv
 from sb3_contrib import MaskablePPO
 
 import allocenv
-from allocenv.core.instance_sets import TEST_SEED
-from allocenv.core.rollout import rollout
+from allocenv.core.instances.instance_sets import TEST_SEED
+from allocenv.core.solving.rollout import rollout
 from allocenv.evaluation.suite import tasks
 from allocenv.evaluation.suite.meter import metering
 from allocenv.evaluation.suite.records import TRAINING

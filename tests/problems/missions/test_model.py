@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 import allocenv
 from allocenv.core.batch import Batch
-from allocenv.core.replay import replay
+from allocenv.core.solving.replay import replay
 from allocenv.heuristics import random_legal
 from allocenv.problems.missions.instance import MissionInstance
 from allocenv.problems.missions.instances.generators import technicians

@@ -5,7 +5,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from allocenv.core.graph import NO_SLOT
+from allocenv.core.graph.graph import NO_SLOT
 from allocenv.heuristics import random_legal
 from allocenv.problems.missions.instances.generators import KINDS
 from allocenv.problems.missions.observation import columns

@@ -5,9 +5,9 @@ import pytest
 
 import allocenv
 from allocenv.agents.two_stage.solver import best_trajectory
-from allocenv.core.replay import replay
-from allocenv.core.rollout import rollout
-from allocenv.core.solver import SolverOptions, never
+from allocenv.core.solving.replay import replay
+from allocenv.core.solving.rollout import rollout
+from allocenv.core.solving.solver import SolverOptions, never
 from allocenv.heuristics import random_legal
 from allocenv.problems.missions.problem import Missions
 from allocenv.problems.missions.routing.annealing import anneal

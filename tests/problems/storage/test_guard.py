@@ -6,7 +6,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from allocenv.core.batch import Batch
-from allocenv.core.rollout import rollout
+from allocenv.core.solving.rollout import rollout
 from allocenv.heuristics import random_legal
 from allocenv.problems.storage.instances.sets import replay_of
 from allocenv.problems.storage.problem import Storage

@@ -7,8 +7,8 @@ import pytest
 
 import allocenv
 from allocenv.core.batch import Batch
-from allocenv.core.rollout import rollout
-from allocenv.core.solver import SolverOptions
+from allocenv.core.solving.rollout import rollout
+from allocenv.core.solving.solver import SolverOptions
 from allocenv.heuristics import random_legal
 from allocenv.problems.registry import solvers_of
 from allocenv.problems.task.mission import build_mission

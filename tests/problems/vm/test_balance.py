@@ -3,8 +3,8 @@
 import numpy as np
 import pytest
 
-from allocenv.core.clock import counted
-from allocenv.core.solver import SolverOptions
+from allocenv.core.solving.clock import counted
+from allocenv.core.solving.solver import SolverOptions
 from allocenv.problems.vm.builder import build_cluster
 from allocenv.problems.vm.cluster import PM, VM
 from allocenv.problems.vm.objective import objective_of

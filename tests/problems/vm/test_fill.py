@@ -3,7 +3,7 @@
 import numpy as np
 import pytest
 
-from allocenv.core.clock import counted
+from allocenv.core.solving.clock import counted
 from allocenv.problems.vm.builder import build_cluster
 from allocenv.problems.vm.cluster import PM, VM, Waiting
 from allocenv.problems.vm.fill import N_PODS, fills_of, machine_fill, typical_table

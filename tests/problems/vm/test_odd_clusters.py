@@ -5,8 +5,8 @@ from dataclasses import replace
 import numpy as np
 import pytest
 
-from allocenv.core.replay import replay
-from allocenv.core.solver import SolverOptions
+from allocenv.core.solving.replay import replay
+from allocenv.core.solving.solver import SolverOptions
 from allocenv.problems.vm.builder import ClusterError, build_cluster
 from allocenv.problems.vm.cluster import INT_MAX, PM, VM, Group
 from allocenv.problems.vm.objective import Objective, compile_rules

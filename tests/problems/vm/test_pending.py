@@ -4,8 +4,8 @@ import numpy as np
 import pytest
 
 from allocenv.agents.solvers.portfolio import default_portfolio
-from allocenv.core.replay import replay as replay_actions
-from allocenv.core.solver import SolverOptions
+from allocenv.core.solving.replay import replay as replay_actions
+from allocenv.core.solving.solver import SolverOptions
 from allocenv.problems.registry import solvers_of
 from allocenv.problems.vm.pending import placeholder_mask
 from allocenv.problems.vm.problem import VMRescheduling

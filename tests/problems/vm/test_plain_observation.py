@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 import allocenv
 from allocenv.core.arrays import named_arrays
 from allocenv.core.batch import Batch
-from allocenv.core.solver import SolverOptions
+from allocenv.core.solving.solver import SolverOptions
 from allocenv.problems.vm.builder import build_cluster
 from allocenv.problems.vm.objective import Objective
 from allocenv.problems.vm.observation import FEATURE_NAMES, PLAIN_FEATURE_NAMES

@@ -7,8 +7,8 @@ import pytest
 
 from allocenv.agents.solvers.portfolio import default_portfolio
 from allocenv.core.batch import Batch
-from allocenv.core.replay import replay
-from allocenv.core.solver import Solution, SolverOptions, SolverSpec
+from allocenv.core.solving.replay import replay
+from allocenv.core.solving.solver import Solution, SolverOptions, SolverSpec
 from allocenv.planner import run_portfolio
 from allocenv.problems.vm.builder import build_cluster
 from allocenv.problems.vm.cluster import PM, VM

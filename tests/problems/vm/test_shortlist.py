@@ -8,8 +8,8 @@ from hypothesis import strategies as st
 import allocenv
 from allocenv.agents.acting import Agent
 from allocenv.core.batch import Batch
-from allocenv.core.replay import replay
-from allocenv.core.rollout import rollout
+from allocenv.core.solving.replay import replay
+from allocenv.core.solving.rollout import rollout
 from allocenv.problems.vm.builder import build_cluster
 from allocenv.problems.vm.cluster import PM, VM
 from allocenv.problems.vm.objective import Objective

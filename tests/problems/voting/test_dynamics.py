@@ -6,7 +6,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from allocenv.core.batch import Batch
-from allocenv.core.problem import ILLEGAL_REWARD
+from allocenv.core.problem.base import ILLEGAL_REWARD
 from allocenv.problems.voting.model import current_tally
 from allocenv.problems.voting.problem import Voting
 from allocenv.problems.voting.selection import SELECTION_METHODS, Selection, submission_history

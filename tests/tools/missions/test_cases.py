@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from typer.testing import CliRunner
 
 from allocenv.cli.app import app
-from allocenv.core.clock import counted
+from allocenv.core.solving.clock import counted
 from allocenv.problems.missions.readers.mission import read_mission_file
 from allocenv.problems.missions.readers.to_routing import to_routing_mission
 from allocenv.problems.missions.routing.model import Schedule

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from allocenv.core.clock import counted
+from allocenv.core.solving.clock import counted
 from allocenv.problems.vm.readers.registry import read_cluster
 from allocenv.tools.vm.check import check_plan
 from allocenv.tools.vm.check_report import check_vm

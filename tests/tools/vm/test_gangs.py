@@ -6,7 +6,7 @@ from collections import Counter
 import pytest
 
 import allocenv
-from allocenv.core.clock import counted
+from allocenv.core.solving.clock import counted
 from allocenv.problems.vm.readers.kubernetes.reader import read_kubernetes
 from allocenv.tools.vm.check import check_plan
 from allocenv.tools.vm.check_report import check_vm

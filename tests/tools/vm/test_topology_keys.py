@@ -5,7 +5,7 @@ import json
 import pytest
 
 import allocenv
-from allocenv.core.clock import counted
+from allocenv.core.solving.clock import counted
 from allocenv.problems.vm.readers.kubernetes.reader import read_kubernetes
 from allocenv.tools.vm.check import check_plan
 from allocenv.tools.vm.planner import plan_snapshot

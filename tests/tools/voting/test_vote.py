@@ -13,7 +13,7 @@ import pytest
 
 import allocenv
 from allocenv import Question, Sample
-from allocenv.core.rollout import rollout
+from allocenv.core.solving.rollout import rollout
 from allocenv.problems.voting.problem import Voting
 from allocenv.problems.voting.samples import NO_ANSWER
 from allocenv.problems.voting.solvers.registry import policies_for

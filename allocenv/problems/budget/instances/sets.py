@@ -4,7 +4,7 @@ from collections.abc import Mapping
 
 import numpy as np
 
-from allocenv.core.instance_sets import INSTANCES_PER_SET, TEST, VALIDATION
+from allocenv.core.instances.instance_sets import INSTANCES_PER_SET, TEST, VALIDATION
 from allocenv.problems.budget.instances.pool import Pool
 from allocenv.utils.errors import UserError
 

@@ -2,8 +2,8 @@
 
 from functools import partial
 
-from allocenv.core.rollout import PolicySolver
-from allocenv.core.solver import SolverSpec
+from allocenv.core.solving.rollout import PolicySolver
+from allocenv.core.solving.solver import SolverSpec
 from allocenv.problems.budget.problem import MAX_GROUP, Budget
 from allocenv.problems.budget.solvers.greso import TUNED_GRESO, Greso
 from allocenv.problems.budget.solvers.gvm import gvm

@@ -9,7 +9,7 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.core import Array, LongArray
-from allocenv.core.size_ranges import Range, sample_size
+from allocenv.core.instances.size_ranges import Range, sample_size
 from allocenv.problems.missions.instance import MissionInstance, Shape, largest_shape
 from allocenv.problems.missions.routing.model import Precedence, Routing
 

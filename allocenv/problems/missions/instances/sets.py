@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 
-from allocenv.core.instance_sets import SAMPLED_SETS, TEST, sample_set, unknown_set
+from allocenv.core.instances.instance_sets import SAMPLED_SETS, TEST, sample_set, unknown_set
 from allocenv.problems.missions.instance import MissionInstance
 from allocenv.problems.missions.instances.generators import MissionGenerator
 from allocenv.problems.missions.readers.benchmarks import BENCHMARK_FILES, benchmark_missions

@@ -7,8 +7,16 @@ A task answers for its own rewards. Once it is served, the crews that are still 
 import numpy as np
 
 from allocenv.core import FloatArray
-from allocenv.core.graph import NO_NODE, NO_SLOT, GraphSchema, Relation
-from allocenv.core.graph_writer import GraphWriter, add_edge, add_node, add_option, add_pick, finish_row, next_menu
+from allocenv.core.graph.graph import NO_NODE, NO_SLOT, GraphSchema, Relation
+from allocenv.core.graph.graph_writer import (
+    GraphWriter,
+    add_edge,
+    add_node,
+    add_option,
+    add_pick,
+    finish_row,
+    next_menu,
+)
 from allocenv.core.observation import NO_BIN
 from allocenv.jit import inlined, kernel
 from allocenv.problems.missions.observation import columns

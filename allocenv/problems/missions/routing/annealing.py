@@ -14,8 +14,8 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.core.arrays import allocate_arrays
-from allocenv.core.clock import perf_counter
-from allocenv.core.solver import never
+from allocenv.core.solving.clock import perf_counter
+from allocenv.core.solving.solver import never
 from allocenv.jit import kernel
 from allocenv.jit.indices import as_index
 from allocenv.jit.random import make_rng

@@ -3,7 +3,7 @@
 import numpy as np
 
 from allocenv.core import Array
-from allocenv.core.mip import run_milp
+from allocenv.core.solving.mip import run_milp
 from allocenv.problems.missions.routing.model import TOLERANCE, Routing
 
 MILP_SECONDS = 0.2

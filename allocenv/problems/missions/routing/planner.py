@@ -5,8 +5,8 @@ from concurrent.futures import ThreadPoolExecutor
 from contextvars import copy_context
 from functools import partial
 
-from allocenv.core.clock import is_counted
-from allocenv.core.solver import never
+from allocenv.core.solving.clock import is_counted
+from allocenv.core.solving.solver import never
 from allocenv.problems.missions.routing.annealing import anneal
 from allocenv.problems.missions.routing.model import Routing, Schedule
 from allocenv.utils.cores import usable_cores

@@ -7,9 +7,9 @@ import numpy as np
 
 from allocenv.core import IntArray
 from allocenv.core.batch import Batch
-from allocenv.core.graph_rule import read_graph_rule
-from allocenv.core.rollout import Policy, PolicySolver
-from allocenv.core.solver import Solution, SolverOptions, SolverSpec
+from allocenv.core.solving.graph_rule import read_graph_rule
+from allocenv.core.solving.rollout import Policy, PolicySolver
+from allocenv.core.solving.solver import Solution, SolverOptions, SolverSpec
 from allocenv.problems.missions.instance import MissionInstance
 from allocenv.problems.missions.loading import day_length, time_weight
 from allocenv.problems.missions.problem import Missions

@@ -5,8 +5,8 @@ from dataclasses import dataclass
 import numpy as np
 
 from allocenv.core.batch import Batch
-from allocenv.core.clock import perf_counter
-from allocenv.core.solver import Solution, SolverOptions
+from allocenv.core.solving.clock import perf_counter
+from allocenv.core.solving.solver import Solution, SolverOptions
 from allocenv.jit.random import make_rng
 from allocenv.problems.missions.instance import MissionInstance
 from allocenv.problems.missions.problem import Missions

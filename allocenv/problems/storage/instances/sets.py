@@ -14,7 +14,7 @@ from typing import NamedTuple, Protocol
 import numpy as np
 
 from allocenv.core import Array
-from allocenv.core.instance_sets import TEST, VALIDATION
+from allocenv.core.instances.instance_sets import TEST, VALIDATION
 from allocenv.problems.storage.instances.phased import log_uniform
 from allocenv.problems.storage.instances.sources import REAL_TRACES, find_trace
 from allocenv.problems.storage.instances.synthetic import (

@@ -1,4 +1,4 @@
-"""Windows from a user's list or function; see `core/supply.py`."""
+"""Windows from a user's list or function; see `core/instances/supply.py`."""
 
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
@@ -7,8 +7,8 @@ from itertools import count
 
 import numpy as np
 
-from allocenv.core.instance_sets import INSTANCES_PER_SET, TEST_SEED, VALIDATION_SEED
-from allocenv.core.supply import PROBE_SEED
+from allocenv.core.instances.instance_sets import INSTANCES_PER_SET, TEST_SEED, VALIDATION_SEED
+from allocenv.core.instances.supply import PROBE_SEED
 from allocenv.problems.storage.instances.sets import FixedWindows, Window, WindowSource, replay_of
 from allocenv.problems.storage.instances.sources import TRACES_PER_GROUP
 from allocenv.problems.storage.simulator.trace import Trace

@@ -11,7 +11,7 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.core import Array, BoolArray, IntArray, LongArray
-from allocenv.core.immutable import Immutable
+from allocenv.core.problem.immutable import Immutable
 from allocenv.jit import by_address
 from allocenv.utils.errors import UserError
 

@@ -6,8 +6,8 @@ from typing import TypeAlias
 
 import numpy as np
 
-from allocenv.core.rollout import SimulatedPolicy
-from allocenv.core.solver import Measurement
+from allocenv.core.solving.rollout import SimulatedPolicy
+from allocenv.core.solving.solver import Measurement
 from allocenv.problems.storage.instances.sets import Window
 from allocenv.problems.storage.problem import Storage
 from allocenv.problems.storage.simulator.metrics import (

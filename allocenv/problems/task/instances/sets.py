@@ -1,6 +1,6 @@
 """The named sets of missions for evaluation and tuning."""
 
-from allocenv.core.instance_sets import SAMPLED_SETS, TEST
+from allocenv.core.instances.instance_sets import SAMPLED_SETS, TEST
 
 VERSION = 1  # incremented whenever the contents of a set change
 

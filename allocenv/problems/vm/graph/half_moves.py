@@ -3,8 +3,8 @@
 import math
 
 from allocenv.core import FloatArray, LongArray
-from allocenv.core.graph import NO_SLOT
-from allocenv.core.graph_writer import GraphWriter, add_edge, add_node
+from allocenv.core.graph.graph import NO_SLOT
+from allocenv.core.graph.graph_writer import GraphWriter, add_edge, add_node
 from allocenv.core.resource_state import NO_ITEM, fits
 from allocenv.jit import inlined, kernel
 from allocenv.jit.indices import as_index

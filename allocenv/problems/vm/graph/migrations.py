@@ -11,7 +11,7 @@ from typing import Annotated, NamedTuple
 
 from allocenv.core import BoolArray, IntArray
 from allocenv.core.arrays import allocate_arrays
-from allocenv.core.graph_writer import GraphWriter, add_option, add_pick, exclude, next_menu, placement_of
+from allocenv.core.graph.graph_writer import GraphWriter, add_option, add_pick, exclude, next_menu, placement_of
 from allocenv.core.resource_state import UNPLACED
 from allocenv.jit import by_address, kernel
 from allocenv.jit.indices import as_index

@@ -13,7 +13,7 @@ Amounts are in chunks. A remainder *wraps* if it passes a multiple of a chunk, s
 
 import itertools
 
-from allocenv.core.graph import GraphSchema, Relation
+from allocenv.core.graph.graph import GraphSchema, Relation
 from allocenv.core.observation import FeatureTable
 from allocenv.jit import inlined
 

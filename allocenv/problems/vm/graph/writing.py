@@ -1,8 +1,8 @@
 """Writing the whole graph of a cluster: its kinds, its machines one by one, its decisions and its context."""
 
 from allocenv.core import BoolArray
-from allocenv.core.graph import NO_NODE, NO_SLOT
-from allocenv.core.graph_writer import GraphWriter, add_node, add_option, add_pick, finish_row, next_menu
+from allocenv.core.graph.graph import NO_NODE, NO_SLOT
+from allocenv.core.graph.graph_writer import GraphWriter, add_node, add_option, add_pick, finish_row, next_menu
 from allocenv.core.observation import NO_BIN
 from allocenv.jit import kernel
 from allocenv.problems.vm.graph.half_moves import add_arrivals, add_cells, add_departures

@@ -3,7 +3,7 @@
 import numpy as np
 
 from allocenv.core import IntArray
-from allocenv.core.solver import Solution
+from allocenv.core.solving.solver import Solution
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.problem import VMRescheduling
 

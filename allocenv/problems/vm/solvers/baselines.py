@@ -9,8 +9,8 @@ from dataclasses import replace
 import numpy as np
 
 from allocenv.core import Array, BoolArray, IntArray, LongArray
-from allocenv.core.clock import perf_counter, report_cut_off
 from allocenv.core.resource_state import UNPLACED
+from allocenv.core.solving.clock import perf_counter, report_cut_off
 from allocenv.problems.vm.cluster import Cluster, Move
 from allocenv.problems.vm.constraints import HOST
 from allocenv.problems.vm.objective import Rules, chunks_of, machine_gains, term_rows

@@ -6,8 +6,8 @@ tuned, as with ByteDance's VM sizes or with chunks that take many moves, it can 
 
 from pathlib import Path
 
-from allocenv.core.graph_rule import read_graph_rule
-from allocenv.core.solver import Solution, SolverOptions
+from allocenv.core.solving.graph_rule import read_graph_rule
+from allocenv.core.solving.solver import Solution, SolverOptions
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.instances.families import FAMILY_SOURCE, PODS_SOURCE
 from allocenv.problems.vm.instances.sources import FixedSource, MixedSource

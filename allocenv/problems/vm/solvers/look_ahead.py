@@ -10,11 +10,11 @@ import numpy as np
 
 from allocenv.core import Array, FloatArray, Instance, IntArray, Problem
 from allocenv.core.batch import Batch
-from allocenv.core.clock import perf_counter
-from allocenv.core.interface import with_interface
-from allocenv.core.replay import best_solution
-from allocenv.core.rollout import Policy, rollout
-from allocenv.core.solver import Solution, SolverOptions
+from allocenv.core.problem.interface import with_interface
+from allocenv.core.solving.clock import perf_counter
+from allocenv.core.solving.replay import best_solution
+from allocenv.core.solving.rollout import Policy, rollout
+from allocenv.core.solving.solver import Solution, SolverOptions
 from allocenv.problems.vm import observation as columns
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.problem import VMRescheduling

@@ -7,9 +7,9 @@ from typing import TypeAlias
 import numpy as np
 
 from allocenv.core import IntArray
-from allocenv.core.clock import perf_counter
-from allocenv.core.replay import best_solution, replay
-from allocenv.core.solver import Solution, Solver, SolverOptions, SolverSpec
+from allocenv.core.solving.clock import perf_counter
+from allocenv.core.solving.replay import best_solution, replay
+from allocenv.core.solving.solver import Solution, Solver, SolverOptions, SolverSpec
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.objective import Objective, Rules
 from allocenv.problems.vm.pending import placeholder_mask, waiting_mask

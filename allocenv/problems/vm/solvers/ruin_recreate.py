@@ -15,8 +15,8 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.core import Array, IntArray, LongArray
-from allocenv.core.clock import perf_counter
-from allocenv.core.solver import never
+from allocenv.core.solving.clock import perf_counter
+from allocenv.core.solving.solver import never
 from allocenv.jit import kernel
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.fill import N_PODS

@@ -7,9 +7,9 @@ from itertools import cycle
 
 import numpy as np
 
-from allocenv.core.charts import COLOURS, GREY, add_legend, panels
-from allocenv.core.comparison import Comparison, Picture, Progress, Run
-from allocenv.core.rows import Column, Row, methods_of
+from allocenv.core.reporting.charts import COLOURS, GREY, add_legend, panels
+from allocenv.core.reporting.comparison import Comparison, Picture, Progress, Run
+from allocenv.core.reporting.rows import Column, Row, methods_of
 from allocenv.problems.voting.evaluation.curves import (
     BUDGETS,
     METHODS,

@@ -2,8 +2,8 @@
 
 from functools import partial
 
-from allocenv.core.rollout import Policy, PolicySolver
-from allocenv.core.solver import ORACLE, SolverSpec
+from allocenv.core.solving.rollout import Policy, PolicySolver
+from allocenv.core.solving.solver import ORACLE, SolverSpec
 from allocenv.problems.voting.problem import Voting
 from allocenv.problems.voting.solvers import rules
 from allocenv.problems.voting.solvers.gittins import gittins

@@ -4,7 +4,7 @@ from typing import TYPE_CHECKING
 
 import numpy as np
 
-from allocenv.core.charts import COLOURS, GREY, panels
+from allocenv.core.reporting.charts import COLOURS, GREY, panels
 from allocenv.tools.budget.plan.planner import Plan
 
 if TYPE_CHECKING:

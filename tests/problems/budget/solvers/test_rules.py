@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 
 import allocenv
 from allocenv.core.batch import Batch
-from allocenv.core.solver import SolverOptions
+from allocenv.core.solving.solver import SolverOptions
 from allocenv.heuristics import random_legal
 from allocenv.problems.budget.problem import Budget
 from allocenv.problems.budget.solvers.gvm import gvm

@@ -4,7 +4,7 @@ import numpy as np
 import pytest
 
 from allocenv.core.batch import Batch
-from allocenv.core.solver import Solution, SolverOptions
+from allocenv.core.solving.solver import Solution, SolverOptions
 from allocenv.problems.registry import solvers_of
 from allocenv.problems.task.mission import build_mission
 from allocenv.problems.task.problem import TaskAllocation

@@ -3,7 +3,7 @@
 import numpy as np
 import pytest
 
-from allocenv.core.solver import SolverOptions
+from allocenv.core.solving.solver import SolverOptions
 from allocenv.problems.registry import solvers_of
 from allocenv.problems.task.problem import TaskAllocation
 

@@ -3,9 +3,9 @@
 import numpy as np
 import pytest
 
-from allocenv.core.clock import counted
-from allocenv.core.replay import replay
-from allocenv.core.solver import SolverOptions
+from allocenv.core.solving.clock import counted
+from allocenv.core.solving.replay import replay
+from allocenv.core.solving.solver import SolverOptions
 from allocenv.problems.registry import solvers_of
 from allocenv.problems.vm.problem import VMRescheduling
 

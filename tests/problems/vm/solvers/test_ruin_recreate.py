@@ -2,8 +2,8 @@
 
 import numpy as np
 
-from allocenv.core.clock import counted, perf_counter
-from allocenv.core.solver import SolverOptions
+from allocenv.core.solving.clock import counted, perf_counter
+from allocenv.core.solving.solver import SolverOptions
 from allocenv.problems.vm.builder import build_cluster
 from allocenv.problems.vm.cluster import PM, VM
 from allocenv.problems.vm.problem import VMRescheduling

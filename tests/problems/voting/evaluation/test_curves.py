@@ -3,8 +3,8 @@
 import numpy as np
 import pytest
 
-from allocenv.evaluation.comparisons import compare
-from allocenv.evaluation.result_files import read_results
+from allocenv.evaluation.files.result_files import read_results
+from allocenv.evaluation.running.comparisons import compare
 from allocenv.problems.voting.evaluation.comparison import compare_methods
 from allocenv.problems.voting.evaluation.curves import BUDGETS, METHODS, Curve, Points, mean_curve, play_method
 from allocenv.problems.voting.selection import Selection

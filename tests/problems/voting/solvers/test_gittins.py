@@ -5,7 +5,7 @@ from functools import partial
 import numpy as np
 import pytest
 
-from allocenv.core.score import Scale
+from allocenv.core.reporting.score import Scale
 from allocenv.problems.voting.problem import Voting
 from allocenv.problems.voting.solvers import rules
 from allocenv.problems.voting.solvers.gittins import gittins, quadratic_terms

@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from allocenv.core.rollout import rollout
+from allocenv.core.solving.rollout import rollout
 from allocenv.problems.voting.problem import Voting
 from allocenv.problems.voting.solvers import rules
 from allocenv.problems.voting.solvers.policies import RulePolicy, oracle_exact, oracle_ttspm

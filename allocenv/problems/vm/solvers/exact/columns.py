@@ -20,8 +20,8 @@ from typing import TYPE_CHECKING, NamedTuple
 import numpy as np
 
 from allocenv.core import Array, BoolArray, LongArray
-from allocenv.core.clock import perf_counter
-from allocenv.core.mip import run_milp
+from allocenv.core.solving.clock import perf_counter
+from allocenv.core.solving.mip import run_milp
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.constraints import HOST, constraints_of
 from allocenv.problems.vm.objective import Coefficients, Rules, chunks_of, machine_gains

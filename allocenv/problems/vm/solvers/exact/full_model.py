@@ -12,8 +12,8 @@ import numpy as np
 from numba.core.compiler_lock import global_compiler_lock
 
 from allocenv.core import Array, LongArray
-from allocenv.core.clock import perf_counter
-from allocenv.core.mip import run_cp_sat
+from allocenv.core.solving.clock import perf_counter
+from allocenv.core.solving.mip import run_cp_sat
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.objective import Coefficients, Rules, chunks_of, term_rows
 from allocenv.problems.vm.solvers.exact.kinds import FEW_PLACES, FIXED, Kinds

@@ -10,7 +10,7 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.core import IntArray, LongArray
-from allocenv.core.clock import perf_counter
+from allocenv.core.solving.clock import perf_counter
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.objective import Coefficients, Rules, coefficients_of, objective_of
 from allocenv.problems.vm.solvers.exact.columns import ColumnGeneration, Prices

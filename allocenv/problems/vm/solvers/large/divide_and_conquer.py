@@ -22,9 +22,9 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.core import Array, IntArray, LongArray
-from allocenv.core.clock import is_counted, perf_counter
-from allocenv.core.replay import best_solution, replay
-from allocenv.core.solver import Solution, Solver, SolverOptions, SolverSpec
+from allocenv.core.solving.clock import is_counted, perf_counter
+from allocenv.core.solving.replay import best_solution, replay
+from allocenv.core.solving.solver import Solution, Solver, SolverOptions, SolverSpec
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.problem import VMRescheduling
 from allocenv.problems.vm.solvers.actions import actions_of, moves_of

@@ -3,8 +3,8 @@
 import numpy as np
 
 from allocenv.core import IntArray, LongArray
-from allocenv.core.clock import perf_counter
 from allocenv.core.resource_state import room_mask
+from allocenv.core.solving.clock import perf_counter
 from allocenv.problems.vm.cluster import Cluster, Move
 from allocenv.problems.vm.objective import Rules
 from allocenv.problems.vm.placement import Placement

@@ -10,8 +10,8 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.core import Array, IntArray, LongArray
-from allocenv.core.clock import perf_counter
 from allocenv.core.resource_state import NO_ITEM
+from allocenv.core.solving.clock import perf_counter
 from allocenv.jit import by_address, kernel
 from allocenv.problems.vm.cluster import Cluster, Move
 from allocenv.problems.vm.model import NO_VARIANT

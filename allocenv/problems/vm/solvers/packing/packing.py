@@ -13,8 +13,8 @@ from copy import copy
 import numpy as np
 
 from allocenv.core import Array, BoolArray, LongArray
-from allocenv.core.clock import perf_counter
-from allocenv.core.solver import never
+from allocenv.core.solving.clock import perf_counter
+from allocenv.core.solving.solver import never
 from allocenv.jit.random import make_rng
 from allocenv.problems.vm.cluster import Cluster, Move
 from allocenv.problems.vm.objective import Rules

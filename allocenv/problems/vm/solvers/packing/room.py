@@ -5,8 +5,8 @@ from collections.abc import Callable
 import numpy as np
 
 from allocenv.core import IntArray
-from allocenv.core.clock import perf_counter
-from allocenv.core.solver import never
+from allocenv.core.solving.clock import perf_counter
+from allocenv.core.solving.solver import never
 from allocenv.problems.vm.cluster import Cluster, Move
 from allocenv.problems.vm.objective import Rules
 from allocenv.problems.vm.pending import waiting_mask

@@ -12,9 +12,9 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.core import Array, BoolArray, IntArray, LongArray
-from allocenv.core.clock import perf_counter
-from allocenv.core.mip import run_milp
-from allocenv.core.solver import never
+from allocenv.core.solving.clock import perf_counter
+from allocenv.core.solving.mip import run_milp
+from allocenv.core.solving.solver import never
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.objective import Rules, coefficients_of
 from allocenv.problems.vm.solvers.exact.full_model import solve_model

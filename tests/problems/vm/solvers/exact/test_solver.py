@@ -3,7 +3,7 @@
 import numpy as np
 import pytest
 
-from allocenv.core.clock import counted, perf_counter
+from allocenv.core.solving.clock import counted, perf_counter
 from allocenv.problems.vm.builder import build_cluster
 from allocenv.problems.vm.cluster import PM, VM, Cluster, Group
 from allocenv.problems.vm.instances.calibrated import calibrated_cluster, churned_cluster

@@ -9,8 +9,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from allocenv.agents.solvers.portfolio import default_portfolio
-from allocenv.core.clock import FOREVER
-from allocenv.core.solver import Solution, SolverOptions
+from allocenv.core.solving.clock import FOREVER
+from allocenv.core.solving.solver import Solution, SolverOptions
 from allocenv.planner import run_portfolio
 from allocenv.problems.vm.builder import build_cluster
 from allocenv.problems.vm.cluster import PM, VM, Group

@@ -9,7 +9,7 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from allocenv.core.solver import SolverOptions
+from allocenv.core.solving.solver import SolverOptions
 from allocenv.problems.vm.builder import build_cluster
 from allocenv.problems.vm.cluster import PM, VM, Cluster, Waiting
 from allocenv.problems.vm.pending import build_with_waiting, is_placeholder

@@ -1,0 +1,1 @@
+"""The graph observation, and how a problem writes it."""

@@ -1,0 +1,1 @@
+"""Where instances come from: named sets, stored sets, and a user's own."""

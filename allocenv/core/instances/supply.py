@@ -1,0 +1,230 @@
+"""A user's own instances. The parameter `source` of every built-in problem takes them in the same forms:
+
+- a list of instances;
+- a function that returns an instance, given a random generator;
+- the `module:name` of such a list or function;
+- a folder that `allocenv data generate --instances` has written, which stands for the list of its instances;
+- any other file, folder or list of them, which the problem reads in its own formats.
+"""
+
+import inspect
+import logging
+import math
+import os
+from collections.abc import Callable, Container, Iterator, Sequence
+from functools import cached_property, lru_cache
+from pathlib import Path
+from typing import Any, Generic, TypeAlias, TypeVar
+
+import numpy as np
+
+from allocenv.core.instances.instance_sets import TEST, label_distinct
+from allocenv.core.instances.stored_sets import is_stored_set, read_members
+from allocenv.core.types import Array
+from allocenv.utils.errors import InputError, UserError
+from allocenv.utils.hashing import fingerprint
+from allocenv.utils.imports import import_object, is_import_path
+from allocenv.utils.io import visible_entries
+
+N_PROBES = 128  # the instances of a function by which the arrays are sized
+PROBE_SEED = 800_000  # neither training nor any instance set uses it
+MAX_DRAWS = 100
+
+T = TypeVar("T")
+
+#: The values of `source` that all built-in problems take, for instances of the type T.
+UserSource: TypeAlias = str | Path | tuple[str, ...] | Sequence[T] | Callable[[np.random.Generator], T]
+
+_FORMS = "a name, files, a list of instances, or a function that takes `rng` and returns one"
+
+_log = logging.getLogger(__name__)
+
+
+class InstanceList(Generic[T]):
+    """Given instances. Episodes draw them uniformly, and none is held out.
+
+    Attributes:
+        examples: all of the instances.
+    """
+
+    def __init__(self, instances: Sequence[T]) -> None:
+        self.examples = tuple(instances)
+
+    def sample_instance(self, rng: np.random.Generator) -> T:
+        """Return one of the instances."""
+        return self.examples[rng.integers(len(self.examples))]
+
+    def test_set(self) -> Iterator[tuple[str, T]]:
+        """Yield each instance with a label."""
+        return label_distinct(TEST, self.examples)
+
+    def validation_instances(self, n_instances: int) -> list[T]:
+        """Return at most this many instances, evenly spaced. Sampling would repeat those of a short list."""
+        return list(self.examples[:: math.ceil(len(self.examples) / n_instances)])
+
+
+class InstanceFunction(Generic[T]):
+    """A function that generates a new instance for every episode.
+
+    Spaces cannot grow, so they are sized for the largest of `N_PROBES` instances. Along each axis, fewer than 1 % of
+    later instances are expected to be larger. These are left out, with a warning.
+
+    Args:
+        function: returns an instance, given a random generator.
+        types: the classes that an instance may have.
+        size_of: returns the length that an instance needs of each axis of the state.
+
+    Raises:
+        UserError: the function does not return an instance, or has other randomness than its argument.
+    """
+
+    def __init__(
+        self, function: Callable[..., T], types: tuple[type, ...], size_of: Callable[[T], Sequence[int]]
+    ) -> None:
+        self.function = function
+        self._types = types
+        self._size_of = size_of
+        self._has_warned = False
+
+        first, second = (fingerprint(self.generate(np.random.default_rng(PROBE_SEED))) for _ in range(2))
+        if first != second:
+            advice = "Draw all random numbers from `rng`"
+            raise UserError(f"source: {describe_source(function)} gave two instances for the same seed. {advice}.")
+
+        # In a notebook, a function's instances can change with a global variable.
+        self._key = (id(function), first)
+
+    def __eq__(self, other: object) -> bool:
+        return isinstance(other, InstanceFunction) and self._key == other._key
+
+    def __hash__(self) -> int:
+        return hash(self._key)
+
+    @property
+    def examples(self) -> tuple[T, ...]:
+        """A few instances. A state that holds these holds all that `sample_instance` returns."""
+        return _largest_probes(self, self._size_of)
+
+    def generate(self, rng: np.random.Generator) -> T:
+        """Return the function's instance, of any size."""
+        instance = self.function(rng)
+        _validate_type(instance, self._types, f"{describe_source(self.function)} to return")
+        return instance
+
+    def sample_instance(self, rng: np.random.Generator) -> T:
+        """Return a new instance that fits the arrays."""
+        name = describe_source(self.function)
+        for _ in range(MAX_DRAWS):
+            instance = self.generate(rng)
+            if np.all(self._size_of(instance) <= self._max_size):
+                return instance
+
+            if not self._has_warned:
+                _log.warning("Note: instances of %s that are larger than its first %d are left out.", name, N_PROBES)
+                self._has_warned = True
+        raise UserError(f"source: {name} keeps giving larger instances than at first. Let it depend only on `rng`.")
+
+    @cached_property
+    def _max_size(self) -> Array:
+        max_size: Array = np.max([self._size_of(example) for example in self.examples], axis=0)
+        return max_size
+
+
+Supply: TypeAlias = InstanceList[T] | InstanceFunction[T]
+
+
+def is_supplied(source: object) -> bool:
+    """Return whether a source is a list of instances, a function, the `module:name` of either, or a stored set."""
+    if isinstance(source, str | os.PathLike):
+        return is_stored_set(source) if os.path.exists(source) else is_import_path(os.fspath(source))
+
+    is_internal = source is None or hasattr(source, "sample_instance")  # as `Problem.for_instances` makes them
+    return not is_internal and not source_names(source)
+
+
+def find_supply(
+    source: Any, types: tuple[type, ...], size_of: Callable[[T], Sequence[int]], built_in_names: Container[str] = ()
+) -> Supply[T] | None:
+    """Return the instances of a source that `is_supplied`, and otherwise None. See `InstanceFunction` for the rest.
+
+    Raises:
+        UserError: the source has none of the forms, its instances are not of these types, or it names both a stored
+            set and one of the problem's own sources.
+    """
+    if not is_supplied(source):
+        return None
+    if isinstance(source, str | os.PathLike):
+        if source in built_in_names:
+            advice = f"Write ./{source} for the folder, or rename it to use the built-in source"
+            raise UserError(f"source: {source} is both a folder here and a built-in source. {advice}.")
+        if is_stored_set(source):
+            return InstanceList([instance for _, instance in read_members(Path(source), types[0])])
+        source = import_object(os.fspath(source))
+
+    if callable(source):
+        _validate_takes_rng(source)
+        return InstanceFunction(source, types, size_of)
+
+    instances = [source] if isinstance(source, types) else source
+    if not isinstance(instances, list | tuple):
+        raise UserError(f"source: expected {_FORMS}; got {type(source).__name__}.")
+    if not instances:
+        raise UserError("source: expected at least one instance, got an empty list.")
+
+    for instance in instances:
+        _validate_type(instance, types, "each entry of the list to be")
+    return InstanceList(instances)
+
+
+def source_names(source: object) -> tuple[str, ...]:
+    """Return the names or paths of which a source consists; none if it holds anything else."""
+    entries: Sequence[Any] = source if isinstance(source, list | tuple) else [source]
+    if all(isinstance(entry, str | os.PathLike) for entry in entries):
+        return tuple(os.fspath(entry) for entry in entries)
+    return ()
+
+
+def expand_folders(names: Sequence[str], built_in_names: Container[str] = ()) -> list[str]:
+    """Return the names, with each folder replaced by its files. Raises InputError if a folder has none."""
+    expanded = []
+    for name in names:
+        if name in built_in_names or not os.path.isdir(name):
+            expanded.append(name)
+        elif files := [str(entry) for entry in visible_entries(Path(name)) if entry.is_file()]:
+            expanded += files
+        else:
+            raise InputError(name, "source", "a folder without files", "at least one file")
+    return expanded
+
+
+def describe_source(source: object) -> str:
+    """Return a source in a few words, for tables and messages."""
+    if names := source_names(source):
+        return ",".join(names)
+    if type(source) in (list, tuple):
+        return "a list"
+    return str(getattr(source, "__name__", f"a {type(source).__name__}"))
+
+
+@lru_cache(maxsize=8)  # a training builds its problem many times
+def _largest_probes(supply: InstanceFunction[Any], size_of: Callable[[Any], Sequence[int]]) -> tuple[Any, ...]:
+    probes = [supply.generate(np.random.default_rng([PROBE_SEED, index])) for index in range(N_PROBES)]
+    largest_by_axis = np.argmax([size_of(probe) for probe in probes], axis=0)
+    return tuple(probes[index] for index in np.unique(largest_by_axis))
+
+
+def _validate_takes_rng(function: Callable[..., object]) -> None:
+    """Raise UserError unless the argument is named `rng`. That keeps a stored config from calling just any function."""
+    try:
+        arguments = inspect.signature(function).bind(None).arguments
+    except (TypeError, ValueError):  # it needs other arguments, or is built in
+        arguments = None
+
+    if arguments is None or "rng" not in arguments:
+        raise UserError(f"source: expected {describe_source(function)} to take one argument, named `rng`.")
+
+
+def _validate_type(instance: object, types: tuple[type, ...], subject: str) -> None:
+    if not isinstance(instance, types):
+        expected = f"one {' or '.join(cls.__name__ for cls in types)}, as from the problem's `sample_instance`"
+        raise UserError(f"source: expected {subject} {expected}; got {type(instance).__name__}.")

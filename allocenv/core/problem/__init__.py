@@ -1,0 +1,1 @@
+"""The base class of all problems, and the ways in which a subclass may change one."""

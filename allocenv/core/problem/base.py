@@ -1,0 +1,423 @@
+"""The base class for all problems, and the only interface that environments, agents, evaluation and planning use.
+
+An action is a pair (slot, placement). A slot is an item as the agent sees it, and a placement is
+`bin * n_variants + variant`. The state holds B episodes, one per row. Methods that take `lo` and `hi` work on the rows
+`lo <= row < hi`, so that `Batch` can divide the rows among threads.
+"""
+
+from abc import ABC, abstractmethod
+from collections.abc import Iterator, Mapping, Sequence
+from functools import cached_property
+from typing import TYPE_CHECKING, Any, ClassVar, Generic, NamedTuple
+
+import numpy as np
+from numpy.typing import ArrayLike
+from typing_extensions import Self, TypeVar
+
+from allocenv.core.graph.graph import GraphSchema
+from allocenv.core.instances.instance_sets import (
+    INSTANCES_PER_SET,
+    SAMPLED_SETS,
+    TEST,
+    TEST_SEED,
+    VALIDATION,
+    VALIDATION_SEED,
+    GeneratedSet,
+    label_distinct,
+    sample_set,
+    unknown_set,
+)
+from allocenv.core.instances.supply import InstanceList, Supply
+from allocenv.core.observation import FeatureNames, Observation, Sizes
+from allocenv.core.problem.hooks import (
+    FEATURE_HOOKS,
+    NO_FEATURES,
+    REWARD_HOOK,
+    apply_feature_hooks,
+    apply_reward_hook,
+    find_extra_names,
+)
+from allocenv.core.problem.immutable import Immutable
+from allocenv.core.problem.transition import EpisodeState, Transition
+from allocenv.core.types import Array, BoolArray, FloatArray, IntArray, LongArray
+
+if TYPE_CHECKING:
+    from matplotlib.figure import Figure
+
+    from allocenv.core.graph.graph_writer import GraphWriter
+
+ILLEGAL_REWARD = -1.0
+PYTHON_STEP_SECONDS = 3e-4  # a guess for a problem that is not compiled
+
+StateT = TypeVar("StateT", default=Any)
+InstanceT = TypeVar("InstanceT", default=Any)
+
+
+class Outcome(NamedTuple):
+    """The result of one step in each row."""
+
+    rewards: FloatArray  # [B]
+    terminated: BoolArray  # [B]  the episode reached a terminal state
+    truncated: BoolArray  # [B]  the episode was cut off
+    illegal: BoolArray  # [B]  the action was illegal, so it was penalised and had no effect
+
+    @classmethod
+    def zeros(cls, n_rows: int) -> "Outcome":
+        """Return an outcome for `step` to write into."""
+        return cls(
+            rewards=np.zeros(n_rows, np.float32),
+            terminated=np.zeros(n_rows, np.bool_),
+            truncated=np.zeros(n_rows, np.bool_),
+            illegal=np.zeros(n_rows, np.bool_),
+        )
+
+
+class Problem(Immutable, ABC, Generic[StateT, InstanceT]):
+    """An allocation problem: its instances, legal actions and their effects.
+
+    A subclass is a frozen dataclass whose fields are the problem's parameters. It must define the abstract members,
+    plus either `act` and `is_over` or, for speed, `step`. Everything else is optional. Solvers are registered
+    separately: see `ProblemSpec`.
+
+    The type parameters are the state, a NamedTuple of arrays [B, ...], and the instance.
+    """
+
+    #: Whether `noop_action` may end a plan early. Otherwise a plan has to finish its episode.
+    may_stop: ClassVar[bool] = False
+    #: Whether an agent sees the whole instance from the start. If not, keeping the best of several plans for one
+    #: instance counts as hindsight.
+    fully_observable: ClassVar[bool] = False
+    #: Whether `slot_mask` is a shortlist, which leaves out legal slots that are not worth an agent's choice. The
+    #: two-step environment refuses those slots, so that its mask stays exact. `step` accepts them, for solvers.
+    shortlists_slots: ClassVar[bool] = False
+    #: Whether different instances can share data, like windows of the same trace. See `overlap`.
+    instances_share_data: ClassVar[bool] = False
+    #: If `cost` is minus a gain, the name of that gain, such as "value packed". Results then show it with its own sign.
+    maximises: ClassVar[str] = ""
+    #: The parameters that only `sample_instance` uses. They cannot be combined with a fixed instance set.
+    sampling_params: ClassVar[tuple[str, ...]] = ()
+    #: The parameters that have no effect if `source` is a list of instances or a function.
+    generator_params: ClassVar[tuple[str, ...]] = ()
+    #: The parameters that change only how an agent observes and acts, and neither the instances nor the objective.
+    #: Agents that differ in them can be compared in one table.
+    interface_params: ClassVar[tuple[str, ...]] = ()
+    #: The fields of the state that are caches or scratch space, by their dotted names. `check_problem` lets any method
+    #: change them, and lets `reset_row` leave old values in them, as long as no result depends on that.
+    scratch_fields: ClassVar[tuple[str, ...]] = ()
+
+    # Whether the class overrides `shape_reward`, and whether it overrides a method for extra features
+    shapes_reward: ClassVar[bool] = False
+    adds_features: ClassVar[bool] = False
+
+    def __init_subclass__(cls, **kwargs: Any) -> None:
+        super().__init_subclass__(**kwargs)
+
+        def overrides(name: str) -> bool:
+            return getattr(cls, name) is not getattr(Problem, name)
+
+        if not cls.shapes_reward and overrides(REWARD_HOOK):
+            apply_reward_hook(cls)
+        if not cls.adds_features and any(map(overrides, FEATURE_HOOKS.values())):
+            apply_feature_hooks(cls)
+
+    # Required members
+
+    @property
+    @abstractmethod
+    def sizes(self) -> Sizes:
+        """The numbers of slots, bins and features."""
+
+    @property
+    @abstractmethod
+    def max_steps(self) -> int:
+        """The maximum length of an episode."""
+
+    @abstractmethod
+    def sample_instance(self, rng: np.random.Generator) -> InstanceT:
+        """Return a random instance."""
+
+    @abstractmethod
+    def allocate_state(self, n_rows: int, /) -> StateT:
+        """Return a state with room for `n_rows` episodes."""
+
+    @abstractmethod
+    def reset_row(self, state: StateT, row: int, instance: InstanceT, /) -> None:
+        """Start an episode on the instance in one row of the state."""
+
+    @abstractmethod
+    def placement_mask(self, state: StateT, slots: IntArray, out: BoolArray, lo: int, hi: int) -> None:
+        """Write the legal placements of each row's chosen slot (`slots`, [B]) into `out`, [B, N * V]."""
+
+    @abstractmethod
+    def observe(self, state: StateT, out: Observation, lo: int, hi: int) -> None:
+        """Write the observation, including its `slot_mask`, into `out`, which starts as `Observation.zeros`."""
+
+    @abstractmethod
+    def cost(self, state: StateT, row: int, /) -> float:
+        """Return the row's current objective. Lower is better."""
+
+    # Dynamics
+
+    def act(self, state: StateT, row: int, slot: int, placement: int, /) -> None:
+        """Apply a legal action in one row."""
+        raise self._not_defined("act", "an environment")
+
+    def is_over(self, state: StateT, row: int, /) -> bool:
+        """Return whether the row's episode has reached a terminal state."""
+        raise self._not_defined("is_over", "an environment")
+
+    def step(self, state: StateT, actions: IntArray, out: Outcome, lo: int, hi: int) -> None:
+        """Apply one action in each row. An illegal action has no effect and is penalised.
+
+        The default implementation calls `act` and rewards the decrease in `cost`. It counts steps in the state's
+        `steps` field, [B], which `reset_row` must set to 0.
+
+        Args:
+            state: the batch state, modified in place.
+            actions: (slot, placement) for each row, [B, 2].
+            out: the outcome arrays to write into.
+            lo: the first row.
+            hi: one past the last row.
+        """
+        sizes = self.sizes
+        steps = self._step_counts(state)
+
+        mask = np.zeros((len(actions), sizes.placements), np.bool_)
+        self.placement_mask(state, np.clip(actions[:, 0], 0, sizes.slots - 1), mask, lo, hi)
+
+        for row in range(lo, hi):
+            slot, placement = actions[row].tolist()
+            in_range = 0 <= slot < sizes.slots and 0 <= placement < sizes.placements
+            is_legal = in_range and bool(mask[row, placement])
+
+            if is_legal:
+                cost_before = self.cost(state, row)
+                self.act(state, row, slot, placement)
+                out.rewards[row] = cost_before - self.cost(state, row)
+            else:
+                out.rewards[row] = ILLEGAL_REWARD
+
+            steps[row] += 1
+            out.illegal[row] = not is_legal
+            out.terminated[row] = self.is_over(state, row)
+            out.truncated[row] = not out.terminated[row] and steps[row] >= self.max_steps
+
+    @property
+    def noop_action(self) -> tuple[int, int]:
+        """The action that does nothing. With `may_stop`, it is how an agent waits or ends the episode."""
+        return 0, 0
+
+    def step_seconds(self, instance: InstanceT, /) -> float:
+        """Return about how long it takes to observe and step one row of this instance, for the counted clock."""
+        return PYTHON_STEP_SECONDS
+
+    def check(self, state: StateT, row: int, /) -> None:
+        """Raise ValueError if the row breaks an invariant. `check_problem` calls this after every episode."""
+
+    # Observations
+
+    @property
+    def slots_persist(self) -> bool:
+        """Whether a slot refers to the same item throughout an episode."""
+        return False
+
+    @property
+    def has_stop_slot(self) -> bool:
+        """Whether `noop_action` has a dedicated slot that holds no item."""
+        return self.may_stop and self.slots_persist
+
+    @property
+    def feature_names(self) -> FeatureNames:
+        """The meaning of each feature, for the environment's reference page."""
+        raise self._not_defined("feature_names", "a reference page")
+
+    def placement_features(self, state: StateT, slots: IntArray, out: FloatArray, lo: int, hi: int) -> None:
+        """Write the features of each placement of the chosen slots into `out`, [B, N * V, P], which starts as zeros."""
+
+    # The optional graph; see `graph.py`
+
+    @property
+    def graph_schema(self) -> GraphSchema | None:
+        """The types of the nodes and edges that `write_graph` adds; None if there is no graph."""
+        return None
+
+    @property
+    def no_graph_condition(self) -> str:
+        """The words that follow "has none" in a message, if the graph is missing only with some parameters."""
+        return ""
+
+    def write_graph(self, state: StateT, out: "GraphWriter", n_rows: int) -> None:
+        """Describe all `n_rows` episodes in turn, with exactly the decisions that their masks allow."""
+        raise self._not_defined("write_graph", "`graph_schema`")
+
+    def item_rewards(self, state: StateT, out: FloatArray, lo: int, hi: int) -> None:
+        """Write each slot's part of the latest reward into `out`, [B, S], which starts as zeros.
+
+        What they leave over belongs to no item. A critic that predicts each part learns faster than from their sum.
+        The slots must persist, and the graph's schema must set `has_item_rewards`.
+        """
+
+    def decision_keys(self, state: StateT, rows: IntArray, actions: IntArray) -> LongArray | None:
+        """Return integers that describe each of these legal actions [n, 2] in its row [n], as [n, k].
+
+        Two plans whose decisions have the same keys, in any order, must lead to equivalent states. A beam search then
+        keeps only one of them. None means that the order matters.
+        """
+        return None
+
+    # Hooks for variants. Each sees one episode, and costs nothing unless it is overridden.
+
+    def shape_reward(self, step: Transition, /) -> float:
+        """Return the reward for a legal action. The objective, by which agents are judged, stays as it is."""
+        return step.reward
+
+    def extra_slot_features(self, obs: Mapping[str, Array], state: EpisodeState, /) -> Mapping[str, ArrayLike]:
+        """Return features to append to those of the slots, by name: [S] each, and best scaled to about [-1, 1].
+
+        Rows of zeros are padding, and stay so.
+
+        Args:
+            obs: `slots` [S, F], `bins` [N, G], `context` [C], `slot_mask` [S] and `slot_bin` [S], without any extras.
+            state: the simulator's arrays by name.
+        """
+        return {}
+
+    def extra_bin_features(self, obs: Mapping[str, Array], state: EpisodeState, /) -> Mapping[str, ArrayLike]:
+        """Return features to append to those of the bins, [N] each; see `extra_slot_features`."""
+        return {}
+
+    def extra_context_features(self, obs: Mapping[str, Array], state: EpisodeState, /) -> Mapping[str, ArrayLike]:
+        """Return features to append to the context, a number each; see `extra_slot_features`."""
+        return {}
+
+    def extra_placement_features(self, obs: Mapping[str, Array], state: EpisodeState, /) -> Mapping[str, ArrayLike]:
+        """Return features to append to those of the placements, [N * V] each; see `extra_slot_features`.
+
+        Here, `obs` also holds the `chosen` slot, [1], and its `placements`, [N * V, P].
+        """
+        return {}
+
+    @cached_property
+    def extra_feature_names(self) -> FeatureNames:
+        """The names of the extra features. `feature_names` ends with them."""
+        return find_extra_names(self) if self.adds_features else NO_FEATURES
+
+    def without_shaping(self) -> Self:
+        """Return the problem without `shape_reward`, which saves time where nothing learns."""
+        return self._with_attributes(shapes_reward=False) if self.shapes_reward else self
+
+    # Instances
+
+    @cached_property
+    def instance_supply(self) -> Supply[Any] | None:
+        """The user's list or function that a built-in problem has as its `source`; None for any other source."""
+        return None
+
+    def for_instances(self, instances: Sequence[InstanceT]) -> Self:
+        """Return a problem whose arrays are large enough for these instances, and whose episodes start from them."""
+        return self
+
+    def instance_set(self, name: str) -> Iterator[tuple[str, InstanceT]]:
+        """Yield (label, instance) for each member of a fixed set. Every problem has `test` and `validation`.
+
+        What a set holds depends only on the problem's parameters. An evaluation can extend a `GeneratedSet`.
+
+        Raises:
+            UserError: there is no set with this name.
+        """
+        if name == TEST and isinstance(self.instance_supply, InstanceList):
+            return self.instance_supply.test_set()
+        if name == TEST:
+            return sample_set(TEST, self.sample_instance, TEST_SEED)
+        if name == VALIDATION and isinstance(self.instance_supply, InstanceList):  # it cannot be extended
+            return label_distinct(VALIDATION, self.validation_instances(INSTANCES_PER_SET))
+        if name == VALIDATION:
+            return GeneratedSet(lambda n: label_distinct(VALIDATION, self.validation_instances(n)), INSTANCES_PER_SET)
+        raise unknown_set(name, SAMPLED_SETS)
+
+    def validation_instances(self, n_instances: int) -> list[InstanceT]:
+        """Return at most `n_instances` fixed instances, on which training selects its best checkpoint.
+
+        They are those of the set `validation`, and then more of the same kind.
+        """
+        if isinstance(self.instance_supply, InstanceList):
+            return self.instance_supply.validation_instances(n_instances)
+
+        rngs = [np.random.default_rng([VALIDATION_SEED, index]) for index in range(n_instances)]
+        return [self.sample_instance(rng) for rng in rngs]
+
+    def resample_future(self, instance: InstanceT, rng: np.random.Generator) -> InstanceT | None:
+        """Return an instance that starts the same but has a different hidden future, or None if that is not possible.
+
+        Evaluations use this to detect methods that read information an agent could not observe.
+        """
+        return None
+
+    def resample_held_out(self, instance: InstanceT, rng: np.random.Generator) -> InstanceT | None:
+        """Return the same training instance with other data in its part that is kept for tests; None if it has none.
+
+        Evaluations use this to detect rewards that depend on data which training must not see.
+        """
+        return None
+
+    def overlap(self, first: InstanceT, second: InstanceT, /) -> bool:
+        """Return whether two instances have data in common. Called only if `instances_share_data`."""
+        raise self._not_defined("overlap", "`instances_share_data`")
+
+    # Results
+
+    @property
+    def minimises(self) -> str:
+        """A short description of `cost`. Use a class attribute if it does not depend on the parameters."""
+        return f"minus the {self.maximises}" if self.maximises else "objective"
+
+    def metrics(self, state: StateT, row: int, /) -> dict[str, float]:
+        """Return the row's metrics, which are logged at the end of an episode."""
+        return {"objective": self.cost(state, row)}
+
+    def sort_key(self, costs: Array, rewards: FloatArray) -> tuple[float, ...]:
+        """Return a plan's sort key (lower is better), given its costs [n + 1] and rewards [n]."""
+        return (float(costs[-1]),)
+
+    def explain_illegal(self, instance: InstanceT, state: StateT, row: int, slot: int, placement: int, /) -> str:
+        """Return a message describing an illegal action and the rule it breaks."""
+        sizes = self.sizes
+        bin_index, variant = divmod(placement, sizes.variants)
+        action = f"slot {slot} to bin {bin_index}"
+        if sizes.variants > 1:
+            action += f" as variant {variant}"
+
+        if 0 <= slot < sizes.slots and self._observe_row(state, row).slot_mask[row, slot]:
+            return f"{action}: this bin may not take it now"
+        return f"{action}: nothing can be done with this slot now"
+
+    def render_text(self, state: StateT, row: int, /) -> str:
+        """Return the row as text for a terminal."""
+        return ", ".join(f"{name} {value:.4g}" for name, value in self.metrics(state, row).items())
+
+    def render_figure(self, state: StateT, row: int, /) -> "Figure":
+        """Return a picture of the row; by default, a heat map of the bins' features."""
+        from matplotlib.figure import Figure
+
+        bin_features = self._observe_row(state, row).bins[row]
+
+        figure = Figure(figsize=(7, 3), layout="constrained")
+        axes = figure.subplots()
+        image = axes.imshow(bin_features.T, aspect="auto", interpolation="nearest", cmap="viridis")
+        axes.set(title=self.render_text(state, row), xlabel="bin", ylabel="feature as observed")
+        axes.locator_params(integer=True)
+        figure.colorbar(image)
+        return figure
+
+    def _observe_row(self, state: StateT, row: int) -> Observation:
+        obs = Observation.zeros(row + 1, self.sizes)
+        self.observe(state, obs, row, row + 1)
+        return obs
+
+    def _step_counts(self, state: Any) -> Array:
+        steps: Array = state.steps  # `Batch` has checked that the field exists
+        return steps
+
+    def _not_defined(self, member: str, purpose: str) -> NotImplementedError:
+        name = type(self).__name__
+        return NotImplementedError(f"{purpose} needs {name}.{member}: define it as allocenv.Problem describes.")

@@ -1,0 +1,120 @@
+"""Checks that nothing in a subclass of a problem is silently ignored."""
+
+import inspect
+from collections.abc import Iterator
+from dataclasses import fields
+from types import CodeType
+from typing import Any
+
+from allocenv.core.problem.base import Problem
+from allocenv.core.problem.hooks import FEATURE_HOOKS, REWARD_HOOK
+from allocenv.core.problem.transition import Transition
+from allocenv.utils.errors import UserError
+from allocenv.utils.spelling import closest_name
+
+HOOKS = (REWARD_HOOK, *FEATURE_HOOKS.values())
+OBSERVING_MEMBERS = ("observe", "placement_features", "sizes", "feature_names", "graph_schema", "write_graph")
+MISSPELLING_SIMILARITY = 0.85
+
+# Baselines depend on none of these, so a variant stays comparable with its control.
+_OPEN_MEMBERS = {*HOOKS, *OBSERVING_MEMBERS, "render_text", "render_figure", "shapes_reward", "adds_features"}
+
+_REWARD_ADVICE = f"To change the reward, define `{REWARD_HOOK}`"
+_SOURCE_ADVICE = "Pass your instances as the parameter `source`: a list, a function of `rng`, or files"
+_GENERAL_ADVICE = 'See "A variant of a built-in problem" in docs/problems.md'
+_ADVICE = {
+    **dict.fromkeys(("cost", "step", "reward"), _REWARD_ADVICE),
+    **dict.fromkeys(("sample_instance", "validation_instances", "instance_set", "source"), _SOURCE_ADVICE),
+}
+
+
+def changes_observation(variant: type[Problem], control: type[Problem]) -> bool:
+    """Return whether agents observe a variant differently from its control."""
+    return any(getattr(variant, name) is not getattr(control, name) for name in OBSERVING_MEMBERS)
+
+
+def validate_fields(problem_class: Any) -> None:
+    """Raise UserError if a class seems to set a parameter that its constructor would overwrite or not know."""
+    field_names = {field.name for field in fields(problem_class)}
+    declared: set[str] = set()  # by a subclass of the class at hand, which rightly hides its value
+
+    for cls in problem_class.__mro__:
+        if not issubclass(cls, Problem):
+            continue
+
+        hints = inspect.get_annotations(cls)
+        annotated = [name for name, hint in hints.items() if "ClassVar" not in str(hint) and name not in declared]
+        declared.update(annotated)
+        if annotated and "__dataclass_fields__" not in vars(cls):
+            advice = f"Write @dataclass(frozen=True) above class {cls.__name__}"
+            raise UserError(f"{cls.__name__}.{annotated[0]}: it would not count as a parameter. {advice}.")
+
+        for name in sorted(field_names.intersection(vars(cls)) - declared):
+            value = vars(cls)[name]
+            advice = f"Write `{name}: {type(value).__name__} = ...` in a class with @dataclass(frozen=True)"
+            if _function_of(value) is not None:
+                advice = _ADVICE.get(name, "Give the method another name")
+            raise UserError(f"{cls.__name__}.{name}: the parameter of this name would hide it. {advice}.")
+
+
+def validate_hook_names(problem_class: type[Problem]) -> None:
+    """Raise UserError if a method that nothing calls is named almost like a hook."""
+    used_names = {name for cls in problem_class.__mro__ for name in _names_used_by(cls)}
+    for name in sorted(set(dir(problem_class)) - set(dir(Problem)) - used_names):
+        if meant := closest_name(name, HOOKS, MISSPELLING_SIMILARITY):
+            raise UserError(f"{problem_class.__name__}.{name}: nothing calls this method (did you mean `{meant}`?).")
+
+
+def validate_variant(variant: Any, control: Any) -> None:
+    """Raise UserError if a variant overrides what its control's kernels bypass, or defines what nothing calls."""
+    own_classes = [cls for cls in variant.__mro__ if cls not in control.__mro__]
+    members = {name: member for cls in reversed(own_classes) for name, member in vars(cls).items()}
+    used_names = {name for cls in own_classes for name in _names_used_by(cls)}
+    parameters = [field.name for field in fields(control)]
+    own_parameters = [field.name for field in fields(variant)]
+
+    for name, member in members.items():
+        if name.startswith(("__", "_abc_")) or name in _OPEN_MEMBERS or name in parameters:
+            continue
+
+        subject = f"{variant.__name__}.{name}"
+        if hasattr(control, name):
+            if overrides(variant, control, name):
+                reason = f"the rewards, baselines or instance sets of {control.__name__} would not follow it"
+                raise UserError(f"{subject}: {reason}. {_ADVICE.get(name, _GENERAL_ADVICE)}.")
+        elif name.startswith("_") or name in used_names:
+            continue
+        elif _function_of(member) is not None and name not in own_parameters:
+            advice = f"A variant may define {', '.join(HOOKS)}. Begin a helper's name with an underscore"
+            raise UserError(f"{subject}: nothing calls this method. {advice}.")
+        elif meant := closest_name(name, parameters, MISSPELLING_SIMILARITY):
+            raise UserError(f"{subject}: nothing reads it (did you mean `{meant}`?).")
+
+
+def overrides(subclass: type, base: type, name: str) -> bool:
+    """Return whether a subclass has a member of its own. The wrappers of `hooks.py` do not count."""
+    member = inspect.getattr_static(subclass, name)
+    return getattr(member, "__wrapped__", member) is not inspect.getattr_static(base, name)
+
+
+def _function_of(member: Any) -> Any:
+    """Return the function behind a method or a property; None for any other member."""
+    for attribute in ("fget", "func", "__wrapped__"):
+        member = getattr(member, attribute, member)
+    return member if inspect.isfunction(member) else None
+
+
+def _names_used_by(cls: type) -> Iterator[str]:
+    """Yield the attributes and globals that the methods of a class read."""
+    for name, member in vars(cls).items():
+        function = _function_of(member)
+        is_generated = name.startswith("__") and name != "__post_init__"
+        if function is not None and not is_generated:
+            yield from set(_names_in(function.__code__)) - {name, *Transition._fields}  # `step.reward` is no call
+
+
+def _names_in(code: CodeType) -> Iterator[str]:
+    yield from code.co_names
+    for constant in code.co_consts:
+        if isinstance(constant, CodeType):
+            yield from _names_in(constant)

@@ -1,0 +1,50 @@
+"""What a problem may add to its evaluations. All of it is optional, and no environment or agent needs any of it."""
+
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any, NamedTuple
+
+from allocenv.core.reporting.comparison import Picture
+from allocenv.core.reporting.rows import Column, Row
+from allocenv.core.types import Instance, State
+
+
+class Baselines(NamedTuple):
+    """The names of the methods that an evaluation shows by default. It skips those that do not suit the parameters."""
+
+    naive: str  # what one would do without thinking about it
+    rule: str  # the best rule
+    search: str | None  # the best search or, where the future is hidden, an oracle or a nearly optimal policy
+    pretrained: str | None
+
+
+class OwnTable(NamedTuple):
+    """A problem's own columns, which follow the general ones."""
+
+    rows: Sequence[Row]  # with any derived metrics that the columns need
+    columns: tuple[Column, ...]
+    caption: str
+    notes: Sequence[str]  # printed below the table
+
+
+class Report(NamedTuple):
+    """The functions with which a problem shapes its evaluations.
+
+    Args:
+        baselines: (problem) -> the methods to show by default. Without it, all are shown.
+        published: (instance) -> the objectives that other authors report for it, by method.
+        notes: (problem, instances) -> what a reader must know about these instances to interpret the results.
+        excerpt: (instance) -> a short instance of the same kind, on which methods are compiled and checked for leakage.
+        source: (instance) -> the name of the recording from which it was cut, if any. Intervals count each source once.
+        curves: (state, row) -> series of numbers that describe a finished episode, for `draw`.
+        table: (problem, instances by label, rows) -> the problem's own columns.
+        draw: (problem, rows) -> pictures by file name. The best plan is then drawn only for an animation.
+    """
+
+    baselines: Callable[[Any], Baselines] | None = None
+    published: Callable[[Instance], Mapping[str, float]] = lambda instance: {}
+    notes: Callable[[Any, Sequence[Instance]], Sequence[str]] = lambda problem, instances: ()
+    excerpt: Callable[[Instance], Instance] = lambda instance: instance
+    source: Callable[[Instance], str] = lambda instance: ""
+    curves: Callable[[State, int], Mapping[str, Sequence[float]]] = lambda state, row: {}
+    table: Callable[[Any, Mapping[str, Instance], Sequence[Row]], OwnTable] | None = None
+    draw: Callable[[Any, Sequence[Row]], Mapping[str, Picture]] | None = None

@@ -1,0 +1,1 @@
+"""Solvers and policies: their interfaces, their clock, and the rollout and replay of their plans."""

@@ -1,0 +1,64 @@
+"""CP-SAT and SciPy's MILP solver, run under the time limits of our clock."""
+
+from typing import TYPE_CHECKING, Any
+
+from allocenv.core.solving.clock import is_counted, on_interrupt, perf_counter
+from allocenv.core.types import Array
+from allocenv.utils.c_stdout import silence_c_stdout
+
+if TYPE_CHECKING:
+    from ortools.sat.python.cp_model import CpModel, CpSolver
+    from scipy.optimize import OptimizeResult
+
+MIN_SECONDS = 0.01
+MAX_WALL_SECONDS = 3_600.0  # wall-time safeguard under the counted clock, which only limits work
+
+# The costs that the counted clock charges
+SECONDS_PER_DETERMINISTIC_UNIT = 2.5  # CP-SAT's own unit of work
+NODES_PER_SECOND = 200.0  # of branch and bound
+ROOT_SECONDS = 3e-3  # of any integer program, besides its variables
+ROOT_SECONDS_PER_VARIABLE = 4e-5  # typical; a hard root takes many times longer
+
+
+def run_cp_sat(solver: "CpSolver", model: "CpModel", seconds: float) -> Any:
+    """Solve a model for at most `seconds`, and return CP-SAT's status.
+
+    Under the counted clock, the limit applies to the solver's deterministic time.
+    """
+    seconds = max(seconds, MIN_SECONDS)
+    if is_counted():
+        solver.parameters.max_time_in_seconds = MAX_WALL_SECONDS
+        solver.parameters.max_deterministic_time = seconds / SECONDS_PER_DETERMINISTIC_UNIT
+        solver.parameters.num_workers = 1  # several workers are not deterministic
+    else:
+        solver.parameters.max_time_in_seconds = seconds
+
+    with on_interrupt(solver.stop_search):
+        status = solver.solve(model)
+
+    perf_counter(SECONDS_PER_DETERMINISTIC_UNIT * float(solver.response_proto.deterministic_time))
+    return status
+
+
+def run_milp(cost: Array, seconds: float, **arguments: Any) -> "OptimizeResult":
+    """Run `scipy.optimize.milp` to proven optimality or to the time limit.
+
+    Args:
+        cost: the coefficients to minimise, [n].
+        seconds: the time limit. Under the counted clock it is converted to a node limit.
+        arguments: `constraints`, `integrality` and `bounds`, as in SciPy.
+    """
+    from scipy.optimize import milp
+
+    seconds = max(seconds, MIN_SECONDS)
+    options = {"time_limit": seconds, "mip_rel_gap": 0.0}
+    if is_counted():
+        options["time_limit"] = MAX_WALL_SECONDS
+        options["node_limit"] = max(1, round(NODES_PER_SECOND * seconds))
+
+    with silence_c_stdout():  # HiGHS prints output that no option disables
+        result = milp(cost, options=options, **arguments)
+
+    root_seconds = ROOT_SECONDS + ROOT_SECONDS_PER_VARIABLE * len(cost)
+    perf_counter(root_seconds + (result.mip_node_count or 0) / NODES_PER_SECOND)
+    return result

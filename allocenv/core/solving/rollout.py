@@ -1,0 +1,205 @@
+"""The policy interface, and rollouts of a policy over whole episodes."""
+
+import copy
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Sequence
+from typing import Any, NamedTuple, Protocol, runtime_checkable
+
+import numpy as np
+
+from allocenv.core.batch import Batch
+from allocenv.core.problem.base import Problem
+from allocenv.core.solving.clock import is_counted, perf_counter
+from allocenv.core.solving.compiled import CompilablePolicy, CompiledNetwork
+from allocenv.core.solving.solver import Measurement, Solution, SolverOptions, never
+from allocenv.core.types import BoolArray, FloatArray, Instance, IntArray
+from allocenv.utils.errors import UserError
+
+MAX_GRAPH_SLOTS = 8_000  # in all rows of a batch. A larger graph takes more memory, and saves little more time.
+
+
+class Policy(Protocol):
+    """A function that chooses one action (slot, placement) for each row of a batch.
+
+    If it reads more of `batch.state` than an agent could observe, its name must start with `oracle_`.
+    """
+
+    def __call__(self, batch: Batch[Any], /) -> IntArray:
+        """Return the actions, [B, 2]."""
+
+
+class SimulatedPolicy(ABC):
+    """A policy that runs inside the problem's simulator, such as a cache policy that also chooses its own evictions.
+
+    The action space cannot express all of its decisions. So the simulator measures it, on the same instances and with
+    the same metrics as any other policy.
+    """
+
+    @abstractmethod
+    def simulate(self, problem: Any, instance: Instance, /) -> Measurement:
+        """Run the policy on the whole instance."""
+
+    def __call__(self, batch: Batch[Any], /) -> IntArray:
+        raise UserError("This policy runs inside the simulator and takes no actions. Pass it to allocenv.evaluate.")
+
+
+class Rollout(NamedTuple):
+    """One episode of a policy."""
+
+    actions: IntArray  # [n, 2]
+    rewards: FloatArray  # [n]
+    metrics: dict[str, float]  # final metrics
+    cost: float  # the objective at the end
+    valid: bool  # every action was legal, and the episode finished if the problem requires that
+    measurement: Measurement | None = None  # of an episode that was played inside the simulator
+
+
+@runtime_checkable
+class PlaysCompiled(Protocol):
+    """A `Problem` that can play whole episodes with a compiled network; see `compiled.py`."""
+
+    @property
+    def can_play_compiled(self) -> bool:
+        """Whether `play_compiled` gives the same episodes as `step` and `observe` do."""
+
+    def play_compiled(self, instance: Instance, network: CompiledNetwork, /) -> Rollout:
+        """Play an episode with the network's most likely actions."""
+
+
+def rollout(
+    problem: Problem,
+    instances: Sequence[Instance],
+    policy: Policy,
+    steps: int | None = None,
+    stop: Callable[[], bool] = never,
+) -> list[Rollout]:
+    """Run a policy for one episode on each instance, all in one batch.
+
+    If the policy sets `reads_graph`, a copy of it plays each `graph_batch_size` instances, to limit the memory.
+
+    Args:
+        problem: a problem large enough for the instances; see `Problem.for_instances`.
+        instances: the starting instance of each episode.
+        policy: the policy that chooses the actions.
+        steps: the maximum number of steps; by default the problem's `max_steps`.
+        stop: called before each step; all episodes end once it returns True.
+    """
+    if isinstance(policy, SimulatedPolicy):
+        return [_simulated_rollout(policy.simulate(problem, instance)) for instance in instances]
+
+    network = compiled_network(problem, policy) if steps is None else None
+    if network is not None and isinstance(problem, PlaysCompiled):
+        return [problem.play_compiled(instance, network) for instance in instances]
+
+    batch_size = graph_batch_size(problem)
+    if getattr(policy, "reads_graph", False) and len(instances) > batch_size:
+        parts = [instances[first : first + batch_size] for first in range(0, len(instances), batch_size)]
+        return [episode for part in parts for episode in rollout(problem, part, copy.copy(policy), steps, stop)]
+
+    batch = Batch(problem, len(instances))
+    batch.load(instances)
+    max_steps = problem.max_steps if steps is None else steps
+
+    running = np.ones(batch.n, np.bool_)
+    all_legal = np.ones(batch.n, np.bool_)
+    complete = np.full(batch.n, problem.may_stop)
+    action_history: list[IntArray] = []
+    reward_history: list[FloatArray] = []
+    episodes: dict[int, Rollout] = {}
+
+    def record_episodes(ended: BoolArray) -> None:
+        for row in np.flatnonzero(ended).tolist():
+            episodes[row] = Rollout(
+                actions=np.array([actions[row] for actions in action_history], np.int32).reshape(-1, 2),
+                rewards=np.array([rewards[row] for rewards in reward_history], np.float32),
+                metrics=problem.metrics(batch.state, row),
+                cost=float(problem.cost(batch.state, row)),
+                valid=bool(all_legal[row] and complete[row]),
+            )
+
+    while running.any() and len(action_history) < max_steps and not stop():
+        actions = np.array(policy(batch), np.int32)
+        actions[~running] = problem.noop_action
+        outcome = batch.step(actions)
+
+        action_history.append(actions)
+        reward_history.append(outcome.rewards.copy())
+        all_legal &= ~(running & outcome.illegal)
+        complete |= running & outcome.terminated
+
+        ended = running & (outcome.terminated | outcome.truncated)
+        if ended.any():
+            record_episodes(ended)
+            running &= ~ended
+            batch.is_idle = ~running
+
+    record_episodes(running)
+    return [episodes[row] for row in range(batch.n)]
+
+
+def graph_batch_size(problem: Problem) -> int:
+    """Return the number of episodes that a policy on the graph plays at once."""
+    return max(MAX_GRAPH_SLOTS // problem.sizes.slots, 1)
+
+
+def solve_together(policy: Policy, name: str, problem: Problem, instances: Sequence[Instance]) -> list[Solution]:
+    """Return the solutions of a `PolicySolver`, from episodes that are played side by side."""
+    episodes = rollout(problem, instances, policy)
+    return [Solution(episode.actions, episode.cost if episode.valid else np.inf, found_by=name) for episode in episodes]
+
+
+def compiled_network(problem: Problem, policy: Policy) -> CompiledNetwork | None:
+    """Return the network with which the problem plays the policy's episodes; None if they need a `Batch`."""
+    if isinstance(problem, PlaysCompiled) and problem.can_play_compiled and isinstance(policy, CompilablePolicy):
+        return policy.compiled_network(problem.sizes)
+    return None
+
+
+def _simulated_rollout(measurement: Measurement) -> Rollout:
+    return Rollout(
+        actions=np.zeros((0, 2), np.int32),
+        rewards=np.zeros(0, np.float32),
+        metrics=measurement.metrics,
+        cost=measurement.metrics["objective"],
+        valid=True,
+        measurement=measurement,
+    )
+
+
+class PolicySolver:
+    """A solver that runs a policy for one episode. The objective is infinite if that episode is not a valid plan.
+
+    A wall-time limit cuts the episode short only if the partial episode cannot be mistaken for a result: when there is
+    a warm-start solution to return instead, or when an unfinished episode is invalid anyway. Under the counted clock,
+    whose limits are meant for searches, the episode always runs to the end.
+
+    Args:
+        make: returns the policy for one run, given the problem and a random generator.
+        name: the solver name reported in `Solution.found_by`.
+    """
+
+    def __init__(self, make: Callable[[Any, np.random.Generator], Policy], name: str = "") -> None:
+        self.make = make
+        self.name = name
+
+    def __call__(self, problem: Problem, instance: Instance, options: SolverOptions) -> Solution:
+        start_time = perf_counter()
+        must_finish = is_counted() or (problem.may_stop and options.start is None)
+        cut_off = False
+
+        def should_stop() -> bool:
+            nonlocal cut_off
+            cut_off = options.stop() or (not must_finish and perf_counter() - start_time > options.seconds)
+            return cut_off
+
+        policy = self.make(problem, options.rng)
+        (episode,) = rollout(problem, [instance], policy, stop=should_stop)
+        objective = episode.cost if episode.valid else np.inf
+
+        if options.start is not None and (cut_off or options.start.objective <= objective):
+            return options.start
+
+        seconds = perf_counter() - start_time
+        return Solution(
+            episode.actions, objective, found_by=self.name, seconds=seconds, measurement=episode.measurement
+        )

@@ -1,0 +1,79 @@
+"""The data of an evaluation, with everything needed to check and reproduce it."""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from typing import Any
+
+import numpy as np
+from typing_extensions import Self
+
+from allocenv.agents.files.runs import CheckpointInfo
+from allocenv.core.reporting.rows import Column, Row, methods_of
+from allocenv.core.reporting.score import ObjectiveLabel
+
+
+@dataclass(frozen=True, repr=False)
+class ResultData:
+    """The results of all methods on the same instances. Summaries and tables are computed from them."""
+
+    problem: str
+    instances: str  # the name of the set
+    objective: str  # its name as users know it; the rows hold costs
+    rows: Sequence[Row]
+    kinds: Mapping[str, str]  # method -> its kind, a key of `kinds.DESCRIPTIONS`
+    warnings: Mapping[str, str] = field(default_factory=dict)  # method -> why its results are not valid
+    higher_is_better: bool = False  # the objective is shown as minus the cost
+    naive: str = ""  # the method that scores 0; it need not be among the rows
+    rules: tuple[str, ...] = ()  # the methods of which the best scores 1; nor need these
+    checkpoints: Mapping[str, tuple[CheckpointInfo, ...]] = field(default_factory=dict)  # method -> one for each run
+    bounds: Mapping[str, float] = field(default_factory=dict)  # instance -> an objective that no plan can beat
+    fingerprints: Mapping[str, str] = field(default_factory=dict)  # instance -> content hash
+    sources: Mapping[str, str] = field(default_factory=dict)  # instance -> the recording that it was cut from, if any
+    params: Mapping[str, Any] = field(default_factory=dict)  # the problem's parameters that differ from the defaults
+    provenance: Mapping[str, Any] = field(default_factory=dict)
+    pictures: Mapping[str, str] = field(default_factory=dict)  # name of a PNG file beside the results -> caption
+    details: Mapping[str, Any] = field(default_factory=dict)  # data specific to this kind of comparison
+    columns: tuple[Column, ...] = ()  # the problem's own, which follow the general ones
+    note: str = ""  # an explanation of these columns
+
+    @property
+    def objective_label(self) -> ObjectiveLabel:
+        """The objective's name and its natural sign."""
+        return ObjectiveLabel(self.objective, self.higher_is_better)
+
+    @property
+    def methods(self) -> list[str]:
+        """The names of the methods, in order of appearance."""
+        return methods_of(self.rows)
+
+    @property
+    def labels(self) -> list[str]:
+        """The labels of the instances, in order of appearance."""
+        return list(dict.fromkeys(row.instance for row in self.rows))
+
+    @property
+    def seeds(self) -> list[int]:
+        """The seeds with which the methods were run."""
+        return sorted({row.seed for row in self.rows})
+
+    @property
+    def subject(self) -> str:
+        """The instance set and, if it was drawn from a source such as the user's file, that source."""
+        return f"{self.instances} of {self.params['source']}" if "source" in self.params else self.instances
+
+    @property
+    def command(self) -> str:
+        """The command that produced these results."""
+        return str(self.provenance.get("command", ""))
+
+    def n_runs(self, method: str) -> int:
+        """Return the number of training runs evaluated for a method."""
+        return len({row.run for row in self.rows if row.method == method})
+
+    def final(self) -> Self:
+        """Return the results with only the longest time limit of each method."""
+        max_limit: dict[str, float] = {}
+        for row in self.rows:
+            max_limit[row.method] = max(max_limit.get(row.method, -np.inf), row.limit)
+
+        return replace(self, rows=[row for row in self.rows if row.limit == max_limit[row.method]])

@@ -1,0 +1,317 @@
+"""The results of each method over all instances: its mean cost, its score, and its difference to the best rule."""
+
+import itertools
+import math
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Literal, NamedTuple
+
+import numpy as np
+
+from allocenv.core import Array
+from allocenv.core.reporting.rows import Column, Row
+from allocenv.core.reporting.score import Scale, Verdict, verdict
+from allocenv.core.reporting.statistics import (
+    Interval,
+    difference_interval,
+    interquartile_mean,
+    margin_of_error,
+    mean_interval,
+    one_per_source,
+    win_rate,
+)
+from allocenv.evaluation import kinds
+from allocenv.evaluation.analysis.result_data import ResultData
+from allocenv.utils.errors import ArgumentError
+
+GAP_TOLERANCE = 1e-9  # an objective this close to the best known one, or to a bound, has reached it
+
+# Percentages are misleading when the best known objective is near zero. Gaps are therefore reported as absolute
+# differences when it is below this fraction of the initial objective.
+MIN_FRACTION_FOR_PERCENTAGES = 0.1
+
+
+class MetricSummary(NamedTuple):
+    """The values of one of a problem's own columns."""
+
+    mean: float
+    margin: float  # half the width of the 95 % interval over seeds; 0 if the column shows none
+
+
+@dataclass(frozen=True)
+class MethodSummary:
+    """The results of one method over all instances."""
+
+    method: str
+    kind: str
+    n_runs: int  # the number of training runs; with several, the interval of `objective` is over them
+    legal: bool  # the environment accepted all plans
+    valid: bool  # legal and without a warning; only valid methods are ranked
+
+    objective: Interval  # as a cost
+    score: Interval | None  # None if the results have no scale, or the method is not valid
+    difference: Interval  # the cost minus the reference method's, paired by instance
+    verdict: Verdict | None  # against the reference method; None for that method itself, and unless both are valid
+    win_rate: float  # the fraction of instances with a lower cost than the reference method's
+    gap: float  # the mean of `gaps`
+    gap_iqm: float  # the interquartile mean of `gaps`
+    best_fraction: float  # the fraction of instances on which no method was better
+    n_proven: int  # the number of plans that the method has proven optimal
+    n_out_of_time: int  # the number of plans for which it needed more time; a search uses its time by design
+    n_plans: int
+
+    decisions: float  # the mean length of a plan
+    wall: float  # mean seconds
+    cpu: float  # mean seconds
+    peak_mb: float
+    metrics: tuple[MetricSummary, ...]  # one for each of `ResultData.columns`
+
+
+class GapUnit(NamedTuple):
+    """How gaps are printed."""
+
+    factor: float
+    digits: int
+    suffix: str
+
+    def number(self, gap: float) -> str:
+        """Return a gap in this unit, without the suffix."""
+        text = f"{self.factor * gap:.{self.digits}f}"
+        return text.removeprefix("-") if float(text) == 0 else text  # rounding noise would print as -0.00
+
+    def text(self, gap: float) -> str:
+        """Return a gap in this unit, such as `4.20 %`."""
+        return self.number(gap) + self.suffix
+
+
+PERCENT = GapUnit(factor=100.0, digits=2, suffix=" %")
+ABSOLUTE = GapUnit(factor=1.0, digits=4, suffix="")
+
+
+def summarize(results: ResultData, reference: str | None = None) -> list[MethodSummary]:
+    """Return a summary of each method at its longest time limit: best first, and invalid methods last.
+
+    Args:
+        results: the results of all methods.
+        reference: the baseline for paired differences; see `choose_reference`.
+    """
+    results = results.final()
+    reference = choose_reference(results, reference)
+    scale = scale_of(results)
+
+    summaries = [_summarize_method(results, method, reference, scale) for method in results.methods]
+    return sorted(summaries, key=lambda summary: (not summary.valid, summary.objective.mean))
+
+
+def choose_reference(results: ResultData, requested: str | None = None) -> str:
+    """Return the baseline for paired differences: the requested one, that of the evaluation, or `default_reference`.
+
+    Raises:
+        UserError: the requested method is not among the results.
+    """
+    if requested is not None:
+        validate_reference(requested, results.methods)
+        return requested
+    if results.details.get("reference") in results.methods:
+        return str(results.details["reference"])
+    return default_reference(results)
+
+
+def default_reference(results: ResultData) -> str:
+    """Return the problem's best rule. Failing that, return the best valid method, preferably a rule and no oracle."""
+    preferences = {kinds.RULE: 0, kinds.NAIVE: 0, kinds.YOURS: 2, kinds.ORACLE: 3}
+
+    def rank(method: str) -> tuple[bool, int, float]:
+        preference = preferences.get(results.kinds.get(method, kinds.RULE), 1)
+        return not is_valid(results, method), preference, values_by_instance(results, method).mean()
+
+    return best_rule(results) or min(results.methods, key=rank)
+
+
+def best_rule(results: ResultData) -> str | None:
+    """Return the best of the problem's rules, or None if the results have no valid one."""
+    rules = [rule for rule in results.rules if is_valid(results, rule)]
+    return min(rules, key=lambda rule: values_by_instance(results, rule).mean(), default=None)
+
+
+def has_scale_methods(results: ResultData) -> bool:
+    """Return whether the naive method and the best rule are valid, and no rule that could be better is missing."""
+    has_all_rules = set(results.rules) <= set(results.methods)
+    return has_all_rules and best_rule(results) is not None and is_valid(results, results.naive)
+
+
+def scale_of(results: ResultData) -> Scale | None:
+    """Return the scale of scores, or None unless the results show that the best rule beats the naive method."""
+    rule = best_rule(results)
+    if rule is None or not has_scale_methods(results):
+        return None
+
+    naive_costs = _independent_values(results, values_by_instance(results, results.naive))
+    rule_costs = _independent_values(results, values_by_instance(results, rule))
+    return Scale.between(naive_costs, rule_costs)
+
+
+def validate_reference(reference: str | None, methods: Sequence[str]) -> None:
+    """Raise UserError unless the reference is None or one of the methods."""
+    if reference is not None and reference not in methods:
+        raise ArgumentError(f"`reference`: expected one of {', '.join(methods)}, got {reference!r}.")
+
+
+def is_valid(results: ResultData, method: str) -> bool:
+    """Return whether a method was run, all of its plans are legal, and it has no warning."""
+    legal = [row.legal for row in results.rows if row.method == method]
+    return bool(legal) and all(legal) and method not in results.warnings
+
+
+def values_by_run(results: ResultData, method: str, field: Literal["objective", "start"] = "objective") -> Array:
+    """Return a field of a method's rows, [training runs, instances, seeds]."""
+    values = {(row.run, row.instance, row.seed): getattr(row, field) for row in results.rows if row.method == method}
+    runs = sorted({run for run, _, _ in values})
+    labels = results.labels
+    seeds = results.seeds
+
+    flat = np.array([values[key] for key in itertools.product(runs, labels, seeds)], np.float64)
+    return flat.reshape(len(runs), len(labels), len(seeds))
+
+
+def values_by_instance(results: ResultData, method: str, field: Literal["objective", "start"] = "objective") -> Array:
+    """Return a field of a method's rows, averaged over its training runs, [instances, seeds]."""
+    means: Array = values_by_run(results, method, field).mean(axis=0)
+    return means
+
+
+def best_known(results: ResultData) -> Array:
+    """Return the lowest objective of a valid plan on each instance, [instances]; NaN where there is none."""
+    best = dict.fromkeys(results.labels, np.nan)
+    for row in results.rows:
+        if row.legal and row.method not in results.warnings:
+            best[row.instance] = float(np.fmin(best[row.instance], row.objective))
+    return np.array(list(best.values()))
+
+
+def gaps(results: ResultData, method: str) -> Array:
+    """Return how far a method's objectives lie above the best known ones, [instances, seeds].
+
+    Gaps are fractions of the mean best known objective, or absolute differences if that is near zero; see `gap_unit`.
+    They are NaN for an invalid method.
+    """
+    if not is_valid(results, method):
+        return np.full((len(results.labels), len(results.seeds)), np.nan)
+
+    differences: Array = values_by_instance(results, method) - best_known(results)[:, None]
+    return differences / (gap_scale(results) or 1.0)
+
+
+def gap_scale(results: ResultData) -> float | None:
+    """Return the magnitude of the mean best known objective, or None if it is too near zero to divide by."""
+    best = best_known(results)
+    if not np.isfinite(best).any():
+        return None
+
+    scale = abs(float(np.nanmean(best)))
+    initial_objective = abs(float(np.mean([row.start for row in results.rows])))
+    if scale == 0 or scale < MIN_FRACTION_FOR_PERCENTAGES * initial_objective:
+        return None
+    return scale
+
+
+def gap_unit(results: ResultData) -> GapUnit:
+    """Return the unit in which the gaps of these results are printed."""
+    return ABSOLUTE if gap_scale(results.final()) is None else PERCENT
+
+
+def margin_over_trainings(results: ResultData, method: str, other: str) -> float:
+    """Return the margin of error of the difference between two methods that is due to their training seeds."""
+    return math.hypot(_training_margin(results, method), _training_margin(results, other))
+
+
+def _summarize_method(results: ResultData, method: str, reference: str, scale: Scale | None) -> MethodSummary:
+    rows = [row for row in results.rows if row.method == method]
+    kind = results.kinds.get(method, kinds.RULE)
+    valid = is_valid(results, method)
+    method_gaps = gaps(results, method)
+
+    objective = mean_interval(_independent_values(results, values_by_instance(results, method)))
+    if results.n_runs(method) > 1:
+        objective = mean_interval(values_by_run(results, method).mean(axis=(1, 2)))
+
+    score = None
+    if valid and scale is not None and (rule := best_rule(results)) is not None:
+        score = scale.score_interval(_difference(results, method, rule))
+
+    difference = _difference(results, method, reference)
+    has_verdict = valid and method != reference and is_valid(results, reference)
+
+    return MethodSummary(
+        method=method,
+        kind=kind,
+        n_runs=results.n_runs(method),
+        legal=all(row.legal for row in rows),
+        valid=valid,
+        objective=objective,
+        score=score,
+        difference=difference,
+        verdict=verdict(difference) if has_verdict else None,
+        win_rate=win_rate(_paired_differences(results, method, reference)),
+        gap=float(method_gaps.mean()),
+        gap_iqm=float(interquartile_mean(method_gaps.reshape(-1), axis=0)),
+        best_fraction=float(np.mean(method_gaps <= GAP_TOLERANCE)),
+        n_proven=sum(row.proven for row in rows),
+        n_out_of_time=sum(_needed_more_time(row, kind) for row in rows),
+        n_plans=len(rows),
+        decisions=float(np.mean([row.decisions for row in rows])),
+        wall=float(np.mean([row.wall for row in rows])),
+        cpu=float(np.mean([row.cpu for row in rows])),
+        peak_mb=float(np.max([row.peak_mb for row in rows])),
+        metrics=tuple(_summarize_metric(column, rows) for column in results.columns),
+    )
+
+
+def _needed_more_time(row: Row, kind: str) -> bool:
+    if kind == kinds.EXACT:
+        return not row.proven
+    return row.out_of_time and not kinds.is_search(row.method, kind)
+
+
+def _difference(results: ResultData, method: str, other: str) -> Interval:
+    """Return a method's mean cost minus another's. It has to hold on other instances, and for other training runs."""
+    difference = difference_interval(_paired_differences(results, method, other))
+    if method == other:
+        return difference
+    return difference.widened(margin_over_trainings(results, method, other))
+
+
+def _paired_differences(results: ResultData, method: str, other: str) -> Array:
+    return _independent_values(results, values_by_instance(results, method) - values_by_instance(results, other))
+
+
+def _independent_values(results: ResultData, values: Array) -> Array:
+    """Return one of the values [instances, seeds] per instance or source or, with a single instance, one per seed.
+
+    Seeds that all give the same value have only repeated one measurement.
+    """
+    is_over_seeds = len(values) == 1 and np.ptp(values) > 0
+    if results.sources and not is_over_seeds:
+        return one_per_source(values.mean(axis=1), [results.sources.get(label, label) for label in results.labels])
+
+    independent: Array = values[0] if is_over_seeds else values.mean(axis=1)
+    return independent
+
+
+def _training_margin(results: ResultData, method: str) -> float:
+    """Return the margin of error of a method's mean objective over its training runs; 0 for a single run."""
+    return margin_of_error(values_by_run(results, method).mean(axis=(1, 2)))
+
+
+def _summarize_metric(column: Column, rows: Sequence[Row]) -> MetricSummary:
+    """Return a metric's mean over the instances, and its margin of error over the training runs or else the seeds."""
+    has_several_runs = any(row.run > 0 for row in rows)
+
+    repetitions: dict[int, list[float]] = {}
+    for row in rows:
+        repetition = row.run if has_several_runs else row.seed
+        repetitions.setdefault(repetition, []).append(row.metrics.get(column.metric, np.nan))
+
+    values = column.scale * np.array([np.mean(repetition) for repetition in repetitions.values()])
+    margin = margin_of_error(values) if column.interval else 0.0
+    return MetricSummary(float(values.mean()), margin)

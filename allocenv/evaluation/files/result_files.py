@@ -1,0 +1,151 @@
+"""Evaluation output files: results.json, which can be read back, and its rows as CSV and Parquet.
+
+The files hold objectives with their natural sign.
+"""
+
+import io
+import itertools
+import json
+import math
+from collections import Counter
+from collections.abc import Mapping, Sequence
+from dataclasses import asdict, fields, replace
+from importlib.util import find_spec
+from pathlib import Path
+from typing import Any
+
+from allocenv.core.reporting.rows import Row
+from allocenv.core.reporting.score import ObjectiveLabel
+from allocenv.evaluation.results import Results
+from allocenv.utils.checksums import CHECKSUM, verify_checksum, with_checksum
+from allocenv.utils.errors import InputError
+from allocenv.utils.escaping import spreadsheet_csv
+from allocenv.utils.io import read_json_object, write_together
+from allocenv.utils.validation import convert
+
+FORMAT = "allocenv-results-4"
+FILE = "results.json"
+PICTURE = "picture.png"  # the first instance under the best plan
+ANIMATION = "episode.gif"
+
+# JSON has neither NaN nor infinity, so these values are stored as null.
+_NULL_VALUES = {
+    "start": math.nan,
+    "wall": math.nan,
+    "cpu": math.nan,
+    "peak_mb": math.nan,
+    "bound": -math.inf,
+    "limit": math.inf,
+}
+
+
+def write_results(results: Results, folder: Path) -> list[Path]:
+    """Write results.json, rows.csv and, if pyarrow is installed, rows.parquet into a folder. Return their paths."""
+    results = _converted(results)
+    records = [row.to_flat_dict() for row in results.rows]
+    header = list(dict.fromkeys(key for record in records for key in record))
+
+    contents: dict[str, str | bytes] = {FILE: _to_json(results), "rows.csv": _to_csv(records, header)}
+    if find_spec("pyarrow") is not None:
+        contents["rows.parquet"] = _to_parquet(records, header)
+
+    write_together({folder / name: content for name, content in contents.items()})
+    return [folder / name for name in contents]
+
+
+def read_results(path: Path) -> Results:
+    """Read results saved by `write_results`. The path is either the folder or results.json itself.
+
+    Raises:
+        InputError: the file is missing, corrupt or in an unknown format.
+    """
+    file = path / FILE if path.is_dir() else path
+    source = str(file)
+    document = read_json_object(file)
+
+    file_format = document.get("format")
+    if file_format != FORMAT:
+        raise InputError(source, "format", file_format, f"{FORMAT!r}, as `allocenv evaluate --out` writes it")
+
+    values = {key: value for key, value in document.items() if key not in ("format", CHECKSUM)}
+    known_keys = [field.name for field in fields(Results)]
+    for key, value in values.items():
+        if key not in known_keys:
+            raise InputError(source, key, value, f"a key among {', '.join(known_keys)}")
+
+    if "rows" in values:
+        records = convert(values["rows"], list[dict[str, Any]], source, "rows")
+        label = ObjectiveLabel(higher_is_better=bool(values.get("higher_is_better")))
+        null_values = label.convert(_NULL_VALUES, ["bound"])
+        values["rows"] = [_restore(record, null_values) for record in records]
+
+    results = convert(values, Results, source)
+    _validate_complete(results.rows, source)
+
+    # Verify the checksum last, because the other checks can name the faulty field.
+    verify_checksum(document, source)
+    return _converted(results)
+
+
+def _converted(results: Results) -> Results:
+    """Return the results with their objectives changed from costs to the natural sign, or back."""
+    label = results.objective_label
+    bounds = {instance: label.natural(bound) for instance, bound in results.bounds.items()}
+    return replace(results, rows=[row.converted(label) for row in results.rows], bounds=bounds)
+
+
+def _to_json(results: Results) -> str:
+    """Return the document with one line per row, which keeps it small and its diffs readable."""
+    document = asdict(results) | {"format": FORMAT}
+    document["rows"] = [_with_nulls(record) for record in document["rows"]]
+    for record in document["rows"]:
+        del record["traceback"]  # it names the files of this machine
+    document = with_checksum(document)
+
+    rows = ",\n".join(f"  {json.dumps(record)}" for record in document.pop("rows"))
+    entries = [f" {json.dumps(key)}: {json.dumps(value)}" for key, value in document.items()]
+    entries.append(f' "rows": [\n{rows}\n ]')
+    return "{\n" + ",\n".join(entries) + "\n}\n"
+
+
+def _to_csv(records: Sequence[Mapping[str, Any]], header: Sequence[str]) -> str:
+    return spreadsheet_csv([header, *([record.get(name) for name in header] for record in records)])
+
+
+def _to_parquet(records: Sequence[Mapping[str, Any]], header: Sequence[str]) -> bytes:
+    import pyarrow
+    from pyarrow import parquet
+
+    table = pyarrow.table({name: [record.get(name) for record in records] for name in header})
+    buffer = io.BytesIO()
+    parquet.write_table(table, buffer)
+    return buffer.getvalue()
+
+
+def _with_nulls(record: Mapping[str, Any]) -> dict[str, Any]:
+    """Return a row with None in place of NaN and infinity."""
+    not_finite = [key for key, value in record.items() if isinstance(value, float) and not math.isfinite(value)]
+    return {**record, **dict.fromkeys(not_finite)}
+
+
+def _restore(record: Mapping[str, Any], null_values: Mapping[str, float]) -> dict[str, Any]:
+    """Return a stored row with None converted back to NaN or infinity."""
+    return {key: null_values.get(key) if value is None else value for key, value in record.items()}
+
+
+def _validate_complete(rows: Sequence[Row], source: str) -> None:
+    """Raise InputError unless each method has exactly one row per run, time limit, instance and seed."""
+    if not rows:
+        raise InputError(source, "rows", "none", "at least one row")
+
+    counts = Counter((row.method, row.run, row.limit, row.instance, row.seed) for row in rows)
+    most_common, count = counts.most_common(1)[0]
+    if count > 1:
+        raise InputError(source, "rows", most_common, "each row once")
+
+    entries = {(row.method, row.run, row.limit) for row in rows}
+    labels = {row.instance for row in rows}
+    seeds = {row.seed for row in rows}
+    for (method, run, limit), label, seed in itertools.product(entries, labels, seeds):
+        if (method, run, limit, label, seed) not in counts:
+            raise InputError(source, "rows", f"none of {method} on {label}, seed {seed}", "a row for every method")

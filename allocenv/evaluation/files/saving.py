@@ -1,0 +1,37 @@
+"""The output folder of an evaluation."""
+
+from collections.abc import Callable, Sequence
+from dataclasses import replace
+from pathlib import Path
+from typing import NamedTuple
+
+from allocenv.evaluation.files.result_files import ANIMATION, FILE, PICTURE, write_results
+from allocenv.evaluation.results import Results
+from allocenv.evaluation.tables.text import markdown_table
+from allocenv.utils.io import write_atomically, write_together
+from allocenv.utils.ownership import OutputFiles
+
+TABLE_FILE = "table.md"
+
+EVALUATION_FILES = OutputFiles(FILE, '"allocenv-results-', ("rows.csv", "rows.parquet", TABLE_FILE, PICTURE, ANIMATION))
+
+
+class PictureFile(NamedTuple):
+    """A picture that is stored beside the results."""
+
+    name: str
+    caption: str
+    content: bytes
+
+
+def save_results(results: Results, draw_fn: Callable[[Results], Sequence[PictureFile]], folder: Path) -> list[Path]:
+    """Write the results, their table and the pictures that `draw_fn` returns into a folder. Return the files' paths."""
+    write_results(results, folder)  # first, so that the results are safe even if drawing fails
+    write_atomically(folder / TABLE_FILE, markdown_table(results))
+
+    pictures = draw_fn(results)
+    write_together({folder / picture.name: picture.content for picture in pictures})
+
+    captions = {picture.name: picture.caption for picture in pictures}
+    result_files = write_results(replace(results, pictures=captions), folder)
+    return [*result_files, *(folder / name for name in captions), folder / TABLE_FILE]

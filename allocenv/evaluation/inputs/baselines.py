@@ -1,0 +1,129 @@
+"""The methods that an evaluation compares agents with, and how `against` chooses among them."""
+
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from functools import partial
+from typing import TypeAlias
+
+from allocenv.agents.config import format_assignments
+from allocenv.agents.solvers.portfolio import default_portfolio
+from allocenv.agents.solvers.pretrained import needed_params, pretrained_solvers, pretrained_with_other_features
+from allocenv.core import Instance, Problem
+from allocenv.core.solving.rollout import PolicySolver
+from allocenv.core.solving.solver import ORACLE, Solution, SolverOptions, SolverSpec
+from allocenv.evaluation import kinds
+from allocenv.heuristics import random_legal
+from allocenv.planner import as_solver
+from allocenv.problems.registry import scale_methods, solvers_of, spec_of
+from allocenv.utils.errors import ArgumentError, UserError
+from allocenv.utils.imports import is_import_path
+from allocenv.utils.spelling import parse_names
+
+MAIN = "main"  # in `against`: the naive method, the best rule, the best search and the pretrained agent
+RANDOM = "random"
+PUBLISHED_PREFIX = "published_"  # of the rows with results from the literature
+
+KIND_BY_ROLE = {"anytime": kinds.SEARCH, "external": kinds.SEARCH, "exact": kinds.EXACT}
+
+PublishedObjectives: TypeAlias = Callable[[Instance], Mapping[str, float]]
+
+
+def available_baselines(problem: Problem, instances: Sequence[Instance]) -> dict[str, SolverSpec]:
+    """Return random play, the problem's solvers, the planner, the pretrained agents that fit, and published results."""
+    solvers = solvers_of(problem)
+    baselines = {RANDOM: SolverSpec(PolicySolver(lambda problem, rng: random_legal(rng)), "none"), **solvers}
+
+    if any(spec.role != "none" for spec in solvers.values()):
+        # On a partially observable problem, picking the best of several plans amounts to hindsight.
+        planner_name = "planner" if problem.fully_observable else f"{ORACLE}planner"
+        baselines[planner_name] = SolverSpec(as_solver(default_portfolio(problem)), "none")
+    return baselines | pretrained_solvers(problem) | _published_results(problem, instances)
+
+
+def split_own_rules(against: object) -> tuple[str, list[object]]:
+    """Return the built-in names in `against`, with commas, and the user's functions, also those as `module:name`."""
+    entries: list[object] = []
+    for entry in against if isinstance(against, Iterable) and not isinstance(against, str) else [against]:
+        entries += map(str.strip, entry.split(",")) if isinstance(entry, str) else [entry]
+
+    names = [entry for entry in entries if isinstance(entry, str) and not is_import_path(entry)]
+    return ",".join(names), [entry for entry in entries if entry not in names]
+
+
+def choose_baselines(problem: Problem, available: Mapping[str, SolverSpec], against: str) -> tuple[str, ...]:
+    """Return the names that `against` stands for: a comma-separated list that may include `main`, or `all`.
+
+    Raises:
+        UserError: a name is unknown, or its method does not suit the problem's parameters.
+    """
+    names = []
+    for name in map(str.strip, against.split(",")):
+        if name == MAIN:
+            names += _main_baselines(problem, available)
+        else:
+            names.append(name)
+
+        if name not in available:
+            _validate_parameters_suit(problem, name)
+
+    try:
+        return parse_names(",".join(names), available, "`against`")
+    except UserError as error:
+        message = str(error)
+        if unusable := pretrained_with_other_features(problem):
+            message += f" Not available, because they were trained with other features: {', '.join(unusable)}."
+        raise ArgumentError(message) from None
+
+
+def kind_of(problem: Problem, name: str, solver: SolverSpec) -> str:
+    """Return the kind of a baseline, a key of `kinds.DESCRIPTIONS`."""
+    spec = spec_of(problem)
+    if name == RANDOM or (spec.report.baselines and name == spec.report.baselines(problem).naive):
+        return kinds.NAIVE
+    if spec.report.baselines and name == spec.report.baselines(problem).rule:
+        return kinds.RULE  # even if its weights were tuned
+    if name.startswith(ORACLE):
+        return kinds.ORACLE
+    if name.startswith(PUBLISHED_PREFIX):
+        return kinds.PUBLISHED
+    if name == "planner":
+        return kinds.PLANNER
+    if solver.learned:
+        return kinds.LEARNED if name in spec.online_learners else kinds.PRETRAINED
+    return KIND_BY_ROLE.get(solver.role, kinds.RULE)
+
+
+def takes_one_pass(problem: Problem, name: str, solver: SolverSpec) -> bool:
+    """Return whether a baseline ends by itself after one episode. Like an agent, it then gets no time limit."""
+    if solver.role != "none":
+        return solver.role in ("quick", "start")
+
+    naive, rules = scale_methods(problem)
+    is_one_episode = isinstance(solver.solver, PolicySolver) or solver.learned
+    return name in (naive, *rules) or (is_one_episode and kinds.agent_of(name) == name)
+
+
+def _main_baselines(problem: Problem, available: Mapping[str, SolverSpec]) -> list[str]:
+    """Return the problem's main baselines that are available, or all for a problem that names none."""
+    baselines_for = spec_of(problem).report.baselines
+    if baselines_for is None:
+        return list(available)
+    return [name for name in baselines_for(problem) if name is not None and name in available]
+
+
+def _validate_parameters_suit(problem: Problem, name: str) -> None:
+    """Raise UserError if this is the name of a method that needs other problem parameters."""
+    if params := spec_of(problem).solver_requirements.get(name) or needed_params(name, problem):
+        raise ArgumentError(f"`against`: {name} needs the problem parameters {', '.join(format_assignments(params))}.")
+
+
+def _published_results(problem: Problem, instances: Sequence[Instance]) -> dict[str, SolverSpec]:
+    """Return a solver that looks up the result of each method that has a published one for every instance."""
+    published = spec_of(problem).report.published
+    methods = [name for name in published(instances[0]) if all(name in published(instance) for instance in instances)]
+    return {PUBLISHED_PREFIX + name: SolverSpec(partial(_look_up, published, name), "none") for name in methods}
+
+
+def _look_up(
+    published: PublishedObjectives, method: str, problem: Problem, instance: Instance, options: SolverOptions
+) -> Solution:
+    return Solution.without_actions(published(instance)[method], found_by=method)

@@ -1,0 +1,72 @@
+"""Fitting a problem to the instances of an evaluation, and refusing parameters that have no effect on them."""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import fields, replace
+from typing import Any
+
+import numpy as np
+
+from allocenv.core import Instance, Problem
+from allocenv.core.batch import Batch
+from allocenv.core.instances.instance_sets import SAMPLED_SETS, TEST
+from allocenv.core.instances.supply import describe_source
+from allocenv.utils.errors import UserError
+from allocenv.utils.hashing import fingerprint
+
+N_PROBES = 3  # the number of instances that are sampled to see whether a parameter has an effect
+
+
+def with_room_for(problem: Problem, instances: Sequence[Instance]) -> Problem:
+    """Return the problem unchanged if it is already large enough, and otherwise `problem.for_instances(instances)`.
+
+    Keeping the problem preserves its spaces, which a fixed-size network needs.
+    """
+    resized_problem = problem.for_instances(instances)
+    needed_sizes = resized_problem.sizes
+    try:
+        current_sizes = problem.sizes
+    except UserError:  # its parameters suit only these instances, as a GPU objective does
+        return resized_problem
+
+    has_room = needed_sizes.slots <= current_sizes.slots and needed_sizes.bins <= current_sizes.bins
+    has_same_features = needed_sizes._replace(slots=current_sizes.slots, bins=current_sizes.bins) == current_sizes
+    if needed_sizes == current_sizes or not has_room or not has_same_features:
+        return resized_problem
+
+    try:
+        Batch(problem, len(instances)).load(instances)
+    except ValueError:  # an array that `sizes` does not describe is too small; a bug will recur
+        return resized_problem
+    return problem
+
+
+def validate_params_used(problem: Problem, params: Mapping[str, Any], set_name: str) -> None:
+    """Raise UserError if one of the parameters that the user gave has no effect on this instance set."""
+    for name, value in params.items():
+        if name not in problem.sampling_params or value == set_name:
+            continue
+
+        if set_name not in SAMPLED_SETS:
+            shown = describe_source(value) if name == "source" else value
+            raise UserError(
+                f"{name}={shown} has no effect on the fixed instances `{set_name}`. "
+                f"Leave it out, or use the instances `{TEST}`, which are sampled with it."
+            )
+        if is_ignored_by_source(problem, name, value):
+            source = getattr(problem, "source", None)
+            raise UserError(f"{name}={value} has no effect with source={source}. Leave it out.")
+
+
+def is_ignored_by_source(problem: Any, name: str, value: object) -> bool:
+    """Return whether the problem has a custom source that ignores this non-default parameter."""
+    defaults = {field.name: field.default for field in fields(problem)}
+    has_default_source = getattr(problem, "source", None) == defaults.get("source")
+    if name == "source" or has_default_source or value == defaults[name]:
+        return False
+
+    with_default = replace(problem, **{name: defaults[name]})
+    return _sample_fingerprint(problem) == _sample_fingerprint(with_default)
+
+
+def _sample_fingerprint(problem: Problem) -> str:
+    return fingerprint([problem.sample_instance(np.random.default_rng(seed)) for seed in range(N_PROBES)])

@@ -1,0 +1,236 @@
+"""Resolving the problem and instances to evaluate on, from the user's arguments. No agent has a say in them."""
+
+import os
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import fields
+from pathlib import Path
+from typing import Any, NamedTuple, TypeAlias
+
+from allocenv.agents.acting import Agent
+from allocenv.agents.config import build_problem
+from allocenv.core import Instance, Problem
+from allocenv.core.instances.instance_sets import TEST, bare_name, full_name, take
+from allocenv.core.instances.stored_sets import instance_class_of, is_stored_set, read_index, read_members
+from allocenv.core.instances.supply import describe_source, is_supplied, source_names
+from allocenv.core.problem.interface import with_interface
+from allocenv.evaluation.inputs.instances import validate_params_used, with_room_for
+from allocenv.problems.registry import PROBLEMS, built_in, spec_of, validate_generator_params
+from allocenv.problems.variants import added_params, as_variant, control_class
+from allocenv.utils.errors import UserError, one_line
+from allocenv.wrappers.conversion import as_problem
+
+GIVEN_SET = "given"  # the set name for instances passed as objects
+
+#: The name of a set, or anything that a built-in problem takes as its `source`.
+Instances: TypeAlias = str | os.PathLike[str] | Sequence[Instance] | Callable[..., Instance]
+
+
+class Setting(NamedTuple):
+    """The problem and the instances on which all methods are evaluated."""
+
+    problem_name: str
+    problem: Problem  # resized to fit the instances
+    params: Mapping[str, Any]  # set by the user, or by the instance set
+    set_name: str  # includes the version suffix
+    instances: list[tuple[str, Instance]]  # (label, instance) pairs
+    notes: list[str]  # printed below the table
+    has_more: bool = False  # whether a higher limit would give more instances
+
+
+def choose_setting(
+    problem: str | Problem,
+    params: Mapping[str, Any],
+    instances: Instances,
+    limit: int | None,
+    agent_groups: Mapping[str, Sequence[Agent]],
+) -> Setting:
+    """Resolve the arguments of `allocenv.evaluate` into a setting.
+
+    Raises:
+        UserError: an unknown problem, parameter or instance set, or a parameter that would have no effect.
+    """
+    agents = [agent for group in agent_groups.values() for agent in group]
+    problem_class = PROBLEMS.find(problem) if isinstance(problem, str) else type(problem)
+    set_name = os.fspath(instances) if isinstance(instances, str | os.PathLike) else GIVEN_SET
+
+    stored_set = _stored_set(set_name, problem_class)
+    if stored_set is not None:
+        set_params = _stored_params(stored_set, problem_class)
+        params = {key: value for key, value in params.items() if (key, value) not in set_params.items()}
+    else:
+        if _is_source(instances, problem_class):
+            params = _with_source(params, instances)
+            instances = set_name = TEST
+        set_name = bare_name(set_name, spec_of(problem_class).instance_set_version)
+        set_params = spec_of(problem_class).params_for(set_name)
+
+    if isinstance(problem, str):
+        problem_name = problem
+        all_params = set_params | dict(params)
+        problem = build_problem(problem_name, all_params, source=problem_name)
+    else:
+        problem_name = built_in(problem_class) or problem_class.__name__
+        problem = as_problem(problem, params)
+        all_params = _non_default_params(problem)
+
+    validate_generator_params(problem_class, getattr(problem, "source", None), params)
+    _validate_added_params(problem, all_params, agents)
+    if all_params.get("source") is not None:
+        all_params["source"] = describe_source(all_params["source"])
+
+    if stored_set is None:
+        members = _members(problem, instances, set_name)
+    else:
+        members = read_members(stored_set, instance_class_of(problem_class))
+    labelled_instances, has_more = take(members, limit)
+    _validate_labels([label for label, _ in labelled_instances])
+
+    has_fixed_sizes = any(agent.has_fixed_sizes(problem_for(agent, problem)) for agent in agents)
+    instance_list = [instance for _, instance in labelled_instances]
+    resized_problem = _resize(problem, instance_list, set_name, has_fixed_sizes)
+
+    # Parameters that size the spaces for a fixed-size agent do have an effect.
+    params_determine_spaces = has_fixed_sizes and resized_problem is problem
+    if not params_determine_spaces:
+        validate_params_used(problem, params, set_name)
+
+    notes = [*_notes(problem, all_params, agent_groups), *spec_of(problem).report.notes(problem, instance_list)]
+    if limit is not None and len(instance_list) < limit:
+        notes.append(f"The limit is {limit} instances, but this set has only {len(instance_list)}.")
+
+    if set_name != GIVEN_SET and stored_set is None:
+        set_name = full_name(set_name, spec_of(problem).instance_set_version)
+    return Setting(
+        problem_name=problem_name,
+        problem=resized_problem,
+        params=all_params,
+        set_name=set_name,
+        instances=labelled_instances,
+        notes=notes,
+        has_more=has_more,
+    )
+
+
+def problem_for(agent: Agent, problem: Problem) -> Problem:
+    """Return the problem as the agent observes it and acts in it. Raises UserError if the problem rules that out."""
+    training_class = agent.training_class(type(problem))
+    if training_class is not None and control_class(training_class) is control_class(type(problem)):
+        problem = as_variant(problem, training_class, agent.training_params(training_class) or {})
+
+    interface = agent.interface(type(problem))
+    try:
+        return with_interface(problem, interface).without_shaping()
+    except UserError as error:
+        raise UserError(f"{agent.name} acts with {_format_params(interface)}. {error}") from None
+
+
+def _members(problem: Problem, instances: Instances, set_name: str) -> Iterator[tuple[str, Instance]]:
+    """Return the (label, instance) pairs of the named set, or of the instances passed as objects."""
+    if isinstance(instances, str | os.PathLike):
+        return problem.instance_set(set_name)
+    if callable(instances):
+        raise UserError(f"instances: expected a list, since {type(problem).__name__} has no parameter `source`.")
+    return ((f"{GIVEN_SET}-{index}", instance) for index, instance in enumerate(instances))
+
+
+def _with_source(params: Mapping[str, Any], instances: Instances) -> dict[str, Any]:
+    """Return the parameters with a user's files or function as the `source`, from which the test set is sampled."""
+    if "source" in params:
+        both = f"source={describe_source(params['source'])} or the instances {describe_source(instances)}"
+        raise UserError(f"Expected either {both}, got both.")
+    return {**params, "source": instances}
+
+
+def _stored_set(name: str, problem_class: type[Problem]) -> Path | None:
+    """Return the folder if `name` is one that `data generate --instances` has written, and no name of a set."""
+    is_set_name = name in (GIVEN_SET, *spec_of(problem_class).instance_sets)
+    return Path(name) if is_stored_set(name) and not is_set_name else None
+
+
+def _stored_params(folder: Path, problem_class: type[Problem]) -> dict[str, Any]:
+    """Return the parameters that go with a stored set. Raises UserError if it is a set of another problem."""
+    index = read_index(folder)
+    name = built_in(problem_class) or problem_class.__name__
+    if index.problem != name:
+        raise UserError(f"{folder}: expected instances of {name}, found those of {index.problem}.")
+
+    # The files take the place of a function or list, and must not make us import any code.
+    return {key: value for key, value in index.params.items() if key != "source" or not is_supplied(value)}
+
+
+def _is_source(instances: object, problem_class: type[Problem]) -> bool:
+    """Return whether these are files or code that the problem accepts as its source, and not a set or a list."""
+    if "source" not in problem_class.sampling_params:
+        return False
+    if not isinstance(instances, str | os.PathLike):
+        return callable(instances) or bool(source_names(instances))
+
+    name = os.fspath(instances)
+    set_names = {GIVEN_SET, TEST, *spec_of(problem_class).instance_sets}
+    return name not in set_names and (os.path.exists(name) or is_supplied(name))
+
+
+def _validate_added_params(problem: Problem, params: Mapping[str, Any], agents: Sequence[Agent]) -> None:
+    """Raise UserError if a parameter that a variant adds is set to another value than an agent keeps from training."""
+    for name in added_params(type(problem)) & params.keys():
+        value = getattr(problem, name)
+        for agent in agents:
+            own_value = getattr(problem_for(agent, problem), name, value)
+            if own_value != value:
+                raise UserError(f"{name}={value} has no effect on {agent.name}, which keeps {own_value}. Leave it out.")
+
+
+def _validate_labels(labels: list[str]) -> None:
+    if not labels:
+        raise UserError("instances: expected at least one, got none.")
+    if len(set(labels)) < len(labels):
+        raise UserError(f"instances: expected different names, got {max(labels, key=labels.count)} twice.")
+
+
+def _resize(problem: Problem, instances: Sequence[Instance], set_name: str, has_fixed_sizes: bool) -> Problem:
+    """Return the problem, resized to fit the instances."""
+    # User-supplied instances may have different resources, so the original sizes are kept only if an agent needs them.
+    if set_name == GIVEN_SET and not has_fixed_sizes:
+        return problem.for_instances(instances)
+    return with_room_for(problem, instances)
+
+
+def _non_default_params(problem: Any) -> dict[str, Any]:
+    """Return the problem's numeric and string fields that differ from their defaults."""
+    params = {}
+    for field in fields(problem):
+        value = getattr(problem, field.name)
+        default = getattr(type(problem), field.name, None)
+        if isinstance(value, int | float | str) and value != default:
+            params[field.name] = value
+    return params
+
+
+def _notes(problem: Problem, params: Mapping[str, Any], agent_groups: Mapping[str, Sequence[Agent]]) -> list[str]:
+    """Return table notes that list the parameters in use, and any that differ from an agent's training."""
+    notes = []
+    if params:
+        notes.append(f"Parameters: {_format_params(params)}.")
+
+    for name, group in agent_groups.items():
+        agent = group[0]
+        training_params = agent.training_params(type(problem)) or agent.required_params(type(problem))
+        if is_supplied(training_params.get("source")):  # the sizes in its config had no effect
+            training_params = {
+                key: training_params[key] for key in training_params if key not in problem.generator_params
+            }
+
+        own_problem = problem_for(agent, problem)
+        if type(own_problem) is not type(problem):
+            notes.append(f"{name} was trained on {type(own_problem).__name__}, and observes as it did there.")
+
+        changed_params = {
+            key: value for key, value in training_params.items() if getattr(own_problem, key, None) != value
+        }
+        if changed_params:
+            notes.append(f"The training episodes of {name} had {_format_params(changed_params)}.")
+    return notes
+
+
+def _format_params(params: Mapping[str, Any]) -> str:
+    return one_line(", ".join(f"{name}={value}" for name, value in params.items()))

@@ -1,0 +1,1 @@
+"""`allocenv compare` and its HTML report."""

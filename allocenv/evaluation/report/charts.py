@@ -1,0 +1,341 @@
+"""The charts of the HTML report, as inline SVG whose lines and text take the colour of the page.
+
+The learning curves are also drawn as a PDF.
+
+The palette is Okabe and Ito's (2008), which colour-blind readers can distinguish. The markers differ as well.
+"""
+
+import itertools
+import re
+import warnings
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager, contextmanager
+from dataclasses import dataclass, field
+from io import BytesIO, StringIO
+from typing import TYPE_CHECKING, Any, Literal
+
+import numpy as np
+
+from allocenv.core import Array
+from allocenv.core.reporting.score import LOWEST_DRAWN_SCORE, ObjectiveLabel, Scale
+from allocenv.core.reporting.statistics import Interval, margin_of_error, performance_profile
+from allocenv.evaluation.analysis.summary import PERCENT, MethodSummary, best_known, gap_scale, gap_unit, gaps
+from allocenv.evaluation.results import Results
+from allocenv.utils.escaping import chart_text
+
+if TYPE_CHECKING:
+    from matplotlib.axes import Axes
+    from matplotlib.figure import Figure
+
+COLOURS = ("#0072b2", "#d55e00", "#009e73", "#cc79a7", "#e69f00", "#56b4e9", "#8c8c8c", "#7a5fb5")
+MARKERS = ("o", "s", "^", "D", "v", "P", "X", "*")
+BASELINE_DASHES = (":", "--", "-.", (0, (1, 4)), (0, (9, 3)), (0, (6, 2, 1, 2, 1, 2)))
+TEXT_COLOUR = "#010203"  # a placeholder that `_to_svg` replaces with the page's text colour
+
+FIGURE_INCHES = (7.2, 3.6)
+LINE_WIDTH = 1.6
+MAX_METHODS = len(COLOURS)
+LINEAR_GAP_RANGE = 1.0  # gap axes are logarithmic, but linear below this value, where the best methods lie
+PROFILE_QUANTILE = 0.95  # a performance profile leaves out the gaps above this quantile
+
+
+@dataclass(frozen=True)
+class LearningCurve:
+    """The validation cost of one config at n points of its training, for each of S seeds."""
+
+    name: str
+    decisions: Array  # [n]
+    minutes: Array  # [n]  the mean over the seeds
+    values: Array  # [n, S]  interpolated where a seed was validated at other points
+    best: Array  # [S]  as measured
+    last: Array  # [S]  as measured
+
+    @property
+    def n_seeds(self) -> int:
+        """The number of training runs, S."""
+        return len(self.best)
+
+    @property
+    def title(self) -> str:
+        """The name, with the number of seeds if there are several."""
+        return f"{self.name}, {self.n_seeds} seeds" if self.n_seeds > 1 else self.name
+
+
+@dataclass(frozen=True)
+class CurveGroup:
+    """Learning curves on the same validation instances. They share a chart."""
+
+    setting: str  # the problem, and any changes to its validation
+    objective: ObjectiveLabel
+    curves: Sequence[LearningCurve]
+    baselines: Mapping[str, float] = field(default_factory=dict)  # name -> cost on the same instances
+    rule: str | None = None  # the best rule among them
+    scale: Scale | None = None
+
+
+def methods_to_plot(summaries: Sequence[MethodSummary]) -> list[str]:
+    """Return the best valid methods, and the worst one for scale. The summaries are sorted best first."""
+    valid = [summary for summary in summaries if summary.valid]
+    methods = [summary.method for summary in valid or summaries]
+    if len(methods) <= MAX_METHODS:
+        return methods
+    return [*methods[: MAX_METHODS - 1], methods[-1]]
+
+
+def plot_scores(title: str, scores: Mapping[str, Interval]) -> str:
+    """Plot each method's score with its 95 % interval, from the top down."""
+    with _chart(f"scores {title}") as (figure, axes):
+        for position, score in enumerate(scores.values()):
+            axes.plot([score.low, score.high], [position, position], color=COLOURS[0], linewidth=LINE_WIDTH)
+            axes.plot(score.mean, position, color=COLOURS[0], marker="o", markersize=4, clip_on=False)
+
+        axes.axvline(1.0, color=TEXT_COLOUR, linestyle="--", linewidth=1)
+        axes.set_xlabel("score: 0 is the naive method, and 1 the best rule")
+        axes.set_yticks(range(len(scores)), [chart_text(method) for method in scores])
+        axes.set_ylim(len(scores) - 0.5, -0.5)
+        return _to_svg(figure)
+
+
+def plot_gap_over_time(results: Results, methods: Sequence[str]) -> str:
+    """Plot each method's mean gap against its measured wall time, with one point per time limit."""
+    with _chart("time") as (figure, axes):
+        max_gap = 0.0
+        for method, style in zip(methods, _styles(), strict=False):
+            seconds, mean_gaps = _time_and_gap_by_limit(results, method)
+            axes.plot(seconds, mean_gaps, label=chart_text(method), clip_on=False, **style)
+            max_gap = np.nanmax([max_gap, *mean_gaps])
+
+        _use_decades(axes)
+        axes.set_xlabel("measured seconds per instance")
+        axes.set_yscale("symlog", linthresh=LINEAR_GAP_RANGE)
+        axes.set_ylim(_gap_limits(max_gap))
+        axes.set_ylabel(_gap_label(results))
+        _add_legend(axes)
+        return _to_svg(figure)
+
+
+def plot_gaps_by_instance(results: Results, methods: Sequence[str]) -> str:
+    """Plot the gap of every method on every instance."""
+    n_instances = len(results.labels)
+    offsets = np.linspace(-0.3, 0.3, n_instances) if n_instances > 1 else np.zeros(1)  # separates equal gaps
+
+    with _chart("instances") as (figure, axes):
+        max_gap = 0.0
+        for position, (method, style) in enumerate(zip(methods, _styles(), strict=False)):
+            instance_gaps = _instance_gaps(results, method)
+            axes.plot(instance_gaps, position + offsets, clip_on=False, linestyle="none", **style)
+            max_gap = np.nanmax([max_gap, *instance_gaps])
+
+        axes.set_xscale("symlog", linthresh=LINEAR_GAP_RANGE)
+        axes.set_xlim(_gap_limits(max_gap))
+        axes.set_xlabel(_gap_label(results))
+        axes.set_yticks(range(len(methods)), [chart_text(method) for method in methods])
+        axes.set_ylim(len(methods) - 0.5, -0.5)  # the best at the top
+        return _to_svg(figure)
+
+
+def plot_performance_profiles(results: Results, methods: Sequence[str]) -> str:
+    """Plot the fraction of instances on which each method's gap is at most x."""
+    gaps_by_method = {method: _instance_gaps(results, method) for method in methods}
+    quantiles = [np.nanquantile(instance_gaps, PROFILE_QUANTILE) for instance_gaps in gaps_by_method.values()]
+    max_threshold = max(1e-3, float(np.nanmax(quantiles)))
+    thresholds = np.linspace(0.0, max_threshold, 200)
+
+    with _chart("profile") as (figure, axes):
+        for method, colour in zip(methods, COLOURS, strict=False):
+            fractions = performance_profile(gaps_by_method[method], thresholds)
+            axes.plot(thresholds, fractions, label=chart_text(method), color=colour, linewidth=LINE_WIDTH)
+
+        axes.set_xlabel(_gap_label(results))
+        axes.set_ylabel("share of instances within this gap")
+        axes.set_ylim(-0.03, 1.03)
+        _add_legend(axes)
+        return _to_svg(figure)
+
+
+def plot_learning_curves(group: CurveGroup, unit: Literal["decisions", "minutes"]) -> str:
+    """Plot the curves against the decisions or minutes of training, with their baselines.
+
+    A curve of several seeds shows their mean, and its 95 % interval (Student's t) as a band.
+    """
+    with _chart(f"learning {group.setting} {unit}") as (figure, axes):
+        _draw_learning_curves(figure, axes, group, unit)
+        return _to_svg(figure)
+
+
+def learning_curves_pdf(groups: Sequence[CurveGroup]) -> bytes:
+    """Return a PDF with the chart of each group, by decisions, on a page. A single page has no title."""
+    from matplotlib.backends.backend_pdf import PdfPages
+
+    buffer = BytesIO()
+
+    # The fonts are embedded when the file is closed, so the style has to last until then.
+    with _style("curves"), warnings.catch_warnings(), PdfPages(buffer, metadata={"CreationDate": None}) as pages:
+        warnings.simplefilter("ignore")  # names may have characters that the font lacks, or leave little room
+        for group in groups:
+            with _chart(group.setting) as (figure, axes):
+                _draw_learning_curves(figure, axes, group, "decisions")
+                if len(groups) > 1:
+                    axes.set_title(chart_text(group.setting))
+                pages.savefig(figure)
+    return buffer.getvalue()
+
+
+def _draw_learning_curves(figure: "Figure", axes: "Axes", group: CurveGroup, unit: str) -> None:
+    label = group.objective
+    best_cost, worst_cost = _cost_limits(group)
+
+    for curve, style in zip(group.curves, _styles(), strict=False):
+        progress = curve.decisions if unit == "decisions" else curve.minutes
+        costs = curve.values.mean(axis=1)
+        means = label.natural(costs)
+        is_shown = costs <= worst_cost
+        axes.plot(progress, means, color=style["color"], linewidth=LINE_WIDTH)
+        axes.plot(progress[is_shown], means[is_shown], label=chart_text(curve.title), clip_on=False, ls="", **style)
+
+        margins = np.array([margin_of_error(values) for values in curve.values])
+        if margins.any():
+            axes.fill_between(progress, means - margins, means + margins, color=style["color"], alpha=0.2, lw=0)
+
+    for (name, cost), dashes in zip(group.baselines.items(), itertools.cycle(BASELINE_DASHES), strict=False):
+        axes.axhline(label.natural(cost), color=TEXT_COLOUR, linestyle=dashes, linewidth=1, label=chart_text(name))
+
+    if best_cost < worst_cost:
+        axes.set_ylim(*sorted([label.natural(best_cost), label.natural(worst_cost)]))
+    if group.scale is not None:
+        _add_score_axis(axes, group.scale, label)
+
+    axes.set_xlabel(f"{unit} of training")
+    axes.xaxis.set_major_formatter("{x:,.10g}")
+    axes.locator_params(axis="x", nbins=5)
+    axes.set_ylabel(f"{chart_text(label.name)},\n{label.direction}")
+    figure.legend(frameon=False, fontsize=8, loc="outside lower center", ncols=3)
+
+
+def _cost_limits(group: CurveGroup) -> tuple[float, float]:
+    """Return the range of costs to show: the baselines and the means, without a very bad start or a wide band."""
+    means = [curve.values.mean(axis=1) for curve in group.curves]
+    costs = np.concatenate([*means, list(group.baselines.values())])
+    best = np.fmin.reduce(costs)  # ignores NaN
+    worst = np.fmax.reduce(costs)
+
+    if (scale := group.scale) is not None:
+        cut = scale.naive + LOWEST_DRAWN_SCORE * (scale.rule - scale.naive)
+        worst = np.fmax.reduce([min(worst, cut), *(mean[-1] for mean in means)])
+
+    padding = 0.08 * (worst - best)
+    return best - padding, worst + padding
+
+
+def _instance_gaps(results: Results, method: str) -> Array:
+    """Return a method's gap on each instance at its longest time limit, in axis units, [instances]."""
+    instance_gaps: Array = gap_unit(results).factor * gaps(results.final(), method).mean(axis=1)
+    return instance_gaps
+
+
+def _time_and_gap_by_limit(results: Results, method: str) -> tuple[list[float], list[float]]:
+    """Return a method's mean wall time and mean gap (in axis units) for each of its time limits."""
+    best_by_instance = dict(zip(results.labels, best_known(results), strict=True))
+    scale = gap_scale(results.final()) or 1.0
+    factor = gap_unit(results).factor
+    method_rows = [row for row in results.rows if row.method == method]
+
+    seconds = []
+    mean_gaps = []
+    for limit in sorted({row.limit for row in method_rows}):
+        rows = [row for row in method_rows if row.limit == limit]
+        mean_difference = float(np.mean([row.objective - best_by_instance[row.instance] for row in rows]))
+        seconds.append(float(np.mean([row.wall for row in rows])))
+        mean_gaps.append(factor * mean_difference / scale)
+    return seconds, mean_gaps
+
+
+def _add_score_axis(axes: "Axes", scale: Scale, label: ObjectiveLabel) -> None:
+    """Show on the right which score each objective has."""
+    zero = label.natural(scale.naive)
+    unit = label.natural(scale.rule) - zero
+    functions = (lambda objective: (objective - zero) / unit, lambda score: zero + unit * score)
+    axes.secondary_yaxis("right", functions=functions).set_ylabel("score")
+
+
+def _use_decades(axes: "Axes") -> None:
+    """Make the x axis logarithmic, and label only powers of ten: within a narrow range, other labels would overlap."""
+    from matplotlib.ticker import NullFormatter
+
+    axes.set_xscale("log")
+    low, high = np.log10(axes.get_xlim())
+    axes.set_xlim(10 ** np.floor(low), 10 ** np.ceil(high))
+    axes.xaxis.set_major_formatter("{x:g}")
+    axes.xaxis.set_minor_formatter(NullFormatter())
+
+
+def _gap_label(results: Results) -> str:
+    return "gap to the best known (%)" if gap_unit(results) == PERCENT else "gap to the best known"
+
+
+def _gap_limits(max_gap: float) -> tuple[float, float]:
+    """Return the limits for a gap axis, with room for the markers at both ends."""
+    return -0.15, 1.5 * max(LINEAR_GAP_RANGE, max_gap)
+
+
+def _styles() -> Iterator[dict[str, Any]]:
+    """Yield `plot` style arguments for successive lines."""
+    for colour, marker in itertools.cycle(zip(COLOURS, MARKERS, strict=True)):
+        yield {"color": colour, "marker": marker, "markersize": 4, "linewidth": LINE_WIDTH}
+
+
+def _add_legend(axes: "Axes") -> None:
+    axes.legend(frameon=False, fontsize=8, loc="center left", bbox_to_anchor=(1.0, 0.5))
+
+
+def _style(name: str) -> AbstractContextManager[None]:
+    """Return a context with the report's style. The name makes the ids within an SVG reproducible."""
+    import matplotlib
+
+    settings: dict[Any, Any] = {
+        "svg.fonttype": "none",
+        "svg.hashsalt": name,
+        "pdf.fonttype": 42,  # TrueType; many publishers refuse the default, Type 3
+        "font.size": 9,
+        "text.color": TEXT_COLOUR,
+        "axes.labelcolor": TEXT_COLOUR,
+        "axes.edgecolor": TEXT_COLOUR,
+        "xtick.color": TEXT_COLOUR,
+        "ytick.color": TEXT_COLOUR,
+    }
+    return matplotlib.rc_context(settings)
+
+
+@contextmanager
+def _chart(name: str) -> Iterator[tuple["Figure", "Axes"]]:
+    """Provide an empty chart in the report's style."""
+    from matplotlib.figure import Figure
+
+    with _style(name):
+        figure = Figure(figsize=FIGURE_INCHES, layout="constrained")
+        axes = figure.subplots()
+        axes.spines[["top", "right"]].set_visible(False)
+        axes.grid(color=TEXT_COLOUR, alpha=0.12)
+        yield figure, axes
+
+
+def _to_svg(figure: "Figure") -> str:
+    """Return a figure as an `<svg>` element to embed in a page."""
+    buffer = StringIO()
+    with warnings.catch_warnings():
+        warnings.simplefilter("ignore")  # names may have characters that the font lacks, or leave little room
+        figure.savefig(
+            buffer, format="svg", transparent=True, metadata={"Date": None}, bbox_inches="tight", pad_inches=0.15
+        )
+    document = buffer.getvalue()
+
+    svg = document[document.index("<svg") :]
+    svg = re.sub(r"<metadata>.*?</metadata>", "", svg, flags=re.DOTALL)
+
+    # The page sets the size.
+    svg = re.sub(r'(<svg[^>]*?) width="[^"]*"', r"\1", svg, count=1)
+    svg = re.sub(r'(<svg[^>]*?) height="[^"]*"', r"\1", svg, count=1)
+
+    # Screen readers get the caption instead, and the numbers from the tables.
+    svg = svg.replace("<svg", '<svg aria-hidden="true" focusable="false"', 1)
+    return svg.replace(TEXT_COLOUR, "currentColor")

@@ -1,0 +1,197 @@
+"""`allocenv compare`: the results of evaluations, training runs and hyperparameter searches, shown together."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+
+import numpy as np
+from rich.table import Table
+
+from allocenv.agents.files.runs import CONFIG_FILE, place_of
+from allocenv.agents.tuning.report import TRIALS_PLOT, TRIALS_TABLE, read_trials
+from allocenv.core import Array
+from allocenv.core.reporting.score import ObjectiveLabel, Scale
+from allocenv.core.reporting.statistics import margin_of_error
+from allocenv.evaluation.analysis.summary import validate_reference
+from allocenv.evaluation.files.result_files import FILE as RESULTS_FILE
+from allocenv.evaluation.files.result_files import read_results
+from allocenv.evaluation.report.charts import CurveGroup, learning_curves_pdf
+from allocenv.evaluation.report.curves import CSV_HEADER, TrainingRun, curves_csv, learning_curves, read_training
+from allocenv.evaluation.report.html import SavedEvaluation, TuningTrials, render_report
+from allocenv.evaluation.report.merging import merge_comparable
+from allocenv.evaluation.tables.latex import latex_table
+from allocenv.evaluation.tables.text import markdown_table, print_table
+from allocenv.utils.console import report_console, summary_table
+from allocenv.utils.errors import UserError, is_bug
+from allocenv.utils.escaping import markdown_text
+from allocenv.utils.hashing import fingerprint
+from allocenv.utils.io import write_together
+from allocenv.utils.ownership import OutputFiles
+
+
+@dataclass
+class _FolderContents:
+    """The results read from the folders, and error messages for those that could not be read."""
+
+    evaluations: list[SavedEvaluation] = field(default_factory=list)
+    runs: list[TrainingRun] = field(default_factory=list)
+    searches: list[TuningTrials] = field(default_factory=list)
+    errors: list[str] = field(default_factory=list)
+
+
+def compare_folders(
+    folders: Sequence[Path], reference: str | None, html: Path, markdown: Path | None, latex: Path | None
+) -> None:
+    """Print the tables, and write the HTML report and the optional files.
+
+    Evaluations on the same instances share a table. A folder that cannot be read is reported and skipped.
+
+    Args:
+        folders: output folders of `evaluate`, `train` or `tune`, or their parent folders.
+        reference: the baseline for paired differences, in the evaluations that include this method.
+        html: the output path of the report, `NAME.html`. Any curves also go into `NAME_curves.pdf` and `.csv`.
+        markdown: an optional output path for the evaluation tables as Markdown.
+        latex: an optional output path for the evaluation tables as LaTeX.
+
+    Raises:
+        UserError: no folder can be read, a table has no evaluation, or the reference is not among the methods.
+    """
+    contents = _read_folders(folders)
+    if not (contents.evaluations or contents.runs or contents.searches):
+        raise UserError(contents.errors[0])
+
+    if (markdown or latex) and not contents.evaluations:
+        raise UserError("--markdown and --latex need an evaluation. Add the folder of `allocenv evaluate RUN --out`.")
+
+    for evaluation in contents.evaluations:
+        _validate_is_current(evaluation, contents.runs)
+
+    evaluations = merge_comparable(contents.evaluations)
+    curves = learning_curves(contents.runs)
+    methods = {method for evaluation in evaluations for method in evaluation.results.methods}
+    validate_reference(reference, sorted(methods))
+
+    files: dict[Path, str | bytes] = {html: render_report(evaluations, curves, reference, contents.searches)}
+    if curves:
+        files |= _curve_files(curves, html)
+    if markdown is not None:
+        files[markdown] = _markdown_document(evaluations, reference)
+    if latex is not None:
+        files[latex] = _latex_document(evaluations, reference)
+    write_together(files)
+
+    console = report_console()
+    for evaluation in evaluations:
+        print_table(evaluation.results, evaluation.applicable_reference(reference), console)
+    for group in curves:
+        console.print(_training_table(group))
+    for error in contents.errors:
+        console.print(f"Skipped: {error}", soft_wrap=True)
+    console.print(f"Written: {', '.join(map(str, files))}", soft_wrap=True)
+
+
+def _validate_is_current(evaluation: SavedEvaluation, runs: Sequence[TrainingRun]) -> None:
+    """Raise UserError if a table would stand beside the curve of a run that has replaced the evaluated one."""
+    training_by_place = {place_of(run.folder): (run.config.recipe, run.code) for run in runs}
+
+    for method, checkpoints in evaluation.results.checkpoints.items():
+        for checkpoint in checkpoints:
+            training = training_by_place.get(checkpoint.place)
+            if training is not None and fingerprint(training) != checkpoint.training:
+                raise UserError(
+                    f"{evaluation.title}: {method} has been trained again since this evaluation, with other code or "
+                    "settings. Evaluate it again, or compare the evaluation without the runs."
+                )
+
+
+def _read_folders(folders: Sequence[Path]) -> _FolderContents:
+    contents = _FolderContents()
+    for folder in _find_result_folders(folders):
+        try:
+            _read_folder(folder, contents)
+        except (UserError, OSError) as error:
+            if is_bug(error):
+                raise
+            contents.errors.append(str(error))
+    return contents
+
+
+def _find_result_folders(folders: Sequence[Path]) -> list[Path]:
+    """Return the distinct result folders. A parent folder such as `runs` is expanded to the results it contains."""
+    result_folders = []
+    for folder in folders:
+        candidates = {file.parent for name in (CONFIG_FILE, TRIALS_TABLE, RESULTS_FILE) for file in folder.rglob(name)}
+
+        # A search folder contains one run per trial; these are not shown separately.
+        outermost = [candidate for candidate in sorted(candidates) if candidates.isdisjoint(candidate.parents)]
+        result_folders += outermost or [folder]
+    return list(dict.fromkeys(result_folders))
+
+
+def _read_folder(path: Path, contents: _FolderContents) -> None:
+    """Add a run, a search or an evaluation to the contents. The path may also be an evaluation's results file."""
+    if not path.exists():
+        raise UserError(f"Expected a folder with {RESULTS_FILE} or a run folder, got {path}, which does not exist.")
+
+    if (path / CONFIG_FILE).is_file():
+        contents.runs.append(read_training(path))
+    elif (path / TRIALS_TABLE).is_file():
+        headers, rows = read_trials(path)
+        contents.searches.append(TuningTrials(path.name, headers, rows, (path / TRIALS_PLOT).read_bytes()))
+    else:
+        folder = path if path.is_dir() else path.parent
+        contents.evaluations.append(SavedEvaluation(read_results(path), folder))
+
+
+def _markdown_document(evaluations: Sequence[SavedEvaluation], reference: str | None) -> str:
+    sections = []
+    for evaluation in evaluations:
+        table = markdown_table(evaluation.results, evaluation.applicable_reference(reference))
+        sections.append(f"## {markdown_text(evaluation.title)}\n\n{table}")
+    return "\n".join(sections)
+
+
+def _latex_document(evaluations: Sequence[SavedEvaluation], reference: str | None) -> str:
+    tables = [latex_table(evaluation.results, evaluation.applicable_reference(reference)) for evaluation in evaluations]
+    return "\n".join(tables)
+
+
+def _curve_files(groups: Sequence[CurveGroup], html: Path) -> dict[Path, str | bytes]:
+    """Return the curves as PDF and CSV, by their paths beside the report. Raises UserError if these are taken."""
+    pdf = html.with_name(f"{html.stem}_curves.pdf")
+    csv = pdf.with_suffix(".csv")
+    OutputFiles(csv.name, CSV_HEADER, (pdf.name,)).validate_folder(html.parent, option="--html")
+    return {csv: curves_csv(groups), pdf: learning_curves_pdf(groups)}
+
+
+def _training_table(group: CurveGroup) -> Table:
+    """Return a table of each config's best and last validation objective, as means over its seeds."""
+    label = group.objective
+    rows = [
+        (
+            curve.title,
+            _format_score(curve.best.mean(), group.scale),
+            _format_mean(curve.best, label, show_margin=curve.n_seeds > 1),
+            _format_mean(curve.last, label, show_margin=False),
+            f"{curve.minutes[-1]:.1f}",
+        )
+        for curve in group.curves
+    ]
+
+    title = f"Training runs of {group.setting}, in validation: {label}"
+    rule = f"{group.rule} {label.natural(group.baselines[group.rule]):.4f}" if group.rule else "not known"
+    return summary_table(title, ("run", "best score", "best", "last", "minutes"), rows, f"Best rule: {rule}.")
+
+
+def _format_score(cost: float, scale: Scale | None) -> str:
+    return "none" if scale is None or np.isnan(cost) else f"{scale.score(cost):.2f}"
+
+
+def _format_mean(costs: Array, label: ObjectiveLabel, show_margin: bool) -> str:
+    if np.isnan(costs).any():
+        return "no valid plan"
+
+    text = f"{label.natural(costs.mean()):.4f}"
+    if show_margin:
+        text += f" ± {margin_of_error(costs):.4f}"
+    return text

@@ -1,0 +1,178 @@
+"""Learning curves of training runs, over the decisions that they have taken. The seeds of one config share a curve."""
+
+from collections import defaultdict
+from collections.abc import Hashable, Mapping, Sequence
+from pathlib import Path
+from typing import NamedTuple
+
+import numpy as np
+
+from allocenv.agents.config import RunConfig
+from allocenv.agents.files.runs import CONFIG_FILE, RESULTS_FILE, group_names, group_seeds
+from allocenv.agents.loading.trained import total_steps_of
+from allocenv.agents.training.run_dir import read_baselines, read_evaluations, read_setting, recorded_code
+from allocenv.agents.training.tensorboard import read_objectives
+from allocenv.agents.training.validation import INVALID, OBJECTIVE
+from allocenv.core.reporting.score import ObjectiveLabel, Scale
+from allocenv.core.reporting.statistics import mean_interval
+from allocenv.evaluation.report.charts import CurveGroup, LearningCurve
+from allocenv.problems.registry import REGISTRY, scale_methods
+from allocenv.utils.checksums import read_verified
+from allocenv.utils.errors import InputError
+from allocenv.utils.escaping import spreadsheet_csv
+from allocenv.utils.hashing import fingerprint
+
+CSV_HEADER = "setting,run,seeds,decisions,minutes,objective,objective_margin,score,score_margin"
+
+
+class CurvePoint(NamedTuple):
+    """One evaluation on the validation instances during a training run."""
+
+    decisions: int
+    minutes: float  # time since the first evaluation
+    objective: float  # as a cost; NaN if an episode was invalid
+
+
+class TrainingRun(NamedTuple):
+    """The data from a run folder that is needed to draw its learning curve."""
+
+    config: RunConfig
+    folder: Path
+    code: str  # a hash of the code that has trained it
+    setting: str  # the name of its charts in TensorBoard
+    evaluations: Sequence[CurvePoint]
+    is_finished: bool
+    objective: ObjectiveLabel
+    baselines: Mapping[str, float]  # name -> cost on the validation instances
+    naive: str
+    rule: str | None  # the best rule among the baselines
+    scale: Scale | None
+
+    @property
+    def validation_set(self) -> Hashable:
+        """A key that two runs share only if they were validated on the same instances, with the same objective.
+
+        The results of the naive method and the best rule show that, also for a variant of the problem or after an edit
+        of its code. Without them, only the config does.
+        """
+        costs = tuple(self.baselines[name] for name in (self.naive, self.rule) if name and name in self.baselines)
+        return self.objective, costs or self.config.recipe
+
+
+def read_training(folder: Path) -> TrainingRun:
+    """Read the evaluations and the baselines of a run.
+
+    The minutes assume that the training was not interrupted. A run that was stopped early may have only one evaluation.
+
+    Raises:
+        InputError: the folder holds no evaluations.
+    """
+    config = RunConfig.load(folder / CONFIG_FILE)
+    setting = read_setting(folder)
+    if setting is None:
+        raise InputError(str(folder / RESULTS_FILE), "evaluations", 0, "at least one evaluation")
+
+    problem = config.make_validation_problem()
+    baselines = read_baselines(folder)
+    naive, rules = scale_methods(problem)
+    rule = min((name for name in rules if name in baselines), key=lambda name: baselines[name], default=None)
+
+    # Training gives the baselines a score only if its instances separate the rule from the naive method.
+    scale = None
+    if rule is not None and naive in baselines and "score" in read_verified(folder / RESULTS_FILE)["baselines"][rule]:
+        scale = Scale(baselines[naive], baselines[rule])
+
+    return TrainingRun(
+        config=config,
+        folder=folder,
+        code=fingerprint(recorded_code(folder)),
+        setting=setting,
+        evaluations=_read_points(folder, setting),
+        is_finished=read_evaluations(folder)[-1]["step"] >= total_steps_of(config),
+        objective=ObjectiveLabel.of(problem),
+        baselines=baselines,
+        naive=naive,
+        rule=rule,
+        scale=scale,
+    )
+
+
+def learning_curves(runs: Sequence[TrainingRun]) -> list[CurveGroup]:
+    """Return the curves of each validation set. Finished runs that differ only in name and seed share a curve."""
+    runs_by_set = defaultdict(list)
+    for run in sorted(runs, key=lambda run: run.config.problem not in REGISTRY):  # a control before its variants
+        runs_by_set[run.validation_set].append(run)
+    return [_curve_group(comparable_runs) for comparable_runs in runs_by_set.values()]
+
+
+def curves_csv(groups: Sequence[CurveGroup]) -> str:
+    """Return a line for each point of each curve. A margin is half the 95 % interval over the seeds."""
+    lines: list[Sequence[object]] = [CSV_HEADER.split(",")]
+    for group in groups:
+        for curve in group.curves:
+            for decisions, minutes, costs in zip(curve.decisions, curve.minutes, curve.values, strict=True):
+                objectives = [group.objective.natural(cost) for cost in costs]
+                scores = [group.scale.score(cost) if group.scale else np.nan for cost in costs]
+                position = [group.setting, curve.name, curve.n_seeds, int(decisions), round(float(minutes), 3)]
+                lines.append([*position, *_mean_and_margin(objectives), *_mean_and_margin(scores)])
+    return spreadsheet_csv(lines)
+
+
+def _read_points(folder: Path, setting: str) -> list[CurvePoint]:
+    seconds_by_decisions = {event.step: event.wall_time for event in read_objectives(folder, setting)}
+    start_seconds = min(seconds_by_decisions.values(), default=np.nan)
+
+    points = []
+    for metrics in read_evaluations(folder):
+        if "decisions" not in metrics:
+            raise InputError(str(folder / RESULTS_FILE), "decisions", None, "their number in each evaluation")
+
+        decisions = int(metrics["decisions"])
+        minutes = (seconds_by_decisions.get(decisions, np.nan) - start_seconds) / 60
+        points.append(CurvePoint(decisions, minutes, np.nan if metrics.get(INVALID) else metrics[OBJECTIVE]))
+    return points
+
+
+def _curve_group(runs: Sequence[TrainingRun]) -> CurveGroup:
+    """Return the curves of runs with one validation set, and the baselines on which all of them agree."""
+    folders = [run.folder for run in runs]
+
+    # An unfinished run stays apart, since it would cut the curve of the other seeds short.
+    recipes = [(run.config.recipe, run.code) if run.is_finished else run.folder for run in runs]
+    seed_groups = group_seeds(recipes, [run.config.seed for run in runs], folders)
+    names = group_names(seed_groups, [folder.resolve().name for folder in folders], folders)
+    curves = [_pool(name, [runs[i] for i in indices]) for name, indices in zip(names, seed_groups, strict=True)]
+
+    first = runs[0]
+    baselines = {
+        name: cost for name, cost in first.baselines.items() if all(run.baselines.get(name) == cost for run in runs)
+    }
+    rule = first.rule if first.rule in baselines else None
+    return CurveGroup(first.setting, first.objective, curves, baselines, rule, first.scale)
+
+
+def _pool(name: str, runs: Sequence[TrainingRun]) -> LearningCurve:
+    """Return the curve of these seeds, at the points of the one that ends first. The others are interpolated linearly.
+
+    Rollouts may differ in length, so seeds are rarely validated after the same number of decisions.
+    """
+    shortest = min(runs, key=lambda run: run.evaluations[-1].decisions)
+    grid = np.array([point.decisions for point in shortest.evaluations])
+    series = [np.array(run.evaluations).T for run in runs]
+
+    return LearningCurve(
+        name=name if shortest.is_finished else f"{name} (unfinished)",
+        decisions=grid,
+        minutes=np.mean([np.interp(grid, decisions, minutes) for decisions, minutes, _ in series], axis=0),
+        values=np.column_stack([np.interp(grid, decisions, costs) for decisions, _, costs in series]),
+        best=np.array([np.fmin.reduce(costs) for _, _, costs in series]),  # ignores NaN
+        last=np.array([costs[-1] for _, _, costs in series]),
+    )
+
+
+def _mean_and_margin(values: Sequence[float]) -> tuple[float | None, float | None]:
+    if np.isnan(values).any():
+        return None, None
+
+    interval = mean_interval(values)
+    return interval.mean, interval.margin if len(values) > 1 else None

@@ -1,0 +1,70 @@
+"""Merging the results of separate evaluations on the same instances into one table."""
+
+from collections.abc import Sequence
+from dataclasses import replace
+
+from allocenv.core.reporting.rows import Row
+from allocenv.evaluation.report.html import SavedEvaluation
+
+
+def merge_comparable(evaluations: Sequence[SavedEvaluation]) -> list[SavedEvaluation]:
+    """Merge the evaluations that have the same objective, instances, parameters and seeds. Keep the others."""
+    merged: dict[str, SavedEvaluation] = {}
+    for evaluation in evaluations:
+        key = _comparability_key(evaluation)
+        merged[key] = _merge(merged[key], evaluation) if key in merged else evaluation
+    return list(merged.values())
+
+
+def _comparability_key(evaluation: SavedEvaluation) -> str:
+    """Return a key that is equal for evaluations that can share a table."""
+    results = evaluation.results
+    if results.columns:  # a problem's own metrics may be relative to the other rows of the table
+        return str(evaluation.folder)
+
+    # Two objectives can have the same description, but then their initial values differ.
+    initial_objectives = sorted({(row.instance, row.start) for row in results.rows})
+    instances = sorted(results.fingerprints.items())
+    params = sorted(results.params.items())
+    return repr((results.objective, instances, params, results.seeds, initial_objectives))
+
+
+def _merge(first: SavedEvaluation, second: SavedEvaluation) -> SavedEvaluation:
+    """Return the first evaluation, extended with the second one's methods.
+
+    A method that appears in both is kept once if its results match. Otherwise the second copy is labelled by folder.
+    """
+    rows = list(first.results.rows)
+    kinds = dict(first.results.kinds)
+    warnings = dict(first.results.warnings)
+    checkpoints = dict(first.results.checkpoints)
+
+    for method in second.results.methods:
+        existing_objectives = _objectives(rows, method)
+        if existing_objectives == _objectives(second.results.rows, method):
+            continue
+
+        name = f"{method} ({second.folder})" if existing_objectives else method
+        rows += [replace(row, method=name) for row in second.results.rows if row.method == method]
+        kinds[name] = second.results.kinds.get(method, "rule")
+        if method in second.results.warnings:
+            warnings[name] = second.results.warnings[method]
+        if method in second.results.checkpoints:
+            checkpoints[name] = second.results.checkpoints[method]
+
+    bounds = {**second.results.bounds, **first.results.bounds}
+    provenance = {**first.results.provenance, "command": f"{first.results.command} && {second.results.command}"}
+    results = replace(
+        first.results,
+        rows=rows,
+        kinds=kinds,
+        warnings=warnings,
+        checkpoints=checkpoints,
+        bounds=bounds,
+        provenance=provenance,
+    )
+    return SavedEvaluation(results, first.folder)
+
+
+def _objectives(rows: Sequence[Row], method: str) -> dict[tuple[str, int, float, int], float]:
+    return {(row.instance, row.seed, row.limit, row.run): row.objective for row in rows if row.method == method}

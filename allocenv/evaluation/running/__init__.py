@@ -1,0 +1,1 @@
+"""Running the methods of an evaluation on its instances. Start reading at `run`."""

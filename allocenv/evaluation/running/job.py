@@ -1,0 +1,188 @@
+"""An evaluation as a job: everything that another process or machine needs to build its runner."""
+
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass, replace
+
+import numpy as np
+
+from allocenv.agents.acting import Agent
+from allocenv.agents.files.runs import CheckpointInfo
+from allocenv.agents.solvers.pretrained import pretrained_solvers
+from allocenv.core.problem.interface import with_interface
+from allocenv.core.solving.clock import counted
+from allocenv.core.solving.solver import SolverOptions
+from allocenv.evaluation import kinds
+from allocenv.evaluation.inputs.baselines import available_baselines, choose_baselines, kind_of, takes_one_pass
+from allocenv.evaluation.inputs.instances import with_room_for
+from allocenv.evaluation.inputs.setting import Setting, problem_for
+from allocenv.evaluation.running.comparisons import ShowProgress, no_progress
+from allocenv.evaluation.running.runner import Method, MethodRunner
+from allocenv.problems.registry import problem_fingerprint, scale_methods, spec_of
+from allocenv.problems.variants import control_of
+from allocenv.utils.errors import ArgumentError
+from allocenv.utils.hashing import fingerprint
+
+BUILT_IN_PREFIX = "built-in "  # of a baseline whose name one of the agents has taken
+
+# Anytime methods are also run with these fractions of the time limit, to show their quality over time.
+SHORT_LIMIT_FRACTIONS = (0.01, 0.1)
+
+
+@dataclass(frozen=True)
+class EvaluationJob:
+    """A picklable description of an evaluation. `allocenv.evaluate` describes the fields."""
+
+    setting: Setting
+    agents: Mapping[str, Sequence[Agent]]  # row name -> one agent per training run
+    against: str
+    seconds: float
+    seed: int
+    seeds: int
+    searches: tuple[str, ...] = ()  # those of `kinds.AGENT_SEARCHES` that were asked for
+    own_rules: Collection[str] = ()  # the names of those `agents` that the user has given as baselines
+
+    @property
+    def cache_key(self) -> str | None:
+        """A hash of everything that determines the results; None if an agent is user-defined code, which may change."""
+        agent_hashes = {name: [agent.fingerprint for agent in runs] for name, runs in self.agents.items()}
+        if any(None in hashes for hashes in agent_hashes.values()):
+            return None
+
+        setting = self.setting
+        options = (
+            self.against,
+            self.seconds,
+            self.seed,
+            self.seeds,
+            self.searches,
+            repr(sorted(setting.params.items())),
+        )
+        code = problem_fingerprint(setting.problem)
+        return fingerprint((setting.problem_name, setting.instances, options, agent_hashes, code))
+
+    def prepare(self, show_progress: ShowProgress = no_progress) -> MethodRunner:
+        """Load and compile all methods, and build the runner. Its last round runs every method at the full limit."""
+        methods = self._methods()
+        for name, method in methods.items():
+            show_progress(f"{name}: compiling", 0.0)
+            self._warm_up(method)
+
+        anytime_methods = {name: method for name, method in methods.items() if method.kind in kinds.ANYTIME}
+        rounds = [_with_limit(anytime_methods, fraction * self.seconds) for fraction in SHORT_LIMIT_FRACTIONS]
+        rounds.append(methods)
+        return MethodRunner(self.setting.problem, self.setting.instances, rounds)
+
+    def scale_rows(self) -> tuple[str, tuple[str, ...]]:
+        """Return the name of the row that scores 0, and those of the rules of which the best scores 1."""
+        naive, rules = scale_methods(self.setting.problem)
+        naive, *rules = (BUILT_IN_PREFIX + name if name in self.agents else name for name in (naive, *rules))
+        return naive, tuple(rules)
+
+    def search_rows(self, agent_name: str) -> dict[str, str]:
+        """Return an agent's searches by the names of their rows, apart from names that other agents have."""
+        rows = {kinds.search_row(agent_name, search): search for search in self.searches}
+        return {row: search for row, search in rows.items() if row not in self.agents}
+
+    def checkpoints(self, method_names: Collection[str]) -> dict[str, tuple[CheckpointInfo, ...]]:
+        """Return the checkpoint of each training run, for those of these methods that come from run folders."""
+        checkpoints = {}
+        for name, runs in self.agents.items():
+            if infos := tuple(agent.checkpoint for agent in runs if agent.checkpoint is not None):
+                checkpoints[name] = infos
+                checkpoints |= {row: infos for row in self.search_rows(name) if row in method_names}
+        return checkpoints
+
+    def objective_notes(self, method_names: Collection[str]) -> list[str]:
+        """Return a note about any of these methods that were trained for another kind of objective."""
+        problem = self.setting.problem
+        trained_for = {name: spec.trained_for for name, spec in pretrained_solvers(control_of(problem)).items()}
+        trained_for |= {name: runs[0].trained_for(type(problem)) for name, runs in self.agents.items()}
+
+        names_by_objective: dict[str, list[str]] = {}
+        for name, objective in trained_for.items():
+            if name in method_names and objective not in ("", problem.minimises):
+                names_by_objective.setdefault(objective, []).append(name)
+
+        return [
+            f"Trained for another objective ({objective}), and not expected to do well on this one: {', '.join(names)}."
+            for objective, names in names_by_objective.items()
+        ]
+
+    def _warm_up(self, method: Method) -> None:
+        """Run a method once, so that no measured time includes loading or compiling."""
+        _, first_instance = self.setting.instances[0]
+        problem = method.problem or self.setting.problem
+        instance = spec_of(problem).report.excerpt(first_instance)
+        if instance is not first_instance:
+            problem = with_room_for(problem, [instance])
+
+        for solver in method.solvers:
+            options = SolverOptions(min(SHORT_LIMIT_FRACTIONS) * self.seconds, np.random.default_rng(self.seed))
+            with counted():  # as in the runner; a wall-time limit would cut plans short
+                solver(problem, instance, options)
+
+    def _methods(self) -> dict[str, Method]:
+        """Return the user's agents, followed by the baselines, so that an incompatible agent fails early."""
+        methods = self._agent_methods() if self.agents else {}
+        search_rows = methods.keys() - self.agents.keys()
+        for search in self.searches:
+            if search_rows.isdisjoint(kinds.search_row(name, search) for name in self.agents):
+                agent = "a two-stage agent with a critic" if search == kinds.BEAM else "a two-stage agent"
+                raise ArgumentError(
+                    f"`{search}`: needs {agent} under `agents`, on a problem without a hidden future. "
+                    f"For a pretrained agent, name its row in `against`, such as two_stage_{search}."
+                )
+
+        for name, baseline in self._baselines().items():
+            if name in methods:
+                name = BUILT_IN_PREFIX + name
+            methods[name] = baseline
+        return methods
+
+    def _agent_methods(self) -> dict[str, Method]:
+        """Return a deterministic method for each agent and, on request, its searches."""
+        from allocenv.agents.solvers.episodes import (  # imports torch
+            batch_solver,
+            beam_solver,
+            episode_solver,
+            gains_from_batches,
+            sampling_solver,
+        )
+
+        make_solver = {kinds.SAMPLED: sampling_solver, kinds.BEAM: beam_solver}
+
+        methods = {}
+        for name, runs in self.agents.items():
+            problem = problem_for(runs[0], self.setting.problem)
+            kind = kinds.RULE if name in self.own_rules else kinds.YOURS
+            methods[name] = Method([episode_solver(agent) for agent in runs], kind, problem=problem)
+            if all(gains_from_batches(agent, problem) for agent in runs):
+                methods[name] = replace(methods[name], batch_solvers=[batch_solver(agent) for agent in runs])
+
+            for row, search in self.search_rows(name).items():
+                candidates = [make_solver[search](agent, problem) for agent in runs]
+                solvers = [solver for solver in candidates if solver is not None]
+                if len(solvers) == len(runs):
+                    methods[row] = Method(solvers, kinds.YOURS, self.seconds, problem)
+        return methods
+
+    def _baselines(self) -> dict[str, Method]:
+        """Return the baselines selected by `against`."""
+        if self.agents and not self.against.strip(", "):
+            return {}
+
+        problem = control_of(self.setting.problem)  # a variant's reward and features must not alter a baseline
+        available = available_baselines(problem, [instance for _, instance in self.setting.instances])
+
+        baselines = {}
+        for name in choose_baselines(problem, available, self.against):
+            spec = available[name]
+            kind = kind_of(problem, name, spec)
+            limit = np.inf if takes_one_pass(problem, name, spec) else self.seconds
+            batch_solvers = [spec.batch_solver] if spec.batch_solver else []
+            baselines[name] = Method([spec.solver], kind, limit, with_interface(problem, spec.interface), batch_solvers)
+        return baselines
+
+
+def _with_limit(methods: Mapping[str, Method], seconds: float) -> dict[str, Method]:
+    return {name: replace(method, limit=seconds) for name, method in methods.items()}

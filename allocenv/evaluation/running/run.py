@@ -1,0 +1,191 @@
+"""Running an evaluation: leakage checks, the methods' runs, and the output files."""
+
+import functools
+import logging
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
+from pathlib import Path
+
+import numpy as np
+
+from allocenv.agents.engines.options import EngineOptions
+from allocenv.core.reporting.comparison import Picture
+from allocenv.core.reporting.rows import Row
+from allocenv.core.reporting.score import ObjectiveLabel
+from allocenv.core.solving.clock import counted
+from allocenv.core.solving.solver import SolverOptions
+from allocenv.evaluation.analysis.summary import validate_reference
+from allocenv.evaluation.files.drawing import draw_plan
+from allocenv.evaluation.files.saving import PictureFile, save_results
+from allocenv.evaluation.inputs.setting import Setting
+from allocenv.evaluation.kinds import AGENT_SEARCHES, search_row
+from allocenv.evaluation.results import Results
+from allocenv.evaluation.running.comparisons import progress_listener
+from allocenv.evaluation.running.job import EvaluationJob
+from allocenv.evaluation.running.leakage import (
+    REWARDS_READ_TEST_DATA,
+    TRAINED_ON_THESE,
+    leakage_warnings,
+    rewards_read_held_out,
+)
+from allocenv.evaluation.running.runner import Method, MethodRunner
+from allocenv.problems.registry import spec_of
+from allocenv.problems.variants import control_of
+from allocenv.utils.console import progress_bar, report_console
+from allocenv.utils.errors import one_line
+from allocenv.utils.hashing import fingerprint
+from allocenv.utils.plotting import to_png
+from allocenv.utils.provenance import provenance
+from allocenv.utils.task_cache import SHARDS_FOLDER, ResultCache
+
+_log = logging.getLogger(__name__)
+
+
+def run_evaluation(
+    job: EvaluationJob, engine: EngineOptions, reference: str | None, out: Path | None, animate: bool
+) -> Results:
+    """Run a job and return its results. With `out`, save them there, and resume any interrupted evaluation."""
+    report = spec_of(job.setting.problem).report
+    objective = ObjectiveLabel.of(job.setting.problem)
+    console = report_console(force_jupyter=False)
+    cache = None
+    if out is not None and (cache_key := job.cache_key) is not None:
+        cache = ResultCache(out / SHARDS_FOLDER, cache_key, functools.partial(console.print, soft_wrap=True))
+
+    with progress_bar(console) as show_progress:
+        # A local pool needs the runner before it starts. A cluster starts first, and prepares in parallel.
+        get_runner = functools.cache(functools.partial(job.prepare, show_progress))
+        with engine.pool(job, get_runner) as pool:
+            runner = get_runner()
+            methods = runner.rounds[-1]
+            validate_reference(reference, list(methods))
+
+            show_progress("checking for leakage", 0.0)
+            warnings = _check_leakage(job, runner)
+
+            listener = progress_listener(show_progress, job.seeds * _rows_per_seed(runner), objective)
+            rows = runner.run(pool, job.seed, job.seeds, listener, cache)
+
+    setting = job.setting
+    notes = [*setting.notes, *job.objective_notes(methods), *_agent_notes(job, methods)]
+    naive, rules = job.scale_rows()
+    results = Results(
+        problem=setting.problem_name,
+        instances=setting.set_name,
+        objective=objective.name,
+        rows=rows,
+        kinds={name: method.kind for name, method in methods.items()},
+        warnings=warnings,
+        higher_is_better=objective.higher_is_better,
+        naive=naive,
+        rules=rules,
+        checkpoints=job.checkpoints(methods),
+        bounds=_lower_bounds(setting, rows),
+        fingerprints={label: fingerprint(instance) for label, instance in setting.instances},
+        sources={label: source for label, instance in setting.instances if (source := report.source(instance))},
+        params={key: one_line(str(value)) for key, value in setting.params.items()},
+        provenance={**provenance(), "seed": job.seed},
+        details={"notes": notes, "reference": reference, "has_more_instances": setting.has_more},
+    )
+
+    if report.table is not None:
+        table = report.table(control_of(setting.problem), dict(setting.instances), rows)
+        details = {**results.details, "notes": [*notes, *table.notes]}
+        results = replace(results, rows=table.rows, columns=table.columns, note=table.caption, details=details)
+
+    def draw_fn(results: Results) -> list[PictureFile]:
+        if report.draw is None:
+            return _draw_best_plan(results, runner, animate)
+        charts = _draw_report(results, functools.partial(report.draw, setting.problem))
+        return charts + _draw_best_plan(results, runner, animate) if animate else charts
+
+    if out is not None:
+        save_results(results, draw_fn, out)
+    if cache is not None:
+        cache.remove()
+    return results
+
+
+def _rows_per_seed(runner: MethodRunner) -> int:
+    rows_per_instance = sum(len(method.solvers) for methods in runner.rounds for method in methods.values())
+    return len(runner.instances) * rows_per_instance
+
+
+def _check_leakage(job: EvaluationJob, runner: MethodRunner) -> dict[str, str]:
+    """Return a warning for each method that reads the future, or has seen test data in training."""
+    instances = [instance for _, instance in runner.instances]
+    methods = runner.rounds[-1]
+
+    warnings: dict[str, str] = {}
+    for name, method in methods.items():
+        problem = method.problem or runner.problem
+        for solver in method.solvers:
+            warnings |= leakage_warnings(problem, instances, {name: solver}, job.seed, method.limit)
+
+    for name, runs in job.agents.items():
+        if any(agent.was_trained_on(runner.problem, instances) for agent in runs):
+            warning = TRAINED_ON_THESE
+        elif (training := runs[0].training_problem(type(runner.problem))) and rewards_read_held_out(training, job.seed):
+            warning = REWARDS_READ_TEST_DATA
+        else:
+            continue
+        warnings |= dict.fromkeys(methods.keys() & {name, *job.search_rows(name)}, warning)
+    return warnings
+
+
+def _lower_bounds(setting: Setting, rows: Sequence[Row]) -> dict[str, float]:
+    """Return the highest lower bound on each instance that has one, from the problem or from a solver."""
+    lower_bound = spec_of(setting.problem).lower_bound
+
+    bounds = {}
+    for label, instance in setting.instances:
+        bound = max(row.bound for row in rows if row.instance == label)
+        if lower_bound is not None:
+            bound = max(bound, lower_bound(setting.problem, instance))
+        if np.isfinite(bound):
+            bounds[label] = float(bound)
+    return bounds
+
+
+def _draw_report(results: Results, draw: Callable[[Sequence[Row]], Mapping[str, Picture]]) -> list[PictureFile]:
+    pictures = draw(results.rows)
+    return [PictureFile(name, picture.caption, to_png(picture.figure)) for name, picture in pictures.items()]
+
+
+def _draw_best_plan(results: Results, runner: MethodRunner, animate: bool) -> list[PictureFile]:
+    """Draw the first instance after the best plan that any method found for it."""
+    label, instance = runner.instances[0]
+    legal_rows = [row for row in results.rows if row.instance == label and row.legal]
+
+    # A row that improves on the start without any action has no plan that could be drawn.
+    rows_with_plan = [row for row in legal_rows if row.decisions > 0 or row.objective >= row.start]
+    if not rows_with_plan:
+        if animate:
+            _log.warning("Warning: there is no animation, since no method has taken an action. Add an agent.")
+        return []
+    best = min(rows_with_plan, key=lambda row: row.objective)
+
+    # Rows do not store actions, so the method is run again.
+    method_variants = [methods[best.method] for methods in runner.rounds if best.method in methods]
+    method = next(method for method in method_variants if method.limit == best.limit)
+    problem = method.problem or runner.problem
+    options = SolverOptions(method.limit, np.random.default_rng([0, 0]))
+    with counted():
+        solution = method.solvers[best.run](problem, instance, options)
+
+    files = draw_plan(problem, instance, solution.actions, animate)
+    caption = f"The instance {label} after the best plan found."
+    return [PictureFile(name, caption, content) for name, content in files.items()]
+
+
+def _agent_notes(job: EvaluationJob, methods: Mapping[str, Method]) -> list[str]:
+    """Return the notes that explain the agents' searches, and the times of agents that play in batches."""
+    notes = [
+        f"{search_row('NAME', search)} {AGENT_SEARCHES[search]}. That is search, and helps an untrained agent too."
+        for search in job.searches
+    ]
+
+    batched_names = [name for name, method in methods.items() if method.batch_solvers]
+    if batched_names and len(job.setting.instances) > 1:
+        notes.append(f"The time of {', '.join(batched_names)} is one instance's share of a batch.")
+    return notes

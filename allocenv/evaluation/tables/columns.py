@@ -1,0 +1,175 @@
+"""The cells of a results table: what the terminal, Markdown, LaTeX and the HTML report show for each method.
+
+Summaries hold costs. Cells show them in the objective's natural sign.
+"""
+
+import math
+from collections.abc import Sequence
+from typing import NamedTuple
+
+import numpy as np
+
+from allocenv.core.reporting.statistics import Interval
+from allocenv.evaluation.analysis.result_data import ResultData
+from allocenv.evaluation.analysis.summary import MethodSummary, gap_unit
+
+NO_VALUE = "–"
+SIGNIFICANT_DIGITS = 4  # of a typical objective
+MAX_DECIMALS = 8
+
+
+class Cell(NamedTuple):
+    """A cell, with the header of its column."""
+
+    header: str
+    text: str
+    number: float | None = None  # the value to sort by; None in a text column
+    interval: str = ""
+    optional: bool = False  # whether its column is left out if all rows have the same text
+
+    @property
+    def full_text(self) -> str:
+        """The text, followed by the interval."""
+        return f"{self.text} {self.interval}" if self.interval else self.text
+
+
+def name_cell(summary: MethodSummary, results: ResultData, warning: str | None, with_seeds: bool = True) -> Cell:
+    """Return the method's name, annotated with its training seeds and anything that went wrong."""
+    checkpoints = results.checkpoints.get(summary.method, ())
+
+    remarks = []
+    if with_seeds and summary.n_runs > 1:
+        remarks.append(f"{summary.n_runs} seeds")
+    if n_untrained := sum(checkpoint.step == 0 for checkpoint in checkpoints):
+        remarks.append("UNTRAINED" if n_untrained == len(checkpoints) else f"{n_untrained} UNTRAINED")
+    if any(checkpoint.edited_code for checkpoint in checkpoints):
+        remarks.append("code edited")
+    if any(checkpoint.last_step < checkpoint.total_steps for checkpoint in checkpoints):
+        remarks.append("unfinished")
+    if summary.n_out_of_time:
+        remarks.append("out of time")
+    if not summary.legal:
+        remarks.append("ILLEGAL")
+    if warning is not None:
+        remarks.append(warning)
+
+    text = f"{summary.method} ({', '.join(remarks)})" if remarks else summary.method
+    return Cell("method", text)
+
+
+def score_cell(summary: MethodSummary, results: ResultData) -> Cell:
+    """Return the score. That of the naive method is 0 by definition, so it has no interval."""
+    if summary.score is None:
+        return Cell("score", NO_VALUE, math.nan)
+
+    margin = "" if summary.method == results.naive else _margin_text(summary.score, 2)
+    return Cell("score", f"{round(summary.score.mean, 2) + 0.0:.2f}", summary.score.mean, margin)  # never -0.00
+
+
+def objective_cell(summary: MethodSummary, results: ResultData) -> Cell:
+    """Return the mean objective, with its margin of error over the instances or, if it has several, training runs."""
+    mean = results.objective_label.natural(summary.objective.mean)
+    decimals = objective_decimals(results)
+    return Cell("objective", f"{mean:.{decimals}f}", mean, _margin_text(summary.objective, decimals))
+
+
+def comparison_cells(summary: MethodSummary, results: ResultData, reference: str) -> list[Cell]:
+    """Return the paired difference to the reference method, and the verdict that follows from its interval."""
+    header = f"difference to {reference}"
+    if summary.verdict is None:
+        text = "" if summary.method == reference else NO_VALUE
+        return [Cell(header, text, 0.0 if summary.method == reference else math.nan), Cell("verdict", text)]
+
+    difference = summary.difference
+    mean = results.objective_label.natural(difference.mean)
+
+    # For some objectives, the last digit is a large difference.
+    decimals = objective_decimals(results)
+    size = abs(mean) + (difference.margin if math.isfinite(difference.margin) else 0.0)
+    while 10**-MAX_DECIMALS < size < 10 ** (1 - decimals) and decimals < MAX_DECIMALS:
+        decimals += 1
+
+    difference_cell = Cell(header, f"{mean:+.{decimals}f}", mean, _margin_text(difference, decimals))
+    return [difference_cell, Cell("verdict", summary.verdict)]
+
+
+def main_cells(summary: MethodSummary, results: ResultData, reference: str) -> list[Cell]:
+    """Return the cells that follow the method's name in every format."""
+    return [
+        Cell("kind", summary.kind),
+        score_cell(summary, results),
+        objective_cell(summary, results),
+        *comparison_cells(summary, results, reference),
+        Cell("time (s)", _seconds_text(summary.wall), summary.wall),
+    ]
+
+
+def metric_cells(summary: MethodSummary, results: ResultData, brief: bool = False) -> list[Cell]:
+    """Return the cells of the problem's own columns; with `brief`, only those for a terminal."""
+    cells = []
+    for column, metric in zip(results.columns, summary.metrics, strict=True):
+        margin = round(metric.margin, column.digits)
+        interval = f"± {margin:,.{column.digits}f}" if margin > 0 else ""
+        if column.brief or not brief:
+            cells.append(Cell(column.header, f"{metric.mean:,.{column.digits}f}", metric.mean, interval, optional=True))
+    return cells
+
+
+def proof_cell(summary: MethodSummary) -> Cell:
+    """Return the number of plans that the method has proven optimal."""
+    if summary.n_proven == 0:
+        return Cell("proven optimal", "", 0)
+    return Cell("proven optimal", f"{summary.n_proven}/{summary.n_plans}", summary.n_proven)
+
+
+def detail_cells(summary: MethodSummary, results: ResultData, reference: str) -> list[Cell]:
+    """Return the cells that only the HTML report has room for."""
+    unit = gap_unit(results)
+    rankings = [
+        Cell(f"win rate against {reference}", f"{100 * summary.win_rate:.0f} %", summary.win_rate),
+        Cell("gap to best", unit.text(summary.gap), summary.gap),
+        Cell("IQM of gaps", unit.text(summary.gap_iqm), summary.gap_iqm),
+        Cell("best or tied", f"{100 * summary.best_fraction:.0f} %", summary.best_fraction),
+    ]
+    if not summary.valid:
+        rankings = [cell._replace(text=NO_VALUE) for cell in rankings]
+
+    costs = [
+        Cell("decisions", f"{summary.decisions:.1f}", summary.decisions),
+        Cell("CPU time (s)", _seconds_text(summary.cpu), summary.cpu),
+        Cell("peak memory (MB)", f"{summary.peak_mb:.3g}", summary.peak_mb),
+    ]
+    return [cell._replace(optional=True) for cell in (*rankings, *costs)]
+
+
+def without_constant_columns(rows: Sequence[Sequence[Cell]]) -> list[list[Cell]]:
+    """Return the rows without the columns that are empty, or optional and the same in several rows."""
+
+    def is_informative(column: Sequence[Cell]) -> bool:
+        texts = {cell.full_text for cell in column}
+        is_constant = len(column) > 1 and len(texts) == 1
+        return not texts <= {"", NO_VALUE} and not (column[0].optional and is_constant)
+
+    columns = [column for column in zip(*rows, strict=True) if is_informative(column)]
+    return [list(row) for row in zip(*columns, strict=True)]
+
+
+def objective_decimals(results: ResultData) -> int:
+    """Return the number of decimals with which all objectives of a table are shown."""
+    sizes = [abs(row.objective) for row in results.rows if math.isfinite(row.objective) and row.objective != 0]
+    n_whole_digits = math.floor(math.log10(np.median(sizes))) + 1 if sizes else 0
+    if n_whole_digits == -1:  # rates on either side of 0.1 should look alike
+        n_whole_digits = 0
+    return min(max(SIGNIFICANT_DIGITS - n_whole_digits, 0), MAX_DECIMALS)
+
+
+def _margin_text(interval: Interval, decimals: int) -> str:
+    """Return half the width of an interval; nothing if it has no width, or no ends."""
+    return f"± {interval.margin:.{decimals}f}" if 0 < interval.margin < math.inf else ""
+
+
+def _seconds_text(seconds: float) -> str:
+    """Return a time in at most six characters, without an exponent."""
+    if seconds < 0.01:
+        return f"{seconds:.4f}"
+    return f"{seconds:.3g}" if seconds < 100 else f"{seconds:.0f}"

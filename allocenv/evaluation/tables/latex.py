@@ -1,0 +1,63 @@
+"""Results as a table for a paper, with plain names and one kind of interval: that of a paired difference."""
+
+import textwrap
+from collections.abc import Iterable
+
+from allocenv.evaluation.analysis.result_data import ResultData
+from allocenv.evaluation.analysis.summary import MethodSummary, best_rule, choose_reference, scale_of, summarize
+from allocenv.evaluation.tables.columns import NO_VALUE, Cell, main_cells, name_cell, without_constant_columns
+from allocenv.evaluation.tables.text import count_instances, interval_units, table_title
+from allocenv.utils.errors import printable
+from allocenv.utils.escaping import latex_text
+
+NOTE_WIDTH = 80  # characters; a longer line would widen the table
+
+
+def latex_table(results: ResultData, reference: str | None = None) -> str:
+    """Return a `tabular`, with a note that explains its figures. It needs the package booktabs."""
+    results = results.final()
+    reference = choose_reference(results, reference)
+    rows = without_constant_columns([_row(summary, results, reference) for summary in summarize(results, reference)])
+    alignments = "".join("l" if cell.number is None or cell.header == "score" else "r" for cell in rows[0])
+    note_lines = [latex_text(line).replace("±", r"$\pm$") for line in textwrap.wrap(_note(results), NOTE_WIDTH)]
+
+    lines = [
+        f"% {printable(table_title(results))}",
+        rf"\begin{{tabular}}{{{alignments}}}",
+        r"\toprule",
+        _line(latex_text(cell.header) for cell in rows[0]),
+        r"\midrule",
+        *(_line(map(_cell_text, row)) for row in rows),
+        r"\bottomrule",
+        *(rf"\multicolumn{{{len(alignments)}}}{{l}}{{\footnotesize {text}}} \\" for text in note_lines),
+        r"\end{tabular}",
+    ]
+    return "\n".join(lines) + "\n"
+
+
+def _row(summary: MethodSummary, results: ResultData, reference: str) -> list[Cell]:
+    name = name_cell(summary, results, results.warnings.get(summary.method), with_seeds=False)
+    is_trained = summary.n_runs > 1 or summary.method in results.checkpoints
+    seeds = Cell("seeds", str(summary.n_runs) if is_trained else "", summary.n_runs)
+
+    _, score, objective, difference, _, seconds = main_cells(summary, results, reference)
+    return [name, seeds, score, objective._replace(interval=""), difference, seconds]
+
+
+def _note(results: ResultData) -> str:
+    sentences = [f"Objective: {results.objective_label}; mean of {count_instances(results)}."]
+    if scale_of(results) is not None:
+        sentences.append(f"Score: 0 is {results.naive}, and 1 is {best_rule(results)}, with which it is paired.")
+    if len(results.methods) > 1 and (units := interval_units(results)):
+        sentences.append(f"±: half the 95% interval of a paired difference, over {' and '.join(units)}.")
+    return " ".join(sentences)
+
+
+def _cell_text(cell: Cell) -> str:
+    if cell.number is None or cell.text in ("", NO_VALUE):
+        return latex_text(cell.text)
+    return "$" + cell.full_text.replace("±", r"\pm") + "$"  # for a true minus sign
+
+
+def _line(texts: Iterable[str]) -> str:
+    return " & ".join(texts) + r" \\"

@@ -1,0 +1,307 @@
+"""Results as a table with one row per method: for the terminal, and as Markdown.
+
+A problem's own `columns` follow the general ones. In a terminal, they are a second table.
+"""
+
+import itertools
+import math
+from collections.abc import Sequence
+
+import numpy as np
+from rich.console import Console
+from rich.table import Table
+
+from allocenv.agents.files.runs import CheckpointInfo
+from allocenv.evaluation import kinds
+from allocenv.evaluation.analysis.advice import advice_on_undecided
+from allocenv.evaluation.analysis.result_data import ResultData
+from allocenv.evaluation.analysis.summary import (
+    MethodSummary,
+    best_rule,
+    choose_reference,
+    has_scale_methods,
+    scale_of,
+    summarize,
+)
+from allocenv.evaluation.tables.columns import (
+    Cell,
+    main_cells,
+    metric_cells,
+    name_cell,
+    objective_decimals,
+    proof_cell,
+    without_constant_columns,
+)
+from allocenv.utils.console import WIDTH, print_lines, report_console, summary_table
+from allocenv.utils.escaping import markdown_code, markdown_text
+from allocenv.utils.provenance import machine
+
+
+def print_table(
+    results: ResultData, reference: str | None = None, console: Console | None = None, command: Sequence[str] = ()
+) -> None:
+    """Print the table, the notes of the evaluation, and its warnings. `command` is for `advice_on_undecided`."""
+    console = console or report_console()
+    console.print(terminal_table(results, reference, console.width))
+    console.print(" ".join(legend(results, reference)), highlight=False)
+    print_lines(console, advice_on_undecided(results, reference, command))
+    if results.columns:
+        console.print(_metrics_table(results))
+        console.print(results.note, highlight=False)
+
+    for note in [*footnotes(results), *results.details.get("notes", ())]:
+        console.print(note, soft_wrap=True)
+    for warning in describe_warnings(results):
+        console.print(f"Warning: {warning}", soft_wrap=True)
+
+
+def terminal_table(results: ResultData, reference: str | None = None, width: int = WIDTH) -> Table:
+    """Return a `rich` table of the general columns. The kind, and then the time, give way to names that would wrap."""
+    reference = choose_reference(results.final(), reference)
+    rows = [_terminal_row(summary, results, reference) for summary in summarize(results, reference)]
+
+    wider_console = report_console(width=width + 1)
+    for header in ("kind", "time (s)"):
+        if wider_console.measure(_rich_table("", rows)).maximum > width:
+            rows = [[cell for cell in row if cell.header != header] for row in rows]
+    return _rich_table(table_title(results), rows)
+
+
+def markdown_table(results: ResultData, reference: str | None = None) -> str:
+    """Return the table as Markdown, followed by the command, the method of measurement and the machine."""
+    rows = _document_rows(results, reference)
+    alignments = ["---" if cell.number is None else "---:" for cell in rows[0]]
+    table = "\n".join(map(_markdown_row, [_headers(rows), alignments, *_texts(rows)]))
+
+    machine_name = results.provenance.get("machine") or machine()
+    sentences = [
+        f"{results.instances}; {count_instances(results)}; {results.objective_label}; {machine_name}.",
+        *legend(results, reference),
+        results.note,
+        *footnotes(results),
+        *(f"Warning: {warning}" for warning in _checkpoint_warnings(results)),
+    ]
+    footer = " ".join(filter(None, sentences))
+    return f"{table}\n\n{markdown_code(results.command)}; {markdown_text(footer)}\n"
+
+
+def markdown_metrics_table(results: ResultData) -> str:
+    """Return only the problem's own columns as Markdown, without those that are the same in all rows."""
+    rows = [[Cell("method", summary.method), *metric_cells(summary, results)] for summary in summarize(results)]
+    rows = without_constant_columns(rows)
+    return markdown_grid(_headers(rows), _texts(rows)) + "\n"
+
+
+def markdown_grid(headers: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
+    """Return a Markdown table with names in its first column, and numbers in the others."""
+    alignments = ["---", *["---:"] * (len(headers) - 1)]
+    return "\n".join(map(_markdown_row, [headers, alignments, *rows]))
+
+
+def table_title(results: ResultData) -> str:
+    """Return the problem, the instances, the seeds and the objective in one line."""
+    return f"{results.problem}, {results.subject}: {count_instances(results)}; {results.objective_label}"
+
+
+def count_instances(results: ResultData) -> str:
+    """Return the size of the sample, such as `20 instances, 3 seeds`."""
+    n_instances = len(results.labels)
+    size = "1 instance" if n_instances == 1 else f"{n_instances} instances"
+    return f"{size}, {len(results.seeds)} seeds" if len(results.seeds) > 1 else size
+
+
+def legend(results: ResultData, reference: str | None = None) -> list[str]:
+    """Return the sentences that explain the score, the intervals and the verdicts."""
+    results = results.final()
+    if len(results.methods) == 1:
+        return [_describe_intervals(results)]
+
+    sentences = [_describe_scale(results), _describe_intervals(results)]
+    if any(summary.verdict == "undecided" for summary in summarize(results, reference)):
+        reference = choose_reference(results, reference)
+        sentences.append(f"Undecided: with {count_instances(results)}, a difference to {reference} may be chance.")
+    return sentences
+
+
+def interval_units(results: ResultData) -> list[str]:
+    """Return the names of the samples that the interval of a difference covers."""
+    units = []
+    if len(results.labels) > 1 and results.sources:
+        n_sources = len({results.sources.get(label, label) for label in results.labels})
+        units.append(f"the {n_sources} recordings from which the instances were cut")
+    elif len(results.labels) > 1:
+        units.append("instances")
+    elif len(results.seeds) > 1:
+        units.append("seeds")
+    if any(row.run > 0 for row in results.rows):
+        units.append("training seeds")
+    return units
+
+
+def footnotes(results: ResultData) -> list[str]:
+    """Return the sentences that belong under every table: the checkpoints, the bound and the time limits."""
+    sentences = []
+    if results.checkpoints:
+        steps = [f"{method}, {_describe_checkpoints(infos)}" for method, infos in results.checkpoints.items()]
+        sentences.append(f"Checkpoints: {'; '.join(steps)}.")
+
+    if len(results.bounds) == len(results.labels):
+        bound = results.objective_label.natural(float(np.mean([*results.bounds.values()])))
+        side = "above" if results.higher_is_better else "below"
+        sentences.append(f"Bound: no method can have a mean objective {side} {bound:.{objective_decimals(results)}f}.")
+
+    summaries = summarize(results)
+    for summary in summaries:
+        if summary.n_out_of_time:
+            sentences.append(
+                f"{summary.method} ran out of time in {summary.n_out_of_time} of {summary.n_plans} runs, and then "
+                "counts with the best plan that it had."
+            )
+
+    searches = [summary.method for summary in summaries if kinds.is_search(summary.method, summary.kind)]
+    limits = {row.limit for row in results.final().rows if row.method in searches and math.isfinite(row.limit)}
+    if limits:
+        seconds = " or ".join(f"{limit:g}" for limit in sorted(limits))
+        sentences.append(f"Searches get {seconds} s of counted work per instance. The times shown are measured.")
+    return sentences
+
+
+def describe_warnings(results: ResultData) -> list[str]:
+    """Return a sentence for each invalid method, and for each agent that is untrained, unfinished or outdated."""
+    sentences = [f"{method}: {warning.lower()}; it is not ranked." for method, warning in results.warnings.items()]
+
+    for method in results.methods:
+        illegal_rows = [row for row in results.rows if row.method == method and not row.legal]
+        if not illegal_rows:
+            continue
+
+        n_instances = len({row.instance for row in illegal_rows})
+        first = illegal_rows[0]
+        example = f", such as {first.instance}, {first.refused}" if first.refused else ""
+        sentences.append(f"{method}: ILLEGAL on {n_instances} of {len(results.labels)} instances{example}.")
+    return sentences + _checkpoint_warnings(results)
+
+
+def _checkpoint_warnings(results: ResultData) -> list[str]:
+    sentences = []
+    for method, checkpoints in results.checkpoints.items():
+        agent_name = kinds.agent_of(method)
+        if agent_name != method and results.checkpoints.get(agent_name) == checkpoints:
+            continue
+
+        run = "its run" if len(checkpoints) == 1 else "one of its runs"
+        shortest = min(checkpoints, key=lambda checkpoint: checkpoint.last_step - checkpoint.total_steps)
+        if shortest.last_step < shortest.total_steps:
+            progress = f"step {shortest.last_step:,} of {shortest.total_steps:,}"
+            sentences.append(f"{method}: {run} is unfinished, at {progress}. The same `train` command resumes it.")
+
+        edited_parts = sorted({part for checkpoint in checkpoints for part in checkpoint.edited_code})
+        if edited_parts:
+            sentences.append(
+                f"{method}: the code of {', '.join(edited_parts)} has been edited since {run} began. "
+                "These are the old weights in the new code."
+            )
+
+        earliest = min(checkpoints, key=lambda checkpoint: checkpoint.step)
+        if earliest.step == 0:
+            advice = (
+                " For the latest ones, evaluate RUN/checkpoints/last, with --agent for each further run."
+                if earliest.last_step > 0
+                else ""
+            )
+            sentences.append(f"{method}: these are the weights of step 0, from before {run} trained them.{advice}")
+    return sentences
+
+
+def _describe_scale(results: ResultData) -> str:
+    rule = best_rule(results)
+    if scale_of(results) is not None:
+        return f"Score: 0 is {results.naive}, and 1 is the best rule, {rule}."
+    if has_scale_methods(results):
+        return f"No score: with {count_instances(results)}, {rule} is not clearly better than {results.naive}."
+    if results.rules:
+        return f"No score: it needs valid results of {', '.join(results.rules)} and {results.naive}."
+    return "No score: the problem has no best rule."
+
+
+def _describe_intervals(results: ResultData) -> str:
+    units = interval_units(results)
+    if not units:
+        return "A single instance gives no interval."
+
+    scope = "" if len(results.labels) > 1 else ", so verdicts hold only for this instance"
+    sentence = f"±: half the 95 % interval (Student's t) over {' and '.join(units)}{scope}."
+    if len(units) > 1:
+        sentence += " That of an objective with several training seeds is over these alone."
+    return sentence
+
+
+def _describe_checkpoints(checkpoints: Sequence[CheckpointInfo]) -> str:
+    first = min(checkpoint.step for checkpoint in checkpoints)
+    last = max(checkpoint.step for checkpoint in checkpoints)
+    steps = f"step {first:,}" if first == last else f"steps {first:,} to {last:,}"
+
+    if all(checkpoint.is_best for checkpoint in checkpoints):
+        return f"best at {steps}"
+    if all(checkpoint.step == checkpoint.last_step for checkpoint in checkpoints):
+        return f"last at {steps}"
+    return steps
+
+
+def _terminal_row(summary: MethodSummary, results: ResultData, reference: str) -> list[Cell]:
+    # The warning itself would make the column too wide; it is printed below the table.
+    name = name_cell(summary, results, "NOT RANKED" if summary.method in results.warnings else None)
+    kind, score, objective, *others = main_cells(summary, results, reference)
+
+    # The spread between instances says nothing about a difference, and a score includes that between training runs.
+    if summary.n_runs == 1 or summary.score is not None:
+        objective = objective._replace(interval="")
+    return [name, kind, score, objective, *others]
+
+
+def _metrics_table(results: ResultData) -> Table:
+    """Return a `rich` table of the problem's own columns."""
+    rows = [[Cell("method", row.method), *metric_cells(row, results, brief=True)] for row in summarize(results)]
+    return _rich_table("", rows)
+
+
+def _document_rows(results: ResultData, reference: str | None) -> list[list[Cell]]:
+    """Return the rows of the Markdown table."""
+    reference = choose_reference(results.final(), reference)
+
+    rows = []
+    for summary in summarize(results, reference):
+        name = name_cell(summary, results, results.warnings.get(summary.method))
+        cells = main_cells(summary, results, reference)
+        rows.append([name, *cells, proof_cell(summary), *metric_cells(summary, results)])
+    return without_constant_columns(rows)
+
+
+def _rich_table(title: str, rows: Sequence[Sequence[Cell]]) -> Table:
+    """Return a compact table in which the numbers stand below each other, whether or not they have an interval."""
+    columns = list(zip(*without_constant_columns(rows), strict=True))
+    has_intervals = [any(cell.interval for cell in column) for column in columns]
+
+    texts = []
+    for column, is_padded in zip(columns, has_intervals, strict=True):
+        width = max(len(cell.text) for cell in column) if is_padded else 0
+        texts.append([cell._replace(text=cell.text.rjust(width)).full_text for cell in column])
+
+    table = summary_table(title, [column[0].header for column in columns], zip(*texts, strict=True))
+    table.collapse_padding = True
+    table.pad_edge = False
+    for rich_column in itertools.compress(table.columns, has_intervals):
+        rich_column.justify = "left"
+    return table
+
+
+def _headers(rows: Sequence[Sequence[Cell]]) -> list[str]:
+    return [cell.header for cell in rows[0]]
+
+
+def _texts(rows: Sequence[Sequence[Cell]]) -> list[list[str]]:
+    return [[cell.full_text for cell in row] for row in rows]
+
+
+def _markdown_row(texts: Sequence[str]) -> str:
+    return f"| {' | '.join(map(markdown_text, texts))} |"

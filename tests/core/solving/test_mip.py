@@ -1,0 +1,77 @@
+"""SciPy's branch and bound follows the current clock, and prints nothing."""
+
+import ctypes
+import os
+import platform
+
+import numpy as np
+import pytest
+import scipy.optimize
+from scipy.optimize import Bounds, LinearConstraint
+
+from allocenv.core.solving.clock import counted, perf_counter
+from allocenv.core.solving.mip import NODES_PER_SECOND, run_milp
+
+# A knapsack with a capacity of 14. The best choice is all items but the first.
+KNAPSACK = {
+    "constraints": LinearConstraint(np.array([[5.0, 7.0, 4.0, 3.0]]), -np.inf, 14.0),
+    "integrality": np.ones(4),
+    "bounds": Bounds(0, 1),
+}
+COST = -np.array([8.0, 11.0, 6.0, 4.0])
+
+
+@pytest.fixture
+def milp_options(monkeypatch):
+    """The options of each call to SciPy's `milp`."""
+    calls = []
+    milp = scipy.optimize.milp
+
+    def recording_milp(*args, options, **kwargs):
+        calls.append(options)
+        return milp(*args, **kwargs)
+
+    monkeypatch.setattr(scipy.optimize, "milp", recording_milp)
+    return calls
+
+
+def test_the_optimum_is_found():
+    result = run_milp(COST, 10.0, **KNAPSACK)
+
+    assert result.fun == -21.0
+    assert result.x.tolist() == [0, 1, 1, 1]
+
+
+@pytest.mark.wall_clock
+def test_under_the_wall_clock_the_limit_is_in_seconds(milp_options):
+    run_milp(COST, 2.0, **KNAPSACK)
+
+    assert milp_options == [{"time_limit": 2.0, "mip_rel_gap": 0.0}]
+
+
+def test_under_the_counted_clock_the_limit_is_in_nodes(milp_options):
+    with counted():
+        start = perf_counter()
+        result = run_milp(COST, 2.0, **KNAPSACK)
+        elapsed = perf_counter() - start
+
+    assert milp_options[0]["node_limit"] == 2.0 * NODES_PER_SECOND
+    assert elapsed >= result.mip_node_count / NODES_PER_SECOND
+
+
+@pytest.mark.skipif(platform.libc_ver()[0] != "glibc", reason="needs dlopen, and the stdout of glibc")
+def test_only_the_output_of_the_compiled_solver_is_suppressed(monkeypatch, capfd):
+    libc = ctypes.CDLL(None)
+    milp = scipy.optimize.milp
+
+    def noisy_milp(*args, **kwargs):
+        libc.puts(b"from the solver")
+        os.write(1, b"from another thread\n")  # such as the report of a planner that has not waited for this solver
+        return milp(*args, **kwargs)
+
+    monkeypatch.setattr(scipy.optimize, "milp", noisy_milp)
+    run_milp(COST, 1.0, **KNAPSACK)
+
+    libc.puts(b"from C afterwards")
+    libc.fflush(None)
+    assert capfd.readouterr().out == "from another thread\nfrom C afterwards\n"

@@ -1,0 +1,41 @@
+"""The values that the report's charts show."""
+
+import re
+from dataclasses import replace
+
+import numpy as np
+import pytest
+
+from allocenv.core.reporting.rows import Row
+from allocenv.evaluation.report.charts import _time_and_gap_by_limit, plot_gap_over_time
+from allocenv.evaluation.results import Results
+
+
+def results_with(best, other):
+    """Return the results of two methods on one instance, whose objective starts at 1."""
+    rows = [
+        Row(method, "i", start=1.0, objective=objective, bound=-np.inf, decisions=1, legal=True, wall=0.5, cpu=0.5)
+        for method, objective in {"best": best, "other": other}.items()
+    ]
+    return Results("vm", "test", "fragment rate", rows, kinds={})
+
+
+@pytest.mark.parametrize(
+    ("best", "other", "expected_gap"),
+    [(0.5, 0.6, 20.0), (0.001, 0.101, 0.1)],
+    ids=["a percentage", "a difference if the best is near zero"],
+)
+def test_the_gap_over_time_has_the_unit_of_the_table(best, other, expected_gap):
+    seconds, gaps = _time_and_gap_by_limit(results_with(best, other), "other")
+
+    assert seconds == [0.5]
+    assert gaps == [pytest.approx(expected_gap)]
+
+
+def test_a_narrow_range_of_times_is_labelled_only_at_powers_of_ten():
+    results = results_with(0.5, 0.6)
+    results = replace(results, rows=[replace(results.rows[0], wall=0.013), replace(results.rows[1], wall=0.072)])
+
+    time_axis = plot_gap_over_time(results, ["best", "other"]).partition("measured seconds")[0]
+
+    assert re.findall(r">([^<>]+)</text>", time_axis) == ["0.01", "0.1"]

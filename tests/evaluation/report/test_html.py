@@ -1,0 +1,302 @@
+"""The HTML report is self-contained, sortable and accessible, and its summary opens with the user's agents."""
+
+import re
+from dataclasses import replace
+from html import unescape
+from pathlib import Path
+
+import numpy as np
+import pytest
+from matplotlib.figure import Figure
+
+from allocenv.core.reporting.rows import Row
+from allocenv.core.reporting.score import ObjectiveLabel, Scale
+from allocenv.evaluation import kinds
+from allocenv.evaluation.files.result_files import PICTURE
+from allocenv.evaluation.report.charts import CurveGroup, LearningCurve
+from allocenv.evaluation.report.html import SavedEvaluation, render_report
+from allocenv.evaluation.results import Results
+from tests.support.browser import browse
+
+PROBLEMS = ("vm", "storage", "task", "budget")
+N_INSTANCES = 12
+TIME_LIMITS = (0.01, 0.1, 1.0)
+N_CHARTS = 4 * len(PROBLEMS) + 2  # four for each problem, and the learning curve by decisions and by minutes
+
+# From the best method to the worst.
+KIND_BY_METHOD = {
+    "annealing": kinds.SEARCH,
+    "exact": kinds.EXACT,
+    "planner": kinds.PLANNER,
+    "two_stage": kinds.PRETRAINED,
+    "greedy": kinds.NAIVE,
+    "oracle_search": kinds.ORACLE,
+    "first_fit": kinds.RULE,
+    "best_fit": kinds.RULE,
+    "random <b>": kinds.NAIVE,
+    "peek": kinds.RULE,
+}
+
+SORT_AND_MEASURE = """
+const table = document.querySelector("table.sortable");
+const headers = table.tHead.rows[0].cells;
+const methods = () => [...table.tBodies[0].rows].map((row) => row.cells[0].textContent);
+const sortBy = (column) => {
+  headers[column].querySelector("button").click();
+  return methods();
+};
+
+const charts = [...document.querySelectorAll("figure svg")];
+const partsOutside = (svg) => {
+  const frame = svg.getBoundingClientRect();
+  return [...svg.querySelectorAll("text, g:not([clip-path]) > use")].filter((part) => {
+    const box = part.getBoundingClientRect();
+    return box.left < frame.left - 1 || box.right > frame.right + 1
+        || box.top < frame.top - 1 || box.bottom > frame.bottom + 1;
+  }).map((part) => part.outerHTML);
+};
+
+setResult({
+  initial: methods(),
+  byName: sortBy(0),
+  byObjective: sortBy(3),
+  byObjectiveAgain: sortBy(3),
+  nameSort: headers[0].getAttribute("aria-sort"),
+  objectiveSort: headers[3].getAttribute("aria-sort"),
+  tableScrolls: table.offsetWidth > table.parentElement.clientWidth,
+  chartWidths: charts.map((svg) => svg.getBoundingClientRect().width),
+  partsOutside: charts.flatMap(partsOutside),
+  clippedMarkers: charts.flatMap((svg) => [...svg.querySelectorAll("g[clip-path] > use")]).length,
+});
+"""
+
+RUN_AXE = """
+axe.run(document).then((audit) => setResult({
+  dark: matchMedia("(prefers-color-scheme: dark)").matches,
+  passedChecks: audit.passes.length,
+  violations: audit.violations.map(({impact, id, nodes}) => ({impact, id, html: nodes[0].html.slice(0, 200)})),
+}));
+"""
+
+
+def make_row(method, instance, objective, **fields):
+    defaults = {"start": 0.6, "bound": 0.2, "decisions": 5, "legal": True, "wall": 0.1, "cpu": 0.1, "peak_mb": 1.5}
+    return Row(method=method, instance=instance, objective=objective, **defaults | fields)
+
+
+def random_results(problem, seed):
+    """Return noisy results of all methods. Those that use their time are run with several limits."""
+    rng = np.random.default_rng(seed)
+    labels = [f"i{index}" for index in range(N_INSTANCES)]
+
+    rows = []
+    for limit in TIME_LIMITS:
+        for rank, (method, kind) in enumerate(KIND_BY_METHOD.items()):
+            if limit < max(TIME_LIMITS) and kind not in kinds.ANYTIME:
+                continue
+
+            for label in labels:
+                objective = 0.3 + 0.02 * rank / limit**0.1 + float(rng.normal(0, 0.01))
+                rows.append(make_row(method, label, objective, wall=limit * (rank + 1) / 10, cpu=limit, limit=limit))
+
+    return Results(
+        problem=problem,
+        instances="test",
+        objective="an objective",
+        rows=rows,
+        kinds=KIND_BY_METHOD,
+        naive="random <b>",
+        rules=("first_fit",),
+        warnings={"peek": "READS THE FUTURE"},
+        fingerprints={label: f"{index:016x}" for index, label in enumerate(labels)},
+        provenance={"command": f"allocenv evaluate {problem}", "machine": "2 x something", "seed": 0},
+        pictures={PICTURE: "The instance i0 under the best plan."},
+    )
+
+
+@pytest.fixture(scope="module")
+def report(tmp_path_factory):
+    """The file of a report on four evaluations and one training run."""
+    folder = tmp_path_factory.mktemp("report")
+    Figure(figsize=(6, 3)).savefig(folder / PICTURE)
+
+    evaluations = [SavedEvaluation(random_results(problem, seed), folder) for seed, problem in enumerate(PROBLEMS)]
+    costs = np.array([[0.5], [0.4], [0.35]])
+    curve = LearningCurve("two_stage", 50_000 * np.arange(3), np.arange(3.0), costs, best=costs[-1], last=costs[-1])
+    group = CurveGroup("vm", ObjectiveLabel("fragment rate"), [curve], {"greedy": 0.42}, scale=Scale(0.42, 0.36))
+
+    file = folder / "report.html"
+    file.write_text(render_report(evaluations, [group]), "utf-8")
+    return file
+
+
+@pytest.mark.slow
+def test_the_report_is_small_and_needs_no_network(report):
+    html = report.read_text("utf-8")
+    without_local_urls = html.replace("http://www.w3.org", "").replace('src="data:', "").replace('href="data:', "")
+
+    assert len(html) < 5e6
+    assert "http:" not in without_local_urls
+    assert "https:" not in without_local_urls
+    assert "src=" not in without_local_urls
+
+
+def test_the_report_contains_the_results(report):
+    html = report.read_text("utf-8")
+
+    for text in ("annealing", "READS THE FUTURE", "reads the future", "random &lt;b&gt;", "allocenv evaluate storage"):
+        assert text in html
+    assert "<b>" not in html
+    assert html.count("<svg") == N_CHARTS
+    assert ">100,000<" in html
+    assert html.count("<img alt=") == len(PROBLEMS)
+
+
+def test_the_report_opens_with_the_scores_and_the_curves(report):
+    opening, _, _ = report.read_text("utf-8").partition("</section>")
+
+    assert opening.count("score: 0 is the naive method") == len(PROBLEMS)
+    assert "decisions of training" in opening
+
+
+def test_the_report_explains_the_kinds_that_it_shows(report):
+    html = report.read_text("utf-8")
+
+    assert "Oracle: knows the future." in html
+    assert kinds.DESCRIPTIONS[kinds.PUBLISHED] not in html
+
+
+# The summary
+
+SUMMARY_KINDS = {"mine": kinds.YOURS, "mine_sampled": kinds.YOURS, "oracle_x": kinds.ORACLE, "annealing": kinds.SEARCH}
+
+
+def results_of(**objectives_by_method):
+    rows = [
+        make_row(method, f"i{index}", objective)
+        for method, objectives in objectives_by_method.items()
+        for index, objective in enumerate(objectives)
+    ]
+    return Results("vm", "test", "fragment rate", rows, SUMMARY_KINDS, naive="greedy", rules=("best_fit",))
+
+
+@pytest.fixture
+def summary_of(tmp_path, monkeypatch):
+    """A function that returns the rows of a report's summary, each as a mapping from header to text."""
+    monkeypatch.setattr(
+        "allocenv.evaluation.report.html._evaluation_charts", lambda results, methods: []
+    )  # they are slow
+
+    def cell_texts(html_row):
+        cells = re.findall(r"<t[hd]\b.*?</t[hd]>", html_row, re.S)
+        return [" ".join(unescape(re.sub(r"<.*?>", "", cell)).split()) for cell in cells]
+
+    def read_summary(results, reference=None):
+        html = render_report([SavedEvaluation(results, tmp_path)], reference=reference)
+        first_table = html.partition('<h2 id="summary">')[2].partition("</table>")[0]
+        headers, *rows = map(cell_texts, re.findall(r"<tr>.*?</tr>", first_table, re.S))
+        return [dict(zip(headers, row, strict=True)) for row in rows]
+
+    return read_summary
+
+
+def test_the_summary_shows_the_users_agent_beside_the_best_rule(summary_of):
+    results = results_of(
+        oracle_x=[0.1, 0.1], annealing=[0.2, 0.2], best_fit=[0.3, 0.3], mine=[0.399, 0.401], greedy=[0.499, 0.501]
+    )
+
+    assert summary_of(results) == [
+        {
+            "evaluation": "vm: test",
+            "measure": "fragment rate, lower is better",
+            "sample": "2 instances",
+            "method": "mine",
+            "score": "0.50 ± 0.06",
+            "objective": "0.4000 ± 0.0127",
+            "compared with": "best_fit",
+            "difference": "+0.1000 ± 0.0127",
+            "verdict": "worse",
+        }
+    ]
+
+
+@pytest.mark.parametrize(
+    ("objectives", "verdict"),
+    [([0.1, 0.401], "better"), ([0.3, 0.601], "worse"), ([0.1, 0.45], "undecided"), ([0.2, 0.5], "undecided")],
+)
+def test_the_verdict_follows_the_interval_of_the_paired_difference(summary_of, objectives, verdict):
+    (row,) = summary_of(results_of(best_fit=[0.2, 0.5], mine=objectives))
+    assert row["verdict"] == verdict
+
+
+def test_the_users_agents_are_not_compared_with_each_other(summary_of):
+    rows = summary_of(results_of(mine=[0.2], mine_sampled=[0.1], annealing=[0.3]))
+
+    assert [row["method"] for row in rows] == ["mine_sampled", "mine"]
+    assert [row["compared with"] for row in rows] == ["annealing"] * 2
+
+
+def test_a_method_with_a_warning_neither_wins_nor_is_the_one_to_beat(summary_of):
+    results = results_of(mine=[0.1], best_fit=[0.2], greedy=[0.3])
+    (row,) = summary_of(replace(results, warnings=dict.fromkeys(["mine", "best_fit"], "READS THE FUTURE")))
+
+    assert row["method"] == "mine (READS THE FUTURE)"
+    assert row["compared with"] == "greedy"
+    assert row["verdict"] == "–"
+
+
+@pytest.mark.parametrize("others", [{}, {"oracle_x": [0.05]}])
+def test_an_agent_without_baselines_gets_no_verdict(summary_of, others):
+    (row,) = summary_of(results_of(mine=[0.1], **others))
+    assert row["compared with"] == row["verdict"] == ""
+
+
+def test_without_an_agent_the_summary_shows_the_best_method_whatever_the_reference(summary_of):
+    results = results_of(oracle_x=[0.1], annealing=[0.2], best_fit=[0.3], greedy=[0.4])
+    (row,) = summary_of(results, reference="greedy")
+
+    assert row["method"] == "annealing"
+    assert row["compared with"] == "best_fit"
+
+
+# In a browser
+
+
+@pytest.mark.slow
+def test_the_page_loads_without_errors_its_tables_sort_and_its_charts_fit(report):
+    page, errors = browse(report, SORT_AND_MEASURE)
+
+    assert errors == []
+
+    assert page["byName"] == sorted(page["initial"], key=str.lower)
+    assert page["byObjective"] == page["initial"]  # the table starts with the best method
+    assert page["byObjectiveAgain"] == page["initial"][::-1]
+    assert page["objectiveSort"] == "descending"
+    assert page["nameSort"] is None
+    assert not page["tableScrolls"]
+
+    assert len(page["chartWidths"]) == N_CHARTS
+    assert min(page["chartWidths"]) > 200
+    assert page["partsOutside"] == []
+    assert page["clippedMarkers"] == 0
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("dark", [False, True])
+def test_the_page_has_no_serious_accessibility_violation(report, dark):
+    axe = pytest.importorskip("axe_core_python", reason="needs axe-core-python (extra dev)")
+    axe_code = (Path(axe.__file__).parent / "axe.min.js").read_text("utf-8").replace("</script", "<\\/script")
+
+    audit = browse(report, f"{axe_code};{RUN_AXE}", dark).result
+
+    assert audit["dark"] == dark
+    assert audit["passedChecks"] > 15
+    assert [violation for violation in audit["violations"] if violation["impact"] in ("serious", "critical")] == []
+
+
+@pytest.mark.slow
+def test_the_browser_helper_reports_script_errors(tmp_path):
+    file = tmp_path / "bad.html"
+    file.write_text("<html><body><script>nowhere();</script></body></html>")
+
+    assert "nowhere is not defined" in browse(file, "setResult({});").errors[0]

@@ -1,0 +1,226 @@
+"""Methods that read the future, or were trained on the evaluation instances, are caught."""
+
+from dataclasses import dataclass
+from itertools import islice
+
+import numpy as np
+import pytest
+
+import allocenv
+from allocenv.agents.config import RunConfig
+from allocenv.agents.loading.trained import TrainedAgent
+from allocenv.agents.loading.training_data import trained_on
+from allocenv.core.batch import Batch
+from allocenv.core.solving.solver import Solution, SolverOptions
+from allocenv.evaluation.running.leakage import (
+    NOT_REPRODUCIBLE,
+    READS_THE_FUTURE,
+    REWARDS_READ_TEST_DATA,
+    leakage_warnings,
+    reads_the_future,
+    rewards_read_held_out,
+)
+from allocenv.evaluation.running.runner import evaluate_method
+from allocenv.heuristics import GENERAL_SOLVERS
+from allocenv.problems.registry import PROBLEMS, make_problem, solvers_of
+from allocenv.problems.storage.instances.sets import Window
+from allocenv.utils.hashing import fingerprint
+from tests.support.toy_problem import Toy
+from tests.support.training import untrained_agent
+
+# An instance of `HiddenWeather`: the capacities of the two bins, and tomorrow's weather.
+WEATHER = 2  # its index
+SUNNY = np.array([2, 1, 1])
+STORMY = np.array([2, 1, 2])
+
+
+@dataclass(frozen=True)
+class HiddenWeather(Toy):
+    """The toy problem with a third number in each instance, which no observation shows."""
+
+    def sample_instance(self, rng):
+        return rng.integers(1, 3, 3)
+
+    def reset_row(self, state, row, instance):
+        super().reset_row(state, row, instance[:WEATHER])
+
+    def resample_future(self, instance, rng):
+        return np.array([*instance[:WEATHER], 3 - instance[WEATHER]])
+
+
+class RevealedWeather(HiddenWeather):
+    """The first step reveals the weather, as the room in the second bin."""
+
+    def reset_row(self, state, row, instance):
+        super().reset_row(state, row, instance)
+        self.__dict__["weather"] = instance[WEATHER]
+
+    def step(self, state, actions, out, lo, hi):
+        super().step(state, actions, out, lo, hi)
+        state.room[0, 1] = self.__dict__["weather"]
+
+    def for_instances(self, instances):
+        return RevealedWeather()  # each episode needs its own weather
+
+
+def plan_of(actions, objective=0.0):
+    return Solution(np.array(actions, np.int32), objective)
+
+
+def peek_at_the_weather(problem, instance, options):
+    return plan_of([[0, instance[WEATHER] - 1]])
+
+
+def instances_of(problem, set_name, limit=None):
+    return [instance for _, instance in islice(problem.instance_set(set_name), limit)]
+
+
+def first_observation(problem, instance):
+    batch = Batch(problem.for_instances([instance]), 1)
+    batch.load([instance])
+    return batch.observe()
+
+
+def test_a_method_that_uses_hidden_data_is_caught():
+    warnings = leakage_warnings(HiddenWeather(), [SUNNY, STORMY], {"peek": peek_at_the_weather})
+
+    assert warnings == {"peek": READS_THE_FUTURE}
+    assert reads_the_future(HiddenWeather(), [SUNNY], peek_at_the_weather)
+
+
+def test_a_method_that_uses_only_observations_passes():
+    methods = {name: GENERAL_SOLVERS[name].solver for name in ("first_fit", "random")}
+    assert leakage_warnings(HiddenWeather(), [SUNNY, STORMY], methods) == {}
+
+
+def test_an_irreproducible_method_gets_its_own_warning():
+    own_rng = np.random.default_rng(0)
+
+    def ignore_the_given_rng(problem, instance, options):
+        return plan_of([[own_rng.integers(3), 0] for _ in range(8)])
+
+    assert leakage_warnings(HiddenWeather(), [SUNNY], {"noisy": ignore_the_given_rng}) == {"noisy": NOT_REPRODUCIBLE}
+
+
+def test_oracles_are_exempt():
+    assert leakage_warnings(HiddenWeather(), [SUNNY], {"oracle_peek": peek_at_the_weather}) == {}
+
+
+def test_a_method_may_react_to_what_it_has_observed():
+    def react_in_the_second_step(problem, instance, options):
+        return plan_of([[0, 0], [1, instance[WEATHER] - 1]])
+
+    assert not reads_the_future(RevealedWeather(), [SUNNY], react_in_the_second_step)
+
+
+def test_a_problem_without_hidden_data_has_no_leakage():
+    def read_the_instance(problem, instance, options):
+        return plan_of([[0, instance[0] - 1]])
+
+    assert not reads_the_future(Toy(), [SUNNY[:WEATHER]], read_the_instance)
+
+
+def test_the_replay_finds_a_plan_that_the_environment_refuses():
+    def use_the_full_bin(problem, instance, options):
+        return plan_of([[0, 1]], objective=-9.0)
+
+    row = evaluate_method(Toy(), "label", np.array([1, 0]), "cheat", use_the_full_bin, SolverOptions(1.0, None))
+
+    assert not row.legal
+    assert row.objective == 0
+
+
+def test_training_on_the_evaluation_instances_is_caught():
+    @dataclass(frozen=True)
+    class ThreeInstances(Toy):
+        offset: int = 0
+
+        def sample_instance(self, rng):
+            return np.array([1, 1 + int(rng.integers(3)) + self.offset])
+
+    evaluation_instances = [np.array([1, 2]), np.array([1, 3])]
+
+    assert trained_on(Toy(), ThreeInstances(), evaluation_instances, seed=0)
+    assert not trained_on(Toy(), ThreeInstances(offset=10), evaluation_instances, seed=0)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", PROBLEMS)
+def test_training_samples_no_instance_of_the_test_set(name):
+    problem = make_problem(name)
+    assert not trained_on(problem, problem, instances_of(problem, "test"), seed=0)
+
+
+@pytest.mark.parametrize(
+    ("name", "test_set", "validation_set"),
+    [
+        *((name, "test", "validation") for name in PROBLEMS),
+        pytest.param("vm", "t1", "t1_validation", marks=pytest.mark.data),
+    ],
+)
+def test_the_sets_for_testing_and_for_tuning_are_disjoint(name, test_set, validation_set):
+    problem = make_problem(name)
+    test_fingerprints = set(map(fingerprint, instances_of(problem, test_set)))
+
+    assert test_fingerprints.isdisjoint(map(fingerprint, instances_of(problem, validation_set)))
+
+
+STORAGE_RULES = ("lru_p05", "frequency", "cde", "heat")  # they have no role in the planner
+
+
+@pytest.mark.parametrize(
+    ("name", "params"),
+    [("storage", {}), ("task", {}), ("task", {"action": "entity"}), ("budget", {}), ("voting", {})],
+)
+def test_the_built_in_rules_do_not_read_the_future(name, params):
+    problem = make_problem(name, **params)
+    instances = instances_of(problem, "test", limit=1)
+    rules = {
+        rule_name: spec.solver
+        for rule_name, spec in solvers_of(problem).items()
+        if spec.role == "quick" or rule_name in STORAGE_RULES
+    }
+
+    assert leakage_warnings(problem.for_instances(instances), instances, rules, seconds=0.2) == {}
+
+
+def let_rewards_see_whole_traces(monkeypatch):
+    monkeypatch.setattr(Window, "horizon", property(lambda window: len(window.trace)))
+
+
+@pytest.mark.parametrize("mode", ["placement", "migration"])
+def test_rewards_that_look_beyond_the_first_half_are_caught(mode, monkeypatch):
+    params = {"mode": mode, "source": "usr_0", "max_requests": 1_000, "episode": 200}
+    assert not rewards_read_held_out(make_problem("storage", **params))
+
+    let_rewards_see_whole_traces(monkeypatch)
+    assert rewards_read_held_out(make_problem("storage", **params))
+
+
+@pytest.mark.slow
+def test_an_evaluation_does_not_rank_an_agent_whose_rewards_have_read_the_test_data(monkeypatch):
+    params = {"source": "usr_0", "max_requests": 1_000}
+    config = RunConfig.load("storage/two_stage", {f"params.{name}": value for name, value in params.items()})
+    agents = {"mine": TrainedAgent(config, untrained_agent(config).weights(), "mine")}
+    assert allocenv.evaluate("storage", agents, against=[], **params).warnings == {}
+
+    let_rewards_see_whole_traces(monkeypatch)
+    assert allocenv.evaluate("storage", agents, against=[], **params).warnings == {"mine": REWARDS_READ_TEST_DATA}
+
+
+@pytest.mark.parametrize("name", ["storage", "task", "budget", "voting"])
+def test_a_resampled_future_differs_but_starts_the_same(name):
+    problem = make_problem(name)
+    (instance,) = instances_of(problem, "test", limit=1)
+
+    variant = problem.resample_future(instance, np.random.default_rng(0))
+
+    assert fingerprint(variant) != fingerprint(instance)
+    assert all(map(np.array_equal, first_observation(problem, variant), first_observation(problem, instance)))
+
+
+def test_an_honest_rule_passes_on_instances_of_different_sizes():
+    """The action that waits has the last index, which must be the same in planning and in the check."""
+    results = allocenv.evaluate("task", against="greedy", limit=4, n_entities=(30, 100), n_slots=(3, 8))
+
+    assert results.warnings == {}
