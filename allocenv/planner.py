@@ -18,7 +18,7 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.core import Instance, Problem
-from allocenv.core.solving.clock import is_counted, perf_counter
+from allocenv.core.solving import clock
 from allocenv.core.solving.replay import replay
 from allocenv.core.solving.solver import BOUND_TOLERANCE, Solution, Solver, SolverOptions, SolverSpec
 from allocenv.utils.cores import usable_cores
@@ -101,7 +101,7 @@ def run_portfolio(
     if all(spec.role in ("none", "external") for spec in solvers.values()):
         raise NoPlanError("No solver of this problem takes part in planning. Compare them with `evaluate` instead.")
 
-    if is_counted():
+    if clock.is_counted():
         workers = 1  # several threads would advance the counted clock in an unpredictable order
     portfolio = _Portfolio(problem, instance, solvers, seconds, seed, workers or usable_cores(), listener)
     return portfolio.run()
@@ -152,7 +152,7 @@ class _Portfolio:
         self.workers = workers
         self.listener = listener
 
-        self.start_time = perf_counter()
+        self.start_time = clock.now()
         self.lock = threading.Lock()
         self.proven = threading.Event()
         self.failures: dict[str, str] = {}  # solver -> reason
@@ -183,7 +183,7 @@ class _Portfolio:
             self._search(self._seconds_left())
 
         # An interrupt moves the clock far forward, so cap the duration.
-        self.result.seconds = min(perf_counter() - self.start_time, self.time_limit)
+        self.result.seconds = min(clock.now() - self.start_time, self.time_limit)
         self._validate_result()
         return self.result
 
@@ -191,7 +191,7 @@ class _Portfolio:
         return [name for name, spec in self.solvers.items() if spec.role == role]
 
     def _seconds_left(self) -> float:
-        return self.time_limit - (perf_counter() - self.start_time)
+        return self.time_limit - (clock.tick() - self.start_time)
 
     def _search(self, seconds: float) -> None:
         """Run the anytime solvers on all workers, repeating them if there are more workers than solvers."""
@@ -294,7 +294,7 @@ class _Portfolio:
 
         cost = float(replayed.costs[-1])
         rank = (float(replayed.cut_off), *self.problem.sort_key(replayed.costs, replayed.rewards))  # finished first
-        elapsed = perf_counter() - self.start_time
+        elapsed = clock.now() - self.start_time
 
         with self.lock:
             improves = rank < self.best_rank and not np.allclose(rank, self.best_rank, rtol=0.0, atol=RANK_TOLERANCE)

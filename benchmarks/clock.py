@@ -14,7 +14,7 @@ import numpy as np
 
 import allocenv
 from allocenv.core import Instance, Problem
-from allocenv.core.solving.clock import counted, perf_counter
+from allocenv.core.solving import clock
 from allocenv.core.solving.solver import Solver, SolverOptions
 from allocenv.evaluation.inputs.baselines import available_baselines
 
@@ -59,10 +59,10 @@ class Run(NamedTuple):
     def times(self, seconds: float) -> tuple[float, float]:
         """Return the measured and the counted seconds that the run takes with this limit."""
         options = SolverOptions(seconds, np.random.default_rng(0))
-        with counted():
+        with clock.counted():
             start_time = time.process_time()
             self.solver(self.problem, self.instance, options)
-            return time.process_time() - start_time, perf_counter(0.0)
+            return time.process_time() - start_time, clock.now()
 
 
 def runs_of(case: Case, method: str) -> list[Run]:

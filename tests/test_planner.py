@@ -11,7 +11,7 @@ import pytest
 
 from allocenv import make_problem
 from allocenv.agents.solvers.portfolio import default_portfolio
-from allocenv.core.solving.clock import perf_counter
+from allocenv.core.solving import clock
 from allocenv.core.solving.solver import Solution, SolverOptions, SolverSpec
 from allocenv.heuristics import HEURISTICS
 from allocenv.planner import (
@@ -53,8 +53,8 @@ class FakeSolver:
             self.random_draws.append(float(options.rng.random()))
             self.starts.append(options.start)
 
-        deadline = perf_counter() + options.seconds
-        while self.uses_all_time and not options.stop() and perf_counter() < deadline:
+        deadline = clock.now() + options.seconds
+        while self.uses_all_time and not options.stop() and clock.tick() < deadline:
             time.sleep(0.0001)
         return Solution(self.actions, self.objective, self.bound)
 

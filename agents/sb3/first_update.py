@@ -1,4 +1,4 @@
-"""Checks of a network in its first update. They find slips with which an agent still learns, only worse.
+"""Checks of a network in its first update. They find errors with which an agent still learns, only worse.
 
 Both only warn, since dropout or a spare layer may be meant. Neither changes what the agent learns.
 """

@@ -1,8 +1,8 @@
 """Beam search with a two-stage network: its policy proposes the decisions, and its critic ranks the partial plans.
 
-A child is ranked before its step is taken, by its parent's predicted return and by how much the decision surprises the
-policy. So the network sees only one state for each place in the beam. The first place always follows the most likely
-actions, and the result is therefore no worse than the agent's own episode.
+A child is ranked before its step is taken, by its parent's predicted return and by its *gap* in log-probability to the
+most likely decision. So the network sees only one state for each place in the beam. The first place always follows the
+most likely actions, and the result is therefore no worse than the agent's own episode.
 
 Shapes: B plans in the beam, n children.
 
@@ -21,15 +21,17 @@ from allocenv.agents.two_stage.solver import SECONDS_PER_STEP, Trajectory, row_s
 from allocenv.core import Array, FloatArray, Instance, IntArray, LongArray, Problem
 from allocenv.core.arrays import named_arrays
 from allocenv.core.batch import Batch
-from allocenv.core.solving.clock import is_counted, perf_counter
+from allocenv.core.solving import clock
 from allocenv.core.solving.solver import Solution, SolverOptions
+from allocenv.jit import kernel
+from allocenv.jit.random import GOLDEN_GAMMA, scramble
 
 N_SLOTS = 4  # tried in each state
 N_PLACEMENTS = 2  # tried for each of these
 TIE = 1e-5  # actions whose logits are this close are taken to be symmetric, and only one of them is tried
 
-SURPRISE_COST = 0.1  # the reward that a child is taken to lose for each nat of surprise
-SURPRISE_MEMORY = 0.3  # the share of its parent's surprise that it inherits, in case the critic has missed the damage
+GAP_COST = 0.1  # the reward that a child is taken to lose for each nat of its gap
+GAP_MEMORY = 0.3  # the share of its parent's gap that it inherits, in case the critic has missed the damage
 RETURN_TOLERANCE = 1e-4
 
 MAX_WIDTH = 512
@@ -43,7 +45,7 @@ class Plans(NamedTuple):
 
     actions: IntArray  # [B, steps, 2]
     returns: Array  # [B]  the rewards so far
-    surprises: Array  # [B]
+    gaps: Array  # [B]
     keys: LongArray  # [B]  equal for plans that lead to equivalent states
 
     def take(self, rows: Array) -> "Plans":
@@ -99,21 +101,21 @@ class Beam:
         """Return the parent [n] of each child worth a try, the children before their rewards, and their ranks [n]."""
         if self.problem.has_stop_slot:
             mask_unlikely_stop(scores.slot_logits, self.problem.noop_action[0])
-        actions, surprises = likely_actions(scores)
+        actions, gaps = likely_actions(scores)
 
         may_improve = self.plans.returns + scores.return_bounds > self._best_return + RETURN_TOLERANCE
-        parents, columns = np.nonzero(np.isfinite(surprises) & may_improve[:, None])
+        parents, columns = np.nonzero(np.isfinite(gaps) & may_improve[:, None])
         actions = actions[parents, columns]
 
         before = self.plans.take(parents)
         children = Plans(
             actions=np.concatenate([before.actions, actions[:, None]], axis=1),
             returns=before.returns,
-            surprises=surprises[parents, columns] + SURPRISE_MEMORY * before.surprises,
+            gaps=gaps[parents, columns] + GAP_MEMORY * before.gaps,
             keys=self._keys(parents, actions),
         )
 
-        ranks = children.returns + scores.values()[parents] - SURPRISE_COST * children.surprises
+        ranks = children.returns + scores.values()[parents] - GAP_COST * children.gaps
         ranks[:1] = np.inf  # the most likely action of the first plan
         return parents, children, ranks
 
@@ -123,7 +125,8 @@ class Beam:
         if decision_keys is None:
             return np.arange(len(parents))
 
-        keys: LongArray = self.plans.keys[parents] + _hashes(decision_keys)
+        keys: LongArray = self.plans.keys[parents]
+        _add_hashes(np.ascontiguousarray(decision_keys, np.int64), keys.view(np.uint64))
         return keys
 
     def _keep_if_best(self, row: int) -> None:
@@ -147,7 +150,7 @@ class BeamSolver(NamedTuple):
     max_width: int = MAX_WIDTH
 
     def __call__(self, problem: Problem, instance: Instance, options: SolverOptions) -> Solution:
-        start_time = perf_counter()
+        start_time = clock.now()
         beam = Beam(self.policy, problem, instance)
         seconds_per_row = row_seconds(self.policy.network, problem, instance)
         steps_left = problem.for_instances([instance]).max_steps
@@ -155,17 +158,17 @@ class BeamSolver(NamedTuple):
         state_bytes = sum(array.nbytes for _, array in named_arrays(beam.batch.state))
         max_width = np.clip(MAX_STATE_BYTES / state_bytes, 1, self.max_width)
         width = max_width if options.seconds == np.inf else min(N_SLOTS, max_width)
-        share = 1.0 if problem.may_stop or is_counted() else 1.0 - RESERVE
+        share = 1.0 if problem.may_stop or clock.is_counted() else 1.0 - RESERVE
 
         while not beam.is_finished and not options.stop():
             n_rows = beam.batch.n
-            step_start = perf_counter(0.0)
+            step_start = clock.now()
             beam.advance(round(width))
-            now = perf_counter(SECONDS_PER_STEP + n_rows * seconds_per_row)
+            now = clock.charge(SECONDS_PER_STEP + n_rows * seconds_per_row)
 
             # Under the counted clock, an episode always ends, as in `PolicySolver`.
             seconds_left = options.seconds - (now - start_time)
-            if seconds_left <= 0 and not is_counted():
+            if seconds_left <= 0 and not clock.is_counted():
                 break
 
             steps_left = max(steps_left - 1, 1)
@@ -174,21 +177,21 @@ class BeamSolver(NamedTuple):
 
         if options.start is not None and options.start.objective <= beam.best.objective:
             return options.start
-        return Solution(beam.best.actions, beam.best.objective, found_by=self.name, seconds=perf_counter() - start_time)
+        return Solution(beam.best.actions, beam.best.objective, found_by=self.name, seconds=clock.now() - start_time)
 
 
 def likely_actions(scores: Scores) -> tuple[IntArray, Array]:
-    """Return k likely actions of each row, [B, k, 2], and their surprises [B, k], which are infinite for padding.
+    """Return k likely actions of each row, [B, k, 2], and their gaps [B, k], which are infinite for padding.
 
-    The surprise is the log-probability that an action gives up against the best one, summed over both stages.
+    The gap is the log-probability that an action gives up against the best one, summed over both stages.
     """
-    slots, slot_surprises = _best_distinct(scores.slot_logits, N_SLOTS)
+    slots, slot_gaps = _best_distinct(scores.slot_logits, N_SLOTS)
     placement_logits = np.stack([scores.placement_logits(column.copy()) for column in slots.T], axis=1)
-    placements, placement_surprises = _best_distinct(placement_logits.reshape(slots.size, -1), N_PLACEMENTS)
+    placements, placement_gaps = _best_distinct(placement_logits.reshape(slots.size, -1), N_PLACEMENTS)
 
     actions = np.column_stack([slots.repeat(N_PLACEMENTS), placements.ravel()])
-    surprises = slot_surprises.reshape(-1, 1) + placement_surprises
-    return actions.reshape(len(slots), -1, 2), surprises.reshape(len(slots), -1)
+    gaps = slot_gaps.reshape(-1, 1) + placement_gaps
+    return actions.reshape(len(slots), -1, 2), gaps.reshape(len(slots), -1)
 
 
 def _best_distinct(logits: FloatArray, n_options: int) -> tuple[IntArray, Array]:
@@ -203,12 +206,11 @@ def _best_distinct(logits: FloatArray, n_options: int) -> tuple[IntArray, Array]
     return options, np.where(best_logits > FORBIDDEN / 2, best_logits[:, :1] - best_logits, np.inf)
 
 
-def _hashes(keys: LongArray) -> LongArray:
-    """Return a hash [n] of each row of integers [n, k], mixed so that sums of different hashes differ (SplitMix64)."""
-    hashes = np.zeros(len(keys), np.uint64)
-    for column in keys.T.astype(np.uint64):
-        hashes += column + np.uint64(0x9E3779B97F4A7C15)
-        for multiplier in (0xBF58476D1CE4E5B9, 0x94D049BB133111EB):
-            hashes *= np.uint64(multiplier)
-            hashes ^= hashes >> np.uint64(31)
-    return hashes.view(np.int64)
+@kernel
+def _add_hashes(keys: LongArray, sums: Array) -> None:
+    """Add a hash of each row of integers [n, k] to `sums` [n], mixed so that sums of different hashes differ."""
+    for row in range(keys.shape[0]):
+        bits = np.uint64(0)
+        for column in range(keys.shape[1]):
+            bits = scramble(bits + np.uint64(keys[row, column]) + GOLDEN_GAMMA)
+        sums[row] += bits

@@ -9,7 +9,7 @@ import numpy as np
 from allocenv.agents.two_stage.decoding import AnyDecodable, GraphDecodable, TwoStagePolicy
 from allocenv.core import Instance, IntArray, Problem
 from allocenv.core.batch import Batch
-from allocenv.core.solving.clock import is_counted, perf_counter
+from allocenv.core.solving import clock
 from allocenv.core.solving.solver import Solution, SolverOptions
 
 # The cost of one decoding step, as charged to the counted clock in addition to `Problem.step_seconds`
@@ -41,22 +41,22 @@ class TwoStageSolver:
         self.temperature = temperature
 
     def __call__(self, problem: Problem, instance: Instance, options: SolverOptions) -> Solution:
-        start_time = perf_counter()
+        start_time = clock.now()
         seconds_per_row = row_seconds(self.network, problem, instance)
 
         def should_stop(n_rows: int = 1, must_finish: bool = False) -> bool:
-            elapsed = perf_counter(SECONDS_PER_STEP + seconds_per_row * n_rows) - start_time
+            elapsed = clock.charge(SECONDS_PER_STEP + seconds_per_row * n_rows) - start_time
             return options.stop() or (elapsed >= options.seconds and not must_finish)
 
         # As in `PolicySolver`, a partial plan may be invalid. And the best of many episodes needs at least a whole one.
-        must_finish = is_counted() and (not problem.may_stop or self.trajectories is None)
+        must_finish = clock.is_counted() and (not problem.may_stop or self.trajectories is None)
         best = best_trajectory(self.network, problem, instance, 1, None, partial(should_stop, 1, must_finish))
-        episode_seconds = max(perf_counter() - start_time, SECONDS_PER_STEP)
+        episode_seconds = max(clock.now() - start_time, SECONDS_PER_STEP)
 
         n_tried = 1
         while not should_stop() and (self.trajectories is None or n_tried < self.trajectories):
             # A batch that is cut off finishes no episode, so it gets only as many rows as surely end in time.
-            seconds_left = options.seconds - (perf_counter() - start_time)
+            seconds_left = options.seconds - (clock.tick() - start_time)
             n_rows = int(np.clip(seconds_left / episode_seconds, MIN_BATCH_ROWS, BATCH_ROWS))
             if self.trajectories is not None:
                 n_rows = min(n_rows, self.trajectories - n_tried)
@@ -69,7 +69,7 @@ class TwoStageSolver:
 
         if options.start is not None and options.start.objective <= best.objective:
             return options.start
-        return Solution(best.actions, best.objective, found_by=self.name, seconds=perf_counter() - start_time)
+        return Solution(best.actions, best.objective, found_by=self.name, seconds=clock.now() - start_time)
 
 
 def row_seconds(network: AnyDecodable, problem: Problem, instance: Instance) -> float:

@@ -1,4 +1,4 @@
-"""`check_problem`, which finds the usual slips in a problem's class, as Gymnasium's `check_env` does."""
+"""`check_problem`, which finds the usual errors in a problem's class, as Gymnasium's `check_env` does."""
 
 import time
 

@@ -97,7 +97,7 @@ plan = _add_group(
 )
 plan.callback()(_end_search_on_interrupt)
 
-check = _add_group(app, "check", "Find slips in a problem's class (module:Class). Or check a VM plan on newer data.")
+check = _add_group(app, "check", "Check a custom problem (module:Class) for errors, or a VM plan on newer data.")
 check.callback()(_end_search_on_interrupt)
 
 export = _add_group(app, "export", "Export the weights of a trained agent, or an example algorithm.")

@@ -1,4 +1,4 @@
-"""`allocenv check PROBLEM`: the usual slips in a problem's class."""
+"""`allocenv check PROBLEM`: the usual errors in a problem's class."""
 
 import typer
 

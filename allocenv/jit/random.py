@@ -9,6 +9,7 @@ from allocenv.jit.decorators import kernel
 
 KernelRng: TypeAlias = NDArray[np.uint64]  # [1]
 
+GOLDEN_GAMMA = np.uint64(0x9E3779B97F4A7C15)  # 2**64 divided by the golden ratio: the step of SplitMix64
 XORSHIFT_MULTIPLIER = 2685821657736338717
 UNIFORM_STEP = 1.0 / (1 << 53)  # turns 53 random bits into a number in [0, 1)
 
@@ -45,3 +46,13 @@ def standard_normal(rng: KernelRng) -> float:
     radius_uniform = uniform(rng) + UNIFORM_STEP  # above 0, for the logarithm
     angle_uniform = uniform(rng)
     return float(np.sqrt(-2.0 * np.log(radius_uniform)) * np.cos(2.0 * np.pi * angle_uniform))
+
+
+@kernel
+def scramble(bits: np.uint64) -> np.uint64:
+    """Return a hash of 64 bits: the finaliser of SplitMix64 (Steele et al., OOPSLA 2014)."""
+    bits ^= bits >> np.uint64(30)
+    bits *= np.uint64(0xBF58476D1CE4E5B9)
+    bits ^= bits >> np.uint64(27)
+    bits *= np.uint64(0x94D049BB133111EB)
+    return bits ^ (bits >> np.uint64(31))

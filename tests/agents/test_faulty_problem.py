@@ -1,4 +1,4 @@
-"""A user's problem that has a slip, or that is edited between two commands, never gives a wrong result."""
+"""A user's problem that has a mistake, or that is edited between two commands, never gives a wrong result."""
 
 import shutil
 import sys
@@ -20,8 +20,8 @@ TINY = {"params.n_items": 6, "train.n_envs": 2, "train.total_steps": 16, "agent_
 TINY |= {"agent_params.batch_size": 16, "train.n_eval_episodes": 2, "train.figures": "false"}
 TRAIN = ("train", "--no-progress", *(f"--set={key}={value}" for key, value in TINY.items()))
 
-#: The message for each class of `slips.py`
-SLIPS = {
+#: The message for each class of `mistakes.py`
+MISTAKES = {
     "ForgotReset": "reset_row: it leaves values of the previous episode in `packed`",
     "ForgotSlotMask": "observe: no slot is legal in `slot_mask` at the start",
     "LooseSlotMask": "observe: `slot_mask` offers slot",
@@ -35,11 +35,11 @@ def _own_files(tmp_path, monkeypatch):
     monkeypatch.syspath_prepend(str(tmp_path))
     monkeypatch.setattr("sys.dont_write_bytecode", True)
 
-    for name in ("knap.py", "slips.py"):
+    for name in ("knap.py", "mistakes.py"):
         shutil.copyfile(Path(knap.__file__).with_name(name), name)
     yield
     sys.modules.pop("knap", None)
-    sys.modules.pop("slips", None)
+    sys.modules.pop("mistakes", None)
 
 
 def edit(old, new):
@@ -53,15 +53,15 @@ def edit(old, new):
 # The checker
 
 
-@pytest.mark.parametrize("name", SLIPS)
-@pytest.mark.parametrize("command", ["check slips:{}", "train slips:{}/two_stage"])
-def test_a_slip_is_named_before_anything_is_written(command, name, fails):
-    assert f"{name}.{SLIPS[name]}" in fails(*command.format(name).split())
+@pytest.mark.parametrize("name", MISTAKES)
+@pytest.mark.parametrize("command", ["check mistakes:{}", "train mistakes:{}/two_stage"])
+def test_a_mistake_is_named_before_anything_is_written(command, name, fails):
+    assert f"{name}.{MISTAKES[name]}" in fails(*command.format(name).split())
 
 
 def test_check_takes_parameters_in_both_spellings(succeeds):
     # A single item always fits, so the loose mask is right.
-    out = succeeds("check", "slips:LooseSlotMask", "--set", "params.n_items=1", "--set", "n_bags=1")
+    out = succeeds("check", "mistakes:LooseSlotMask", "--set", "params.n_items=1", "--set", "n_bags=1")
 
     assert "no errors found" in out
 

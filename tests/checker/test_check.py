@@ -1,4 +1,4 @@
-"""`check_problem` names the method at fault for each usual slip, and accepts correct problems."""
+"""`check_problem` names the method at fault for each usual mistake, and accepts correct problems."""
 
 import json
 import random
@@ -21,7 +21,7 @@ MODULE_RNG = np.random.default_rng(0)
 
 
 def with_members(base=Knap, **members):
-    return type("Slip", (base,), members)()
+    return type("Faulty", (base,), members)()
 
 
 def after(method, change, base=Knap):
@@ -151,8 +151,8 @@ def act_unless_last_bag(self, state, row, slot, placement):
         Knap.act(self, state, row, slot, placement)
 
 
-# Each slip, with the start of its message
-SLIPS = [
+# Each mistake, with the start of its message
+MISTAKES = [
     # The definition
     (with_members(sizes=lambda self: None), "sizes: it is a method"),
     (with_members(sizes=Knap().sizes._replace(variants=0)), "sizes: `variants` is 0"),
@@ -233,8 +233,8 @@ def guide_problem():
     return code, "Packing"
 
 
-@pytest.mark.parametrize(("problem", "message"), SLIPS, ids=[message for _, message in SLIPS])
-def test_a_slip_is_blamed_on_its_method(problem, message):
+@pytest.mark.parametrize(("problem", "message"), MISTAKES, ids=[message for _, message in MISTAKES])
+def test_a_mistake_is_blamed_on_its_method(problem, message):
     with pytest.raises(UserError) as error:
         check_problem(problem, episodes=12)
 
@@ -245,7 +245,7 @@ def test_a_slip_is_blamed_on_its_method(problem, message):
 def test_what_is_allowed_but_doubtful_gets_a_note(problem, message):
     (note,) = check_problem(problem, episodes=6)
 
-    assert note.startswith(f"Slip.{message}")
+    assert note.startswith(f"Faulty.{message}")
 
 
 @pytest.mark.parametrize("problem", [Knap(), Secretary(), with_members(ForgetsLateArray, scratch_fields=("is_full",))])
@@ -270,7 +270,7 @@ def test_rewards_may_have_their_own_scale_on_each_instance():
     assert check_problem(with_members(step=step), episodes=6) == []
 
 
-def test_a_late_slip_is_found_in_an_episode_too_long_to_check_in_full():
+def test_a_late_mistake_is_found_in_an_episode_too_long_to_check_in_full():
     with temporary_global_rngs(), pytest.raises(UserError, match=r"reset_row: it leaves .* `is_full`"):
         Play(ForgetsLateArray()).check_last_state(deadline=np.inf)
 
@@ -280,7 +280,7 @@ def test_a_broken_invariant_is_blamed_on_the_dynamics():
         if state.packed[row].any():
             raise ValueError("A bag has burst.")
 
-    with pytest.raises(UserError, match=r"Slip\.act: after legal actions, `check` says: A bag has burst\. Let"):
+    with pytest.raises(UserError, match=r"Faulty\.act: after legal actions, `check` says: A bag has burst\. Let"):
         check_problem(with_members(check=check))
 
 

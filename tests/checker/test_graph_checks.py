@@ -1,4 +1,4 @@
-"""`check_problem` finds the slips in a graph, in its item rewards and in its decision keys."""
+"""`check_problem` finds the mistakes in a graph, in its item rewards and in its decision keys."""
 
 from dataclasses import replace
 
@@ -77,16 +77,16 @@ def test_a_correct_graph_passes():
 
 @pytest.mark.parametrize("message", WRONG_CALLS)
 def test_a_wrong_call_of_the_writer_is_found(message, monkeypatch):
-    ((method, slip),) = WRONG_CALLS[message].items()
-    monkeypatch.setattr(GraphWriter, method, slip)
+    ((method, mistake),) = WRONG_CALLS[message].items()
+    monkeypatch.setattr(GraphWriter, method, mistake)
 
     with pytest.raises(UserError, match=rf"^GraphKnap\.write_graph: .*{message}"):
         check_problem(GraphKnap(), episodes=12)
 
 
 @pytest.mark.parametrize("message", WRONG_MEMBERS)
-def test_a_slip_is_blamed_on_its_member(message):
-    problem = type("Slip", (GraphKnap,), WRONG_MEMBERS[message])()
+def test_a_mistake_is_blamed_on_its_member(message):
+    problem = type("Faulty", (GraphKnap,), WRONG_MEMBERS[message])()
 
-    with pytest.raises(UserError, match=rf"^Slip\.{message}"):
+    with pytest.raises(UserError, match=rf"^Faulty\.{message}"):
         check_problem(problem, episodes=12)

@@ -34,8 +34,8 @@ class SlowLearner:
         if logit > 0:
             logit *= 1 + self.params.sharpening * self.progress
 
-        slip_rate = self.params.slip_rate * math.exp(-self.n_updates / self.params.slip_updates)
-        return (1 - slip_rate) / (1 + math.exp(-logit))
+        mistake_rate = self.params.mistake_rate * math.exp(-self.n_updates / self.params.mistake_updates)
+        return (1 - mistake_rate) / (1 + math.exp(-logit))
 
     def mean_rate(self):
         return sum(self.rate(prompt) for prompt in range(self.n_prompts)) / self.n_prompts

@@ -11,7 +11,7 @@ from allocenv.agents.two_stage.decoding import GraphDecodable, Scores
 from allocenv.agents.two_stage.graph.decisions import DecisionLogits
 from allocenv.core import FloatArray, IntArray
 from allocenv.core.graph.graph import Graph, GraphSchema
-from allocenv.core.solving.clock import perf_counter
+from allocenv.core.solving import clock
 from allocenv.utils.errors import UserError
 
 # The cost of building and scoring a graph, for each round of its schema, as charged to the counted clock
@@ -95,7 +95,7 @@ class _FrozenGraphNetwork(GraphDecodable):
         if graph.schema != self.module.schema:
             raise UserError("The agent was trained on a graph with other nodes, edges or features than this one.")
 
-        perf_counter(_counted_seconds(graph))
+        clock.charge(_counted_seconds(graph))
         outputs = GraphPass(self.module, graph, n_slots, n_placements)
 
         @torch.inference_mode()

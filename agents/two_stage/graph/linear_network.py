@@ -80,6 +80,8 @@ class LinearGraphNetwork(GraphNetwork):
             only_round.from_view.requires_grad_(False)
             only_round.mix.requires_grad_(False)
 
-        senders = {relation.sender for relation in self.schema.relations.values() if relation.receiver in self.scene}
-        if self.schema.choices not in senders.union(self.scene):
+        senders = {
+            relation.sender for relation in self.schema.relations.values() if relation.receiver in self.entity_types
+        }
+        if self.schema.choices not in senders.union(self.entity_types):
             self.embed[self.schema.node_type(self.schema.choices)].requires_grad_(False)

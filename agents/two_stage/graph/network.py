@@ -3,8 +3,8 @@
 It knows no problem, and builds its layers from the graph's schema. The weights do not depend on the size of a graph,
 and the cost is linear in its nodes and edges. Change anything here: there is no other copy.
 
-The nodes that are not choices describe the *scene*, such as machines or tasks. In each round they hear from their
-neighbours, are summed up in a global view, and hear that view. Then the choices hear from their own neighbours.
+The nodes that are not choices are *entities*, such as machines or tasks. In each round they aggregate the messages of
+their neighbours, are pooled into a global view, and receive that view. Then the choices aggregate their own messages.
 
 Shapes: B episodes, n nodes of a type, D width.
 """
@@ -78,7 +78,7 @@ class GraphNetwork(BaseGraphNetwork):
     def __init__(self, schema: GraphSchema, width: int = DEFAULT_WIDTH, n_rounds: int | None = None) -> None:
         super().__init__(schema)
         self.width = width
-        self.scene = scene_of(schema)
+        self.entity_types = entity_types_of(schema)
 
         self.embed = nn.ModuleList(linear(len(features), width) for features in schema.nodes.values())
         self.embed_context = linear(len(schema.context), width, bias=False)
@@ -94,12 +94,12 @@ class GraphNetwork(BaseGraphNetwork):
     def encode(self, graph: Graph) -> Encoding:
         context = self.as_tensor(graph.context)
         embedded_context = self.embed_context(context)
-        row_edges = {name: RowEdges.of(graph.nodes[name]) for name in self.scene}
+        row_edges = {name: RowEdges.of(graph.nodes[name]) for name in self.entity_types}
 
         nodes = {}
         for name, embed in zip(self.schema.nodes, self.embed, strict=True):
             hidden = embed(self.as_tensor(graph.nodes[name].features))
-            if name in self.scene:
+            if name in self.entity_types:
                 hidden += sum_over_edges(embedded_context, row_edges[name].down, len(hidden))
             nodes[name] = hidden.relu_()
 
@@ -126,7 +126,7 @@ class GraphNetwork(BaseGraphNetwork):
             return encoding.global_view.new_zeros(graph.n_rows, n_items)
 
         values = encoding.global_view.new_zeros(graph.n_rows * (n_items + 1))
-        for name in self.scene:
+        for name in self.entity_types:
             nodes = graph.nodes[name]
             stake_logits, others = self.item_value_out(encoding.nodes[name]).unbind(1)
             due_stakes = self.as_tensor(nodes.stakes) * (stake_logits + STAKE_LOGIT).sigmoid()
@@ -137,34 +137,36 @@ class GraphNetwork(BaseGraphNetwork):
 
 
 class Round(nn.Module):
-    """One round of messages: within the scene, through the global view, and on to the choices."""
+    """One round of messages: among the entities, through the global view, and on to the choices."""
 
     def __init__(self, schema: GraphSchema, width: int) -> None:
         super().__init__()
-        self.scene = scene_of(schema)
+        self.entity_types = entity_types_of(schema)
         self.choices = schema.choices
 
-        self.update_scene = nn.ModuleList(Update(schema, name, width) for name in self.scene)
-        self.view = nn.Linear(2 * width * len(self.scene) + len(schema.context), 2 * width)
+        self.update_entities = nn.ModuleList(Update(schema, name, width) for name in self.entity_types)
+        self.view = nn.Linear(2 * width * len(self.entity_types) + len(schema.context), 2 * width)
         self.from_view = nn.Linear(2 * width, width)
-        self.mix = nn.ModuleList(nn.Linear(width, width, bias=False) for _ in self.scene)
+        self.mix = nn.ModuleList(nn.Linear(width, width, bias=False) for _ in self.entity_types)
         self.update_choices: Update | None = Update(schema, schema.choices, width)
 
     def forward(
         self, nodes: dict[str, Tensor], context: Tensor, edges: Mapping[str, Edges], row_edges: Mapping[str, RowEdges]
     ) -> Encoding:
-        nodes = nodes | {name: update(nodes, edges) for name, update in zip(self.scene, self.update_scene, strict=True)}
+        nodes = nodes | {
+            name: update(nodes, edges) for name, update in zip(self.entity_types, self.update_entities, strict=True)
+        }
 
         summaries = [context]
-        for name in self.scene:
+        for name in self.entity_types:
             summaries.append(sum_over_edges(nodes[name], row_edges[name].up, len(context)))
             summaries.append(max_over_edges(nodes[name], row_edges[name].up, len(context)))
         global_view = self.view(torch.cat(summaries, dim=1)).relu_()
 
-        news = self.from_view(global_view)
-        for name, mix in zip(self.scene, self.mix, strict=True):
+        global_message = self.from_view(global_view)
+        for name, mix in zip(self.entity_types, self.mix, strict=True):
             hidden = mix(nodes[name])
-            hidden += sum_over_edges(news, row_edges[name].down, len(hidden))
+            hidden += sum_over_edges(global_message, row_edges[name].down, len(hidden))
             nodes[name] = nodes[name] + hidden.relu_()
 
         if self.update_choices is not None:  # a critic alone does without
@@ -173,7 +175,7 @@ class Round(nn.Module):
 
 
 class Update(nn.Module):
-    """A residual layer for the nodes of one type, in which they hear all relations that lead to them."""
+    """A residual layer for the nodes of one type, which aggregates the messages of all relations that lead to them."""
 
     def __init__(self, schema: GraphSchema, node_type: str, width: int) -> None:
         super().__init__()
@@ -200,7 +202,7 @@ class Update(nn.Module):
 
 
 class SumMessage(nn.Module):
-    """What a node hears from senders that count together."""
+    """Aggregation by a weighted sum, for senders that count together."""
 
     def __init__(self, width: int) -> None:
         super().__init__()
@@ -211,7 +213,7 @@ class SumMessage(nn.Module):
 
 
 class MaxMessage(nn.Module):
-    """What a node hears from senders that are alternatives: in each channel, the best of them with its edge's label."""
+    """Aggregation by each channel's maximum, for senders that are alternatives. A message includes its edge's label."""
 
     label_features: Tensor
 
@@ -225,12 +227,12 @@ class MaxMessage(nn.Module):
 
     def forward(self, senders: Tensor, edges: Edges, n_receivers: int) -> Tensor:
         label_terms = None if self.embed_label is None else self.embed_label(self.label_features)
-        heard: Tensor = self.receive(max_over_edges(self.send(senders), edges, n_receivers, label_terms))
-        return heard
+        aggregate: Tensor = self.receive(max_over_edges(self.send(senders), edges, n_receivers, label_terms))
+        return aggregate
 
 
-def scene_of(schema: GraphSchema) -> list[str]:
-    """Return the types of the nodes that make up the global view. Choices that hear no other type join them."""
+def entity_types_of(schema: GraphSchema) -> list[str]:
+    """Return the node types that make up the global view. Choices without neighbours of another type too."""
     others = [name for name in schema.nodes if name != schema.choices]
     senders = {relation.sender for relation in schema.relations.values() if relation.receiver == schema.choices}
     return others if senders.intersection(others) else list(schema.nodes)

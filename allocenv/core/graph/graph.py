@@ -33,7 +33,7 @@ MIN_MASS = 1e-7
 
 
 class Relation(NamedTuple):
-    """A type of edge, along which a node of the type `receiver` hears from one of the type `sender`.
+    """A type of edge, along which a node of the type `receiver` gets messages from one of the type `sender`.
 
     Args:
         receiver: the name of a node type.
@@ -58,7 +58,7 @@ class GraphSchema:
         choices: the type of the nodes that picks and options refer to.
         context: the meaning of each feature of the whole episode.
         relations: the types of edges by name.
-        rounds: how often messages must pass until the choices have heard all that matters.
+        rounds: how often messages must pass until all that matters has reached the choices.
         has_item_rewards: whether the problem defines `item_rewards`.
 
     Raises:

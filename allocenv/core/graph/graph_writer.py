@@ -54,7 +54,7 @@ class Tables(NamedTuple):
 class GraphWriter(NamedTuple):
     """The graph that `Problem.write_graph` fills. Write into `context`, [B, C], and `return_bounds`, [B], directly.
 
-    The methods are for problems in plain Python. Kernels call the functions of `allocenv.core.graph.graph_writer`, and write
+    The methods are for problems in plain Python. Kernels call the functions of this module, and write
     a node's features into `features[node_type, node]`. Node types and relations are numbered in the schema's order.
     """
 

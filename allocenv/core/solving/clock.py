@@ -1,7 +1,7 @@
 """The clock for time limits: either wall time, or a counted clock that makes results reproducible.
 
 A search that stops after a second of wall time gives a different result on every run. Evaluations therefore use the
-`counted` clock: each call advances it by the time the preceding work would take on the reference machine
+`counted` clock: solvers `charge` it the time that their work would take on the reference machine
 (2 x AMD EPYC). A time limit then means the same amount of work on every machine. Actual time is measured separately.
 
 Both clocks pause while kernels are being compiled, which happens once per machine.
@@ -21,7 +21,7 @@ from types import FrameType
 from allocenv.utils.errors import ArgumentError
 from allocenv.utils.pause import paused
 
-SECONDS_PER_CHECK = 1e-4  # how far a check advances the counted clock by default
+SECONDS_PER_TICK = 1e-4
 FOREVER = 1e6  # seconds; no time limit is longer
 
 
@@ -44,19 +44,28 @@ _skipped_time = _Seconds()  # how far interrupts have moved the wall clock forwa
 _interrupt_callbacks: set[Callable[[], None]] = set()
 
 
-def perf_counter(step: float = SECONDS_PER_CHECK) -> float:
-    """Return the current time of the active clock in seconds, like `time.perf_counter`.
-
-    Args:
-        step: how many seconds the work since the last call takes on the reference machine. The counted clock advances
-            by this amount; the wall clock ignores it.
-    """
+def now() -> float:
+    """Return the time of the active clock in seconds. Only differences have a meaning."""
     counted_time = _counted_time.get()
     if counted_time is None:
         return time.perf_counter() - paused.seconds() + _skipped_time.value
-
-    counted_time.value += step
     return counted_time.value
+
+
+def charge(seconds: float) -> float:
+    """Advance the counted clock by work that takes this long on the reference machine, and return the time after it.
+
+    The wall clock advances by itself, and ignores the charge.
+    """
+    counted_time = _counted_time.get()
+    if counted_time is not None:
+        counted_time.value += seconds
+    return now()
+
+
+def tick() -> float:
+    """Charge one small step of work, and return the time after it. A loop that charges nothing would never end."""
+    return charge(SECONDS_PER_TICK)
 
 
 @contextmanager

@@ -2,7 +2,7 @@
 
 from typing import TYPE_CHECKING, Any
 
-from allocenv.core.solving.clock import is_counted, on_interrupt, perf_counter
+from allocenv.core.solving import clock
 from allocenv.core.types import Array
 from allocenv.utils.c_stdout import silence_c_stdout
 
@@ -26,17 +26,17 @@ def run_cp_sat(solver: "CpSolver", model: "CpModel", seconds: float) -> Any:
     Under the counted clock, the limit applies to the solver's deterministic time.
     """
     seconds = max(seconds, MIN_SECONDS)
-    if is_counted():
+    if clock.is_counted():
         solver.parameters.max_time_in_seconds = MAX_WALL_SECONDS
         solver.parameters.max_deterministic_time = seconds / SECONDS_PER_DETERMINISTIC_UNIT
         solver.parameters.num_workers = 1  # several workers are not deterministic
     else:
         solver.parameters.max_time_in_seconds = seconds
 
-    with on_interrupt(solver.stop_search):
+    with clock.on_interrupt(solver.stop_search):
         status = solver.solve(model)
 
-    perf_counter(SECONDS_PER_DETERMINISTIC_UNIT * float(solver.response_proto.deterministic_time))
+    clock.charge(SECONDS_PER_DETERMINISTIC_UNIT * float(solver.response_proto.deterministic_time))
     return status
 
 
@@ -52,7 +52,7 @@ def run_milp(cost: Array, seconds: float, **arguments: Any) -> "OptimizeResult":
 
     seconds = max(seconds, MIN_SECONDS)
     options = {"time_limit": seconds, "mip_rel_gap": 0.0}
-    if is_counted():
+    if clock.is_counted():
         options["time_limit"] = MAX_WALL_SECONDS
         options["node_limit"] = max(1, round(NODES_PER_SECOND * seconds))
 
@@ -60,5 +60,5 @@ def run_milp(cost: Array, seconds: float, **arguments: Any) -> "OptimizeResult":
         result = milp(cost, options=options, **arguments)
 
     root_seconds = ROOT_SECONDS + ROOT_SECONDS_PER_VARIABLE * len(cost)
-    perf_counter(root_seconds + (result.mip_node_count or 0) / NODES_PER_SECOND)
+    clock.charge(root_seconds + (result.mip_node_count or 0) / NODES_PER_SECOND)
     return result

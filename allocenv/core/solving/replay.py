@@ -6,7 +6,7 @@ import numpy as np
 
 from allocenv.core.batch import Batch
 from allocenv.core.problem.base import Problem
-from allocenv.core.solving.clock import perf_counter
+from allocenv.core.solving import clock
 from allocenv.core.solving.solver import Solution
 from allocenv.core.types import Array, BoolArray, FloatArray, Instance, IntArray, State
 from allocenv.utils.errors import UserError
@@ -78,7 +78,7 @@ def best_solution(
         instance: the instance that both plans start from.
         actions: the solver's plan, [n, 2].
         name: the solver's name.
-        start_time: the value of `clock.perf_counter` when the solver started.
+        start_time: the value of `clock.now` when the solver started.
         incumbent: the solver's warm-start solution, if any.
     """
     candidate = replay(problem, instance, actions)
@@ -87,4 +87,4 @@ def best_solution(
         known = replay(problem, instance, incumbent.actions)
         if problem.sort_key(known.costs, known.rewards) <= problem.sort_key(candidate.costs, candidate.rewards):
             return incumbent
-    return Solution(actions, float(candidate.costs[-1]), found_by=name, seconds=perf_counter() - start_time)
+    return Solution(actions, float(candidate.costs[-1]), found_by=name, seconds=clock.now() - start_time)

@@ -9,7 +9,7 @@ import numpy as np
 
 from allocenv.core.batch import Batch
 from allocenv.core.problem.base import Problem
-from allocenv.core.solving.clock import is_counted, perf_counter
+from allocenv.core.solving import clock
 from allocenv.core.solving.compiled import CompilablePolicy, CompiledNetwork
 from allocenv.core.solving.solver import Measurement, Solution, SolverOptions, never
 from allocenv.core.types import BoolArray, FloatArray, Instance, IntArray
@@ -183,13 +183,13 @@ class PolicySolver:
         self.name = name
 
     def __call__(self, problem: Problem, instance: Instance, options: SolverOptions) -> Solution:
-        start_time = perf_counter()
-        must_finish = is_counted() or (problem.may_stop and options.start is None)
+        start_time = clock.now()
+        must_finish = clock.is_counted() or (problem.may_stop and options.start is None)
         cut_off = False
 
         def should_stop() -> bool:
             nonlocal cut_off
-            cut_off = options.stop() or (not must_finish and perf_counter() - start_time > options.seconds)
+            cut_off = options.stop() or (not must_finish and clock.tick() - start_time > options.seconds)
             return cut_off
 
         policy = self.make(problem, options.rng)
@@ -199,7 +199,7 @@ class PolicySolver:
         if options.start is not None and (cut_off or options.start.objective <= objective):
             return options.start
 
-        seconds = perf_counter() - start_time
+        seconds = clock.now() - start_time
         return Solution(
             episode.actions, objective, found_by=self.name, seconds=seconds, measurement=episode.measurement
         )

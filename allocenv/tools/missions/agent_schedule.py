@@ -5,7 +5,7 @@ import numpy as np
 from allocenv.agents.acting import Agent
 from allocenv.agents.solvers.pretrained import pretrained_solvers
 from allocenv.core.batch import Batch
-from allocenv.core.solving.clock import perf_counter
+from allocenv.core.solving import clock
 from allocenv.core.solving.replay import replay
 from allocenv.core.solving.solver import Solution, SolverOptions
 from allocenv.problems.missions.instance import MissionInstance
@@ -75,13 +75,13 @@ def _best_episode(agent: Agent, problem: Missions, instance: MissionInstance, se
     search = beam_solver(agent, problem) or sampling_solver(agent, problem)
     rng = np.random.default_rng(seed)
 
-    start_time = perf_counter()
+    start_time = clock.now()
     solution = episode_solver(agent)(problem, instance, SolverOptions(np.inf, rng))
     if not np.isfinite(solution.objective):
         reason = replay(problem, instance, solution.actions).refused
         raise UserError(f"{agent.name}: expected a valid plan, but {reason}.")
 
-    seconds_left = seconds - (perf_counter() - start_time)
+    seconds_left = seconds - (clock.now() - start_time)
     if search is None or seconds_left <= 0:
         return solution
     return search(problem, instance, SolverOptions(seconds_left, rng, start=solution))

@@ -16,7 +16,7 @@ from typing import NamedTuple
 
 import numpy as np
 
-from allocenv.core.solving.clock import perf_counter
+from allocenv.core.solving import clock
 from allocenv.problems.missions.routing.model import Routing, Schedule
 from allocenv.problems.missions.routing.planner import plan_routing
 
@@ -76,7 +76,7 @@ def solve_with_few_changes(
 def _repin_changed_tasks(search: "_ChangeSearch") -> None:
     """Try to pin the changed tasks again, in groups of decreasing size."""
     group_size = len(search.changed_tasks)
-    while group_size > 1 and perf_counter() < search.deadline:
+    while group_size > 1 and clock.tick() < search.deadline:
         group_size = math.ceil(group_size / 2)
         tasks = list(search.changed_tasks)
         for first in range(0, len(tasks), group_size):
@@ -121,7 +121,7 @@ class _ChangeSearch:
         self.commitments = commitments
         self.seconds = seconds
         self.seed = seed
-        self.deadline = perf_counter() + (1 - LOOSENING_FRACTION) * seconds  # the rest is for the substitutes
+        self.deadline = clock.now() + (1 - LOOSENING_FRACTION) * seconds  # the rest is for the substitutes
 
         is_planned = np.isin(np.arange(problem.n_tasks), list(commitments))
         value = problem.value * np.where(is_planned, PLANNED_VALUE_FACTOR, 1.0) + TOLERANCE  # every task counts
@@ -138,7 +138,7 @@ class _ChangeSearch:
 
     def try_tightening(self, freedoms: Mapping[int, Freedom]) -> bool:
         """Solve with these freedoms if time remains. Keep the schedule and return True if no value is lost."""
-        if perf_counter() > self.deadline:
+        if clock.tick() > self.deadline:
             return False
         return self._try(freedoms, TIGHTENING_FRACTION, loss_to_beat=self.lost_value + TOLERANCE / 2)
 

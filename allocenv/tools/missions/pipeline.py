@@ -8,7 +8,7 @@ from pathlib import Path
 from rich.console import Console
 
 from allocenv.agents.loading.load import load
-from allocenv.core.solving.clock import perf_counter, validate_seconds
+from allocenv.core.solving import clock
 from allocenv.problems.missions.readers.mission import read_mission_file
 from allocenv.problems.missions.readers.records import MissionFile
 from allocenv.problems.missions.readers.tables import is_table
@@ -91,7 +91,7 @@ def plan_missions(
     carried_names = [name.strip() for name in comma_separated(carry).split(",") if name.strip()]
     replan_request = _replan_request(current, now, repeated_option(absent))
 
-    validate_seconds(seconds)
+    clock.validate_seconds(seconds)
     validate_range("--seed", seed, 0)
     _validate_tables(Path(source), has_task_table=tasks is not None)
     if out is not None:
@@ -100,7 +100,7 @@ def plan_missions(
         raise UserError("--agent: cannot be combined with --current, since an agent plans the whole day anew.")
     own_agent = None if agent is None else load(agent)
 
-    start_time = perf_counter()
+    start_time = clock.now()
     file = read_mission_file(source, tasks, carried_names)
     _override_settings(file, preset, objective, return_home)
     mission = to_routing_mission(file, end_of_day, speed)
@@ -110,7 +110,7 @@ def plan_missions(
         prepare_drawing()
 
     # The time limit includes reading, but not compiling.
-    search_seconds = max(seconds - (perf_counter() - start_time), MIN_SEARCH_FRACTION * seconds)
+    search_seconds = max(seconds - (clock.now() - start_time), MIN_SEARCH_FRACTION * seconds)
     if replan_request is None:
         document, search_notes = plan_day(mission, source, search_seconds, seed, own_agent)
     else:

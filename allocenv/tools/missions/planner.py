@@ -5,7 +5,7 @@ from dataclasses import replace
 import numpy as np
 
 from allocenv.agents.acting import Agent
-from allocenv.core.solving.clock import perf_counter
+from allocenv.core.solving import clock
 from allocenv.problems.missions.readers.to_routing import RoutingMission
 from allocenv.problems.missions.routing.bound import max_served_value
 from allocenv.problems.missions.routing.model import Schedule
@@ -22,14 +22,14 @@ def plan_day(
     mission: RoutingMission, source: str, seconds: float, seed: int, agent: Agent | None = None
 ) -> tuple[Plan, tuple[str, ...]]:
     """Return the best plan found in time and, with an agent, a note on the agent's own schedule."""
-    start_time = perf_counter()
+    start_time = clock.now()
     agent_seconds = (PRETRAINED_FRACTION if agent is None else AGENT_FRACTION) * seconds
     if agent is None:
         agent_schedule = pretrained_schedule(mission.problem, agent_seconds, seed)
     else:
         agent_schedule = schedule_with(agent, mission.problem, agent_seconds, seed)
 
-    search_seconds = seconds - min(perf_counter() - start_time, agent_seconds)
+    search_seconds = seconds - min(clock.now() - start_time, agent_seconds)
     schedule = plan_routing(mission.problem, search_seconds, seed, start=agent_schedule)
     plan = schedule_to_plan(mission, schedule, source)
     plan = replace(plan, bound=max_served_value(mission.problem) if plan.unserved else plan.value)

@@ -5,7 +5,7 @@ from dataclasses import replace
 import numpy as np
 
 from allocenv.core import Array
-from allocenv.core.solving.clock import perf_counter
+from allocenv.core.solving import clock
 from allocenv.planner import PlanResult
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.problem import VMRescheduling
@@ -46,14 +46,14 @@ def empty_by_size(
         machines_in_use = np.unique(cluster.after_moves(transfers).bin_of)
         return round(float(sizes[machines_in_use].sum()), 6), total_cost(cluster, transfers)
 
-    start_time = perf_counter()
+    start_time = clock.now()
     by_count = search.run(problem, cluster, problem.max_moves, COUNTING_TIME_FRACTION * seconds, seed)
     priced_cluster = replace(cluster, price=sizes)
     by_size = empty_by_price(problem, priced_cluster, (1 - COUNTING_TIME_FRACTION) * seconds, seed, SIZE_SAVINGS_RATIO)
 
     best = by_count if rank(by_count.transfers) <= rank(by_size.transfers) else by_size
     solution = replace(by_size.result.solution, found_by=best.result.solution.found_by)
-    result = replace(by_size.result, solution=solution, seconds=perf_counter() - start_time)
+    result = replace(by_size.result, solution=solution, seconds=clock.now() - start_time)
     return SearchOutcome(result, best.transfers, by_size.savings)
 
 

@@ -13,7 +13,7 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.core import Array, BoolArray
-from allocenv.core.solving.clock import perf_counter
+from allocenv.core.solving import clock
 from allocenv.planner import OutOfTimeError, PlanResult
 from allocenv.problems.vm.cluster import Cluster, Gang
 from allocenv.problems.vm.objective import PLACEHOLDER_RESOURCE, Rules
@@ -99,7 +99,7 @@ class GangSearch:
 
     def run(self, priorities: Mapping[str, int], seconds: float) -> SearchOutcome:
         """Return the best transfers found, which place each gang whole or not at all. `priorities` are by VM id."""
-        start_time = perf_counter()
+        start_time = clock.now()
         hopeful_vms = self._without_oversized_gangs(np.flatnonzero(self.is_waiting).tolist())
         independent_vms = [vm for vm in hopeful_vms if vm not in self.followers]
         joint = self._extend([], independent_vms, JOINT_TIME_FRACTION * seconds)
@@ -112,13 +112,13 @@ class GangSearch:
         if len(joint_transfers) == len(joint.transfers) and self.followers.isdisjoint(hopeful_vms):
             return joint._replace(pending_reasons=self.reasons)
 
-        seconds_left = max(seconds - (perf_counter() - start_time), MIN_TURNS_SECONDS)
+        seconds_left = max(seconds - (clock.now() - start_time), MIN_TURNS_SECONDS)
         turns = self._turns(hopeful_vms, priorities)
         transfers = min(self._take_turns(turns, seconds_left), joint_transfers, key=self._rank)
 
         result = without_proofs(joint.result)
         solution = replace(result.solution, found_by=self.found_by)
-        result = replace(result, solution=solution, seconds=perf_counter() - start_time)
+        result = replace(result, solution=solution, seconds=clock.now() - start_time)
         return SearchOutcome(result, transfers, pending_reasons=self.reasons)
 
     def _without_oversized_gangs(self, vms: Sequence[int]) -> list[int]:
@@ -141,10 +141,10 @@ class GangSearch:
     # --- Taking turns ---
 
     def _take_turns(self, turns: Sequence[_Turn], seconds: float) -> list[Transfer]:
-        deadline = perf_counter() + seconds
+        deadline = clock.now() + seconds
         transfers: list[Transfer] = []
         for n_done, turn in enumerate(turns):
-            turn_seconds = (deadline - perf_counter()) / (len(turns) - n_done)
+            turn_seconds = (deadline - clock.now()) / (len(turns) - n_done)
             if turn_seconds > 0:
                 transfers = self._place(transfers, turn.vms, turn_seconds)
             elif turn.is_linked:
@@ -215,19 +215,19 @@ class GangSearch:
 
     def _place_in_domains(self, transfers: list[Transfer], vms: list[int], seconds: float) -> list[Transfer]:
         """Place as many of the VMs as possible in one domain, then in the next, while that helps any follower."""
-        deadline = perf_counter() + seconds
+        deadline = clock.now() + seconds
         while self.followers.intersection(remaining := _unplaced(vms, transfers)):
             best = transfers
             for machines in self._best_domains(transfers, remaining):
                 extended = self._extend(transfers, remaining, seconds / MAX_DOMAINS_TRIED, machines).transfers
                 best = min(best, self._pruned(extended, may_split_gangs=True), key=self._rank)
-                if not _unplaced(vms, best) or perf_counter() > deadline:
+                if not _unplaced(vms, best) or clock.tick() > deadline:
                     break
 
             if self.followers.isdisjoint(set(remaining).difference(_unplaced(vms, best))):
                 break
             transfers = best
-            if perf_counter() > deadline:
+            if clock.tick() > deadline:
                 break
 
         independent_vms = [vm for vm in _unplaced(vms, transfers) if vm not in self.followers]

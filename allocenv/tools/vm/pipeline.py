@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from allocenv.agents.loading.load import load
-from allocenv.core.solving.clock import perf_counter, validate_seconds
+from allocenv.core.solving import clock
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.readers.registry import read_cluster
 from allocenv.tools.vm.document import HOST_CAP, WAVE_CAP
@@ -73,7 +73,7 @@ def plan_vm(
     drain = repeated_option(drain)
     allow = repeated_option(allow)
 
-    validate_seconds(seconds)
+    clock.validate_seconds(seconds)
     validate_range("--worth", worth, 0)
     validate_range("--overcommit", overcommit, 1, MAX_OVERCOMMIT)
     validate_range("--seed", seed, 0)
@@ -81,12 +81,12 @@ def plan_vm(
     _validate_output(folder, export)
     own_agent = None if agent is None else load(agent)
 
-    start_time = perf_counter()
+    start_time = clock.now()
     price_file = None if prices is None else Path(prices)
     snapshot = _read_snapshot(input, partial(read_cluster, Path(input), format, allow, price_file, overcommit, drain))
     if export is not None:
         validate_style(export, snapshot.format)
-    reading_seconds = perf_counter() - start_time
+    reading_seconds = clock.now() - start_time
 
     from allocenv.tools.vm.limits import gain_of_other_models, limiting_option
     from allocenv.tools.vm.outputs import write_outputs
@@ -120,7 +120,7 @@ def plan_vm(
         listener=lambda problem, value: on_progress(f"{problem.objective} {value:.4f}"),
     )
 
-    seconds_left = seconds - (perf_counter() - start_time)
+    seconds_left = seconds - (clock.now() - start_time)
     probe_seconds = min(max(seconds_left, MIN_PROBE_FRACTION * seconds), MAX_PROBE_SECONDS)
     replan = partial(plan_fn, seconds=probe_seconds)
     limits = [limiting_option(planned, replan, max_moves, worth), gain_of_other_models(planned, replan, snapshot)]

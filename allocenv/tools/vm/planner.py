@@ -9,7 +9,7 @@ import numpy as np
 
 from allocenv.agents.acting import Agent
 from allocenv.core import BoolArray
-from allocenv.core.solving.clock import perf_counter
+from allocenv.core.solving import clock
 from allocenv.core.solving.solver import SolverSpec
 from allocenv.planner import PlanResult
 from allocenv.problems.vm.cluster import Cluster
@@ -101,7 +101,7 @@ def plan_snapshot(
     Raises:
         UserError: the objective does not apply to this cluster, or a named machine is not in it.
     """
-    start_time = perf_counter()
+    start_time = clock.now()
     drain_pms = _resolve_machines(snapshot, drain_pms, "--drain")
     avoid = _resolve_machines(snapshot, avoid, "--avoid")
 
@@ -128,7 +128,7 @@ def plan_snapshot(
 
     repair_seconds = max(REPAIR_TIME_FRACTION * seconds, MIN_REPAIR_SECONDS)
     repairs = find_repairs(cluster, problem.rules, max_moves, repair_seconds, drain_pms)
-    seconds -= min(perf_counter() - start_time, MAX_PREPARATION_FRACTION * seconds)
+    seconds -= min(clock.now() - start_time, MAX_PREPARATION_FRACTION * seconds)
 
     if is_hopeless:
         attempt = _Attempt(repairs, cluster, _empty_outcome())

@@ -7,7 +7,7 @@ from itertools import chain
 import numpy as np
 
 from allocenv.core.resource_state import room_mask
-from allocenv.core.solving.clock import perf_counter
+from allocenv.core.solving import clock
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.objective import Rules
 from allocenv.problems.vm.placement import Placement
@@ -42,7 +42,7 @@ def retarget_for_preferences(
     if not cluster.preferences or not transfers:
         return transfers
 
-    deadline = perf_counter() + seconds
+    deadline = clock.now() + seconds
     final = replay_transfers(cluster, rules, transfers)
     if final is None:
         return transfers
@@ -50,7 +50,7 @@ def retarget_for_preferences(
 
     for position, (vm, _, variant) in enumerate(transfers):
         for target in _possible_targets(final, vm, variant):
-            if not broken_rules or perf_counter() > deadline:
+            if not broken_rules or clock.tick() > deadline:
                 return transfers
             if not _is_involved(cluster, vm, broken_rules):
                 break

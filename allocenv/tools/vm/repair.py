@@ -15,7 +15,7 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.core.resource_state import room_mask
-from allocenv.core.solving.clock import perf_counter
+from allocenv.core.solving import clock
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.objective import Rules
 from allocenv.problems.vm.placement import Placement
@@ -142,7 +142,7 @@ def find_repairs(
     if not cluster.overloads and not cluster.hard_rules and not cluster.spreads:
         return []
 
-    search = _RepairSearch(cluster, rules, max_moves, perf_counter() + seconds, drain)
+    search = _RepairSearch(cluster, rules, max_moves, clock.now() + seconds, drain)
     search.evacuate_spread_vms(is_last_resort=is_after_drain)
 
     # Making room is slow, so it waits until all direct moves are made.
@@ -282,7 +282,7 @@ class _RepairSearch:
         """Generate the VMs that may still move, while moves and time are left."""
         has_moves_left = self._moves_left() > 0
         for vm in vms:
-            if perf_counter() > self.deadline:
+            if clock.tick() > self.deadline:
                 return
             is_affordable = has_moves_left or self.is_drained[self.cluster.bin_of[vm]]
             if is_affordable and self.cluster.can_move[vm] and self.placement.bin_of[vm] == self.cluster.bin_of[vm]:

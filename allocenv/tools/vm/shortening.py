@@ -6,7 +6,7 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.core import BoolArray, LongArray
-from allocenv.core.solving.clock import perf_counter
+from allocenv.core.solving import clock
 from allocenv.problems.vm.cluster import Cluster, Move
 from allocenv.problems.vm.objective import Rules
 from allocenv.problems.vm.pending import waiting_mask
@@ -37,7 +37,7 @@ def shorten_plan(
     does so, and ejection then makes room for the waiting VMs again.
     """
     search = _PlanShortener(cluster, rules)
-    deadline = perf_counter() + seconds
+    deadline = clock.now() + seconds
 
     current = search.layout_after(moves)
     current_score = search.score_placement(current)
@@ -45,7 +45,7 @@ def shorten_plan(
     best_score = search.score_plan(moves)  # may be worse than its placement, if it moves a VM twice
 
     for _ in range(n_iterations):
-        if perf_counter() >= deadline or best_score.n_migrations == 0:
+        if clock.tick() >= deadline or best_score.n_migrations == 0:
             break
 
         candidate = copy_layout(current)

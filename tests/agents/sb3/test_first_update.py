@@ -1,4 +1,4 @@
-"""The first update warns of slips in a network, and of nothing else."""
+"""The first update warns of mistakes in a network, and of nothing else."""
 
 import pytest
 from torch import nn

@@ -60,11 +60,11 @@ def test_of_symmetric_actions_only_one_is_tried():
     slot_logits = np.array([[1.0, 3.0, 3.0, FORBIDDEN]])
     placement_logits = np.array([[5.0, 5.0, 5.0], [FORBIDDEN, 0.5, 1.0]])
 
-    actions, surprises = likely_actions(Scores(slot_logits, lambda slots: placement_logits[slots], values=None))
+    actions, gaps = likely_actions(Scores(slot_logits, lambda slots: placement_logits[slots], values=None))
 
-    is_real = np.isfinite(surprises)
+    is_real = np.isfinite(gaps)
     assert actions[is_real].tolist() == [[1, 2], [1, 1], [0, 0]]
-    assert surprises[is_real].tolist() == [0.0, 0.5, 2.0]
+    assert gaps[is_real].tolist() == [0.0, 0.5, 2.0]
 
 
 @pytest.mark.parametrize("seconds", [0.01, 0.02])

@@ -77,7 +77,7 @@ def test_an_index_of_nothing_is_refused(write):
 
 
 @pytest.mark.parametrize(
-    ("slip", "message"),
+    ("mistake", "message"),
     [
         (lambda: build(lambda out: out.add_node(THING, [1])), "expected 2 features"),
         (lambda: build(lambda out: out.add_node(THING, [1, np.nan])), "nan as 'e' of 'thing'"),
@@ -87,9 +87,9 @@ def test_an_index_of_nothing_is_refused(write):
         (lambda: GraphSchema({"a": ()}, "a", relations={"r": Relation("a", "a", "mean")}), "sum or max"),
     ],
 )
-def test_a_slip_is_named(slip, message):
+def test_a_mistake_is_named(mistake, message):
     with pytest.raises(UserError, match=message):
-        slip()
+        mistake()
 
 
 def test_a_reused_builder_shows_only_the_rows_to_write():

@@ -8,7 +8,7 @@ from contextvars import copy_context
 import numpy as np
 import pytest
 
-from allocenv.core.solving.clock import SECONDS_PER_CHECK, counted, ended_by_interrupt, is_counted, perf_counter
+from allocenv.core.solving import clock
 from allocenv.core.solving.solver import SolverOptions
 from allocenv.planner import as_solver
 from allocenv.problems.registry import solvers_of
@@ -21,14 +21,14 @@ from allocenv.utils.profiling import Usage
 def test_the_default_is_the_wall_clock():
     start = time.perf_counter() - paused.seconds()
 
-    assert start <= perf_counter(100.0) <= time.perf_counter() - paused.seconds()
+    assert start <= clock.charge(100.0) <= time.perf_counter() - paused.seconds()
 
 
 def test_the_clock_stops_while_kernels_are_compiled():
     with paused(), paused():
-        start = perf_counter()
+        start = clock.now()
         time.sleep(0.01)
-        assert perf_counter() == pytest.approx(start, abs=1e-3)
+        assert clock.now() == pytest.approx(start, abs=1e-3)
 
     assert paused.seconds() >= 0.01
 
@@ -46,19 +46,20 @@ def test_compile_time_does_not_count_as_usage():
 
 @pytest.mark.wall_clock
 def test_each_reading_advances_the_counted_clock_by_its_work():
-    with counted():
-        assert perf_counter() == pytest.approx(SECONDS_PER_CHECK)
-        assert perf_counter(0.25) == pytest.approx(SECONDS_PER_CHECK + 0.25)
+    with clock.counted():
+        assert clock.now() == clock.now() == 0.0
+        assert clock.tick() == pytest.approx(clock.SECONDS_PER_TICK)
+        assert clock.charge(0.25) == pytest.approx(clock.SECONDS_PER_TICK + 0.25)
 
-    assert not is_counted()
+    assert not clock.is_counted()
 
 
 def test_a_nested_count_starts_at_zero_and_leaves_the_outer_one_unchanged():
-    with counted():
-        perf_counter(1.0)
-        with counted():
-            assert perf_counter(0.5) == 0.5
-        assert perf_counter(1.0) == 2.0
+    with clock.counted():
+        clock.charge(1.0)
+        with clock.counted():
+            assert clock.charge(0.5) == 0.5
+        assert clock.charge(1.0) == 2.0
 
 
 def in_new_thread(function):
@@ -67,16 +68,16 @@ def in_new_thread(function):
 
 
 def test_other_threads_keep_the_wall_clock():
-    with counted():
-        assert not in_new_thread(is_counted)
-        assert not in_new_thread(lambda: copy_context().run(is_counted))  # a copy of that thread's own context
+    with clock.counted():
+        assert not in_new_thread(clock.is_counted)
+        assert not in_new_thread(lambda: copy_context().run(clock.is_counted))  # a copy of that thread's own context
 
 
 def test_a_thread_that_runs_in_a_copied_context_uses_the_counted_clock():
-    with counted():
+    with clock.counted():
         context = copy_context()
 
-    assert in_new_thread(lambda: context.run(is_counted))
+    assert in_new_thread(lambda: context.run(clock.is_counted))
 
 
 @pytest.mark.slow
@@ -87,7 +88,7 @@ def test_solvers_repeat_their_results_under_the_counted_clock(name):
     solver = as_solver(solvers_of(problem)) if name == "planner" else solvers_of(problem)[name].solver
 
     def solve():
-        with counted():
+        with clock.counted():
             return solver(problem, instance, SolverOptions(0.05, np.random.default_rng(5)))
 
     first = solve()
@@ -108,10 +109,10 @@ def default_interrupt_handler():
 @pytest.mark.wall_clock
 @pytest.mark.usefixtures("default_interrupt_handler")
 def test_the_first_interrupt_ends_all_time_limits_and_the_second_the_program():
-    with ended_by_interrupt():
-        deadline = perf_counter() + 1e5
+    with clock.ended_by_interrupt():
+        deadline = clock.now() + 1e5
         signal.raise_signal(signal.SIGINT)
-        assert perf_counter() > deadline
+        assert clock.tick() > deadline
 
         with pytest.raises(KeyboardInterrupt):
             signal.raise_signal(signal.SIGINT)

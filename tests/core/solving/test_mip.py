@@ -9,7 +9,7 @@ import pytest
 import scipy.optimize
 from scipy.optimize import Bounds, LinearConstraint
 
-from allocenv.core.solving.clock import counted, perf_counter
+from allocenv.core.solving import clock
 from allocenv.core.solving.mip import NODES_PER_SECOND, run_milp
 
 # A knapsack with a capacity of 14. The best choice is all items but the first.
@@ -50,10 +50,10 @@ def test_under_the_wall_clock_the_limit_is_in_seconds(milp_options):
 
 
 def test_under_the_counted_clock_the_limit_is_in_nodes(milp_options):
-    with counted():
-        start = perf_counter()
+    with clock.counted():
+        start = clock.now()
         result = run_milp(COST, 2.0, **KNAPSACK)
-        elapsed = perf_counter() - start
+        elapsed = clock.now() - start
 
     assert milp_options[0]["node_limit"] == 2.0 * NODES_PER_SECOND
     assert elapsed >= result.mip_node_count / NODES_PER_SECOND

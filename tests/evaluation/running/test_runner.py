@@ -7,7 +7,7 @@ import numpy as np
 import pytest
 
 from allocenv.core.reporting.rows import methods_of
-from allocenv.core.solving.clock import perf_counter, report_cut_off
+from allocenv.core.solving import clock
 from allocenv.core.solving.solver import Solution, SolverOptions
 from allocenv.evaluation.running.runner import Method, MethodRunner, run_methods
 from allocenv.heuristics import GENERAL_SOLVERS
@@ -159,9 +159,9 @@ def test_results_do_not_depend_on_the_number_of_processes():
 
 def test_a_solver_that_watches_the_clock_does_the_same_work_every_time():
     def search_until_the_limit(problem, instance, options):
-        start_time = perf_counter()
+        start_time = clock.now()
         n_iterations = 0
-        while perf_counter(0.01) - start_time < 0.2:
+        while clock.charge(0.01) - start_time < 0.2:
             n_iterations += 1
         return Solution(np.tile([[0, 0]], (n_iterations, 1)), 0.0)
 
@@ -172,7 +172,7 @@ def test_a_solver_that_watches_the_clock_does_the_same_work_every_time():
 
 def test_a_solver_may_report_that_a_part_of_its_work_was_cut_off():
     def give_up(problem, instance, options):
-        report_cut_off()
+        clock.report_cut_off()
         return EMPTY_PLAN
 
     methods = {"cut off": Method([give_up], limit=1.0), "next": Method([fixed_plan([])], limit=1.0)}

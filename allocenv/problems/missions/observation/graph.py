@@ -1,6 +1,6 @@
 """The observation as a graph of offers, open tasks and crews. The offers are the choices.
 
-An offer hears from all its members. In every other relation, a node keeps only its MAX_EDGES heaviest edges.
+An offer gets messages from all its members. In every other relation, a node keeps only its MAX_EDGES heaviest edges.
 A task answers for its own rewards. Once it is served, the crews that are still there answer for them.
 """
 

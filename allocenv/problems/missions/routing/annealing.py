@@ -14,7 +14,7 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.core.arrays import allocate_arrays
-from allocenv.core.solving.clock import perf_counter
+from allocenv.core.solving import clock
 from allocenv.core.solving.solver import never
 from allocenv.jit import kernel
 from allocenv.jit.indices import as_index
@@ -115,7 +115,7 @@ def anneal(
         start: a valid schedule to start from. The result is at least as good.
         swap_seconds: the further time limit for a last pass that swaps served tasks for more valuable ones.
     """
-    start_time = perf_counter()
+    start_time = clock.now()
     search = _Search(problem, seed)
     if start is not None:
         search.offer(start, problem.precedences)
@@ -131,7 +131,7 @@ def anneal(
     while not stop():
         new_effort = search.effort - previous_effort
         previous_effort = search.effort
-        elapsed = perf_counter(new_effort / EFFORT_PER_SECOND) - start_time
+        elapsed = clock.charge(new_effort / EFFORT_PER_SECOND) - start_time
         chunk_size = max(1, int(chunk_size * min(2.0, EFFORT_PER_CHUNK / max(new_effort, 1))))
         if elapsed >= seconds:
             break
@@ -217,14 +217,14 @@ class _Search:
 
         The random search tries only a few unserved tasks in each iteration, so it misses such swaps on long days.
         """
-        deadline = perf_counter() + seconds
+        deadline = clock.now() + seconds
         lost_value = np.inf
         while 0 < self.best.objectives[LOST_VALUE] < lost_value - TIE_TOLERANCE:
             lost_value = self.best.objectives[LOST_VALUE]
             for task in self.data.tasks_by_value[::-1].tolist():
                 previous_effort = self.effort
                 self._try_without(task)
-                if perf_counter((self.effort - previous_effort) / EFFORT_PER_SECOND) > deadline:
+                if clock.charge((self.effort - previous_effort) / EFFORT_PER_SECOND) > deadline:
                     return
 
     def _try_without(self, task: int) -> None:

@@ -16,3 +16,9 @@ def uniform(rng: KernelRng) -> float:
 def random_index(rng: KernelRng, n: int) -> int:
     """Return an integer in [0, n)."""
     return (next_bits(rng) >> 8) % n
+
+
+@kernel
+def coin_flip(rng: KernelRng) -> bool:
+    """Return True in one case of two."""
+    return random_index(rng, 2) == 1

@@ -5,9 +5,9 @@ Transportation Science, 2020.
 """
 
 from allocenv.jit import kernel
-from allocenv.jit.random import next_bits
+from allocenv.jit.random import KernelRng, next_bits
 from allocenv.problems.missions.routing.data import ProblemData
-from allocenv.problems.missions.routing.draws import random_index, uniform
+from allocenv.problems.missions.routing.draws import coin_flip, random_index, uniform
 from allocenv.problems.missions.routing.insertion import lacks_predecessor
 from allocenv.problems.missions.routing.solution import LEFT_OUT, Solution
 
@@ -15,11 +15,10 @@ MEAN_REMOVED_TASKS = 5  # tasks per iteration
 MAX_STRING_LENGTH = 10.0
 CRITICAL_TRIES = 3  # the seed task is the most critical of this many random tasks
 
-# A four-bit random roll selects the operator. Rolls below STRING_ROLLS remove strings. Of the rest, odd rolls remove
-# tasks that are consecutive in time, and even rolls remove random tasks.
-ROLL_MASK = 0xF
-STRING_ROLLS = 10
-ONE_BIT_MASK = 0x100  # one random bit
+# The operators remove strings of a route, tasks that are consecutive in time, or random tasks.
+STRINGS, CONSECUTIVE, RANDOM = range(3)
+N_ROLLS = 16
+STRING_ROLLS = 10  # the other two operators share the rest
 
 
 @kernel
@@ -27,7 +26,7 @@ def ruin(data: ProblemData, solution: Solution, pool_size: int) -> int:
     """Move some served tasks to the end of the pool, and return its new size. The times are left out of date."""
     rng = solution.rng
     n_served = solution.n_served[0]
-    roll = next_bits(rng) & ROLL_MASK
+    operator = _draw_operator(rng)
 
     # Equations 5 to 7 of the paper.
     mean_route_length = n_served / solution.free_at.size
@@ -36,24 +35,32 @@ def ruin(data: ProblemData, solution: Solution, pool_size: int) -> int:
     n_strings = 1 + int(uniform(rng) * max_strings)
 
     seed_task = solution.order[random_index(rng, n_served)]
-    if pool_size > 0 and next_bits(rng) & ONE_BIT_MASK:  # make room for a task that is left out
+    if pool_size > 0 and coin_flip(rng):  # make room for a task that is left out
         seed_task = solution.pool[random_index(rng, pool_size)]
-        roll = 0
-    elif data.travel_weight == 0.0 and next_bits(rng) & ONE_BIT_MASK:  # only the critical path counts
+        operator = STRINGS
+    elif data.travel_weight == 0.0 and coin_flip(rng):  # only the critical path counts
         for _ in range(CRITICAL_TRIES):
             task = solution.order[random_index(rng, n_served)]
             if solution.start[task] + solution.tail[task] > solution.start[seed_task] + solution.tail[seed_task]:
                 seed_task = task
 
-    if roll < STRING_ROLLS:
+    if operator == STRINGS:
         pool_size = _remove_strings(data, solution, pool_size, seed_task, n_strings, max_length)
     else:
         seed_position = solution.position[seed_task]
         for i in range(1 + random_index(rng, min(n_served, 2 * MEAN_REMOVED_TASKS))):
-            position = (seed_position + i) % n_served if roll & 1 else random_index(rng, n_served)
+            position = (seed_position + i) % n_served if operator == CONSECUTIVE else random_index(rng, n_served)
             pool_size = _move_to_pool(solution, pool_size, solution.order[position])
 
     return _close_gaps(data, solution, pool_size)
+
+
+@kernel
+def _draw_operator(rng: KernelRng) -> int:
+    roll = next_bits(rng) % N_ROLLS
+    if roll < STRING_ROLLS:
+        return STRINGS
+    return CONSECUTIVE if roll % 2 else RANDOM
 
 
 @kernel

@@ -9,11 +9,11 @@ import numpy as np
 from allocenv.core.resource_state import NO_ITEM
 from allocenv.jit import kernel
 from allocenv.jit.indices import as_index
-from allocenv.jit.random import next_bits
 from allocenv.problems.missions.routing.data import ProblemData
+from allocenv.problems.missions.routing.draws import random_index
 from allocenv.problems.missions.routing.solution import Solution
 
-TWO_BIT_MASK = 0x300  # at least one of these two random bits is set with probability 3/4
+NO_WAIT_ODDS = 4  # one insertion in this many may not wait
 
 
 @kernel
@@ -37,7 +37,7 @@ def select_team(
 
     # Add more candidates, so that cheaper members can be kept: those who arrive by the start or, to save travel, while
     # the others can still wait. Waiting is only tried some of the time, because it may leave no time for other tasks.
-    may_wait = data.minimises_travel and next_bits(solution.rng) & TWO_BIT_MASK != 0
+    may_wait = data.minimises_travel and random_index(solution.rng, NO_WAIT_ODDS) != 0
     for i in range(n_considered, n_candidates):
         entity = solution.candidates[i]
         if solution.arrival[entity] > (start_limit if may_wait else start):

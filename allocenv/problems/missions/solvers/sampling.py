@@ -5,7 +5,7 @@ from dataclasses import dataclass
 import numpy as np
 
 from allocenv.core.batch import Batch
-from allocenv.core.solving.clock import perf_counter
+from allocenv.core.solving import clock
 from allocenv.core.solving.solver import Solution, SolverOptions
 from allocenv.jit.random import make_rng
 from allocenv.problems.missions.instance import MissionInstance
@@ -30,7 +30,7 @@ class PrioritySampler:
     name: str
 
     def __call__(self, problem: Missions, instance: MissionInstance, options: SolverOptions) -> Solution:
-        start_time = perf_counter()
+        start_time = clock.now()
         batch = Batch(problem, 1)
         batch.load([instance])
         schedule = batch.state.schedule
@@ -41,7 +41,7 @@ class PrioritySampler:
 
         for episode in range(MAX_EPISODES):
             objective = play_episode(batch.state, 0, self.rule, NOISE if episode else 0.0, rng)
-            elapsed = perf_counter(episode_seconds) - start_time
+            elapsed = clock.charge(episode_seconds) - start_time
 
             if best is None or objective < best.objective:
                 actions = schedule.actions[0, : schedule.n_served[0]].copy()

@@ -4,7 +4,7 @@ A migration is made of two *half-moves*: the VM's departure from one machine, an
 does to the objective depends only on its own machine, so an agent scores the halves, and their scores add up.
 
 A *follow-up* is a half-move that would be possible on the same machine afterwards. The half-moves of one shape and one
-direction form a *kind*. A kind hears from its *partners*, the half-moves that would complete its own to migrations, and
+direction form a *kind*. A kind aggregates its *partners*, the half-moves that would complete its own to migrations, and
 so comes to know their price.
 
 The graph does arithmetic two half-moves deep on one machine. It holds no price or gain of the rule `look_ahead`.

@@ -10,7 +10,7 @@ import numpy as np
 
 from allocenv.core import Array, BoolArray, IntArray, LongArray
 from allocenv.core.resource_state import UNPLACED
-from allocenv.core.solving.clock import perf_counter, report_cut_off
+from allocenv.core.solving import clock
 from allocenv.problems.vm.cluster import Cluster, Move
 from allocenv.problems.vm.constraints import HOST
 from allocenv.problems.vm.objective import Rules, chunks_of, machine_gains, term_rows
@@ -106,7 +106,7 @@ def filter_score(cluster: Cluster, rules: Rules, max_moves: int, seconds: float,
     does. This is `HA` in the paper, modelled on the filter and score plugins of the Kubernetes scheduler. Unlike greedy
     search, it never evaluates the VM and the machine together.
     """
-    deadline = perf_counter() + seconds
+    deadline = clock.now() + seconds
     placement = ScoredPlacement(cluster, rules)
 
     moves: list[Move] = []
@@ -126,7 +126,7 @@ def _make_first_improving_move(placement: ScoredPlacement, deadline: float, rng:
 
     tried_keys: set[tuple[int, ...]] = set()
     for vm in order[:n_movable].tolist():
-        if perf_counter() > deadline:
+        if clock.tick() > deadline:
             return None
 
         source = placement.place_of(vm)
@@ -153,12 +153,12 @@ def vector_packing(
     best fit decreasing (Panigrahy et al., "Heuristics for Vector Bin Packing", 2011). A round that does not lower the
     objective is undone, and the next one breaks ties differently.
     """
-    deadline = perf_counter() + seconds
+    deadline = clock.now() + seconds
     placement = ScoredPlacement(cluster, rules)
     has_moved = np.zeros(cluster.n_vms, np.bool_)
 
     n_failures = 0
-    while n_failures < MAX_FAILED_ROUNDS and has_moved.sum() < max_moves and perf_counter() < deadline:
+    while n_failures < MAX_FAILED_ROUNDS and has_moved.sum() < max_moves and clock.tick() < deadline:
         n_vms = min(alpha, max_moves - int(has_moved.sum()))
         moved_vms = _repack(placement, has_moved, n_vms, rng)
         has_moved[moved_vms] = True
@@ -221,7 +221,7 @@ def pop(
     VMs in anti-affinity groups beyond hosts stay put. Source: Narayanan et al., "Solving Large-Scale Granular Resource
     Allocation Problems Efficiently with POP", SOSP 2021.
     """
-    deadline = perf_counter() + seconds
+    deadline = clock.now() + seconds
     bin_of = cluster.bin_of.copy()
     variant_of = cluster.variant_of.copy()
     rack_groups = np.flatnonzero(cluster.group_scope != HOST)
@@ -235,11 +235,11 @@ def pop(
         part = replace(cluster.subcluster(pms), movable=movable[vms])
 
         parts_left = n_parts - i
-        part_seconds = max(deadline - perf_counter(), 0.0) / parts_left
+        part_seconds = max(deadline - clock.now(), 0.0) / parts_left
         part_rules = _rules_for_part(cluster, part, rules)
         result = solve_exact(part, part_rules, moves_left // parts_left, part_seconds, workers=1)
         if not result.proven:
-            report_cut_off()
+            clock.report_cut_off()
 
         bin_of[vms] = pms[result.bin_of]
         variant_of[vms] = result.variant_of

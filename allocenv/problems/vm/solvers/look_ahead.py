@@ -11,7 +11,7 @@ import numpy as np
 from allocenv.core import Array, FloatArray, Instance, IntArray, Problem
 from allocenv.core.batch import Batch
 from allocenv.core.problem.interface import with_interface
-from allocenv.core.solving.clock import perf_counter
+from allocenv.core.solving import clock
 from allocenv.core.solving.replay import best_solution
 from allocenv.core.solving.rollout import Policy, rollout
 from allocenv.core.solving.solver import Solution, SolverOptions
@@ -129,11 +129,11 @@ def follow_rule(
 
     The counted clock takes each step to last `slowdown` times as long as one of `look_ahead`.
     """
-    start_time = perf_counter()
+    start_time = clock.now()
     step_seconds = slowdown * (SECONDS_PER_STEP + problem.step_seconds(instance))
 
     def should_stop() -> bool:
-        return options.stop() or perf_counter(step_seconds) - start_time > options.seconds
+        return options.stop() or clock.charge(step_seconds) - start_time > options.seconds
 
     (episode,) = rollout(with_interface(problem, _INTERFACE), [instance], rule, stop=should_stop)
     returns = np.cumsum([0.0, *episode.rewards])
@@ -161,13 +161,13 @@ class Completion:
         self.batch.load_state_dict(self.start)
         for action in actions_of(problem, moves):
             self.batch.step(action[None])
-        perf_counter(SECONDS_PER_KEPT_MOVE * len(moves))
+        clock.charge(SECONDS_PER_KEPT_MOVE * len(moves))
 
         rule = LookAhead()
         bonus = MAX_BONUS * self.rng.random() * self.rng.random(problem.sizes.slots)
         actions = []
         for _ in range(problem.max_moves - len(moves)):
-            if perf_counter(self.step_seconds) > deadline:
+            if clock.charge(self.step_seconds) > deadline:
                 break
             actions.append(rule(self.batch, bonus))
             if self.batch.step(actions[-1]).terminated[0]:

@@ -15,7 +15,7 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.core import Array, IntArray, LongArray
-from allocenv.core.solving.clock import perf_counter
+from allocenv.core.solving import clock
 from allocenv.core.solving.solver import never
 from allocenv.jit import kernel
 from allocenv.problems.vm.cluster import Cluster
@@ -76,7 +76,7 @@ def ruin_and_recreate(
         stop: ends the search early once it returns True.
         complete: returns the moves that follow a ruined plan's by a deadline, in place of greedy search.
     """
-    deadline = perf_counter() + seconds
+    deadline = clock.now() + seconds
     search = _Search(cluster, rules, max_moves, deadline, rng)
     round_seconds = SECONDS_PER_ROUND + SECONDS_PER_PAIR * cluster.n_pms * len(cluster.shape_nodes)
 
@@ -86,7 +86,7 @@ def ruin_and_recreate(
     if start is not None:
         plan = max(search.extend(no_plan, start), plan, key=attrgetter("score"))
 
-    while perf_counter(round_seconds) < deadline and cluster.can_move.any() and not stop():
+    while clock.charge(round_seconds) < deadline and cluster.can_move.any() and not stop():
         ruined = search.ruin(plan)
         if complete is None:
             candidate = search.recreate(ruined, search.draw_subsidies(ruined))
@@ -156,7 +156,7 @@ class _Search:
         moves_twice = np.bincount(vms)[vms] > 1
         is_doubtful = moves_twice | (plan.gains < self.price[vms])
         for index in np.flatnonzero(is_doubtful)[::-1]:
-            if perf_counter() >= self.deadline:
+            if clock.tick() >= self.deadline:
                 break
             if index < len(plan.moves):
                 candidate = self.evaluate(np.delete(plan.moves, index, axis=0))

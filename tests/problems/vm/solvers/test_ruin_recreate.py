@@ -2,7 +2,7 @@
 
 import numpy as np
 
-from allocenv.core.solving.clock import counted, perf_counter
+from allocenv.core.solving import clock
 from allocenv.core.solving.solver import SolverOptions
 from allocenv.problems.vm.builder import build_cluster
 from allocenv.problems.vm.cluster import PM, VM
@@ -20,7 +20,7 @@ def test_a_needless_detour_of_the_start_is_removed():
     cluster = build_cluster("x", pms, vms)
     start = np.array([(0, 1, 0), (1, 2, 0), (2, 2, 0), (3, 2, 0), (0, 2, 0)])
 
-    with counted():
+    with clock.counted():
         moves = ruin_and_recreate(
             cluster, rules_of(cluster, "empty"), 5, 1.0, np.random.default_rng(0), start, stop=lambda: True
         )
@@ -32,9 +32,9 @@ def test_a_long_round_ends_at_the_time_limit():
     problem = VMRescheduling(n_pms=300, max_moves=1_000)
     (cluster,) = problem.validation_instances(1)
 
-    with counted():
+    with clock.counted():
         SOLVERS["ruin_recreate"].solver(problem, cluster, SolverOptions(0.02, np.random.default_rng(0)))
-        assert perf_counter() < 0.05
+        assert clock.tick() < 0.05
 
 
 def test_the_default_objective_is_chunks_if_only_several_moves_free_one():

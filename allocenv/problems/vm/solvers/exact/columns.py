@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, NamedTuple
 import numpy as np
 
 from allocenv.core import Array, BoolArray, LongArray
-from allocenv.core.solving.clock import perf_counter
+from allocenv.core.solving import clock
 from allocenv.core.solving.mip import run_milp
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.constraints import HOST, constraints_of
@@ -130,14 +130,14 @@ class ColumnGeneration:
 
         Args:
             max_moves: the maximum number of moves.
-            deadline: the `perf_counter` time at which to stop.
+            deadline: the time of the `clock` at which to stop.
             known_value: a value at which to stop lowering the bound, such as the value of a known plan.
             initial_prices: the prices to try first, such as those from a sample of the machines.
         """
         if initial_prices is not None:
             self.price_machines(initial_prices.per_kind, initial_prices.per_move)
 
-        while perf_counter() < deadline:
+        while clock.tick() < deadline:
             relaxed_value, per_kind, per_move = self._solve_relaxation(max_moves)
             n_new = self.price_machines(per_kind, per_move)
             bound = self.bound(max_moves)
@@ -158,7 +158,7 @@ class ColumnGeneration:
         """Add the best change of each type of machine at these prices, and return the number of new columns."""
         values, changes = best_changes(self.lattice, per_kind, per_move + self.move_prices)
         n_levels = sum(self.lattice.gain_tables.shape[1:])
-        perf_counter(self.n_types * len(per_kind) * (SECONDS_PER_KIND + SECONDS_PER_LEVEL * n_levels))
+        clock.charge(self.n_types * len(per_kind) * (SECONDS_PER_KIND + SECONDS_PER_LEVEL * n_levels))
 
         self.price_history.append(Prices(per_kind, per_move, values))
         return self.add_columns(np.arange(self.n_types), changes)
@@ -183,7 +183,7 @@ class ColumnGeneration:
             b_eq=totals,
             method="highs",
         )
-        perf_counter(SECONDS_PER_LP + SECONDS_PER_LP_COLUMN * (len(columns.pm_type) + self.n_types))
+        clock.charge(SECONDS_PER_LP + SECONDS_PER_LP_COLUMN * (len(columns.pm_type) + self.n_types))
 
         per_kind = -result.eqlin.marginals[self.n_types :]
         per_move = max(-float(result.ineqlin.marginals[0]), 0.0)
@@ -277,7 +277,7 @@ class ColumnGeneration:
         prices = self.best_prices(max_moves)
         bound = self.bound(max_moves)
         dual_value = self._dual_value(prices, max_moves)
-        halfway = perf_counter() + (deadline - perf_counter()) / 2
+        halfway = clock.now() + (deadline - clock.now()) / 2
 
         plan = self._find_plan_at_bound(prices, dual_value, bound, max_moves, halfway)
         if plan is None:
@@ -329,7 +329,7 @@ class ColumnGeneration:
     def _perturb(self, prices: Prices, noise: float, deadline: float) -> None:
         """Add the machines' best changes at random prices near these."""
         for _ in range(N_PERTURBATIONS):
-            if perf_counter() > deadline:
+            if clock.tick() > deadline:
                 return
             per_kind = prices.per_kind + self._rng.normal(0.0, noise, len(prices.per_kind))
             per_move = max(prices.per_move + self._rng.normal(0.0, noise), 0.0)
@@ -341,7 +341,7 @@ class ColumnGeneration:
         """Return the best plan from these columns with a value in the range. Ties go to the shorter plan."""
         from scipy.optimize import Bounds, LinearConstraint
 
-        has_time = perf_counter() + MIN_MILP_SECONDS_PER_COLUMN * len(columns.pm_type) <= deadline
+        has_time = clock.tick() + MIN_MILP_SECONDS_PER_COLUMN * len(columns.pm_type) <= deadline
         if not has_time or len(np.unique(columns.pm_type)) < self.n_types:
             return None
 
@@ -354,7 +354,7 @@ class ColumnGeneration:
 
         result = run_milp(
             tie_break * columns.n_moves - values,
-            deadline - perf_counter(),
+            deadline - clock.now(),
             constraints=[LinearConstraint(matrix, totals, totals), value_and_moves],
             integrality=np.ones(len(values)),
             bounds=Bounds(0, self.n_machines[columns.pm_type].astype(np.float64)),

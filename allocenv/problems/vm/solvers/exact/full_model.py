@@ -12,7 +12,7 @@ import numpy as np
 from numba.core.compiler_lock import global_compiler_lock
 
 from allocenv.core import Array, LongArray
-from allocenv.core.solving.clock import perf_counter
+from allocenv.core.solving import clock
 from allocenv.core.solving.mip import run_cp_sat
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.objective import Coefficients, Rules, chunks_of, term_rows
@@ -71,7 +71,7 @@ def solve_model(
         coefficients: the objective's gains and move price.
         kinds: the cluster's VMs, grouped into kinds.
         max_moves: the maximum number of displaced VMs.
-        deadline: the `perf_counter` time at which to stop.
+        deadline: the time of the `clock` at which to stop.
         hint: the counts [Q, N, V] of a plan to start from.
         goal: a gain to reach. If the kinds have costs, their total times COST_SCALE is minimised instead of the moves.
         bound: a known value of `ModelResult.bound`.
@@ -84,7 +84,7 @@ def solve_model(
     """
     n_places = kinds.n_places
     build_seconds = n_places * BUILD_SECONDS_PER_PLACE
-    if n_places > MAX_PLACES or perf_counter() + build_seconds > deadline:
+    if n_places > MAX_PLACES or clock.tick() + build_seconds > deadline:
         return None
     with global_compiler_lock, paused():  # the import does not count against the time limit
         from ortools.sat.python import cp_model  # noqa: F401
@@ -96,14 +96,14 @@ def solve_model(
         model.minimise_cost_to_goal(goal, bound)
     if np.isfinite(budget):
         model.limit_cost(budget)
-    now = perf_counter(build_seconds)
+    now = clock.charge(build_seconds)
     result = model.solve(deadline - now - build_seconds / 2, hint, workers)
 
     # Among the optimal plans of a small cluster, prefer the shortest.
     moves_are_free = goal is None and coefficients.move_price == 0
     if result.counts is not None and model.is_proven and moves_are_free and n_places <= FEW_PLACES:
         model.minimise_moves_at_same_gain()
-        shortest = model.solve(deadline - perf_counter(), result.counts, workers)
+        shortest = model.solve(deadline - clock.now(), result.counts, workers)
         if shortest.counts is not None:
             result = result._replace(counts=shortest.counts)
     return result

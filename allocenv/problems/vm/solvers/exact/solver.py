@@ -10,7 +10,7 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.core import IntArray, LongArray
-from allocenv.core.solving.clock import perf_counter
+from allocenv.core.solving import clock
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.objective import Coefficients, Rules, coefficients_of, objective_of
 from allocenv.problems.vm.solvers.exact.columns import ColumnGeneration, Prices
@@ -123,7 +123,7 @@ def cheapest_assignment(
         coefficients,
         kinds,
         max_moves,
-        deadline=perf_counter() + seconds,
+        deadline=clock.now() + seconds,
         hint=counts_of(kinds, *start),
         goal=(coefficients.base - goal - TOLERANCE) / coefficients.unit,
         workers=workers,
@@ -151,7 +151,7 @@ class _ExactSearch:
         self.rules = rules
         self.max_moves = max_moves
         self.seconds = seconds
-        self.deadline = perf_counter() + seconds
+        self.deadline = clock.now() + seconds
         self.workers = workers
         self.coefficients = coefficients_of(cluster, rules)
         self.kinds = kinds_of(cluster, rules)
@@ -201,7 +201,7 @@ class _ExactSearch:
             plan, bound = self._improve_by_model(plan, bound, self._deadline_after(BOUND_TIME_FRACTION))
         if plan.value > bound + TOLERANCE:
             plan, bound = self._improve_by_columns(plan, bound)
-        if plan.value > bound + TOLERANCE and perf_counter() < self.deadline:
+        if plan.value > bound + TOLERANCE and clock.tick() < self.deadline:
             plan, bound = self._improve_by_model(plan, bound, self.deadline)
         return plan, bound
 
@@ -282,7 +282,7 @@ class _ExactSearch:
         # The full model works on any remaining gap.
         bound = float(min_moves)
         has_gap = shortest is None or shortest.n_moves > bound
-        if has_gap and perf_counter() < self.deadline:
+        if has_gap and clock.tick() < self.deadline:
             result = self._solve_model(self.deadline, shortest or known_plan, goal=goal_gain, bound=min_moves)
             if result is not None:
                 bound = max(bound, result.bound)
@@ -298,7 +298,7 @@ class _ExactSearch:
     def _bisect_moves(self, generation: ColumnGeneration, max_moves: int, gain: float) -> int:
         """Return the fewest moves that the bound allows to reach the gain, or fewer if time runs out."""
         min_moves = 0
-        while min_moves < max_moves and perf_counter() < self.deadline:
+        while min_moves < max_moves and clock.tick() < self.deadline:
             middle = (min_moves + max_moves) // 2
             if self._may_reach(generation, middle, gain):
                 max_moves = middle
@@ -330,13 +330,13 @@ class _ExactSearch:
 
     def _integer_plan(self, generation: ColumnGeneration, max_moves: int) -> LongArray | None:
         """Return the best plan from the known columns, or None if rack-scoped groups could make it invalid."""
-        if self.cluster.group_scope.any() or perf_counter() >= self.deadline:
+        if self.cluster.group_scope.any() or clock.tick() >= self.deadline:
             return None
         return generation.integer_plan(max_moves, self.deadline)
 
     def _deadline_after(self, fraction: float) -> float:
         """Return the time at which this fraction of the remaining time has passed."""
-        return perf_counter() + fraction * (self.deadline - perf_counter())
+        return clock.now() + fraction * (self.deadline - clock.now())
 
     def _to_gain(self, objective: float) -> float:
         return (self.coefficients.base - objective) / self.coefficients.unit

@@ -22,7 +22,7 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.core import Array, IntArray, LongArray
-from allocenv.core.solving.clock import is_counted, perf_counter
+from allocenv.core.solving import clock
 from allocenv.core.solving.replay import best_solution, replay
 from allocenv.core.solving.solver import Solution, Solver, SolverOptions, SolverSpec
 from allocenv.problems.vm.cluster import Cluster
@@ -72,16 +72,16 @@ class Divided:
     max_rounds: int = 20
 
     def __call__(self, problem: VMRescheduling, cluster: Cluster, options: SolverOptions) -> Solution:
-        start_time = perf_counter()
+        start_time = clock.now()
         n_parts = self.n_parts or count_parts(cluster.n_pms, problem.max_moves)
         rounds = _Rounds(self, problem, Divider(cluster, n_parts), options, start_time + options.seconds)
 
         for _ in range(self.max_rounds):
-            round_start = perf_counter()
+            round_start = clock.now()
             gain_before = rounds.plan.rates.sum()
             rounds.play_round()
 
-            now = perf_counter()
+            now = clock.tick()
             has_time = (now - start_time) + (now - round_start) < LATER_ROUNDS_FRACTION * options.seconds
             has_gained = rounds.plan.rates.sum() > (1 + MIN_ROUND_GAIN) * gain_before
             if not has_time or not has_gained or options.stop():
@@ -230,7 +230,7 @@ class _Rounds:
         outcomes = self._solve_in_turn(jobs[:1])  # this loads the kernels, which the other processes then inherit
         jobs = jobs[1:]
 
-        can_fork = may_fork_unasked() and not is_counted()  # the counted clock does not see other processes
+        can_fork = may_fork_unasked() and not clock.is_counted()  # the counted clock does not see other processes
         n_workers = max(min(self.options.workers, len(jobs) // MIN_PARTS_PER_WORKER), 1) if can_fork else 1
         own_jobs, *other_shares = (jobs[worker::n_workers] for worker in range(n_workers))
 
@@ -243,7 +243,7 @@ class _Rounds:
 
     def _wait_for(self, worker: Background[_Outcomes], jobs: Sequence[_Job]) -> _Outcomes:
         while not worker.is_done(POLL_SECONDS):
-            if perf_counter() > self.deadline + GRACE_SECONDS:  # as after Ctrl-C
+            if clock.tick() > self.deadline + GRACE_SECONDS:  # as after Ctrl-C
                 return {}
 
         try:
@@ -254,7 +254,7 @@ class _Rounds:
     def _solve_in_turn(self, jobs: Sequence[_Job]) -> _Outcomes:
         outcomes: _Outcomes = {}
         for job in jobs:
-            seconds = min(self.config.part_seconds, self.deadline - perf_counter())
+            seconds = min(self.config.part_seconds, self.deadline - clock.now())
             if seconds <= 0 or self.options.stop():
                 break
             try:

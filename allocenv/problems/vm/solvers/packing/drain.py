@@ -4,7 +4,7 @@ import numpy as np
 
 from allocenv.core import IntArray, LongArray
 from allocenv.core.resource_state import room_mask
-from allocenv.core.solving.clock import perf_counter
+from allocenv.core.solving import clock
 from allocenv.problems.vm.cluster import Cluster, Move
 from allocenv.problems.vm.objective import Rules
 from allocenv.problems.vm.placement import Placement
@@ -19,13 +19,13 @@ def drain(cluster: Cluster, rules: Rules, max_moves: int, seconds: float = np.in
     if rules.empty_weight == 0:
         return np.zeros((0, 3), np.int32)
 
-    deadline = perf_counter() + seconds
+    deadline = clock.now() + seconds
     drainer = _Drainer(cluster, rules)
     placement = drainer.placement
     moves: list[Move] = []
 
     for pm in np.argsort(placement.n_held, kind="stable").tolist():
-        if placement.objective() <= rules.goal or len(moves) == max_moves or perf_counter() > deadline:
+        if placement.objective() <= rules.goal or len(moves) == max_moves or clock.tick() > deadline:
             break
         if 0 < placement.n_held[pm] <= max_moves - len(moves):
             moves += drainer.try_to_empty(pm)

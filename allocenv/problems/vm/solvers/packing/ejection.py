@@ -11,7 +11,7 @@ import numpy as np
 
 from allocenv.core import Array, IntArray, LongArray
 from allocenv.core.resource_state import NO_ITEM
-from allocenv.core.solving.clock import perf_counter
+from allocenv.core.solving import clock
 from allocenv.jit import by_address, kernel
 from allocenv.problems.vm.cluster import Cluster, Move
 from allocenv.problems.vm.model import NO_VARIANT
@@ -71,7 +71,7 @@ def eject(cluster: Cluster, rules: Rules, max_moves: int, n_attempts: int, secon
     machines and the order of equally important VMs.
     """
     home = build_layout(cluster, rules)
-    deadline = perf_counter() + seconds
+    deadline = clock.now() + seconds
     value_of = {vm: leave_gain(home, vm) for vm in np.flatnonzero(waiting_mask(cluster)).tolist()}
     scratch = allocate_scratch(home, rules)
     rng = np.random.default_rng(0)
@@ -91,7 +91,7 @@ def eject(cluster: Cluster, rules: Rules, max_moves: int, n_attempts: int, secon
         if score > best_score:
             best_moves = moves
             best_score = score
-        if perf_counter() >= deadline or not value_of:
+        if clock.tick() >= deadline or not value_of:
             break
 
     return np.array(best_moves, np.int32).reshape(-1, N_MOVE_COLUMNS)
@@ -128,7 +128,7 @@ def _place_in_order(layout: Layout, scratch: Scratch, vms: list[int], max_moves:
     while True:
         unplaced = []
         for vm in vms:
-            chain = place_by_ejection(layout, scratch, vm, max_moves - len(moves)) if perf_counter() < deadline else []
+            chain = place_by_ejection(layout, scratch, vm, max_moves - len(moves)) if clock.tick() < deadline else []
             moves += chain
             if not chain:
                 unplaced.append(vm)

@@ -13,7 +13,7 @@ from copy import copy
 import numpy as np
 
 from allocenv.core import Array, BoolArray, LongArray
-from allocenv.core.solving.clock import perf_counter
+from allocenv.core.solving import clock
 from allocenv.core.solving.solver import never
 from allocenv.jit.random import make_rng
 from allocenv.problems.vm.cluster import Cluster, Move
@@ -123,7 +123,7 @@ class Packing:
             vms: the VMs to place. If there are none, the search looks for cheaper moves that keep all VMs placed.
             pms: the machines that may change.
             n_trials: the number of trials per temperature.
-            deadline: the `perf_counter` time at which to stop.
+            deadline: the time of the `clock` at which to stop.
             stop: ends the search early once it returns True.
         """
         subproblem = self._build_subproblem(vms, pms)
@@ -141,7 +141,7 @@ class Packing:
             progress = stage / (N_TEMPERATURES - 1)
             temperature = START_TEMPERATURE * (END_TEMPERATURE / START_TEMPERATURE) ** progress
             anneal_overload(self.current, self.start, subproblem, n_trials, temperature, MOVE_PENALTY)
-            if perf_counter(n_trials / COUNTED_TRIALS_PER_SECOND) >= deadline or stop():
+            if clock.charge(n_trials / COUNTED_TRIALS_PER_SECOND) >= deadline or stop():
                 break
 
         restore_best(self.current, subproblem)

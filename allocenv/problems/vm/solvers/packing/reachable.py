@@ -10,8 +10,9 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.core import Array, IntArray, LongArray
-from allocenv.core.solving.clock import perf_counter
+from allocenv.core.solving import clock
 from allocenv.jit import by_address, kernel
+from allocenv.jit.random import scramble
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.objective import Rules
 from allocenv.problems.vm.pending import waiting_mask
@@ -84,7 +85,7 @@ def search_reachable(cluster: Cluster, rules: Rules, max_moves: int, seconds: fl
     if cluster.n_variants.max(initial=1) > 1 or len(np.unique(cluster.cost[movable_vms])) > 1:
         return None
 
-    deadline = perf_counter() + seconds
+    deadline = clock.now() + seconds
     values = np.array([leave_gain(layout, vm) for vm in waiting.tolist()])
     max_value = float(values.sum()) - EPSILON
     tree = _initial_tree(cluster, layout, movable_vms, waiting, values, pms)
@@ -103,7 +104,7 @@ def search_reachable(cluster: Cluster, rules: Rules, max_moves: int, seconds: fl
             depth += 1
             level_end = int(counters[N_STATES])
         # The deadline is checked last, so that at least one batch always runs.
-        if perf_counter(STATES_PER_CHECK / COUNTED_STATES_PER_SECOND) >= deadline:
+        if clock.charge(STATES_PER_CHECK / COUNTED_STATES_PER_SECOND) >= deadline:
             break
 
     return ReachableResult(_best_moves(tree), is_complete())
@@ -190,13 +191,13 @@ def _expand_states(layout: Layout, tree: SearchTree, end: int) -> None:
 
             # A state's key is a sum over its machines, so a move changes only two terms.
             source_hash = tree.pm_hash[source]
-            key_without_vm = state_key - _mix(source_hash) + _mix(source_hash - tree.kind_hash[vm])
+            key_without_vm = state_key - scramble(source_hash) + scramble(source_hash - tree.kind_hash[vm])
 
             for pm_index in range(tree.pms.size):
                 pm = tree.pms[pm_index]
                 if pm == source or not is_legal(layout, vm, pm, ONLY_VARIANT):
                     continue
-                key = key_without_vm - _mix(tree.pm_hash[pm]) + _mix(tree.pm_hash[pm] + tree.kind_hash[vm])
+                key = key_without_vm - scramble(tree.pm_hash[pm]) + scramble(tree.pm_hash[pm] + tree.kind_hash[vm])
                 if _insert_key(tree.known_keys, key):
                     _add_successor(layout, tree, state, vm_index, pm_index)
 
@@ -216,7 +217,7 @@ def _load_state(layout: Layout, tree: SearchTree, state: int) -> np.uint64:
 
     key = np.uint64(0)
     for pm_index in range(tree.pms.size):
-        key += _mix(tree.pm_hash[tree.pms[pm_index]])
+        key += scramble(tree.pm_hash[tree.pms[pm_index]])
     return key
 
 
@@ -293,16 +294,6 @@ def _admit_waiting(layout: Layout, tree: SearchTree, state: int) -> None:
         # Go on to the next VM only if the undecided VMs could still beat the best set.
         if level + 1 < tree.waiting.size and placed_value + undecided_value > tree.best_value[0] + EPSILON:
             level += 1
-
-
-@kernel
-def _mix(bits: np.uint64) -> np.uint64:
-    """Scramble a number with the finaliser of splitmix64."""
-    bits ^= bits >> np.uint64(30)
-    bits *= np.uint64(0xBF58476D1CE4E5B9)
-    bits ^= bits >> np.uint64(27)
-    bits *= np.uint64(0x94D049BB133111EB)
-    return bits ^ (bits >> np.uint64(31))
 
 
 @kernel

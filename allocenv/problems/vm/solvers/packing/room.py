@@ -5,7 +5,7 @@ from collections.abc import Callable
 import numpy as np
 
 from allocenv.core import IntArray
-from allocenv.core.solving.clock import perf_counter
+from allocenv.core.solving import clock
 from allocenv.core.solving.solver import never
 from allocenv.problems.vm.cluster import Cluster, Move
 from allocenv.problems.vm.objective import Rules
@@ -37,10 +37,10 @@ def make_room(
     """
     search = _RoomSearch(cluster, rules, max_moves, seed)
     packing = search.packing
-    deadline = perf_counter() + seconds
+    deadline = clock.now() + seconds
 
     n_trials = MIN_TRIALS
-    while perf_counter() < deadline and not stop():
+    while clock.tick() < deadline and not stop():
         candidates = [vm for vm in search.waiting if search.may_fit(vm)]
         for vm in candidates:
             if search.may_fit(vm):  # placing the previous ones may have changed this

@@ -12,7 +12,7 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.core import Array, BoolArray, IntArray, LongArray
-from allocenv.core.solving.clock import perf_counter
+from allocenv.core.solving import clock
 from allocenv.core.solving.mip import run_milp
 from allocenv.core.solving.solver import never
 from allocenv.problems.vm.cluster import Cluster
@@ -87,7 +87,7 @@ def maximise_savings(
         use_full_model: whether to spend most of the time on the full CP-SAT model, if the cluster is small enough.
     """
     search = _SavingsSearch(cluster, rules, max_moves, seed, min_ratio, budget, stop)
-    start_time = perf_counter()
+    start_time = clock.now()
 
     search_seconds = seconds
     if use_full_model and _fits_full_model(cluster, seconds):
@@ -115,7 +115,7 @@ def maximise_savings(
         price=_net_savings(cluster, moves, cluster.price),
         disruption=float(cluster.cost[moves[:, MOVE_VM]].sum()),
         gap=max(bound - value, 0.0),
-        seconds=min(perf_counter(), search_deadline) - start_time,
+        seconds=min(clock.now(), search_deadline) - start_time,
     )
 
 
@@ -257,7 +257,7 @@ class _SavingsSearch:
         return moves, result.bound - already_saved
 
     def _is_out_of_time(self, deadline: float) -> bool:
-        return perf_counter() >= deadline or self.stop()
+        return clock.tick() >= deadline or self.stop()
 
     def _cost(self, draft: _Draft) -> float:
         return float(sum(self.cluster.cost[vm] for vm, _, _ in draft.packing.moves))
@@ -310,7 +310,7 @@ class _SavingsSearch:
 
     def _empty_one(self, draft: _Draft, pm: int, deadline: float) -> _Draft | None:
         """Return the draft with one more machine emptied, or None if its VMs find no room."""
-        perf_counter(SECONDS_PER_ATTEMPT)
+        clock.charge(SECONDS_PER_ATTEMPT)
         draft = draft.copy()
         draft.is_closed[pm] = True
         draft.emptied.append(pm)

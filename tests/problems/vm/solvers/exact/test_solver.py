@@ -3,7 +3,7 @@
 import numpy as np
 import pytest
 
-from allocenv.core.solving.clock import counted, perf_counter
+from allocenv.core.solving import clock
 from allocenv.problems.vm.builder import build_cluster
 from allocenv.problems.vm.cluster import PM, VM, Cluster, Group
 from allocenv.problems.vm.instances.calibrated import calibrated_cluster, churned_cluster
@@ -256,7 +256,7 @@ def test_a_model_that_runs_out_of_time_proves_nothing():
     kinds = kinds_of(cluster, rules)
     build_seconds = int(kinds.may_enter.sum()) * kinds.counts.shape[2] * BUILD_SECONDS_PER_PLACE
 
-    with counted():
+    with clock.counted():
         result = solve_model(cluster, rules, coefficients, kinds, 20, 1.01 * build_seconds, kinds.counts)
 
     # The bound is on the gain. A bound of 0 would make every plan look optimal.
@@ -267,9 +267,9 @@ def test_a_model_that_runs_out_of_time_proves_nothing():
 def test_the_solver_stops_near_its_time_limit():
     cluster = calibrated_cluster(100, np.random.default_rng(0))
 
-    with counted():
+    with clock.counted():
         result = solve(cluster, max_moves=20, seconds=0.5, objective="0.7*cpu:16 + 0.3*cpu:64x2")
-        counted_seconds = perf_counter()
+        counted_seconds = clock.now()
 
     assert counted_seconds < 1.0
     assert result.bound <= result.value
@@ -278,7 +278,7 @@ def test_the_solver_stops_near_its_time_limit():
 def test_a_bound_that_was_cut_short_is_no_negative_fragment_rate():
     clusters = [calibrated_cluster(20, np.random.default_rng(seed)) for seed in range(3)]
 
-    with counted():
+    with clock.counted():
         bounds = np.array([solve(cluster, max_moves=10, seconds=0.05).bound for cluster in clusters])
 
     assert bounds[np.isfinite(bounds)].min() >= 0
