@@ -16,7 +16,7 @@ unexport PYTHONDONTWRITEBYTECODE
 PYTEST_OPTIONS := -q -n $(WORKERS) --dist loadgroup
 PYTEST = PATH="$$PATH:$(CURDIR)/$(VENV)/kubernetes/bin" $(BIN)/python -m pytest $(PYTEST_OPTIONS)
 
-.PHONY: setup kubernetes server trl sphinx demo test test-all lowest kernels check constraints bench readme notebooks docs clean
+.PHONY: setup kubernetes server trl sphinx demo demo-two-stage demo-maskable-ppo test test-all lowest kernels check constraints bench readme notebooks docs clean
 .DEFAULT_GOAL := help
 
 help:  ## what there is
@@ -58,15 +58,23 @@ $(DOCS_MARK): $(MARK)
 	touch $(DOCS_MARK)
 
 SMALL_CLUSTER := --set n_pms=20 --set max_moves=10
-DEMO_TRAINING := $(SMALL_CLUSTER) --set train.n_eval_episodes=20 --out out/demo/runs
+DEMO_TRAINING := --steps 12800 $(SMALL_CLUSTER) --set train.eval_every=1280 --set train.n_eval_episodes=20 --out out/demo/runs
+DEMO_LOG := out/demo/maskable_ppo.log
 
-demo: $(LIBRARY_MARK)  ## train both agents to reschedule VMs, and compare them with the rules and the optimum
+demo: $(LIBRARY_MARK)  ## train both agents to reschedule VMs, and compare them with the rules and a search
 	rm -rf out/demo
-	$(BIN)/allocenv train vm --steps 12000 $(DEMO_TRAINING)
-	$(BIN)/allocenv train vm/maskable_ppo --steps 24000 $(DEMO_TRAINING)
-	$(BIN)/allocenv evaluate out/demo/runs/vm --against greedy,look_ahead,exact --seconds 0.5 --out out/demo/evaluation
+	@mkdir -p out/demo
+	@$(MAKE) --no-print-directory -j2 demo-two-stage demo-maskable-ppo; status=$$?; echo; cat $(DEMO_LOG); echo; exit $$status
+	$(BIN)/allocenv evaluate out/demo/runs/vm --against greedy,look_ahead,ruin_recreate --seconds 0.05 --limit 100 --out out/demo/evaluation
 	$(BIN)/allocenv compare out/demo/evaluation out/demo/runs/vm --html out/demo/report.html >/dev/null
 	@$(BIN)/python docs/summarize_demo.py out/demo
+
+# The two train side by side, so the output of the second is shown afterwards.
+demo-two-stage:
+	$(BIN)/allocenv train vm $(DEMO_TRAINING)
+
+demo-maskable-ppo:
+	$(BIN)/allocenv train vm/maskable_ppo $(DEMO_TRAINING) >$(DEMO_LOG) 2>&1
 
 test: setup  ## the fast tests, on every layer and every problem; ARGS='tests/problems/vm' for a part
 	$(PYTEST) -m 'not slow and not data' $(or $(ARGS),tests)
@@ -99,7 +107,7 @@ bench: setup  ## speeds of environments and searches, by pytest-benchmark, on an
 	$(BIN)/python -m pytest -q -o python_files='bench_*.py' benchmarks
 
 readme: setup  ## write every table of the problems' pages by the command below it (20 minutes, idle machine, $$ALLOCENV_DATA)
-	$(BIN)/python -m benchmarks.tables --rerun
+	ALLOCENV_RESULT_CACHE_MB=0 $(BIN)/python -m benchmarks.tables --rerun
 
 notebooks: setup  ## execute the notebooks and store their outputs (five minutes, $$ALLOCENV_DATA)
 	PATH="$(CURDIR)/$(BIN):$$PATH" $(BIN)/python docs/execute_notebooks.py notebooks/*.ipynb

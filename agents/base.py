@@ -27,8 +27,6 @@ class Trainable(ABC):
     #: The frozen dataclass for the [agent_params] config table. `Annotated[int, msgspec.Meta(ge=1)]` gives a field a
     #: range; `allocenv.agents.config.bounds` has the common ones.
     Params: ClassVar[type[Any]]
-    #: Whether the latest checkpoint counts as the best, whatever its validation score.
-    latest_is_best: ClassVar[bool] = False
     #: The [train] keys that have no effect on this agent. A config that sets one is rejected.
     unused_settings: ClassVar[tuple[str, ...]] = ()
     #: Whether the agent computes its own rewards and features. It then refuses a variant that changes either.

@@ -32,7 +32,7 @@ class Case(NamedTuple):
 
 
 _FOR_CHUNKS = ("two_stage_beam", "vmr2l_sampled", "ruin_recreate", "planner")
-_FOR_MISSIONS = ("two_stage_beam", "two_stage_sampled", "hardest_first_sampled", "annealing")
+_FOR_MISSIONS = ("two_stage_beam", "two_stage_sampled", "annealing")
 
 CASES = {
     "varied": Case("vm", {"source": "varied", "n_pms": 40, "max_moves": 10}, (*_FOR_CHUNKS, "exact")),

@@ -8,12 +8,10 @@ Each cell gets fresh seeds, and is stored as soon as it is complete.
 """
 
 import argparse
-import json
 import sys
 from collections.abc import Sequence
 from pathlib import Path
 
-import allocenv
 from allocenv.evaluation.suite.anchors import stored_anchors
 from allocenv.evaluation.suite.files import leaderboard_records
 from allocenv.evaluation.suite.results import BenchmarkResults
@@ -21,17 +19,14 @@ from allocenv.evaluation.suite.tables import NO_VALUE, markdown_results, ranking
 from allocenv.evaluation.suite.task import REAL, SYNTHETIC
 from allocenv.evaluation.suite.tasks import TASKS, choose_tasks
 from allocenv.evaluation.tables.text import markdown_grid
-from allocenv.utils.io import read_json_object, write_atomically
+from allocenv.utils.io import write_atomically
 from allocenv.utils.plotting import to_png
 from allocenv.utils.provenance import provenance
 from benchmarks.cells import ALGORITHMS, Board, fresh_seeds, run_cell
-from benchmarks.pages import ROOT, STORED, replace_table
+from benchmarks.pages import ROOT, replace_table
 
 N_SEEDS = 5
 PROBE_TOLERANCE = 0.03  # beyond the range of a cell's seeds, since another processor trains as another seed would
-
-GENERALIST_FILE = STORED / "generalist.json"
-FAMILIAR_TO_GENERALIST = ("vm-chunks", REAL)  # it has trained on the VM sizes of T1
 
 PAGE = ROOT / "docs" / "benchmark.md"
 FRONT_PAGE = ROOT / "README.md"
@@ -69,18 +64,6 @@ def probe(folder: Path, algorithms: Sequence[str], tasks: Sequence[str]) -> bool
     return all_hold
 
 
-def run_generalist(folder: Path, processes: int | None) -> None:
-    """Test the pretrained generalist, and store its mean costs, so that they can be scored against any anchors."""
-    tasks = [task.name for task in TASKS if "observation" not in task.params]  # it needs the full one
-    results = allocenv.benchmark(agents="generalist", tasks=tasks, real=True, processes=processes, out=folder / "apart")
-
-    costs = {
-        record.task: {track: float(record.instance_costs(track).mean()) for track in record.scores}
-        for record in results.records
-    }
-    write_atomically(GENERALIST_FILE, json.dumps(costs, indent=1) + "\n")
-
-
 def stored_results() -> BenchmarkResults:
     """Return the leaderboard that the package holds."""
     return BenchmarkResults(TASKS, leaderboard_records(TASKS))
@@ -95,7 +78,6 @@ def tables() -> dict[tuple[Path, str], str]:
     return {
         (FRONT_PAGE, "ranking"): f"{_short_ranking(results)}\n\n{footer}\n",
         (PAGE, "leaderboard"): f"{markdown_results(results)}\n{footer}\n",
-        (PAGE, "generalist"): _generalist_table(),
         (PAGE, "tasks"): _tasks_table(),
         (PAGE, "real_tasks"): _real_tasks_table(),
     }
@@ -104,21 +86,6 @@ def tables() -> dict[tuple[Path, str], str]:
 def _short_ranking(results: BenchmarkResults) -> str:
     headers = ["algorithm", "seeds", "mean score on synthetic data (95 %)", "CPU minutes of training per seed"]
     return markdown_grid(headers, [[*row[:3], row[-1]] for row in ranking_grid(results).rows])
-
-
-def _generalist_table() -> str:
-    costs = read_json_object(GENERALIST_FILE)
-
-    def cell(task_name: str, track: str) -> str:
-        if track not in costs[task_name]:
-            return NO_VALUE
-
-        score = stored_anchors()[task_name][track].score(costs[task_name][track])
-        mark = " †" if (task_name, track) == FAMILIAR_TO_GENERALIST else ""
-        return f"{score:.2f}{mark}"
-
-    rows = [[task.name, cell(task.name, SYNTHETIC), cell(task.name, REAL)] for task in TASKS if task.name in costs]
-    return markdown_grid(["task", "synthetic data", "real or published data"], rows) + "\n"
 
 
 def _tasks_table() -> str:
@@ -160,19 +127,16 @@ def main() -> None:
     parser.add_argument("--tasks", default="all", help="tasks or problems, with commas")
     parser.add_argument("--processes", type=int, help="the runs at once")
     parser.add_argument("--probe", action="store_true", help="check the cells that are not stale, and store nothing")
-    parser.add_argument("--generalist", action="store_true", help="also test the pretrained generalist")
     arguments = parser.parse_args()
 
     tasks = [task.name for task in choose_tasks(arguments.tasks)]
-    if arguments.folder is None and (arguments.probe or arguments.generalist):
-        parser.error("--probe and --generalist need a folder")
+    if arguments.folder is None and arguments.probe:
+        parser.error("--probe needs a folder")
     if arguments.probe:
         sys.exit(0 if probe(arguments.folder, arguments.algorithms, tasks) else "A cell no longer holds.")
 
     if arguments.folder is not None:
         run_stale_cells(arguments.folder, arguments.algorithms, tasks, arguments.processes)
-    if arguments.generalist:
-        run_generalist(arguments.folder, arguments.processes)
 
     board = Board.read().refreshed()
     board.write()

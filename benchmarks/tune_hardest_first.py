@@ -8,7 +8,6 @@ from itertools import product, starmap
 import numpy as np
 
 from allocenv.core.batch import Batch
-from allocenv.jit.random import make_rng
 from allocenv.problems.missions.problem import Missions
 from allocenv.problems.missions.solvers.priority import PriorityRule, play_episode
 
@@ -30,7 +29,7 @@ def main() -> None:
         batch = Batch(problem.for_instances([mission]), 1)
         batch.load([mission])
 
-        objectives = np.array([play_episode(batch.state, 0, rule, 0.0, make_rng(0)) for rule in rules])
+        objectives = np.array([play_episode(batch.state, 0, rule) for rule in rules])
         mean_costs += objectives / batch.state.mission.reward_unit[0] / N_MISSIONS
 
     for index in np.argsort(mean_costs)[:N_SHOWN]:

@@ -118,7 +118,6 @@ def test_bad_input_stays_one_error_when_it_comes_from_another_process():
         ("train vm --seed -1", "--seed: seed: found -1"),
         ("train wrong.toml --set train.eval_every=2", "wrong.toml: train.n_envs: found 0"),
         ("train packing:Pakcing", "packing defines no Pakcing (did you mean `Packing`?)"),
-        ("train task/linear --set agent_params.fitness.n_instances=x", "expected a whole number"),
         ("train packing.toml --out packing.py", "could not be written: a file is in the place of one of its folders"),
         ("train vm --set agent_params.sampling_temperature=-1", "--set: agent_params.sampling_temperature"),
         ("data generate storage --out trace.csv --hours nan", "--hours: expected"),

@@ -38,7 +38,6 @@ OBSERVATION_KEYS = {"slots", "bins", "context", "slot_mask", "slot_bin", "stage"
 #: The configs whose agents need another kind of action, observation or simulation. Each has its own charts.
 OTHER_SETTINGS = {
     "storage/harmonia": {"loop": "open", "accounting": "background"},
-    "task/linear": {"action": "entity"},
     "task/preassign": {"action": "entity"},
     "task/preassign_almighty": {"preset": "almighty", "action": "entity"},
     "vm/plain": {"observation": "plain"},

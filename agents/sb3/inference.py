@@ -4,12 +4,15 @@ Shapes: B rows, S slots, N bins, L placements, W width; F, G, C and P features o
 and a placement.
 """
 
-from functools import partial
-from typing import NamedTuple
+from functools import cache, partial
+from typing import Any, NamedTuple
 
 import numpy as np
+import torch
 from torch import nn
 
+from allocenv.agents.nn.changes import is_unchanged
+from allocenv.agents.nn.definitions import SET_EXTRACTOR
 from allocenv.agents.nn.layers import ONE, ZERO, add, dot, linear, relu
 from allocenv.agents.nn.live_features import refusing_non_finite
 from allocenv.agents.sb3.extractor import SetExtractor
@@ -19,6 +22,7 @@ from allocenv.core.observation import validate_finite
 from allocenv.core.solving.compiled import Chooser, CompilablePolicy, LiveObservation
 from allocenv.core.solving.rollout import Policy
 from allocenv.jit import by_address, direct, kernel
+from allocenv.wrappers.spaces import two_step_space
 
 
 @by_address
@@ -261,3 +265,25 @@ def _score(hidden: FloatArray, second: FloatArray, third: FloatArray, weights: F
     add(hidden, third, ONE)
     relu(hidden)
     return dot(hidden, weights)
+
+
+def may_use_fast_forms(extractor: Any) -> bool:
+    """Return whether `FrozenSetNetwork` computes the same as a `SetExtractor`."""
+    if not extractor.has_fast_forms:
+        return False
+    return is_unchanged(extractor, SET_EXTRACTOR, lambda: _build_original(extractor.width, *extractor.feature_counts))
+
+
+@cache
+def _build_original(width: int, slot_features: int, bin_features: int, context: int, placement_features: int) -> Any:
+    sizes = Sizes(
+        slots=2,  # no weight depends on the first three
+        bins=1,
+        variants=1,
+        slot_features=slot_features,
+        bin_features=bin_features,
+        context=context,
+        placement_features=placement_features,
+    )
+    with torch.random.fork_rng(devices=[]):
+        return SET_EXTRACTOR.original.SetExtractor(two_step_space(sizes), width)

@@ -24,10 +24,10 @@ class ValidationHistory:
     best_cost: float | None = None
     baselines: Baselines = field(default_factory=Baselines)
 
-    def add(self, step: int, decisions: int, metrics: Metrics, latest_is_best: bool) -> bool:
+    def add(self, step: int, decisions: int, metrics: Metrics) -> bool:
         """Append the validation of a step, and return whether it is now the best."""
         cost = ranking_cost(metrics)
-        is_best = self.best_cost is None or cost < self.best_cost or latest_is_best
+        is_best = self.best_cost is None or cost < self.best_cost
         if is_best:
             self.best_cost = cost
 

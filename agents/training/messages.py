@@ -17,7 +17,7 @@ from allocenv.agents.training.validation import (
     ranking_cost,
 )
 from allocenv.core.reporting.score import ObjectiveLabel
-from allocenv.utils.process import may_fork_unasked
+from allocenv.utils.process import can_fork
 from allocenv.utils.shell import command_line
 
 NOTABLE_DECLINE = 0.05  # of the score; the end of such a curve no longer shows the agent that is evaluated
@@ -56,7 +56,7 @@ class TrainingMessages:
 
     def print_baselines_start(self) -> None:
         """Explain the wait where the baselines cannot run beside the training."""
-        if not may_fork_unasked():
+        if not can_fork():
             self.progress.print("Running the baselines on the validation instances first.")
 
     def print_baselines_failure(self) -> None:
@@ -89,7 +89,7 @@ class TrainingMessages:
             message += " (best)"
         if metrics.get(INVALID):
             message += f", but {metrics[INVALID]:.0%} of the episodes are unfinished or have an illegal action"
-        self.progress.print(message)
+        self.progress.print_step(step, message)
 
     def print_end(self, step: int) -> None:
         """Name the best checkpoint of a finished training, and say if the curve has fallen since."""

@@ -1,13 +1,16 @@
 """Terminal output during training."""
 
+import math
 from itertools import islice
 
 from rich.progress import BarColumn, Progress, TextColumn, TimeRemainingColumn
 
+from allocenv.agents.base import is_due
 from allocenv.agents.training.validation import Metrics
 from allocenv.utils.console import report_console
 
 MAX_METRICS_SHOWN = 2  # more would not fit beside the bar
+LINES_IN_A_LOG = 10
 
 
 class TrainingProgress:
@@ -32,6 +35,8 @@ class TrainingProgress:
             disable=not enabled,
         )
         self._task = self._bar.add_task("", total=total_steps, completed=steps_done, status="")
+        self._total_steps = total_steps
+        self._printed_step: int | None = None
 
     def __enter__(self) -> "TrainingProgress":
         self._bar.start()
@@ -47,6 +52,14 @@ class TrainingProgress:
             status.append(f"{name} {value:.4g}")
 
         self._bar.update(self._task, description=label, completed=step, status="  ".join(status))
+
+    def print_step(self, step: int, message: str) -> None:
+        """Print a line about a step. Without a terminal, that is the first, the last, and one in each tenth."""
+        interval = math.ceil(self._total_steps / LINES_IN_A_LOG)
+        is_new_part = self._printed_step is None or is_due(self._printed_step, step, interval)
+        if self._console.is_terminal or is_new_part or step >= self._total_steps:
+            self._printed_step = step
+            self.print(message)
 
     def print(self, message: str) -> None:
         """Print a permanent line above the bar."""

@@ -61,7 +61,7 @@ class Reporter:
         """Store, draw and print the validation of a step. Return whether it is the best so far."""
         is_first = not self.history.evaluations
         decisions = self._decisions_by_step[step]
-        is_best = self.history.add(step, decisions, metrics, self.agent.latest_is_best)
+        is_best = self.history.add(step, decisions, metrics)
 
         self.messages.print_evaluation(step, metrics, is_best)
         self._record_results()
@@ -134,7 +134,6 @@ class Reporter:
 
         if self.history.evaluations:
             self._record_results()
-            self.writer.flush(self.agent.decisions_done)
 
     def _draw_baselines(self) -> None:
         """Draw the lines up to the expected end of the training. Before the first step, that is only a low guess."""

@@ -112,7 +112,7 @@ class TwoStageAgent(OnPolicyAgent):
     A subclass, named as `agent = "module:Class"`, trains with this agent's configs. It may set `algorithm`, or override
     `collect_rollout` or `run_iteration`; `self.model` is the instance of the algorithm.
 
-    The `network` argument overrides the configured network; the generalist uses it to share its trunk.
+    The `network` argument overrides the configured network; the agents of `ppo_variants` share one in this way.
     """
 
     algorithm = PPO

@@ -24,6 +24,7 @@ from allocenv.utils.trust import trust_code
 
 USER_ERROR = 2  # the same exit status as for an invalid option
 MAX_ERROR_LENGTH = 1000
+GROUP_EPILOG = "For the details and options of a command, add --help after its name."
 
 #: A keyword argument in the message of an `ArgumentError`, such as `out` or `engine='ray'`.
 _KEYWORD_ARGUMENT = re.compile(
@@ -45,7 +46,7 @@ app = typer.Typer(
 
 def _add_group(parent: typer.Typer, name: str, summary: str, cls: type[ProblemGroup] = ProblemGroup) -> typer.Typer:
     """Add a group whose commands come from the table in `commands.py`."""
-    group = typer.Typer(cls=cls, help=summary, no_args_is_help=True, rich_markup_mode=None)
+    group = typer.Typer(cls=cls, help=summary, epilog=GROUP_EPILOG, no_args_is_help=True, rich_markup_mode=None)
     parent.add_typer(group, name=name)
     return group
 
@@ -104,7 +105,7 @@ export = _add_group(app, "export", "Export the weights of a trained agent, or an
 export.command("example")(export_example)
 export.command("weights")(export_weights)
 
-data = typer.Typer(cls=ProblemGroup, invoke_without_command=True, rich_markup_mode=None)
+data = typer.Typer(cls=ProblemGroup, epilog=GROUP_EPILOG, invoke_without_command=True, rich_markup_mode=None)
 data.callback()(data_command)
 data.command("get")(get_command)
 _add_group(data, "generate", "Write a synthetic input file for `train`, `evaluate` and `plan`, or a whole set.")

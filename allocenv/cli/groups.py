@@ -50,6 +50,15 @@ class ProblemGroup(typer.core.TyperGroup):
         self._add_all_commands()
         return list(self.commands)
 
+    def format_commands(self, ctx: Any, formatter: Any) -> None:
+        """List the commands with their whole first sentence. Problems that have the same one share a line."""
+        names_by_summary: dict[str, list[str]] = {}
+        for name in self.list_commands(ctx):
+            names_by_summary.setdefault(self.commands[name].get_short_help_str(sys.maxsize), []).append(name)
+
+        with formatter.section("Commands"):
+            formatter.write_dl([(", ".join(names), summary) for summary, names in names_by_summary.items()])
+
     def _add_all_commands(self) -> None:
         for problem_name in REGISTRY:
             self._add_commands_of(problem_name)
@@ -62,6 +71,14 @@ class ProblemGroup(typer.core.TyperGroup):
 
 class EvaluateGroup(ProblemGroup):
     """The group `evaluate`, which takes the path of a run in place of a problem."""
+
+    def collect_usage_pieces(self, ctx: Any) -> list[str]:
+        return ["PROBLEM|RUN", "[OPTIONS]"]
+
+    def format_options(self, ctx: Any, formatter: Any) -> None:
+        """Write the options that all problems and runs share."""
+        _to_click_command("evaluate", evaluate_episodes).format_options(ctx, formatter)
+        self.format_commands(ctx, formatter)
 
     def get_command(self, ctx: Any, cmd_name: str) -> Any:
         command = super().get_command(ctx, cmd_name)

@@ -17,12 +17,7 @@ from allocenv.agents.loading.export import export_run
 from tests.support.paths import DATA
 from tests.support.training import SMALL_PARAMS
 
-PRETRAINED_AGENTS_AND_PROBLEMS = [
-    (name, problem)
-    for name, card in model_cards().items()
-    for problem in card.get("adapters", [card["problem"]])
-    if problem in allocenv.PROBLEMS  # and not the adapter for a second mode
-]
+PRETRAINED_AGENTS_AND_PROBLEMS = [(name, card["problem"]) for name, card in model_cards().items()]
 SHORTER_EPISODES = {"storage": {"episode": 300}, "budget": {"prompts": 16}}
 
 

@@ -127,5 +127,17 @@ def test_the_help_begins_with_the_main_job_and_lists_every_command(cli):
     assert sorted(main + for_operators) == sorted(typer.main.get_command(app).commands)
 
 
+def test_the_help_of_evaluate_shows_its_options(succeeds):
+    options = re.findall(r"^  --[a-z]+", succeeds("evaluate", "--help"), re.M)
+
+    assert "  --against" in options
+    assert options == re.findall(r"^  --[a-z]+", succeeds("evaluate", "vm", "--help"), re.M)
+
+
+@pytest.mark.parametrize("group", ["evaluate", "plan", "check", "export", "data", "data generate"])
+def test_the_help_of_a_group_cuts_no_sentence_short(group, succeeds):
+    assert "..." not in succeeds(*group.split(), "--help").split("Commands:")[1]
+
+
 def test_sampled_rows_are_refused_without_an_agent_that_has_them(fails):
     assert "--sampled: needs a two-stage agent" in fails("evaluate", "vm", "--sampled", "--limit", 1)

@@ -33,6 +33,7 @@ class Report(NamedTuple):
         baselines: (problem) -> the methods to show by default. Without it, all are shown.
         published: (instance) -> the objectives that other authors report for it, by method.
         notes: (problem, instances) -> what a reader must know about these instances to interpret the results.
+            A terminal shows those that fit, and all that start with `Caution:`.
         excerpt: (instance) -> a short instance of the same kind, on which methods are compiled and checked for leakage.
         source: (instance) -> the name of the recording from which it was cut, if any. Intervals count each source once.
         curves: (state, row) -> series of numbers that describe a finished episode, for `draw`.

@@ -26,9 +26,9 @@ def advice_on_undecided(results: ResultData, reference: str | None = None, comma
     if results.details["has_more_instances"]:
         limit = INSTANCES_FACTOR * len(results.labels)
         how = _with_limit(command, limit) if command else f"evaluate with --limit {limit}, or limit={limit} in Python."
-        sentences = [f"More instances may settle it: {how}"]
+        sentences = [f"More instances may settle `undecided`: {how}"]
     else:
-        sentences = ["This set has no more instances that could settle it."]
+        sentences = ["This set has no more instances that could settle `undecided`."]
 
     names = [
         summary.method

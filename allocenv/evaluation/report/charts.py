@@ -8,11 +8,12 @@ The palette is Okabe and Ito's (2008), which colour-blind readers can distinguis
 import itertools
 import re
 import warnings
+from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass, field
 from io import BytesIO, StringIO
-from typing import TYPE_CHECKING, Any, Literal
+from typing import TYPE_CHECKING, Any, Literal, TypeAlias
 
 import numpy as np
 
@@ -37,6 +38,9 @@ LINE_WIDTH = 1.6
 MAX_METHODS = len(COLOURS)
 LINEAR_GAP_RANGE = 1.0  # gap axes are logarithmic, but linear below this value, where the best methods lie
 PROFILE_QUANTILE = 0.95  # a performance profile leaves out the gaps above this quantile
+UNFINISHED = " (unfinished)"  # the ending of a curve's name
+
+Styles: TypeAlias = Mapping[str, dict[str, Any]]  # the arguments of `plot` by method
 
 
 @dataclass(frozen=True)
@@ -56,6 +60,11 @@ class LearningCurve:
         return len(self.best)
 
     @property
+    def method(self) -> str:
+        """The name that these runs have in an evaluation."""
+        return self.name.removesuffix(UNFINISHED)
+
+    @property
     def title(self) -> str:
         """The name, with the number of seeds if there are several."""
         return f"{self.name}, {self.n_seeds} seeds" if self.n_seeds > 1 else self.name
@@ -73,6 +82,24 @@ class CurveGroup:
     scale: Scale | None = None
 
 
+def assign_styles(groups: Sequence[CurveGroup], rankings: Sequence[Sequence[MethodSummary]] = ()) -> Styles:
+    """Give each method one colour and marker for a whole report. Those in one legend differ, as far as possible."""
+    legends = [[*(curve.method for curve in group.curves), *group.baselines] for group in groups]
+    legends += map(methods_to_plot, rankings)
+    ranked_methods = [summary.method for summaries in rankings for summary in summaries]
+
+    indices: dict[str, int] = {}
+    for method in dict.fromkeys(itertools.chain(*legends, ranked_methods)):
+        n_clashes = Counter(indices.get(other) for legend in legends if method in legend for other in legend)
+        n_uses = Counter(indices.values())
+        indices[method] = min(range(len(COLOURS)), key=lambda index: (n_clashes[index], n_uses[index]))
+
+    return {
+        method: {"color": COLOURS[index], "marker": MARKERS[index], "markersize": 4, "linewidth": LINE_WIDTH}
+        for method, index in indices.items()
+    }
+
+
 def methods_to_plot(summaries: Sequence[MethodSummary]) -> list[str]:
     """Return the best valid methods, and the worst one for scale. The summaries are sorted best first."""
     valid = [summary for summary in summaries if summary.valid]
@@ -82,12 +109,14 @@ def methods_to_plot(summaries: Sequence[MethodSummary]) -> list[str]:
     return [*methods[: MAX_METHODS - 1], methods[-1]]
 
 
-def plot_scores(title: str, scores: Mapping[str, Interval]) -> str:
+def plot_scores(title: str, scores: Mapping[str, Interval], styles: Styles) -> str:
     """Plot each method's score with its 95 % interval, from the top down."""
     with _chart(f"scores {title}") as (figure, axes):
-        for position, score in enumerate(scores.values()):
-            axes.plot([score.low, score.high], [position, position], color=COLOURS[0], linewidth=LINE_WIDTH)
-            axes.plot(score.mean, position, color=COLOURS[0], marker="o", markersize=4, clip_on=False)
+        for position, (method, score) in enumerate(scores.items()):
+            axes.plot(
+                [score.low, score.high], [position, position], color=styles[method]["color"], linewidth=LINE_WIDTH
+            )
+            axes.plot(score.mean, position, clip_on=False, **styles[method])
 
         axes.axvline(1.0, color=TEXT_COLOUR, linestyle="--", linewidth=1)
         axes.set_xlabel("score: 0 is the naive method, and 1 the best rule")
@@ -96,13 +125,13 @@ def plot_scores(title: str, scores: Mapping[str, Interval]) -> str:
         return _to_svg(figure)
 
 
-def plot_gap_over_time(results: Results, methods: Sequence[str]) -> str:
+def plot_gap_over_time(results: Results, methods: Sequence[str], styles: Styles) -> str:
     """Plot each method's mean gap against its measured wall time, with one point per time limit."""
     with _chart("time") as (figure, axes):
         max_gap = 0.0
-        for method, style in zip(methods, _styles(), strict=False):
+        for method in methods:
             seconds, mean_gaps = _time_and_gap_by_limit(results, method)
-            axes.plot(seconds, mean_gaps, label=chart_text(method), clip_on=False, **style)
+            axes.plot(seconds, mean_gaps, label=chart_text(method), clip_on=False, **styles[method])
             max_gap = np.nanmax([max_gap, *mean_gaps])
 
         _use_decades(axes)
@@ -114,16 +143,16 @@ def plot_gap_over_time(results: Results, methods: Sequence[str]) -> str:
         return _to_svg(figure)
 
 
-def plot_gaps_by_instance(results: Results, methods: Sequence[str]) -> str:
+def plot_gaps_by_instance(results: Results, methods: Sequence[str], styles: Styles) -> str:
     """Plot the gap of every method on every instance."""
     n_instances = len(results.labels)
     offsets = np.linspace(-0.3, 0.3, n_instances) if n_instances > 1 else np.zeros(1)  # separates equal gaps
 
     with _chart("instances") as (figure, axes):
         max_gap = 0.0
-        for position, (method, style) in enumerate(zip(methods, _styles(), strict=False)):
+        for position, method in enumerate(methods):
             instance_gaps = _instance_gaps(results, method)
-            axes.plot(instance_gaps, position + offsets, clip_on=False, linestyle="none", **style)
+            axes.plot(instance_gaps, position + offsets, clip_on=False, linestyle="none", **styles[method])
             max_gap = np.nanmax([max_gap, *instance_gaps])
 
         axes.set_xscale("symlog", linthresh=LINEAR_GAP_RANGE)
@@ -134,7 +163,7 @@ def plot_gaps_by_instance(results: Results, methods: Sequence[str]) -> str:
         return _to_svg(figure)
 
 
-def plot_performance_profiles(results: Results, methods: Sequence[str]) -> str:
+def plot_performance_profiles(results: Results, methods: Sequence[str], styles: Styles) -> str:
     """Plot the fraction of instances on which each method's gap is at most x."""
     gaps_by_method = {method: _instance_gaps(results, method) for method in methods}
     quantiles = [np.nanquantile(instance_gaps, PROFILE_QUANTILE) for instance_gaps in gaps_by_method.values()]
@@ -142,7 +171,8 @@ def plot_performance_profiles(results: Results, methods: Sequence[str]) -> str:
     thresholds = np.linspace(0.0, max_threshold, 200)
 
     with _chart("profile") as (figure, axes):
-        for method, colour in zip(methods, COLOURS, strict=False):
+        for method in methods:
+            colour = styles[method]["color"]
             fractions = performance_profile(gaps_by_method[method], thresholds)
             axes.plot(thresholds, fractions, label=chart_text(method), color=colour, linewidth=LINE_WIDTH)
 
@@ -153,13 +183,13 @@ def plot_performance_profiles(results: Results, methods: Sequence[str]) -> str:
         return _to_svg(figure)
 
 
-def plot_learning_curves(group: CurveGroup, unit: Literal["decisions", "minutes"]) -> str:
+def plot_learning_curves(group: CurveGroup, unit: Literal["decisions", "minutes"], styles: Styles) -> str:
     """Plot the curves against the decisions or minutes of training, with their baselines.
 
     A curve of several seeds shows their mean, and its 95 % interval (Student's t) as a band.
     """
     with _chart(f"learning {group.setting} {unit}") as (figure, axes):
-        _draw_learning_curves(figure, axes, group, unit)
+        _draw_learning_curves(figure, axes, group, unit, styles)
         return _to_svg(figure)
 
 
@@ -174,18 +204,19 @@ def learning_curves_pdf(groups: Sequence[CurveGroup]) -> bytes:
         warnings.simplefilter("ignore")  # names may have characters that the font lacks, or leave little room
         for group in groups:
             with _chart(group.setting) as (figure, axes):
-                _draw_learning_curves(figure, axes, group, "decisions")
+                _draw_learning_curves(figure, axes, group, "decisions", assign_styles(groups))
                 if len(groups) > 1:
                     axes.set_title(chart_text(group.setting))
                 pages.savefig(figure)
     return buffer.getvalue()
 
 
-def _draw_learning_curves(figure: "Figure", axes: "Axes", group: CurveGroup, unit: str) -> None:
+def _draw_learning_curves(figure: "Figure", axes: "Axes", group: CurveGroup, unit: str, styles: Styles) -> None:
     label = group.objective
     best_cost, worst_cost = _cost_limits(group)
 
-    for curve, style in zip(group.curves, _styles(), strict=False):
+    for curve in group.curves:
+        style = styles[curve.method]
         progress = curve.decisions if unit == "decisions" else curve.minutes
         costs = curve.values.mean(axis=1)
         means = label.natural(costs)
@@ -198,7 +229,8 @@ def _draw_learning_curves(figure: "Figure", axes: "Axes", group: CurveGroup, uni
             axes.fill_between(progress, means - margins, means + margins, color=style["color"], alpha=0.2, lw=0)
 
     for (name, cost), dashes in zip(group.baselines.items(), itertools.cycle(BASELINE_DASHES), strict=False):
-        axes.axhline(label.natural(cost), color=TEXT_COLOUR, linestyle=dashes, linewidth=1, label=chart_text(name))
+        colour = styles[name]["color"]
+        axes.axhline(label.natural(cost), color=colour, linestyle=dashes, linewidth=1, label=chart_text(name))
 
     if best_cost < worst_cost:
         axes.set_ylim(*sorted([label.natural(best_cost), label.natural(worst_cost)]))
@@ -276,12 +308,6 @@ def _gap_label(results: Results) -> str:
 def _gap_limits(max_gap: float) -> tuple[float, float]:
     """Return the limits for a gap axis, with room for the markers at both ends."""
     return -0.15, 1.5 * max(LINEAR_GAP_RANGE, max_gap)
-
-
-def _styles() -> Iterator[dict[str, Any]]:
-    """Yield `plot` style arguments for successive lines."""
-    for colour, marker in itertools.cycle(zip(COLOURS, MARKERS, strict=True)):
-        yield {"color": colour, "marker": marker, "markersize": 4, "linewidth": LINE_WIDTH}
 
 
 def _add_legend(axes: "Axes") -> None:

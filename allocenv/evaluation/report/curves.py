@@ -9,13 +9,12 @@ import numpy as np
 
 from allocenv.agents.config import RunConfig
 from allocenv.agents.files.runs import CONFIG_FILE, RESULTS_FILE, group_names, group_seeds
-from allocenv.agents.loading.trained import total_steps_of
 from allocenv.agents.training.run_dir import read_baselines, read_evaluations, read_setting, recorded_code
 from allocenv.agents.training.tensorboard import read_objectives
 from allocenv.agents.training.validation import INVALID, OBJECTIVE
 from allocenv.core.reporting.score import ObjectiveLabel, Scale
 from allocenv.core.reporting.statistics import mean_interval
-from allocenv.evaluation.report.charts import CurveGroup, LearningCurve
+from allocenv.evaluation.report.charts import UNFINISHED, CurveGroup, LearningCurve
 from allocenv.problems.registry import REGISTRY, scale_methods
 from allocenv.utils.checksums import read_verified
 from allocenv.utils.errors import InputError
@@ -88,7 +87,7 @@ def read_training(folder: Path) -> TrainingRun:
         code=fingerprint(recorded_code(folder)),
         setting=setting,
         evaluations=_read_points(folder, setting),
-        is_finished=read_evaluations(folder)[-1]["step"] >= total_steps_of(config),
+        is_finished=read_evaluations(folder)[-1]["step"] >= config.train.total_steps,
         objective=ObjectiveLabel.of(problem),
         baselines=baselines,
         naive=naive,
@@ -161,7 +160,7 @@ def _pool(name: str, runs: Sequence[TrainingRun]) -> LearningCurve:
     series = [np.array(run.evaluations).T for run in runs]
 
     return LearningCurve(
-        name=name if shortest.is_finished else f"{name} (unfinished)",
+        name=name if shortest.is_finished else name + UNFINISHED,
         decisions=grid,
         minutes=np.mean([np.interp(grid, decisions, minutes) for decisions, minutes, _ in series], axis=0),
         values=np.column_stack([np.interp(grid, decisions, costs) for decisions, _, costs in series]),

@@ -17,7 +17,7 @@ from allocenv.evaluation import kinds
 from allocenv.evaluation.analysis.advice import advice_on_undecided
 from allocenv.evaluation.analysis.summary import MethodSummary, choose_reference, default_reference, summarize
 from allocenv.evaluation.report import charts
-from allocenv.evaluation.report.charts import CurveGroup
+from allocenv.evaluation.report.charts import CurveGroup, Styles
 from allocenv.evaluation.results import Results
 from allocenv.evaluation.tables.columns import (
     Cell,
@@ -112,20 +112,21 @@ def render_report(
     )
     environment.filters["png_url"] = _png_url
 
+    styles = charts.assign_styles(curves, [summarize(evaluation.results) for evaluation in evaluations])
     return environment.get_template(TEMPLATE).render(
-        sections=[_section(evaluation, reference) for evaluation in evaluations],
-        summary_charts=_score_charts(evaluations) + _training_charts(curves, "decisions"),
-        training_charts=_training_charts(curves, "minutes"),
+        sections=[_section(evaluation, reference, styles) for evaluation in evaluations],
+        summary_charts=_score_charts(evaluations, styles) + _training_charts(curves, "decisions", styles),
+        training_charts=_training_charts(curves, "minutes", styles),
         searches=searches,
     )
 
 
-def _section(evaluation: SavedEvaluation, reference: str | None) -> _Section:
+def _section(evaluation: SavedEvaluation, reference: str | None, styles: Styles) -> _Section:
     results = evaluation.results
     reference = choose_reference(results.final(), evaluation.applicable_reference(reference))
     summaries = summarize(results, reference)
     notes = [" ".join(legend(results, reference)), *advice_on_undecided(results, reference)]
-    notes += [_explain_kinds(summaries), results.note, *footnotes(results), *results.details.get("notes", ())]
+    notes += [_explain_kinds(summaries), results.note, *footnotes(results)]
 
     return _Section(
         title=evaluation.title,
@@ -134,7 +135,7 @@ def _section(evaluation: SavedEvaluation, reference: str | None) -> _Section:
         notes=list(filter(None, notes)),
         warnings=describe_warnings(results),
         rows=without_constant_columns([_table_row(summary, results, reference) for summary in summaries]),
-        charts=_evaluation_charts(results, charts.methods_to_plot(summaries)),
+        charts=_evaluation_charts(results, charts.methods_to_plot(summaries), styles),
         pictures=_read_pictures(evaluation),
         command=results.command,
         provenance=_provenance(results),
@@ -181,15 +182,18 @@ def _table_row(summary: MethodSummary, results: Results, reference: str) -> list
     ]
 
 
-def _evaluation_charts(results: Results, methods: Sequence[str]) -> list[_Chart]:
+def _evaluation_charts(results: Results, methods: Sequence[str], styles: Styles) -> list[_Chart]:
     return [
-        _Chart(charts.plot_gap_over_time(results, methods), "Quality against time: lower and further left is better."),
-        _Chart(charts.plot_gaps_by_instance(results, methods), "Gaps, with one marker per instance."),
-        _Chart(charts.plot_performance_profiles(results, methods), "Performance profiles: higher is better."),
+        _Chart(
+            charts.plot_gap_over_time(results, methods, styles),
+            "Quality against time: lower and further left is better.",
+        ),
+        _Chart(charts.plot_gaps_by_instance(results, methods, styles), "Gaps, with one marker per instance."),
+        _Chart(charts.plot_performance_profiles(results, methods, styles), "Performance profiles: higher is better."),
     ]
 
 
-def _score_charts(evaluations: Sequence[SavedEvaluation]) -> list[_Chart]:
+def _score_charts(evaluations: Sequence[SavedEvaluation], styles: Styles) -> list[_Chart]:
     """Return a chart for each evaluation that has scores."""
     score_charts = []
     for evaluation in evaluations:
@@ -197,18 +201,20 @@ def _score_charts(evaluations: Sequence[SavedEvaluation]) -> list[_Chart]:
         if scores:
             scores[evaluation.results.naive] = Interval(0.0, 0.0, 0.0)  # by definition
             caption = f"{evaluation.title}. The lines are 95 % intervals of the difference to the best rule."
-            score_charts.append(_Chart(charts.plot_scores(evaluation.title, scores), caption))
+            score_charts.append(_Chart(charts.plot_scores(evaluation.title, scores, styles), caption))
     return score_charts
 
 
-def _training_charts(groups: Sequence[CurveGroup], unit: Literal["decisions", "minutes"]) -> list[_Chart]:
+def _training_charts(
+    groups: Sequence[CurveGroup], unit: Literal["decisions", "minutes"], styles: Styles
+) -> list[_Chart]:
     """Return a chart for each validation set."""
     training_charts = []
     for group in groups:
         caption = f"Validation of {group.setting}, with the baselines on the same instances."
         if any(curve.n_seeds > 1 for curve in group.curves):
             caption += " A band is the 95 % interval over the seeds."
-        training_charts.append(_Chart(charts.plot_learning_curves(group, unit), caption))
+        training_charts.append(_Chart(charts.plot_learning_curves(group, unit, styles), caption))
     return training_charts
 
 

@@ -38,6 +38,7 @@ def _merge(first: SavedEvaluation, second: SavedEvaluation) -> SavedEvaluation:
     kinds = dict(first.results.kinds)
     warnings = dict(first.results.warnings)
     checkpoints = dict(first.results.checkpoints)
+    reused = list(first.results.details.get("reused", ()))
 
     for method in second.results.methods:
         existing_objectives = _objectives(rows, method)
@@ -51,7 +52,10 @@ def _merge(first: SavedEvaluation, second: SavedEvaluation) -> SavedEvaluation:
             warnings[name] = second.results.warnings[method]
         if method in second.results.checkpoints:
             checkpoints[name] = second.results.checkpoints[method]
+        if method in second.results.details.get("reused", ()):
+            reused.append(name)
 
+    notes = [note for evaluation in (first, second) for note in evaluation.results.details.get("notes", ())]
     bounds = {**second.results.bounds, **first.results.bounds}
     provenance = {**first.results.provenance, "command": f"{first.results.command} && {second.results.command}"}
     results = replace(
@@ -62,6 +66,7 @@ def _merge(first: SavedEvaluation, second: SavedEvaluation) -> SavedEvaluation:
         checkpoints=checkpoints,
         bounds=bounds,
         provenance=provenance,
+        details={**first.results.details, "notes": list(dict.fromkeys(notes)), "reused": reused},
     )
     return SavedEvaluation(results, first.folder)
 

@@ -21,6 +21,11 @@ MAX_HEADER_WIDTH = 58  # of the algorithms' columns in one terminal table; furth
 MIN_COLUMN_WIDTH = 6
 COLUMN_GAP = 3
 
+SHORT_LEGEND = (
+    "On each task, the naive method scores 0 and the best rule 1. Only synthetic data is ranked.",
+    "Intervals are too narrow with three seeds or fewer. table.md explains the columns.",
+)
+
 
 class Grid(NamedTuple):
     """A table before it is formatted."""
@@ -37,18 +42,18 @@ def print_results(results: BenchmarkScores, console: Console) -> None:
         if track == SYNTHETIC and results.scores():
             console.print(summary_table("", *ranking_grid(results)))
 
-    print_lines(console, notes(results))
+    print_lines(console, [*SHORT_LEGEND, *_cautions(results)])
 
 
 def markdown_results(results: BenchmarkScores) -> str:
-    """Return the same tables and notes as Markdown."""
+    """Return the same tables as Markdown, with a full explanation."""
     blocks = []
     for track in results.tracks:
         blocks += [f"**{title(results, track)}**", markdown_grid(*task_grid(results, track))]
         if track == SYNTHETIC and results.scores():
             blocks.append(markdown_grid(*ranking_grid(results)))
 
-    blocks.append(markdown_text(" ".join(notes(results))))
+    blocks.append(markdown_text(" ".join([*_legend(results), *_cautions(results)])))
     return "\n\n".join(blocks) + "\n"
 
 
@@ -105,8 +110,7 @@ def ranking_grid(results: BenchmarkScores) -> Grid:
     return Grid(headers, rows)
 
 
-def notes(results: BenchmarkScores) -> list[str]:
-    """Return the explanation of the tables, and a line for everything that makes a score less than it seems."""
+def _legend(results: BenchmarkScores) -> list[str]:
     lines = [
         "On each task, the naive method scores 0 and the best rule 1. Search is the best method that we",
         "know without the future, and an oracle sees the future, so no agent can be expected to reach it.",
@@ -117,6 +121,12 @@ def notes(results: BenchmarkScores) -> list[str]:
     ]
     if REAL in results.tracks:
         lines.append("The real track is not ranked: its test sets are small, and seeds differ widely on them.")
+    return lines
+
+
+def _cautions(results: BenchmarkScores) -> list[str]:
+    """Return a line for everything that makes a score less than it seems."""
+    lines = []
     if any(record.is_stale for record in results.records):
         lines.append(
             f"{STALE} marks scores of an earlier environment or config, on the same instances, and means with them."

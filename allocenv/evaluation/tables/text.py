@@ -5,6 +5,7 @@ A problem's own `columns` follow the general ones. In a terminal, they are a sec
 
 import itertools
 import math
+import textwrap
 from collections.abc import Sequence
 
 import numpy as np
@@ -36,23 +37,48 @@ from allocenv.utils.console import WIDTH, print_lines, report_console, summary_t
 from allocenv.utils.escaping import markdown_code, markdown_text
 from allocenv.utils.provenance import machine
 
+MAX_NOTE_LINES = 4  # under a table in the terminal
+MAX_REUSED_NAMES = 3
+CAUTION = "Caution:"  # a note that starts with this is never left out
+MORE_NOTES = "More in table.md (--out)."
+
 
 def print_table(
     results: ResultData, reference: str | None = None, console: Console | None = None, command: Sequence[str] = ()
 ) -> None:
-    """Print the table, the notes of the evaluation, and its warnings. `command` is for `advice_on_undecided`."""
+    """Print the table, its main notes, and all warnings. `command` is for `advice_on_undecided`."""
     console = console or report_console()
     console.print(terminal_table(results, reference, console.width))
-    console.print(" ".join(legend(results, reference)), highlight=False)
-    print_lines(console, advice_on_undecided(results, reference, command))
+    print_lines(console, _terminal_notes(results, reference, command, console.width))
     if results.columns:
         console.print(_metrics_table(results))
         console.print(results.note, highlight=False)
 
-    for note in [*footnotes(results), *results.details.get("notes", ())]:
-        console.print(note, soft_wrap=True)
     for warning in describe_warnings(results):
         console.print(f"Warning: {warning}", soft_wrap=True)
+
+
+def _terminal_notes(results: ResultData, reference: str | None, command: Sequence[str], width: int) -> list[str]:
+    """Return the lines under the table: a paragraph with as many notes as fit, the advice, and every caution."""
+    results = results.final()
+    shown = [_describe_scale(results)] if len(results.methods) > 1 else []
+    shown.append("±: half the 95 % interval." if len(results.labels) > 1 else _describe_intervals(results))
+    shown += _reuse_notes(results, MAX_REUSED_NAMES)
+
+    notes = _result_notes(results)
+    cautions = [note for note in notes if note.startswith(CAUTION)]
+
+    def wrap(*sentences: str) -> list[str]:
+        return textwrap.wrap(" ".join([*sentences, MORE_NOTES]), width, break_long_words=False, break_on_hyphens=False)
+
+    # Advice is not wrapped, since it holds a command to copy.
+    n_free_lines = max(0, MAX_NOTE_LINES - len(wrap(*shown)) - len(cautions))
+    last_lines = [*advice_on_undecided(results, reference, command)[:n_free_lines], *cautions]
+
+    for note in notes:
+        if note not in cautions and len(wrap(*shown, note)) + len(last_lines) <= MAX_NOTE_LINES:
+            shown.append(note)
+    return [*wrap(*shown), *last_lines]
 
 
 def terminal_table(results: ResultData, reference: str | None = None, width: int = WIDTH) -> Table:
@@ -139,16 +165,25 @@ def interval_units(results: ResultData) -> list[str]:
 
 
 def footnotes(results: ResultData) -> list[str]:
-    """Return the sentences that belong under every table: the checkpoints, the bound and the time limits."""
-    sentences = []
-    if results.checkpoints:
-        steps = [f"{method}, {_describe_checkpoints(infos)}" for method, infos in results.checkpoints.items()]
-        sentences.append(f"Checkpoints: {'; '.join(steps)}.")
+    """Return all sentences that belong under a table, besides its `legend`."""
+    return [*_result_notes(results), *_reuse_notes(results)]
 
+
+def _reuse_notes(results: ResultData, max_names: float = math.inf) -> list[str]:
+    names = results.details.get("reused", ())
+    subject = ", ".join(names) if len(names) <= max_names else f"{len(names)} methods"
+    return [f"The times of {subject} are reused."] if names else []
+
+
+def _result_notes(results: ResultData) -> list[str]:
+    """Return the bound, the evaluation's own notes, the time limits and the checkpoints, in the order of importance."""
+    sentences = []
     if len(results.bounds) == len(results.labels):
         bound = results.objective_label.natural(float(np.mean([*results.bounds.values()])))
         side = "above" if results.higher_is_better else "below"
         sentences.append(f"Bound: no method can have a mean objective {side} {bound:.{objective_decimals(results)}f}.")
+
+    sentences += results.details.get("notes", ())
 
     summaries = summarize(results)
     for summary in summaries:
@@ -163,6 +198,10 @@ def footnotes(results: ResultData) -> list[str]:
     if limits:
         seconds = " or ".join(f"{limit:g}" for limit in sorted(limits))
         sentences.append(f"Searches get {seconds} s of counted work per instance. The times shown are measured.")
+
+    if results.checkpoints:
+        steps = [f"{method}, {_describe_checkpoints(infos)}" for method, infos in results.checkpoints.items()]
+        sentences.append(f"Checkpoints: {'; '.join(steps)}.")
     return sentences
 
 

@@ -46,8 +46,8 @@ def notes(problem: VMRescheduling, clusters: Sequence[Cluster]) -> list[str]:
     if problem.move_price == 0:
         return []
     return [
-        "The objective leaves out move_price, so the ranking favours methods that ignore it, as the episodes of our "
-        "pretrained agents do. To compare methods at equal cost, limit max_moves instead."
+        "Caution: the objective leaves out move_price, so the ranking favours methods that ignore it, as the episodes "
+        "of our pretrained agents do. To compare methods at equal cost, limit max_moves instead."
     ]
 
 

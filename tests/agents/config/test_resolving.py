@@ -58,10 +58,10 @@ def test_training_settings_that_the_new_agent_does_not_use_are_dropped():
     borrowed = RunConfig.load("task/maskable_ppo").train
     assert borrowed.n_envs != TrainConfig().n_envs
 
-    config = RunConfig.load("task/evolution")
+    config = RunConfig.load("task/sibyl")
 
     assert config.train.total_steps == borrowed.total_steps
-    for name in agent_class("evolution").unused_settings:
+    for name in agent_class("sibyl").unused_settings:
         assert getattr(config.train, name) == getattr(TrainConfig(), name)
 
 

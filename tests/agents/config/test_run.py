@@ -121,7 +121,6 @@ def test_a_file_that_is_not_toml_is_named(tmp_path):
             r"agent_params.ppo_variants\[0\]: found 3, expected a table",
         ),
         ("ppo", "train.device='abacus'", r"train\.device: found 'abacus', expected a device such as cpu"),
-        ("evolution", "agent_params.min_step_size=5.0", r"agent_params\.min_step_size: found 5.0, expected at most"),
         ("preassign", "agent_params.replay_rounds=5", r"agent_params\.learning_starts: .*at most replay_rounds, 5"),
         ("two_stage", "agent_params.group_size=0", r"agent_params\.group_size: found 0"),
         ("ppo", "seed=-1", r"seed: found -1, expected a whole number from 0"),

@@ -81,7 +81,6 @@ def test_naming_an_installed_class_does_not_open_the_working_folder_to_imports()
     [
         'agent_params.network = "download.extra:Network"',
         'agent_params.policy_kwargs.activation_fn = "download.extra:Activation"',
-        'agent_params.configs = ["download.extra:Problem/two_stage"]',
         r"""agent_params.ppo_variants = [['problem="download.extra\u003aProblem"']]""",
         'search."agent_params.optimizer".choices = ["download.extra:Optimizer"]',
     ],

@@ -3,6 +3,7 @@
 import numpy as np
 import pytest
 import torch
+from gymnasium import spaces
 from torch.nn.functional import pad
 
 import allocenv
@@ -26,11 +27,6 @@ def random_observation(space):
         obs["chosen"] = np.array([[-1], [2]])
         obs["action_mask"][SLOT, SIZES.slots :] = 0
     return {name: torch.from_numpy(array).float() for name, array in obs.items()}
-
-
-@pytest.fixture(autouse=True, params=["plain", "fused"])
-def _form(request, monkeypatch):
-    monkeypatch.setattr(SetExtractor, "has_fast_forms", request.param == "fused")
 
 
 @pytest.fixture
@@ -105,6 +101,16 @@ def test_a_trace_holds_for_observations_with_other_equal_rows(extractor, obs):
     torch.testing.assert_close(traced(obs), extractor(obs))
 
 
+def test_a_gradient_reaches_only_its_own_observation_among_equal_ones(extractor, obs):
+    twins = {name: tensor[[SLOT, SLOT]] for name, tensor in obs.items()}
+    twins["slots"].requires_grad_()
+
+    extractor(twins)[1].sum().backward()
+
+    assert twins["slots"].grad[1].any()
+    assert not twins["slots"].grad[0].any()
+
+
 def test_one_slot_leaves_only_placements_to_score():
     space = observation_space(SIZES._replace(slots=1))
     extractor = SetExtractor(space, WIDTH)
@@ -146,3 +152,17 @@ def test_random_episodes_give_the_outputs_and_gradients_of_the_reference(problem
 
         actions = (rng.random(arrays["action_mask"].shape) * arrays["action_mask"]).argmax(axis=1)
         arrays, *_ = envs.step(actions)
+
+
+def test_an_added_key_is_named_in_a_warning_unless_the_extractor_reads_it():
+    class ReadsPrice(SetExtractor):
+        def encode(self, obs):
+            return super().encode(obs | {"context": obs["context"] * obs["price"]})
+
+    space = spaces.Dict({**two_step_space(SIZES), "price": spaces.Box(0, 1, (1,)), "day": spaces.Discrete(7)})
+    for extractor_class, ignored_keys in ((SetExtractor, ["day", "price"]), (ReadsPrice, ["day"])):
+        with pytest.warns(UserWarning, match="ignores") as caught:
+            allocenv.SetPolicy(space, spaces.Discrete(6), lambda _: 0.0, features_extractor_class=extractor_class)
+
+        for key, warning in zip(ignored_keys, caught, strict=True):
+            assert repr(key) in str(warning.message)

@@ -17,7 +17,6 @@ from allocenv.problems.registry import PROBLEMS, make_problem, spec_of
 from allocenv.problems.task.problem import TaskAllocation
 from allocenv.problems.vm import observation
 
-SINGLE_PROBLEM_CARDS = {name: card for name, card in model_cards().items() if "offer" in card}
 N_INSTANCES = 4
 
 
@@ -33,7 +32,7 @@ def mean_objective(solver, problem, instances):
 
 
 def test_every_model_card_names_a_known_problem():
-    assert {card["problem"] for card in SINGLE_PROBLEM_CARDS.values()} <= set(PROBLEMS)
+    assert {card["problem"] for card in model_cards().values()} <= set(PROBLEMS)
 
 
 @pytest.mark.parametrize("name", model_cards())
@@ -50,9 +49,9 @@ def test_a_model_card_names_a_command_that_trains_its_agent(name):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("name", SINGLE_PROBLEM_CARDS)
+@pytest.mark.parametrize("name", model_cards())
 def test_a_pretrained_agent_acts_legally_and_beats_random_play(name):
-    card = SINGLE_PROBLEM_CARDS[name]
+    card = model_cards()[name]
     problem = make_problem(card["problem"], **card["offer"]["params"])
     excerpt = spec_of(problem).report.excerpt
     instances = [excerpt(instance) for _, instance in islice(problem.instance_set("test"), N_INSTANCES)]
@@ -67,7 +66,6 @@ def test_a_pretrained_agent_acts_legally_and_beats_random_play(name):
 def test_weights_for_another_preset_are_not_available():
     assert pretrained_solvers(TaskAllocation("rbf")).keys() == {
         "two_stage",
-        "generalist",
         "preassign",
         "preassign_sampled",
     }

@@ -59,7 +59,7 @@ def test_the_best_solver_of_each_kind_becomes_a_baseline():
         "strong": RULE,
         "trained": SolverSpec(reaching(-5.5), "quick", learned=True),
         "search": SolverSpec(improving_by(1.0), "anytime"),
-        "exact": SolverSpec(improving_by(2.0), "exact"),
+        "exact": SolverSpec(improving_by(2.0, bound=-9.0), "exact"),
         "without_a_role": SolverSpec(reaching(-99.0), "none"),
     }
 
@@ -76,12 +76,12 @@ def test_a_search_that_never_improves_on_its_warm_start_is_left_out():
     assert baselines_with({"rule": RULE, "search": SolverSpec(reaching(-1.0), "anytime")}) == {"rule": -6.0}
 
 
-def test_a_bound_is_shown_only_if_no_solver_reaches_it():
+def test_an_exact_solver_is_shown_if_it_has_a_proof_and_otherwise_its_bound():
     with_a_gap = baselines_with({"rule": RULE, "exact": SolverSpec(improving_by(1.0, bound=-8.0), "exact")})
     without_a_gap = baselines_with({"rule": RULE, "exact": SolverSpec(improving_by(1.0, bound=-7.0), "exact")})
 
-    assert with_a_gap[BOUND] == -8.0
-    assert BOUND not in without_a_gap
+    assert with_a_gap == {"rule": -6.0, BOUND: -8.0}
+    assert without_a_gap == {"rule": -6.0, "exact": -7.0}
 
 
 def test_cached_results_are_not_computed_again(tmp_path):

@@ -7,7 +7,17 @@ import numpy as np
 import pytest
 
 from allocenv.core.reporting.rows import Row
-from allocenv.evaluation.report.charts import _time_and_gap_by_limit, plot_gap_over_time
+from allocenv.core.reporting.score import ObjectiveLabel
+from allocenv.evaluation.analysis.summary import summarize
+from allocenv.evaluation.report.charts import (
+    COLOURS,
+    CurveGroup,
+    LearningCurve,
+    _time_and_gap_by_limit,
+    assign_styles,
+    plot_gap_over_time,
+)
+from allocenv.evaluation.report.html import SavedEvaluation, render_report
 from allocenv.evaluation.results import Results
 
 
@@ -36,6 +46,30 @@ def test_a_narrow_range_of_times_is_labelled_only_at_powers_of_ten():
     results = results_with(0.5, 0.6)
     results = replace(results, rows=[replace(results.rows[0], wall=0.013), replace(results.rows[1], wall=0.072)])
 
-    time_axis = plot_gap_over_time(results, ["best", "other"]).partition("measured seconds")[0]
+    styles = assign_styles([], [summarize(results)])
+    time_axis = plot_gap_over_time(results, ["best", "other"], styles).partition("measured seconds")[0]
 
     assert re.findall(r">([^<>]+)</text>", time_axis) == ["0.01", "0.1"]
+
+
+def curves_of(names, **baselines):
+    points = np.arange(2.0)
+    curves = [LearningCurve(name, points, points, points[:, None], points[:1], points[1:]) for name in names]
+    return CurveGroup("vm", ObjectiveLabel(), curves, baselines)
+
+
+def test_a_method_has_one_colour_in_all_legends_of_a_report(tmp_path):
+    evaluations = [SavedEvaluation(results_with(*costs), tmp_path) for costs in [(0.5, 0.6), (0.6, 0.5)]]
+    html = render_report(evaluations, [curves_of(["other (unfinished)"], best=0.5)])
+
+    legends = "".join(re.findall(r'id="legend_1".*?</svg>', html, re.DOTALL))
+    entries = re.findall(r"stroke: (#\w{6}).*?>(best|other)\b", legends, re.DOTALL)
+
+    assert len(entries) == 2 * 6
+    assert set(entries) == {(COLOURS[0], "other"), (COLOURS[1], "best")}
+
+
+def test_the_methods_of_a_chart_differ_although_the_report_has_more_than_there_are_colours():
+    styles = assign_styles([curves_of("abcdefgh"), curves_of("abxyz")])
+
+    assert len({styles[name]["color"] for name in "abxyz"}) == 5

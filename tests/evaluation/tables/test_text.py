@@ -175,7 +175,7 @@ def test_every_method_is_compared_with_the_best_rule():
         "greedy": "worse",
     }
     assert "mine yours 1.12 ± 0.31 5.500 -0.500 ± 1.242 undecided 0.25" in words_of(SCORED)
-    assert "Undecided: with 3 instances, a difference to rule may be chance." in words_of(SCORED)
+    assert "Undecided: with 3 instances, a difference to rule may be chance." in markdown_table(SCORED)
 
 
 def test_another_reference_leaves_the_scores_as_they_are():
@@ -357,3 +357,21 @@ def test_a_rule_that_its_limit_has_stopped_is_marked_but_a_search_is_not():
     assert results.to_pandas().out_of_time.to_dict() == {"pop": True, "annealing": False, "mine_sampled": False}
     assert "pop (out of time)" in words_of(results)
     assert "Searches get 0.5 s of counted work per instance." in words_of(results)
+
+
+def test_the_terminal_has_four_lines_of_notes_and_the_markdown_has_all():
+    notes = [f"This is note {number} of too many." for number in range(20)]
+    details = {"notes": [*notes, "Caution: the last."], "reused": ["greedy", "rule"], "has_more_instances": True}
+    results = replace(SCORED, details=details)
+
+    assert len(str(results).rpartition("\n\n")[2].splitlines()) == 4
+    for text in (notes[0], "Caution: the last.", "The times of greedy, rule are reused.", "--limit 15", "table.md"):
+        assert text in words_of(results)
+    assert all(note in markdown_table(results) for note in [*notes, "are reused"])
+
+
+def test_no_caution_and_no_warning_gives_way_to_the_limit_on_notes():
+    cautions = [f"Caution: number {number}." for number in range(6)]
+    results = replace(SCORED, details={"notes": cautions}, warnings={"mine": "READS THE FUTURE"})
+
+    assert all(text in str(results) for text in [*cautions, "Warning: mine: reads the future"])

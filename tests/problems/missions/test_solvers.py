@@ -5,7 +5,6 @@ import pytest
 
 import allocenv
 from allocenv.agents.two_stage.solver import best_trajectory
-from allocenv.core.solving.replay import replay
 from allocenv.core.solving.rollout import rollout
 from allocenv.core.solving.solver import SolverOptions, never
 from allocenv.heuristics import random_legal
@@ -44,15 +43,6 @@ def test_the_search_keeps_a_start_that_is_better_than_its_own():
 
     assert anneal(routing, 60.0, seed=1, max_iterations=0).schedule.makespan > good_schedule.makespan
     assert anneal(routing, 60.0, seed=1, max_iterations=0, start=good_schedule).schedule.routes == good_schedule.routes
-
-
-def test_sampling_improves_on_one_episode_and_reports_the_objective_of_its_actions():
-    problem = Missions(preset="heteromrta")
-    instance = problem.sample_instance(np.random.default_rng(0))
-    sampled = solve("hardest_first_sampled", problem, instance)
-
-    assert sampled.objective < solve("hardest_first", problem, instance).objective
-    assert replay(problem, instance, sampled.actions).costs[-1] == sampled.objective
 
 
 def test_sampling_improves_on_the_networks_episode_unless_the_temperature_is_near_zero():

@@ -14,7 +14,6 @@ from allocenv.core import IntArray
 from allocenv.core.batch import Batch
 from allocenv.jit import kernel
 from allocenv.jit.indices import as_index
-from allocenv.jit.random import KernelRng, make_rng, standard_normal
 from allocenv.problems.missions.default_team import default_team, fleet_of, layout_of
 from allocenv.problems.missions.model import DEFAULT_TEAM, clear_schedule, serve
 from allocenv.problems.missions.objective import objective
@@ -26,8 +25,6 @@ from allocenv.problems.missions.state import State, is_served
 
 TYPICAL_TEAM = 3.0
 LONG_SLACK = 4.0  # in units of time; it halves a task's risk
-
-_UNUSED_RNG = make_rng(0)  # for episodes without noise
 
 
 class PriorityRule(NamedTuple):
@@ -46,7 +43,7 @@ class PriorityRule(NamedTuple):
     def __call__(self, batch: Batch[Missions]) -> IntArray:
         """Return one action per row, [B, 2]."""
         actions = np.zeros((batch.n, 2), np.int32)
-        _choose_actions(batch.state, self, _UNUSED_RNG, actions)
+        _choose_actions(batch.state, self, actions)
         return actions
 
 
@@ -56,30 +53,30 @@ HARDEST_FIRST = PriorityRule(size_bonus=0.3, distance_bonus=1.0, risk_bonus=3.0)
 
 
 @kernel
-def _choose_actions(state: State, rule: PriorityRule, rng: KernelRng, actions: IntArray) -> None:
+def _choose_actions(state: State, rule: PriorityRule, actions: IntArray) -> None:
     for row in range(len(actions)):
-        task = _best_task(state, row, rule, 0.0, rng)
+        task = _best_task(state, row, rule)
         actions[row, 0] = 0 if task == NO_TASK else task
         actions[row, 1] = DEFAULT_TEAM
 
 
 @kernel
-def play_episode(state: State, row: int, rule: PriorityRule, noise: float, rng: KernelRng) -> float:
-    """Schedule the row's mission anew, and return the objective. `noise` perturbs the scores.
+def play_episode(state: State, row: int, rule: PriorityRule) -> float:
+    """Schedule the row's mission anew, and return the objective.
 
     This makes no offers, so the row must be restarted before it is observed or stepped.
     """
     clear_schedule(state, row)
     while True:
-        task = _best_task(state, row, rule, noise, rng)
+        task = _best_task(state, row, rule)
         if task == NO_TASK:
             return objective(state, row)
         serve(state, row, task, as_index(DEFAULT_TEAM), default_team(state, row, task))
 
 
 @kernel
-def _best_task(state: State, row: int, rule: PriorityRule, noise: float, rng: KernelRng) -> int:
-    """Return the task with the lowest score, plus normal noise with this deviation; NO_TASK if none is ready."""
+def _best_task(state: State, row: int, rule: PriorityRule) -> int:
+    """Return the task with the lowest score; NO_TASK if none is ready."""
     layout = layout_of(state, row)
     fleet = fleet_of(state, row)
     best_task = as_index(NO_TASK)
@@ -91,8 +88,6 @@ def _best_task(state: State, row: int, rule: PriorityRule, noise: float, rng: Ke
             continue
 
         score = _score(state, row, task, start, rule)
-        if noise > 0.0:
-            score += noise * standard_normal(rng)
         if score < best_score:
             best_task = task
             best_score = score

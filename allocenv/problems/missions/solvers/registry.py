@@ -8,7 +8,7 @@ import numpy as np
 from allocenv.core import IntArray
 from allocenv.core.batch import Batch
 from allocenv.core.solving.graph_rule import read_graph_rule
-from allocenv.core.solving.rollout import Policy, PolicySolver
+from allocenv.core.solving.rollout import policy_spec
 from allocenv.core.solving.solver import Solution, SolverOptions, SolverSpec
 from allocenv.problems.missions.instance import MissionInstance
 from allocenv.problems.missions.loading import day_length, time_weight
@@ -17,7 +17,6 @@ from allocenv.problems.missions.routing.annealing import anneal
 from allocenv.problems.missions.routing.model import Routing
 from allocenv.problems.missions.routing.objective import LOST_VALUE, TIME
 from allocenv.problems.missions.solvers.priority import EARLIEST_START, HARDEST_FIRST
-from allocenv.problems.missions.solvers.sampling import PrioritySampler
 
 #: The weights of `linear`, by the preset on which they were tuned.
 LINEAR_WEIGHTS = {
@@ -28,16 +27,11 @@ LINEAR_WEIGHTS = {
 def solvers_for(problem: Missions) -> dict[str, SolverSpec]:
     """Return the solvers by name. The planner runs the `quick` ones in this order."""
     return {
-        "linear": _one_episode("linear", linear, learned=True),
-        "hardest_first": _one_episode("hardest_first", HARDEST_FIRST),
-        "earliest_start": _one_episode("earliest_start", EARLIEST_START),
-        "hardest_first_sampled": SolverSpec(PrioritySampler(HARDEST_FIRST, "hardest_first_sampled"), "anytime"),
+        "linear": policy_spec(linear, "linear", learned=True),
+        "hardest_first": policy_spec(HARDEST_FIRST, "hardest_first"),
+        "earliest_start": policy_spec(EARLIEST_START, "earliest_start"),
         "annealing": SolverSpec(solve_by_annealing, "external"),
     }
-
-
-def _one_episode(name: str, policy: Policy, learned: bool = False) -> SolverSpec:
-    return SolverSpec(PolicySolver(lambda problem, rng: policy, name), "quick", learned)
 
 
 def linear(batch: Batch[Missions]) -> IntArray:

@@ -112,7 +112,7 @@ def _choose_methods(source: str, names: str, recordings: Sequence[Recording]) ->
 def _caveats(recordings: Sequence[Recording]) -> list[str]:
     notes = []
     if not all(recording.has_labels for recording in recordings):
-        notes.append("The samples have no field `correct`, so accuracy is the agreement with the majority of them all.")
+        notes.append("Caution: the samples have no field `correct`, so accuracy is the agreement with the majority.")
 
     n_samples = np.concatenate([recording.samples.n_samples for recording in recordings])
     n_short = np.count_nonzero(n_samples < 2 * TARGET_BUDGET)

@@ -3,20 +3,12 @@
 Source: Hansen, "The CMA Evolution Strategy: A Tutorial", arXiv 1604.00772.
 """
 
-import copy
-from collections.abc import Mapping
-from typing import Any
-
 import numpy as np
 from cmaes import CMA
 
 from allocenv.core import Array
 
 AVERAGING_GENERATIONS = 25  # the time constant of `EvolutionStrategy.average`
-
-#: The `CMA` attributes that carry over between generations: the mean, the step size, the covariance matrix, the two
-#: evolution paths and the generation counter. The package itself can only save them by pickling.
-_CMA_STATE = ("_mean", "_sigma", "_C", "_pc", "_p_sigma", "_g")
 
 
 class EvolutionStrategy:
@@ -66,15 +58,3 @@ class EvolutionStrategy:
 
         window = min(self.generation, AVERAGING_GENERATIONS)
         self.average = self.average + (self.mean - self.average) / window
-
-    def state_dict(self) -> dict[str, Any]:
-        """Return everything that determines later generations, as numbers and arrays."""
-        state = {name: copy.copy(getattr(self._cma, name)) for name in _CMA_STATE}
-        state["average"] = self.average.copy()
-        return state
-
-    def load_state_dict(self, state: Mapping[str, Any]) -> None:
-        """Resume exactly where `state_dict` was taken. The strategy must be new, or have just been updated."""
-        for name in _CMA_STATE:
-            setattr(self._cma, name, copy.copy(state[name]))
-        self.average = state["average"].copy()

@@ -1,1 +1,0 @@
-"""The `evolution` agent: CMA-ES on the few weights of a problem's own compiled policy."""
