@@ -45,7 +45,7 @@ DEFAULT_GROUP_SIZE = 3  # the most value per rollout, for nearly any success rat
 DEFAULT_MIN_SHARE = 0.5
 
 ROW = 0  # the allocator's beliefs have a single row
-STATE_FORMAT = "4"
+STATE_FORMAT = "5"
 MALFORMED_STATE_ERRORS = (KeyError, TypeError, AttributeError, IndexError, json.JSONDecodeError)
 
 
@@ -59,8 +59,8 @@ class Allocator:
     Args:
         n_prompts: the size of the data set.
         sources: each row's data set or kind of question, as strings or integers, [n_prompts].
-        ids: each row's question, as strings or integers, [n_prompts], if the data set repeats questions. Rows with the
-            same id share what is learned about them, and a batch avoids taking two of them.
+        ids: each row's question, as strings or integers, [n_prompts]. Rows with the same id share what is learned about
+            them, and a batch avoids taking two of them. A saved state fits only the same ids in the same order.
         group_size: the rollouts per chosen prompt.
         rule: `value_per_token` chooses prompts for equal groups. `knapsack_rl` (arXiv 2509.25849) takes all prompts in
             turn and gives them unequal groups, whose mean is `group_size`.
@@ -104,6 +104,7 @@ class Allocator:
         # A question's beliefs are kept under the first of its rows.
         self._first_row = validation.first_rows(ids, self.n_prompts)
         self._n_questions = int(np.count_nonzero(self._first_row == np.arange(self.n_prompts)))
+        self._digests = {"ids": validation.label_digest(ids), "sources": validation.label_digest(sources)}
 
         self._agent = None if agent is None else load_agent(agent)
         self._loader = ShuffledRows(self.n_prompts, validation.whole_number("seed", seed, 0))
@@ -297,7 +298,7 @@ class Allocator:
             "solved": self._solved.copy(),
             "recent_groups": self._reward_scale.recent.copy(),
             "new_groups": json.dumps([self._reward_scale.n_new, self._reward_scale.n_new_equal]),
-            "first_row": self._first_row.copy(),
+            **self._digests,
             **{name: array.copy() for name, array in self._beliefs._asdict().items()},
         }
 
@@ -314,8 +315,11 @@ class Allocator:
                 raise UserError(f"Expected a state with the {name} {expected}, got {state[name]!r}.")
         if not np.array_equal(state["source"], self._beliefs.source):
             raise UserError(f"Expected the state of this data set, with {self.n_prompts} prompts and the same sources.")
-        if not np.array_equal(state["first_row"], self._first_row):
-            raise UserError("Expected the state of this data set, in which the same rows share an id.")
+        for name, digest in self._digests.items():
+            if state[name] != digest:
+                found = f"with other {name}, or in another order" if state[name] else f"without {name}"
+                advice = f"Give the allocator the same {name} as then, or start without the state"
+                raise UserError(f"Expected the state of this data set, got one saved {found}. {advice}.")
 
         # Everything is decoded before anything is replaced, so that an error leaves the allocator as it was.
         beliefs = Beliefs._make(map(np.empty_like, self._beliefs))

@@ -3,6 +3,7 @@
 import math
 import reprlib
 from contextlib import suppress
+from hashlib import blake2b
 from typing import Any
 
 import numpy as np
@@ -42,6 +43,17 @@ def first_rows(ids: ArrayLike | None, n_prompts: int) -> LongArray:
 
     _, first_row_of_id = np.unique(numbers, return_index=True)
     return first_row_of_id[numbers]
+
+
+def label_digest(labels: ArrayLike | None) -> str:
+    """Return a hash of the rows' ids or sources in their order, whatever holds them; empty if there are none."""
+    if labels is None:
+        return ""
+
+    digest = blake2b()
+    for label in _as_list(labels):
+        digest.update(f"{label}\0".encode(errors="surrogatepass"))
+    return digest.hexdigest()
 
 
 def rows(values: ArrayLike, n_prompts: int) -> LongArray:

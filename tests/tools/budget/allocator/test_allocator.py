@@ -374,7 +374,6 @@ def test_a_restored_allocator_goes_on_shuffling(tmp_path):
         (lambda allocator: Allocator(0), "n_prompts"),
         (lambda allocator: Allocator(4, ["a"]), "one for each of 4 prompts"),
         (lambda allocator: Allocator(2, ids=["a", None]), "ids: one for every row, got None at index 1"),
-        (lambda allocator: allocator.load_state_dict(Allocator(4, ids=[1, 1, 2, 3]).state_dict()), "share an id"),
         (lambda allocator: Allocator(4, group_size=1), "group_size: a whole number from 2 to 128"),
         (lambda allocator: Allocator(4, rule="best"), "value_per_token, knapsack_rl"),
         (lambda allocator: Allocator(4, min_share=2), "min_share"),
@@ -390,3 +389,17 @@ def test_a_mistake_gives_one_line_and_changes_nothing(call, message):
         call(allocator)
     assert "\n" not in str(error.value)
     assert allocator.state_dict() == state
+
+
+@pytest.mark.parametrize("name", ["ids", "sources"])
+@pytest.mark.parametrize("other", [["x", "y", "z"], ["b", "a", "c"], ["a", "a", "c"], ["ab", "", "c"], None])
+def test_a_state_fits_only_the_same_labels_in_the_same_order(name, other, tmp_path):
+    allocator = Allocator(3, **{name: ["a", "b", "c"]})
+    stranger = Allocator(3, **{name: other})
+    allocator.save(tmp_path / "state.npz")
+
+    Allocator(3, **{name: np.array(["a", "b", "c"])}).load(tmp_path / "state.npz")
+    with pytest.raises(ValueError, match=f"the same {name}"):
+        stranger.load(tmp_path / "state.npz")
+    with pytest.raises(ValueError, match=f"the same {name}"):
+        allocator.load_state_dict(stranger.state_dict())
