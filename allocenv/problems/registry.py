@@ -78,6 +78,10 @@ REGISTRY = {
     ),
 }
 
+ENTRY_POINTS: dict[str, Any] = {
+    "entry_point": "allocenv.wrappers.single:make",
+    "vector_entry_point": "allocenv.wrappers.vector:make_vec",
+}
 
 _DRIVE = re.compile(r"\b[A-Za-z]:([\\/]|$)")  # of a path on Windows
 _BUILT_IN_NAMES = {entry.class_path: name for name, entry in REGISTRY.items()}
@@ -182,10 +186,10 @@ def is_user_defined(problem_class: type[Problem]) -> bool:
     return import_path(problem_class) not in _BUILT_IN_NAMES
 
 
-def validate_subclass(problem_class: type[Problem]) -> None:
-    """Raise UserError if a part of a user's class would be ignored."""
+def validate_subclass(problem_class: type[Problem]) -> list[str]:
+    """Raise UserError if a part of a user's class would be ignored. Return notes on the parts that may be."""
     if not is_user_defined(problem_class) or not is_dataclass(problem_class):
-        return
+        return []
     validate_fields(problem_class)
     validate_hook_names(problem_class)
 
@@ -194,7 +198,8 @@ def validate_subclass(problem_class: type[Problem]) -> None:
         # With dynamics and solvers of its own, a class is a new problem that only borrows code.
         is_new_problem = overrides(spec_of(problem_class).problem, PROBLEMS[name], "step")
         if not is_new_problem:
-            validate_variant(problem_class, PROBLEMS[name])
+            return validate_variant(problem_class, PROBLEMS[name])
+    return []
 
 
 def validate_generator_params(problem_class: type[Problem], source: object, names: Iterable[str]) -> None:
@@ -231,12 +236,7 @@ def register_environments() -> None:
 
     for name, entry in REGISTRY.items():
         for env_name, params in {entry.env_name: {}, **entry.forms}.items():
-            gymnasium.register(
-                f"allocenv/{env_name}",
-                entry_point="allocenv.wrappers.single:make",
-                vector_entry_point="allocenv.wrappers.vector:make_vec",
-                kwargs={"problem": name, **params},
-            )
+            gymnasium.register(f"allocenv/{env_name}", kwargs={"problem": name, **params}, **ENTRY_POINTS)
 
 
 def _class_path(name: str) -> str | None:

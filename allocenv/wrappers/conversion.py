@@ -1,6 +1,7 @@
 """Convert arguments, observations and actions between the formats of RL libraries and `Batch`."""
 
 from collections.abc import Mapping
+from dataclasses import fields
 from typing import Any, TypeAlias
 
 import numpy as np
@@ -21,7 +22,7 @@ def as_problem(problem: str | Problem, params: Mapping[str, Any]) -> Problem:
     """Return a `Problem` unchanged, or create one from its name and parameters."""
     if isinstance(problem, str):
         validate_generator_params(PROBLEMS.find(problem), params.get("source"), params)
-        return make_problem(problem, **params)
+        return make_problem(problem, **_as_declared(params, PROBLEMS[problem]))
     if isinstance(problem, type):
         raise UserError(f"Expected a problem or its name, got a class. Pass {problem.__name__}(...) instead.")
     if params:
@@ -29,6 +30,15 @@ def as_problem(problem: str | Problem, params: Mapping[str, Any]) -> Problem:
 
     validate_subclass(type(problem))
     return problem
+
+
+def _as_declared(params: Mapping[str, Any], problem_class: Any) -> dict[str, Any]:
+    """Return the parameters with Python's numbers, and with the tuples that the JSON of a spec turns into lists."""
+    declared = {name: value.item() if isinstance(value, np.generic) else value for name, value in params.items()}
+    for field in fields(problem_class):
+        if isinstance(params.get(field.name), list) and "tuple" in str(field.type) and field.name != "source":
+            declared[field.name] = tuple(params[field.name])
+    return declared
 
 
 def as_dict(observation: Observation) -> ObsDict:

@@ -7,23 +7,24 @@ import numpy as np
 from gymnasium import spaces
 from gymnasium.vector import utils
 
-from allocenv.core import Array, BoolArray, FloatArray
+from allocenv.core import Array, BoolArray, FloatArray, Problem
 from allocenv.core.batch import Batch
-from allocenv.core.graph.graph import GRAPH, Graph, GraphSchema
+from allocenv.core.graph.graph import GRAPH, Graph
 from allocenv.core.problem.graph_variants import observed_schema
 
 ITEM_REWARDS = "item_rewards"  # the key of the reward's parts in `info`
 
 
 class GraphSpace(spaces.Space[Graph]):
-    """The graphs of `n_rows` episodes with one schema. It cannot be sampled or flattened.
+    """The graphs of `n_rows` episodes of a problem. It cannot be flattened.
 
     To a library that stacks observations in arrays, a graph is a single object. `as_graph` joins such an array.
     """
 
-    def __init__(self, schema: GraphSchema, n_rows: int = 1) -> None:
+    def __init__(self, problem: Problem, n_rows: int = 1) -> None:
         super().__init__(shape=(), dtype=object)
-        self.schema = schema
+        self.problem = problem
+        self.schema = observed_schema(problem)
         self.n_rows = n_rows
 
     def __repr__(self) -> str:
@@ -35,6 +36,12 @@ class GraphSpace(spaces.Space[Graph]):
     @property
     def is_np_flattenable(self) -> bool:
         return False
+
+    def sample(self, mask: None = None, probability: None = None) -> Graph:
+        """Return the graph at the start of random episodes."""
+        batch = Batch(self.problem, self.n_rows)
+        batch.reset(int(self.np_random.integers(2**31)))
+        return batch.graph()
 
     def contains(self, x: object) -> bool:
         return isinstance(x, Graph) and (x.schema, x.n_rows) == (self.schema, self.n_rows)
@@ -49,7 +56,7 @@ class GraphObserver:
 
     def __init__(self, batch: Batch) -> None:
         self.batch = batch
-        self.space = GraphSpace(observed_schema(batch.problem))
+        self.space = GraphSpace(batch.problem)
         self._graph: Graph | None = None
 
     def extend_space(self, space: spaces.Dict) -> spaces.Dict:
@@ -94,7 +101,7 @@ def split_graph(graph: Graph) -> Array:
 
 @utils.batch_space.register(GraphSpace)
 def _batch_space(space: GraphSpace, n: int = 1) -> GraphSpace:
-    return GraphSpace(space.schema, n * space.n_rows)
+    return GraphSpace(space.problem, n * space.n_rows)
 
 
 @utils.concatenate.register(GraphSpace)

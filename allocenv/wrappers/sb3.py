@@ -6,6 +6,7 @@ from typing import Any
 
 import numpy as np
 from gymnasium import spaces
+from gymnasium.envs.registration import EnvSpec
 from stable_baselines3.common.monitor import Monitor
 from stable_baselines3.common.vec_env import VecEnv
 from stable_baselines3.common.vec_env.base_vec_env import VecEnvIndices, VecEnvStepReturn
@@ -26,6 +27,7 @@ from allocenv.wrappers.conversion import (
     one_slot_choices,
     validate_is_reset,
 )
+from allocenv.wrappers.env_spec import env_spec
 from allocenv.wrappers.info import Info, metric_infos
 from allocenv.wrappers.rendering import RENDER_FPS, RENDER_MODES, render_image, render_row, validate_render_mode
 from allocenv.wrappers.spaces import action_space, n_choices, observation_space, two_step_space
@@ -65,6 +67,11 @@ class AllocVecEnv(VecEnv):
 
         super().__init__(n_envs, *self._single_spaces())
         self.metadata: dict[str, Any] = {"render_modes": RENDER_MODES, "render_fps": RENDER_FPS}
+
+    @property
+    def spec(self) -> EnvSpec:
+        """The spec of a Gymnasium environment like one of the rows."""
+        return env_spec(self.problem, two_step=isinstance(self, TwoStepVecEnv), render_mode=self.render_mode)
 
     def seed(self, seed: int | None = None) -> Sequence[int | None]:
         """Seed the generators of all rows at the next reset. None leaves them as they are."""

@@ -14,6 +14,7 @@ from allocenv.core.graph.graph import GRAPH
 from allocenv.core.reporting.score import ObjectiveLabel
 from allocenv.utils.errors import UserError
 from allocenv.wrappers.conversion import ObsDict, action_masks, as_indices, as_pairs, as_problem, validate_is_reset
+from allocenv.wrappers.env_spec import env_spec
 from allocenv.wrappers.graphs import ITEM_REWARDS, GraphObserver
 from allocenv.wrappers.info import Info, metric_infos
 from allocenv.wrappers.rendering import HUMAN, RENDER_FPS, RENDER_MODES, render_row, validate_render_mode
@@ -60,6 +61,8 @@ class AllocEnv(gymnasium.Env[ObsDict, Any]):
         self.problem = as_problem(problem, params)
         self.batch = Batch(self.problem, 1)
         self._graphs = GraphObserver(self.batch) if graph else None
+        if type(self) in (AllocEnv, TwoStepEnv):  # `make` would not give a user's subclass
+            self.spec = env_spec(self.problem, two_step=type(self) is TwoStepEnv, graph=graph, render_mode=render_mode)
 
         array_space, self.action_space = self._spaces()
         self.observation_space = self._graphs.extend_space(array_space) if self._graphs else array_space

@@ -25,6 +25,7 @@ from allocenv.wrappers.conversion import (
     one_slot_choices,
     validate_is_reset,
 )
+from allocenv.wrappers.env_spec import env_spec
 from allocenv.wrappers.graphs import ITEM_REWARDS, GraphObserver
 from allocenv.wrappers.info import Info, vector_metric_infos
 from allocenv.wrappers.rendering import RENDER_FPS, VECTOR_RENDER_MODES, render_row, validate_render_mode
@@ -79,6 +80,10 @@ class AllocVectorEnv(VectorEnv[ObsDict, Any, Array]):
             "render_fps": RENDER_FPS,
             "autoreset_mode": self.autoreset_mode,
         }
+        if type(self) in (AllocVectorEnv, TwoStepVectorEnv):  # `make_vec` would not give a user's subclass
+            two_step = type(self) is TwoStepVectorEnv
+            self.spec = env_spec(self.problem, two_step=two_step, graph=graph, render_mode=render_mode)
+            self.spec.kwargs.update(num_envs=num_envs, autoreset_mode=self.autoreset_mode.value, threads=threads)
 
         self._graphs = GraphObserver(self.batch) if graph else None
         array_space, self.single_action_space = self._single_spaces()

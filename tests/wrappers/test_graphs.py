@@ -107,3 +107,15 @@ def test_the_graph_is_built_once_for_a_decision():
 def test_a_graph_that_cannot_be_given_is_refused(make, problem, params, message):
     with pytest.raises(allocenv.UserError, match=message):
         make(problem, graph=True, **params)
+
+
+@pytest.mark.parametrize("name", WITH_GRAPHS)
+def test_a_space_with_a_graph_can_be_sampled(name):
+    envs = allocenv.make_vec(name, 2, graph=True, **SMALL_PARAMS[name])
+    for space in (envs.single_observation_space, envs.observation_space):
+        space.seed(0)
+        first = space.sample()
+        space.seed(0)
+
+        assert first in space
+        assert space.sample()["graph"] == first["graph"] != space.sample()["graph"]
