@@ -114,8 +114,9 @@ class Agent(ABC):
             )
         if self.graph and GRAPH not in obs:
             raise UserError(
-                f"{self.name}: expected an observation with `graph`. Use `make` or `make_vec` with graph=True. "
-                "If a function of yours passes its observation on, set `function.graph = True`."
+                f"{self.name}: expected an observation with `graph`. Make the environment with graph=True, as in "
+                "`gym.make(ID, graph=True)`. If a function of yours passes its observation on, set "
+                "`function.graph = True`."
             )
         validate_indices(self.name, {key: np.asarray(obs[key]) for key in INDEX_KEYS if key in obs})
         validate_finite(obs)

@@ -4,13 +4,16 @@ Torch takes seconds to import, so only the functions that need it import it.
 """
 
 import os
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from allocenv.agents.acting import Agent
 from allocenv.agents.files.sources import AgentFiles, find_agent_files, source_hint
 from allocenv.agents.loading.rules import load_rule, rule_problems
 from allocenv.utils.errors import UserError
 from allocenv.utils.imports import import_object, is_import_path
+
+if TYPE_CHECKING:
+    from allocenv.agents.sb3.model import SB3Model
 
 
 def load(source: object) -> Agent:
@@ -46,7 +49,7 @@ def _load_files(files: AgentFiles) -> Agent:
         return TrainedAgent.from_run(files.path, files.checkpoint)
     if files.kind == "safetensors":
         return TrainedAgent.from_weights(files.path)
-    return SB3Model.from_zip(files.path)
+    return _acting_form(SB3Model.from_zip(files.path))
 
 
 def _wrap_object(source: Any, name: str) -> Agent:
@@ -65,9 +68,9 @@ def _wrap_object(source: Any, name: str) -> Agent:
     if isinstance(source, Agent):
         return source
     if isinstance(source, BaseAlgorithm):
-        return SB3Model.from_model(source, name)
+        return _acting_form(SB3Model.from_model(source, name))
     if isinstance(source, BasePolicy):
-        return SB3Model(source, policy_kwargs={}, name=name)
+        return _acting_form(SB3Model(source, policy_kwargs={}, name=name))
     if hasattr(source, "predict"):
         return PredictorAgent(source, name)
     if isinstance(source, nn.Module):
@@ -76,3 +79,10 @@ def _wrap_object(source: Any, name: str) -> Agent:
         return FunctionAgent(source, name)
 
     raise UserError(f"{name}: expected an SB3 model, a torch module or a function, got {type(source).__name__}.")
+
+
+def _acting_form(model: "SB3Model") -> Agent:
+    """Return the model, or the actor of a two-stage policy, whose spaces are those of its training environments."""
+    from allocenv.agents.two_stage.policy import TwoStageActorCritic
+
+    return model.network.actor(model.name) if isinstance(model.network, TwoStageActorCritic) else model

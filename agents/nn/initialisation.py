@@ -1,12 +1,16 @@
 """Initial weights. The agents replace torch's defaults, but keep all values that a network has chosen itself."""
 
 import warnings
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from typing import TypeAlias, TypeVar
 
 import torch
 from torch import Tensor, nn
 from torch.nn.modules.module import register_module_parameter_registration_hook
+from torch.nn.parameter import is_lazy
+
+from allocenv.utils.errors import UserError
 
 NetworkT = TypeVar("NetworkT", bound=nn.Module)
 
@@ -25,7 +29,7 @@ def build_orthogonal(build: Callable[[], NetworkT], output_gain: float) -> Netwo
     network, own_weights = build_with_own_weights(build)
 
     for layer in network.modules():
-        if isinstance(layer, nn.Linear):
+        if isinstance(layer, nn.Linear) and not is_lazy(layer.weight):
             nn.init.orthogonal_(layer.weight, gain=output_gain if layer.out_features == 1 else 1.0)
             if layer.bias is not None:
                 nn.init.zeros_(layer.bias)
@@ -39,19 +43,43 @@ def build_with_own_weights(build: Callable[[], NetworkT]) -> tuple[NetworkT, Own
     rng_states: dict[nn.Linear, Tensor] = {}
 
     def record_rng_state(layer: nn.Module, name: str, weight: nn.Parameter) -> None:
-        if isinstance(layer, nn.Linear):
+        if isinstance(layer, nn.Linear) and not isinstance(layer, nn.LazyLinear):
             rng_states.setdefault(layer, torch.get_rng_state())
 
     with register_module_parameter_registration_hook(record_rng_state):
         network = build()
 
-    own_weights = {weight: weight.detach().clone() for weight in network.parameters()}
+    own_weights = {weight: weight.detach().clone() for weight in network.parameters() if not is_lazy(weight)}
     for layer, rng_state in rng_states.items():
         defaults = _default_weights(layer, rng_state)
         for name, weight in layer.named_parameters():
             if name in defaults and torch.equal(weight.cpu(), defaults[name]):
                 own_weights.pop(weight, None)
     return network, own_weights
+
+
+def initialise_lazy_layers(network: nn.Module, forward: Callable[[], object]) -> None:
+    """Call `forward` once if the network has layers that infer their sizes. Raises UserError if it misses one."""
+    if _lazy_names(network):
+        with trial_mode(network):
+            forward()
+
+    if names := _lazy_names(network):
+        raise UserError(f"{', '.join(names)}: the first forward pass does not reach this lazy layer. Give its sizes.")
+
+
+@contextmanager
+def trial_mode(network: nn.Module) -> Iterator[None]:
+    """Surround a forward pass that must leave neither gradients nor batch statistics."""
+    was_training = network.training
+    network.eval()
+    with torch.no_grad():
+        yield
+    network.train(was_training)
+
+
+def _lazy_names(network: nn.Module) -> list[str]:
+    return [name for name, tensor in (*network.named_parameters(), *network.named_buffers()) if is_lazy(tensor)]
 
 
 @torch.no_grad()

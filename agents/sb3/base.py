@@ -13,12 +13,13 @@ from stable_baselines3.common.base_class import BaseAlgorithm
 from stable_baselines3.common.logger import Logger
 from stable_baselines3.common.policies import BasePolicy
 from stable_baselines3.common.type_aliases import MaybeCallback, Schedule
-from stable_baselines3.common.utils import LinearSchedule, set_random_seed
+from stable_baselines3.common.utils import LinearSchedule, obs_as_tensor, set_random_seed
 
 from allocenv.agents.acting import Agent
 from allocenv.agents.base import Trainable
 from allocenv.agents.config import ConfigError, RunConfig
 from allocenv.agents.files.weights import Weights
+from allocenv.agents.nn.initialisation import initialise_lazy_layers
 from allocenv.agents.nn.optimizers import default_learning_rate
 from allocenv.agents.sb3.algorithm_choice import built_in_algorithm, choose_algorithm
 from allocenv.agents.sb3.first_update import watch_gradients
@@ -75,6 +76,8 @@ class SB3Agent(Trainable, Generic[AlgorithmT]):
         _, self._callback = self.model._setup_learn(config.train.total_steps)
         self._callback.on_training_start({}, {})
 
+        policy = self.model.policy
+        initialise_lazy_layers(policy, lambda: policy(obs_as_tensor(self.env.observe(), policy.device)))
         self._initial_scalars = self._model_scalars()
 
     @contextmanager
@@ -84,6 +87,11 @@ class SB3Agent(Trainable, Generic[AlgorithmT]):
         learn_locals = {"self": self.model, "total_timesteps": self.total_steps, "callback": self._callback}
 
         self._callback.on_training_start(learn_locals, {})
+        if self.model.logger is not self.logger:  # the callback has set its own, which nothing would write out
+            outputs = self.logger.output_formats
+            outputs.extend(output for output in self.model.logger.output_formats if output not in outputs)
+            self.model.set_logger(self.logger)
+
         yield
         self._callback.on_training_end()
 
@@ -217,6 +225,9 @@ class SB3Agent(Trainable, Generic[AlgorithmT]):
                 **self.algorithm_kwargs(),
             )
         except (AssertionError, TypeError, ValueError) as error:
+            if "uninitialized parameter" in str(error):
+                advice = "Give their sizes, or set agent_params.policy_kwargs.ortho_init=false"
+                raise ConfigError.saying(self.config.name, f"SB3 cannot initialise lazy layers. {advice}") from error
             if not _is_refusal(error):
                 raise
             expected = f"an algorithm that accepts this environment and these [agent_params] ({error})"

@@ -3,6 +3,7 @@
 Their features are a summary, [B, W], followed by the score of each action, [B, A].
 """
 
+from functools import partial
 from typing import Any
 
 from gymnasium import spaces
@@ -15,6 +16,7 @@ from torch import Tensor, nn
 from allocenv.agents.nn.initialisation import OwnWeights, build_with_own_weights, restore
 from allocenv.agents.nn.layers import DEFAULT_WIDTH
 from allocenv.agents.sb3.extractor import SetExtractor
+from allocenv.agents.sb3.trial_pass import build_extractor
 from allocenv.utils.errors import UserError
 
 
@@ -34,7 +36,8 @@ class _SetExtractorMixin:
             raise UserError(f"{type(self).__name__}: expected `width` in policy_kwargs, got net_arch.")
 
         self._own_weights: OwnWeights = {}
-        defaults = {"net_arch": [], "features_extractor_class": SetExtractor}
+        extractor_class = kwargs.pop("features_extractor_class", SetExtractor)
+        defaults = {"net_arch": [], "features_extractor_class": partial(build_extractor, extractor_class)}
         kwargs["features_extractor_kwargs"] = {"width": width, **(kwargs.get("features_extractor_kwargs") or {})}
         super().__init__(observation_space, action_space, lr_schedule, **(defaults | kwargs))  # type: ignore[call-arg]
 

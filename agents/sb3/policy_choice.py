@@ -1,6 +1,7 @@
 """Selecting an algorithm's policy class from a config."""
 
 import inspect
+from functools import partial
 from typing import Any
 
 from sb3_contrib.common.maskable.policies import MaskableActorCriticPolicy
@@ -14,6 +15,7 @@ from allocenv.agents.nn.layers import DEFAULT_WIDTH
 from allocenv.agents.nn.optimizers import find_optimizer
 from allocenv.agents.sb3.params import PolicyParams
 from allocenv.agents.sb3.policies import SetPolicy, SetQPolicy, SetQuantilePolicy
+from allocenv.agents.sb3.trial_pass import build_extractor
 from allocenv.utils.errors import UserError
 from allocenv.utils.imports import import_subclass, is_import_path
 
@@ -36,11 +38,14 @@ def choose_policy(algorithm: type[BaseAlgorithm], params: PolicyParams) -> tuple
         raise UserError("agent_params.policy_kwargs.optimizer_class: name it as agent_params.optimizer instead.")
 
     policy_class = _find_policy_class(algorithm, params.policy)
-    policy_kwargs = {name: _import_if_class_path(value) for name, value in params.policy_kwargs.items()}
+    policy_kwargs: dict[str, Any] = {name: _import_if_class_path(value) for name, value in params.policy_kwargs.items()}
     if params.optimizer is not None:
         policy_kwargs = find_optimizer(params.optimizer).policy_kwargs() | policy_kwargs
 
     is_set_policy = issubclass(policy_class, tuple(SET_POLICIES.values()))
+    if "features_extractor_class" in policy_kwargs and not is_set_policy:  # a set policy does this itself
+        policy_kwargs["features_extractor_class"] = partial(build_extractor, policy_kwargs["features_extractor_class"])
+
     takes_width = is_set_policy or "width" in inspect.signature(policy_class).parameters
     if takes_width:
         return policy_class, {"width": params.width, **policy_kwargs}

@@ -5,7 +5,7 @@ from contextlib import closing
 from stable_baselines3.common.callbacks import BaseCallback
 from stable_baselines3.common.logger import Logger
 
-from allocenv.agents.base import Trainable, build_agent
+from allocenv.agents.base import AgentBuilder, Trainable
 from allocenv.agents.config import ConfigError, RunConfig, TrainConfig
 from allocenv.agents.files.checkpoint import read_checkpoint
 from allocenv.agents.files.sources import find_agent_files, source_hint
@@ -15,6 +15,7 @@ from allocenv.agents.registry import agent_class
 from allocenv.agents.sb3.base import SB3Agent
 from allocenv.agents.sb3.model import SB3Model
 from allocenv.agents.training.run_dir import find_checkpoint
+from allocenv.agents.two_stage.policy import TwoStageActorCritic
 from allocenv.checker.check import check_problem
 from allocenv.core import Problem
 from allocenv.core.problem.subclasses import changes_observation
@@ -26,7 +27,7 @@ CHECKED_EPISODES = 12
 CHECK_SECONDS = 0.4
 
 
-def dry_run(config: RunConfig, problem: Problem, is_resumed: bool) -> Weights | None:
+def dry_run(config: RunConfig, problem: Problem, is_resumed: bool, build_agent_fn: AgentBuilder) -> Weights | None:
     """Check a user's problem briefly, and build the config's agent once, to find invalid settings.
 
     Returns:
@@ -43,7 +44,7 @@ def dry_run(config: RunConfig, problem: Problem, is_resumed: bool) -> Weights | 
             check_problem(problem, episodes=CHECKED_EPISODES, seconds=CHECK_SECONDS)
 
     silent_logger = Logger(folder=None, output_formats=[])
-    with closing(build_agent(config, problem, silent_logger)) as agent:
+    with closing(build_agent_fn(config, problem, silent_logger)) as agent:
         agent.validate_settings()
 
         if config.init is None or is_resumed:
@@ -103,4 +104,6 @@ def _read_weights(source: str) -> Weights:
     if files.kind == "safetensors":
         weights, _ = read_exported(files.path)
         return weights
-    return SB3Model.from_zip(files.path).network.state_dict()
+
+    policy = SB3Model.from_zip(files.path).network
+    return policy.network.state_dict() if isinstance(policy, TwoStageActorCritic) else policy.state_dict()

@@ -136,13 +136,20 @@ class TwoStageActorCritic(ActorCriticPolicy):
         return self._outputs(obs).value()
 
     def predict(
-        self, observation: Any, state: Any = None, episode_start: Array | None = None, deterministic: bool = False
+        self,
+        observation: Any,
+        state: Any = None,
+        episode_start: Array | None = None,
+        deterministic: bool = False,
+        action_masks: Array | None = None,
     ) -> tuple[Array, Any]:
         """Act in an environment of `allocenv.make` with the present weights, as SB3's `EvalCallback` asks."""
         seed = 0 if deterministic else int(torch.randint(2**31, ()))
-        problem = self.inputs.batch.problem
-        actor = TwoStageActor(self.network.for_decoding(), problem, "two_stage", np.random.default_rng(seed))
-        return actor.predict(observation, state, episode_start, deterministic)
+        return self.actor("two_stage", seed).predict(observation, state, episode_start, deterministic, action_masks)
+
+    def actor(self, name: str, seed: int = 0) -> TwoStageActor:
+        """Return an agent with a copy of the present weights, which needs no training environments."""
+        return TwoStageActor(self.network.for_decoding(), self.inputs.batch.problem, name, np.random.default_rng(seed))
 
     def _join_actions(self, slots: Tensor, placements: Tensor) -> Tensor:
         return placements if isinstance(self.action_space, spaces.Discrete) else torch.stack([slots, placements], -1)

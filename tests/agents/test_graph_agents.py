@@ -105,7 +105,7 @@ def test_predict_needs_a_graph_of_as_many_rows_as_the_arrays():
 
     with pytest.raises(allocenv.UserError, match="a graph of 2 rows"):
         agent.predict(obs | {"graph": single_obs["graph"]})
-    with pytest.raises(allocenv.UserError, match="with graph=True"):
+    with pytest.raises(allocenv.UserError, match=r"gym.make\(ID, graph=True\)"):
         agent.predict(allocenv.make("vm", **SMALL).reset(seed=0)[0])
 
 

@@ -2,12 +2,17 @@
 
 import re
 
+import numpy as np
 import pytest
 from stable_baselines3.common.callbacks import BaseCallback, CheckpointCallback, EvalCallback
+from stable_baselines3.common.logger import CSVOutputFormat, KVWriter, Logger
 
 import allocenv
 from allocenv.agents.config import RunConfig
-from tests.support.training import assert_same_weights
+from allocenv.agents.training.baselines import Baselines
+from allocenv.agents.training.tensorboard import read_scalars
+from allocenv.core.reporting.score import Scale
+from tests.support.training import SHORT_TRAINING, SMALL_PARAMS, assert_same_weights
 
 AGENTS = {
     "two_stage": ("two_stage", {}),
@@ -57,7 +62,9 @@ def train(name, tiny, tmp_path, monkeypatch):
     monkeypatch.setattr("allocenv.agents.training.baselines.start_baselines", lambda *args: iter([]))
     agent, overrides = AGENTS[name]
     config = RunConfig.load(tiny(agent, total_steps=32, n_eval_episodes=1).to_dict(), overrides).to_dict()
-    return lambda callback, out="runs": allocenv.train(config, callback=callback, out=tmp_path / out, progress=False)
+    return lambda callback, out="runs", **options: allocenv.train(
+        config, callback=callback, out=tmp_path / out, progress=False, **options
+    )
 
 
 @pytest.mark.slow
@@ -85,18 +92,66 @@ def test_false_ends_the_training_at_once_and_it_can_be_resumed(train):
 def test_the_callbacks_of_sb3_evaluate_and_save(name, train, tmp_path):
     params = {"n_pms": 3, "max_moves": 4}
     env = allocenv.make("vm", graph=True, **params) if name == "graph" else allocenv.make_sb3("vm", 1, **params)
-    evaluation = EvalCallback(env, n_eval_episodes=1, eval_freq=10, warn=False, verbose=0)
+    evaluation = EvalCallback(
+        env, n_eval_episodes=1, eval_freq=10, best_model_save_path=str(tmp_path), warn=False, verbose=0
+    )
 
-    train([evaluation, CheckpointCallback(10, str(tmp_path))])
+    run = train([evaluation, CheckpointCallback(10, str(tmp_path))])
 
     assert evaluation.best_mean_reward > -float("inf")
-    assert list(tmp_path.glob("*.zip"))
+
+    obs, _ = allocenv.make("vm", graph=name == "graph", n_pms=5).reset(seed=0)
+    for file in (tmp_path / "best_model.zip", max(tmp_path.glob("rl_model_*.zip"))):
+        action, _ = allocenv.load(file).predict(obs)
+        assert obs["action_mask"][action]
+
+    evaluation.model.save(tmp_path / "last.zip")
+    tuned = train(None, out="tuned", init=tmp_path / "last.zip")
+    expected = allocenv.load(run / "checkpoints/last").action_probabilities(obs)
+    for source in (tmp_path / "last.zip", evaluation.model, tuned / "checkpoints/step-0000000000"):
+        np.testing.assert_allclose(allocenv.load(source).action_probabilities(obs), expected, atol=1e-6)
+
+
+class Tracker(KVWriter):
+    """Like the output for MLflow in SB3's guide, it has no `close`."""
+
+    def __init__(self):
+        self.curves = {}
+
+    def write(self, key_values, key_excluded, step=0):
+        for key, value in key_values.items():
+            self.curves.setdefault(key, []).append((step, value))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("sets_logger", [False, True])
+def test_an_output_that_a_callback_adds_gets_the_curves_of_tensorboard(sets_logger, tmp_path, monkeypatch):
+    late_baselines = iter([Baselines(), Baselines({"greedy": {"objective": -100.0}}, scale=Scale(100.0, -100.0))])
+    monkeypatch.setattr("allocenv.agents.training.baselines.start_baselines", lambda *args: late_baselines)
+    tracker = Tracker()
+    table = CSVOutputFormat(str(tmp_path / "progress.csv"))  # it refuses pictures
+
+    class Attach(Recorder):
+        def _on_training_start(self):
+            if sets_logger:
+                self.model.set_logger(Logger(None, [tracker, table]))
+            else:
+                self.logger.output_formats += [tracker, table]
+
+    settings = SMALL_PARAMS["task"] | SHORT_TRAINING | {"agent_params.group_size": 2, "train.figures": True}
+    run = allocenv.train("task", overrides=settings, callback=Attach(), out=tmp_path / "runs", progress=False)
+    table.close()
+
+    assert "train/loss" in tracker.curves
+    for prefix, name in (("eval/", "score"), ("eval_objective/", "objective"), ("summary/best_score", "")):
+        points = [(event.step, event.value) for event in read_scalars(run, prefix)]
+        np.testing.assert_allclose(tracker.curves[prefix + name], points, rtol=1e-6)
 
 
 @pytest.mark.parametrize(
     ("config", "options", "message"),
     [
-        ("task/evolution", {"callback": Recorder()}, "takes none"),
+        ("task/preassign", {"callback": Recorder()}, "takes none"),
         ("vm", {"callback": Recorder(), "engine": "ray"}, "local"),
         ("vm", {"callback": Recorder}, "an instance"),
     ],
