@@ -58,7 +58,7 @@ $(DOCS_MARK): $(MARK)
 	touch $(DOCS_MARK)
 
 SMALL_CLUSTER := --set n_pms=20 --set max_moves=10
-DEMO_TRAINING := --steps 12800 $(SMALL_CLUSTER) --set train.eval_every=1280 --set train.n_eval_episodes=20 --out out/demo/runs
+DEMO_TRAINING := $(SMALL_CLUSTER) --set train.n_eval_episodes=20 --out out/demo/runs
 DEMO_LOG := out/demo/maskable_ppo.log
 
 demo: $(LIBRARY_MARK)  ## train both agents to reschedule VMs, and compare them with the rules and a search
@@ -66,15 +66,16 @@ demo: $(LIBRARY_MARK)  ## train both agents to reschedule VMs, and compare them 
 	@mkdir -p out/demo
 	@$(MAKE) --no-print-directory -j2 demo-two-stage demo-maskable-ppo; status=$$?; echo; cat $(DEMO_LOG); echo; exit $$status
 	$(BIN)/allocenv evaluate out/demo/runs/vm --against greedy,look_ahead,ruin_recreate --seconds 0.05 --limit 100 --out out/demo/evaluation
-	$(BIN)/allocenv compare out/demo/evaluation out/demo/runs/vm --html out/demo/report.html >/dev/null
-	@$(BIN)/python docs/summarize_demo.py out/demo
+	@$(BIN)/allocenv compare out/demo/evaluation out/demo/runs/vm --html out/demo/report.html >/dev/null & \
+		summary=$$($(BIN)/python docs/summarize_demo.py out/demo) && wait $$! && echo "$$summary"
 
 # The two train side by side, so the output of the second is shown afterwards.
 demo-two-stage:
-	$(BIN)/allocenv train vm $(DEMO_TRAINING)
+	$(BIN)/allocenv train vm --steps 12000 $(DEMO_TRAINING)
 
 demo-maskable-ppo:
-	$(BIN)/allocenv train vm/maskable_ppo $(DEMO_TRAINING) >$(DEMO_LOG) 2>&1
+	$(BIN)/allocenv train vm/maskable_ppo --steps 24000 --set train.eval_every=2400 --set train.figures=false \
+		$(DEMO_TRAINING) >$(DEMO_LOG) 2>&1
 
 test: setup  ## the fast tests, on every layer and every problem; ARGS='tests/problems/vm' for a part
 	$(PYTEST) -m 'not slow and not data' $(or $(ARGS),tests)

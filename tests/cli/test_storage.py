@@ -61,7 +61,7 @@ def test_an_evaluation_names_its_rules_and_writes_what_it_shows(cli, trace, tmp_
     assert "H 10 %, M, moves charged, closed loop" in out
     assert "a request that causes moves waits for them" in out
     assert "A policy's own time to decide is not charged." in out
-    assert "Measured: the last 200 of 400 requests of t." in out
+    assert "Measured: the last 200 of 400 requests of t." in (tmp_path / "figures" / "table.md").read_text("utf-8")
     assert "too few for reliable results" in out
 
     folder = tmp_path / "figures"

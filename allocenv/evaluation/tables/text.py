@@ -68,17 +68,26 @@ def _terminal_notes(results: ResultData, reference: str | None, command: Sequenc
     notes = _result_notes(results)
     cautions = [note for note in notes if note.startswith(CAUTION)]
 
-    def wrap(*sentences: str) -> list[str]:
-        return textwrap.wrap(" ".join([*sentences, MORE_NOTES]), width, break_long_words=False, break_on_hyphens=False)
-
     # Advice is not wrapped, since it holds a command to copy.
-    n_free_lines = max(0, MAX_NOTE_LINES - len(wrap(*shown)) - len(cautions))
+    n_free_lines = max(0, MAX_NOTE_LINES - len(_wrap([*shown, MORE_NOTES], width)) - len(cautions))
     last_lines = [*advice_on_undecided(results, reference, command)[:n_free_lines], *cautions]
 
     for note in notes:
-        if note not in cautions and len(wrap(*shown, note)) + len(last_lines) <= MAX_NOTE_LINES:
+        n_lines = len(_wrap([*shown, note, MORE_NOTES], width)) + len(last_lines)
+        if note not in cautions and n_lines <= MAX_NOTE_LINES:
             shown.append(note)
-    return [*wrap(*shown), *last_lines]
+    return [*_wrap([*shown, MORE_NOTES], width), *last_lines]
+
+
+def _wrap(sentences: Sequence[str], width: int) -> list[str]:
+    """Fill lines with whole sentences. Only one that is longer than a line is broken."""
+    lines: list[str] = []
+    for sentence in sentences:
+        if lines and len(lines[-1]) + len(sentence) < width:
+            lines[-1] += f" {sentence}"
+        else:
+            lines += textwrap.wrap(sentence, width, break_long_words=False, break_on_hyphens=False)
+    return lines
 
 
 def terminal_table(results: ResultData, reference: str | None = None, width: int = WIDTH) -> Table:

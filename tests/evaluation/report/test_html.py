@@ -184,7 +184,7 @@ def results_of(**objectives_by_method):
 def summary_of(tmp_path, monkeypatch):
     """A function that returns the rows of a report's summary, each as a mapping from header to text."""
     monkeypatch.setattr(
-        "allocenv.evaluation.report.html._evaluation_charts", lambda results, methods: []
+        "allocenv.evaluation.report.html._evaluation_charts", lambda results, methods, styles: []
     )  # they are slow
 
     def cell_texts(html_row):

@@ -243,7 +243,7 @@ def test_the_leaderboard_is_shown_without_any_training(cli):
     [
         ([], "holds no results yet"),
         (["two_stag"], "did you mean `two_stage`"),
-        (["two_stage", "--set", "agent_params.ppo_variants=[['n_pms=4']]"], "learns several problems at once"),
+        (["two_stage", "--set", "agent_params.ppo_variants=[{n_pms=4}]"], "learns several problems at once"),
         (["sb3_contrib:RecurrentPPO"], "has no action masks"),
         (["mine.py"], "such as mine:train"),
         (["random", "--tasks", "vms"], "--tasks"),
