@@ -58,6 +58,11 @@ class TrainConfig:
         if not _DEVICE_NAME.fullmatch(self.device):
             raise FieldError("device", "a device such as cpu, cuda, cuda:0 or auto")
 
+    @property
+    def uses_cuda(self) -> bool:
+        """Whether `device` asks for an NVIDIA GPU."""
+        return self.device.startswith("cuda")
+
     def eval_interval(self, total_steps: int) -> int:
         """Return the steps between two evaluations in a training of this length. The first one is at step 0."""
         return self.eval_every or math.ceil(total_steps / (N_EVALUATIONS - 1))

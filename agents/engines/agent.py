@@ -4,7 +4,9 @@ Its state is that of the local agent, so a run can start on one engine and conti
 """
 
 import copy
+import signal
 from contextlib import closing
+from dataclasses import replace
 from typing import Any
 
 from ray.exceptions import RayError
@@ -13,13 +15,16 @@ from stable_baselines3.common.logger import Logger
 from allocenv.agents.acting import Agent
 from allocenv.agents.base import Trainable
 from allocenv.agents.config import RunConfig
+from allocenv.agents.engines.nodes import CodeCheck, wait_for_resources
 from allocenv.agents.engines.rllib.algorithm import IterationResult, RolloutPPO, build_algorithm
+from allocenv.agents.engines.rllib.learner import OptimizerState
 from allocenv.agents.engines.rllib.runner import build_worker_agent
 from allocenv.agents.files.weights import Weights
 from allocenv.agents.nn.random_state import preserve_rng_state
 from allocenv.agents.registry import agent_class
 from allocenv.agents.sb3.on_policy import OnPolicyAgent
 from allocenv.agents.sb3.params import PPOParams
+from allocenv.agents.training.signals import handle_stop_signals
 from allocenv.core import Problem
 from allocenv.core.solving.rollout import Policy
 from allocenv.utils.errors import ArgumentError
@@ -48,6 +53,10 @@ class RayAgent(Trainable):
 
         self.n_runners = n_runners
         self.n_learners = n_learners
+        self._code_check = CodeCheck(config)
+
+        if n_learners > 0 and config.train.uses_cuda:  # only the learners need a GPU
+            config = replace(config, train=replace(config.train, device="cpu"))
         self.local: OnPolicyAgent = agent_class(config.agent)(config, problem, logger)
         self._algorithm: RolloutPPO | None = None  # started by the first iteration of PPO
 
@@ -59,6 +68,9 @@ class RayAgent(Trainable):
     def decisions_done(self) -> int:
         return self.local.decisions_done
 
+    def validate_settings(self) -> None:
+        self.local.validate_settings()
+
     def run_iteration(self) -> None:
         """Collect a rollout and update on it, and advance the local model's counters as SB3 would."""
         model = self.local.model
@@ -69,7 +81,17 @@ class RayAgent(Trainable):
 
         self.local.set_progress(model.num_timesteps, self.config.train.total_steps)
         learning_rate = model.lr_schedule(model._current_progress_remaining)
-        result = self._iterate_with_retries(learning_rate)
+
+        # A cluster can keep an iteration waiting for ever, so a stop drops it. The local agent is not changed yet.
+        try:
+            with handle_stop_signals(signal.default_int_handler):
+                result, weights, optimizer_state = self._iterate_with_retries(learning_rate)
+        except KeyboardInterrupt:
+            signal.raise_signal(signal.SIGINT)  # for the training loop, which saves and ends
+            return
+
+        model.policy.load_state_dict(weights)
+        model.policy.optimizer.load_state_dict(copy.deepcopy(optimizer_state))  # a local learner still uses the tensors
 
         model.num_timesteps += result.n_steps
         model._n_updates += params.n_epochs
@@ -107,19 +129,13 @@ class RayAgent(Trainable):
         self._stop_algorithm()
         self.local.close()
 
-    def cpu_seconds(self) -> float:
-        """Return the CPU time that the runners have used so far."""
-        if self._algorithm is None:
-            return 0.0
-        return self._algorithm.cpu_seconds()
-
     def _check_network(self) -> None:
         """Run one small iteration of a spare agent here, for the warnings of its first update."""
         n_envs = max(getattr(self.config.agent_params, "group_size", 1), 2)
         with preserve_rng_state(), closing(build_worker_agent(self.config, n_envs, self.config.seed)) as agent:
             agent.run_iteration()
 
-    def _iterate_with_retries(self, learning_rate: float) -> IterationResult:
+    def _iterate_with_retries(self, learning_rate: float) -> tuple[IterationResult, Weights, OptimizerState]:
         """Run one iteration on the cluster. If a learner is lost, repeat it from the local agent's state."""
         n_failures = 0
         while True:
@@ -131,7 +147,7 @@ class RayAgent(Trainable):
                 if n_failures == MAX_ATTEMPTS:
                     raise
 
-    def _iterate(self, learning_rate: float) -> IterationResult:
+    def _iterate(self, learning_rate: float) -> tuple[IterationResult, Weights, OptimizerState]:
         if self._algorithm is None:
             self._algorithm = self._start_algorithm()
 
@@ -139,15 +155,19 @@ class RayAgent(Trainable):
         result = self._algorithm.iterate(policy.state_dict(), learning_rate, self.local.model.ent_coef)
 
         weights, optimizer_state = self._algorithm.policy_state()
-        policy.load_state_dict(weights)
-        policy.optimizer.load_state_dict(copy.deepcopy(optimizer_state))  # a local learner still uses these tensors
-        return result
+        self._code_check.validate_new_nodes()  # a lost runner may have restarted on one
+        return result, weights, optimizer_state
 
     def _start_algorithm(self) -> RolloutPPO:
         """Start the runners and learners from the local agent's weights and optimiser state."""
+        learner_resource = "GPU" if self.config.train.uses_cuda else "CPU"
+        bundles = self.n_runners * [{"CPU": 1.0}] + self.n_learners * [{learner_resource: 1.0}]
+        wait_for_resources(bundles, f"the env runners ({self.n_runners}) and learners ({self.n_learners})")
+        self._code_check.validate_new_nodes()
+
         model = self.local.model
         algorithm = build_algorithm(self.config, int(model.num_timesteps), self.n_runners, self.n_learners)
-        algorithm.load_policy_state(model.policy.state_dict(), model.policy.optimizer.state_dict())
+        algorithm.load_policy_state(model.policy.state_dict(), copy.deepcopy(model.policy.optimizer.state_dict()))
         return algorithm
 
     def _stop_algorithm(self) -> None:

@@ -1,6 +1,5 @@
 """Construction of a trainable agent on the chosen engine."""
 
-import sys
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from functools import partial
@@ -47,17 +46,14 @@ def ray_builder(
         UserError: the agent cannot train on a cluster, its work cannot be split evenly, or no cluster answers.
     """
     # Ray is optional, and slow to import.
-    import ray
-
     from allocenv.agents.engines.agent import RayAgent, validate_distribution
     from allocenv.agents.engines.cluster import ray_connection
 
     validate_distribution(config, n_runners, n_learners)
 
-    needed_cpus = n_runners + n_learners
-    with ray_connection(address, max(needed_cpus, usable_cores())):
-        available_cpus = int(ray.cluster_resources().get("CPU", 0))
-        if available_cpus < needed_cpus:
-            print(f"The cluster has {available_cpus} CPUs. Waiting until it has {needed_cpus}.", file=sys.stderr)
+    with ray_connection(address, max(n_runners + n_learners, usable_cores())) as ray:
+        n_gpus = int(ray.cluster_resources().get("GPU", 0))
+        if address is None and config.train.uses_cuda and n_gpus < n_learners:  # no node will join this cluster
+            raise ArgumentError(f"`learners`: expected one GPU for each of {n_learners}; this machine has {n_gpus}.")
 
         yield partial(RayAgent, n_runners=n_runners, n_learners=n_learners)

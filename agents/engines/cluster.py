@@ -15,11 +15,11 @@ from hashlib import blake2b
 from types import ModuleType
 from typing import TYPE_CHECKING, NamedTuple
 
+from allocenv.agents.engines.nodes import CodeCheck, wait_for_resources
 from allocenv.utils.cores import usable_cores
 from allocenv.utils.errors import ArgumentError, one_line
 from allocenv.utils.pool import ChunkResult, Job, Pool, TaskName, Work, run_chunk
 from allocenv.utils.process import RemoteTracebackError
-from allocenv.utils.provenance import code_fingerprint
 
 if TYPE_CHECKING:
     from ray import ObjectRef
@@ -74,14 +74,15 @@ def ray_pool(job: Job, address: str | None = None, cpus: int | None = None) -> I
     """Open a pool with one worker per CPU of a cluster. `ray_connection` describes `address` and `cpus`.
 
     Raises:
-        UserError: the cluster is unavailable or runs a different allocenv version, or a chunk exceeded `MAX_RETRIES`.
+        UserError: the cluster is unavailable, a node has other code, or a chunk exceeded `MAX_RETRIES`.
             Exceptions raised by the tasks are propagated.
     """
     with ray_connection(address, cpus) as ray:
         try:
+            wait_for_resources([{"CPU": 1}], "a worker")
             yield _RayPool(ray, job)
         except ray.exceptions.RayTaskError as error:
-            raise error.cause from RemoteTracebackError(error.traceback_str)
+            raise error.cause from RemoteTracebackError(str(error))
         except ray.exceptions.RayError as error:
             first_line = str(error).strip().splitlines()[0]
             raise ArgumentError(f"`engine='ray'`: {one_line(first_line)}") from None
@@ -107,7 +108,7 @@ class _JobHandle(NamedTuple):
 
     pickled_job: "ObjectRef[bytes]"
     key: str  # a hash of the pickle
-    code_fingerprint: str  # identifies the source code of the submitting process
+    code_check: CodeCheck
 
 
 class _RayPool:
@@ -119,11 +120,11 @@ class _RayPool:
 
         pickled_job = ray.cloudpickle.dumps(job)  # unlike pickle, it can send a user's function
         key = blake2b(pickled_job, digest_size=16).hexdigest()
-        self.handle = _JobHandle(ray.put(pickled_job), key, code_fingerprint())
+        self.handle = _JobHandle(ray.put(pickled_job), key, CodeCheck())
 
         # Empty chunks make the workers prepare the job while the caller does the same.
         for _ in range(self.n_workers):
-            self.run_remotely.remote(self.handle, [])
+            self.submit([])
 
     @property
     def n_workers(self) -> int:
@@ -142,12 +143,7 @@ def _run_in_worker(handle: _JobHandle, tasks: Sequence[TaskName]) -> ChunkResult
     import ray
 
     if handle.key not in _prepared_work:
-        if code_fingerprint() != handle.code_fingerprint:
-            node = ray.util.get_node_ip_address()
-            raise ArgumentError(
-                f"`engine='ray'`: expected the same allocenv on all machines; {node} has another version."
-            )
-
+        handle.code_check.validate_this_node()
         _prepared_work.clear()  # frees the memory of the previous job
         job: Job = pickle.loads(ray.get(handle.pickled_job))
         _prepared_work[handle.key] = job.prepare()

@@ -98,7 +98,8 @@ def train(
     torch.set_num_threads(config.train.num_threads)
 
     problem = config.make_problem()
-    initial_weights = dry_run(config, problem, is_resumed=resume and run_dir.has_checkpoints(folder))
+    is_resumed = resume and run_dir.has_checkpoints(folder)
+    initial_weights = dry_run(config, problem, is_resumed, build_agent_fn)
 
     label = ObjectiveLabel.of(problem)
     baselines_folder = baselines_folder or folder / BASELINES_FOLDER

@@ -2,30 +2,65 @@
 
 import signal
 import threading
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from contextvars import ContextVar
+from pathlib import Path
 from types import FrameType
 
 STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM)
+
+_stop_file: ContextVar["StopFile | None"] = ContextVar("stop_file", default=None)
+
+
+class StopFile(threading.Event):
+    """A request to stop that other processes and machines can see. It can be polled, but not waited for."""
+
+    def __init__(self, path: Path) -> None:
+        super().__init__()
+        self.path = path
+
+    def set(self) -> None:
+        self.path.touch()
+
+    def is_set(self) -> bool:
+        return self.path.exists()
+
+    @contextmanager
+    def replacing_signals(self) -> Iterator[None]:
+        """Within this block, `catch_stop_signals` yields this request, and leaves the signals alone."""
+        token = _stop_file.set(self)
+        try:
+            yield
+        finally:
+            _stop_file.reset(token)
 
 
 @contextmanager
 def catch_stop_signals() -> Iterator[threading.Event]:
     """Yield an event that the first stop signal sets. A second signal raises KeyboardInterrupt."""
-    stop_requested = threading.Event()
-
-    if threading.current_thread() is not threading.main_thread():  # only the main thread receives signals
-        yield stop_requested
+    if stop_file := _stop_file.get():
+        yield stop_file
         return
+
+    stop_requested = threading.Event()
 
     def request_stop(signal_number: int, frame: FrameType | None) -> None:
         if stop_requested.is_set():
             raise KeyboardInterrupt
         stop_requested.set()
 
-    previous_handlers = {number: signal.signal(number, request_stop) for number in STOP_SIGNALS}
-    try:
+    with handle_stop_signals(request_stop):
         yield stop_requested
+
+
+@contextmanager
+def handle_stop_signals(handler: Callable[[int, FrameType | None], object]) -> Iterator[None]:
+    """Use a handler for the stop signals within this block."""
+    is_main_thread = threading.current_thread() is threading.main_thread()  # no other receives signals
+    previous_handlers = {number: signal.signal(number, handler) for number in STOP_SIGNALS if is_main_thread}
+    try:
+        yield
     finally:
-        for number, handler in previous_handlers.items():
-            signal.signal(number, handler)
+        for number, previous_handler in previous_handlers.items():
+            signal.signal(number, previous_handler)

@@ -14,6 +14,7 @@ from ray.tune.search.optuna import OptunaSearch
 
 from allocenv.agents.config import RunConfig, SearchRange
 from allocenv.agents.engines.cluster import ray_connection
+from allocenv.agents.engines.nodes import CodeCheck, wait_for_resources
 from allocenv.agents.training.loop import train
 from allocenv.agents.training.validation import Validation
 from allocenv.agents.tuning.trials import COMPLETE, FAILED, PRUNED, Trial, best_cost, grace_steps, trial_config
@@ -43,7 +44,11 @@ def tune_on_cluster(config: RunConfig, folder: Path, n_trials: int, address: str
     state_path = str(folder / EXPERIMENT_NAME)
 
     with ray_connection(address):
-        trainable = tune.with_parameters(_run_trial, run_config=config, folder=folder)
+        wait_for_resources([{"CPU": config.train.num_threads}], "a trial")
+        code_check = CodeCheck(config)
+        code_check.validate_new_nodes()
+
+        trainable = tune.with_parameters(_run_trial, run_config=config, folder=folder, code_check=code_check)
         trainable = tune.with_resources(trainable, {"cpu": config.train.num_threads})
 
         if tune.Tuner.can_restore(state_path):
@@ -93,8 +98,9 @@ def _suggest_values(search: Mapping[str, SearchRange], trial: optuna.Trial) -> N
         search_range.suggest(trial, key)
 
 
-def _run_trial(values: dict[str, Any], run_config: RunConfig, folder: Path) -> None:
+def _run_trial(values: dict[str, Any], run_config: RunConfig, folder: Path, code_check: CodeCheck) -> None:
     """Run one trial on a worker. Its run folder outlives the worker, so that another worker can resume it."""
+    code_check.validate_this_node()  # it may have joined since the search began
 
     def report_cost(step: int, cost: float) -> None:
         if step > 0:  # the cost at step 0 does not depend on the hyperparameters

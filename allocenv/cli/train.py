@@ -1,12 +1,14 @@
 """The command `allocenv train`."""
 
+from functools import partial
 from pathlib import Path
 from typing import Annotated
 
 import typer
 
 import allocenv
-from allocenv.cli.options import Address, Engine, Overrides
+from allocenv.cli.options import Address, Engine, Overrides, Processes
+from allocenv.utils.errors import ArgumentError
 from allocenv.utils.shell import command_line
 
 OTHER_DATA = "OTHER_DATA"  # a placeholder in the suggested command
@@ -27,8 +29,9 @@ def train_command(
     ] = None,
     seed: Annotated[int | None, typer.Option(help="Override the config's seed; with --seeds, the first one.")] = None,
     seeds: Annotated[
-        int | None, typer.Option(min=1, max=1000, help="Train this many consecutive seeds, one after the other.")
+        int | None, typer.Option(min=1, max=1000, help="Train this many consecutive seeds, side by side.")
     ] = None,
+    processes: Processes = None,
     init: Annotated[
         str | None,
         typer.Option(
@@ -56,38 +59,41 @@ def train_command(
 
     `--engine ray` trains two_stage, ppo and maskable_ppo with RLlib's PPO on a cluster. It writes the same files, and a
     run can switch engines. A run resumed on a cluster keeps its weights and optimiser state but starts fresh episodes.
+    With --seeds, and without --env-runners and --learners, each CPU of the cluster trains a whole seed of any agent.
     """
     # Deferred, so that `--help` stays fast.
     from allocenv.agents.config import RunConfig
+    from allocenv.agents.engines.options import EngineOptions
+    from allocenv.agents.engines.seeds import engine_for_seeds, train_side_by_side
     from allocenv.evaluation.inputs.from_runs import has_seen_all_its_data
 
     if steps is not None:
         overrides = [*(overrides or []), f"train.total_steps={steps}"]
 
-    run_seeds = [seed]
+    run_seeds: list[int] = []
+    pool_engine = None
     if seeds is not None:
-        first_seed = RunConfig.load(config, overrides or [], seed).seed
-        run_seeds = list(range(first_seed, first_seed + seeds))
+        first_config = RunConfig.load(config, overrides or [], seed)
+        run_seeds = list(range(first_config.seed, first_config.seed + seeds))
+        if env_runners is None and learners is None:
+            pool_engine = engine_for_seeds(EngineOptions(engine, address, processes), first_config.train, seeds)
 
-    for run_seed in run_seeds:
-        try:
-            run = allocenv.train(
-                config,
-                seed=run_seed,
-                init=init,
-                overrides=overrides,
-                out=out,
-                resume=resume,
-                progress=progress,
-                engine=engine,
-                address=address,
-                env_runners=env_runners,
-                learners=learners,
-            )
-        except KeyboardInterrupt as interrupt:
-            if not progress:  # which has said how to resume
-                typer.echo(str(interrupt))
-            raise typer.Exit(EXIT_INTERRUPTED) from None
+    if pool_engine is None and seeds != 1 and processes not in (None, 1):
+        raise ArgumentError("`processes`: requires `seeds` on the CPU, without `env_runners` and `learners`.")
+
+    train = partial(allocenv.train, config, init=init, overrides=overrides, out=out, resume=resume, progress=progress)
+    try:
+        if pool_engine is None:
+            train = partial(train, engine=engine, address=address, env_runners=env_runners, learners=learners)
+            runs = [train(seed=run_seed) for run_seed in run_seeds] if run_seeds else [train(seed=seed)]
+        else:
+            runs = train_side_by_side(train, first_config, run_seeds, pool_engine, out)
+    except KeyboardInterrupt as interrupt:
+        if seeds or not progress:  # a single run's progress has said how to resume
+            typer.echo(str(interrupt))
+        raise typer.Exit(EXIT_INTERRUPTED) from None
+
+    for run in runs:
         typer.echo(f"Finished: {run}")
 
     agent_folder = run.parent if seeds else run  # evaluating the parent folder includes every seed

@@ -1,16 +1,17 @@
 """The RLlib algorithm that coordinates the runners and the learners."""
 
 import logging
-import math
 import os
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
+import numpy as np
 import ray
 from ray.rllib.algorithms.ppo import PPO, PPOConfig
 from ray.rllib.core import DEFAULT_MODULE_ID
+from ray.rllib.core.columns import Columns
 from ray.rllib.core.rl_module.rl_module import RLModuleSpec
 from ray.rllib.policy.sample_batch import MultiAgentBatch, SampleBatch, concat_samples
 from ray.rllib.utils.metrics import LEARNER_RESULTS, NUM_ENV_STEPS_SAMPLED_LIFETIME
@@ -18,14 +19,17 @@ from ray.rllib.utils.metrics import LEARNER_RESULTS, NUM_ENV_STEPS_SAMPLED_LIFET
 from allocenv.agents.config import RunConfig
 from allocenv.agents.engines.rllib.learner import ENT_COEF, LEARNING_RATE, METRIC_NAMES, OptimizerState, PPOLearner
 from allocenv.agents.engines.rllib.module import PolicyModule
-from allocenv.agents.engines.rllib.runner import RolloutRunner
+from allocenv.agents.engines.rllib.runner import Rollout, RolloutRunner
 from allocenv.agents.files.weights import Weights
 from allocenv.agents.sb3.base import EpisodeInfo
+from allocenv.core.graph.graph import GRAPH, Graph
 
 RUNNER_TIMEOUT_SECONDS = 300.0  # training fails if no runner responds for this long
 PROBE_SECONDS = 1.0  # interval between checks for a restored runner
 
 _STDERR = 2  # the file descriptor
+
+_log = logging.getLogger(__name__)
 
 
 class IterationResult(NamedTuple):
@@ -59,24 +63,16 @@ class RolloutPPO(PPO):  # type: ignore[misc]
 
     def policy_state(self) -> tuple[Weights, OptimizerState]:
         """Return the policy's weights and optimiser state, which are the same in all learners."""
-        replies = self.learner_group.foreach_learner(lambda learner: learner.policy_state())
-        weights, optimizer_state = replies.result_or_errors[0].get()
+        weights, optimizer_state = self._call_learners(lambda learner: learner.policy_state())
         return weights, optimizer_state
 
     def load_policy_state(self, weights: Weights, optimizer_state: OptimizerState) -> None:
         """Load the weights and the optimiser state into all learners."""
-        replies = self.learner_group.foreach_learner(
-            lambda learner: learner.load_policy_state(weights, optimizer_state)
-        )
-        for reply in replies:
-            reply.get()  # raises the learner's error, if it had one
-
-    def cpu_seconds(self) -> float:
-        """Return the CPU time of all runners together."""
-        return math.fsum(self.env_runner_group.foreach_env_runner("cpu_seconds", local_env_runner=False))
+        self._call_learners(lambda learner: learner.load_policy_state(weights, optimizer_state))
 
     def training_step(self) -> None:
-        batch = self._collect()
+        batch, graph = join_rollouts(self._collect())
+        batch.shuffle()
         self._n_steps = len(batch)
 
         # Rollouts of groups vary in size. With unequal shares, one learner would wait for another's last minibatch.
@@ -86,6 +82,7 @@ class RolloutPPO(PPO):  # type: ignore[misc]
 
         results = self.learner_group.update(
             batch=MultiAgentBatch({DEFAULT_MODULE_ID: batch}, len(batch)),
+            graph=graph,
             timesteps={**self._scheduled, NUM_ENV_STEPS_SAMPLED_LIFETIME: 0},
             num_epochs=self.config.num_epochs,
             minibatch_size=self.config.minibatch_size,
@@ -93,11 +90,20 @@ class RolloutPPO(PPO):  # type: ignore[misc]
         )
         self.metrics.aggregate(results, key=LEARNER_RESULTS)
 
-    def _collect(self) -> SampleBatch:
+    def _call_learners(self, function: Callable[[PPOLearner], Any]) -> Any:
+        """Call a function in all learners, and return the first one's result. Raise the error of any of them."""
+        replies = list(self.learner_group.foreach_learner(function))
+        for reply in replies:
+            if not reply.ok:
+                raise reply.get()
+        return replies[0].get()
+
+    def _collect(self) -> list[Rollout]:
         """Collect one rollout per runner. If runners are lost, the others collect the missing rollouts."""
         n_rollouts = self.config.num_env_runners
-        rollouts: list[SampleBatch] = []
+        rollouts: list[Rollout] = []
         last_reply_time = time.monotonic()
+        is_waiting = False
 
         while len(rollouts) < n_rollouts:
             replies = self.env_runner_group.foreach_env_runner(
@@ -106,15 +112,18 @@ class RolloutPPO(PPO):  # type: ignore[misc]
 
             n_missing = n_rollouts - len(rollouts)
             for columns, episodes in replies[:n_missing]:
-                rollouts.append(SampleBatch(columns))
+                rollouts.append(columns)
                 self._episodes.extend(episodes)
 
             if replies:
                 last_reply_time = time.monotonic()
             else:
+                if not is_waiting:
+                    _log.warning("All env runners are lost. Waiting for one to restart, which needs 1 free CPU.")
                 self._wait_for_runners(last_reply_time)
+            is_waiting = not replies
 
-        return concat_samples(rollouts).shuffle()
+        return rollouts
 
     def _wait_for_runners(self, last_reply_time: float) -> None:
         if time.monotonic() - last_reply_time > RUNNER_TIMEOUT_SECONDS:
@@ -124,6 +133,21 @@ class RolloutPPO(PPO):  # type: ignore[misc]
 
         time.sleep(PROBE_SECONDS)
         self.restore_env_runners(self.env_runner_group)
+
+
+def join_rollouts(rollouts: Sequence[Rollout]) -> tuple[SampleBatch, Graph | None]:
+    """Return the steps of all rollouts as one batch, and their graph if they have one. It is taken out of them.
+
+    The batch holds each step's row in the graph, which RLlib can shuffle and divide. A graph for each step would take
+    longer to send and to join than the update takes.
+    """
+    graphs = [rollout[Columns.OBS].pop(GRAPH) for rollout in rollouts if GRAPH in rollout[Columns.OBS]]
+    batch = concat_samples([SampleBatch(rollout) for rollout in rollouts])
+    if not graphs:
+        return batch, None
+
+    batch[Columns.OBS][GRAPH] = np.arange(len(batch))
+    return batch, Graph.concatenate(graphs)
 
 
 def build_algorithm(run_config: RunConfig, step: int, n_runners: int, n_learners: int) -> RolloutPPO:
@@ -162,7 +186,7 @@ def algorithm_config(run_config: RunConfig, step: int, n_runners: int, n_learner
         )
         .learners(
             num_learners=n_learners,
-            num_gpus_per_learner=1 if run_config.train.device.startswith("cuda") else 0,
+            num_gpus_per_learner=int(run_config.train.uses_cuda),
             add_default_connectors_to_learner_pipeline=False,
         )
         .training(

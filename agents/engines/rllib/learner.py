@@ -14,8 +14,9 @@ from torch import Tensor
 from allocenv.agents.engines.rllib.module import ENTROPY
 from allocenv.agents.files.weights import Weights
 from allocenv.agents.sb3.ppo import Minibatch, PPOUpdate
+from allocenv.core.graph.graph import Graph
 
-# Keys in `timesteps`, the only argument that RLlib passes to every update
+# Keys in `timesteps`, which RLlib passes to `before_gradient_based_update`
 LEARNING_RATE = "learning_rate"
 ENT_COEF = "ent_coef"
 
@@ -37,6 +38,11 @@ class PPOLearner(PPOTorchLearner):  # type: ignore[misc]
         policy = self._sb3_policy()
         policy.load_state_dict(weights)
         policy.optimizer.load_state_dict(optimizer_state)
+
+    def update(self, *args: Any, graph: Graph | None = None, **kwargs: Any) -> Any:
+        """Update on a batch and its graph, as `join_rollouts` returns them."""
+        self.module[DEFAULT_MODULE_ID].unwrapped().graph = graph
+        return super().update(*args, **kwargs)
 
     def configure_optimizers_for_module(self, module_id: str, config: PPOConfig | None = None) -> None:
         parameters = self.get_parameters(self.module[module_id])

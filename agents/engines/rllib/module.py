@@ -10,8 +10,7 @@ from torch import Tensor
 
 from allocenv.agents.config import RunConfig
 from allocenv.agents.engines.rllib.runner import ACTION_MASKS, build_worker_agent
-from allocenv.core.graph.graph import GRAPH
-from allocenv.wrappers.graphs import as_graph
+from allocenv.core.graph.graph import GRAPH, Graph
 
 ENTROPY = "entropy"  # the key for entropies in the output of `_forward_train`
 
@@ -22,6 +21,8 @@ class PolicyModule(TorchRLModule, ValueFunctionAPI):  # type: ignore[misc]
     The training pass samples nothing. A two-stage policy evaluates its second stage for the slot that was chosen in the
     rollout, with the mask and the features that were stored beside the observation.
     """
+
+    graph: Graph | None = None  # of all steps of the present update; a minibatch holds only row numbers
 
     def setup(self) -> None:
         run_config: RunConfig = self.model_config["run"]
@@ -42,7 +43,7 @@ class PolicyModule(TorchRLModule, ValueFunctionAPI):  # type: ignore[misc]
             actions = actions.long().flatten()
 
         mask_kwargs = {ACTION_MASKS: batch[ACTION_MASKS]} if ACTION_MASKS in batch else {}
-        values, log_prob, entropy = self.policy.evaluate_actions(_observations(batch), actions, **mask_kwargs)
+        values, log_prob, entropy = self.policy.evaluate_actions(self._observations(batch), actions, **mask_kwargs)
         if entropy is None:
             entropy = -log_prob  # SB3's approximation where there is no analytical form
 
@@ -50,9 +51,11 @@ class PolicyModule(TorchRLModule, ValueFunctionAPI):  # type: ignore[misc]
 
     def compute_values(self, batch: dict[str, Any], embeddings: Tensor | None = None) -> Tensor:
         """Return the predicted returns, [B]."""
-        return self.policy.predict_values(_observations(batch)).flatten()
+        return self.policy.predict_values(self._observations(batch)).flatten()
 
-
-def _observations(batch: dict[str, Any]) -> dict[str, Any]:
-    """Return the observations of a minibatch, with the graphs of its steps joined into one."""
-    return {key: as_graph(part) if key == GRAPH else part for key, part in batch[Columns.OBS].items()}
+    def _observations(self, batch: dict[str, Any]) -> dict[str, Any]:
+        """Return the observations of a minibatch, with the graph of its steps in place of their row numbers."""
+        observations = dict(batch[Columns.OBS])
+        if self.graph is not None:
+            observations[GRAPH] = self.graph.take(observations[GRAPH].cpu().numpy())
+        return observations

@@ -1,6 +1,5 @@
 """The env runner: a worker that collects rollouts with SB3's own loop."""
 
-import time
 from dataclasses import replace
 from typing import Any, TypeAlias
 
@@ -22,9 +21,7 @@ from allocenv.agents.files.weights import Weights
 from allocenv.agents.registry import agent_class
 from allocenv.agents.sb3.base import EpisodeInfo
 from allocenv.agents.sb3.on_policy import OnPolicyAgent
-from allocenv.core import Array
 from allocenv.core.graph.graph import GRAPH
-from allocenv.wrappers.graphs import split_graph
 
 ACTION_MASKS = "action_masks"  # both the column name and MaskablePPO's argument name
 
@@ -40,8 +37,8 @@ COLUMN_NAMES = {
 }
 
 #: A rollout by column name. Each array has a row for each step; the observations are a dictionary of such arrays.
-#: Graphs are an array of objects, which RLlib can shuffle and divide like any other.
-Rollout: TypeAlias = dict[str, Array | dict[str, Array]]
+#: A graph among them is one `Graph` with a row for each step.
+Rollout: TypeAlias = dict[str, Any]
 
 
 class RolloutRunner(EnvRunner):  # type: ignore[misc]
@@ -72,10 +69,6 @@ class RolloutRunner(EnvRunner):  # type: ignore[misc]
         self.agent.recent_episodes.clear()
         self.agent.collect_rollout()
         return rollout_columns(self.agent.model.rollout_buffer), list(self.agent.recent_episodes)
-
-    def cpu_seconds(self) -> float:
-        """Return the CPU time of this process."""
-        return time.process_time()
 
     def get_spaces(self) -> dict[str, tuple[Space[Any], Space[Any]]]:
         env_spaces = (self.agent.env.observation_space, self.agent.env.action_space)
@@ -123,7 +116,7 @@ def rollout_columns(buffer: RolloutBuffer) -> Rollout:
 
         values = samples[field]
         if isinstance(values, dict):
-            rollout[column] = {key: split_graph(part) if key == GRAPH else part.numpy() for key, part in values.items()}
+            rollout[column] = {key: part if key == GRAPH else part.numpy() for key, part in values.items()}
         else:
             rollout[column] = values.numpy()
     return rollout

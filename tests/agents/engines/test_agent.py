@@ -57,9 +57,9 @@ class FaultInjector:
             )
             threading.Timer(0.01, self.fault_by_iteration[iteration], [dict(nodes_and_pids)]).start()
 
-        batch = original_collect(algorithm)
-        self.batch_sizes.append(len(batch))
-        return batch
+        rollouts = original_collect(algorithm)
+        self.batch_sizes.append(sum(len(rollout["actions"]) for rollout in rollouts))
+        return rollouts
 
     def kill_runner(self, pid_by_node):
         os.kill(pid_by_node[self.cluster.head_node.node_id], signal.SIGKILL)
@@ -76,7 +76,17 @@ def last_saved_step(run):
     return read_header(checkpoint).step if checkpoint else 0
 
 
-def test_graphs_reach_a_learner_in_another_process(cluster, tiny, tmp_path):
+def test_graphs_reach_a_learner_in_another_process_even_if_one_is_lost(cluster, tiny, tmp_path, monkeypatch):
+    from allocenv.agents.engines.rllib.algorithm import RolloutPPO
+
+    def lose_learner_once(algorithm):
+        monkeypatch.setattr(RolloutPPO, "policy_state", policy_state)
+        ray.kill(algorithm.learner_group._workers[0])
+        return policy_state(algorithm)
+
+    policy_state = RolloutPPO.policy_state
+    monkeypatch.setattr(RolloutPPO, "policy_state", lose_learner_once)
+
     config = tiny("graph", total_steps=2 * ITERATION_STEPS)
     with ray_builder(config, address=cluster.address, n_runners=1, n_learners=1) as build_on_cluster:
         train(config, tmp_path, progress=False, build_agent_fn=build_on_cluster)
@@ -84,6 +94,32 @@ def test_graphs_reach_a_learner_in_another_process(cluster, tiny, tmp_path):
     state = read_checkpoint(Checkpoints(tmp_path / "checkpoints").find("last"))
     assert state["weights"]["shortcut"].any()  # it starts at zero
     assert state["agent"]["counters"]["ent_coef"] == config.agent_params.ent_coef / 2
+
+
+def test_a_driver_without_a_gpu_waits_for_its_learners_until_the_first_signal(cluster, tiny_file, tmp_path):
+    options = ("--engine", "ray", "--address", cluster.address, "--learners", "1", "--out", tmp_path)
+    command = [sys.executable, "-m", "allocenv", "train", tiny_file(device="cuda"), *options]
+
+    driver = subprocess.Popen(command, stderr=subprocess.PIPE, text=True)
+    try:
+        assert any("Waiting for 1 CPU (2 free) and 1 GPU (0 free)" in line for line in driver.stderr)
+        driver.terminate()
+        _, err = driver.communicate(timeout=HUNG)
+    finally:
+        driver.kill()
+
+    assert driver.returncode == 130
+    assert "Stopped at step 0." in err
+
+
+def test_seeds_on_a_cluster_get_the_weights_of_local_ones(cluster, tiny_file, succeeds, tmp_path):
+    command = ("train", tiny_file("stable_baselines3:DQN", n_eval_episodes=1).name, "--seeds", 2, "--no-progress")
+    succeeds(*command, "--out", "local", "--processes", 1)
+    succeeds(*command, "--out", "ray", "--engine", "ray", "--address", cluster.address)
+
+    weights = [TrainedAgent.from_run(run, "last").weights for run in sorted(tmp_path.glob("*/vm/DQN/*"))]
+    assert len(weights) == 4
+    torch.testing.assert_close(weights[:2], weights[2:], rtol=0, atol=0)
 
 
 def test_a_killed_runner_is_replaced_and_a_killed_driver_resumes(cluster, tiny_file, tmp_path):

@@ -10,9 +10,9 @@ pytest.importorskip("ray")
 
 from ray.rllib.core import DEFAULT_MODULE_ID
 from ray.rllib.core.rl_module.multi_rl_module import MultiRLModuleSpec
-from ray.rllib.policy.sample_batch import MultiAgentBatch, SampleBatch
+from ray.rllib.policy.sample_batch import MultiAgentBatch
 
-from allocenv.agents.engines.rllib.algorithm import algorithm_config
+from allocenv.agents.engines.rllib.algorithm import algorithm_config, join_rollouts
 from allocenv.agents.engines.rllib.learner import ENT_COEF, LEARNING_RATE
 from allocenv.agents.engines.rllib.runner import build_worker_agent, rollout_columns
 
@@ -46,16 +46,16 @@ def make_learner(config, agent):
 
 
 def update(learner, columns, learning_rate, n_epochs, minibatch_size=ROLLOUT_STEPS):
-    samples = SampleBatch(columns)
+    samples, graph = join_rollouts([columns])
     batch = MultiAgentBatch({DEFAULT_MODULE_ID: samples}, len(samples))
     timesteps = {LEARNING_RATE: learning_rate, ENT_COEF: PRESENT_ENT_COEF}
-    learner.update(batch=batch, timesteps=timesteps, num_epochs=n_epochs, minibatch_size=minibatch_size)
+    learner.update(batch=batch, graph=graph, timesteps=timesteps, num_epochs=n_epochs, minibatch_size=minibatch_size)
 
 
 def to_tensors(value):
     if isinstance(value, dict):
         return {key: to_tensors(entry) for key, entry in value.items()}
-    return value if value.dtype == object else torch.as_tensor(value)
+    return torch.as_tensor(value) if isinstance(value, np.ndarray) else value
 
 
 @pytest.mark.parametrize("name", AGENTS)
@@ -102,6 +102,19 @@ def test_weights_trained_by_rllib_choose_the_same_actions_in_sb3(tiny, name):
     rllib_actions, *_ = rllib_policy(obs, deterministic=True, **masks)
 
     np.testing.assert_array_equal(sb3_actions, rllib_actions)
+
+
+def test_each_step_keeps_its_graph_when_rollouts_are_joined_and_shuffled(tiny):
+    config = tiny("graph")
+    agent, columns = collect_rollout(config)
+    agent.collect_rollout()
+    module = make_learner(config, agent).module[DEFAULT_MODULE_ID].unwrapped()
+
+    batch, module.graph = join_rollouts([columns, rollout_columns(agent.model.rollout_buffer)])
+    minibatch = batch.shuffle()[:20]
+
+    outputs = module.forward_train(to_tensors(minibatch))
+    np.testing.assert_allclose(outputs["action_logp"].detach(), minibatch["action_logp"], atol=1e-5)
 
 
 def test_an_update_stops_once_it_exceeds_the_target_kl(tiny):
