@@ -79,7 +79,7 @@ demo-maskable-ppo:
 
 test: setup  ## the fast tests, on every layer and every problem; ARGS='tests/problems/vm' for a part
 	$(PYTEST) -m 'not slow and not data' $(or $(ARGS),tests)
-	@echo 'Left out: long trainings and searches, Ray clusters, browsers, servers, the notebooks and real data.'
+	@echo 'Left out: most trainings, the rarer solvers, Ray clusters, browsers, servers, the notebooks and real data.'
 	@echo '`make test-all` runs them too.'
 
 test-all: setup  ## all tests and the notebooks; ARGS='-m data' for only those that need real data

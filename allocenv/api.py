@@ -195,6 +195,9 @@ def evaluate(
     Each agent plays one episode per instance with its most likely actions, and the environment replays every plan to
     check it. Everything but the measured times is reproducible.
 
+    The baselines' results are kept in the user's cache, and reused for the same instances, parameters, limit and code.
+    The variable `ALLOCENV_RESULT_CACHE_MB` limits its size (default: 200), and 0 switches it off.
+
     Args:
         problem: a name such as `"vm"`, `"module:Class"`, or a `Problem`. Or a run, a checkpoint or a folder of runs,
             which are then evaluated on the problem that they were trained for.
@@ -215,7 +218,8 @@ def evaluate(
         sampled: whether each two-stage agent also gets a row `NAME_sampled`, its best of many episodes in `seconds`.
         beam: whether each two-stage agent with a critic also gets a row `NAME_beam`, a beam search of `seconds`.
         animate: whether to also save the first instance's best plan as a GIF. Requires `out`.
-        processes: the number of parallel processes on this machine.
+        processes: the number of parallel processes on this machine. By default, a long evaluation on Linux uses all
+            usable cores, but agents that are your own functions or objects stay in this process.
         engine: `"local"` or `"ray"`.
         address: the Ray cluster's address; by default one is started on this machine.
         params: problem parameters. They override those of a run that is given as `problem`. The `agents` have no
@@ -317,7 +321,8 @@ def benchmark(
         reference: the algorithm for the probability of improvement; by default the best.
         out: the folder for the runs, the tables, the plots, and `scores.npz` for rliable.
         resume: whether to keep the finished runs of these algorithms. If False, they are run again.
-        processes: the number of parallel runs on this machine. It does not change the scores.
+        processes: the number of parallel runs on this machine; on Linux, one for each usable core by default. It does
+            not change the scores.
         engine: `"local"` or `"ray"`.
         address: the Ray cluster's address; by default one is started on this machine.
 

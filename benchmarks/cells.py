@@ -5,7 +5,6 @@ make it stale, since its objectives can be scored again. Other changes to the co
 are, and `python -m benchmarks.leaderboard FOLDER --probe` tests that.
 """
 
-import inspect
 import json
 import math
 import sys
@@ -22,9 +21,9 @@ from allocenv.evaluation.suite.records import Record
 from allocenv.evaluation.suite.task import SYNTHETIC, Task
 from allocenv.evaluation.suite.tasks import TASKS, VERSION
 from allocenv.problems.registry import REGISTRY
-from allocenv.utils.hashing import checksum
 from allocenv.utils.io import read_json_object, write_atomically
 from allocenv.utils.provenance import machine
+from allocenv.utils.source_files import file_fingerprint
 from allocenv.utils.validation import convert
 
 #: The published algorithms by name, as `allocenv.benchmark` takes them.
@@ -47,7 +46,7 @@ class Cell:
     task: str
     commit: str
     machine: str
-    depends_on: dict[str, str]
+    depends_on: dict[str, str]  # all settings, so that a changed default is noticed, and a new option changes nothing
 
     @classmethod
     def of_present(cls, algorithm: str, task: str, commit: str) -> "Cell":
@@ -58,7 +57,7 @@ class Cell:
     def changes(self) -> list[str]:
         """What has changed since its runs; empty unless it is stale."""
         present = dependencies(self.algorithm, TASKS_BY_NAME[self.task])
-        return [name for name, value in present.items() if self.depends_on.get(name) != value]
+        return [name for name, value in self.depends_on.items() if present.get(name) != value]
 
     def holds(self, record: Record) -> bool:
         """Return whether a run belongs to this cell."""
@@ -131,23 +130,21 @@ def dependencies(algorithm: str, task: Task) -> dict[str, str]:
     return {
         "task": replace(task, naive="", rule="").key,
         "environment": forms[0] if forms else entry.env_name,
-        "settings": _settings(algorithm, task),
+        **_settings(algorithm, task),
     }
 
 
-def _settings(name: str, task: Task) -> str:
-    """Return a config's entries that are not defaults, so that a new option changes nothing; or a function's hash."""
+def _settings(name: str, task: Task) -> dict[str, str]:
+    """Return the entries of a config that change its weights, defaults included; or the hash of a function's code."""
     algorithm = as_algorithm(ALGORITHMS[name], {})
     if isinstance(algorithm, FunctionAlgorithm):
-        return checksum(inspect.getsource(inspect.getmodule(algorithm.function)))
+        return {"code": str(file_fingerprint(algorithm.function))}
     if not isinstance(algorithm, ConfigAlgorithm):
-        return ""
+        return {}
 
     config = algorithm.config(task, seed=0)
-    defaults = asdict(type(config.agent_params)())
-    entries = {key: getattr(config.train, key) for key in TRAINING_SETTINGS}
-    entries |= {key: value for key, value in asdict(config.agent_params).items() if value != defaults[key]}
-    return ", ".join(f"{key}={value}" for key, value in sorted(entries.items()))
+    entries = {key: getattr(config.train, key) for key in TRAINING_SETTINGS} | asdict(config.agent_params)
+    return {key: str(value) for key, value in sorted(entries.items())}
 
 
 def _rescored(record: Record) -> Record:

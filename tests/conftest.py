@@ -1,5 +1,6 @@
 """What all tests share: the counted clock, the command line, and a skip where real data is missing."""
 
+import gc
 import math
 import os
 import sys
@@ -24,6 +25,12 @@ FIRST_SPACE_SEED = 1_000_000  # far from the seeds that tests choose
 settings.register_profile("explore", deadline=None, suppress_health_check=[HealthCheck.too_slow], derandomize=False)
 settings.register_profile("repeatable", settings.get_profile("explore"), derandomize=True, database=None)
 settings.load_profile(os.environ.get("HYPOTHESIS_PROFILE", "repeatable"))
+
+# No test may see the results of another, or leave any in the user's cache. Commands that tests start inherit this.
+os.environ["ALLOCENV_RESULT_CACHE_MB"] = "0"
+
+# By default, Python would scan the millions of objects of torch, numba and pytest again and again.
+gc.set_threshold(100_000)
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:

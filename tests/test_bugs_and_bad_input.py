@@ -86,6 +86,7 @@ def test_a_failing_solver_shows_its_traceback_and_the_planner_goes_on(caplog):
     assert len(result.solution.actions) == 4
 
 
+@pytest.mark.slow
 def test_a_failing_baseline_shows_its_traceback_and_training_goes_on(cli, caplog):
     status, _, _ = cli(*TRAIN.split(), "--set", "problem=buggy:WithSolvers")
 

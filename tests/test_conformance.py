@@ -283,6 +283,7 @@ def test_the_sets_test_and_validation_exist_and_differ(name):
     assert test.isdisjoint(validation)
 
 
+@pytest.mark.slow
 @every_problem
 def test_a_loop_over_the_test_set_agrees_with_evaluate(name):
     params = {"max_requests": 400} if name == "storage" else {}
@@ -362,6 +363,7 @@ def test_an_option_has_one_name_everywhere():
 # Tables
 
 
+@pytest.mark.slow
 def test_a_row_is_one_episode_and_its_searches_are_no_worse():
     results = allocenv.evaluate(
         "vm",
@@ -384,6 +386,7 @@ def test_a_row_is_one_episode_and_its_searches_are_no_worse():
         assert f"NAME_{search} " in str(results)
 
 
+@pytest.mark.slow
 def test_the_best_of_many_episodes_has_at_least_one_whole_episode():
     results = allocenv.evaluate("vm", against="two_stage,two_stage_sampled", limit=1, seconds=0.001, n_pms=20)
     objectives = results.to_pandas().objective
@@ -399,6 +402,7 @@ def test_a_bound_is_printed_under_the_table_and_not_ranked():
     assert f"above {-np.mean([*results.bounds.values()]):.2f}" in str(results)
 
 
+@pytest.mark.slow
 def test_an_exact_solver_says_when_it_has_run_out_of_time():
     hurried = allocenv.evaluate("vm", against="exact", instances="pods", limit=1, seconds=0.001)
     unhurried = allocenv.evaluate("vm", against="exact", limit=1, seconds=5, n_pms=6)
@@ -420,6 +424,7 @@ def test_a_rule_refuses_the_observations_of_another_problem():
         allocenv.load("look_ahead").predict(obs)
 
 
+@pytest.mark.slow
 def test_evaluating_rules_loads_no_torch():
     script = (
         "import sys, allocenv; str(allocenv.evaluate('vm', against='greedy', limit=2));"

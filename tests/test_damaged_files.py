@@ -230,6 +230,7 @@ def test_damaged_kernels_are_compiled_again(plain, tmp_path):
     assert run() == "0x1234567 loaded\n" * 3
 
 
+@pytest.mark.slow
 def test_a_damaged_best_checkpoint_is_still_reported_after_later_checkpoints(tmp_path):
     train_until_worse(tmp_path)
     best = find_checkpoint(tmp_path, "best")

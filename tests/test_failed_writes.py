@@ -154,6 +154,7 @@ def test_vote(cli, monkeypatch):
         assert fail_every_write(cli, [*command, "--concurrency", 1]) >= 7
 
 
+@pytest.mark.slow
 def test_exported_weights_never_part_from_their_card(cli, tmp_path):
     cli("train", "packing.toml")
     command = ["export", "weights", "runs/packing.Packing/maskable_ppo/tiny", "--name", "mine", "--out", "out"]
@@ -183,6 +184,7 @@ def test_a_file_in_the_place_of_a_folder_is_named(tmp_path):
         write_together({tmp_path / "packing.py" / "plan.json": ""})
 
 
+@pytest.mark.slow
 @pytest.mark.posix("limits on file sizes")
 def test_a_real_limit_on_file_sizes_stops_a_checkpoint_in_one_line(cli):
     """Unlike the stand-in for the disk, the system's limit also meets the writes of compiled libraries."""

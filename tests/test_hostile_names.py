@@ -123,6 +123,7 @@ def markdown_cells(text):
 # --- Each kind of escaping ---
 
 
+@pytest.mark.slow
 @examples(100)
 def test_a_name_is_text_in_a_spreadsheet_in_markdown_and_in_latex(name):
     text = spreadsheet_csv([["name", "size"], [name, -1.5]])

@@ -24,6 +24,7 @@ def count_surviving_files() -> int:
     return sum(path.is_file() and path.read_bytes() == WORK for path in Path().rglob("*"))
 
 
+@pytest.mark.slow
 def test_a_restart_keeps_whatever_was_put_into_the_run():
     train_briefly()
     folders = [path for path in Path("runs").rglob("*") if path.is_dir()]
@@ -41,6 +42,7 @@ def test_a_restart_keeps_whatever_was_put_into_the_run():
     assert len(list(Path().rglob(own_curves[0].name))) == len(folders)
 
 
+@pytest.mark.slow
 @pytest.mark.posix("symbolic links")
 def test_checkpoints_can_be_a_link_to_a_scratch_folder(tmp_path):
     write_atomically("scratch/thesis/text.tex", WORK)

@@ -134,6 +134,7 @@ def test_a_table_replaces_only_the_text_between_its_marks(tmp_path):
         replace_table(page, "task", "new\n")
 
 
+@pytest.mark.slow
 def test_the_tables_of_the_benchmark_are_what_the_leaderboard_gives():
     for (page, name), table in leaderboard.tables().items():
         assert f"<!-- {name}:start -->\n{table}<!-- {name}:end -->" in page.read_text("utf-8")

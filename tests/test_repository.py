@@ -21,6 +21,7 @@ def files_that_match(pattern: re.Pattern[str]) -> list[str]:
     return [name for name in names if pattern.search((ROOT / name).read_text(encoding="latin-1"))]
 
 
+@pytest.mark.slow
 def test_no_file_names_a_temporary_or_private_folder():
     assert files_that_match(LOCAL_FOLDER) == []
 

@@ -244,7 +244,6 @@ def test_an_own_rule_is_a_baseline(against, row):
         ("step", "define `shape_reward`"),
         ("reward", "shape_reward"),
         ("shape_rewards", "did you mean `shape_reward`"),
-        ("features", "extra_bin_features"),
         ("sample_instance", "parameter `source`"),
         ("placement_mask", "would not follow"),
         ("is_over", "would not follow"),
@@ -255,6 +254,15 @@ def test_a_method_that_would_be_ignored_is_refused(name, method, advice):
 
     with pytest.raises(UserError, match=rf"^Mine\.{method}: .*{advice}"):
         allocenv.make(variant())
+
+
+def test_the_check_names_a_method_that_nothing_calls():
+    variant = type("Mine", (VM,), {"features": lambda self: 0})
+
+    note, *_ = allocenv.check_problem(variant(**SMALL_PARAMS["vm"]), episodes=1)
+
+    assert note.startswith("Mine.features: nothing calls")
+    assert "extra_bin_features" in note
 
 
 def test_a_parameter_that_would_be_ignored_is_refused():

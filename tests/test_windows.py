@@ -20,6 +20,7 @@ def pipe():
     return io.TextIOWrapper(io.BytesIO(), "cp1252", "surrogateescape", write_through=True)
 
 
+@pytest.mark.slow
 def test_a_clone_without_links_has_its_own_agents_and_no_other_folder_of_the_clone(tmp_path):
     shutil.copytree(ROOT / "allocenv", tmp_path / "allocenv", ignore=shutil.ignore_patterns("agents", "__pycache__"))
     (tmp_path / "allocenv" / "agents").write_text("../agents")

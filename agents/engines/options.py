@@ -1,12 +1,13 @@
 """Engine selection: the `engine`, `address` and `processes` options."""
 
+import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 
 from allocenv.utils.errors import ArgumentError
 from allocenv.utils.imports import require
-from allocenv.utils.pool import Job, Pool, Work, local_pool
+from allocenv.utils.pool import Job, Pool, PreparedJob, Work, default_processes, local_pool
 
 ENGINES = ("local", "ray")
 
@@ -28,7 +29,7 @@ class EngineOptions:
     Args:
         engine: one of `ENGINES`.
         address: the Ray cluster's address; None starts Ray on this machine.
-        processes: the number of workers on this machine. The default is one, or one per core with Ray.
+        processes: the number of workers on this machine. The default is one for each usable core.
 
     Raises:
         UserError: the engine is not available, or the options contradict each other.
@@ -44,16 +45,26 @@ class EngineOptions:
             raise ArgumentError("`processes`: cannot be combined with `address`; the cluster sets the worker count.")
 
     @contextmanager
-    def pool(self, job: Job, prepare_locally: Callable[[], Work] | None = None, /) -> Iterator[Pool]:
+    def pool(
+        self,
+        job: Job,
+        prepare_locally: Callable[[], Work] | None = None,
+        /,
+        n_tasks: int = sys.maxsize,
+        is_lazy: bool = False,
+    ) -> Iterator[Pool]:
         """Open a pool of workers for a job.
 
         Args:
             job: the job for the workers to prepare and run.
             prepare_locally: a replacement for `job.prepare` on the local engine, whose workers inherit loaded state.
+            n_tasks: the number of tasks, if it is known. No more local workers than that are started.
+            is_lazy: whether local workers that nobody has asked for start only once the work has proved long.
         """
         if self.engine == "local":
-            prepare = prepare_locally or job.prepare
-            with local_pool(prepare(), self.processes or 1) as pool:
+            work = PreparedJob(job, (prepare_locally or job.prepare)())
+            processes = min(self.processes or default_processes(), n_tasks)
+            with local_pool(work, processes, is_lazy and self.processes is None) as pool:
                 yield pool
         else:
             from allocenv.agents.engines.cluster import ray_pool  # Ray is optional

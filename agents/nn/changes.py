@@ -6,7 +6,7 @@ form, so it also finds a hook that is added in the middle of a training.
 """
 
 from collections.abc import Callable
-from types import FunctionType
+from types import CodeType, FunctionType
 
 from torch import nn
 from torch.nn.modules.module import _has_any_global_hook
@@ -74,7 +74,13 @@ def _is_same(value: object, original: object) -> bool:
     if not (isinstance(value, FunctionType) and isinstance(original, FunctionType)):
         return value == original
 
-    if value.__code__ != original.__code__ or value.__defaults__ != original.__defaults__:
+    if _instructions(value.__code__) != _instructions(original.__code__) or value.__defaults__ != original.__defaults__:
         return False
     used_names = original.__globals__.keys() & original.__code__.co_names
     return all(_is_same(value.__globals__.get(name), original.__globals__[name]) for name in used_names)
+
+
+def _instructions(code: CodeType) -> tuple[object, ...]:
+    """Return what a function does. Code objects themselves also differ in their line numbers."""
+    constants = [_instructions(value) if isinstance(value, CodeType) else value for value in code.co_consts]
+    return code.co_code, code.co_names, constants

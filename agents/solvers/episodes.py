@@ -9,7 +9,6 @@ from allocenv.agents.two_stage import TwoStagePolicy, TwoStageSolver
 from allocenv.agents.two_stage.beam import BeamSolver
 from allocenv.core import Instance, Problem
 from allocenv.core.solving.rollout import (
-    PlaysCompiled,
     PolicySolver,
     SimulatedPolicy,
     compiled_network,
@@ -33,9 +32,7 @@ def gains_from_batches(agent: Agent, problem: Problem) -> bool:
         return agent.acts_in_batches and graph_batch_size(problem) > 1
     if isinstance(policy, ObservationPolicy):
         return policy.agent.acts_in_batches
-
-    # A problem compiles networks only if its episodes are very long.
-    return isinstance(problem, PlaysCompiled) and agent.acts_in_batches
+    return isinstance(policy, TwoStagePolicy) and agent.acts_in_batches
 
 
 def batch_solver(agent: Agent) -> BatchSolver:

@@ -1,26 +1,31 @@
 """Training baselines: the objectives that other methods achieve on the validation instances.
 
 They appear as horizontal lines in TensorBoard. There is at most one of each kind: the naive method and the best rule,
-which make the scale of the score, and then a learned policy, a ceiling, a search and an exact solver. The solvers run
+which make the scale of the score, and then a learned policy, a ceiling, a search and a proven optimum. The solvers run
 under the counted clock, so the baselines are the same in every run, on any machine and under any load.
 """
 
+import functools
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager, nullcontext
 from pathlib import Path
 from typing import NamedTuple, TypeAlias, TypedDict
 
 import numpy as np
+from filelock import FileLock
 
 from allocenv.agents.training.validation import OBJECTIVE, SCORE, Metrics, Validation
 from allocenv.core import Problem
 from allocenv.core.problem.interface import with_interface
 from allocenv.core.reporting.score import Scale
 from allocenv.core.solving.clock import counted
+from allocenv.core.solving.rollout import BATCH_INSTANCES
 from allocenv.core.solving.solver import BOUND_TOLERANCE, ORACLE, Solution, SolverOptions, SolverSpec
 from allocenv.heuristics import GENERAL_SOLVERS
 from allocenv.problems.registry import problem_fingerprint, scale_methods, solvers_of, spec_of
 from allocenv.problems.variants import control_of
 from allocenv.utils.hashing import fingerprint
+from allocenv.utils.io import writing
 from allocenv.utils.pool import local_pool
 from allocenv.utils.process import Background
 from allocenv.utils.task_cache import ResultCache, run_resumable
@@ -83,7 +88,7 @@ def scale_costs(validation: Validation, cache_folder: Path | None = None) -> dic
 class _InstanceResult(TypedDict):
     """The results of all solvers on one instance, cached as JSON."""
 
-    objectives: dict[str, float]  # by solver; infinite for an invalid plan
+    objectives: dict[str, float]  # by solver; infinite for an invalid plan, and for an unproven optimum
     unimproved: list[str]  # solvers that returned their warm start without proving it optimal
     bound: float | None  # the highest lower bound
 
@@ -98,14 +103,30 @@ def _solve_all(
 ) -> list[_InstanceResult]:
     """Return the solvers' results on each instance, from the cache as far as it has them."""
     cache = None
+    lock: AbstractContextManager[object] = nullcontext()
     if cache_folder is not None:
         problem = validation.given_problem
         settings = (list(solvers_by_kind), validation.instances, repr(problem), problem_fingerprint(problem))
         cache = ResultCache(cache_folder, fingerprint(settings), lambda message: None)
 
+        # Of the seeds that train side by side, one computes the results, and the others then read them.
+        with writing(cache.folder):
+            cache.folder.mkdir(parents=True, exist_ok=True)
+            lock = FileLock(cache.folder / "solving.lock").acquire()
+
+    @functools.cache
+    def solve_batch(first: int) -> dict[str, Sequence[Solution]]:
+        return _solve_batch(validation, first, solvers_by_kind)
+
+    def solve_instance(task: str) -> _InstanceResult:
+        index = int(task)
+        offset = index % BATCH_INSTANCES
+        known = {name: solutions[offset] for name, solutions in solve_batch(index - offset).items()}
+        return _solve_instance(validation, index, solvers_by_kind, known)
+
     tasks = [str(index) for index in range(len(validation.instances))]
     result_by_task: dict[str, _InstanceResult] = {}
-    with local_pool(lambda task: _solve_instance(validation, int(task), solvers_by_kind)) as pool:
+    with lock, local_pool(solve_instance) as pool:
         for new_results in run_resumable(pool, tasks, cache):
             result_by_task.update(new_results)
 
@@ -155,8 +176,22 @@ def _ceilings(problem: Problem, specs: Mapping[str, SolverSpec]) -> dict[str, So
     return {name: specs[name]} if name in oracles or specs[name].role == "quick" else {}
 
 
-def _solve_instance(validation: Validation, index: int, solvers_by_kind: _SolversByKind) -> _InstanceResult:
-    """Run all solvers on one validation instance."""
+def _solve_batch(validation: Validation, first: int, solvers_by_kind: _SolversByKind) -> dict[str, Sequence[Solution]]:
+    """Return the solutions of a batch of instances, by those solvers that can play them side by side."""
+    problem = control_of(validation.problem)
+    instances = validation.instances[first : first + BATCH_INSTANCES]
+    return {
+        name: spec.batch_solver(with_interface(problem, spec.interface), instances)
+        for solvers in solvers_by_kind.values()
+        for name, spec in solvers.items()
+        if spec.batch_solver is not None
+    }
+
+
+def _solve_instance(
+    validation: Validation, index: int, solvers_by_kind: _SolversByKind, known: Mapping[str, Solution]
+) -> _InstanceResult:
+    """Run all solvers on one validation instance, apart from those whose solutions are known."""
     problem = control_of(validation.problem)
     instance = validation.instances[index]
     objectives = {}
@@ -173,9 +208,10 @@ def _solve_instance(validation: Validation, index: int, solvers_by_kind: _Solver
         for name, spec in solvers.items():
             options = SolverOptions(seconds, np.random.default_rng([0, index]), start)  # seeded as in an evaluation
             with counted():
-                solution = spec.solver(with_interface(problem, spec.interface), instance, options)
+                solution = known.get(name) or spec.solver(with_interface(problem, spec.interface), instance, options)
 
-            objectives[name] = solution.objective
+            # A line called `exact` is read as the optimum, so without a proof only the solver's bound is used.
+            objectives[name] = solution.objective if kind != "exact" or solution.proven else np.inf
             bound = max(bound, solution.bound)
             if start is not None and not solution.proven and np.array_equal(solution.actions, start.actions):
                 unimproved.append(name)

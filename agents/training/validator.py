@@ -7,7 +7,7 @@ from allocenv.agents.config.train import TrainConfig
 from allocenv.agents.nn.random_state import preserve_rng_state
 from allocenv.agents.training.validation import PolicyEvaluator, Validation
 from allocenv.core.solving.rollout import Policy
-from allocenv.utils.process import Background, may_fork_unasked
+from allocenv.utils.process import Background, can_fork
 
 # A fork, and the copy of the agent's state that goes with it, pay only if a validation takes longer than both of these.
 SLOW_SECONDS = 0.2
@@ -75,4 +75,4 @@ class Validator:
 
 def _is_fork_safe(settings: TrainConfig) -> bool:
     """Return whether torch works in a child process. CUDA and OpenMP's threads do not survive a fork."""
-    return may_fork_unasked() and settings.device == "cpu" and settings.num_threads == 1
+    return can_fork() and settings.device == "cpu" and settings.num_threads == 1

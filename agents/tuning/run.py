@@ -60,7 +60,7 @@ def run_tuning(
 def validate_same_search(folder: Path, config: RunConfig, engine: str) -> None:
     """Record the search in the folder. Raises ConfigError if it holds another search, or one of other code."""
     ranges = {key: asdict(search_range) for key, search_range in config.search.items()}
-    code = code_of(config) | named_code(ranges)
+    code = code_of(config) | named_code(ranges, config.problem)
     search = {"engine": engine, "config": config.to_dict(), "search": ranges, "code": code}
     description = json.dumps(search, indent=1, default=str)
 

@@ -31,7 +31,7 @@ def check_problem(problem: str | Problem, *, episodes: int = 200, seconds: float
     """
     if isinstance(problem, str):
         problem = make_problem(problem)
-    validate_subclass(type(problem))
+    class_notes = validate_subclass(type(problem))
 
     with temporary_global_rngs():
         check_definition(problem)
@@ -48,4 +48,4 @@ def check_problem(problem: str | Problem, *, episodes: int = 200, seconds: float
     if len(play.ended) >= MIN_EPISODES and all(episode.is_stuck for episode in play.ended):
         seen = "every episode reaches a state without a legal placement, and goes on"
         raise fault(problem, "is_over", seen, "End the episode as soon as no action is left, or mend `placement_mask`")
-    return list(notes_on(play))
+    return [*class_notes, *notes_on(play)]

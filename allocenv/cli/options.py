@@ -21,7 +21,7 @@ Engine = Annotated[str, typer.Option(help='local, or ray for a Ray cluster (pip 
 Address = Annotated[str | None, typer.Option(help="Address of a Ray cluster (default: start one on this machine).")]
 Processes = Annotated[
     int | None,
-    typer.Option(min=1, help="Parallel processes; results are the same (default: 1; on a Ray cluster: all cores)."),
+    typer.Option(min=1, help="Parallel processes; results are the same (default: all usable cores)."),
 ]
 Seed = Annotated[int, typer.Option(min=0, help="First random seed.")]
 Seeds = Annotated[int, typer.Option(min=1, max=1000, help="Runs of each method on each instance, one per seed.")]

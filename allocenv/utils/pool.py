@@ -1,22 +1,30 @@
 """Worker pools that run tasks in chunks, and return the results as they finish.
 
 A task's name is a string and its result is a JSON value, so that both can be stored in a `ResultCache`. A pool runs in
-this process, in its forks, or on a Ray cluster (`agents/engines/cluster.py`). The results depend neither on the pool
-nor on the chunks.
+this process, in local workers, or on a Ray cluster (`agents/engines/cluster.py`). The results depend neither on the
+pool nor on the chunks.
+
+On Linux, local workers are forks: they start at once, and have all that a script or notebook has defined or patched.
+Elsewhere loky starts new interpreters, which unlike those of `multiprocessing` do not run the user's script again.
 """
 
 import multiprocessing
+import signal
 import sys
 import time
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence
-from concurrent.futures import FIRST_COMPLETED, Future, ProcessPoolExecutor, wait
+from concurrent.futures import FIRST_COMPLETED, Executor, Future, ProcessPoolExecutor, wait
 from concurrent.futures.process import BrokenProcessPool
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from typing import Any, NamedTuple, Protocol, TypeAlias
 
-from allocenv.utils.errors import ArgumentError, UserError
-from allocenv.utils.process import end_with_parent, fork_obstacle
+import psutil
+
+from allocenv.utils.cores import usable_bytes, usable_cores
+from allocenv.utils.errors import ArgumentError
+from allocenv.utils.process import can_fork, end_with_parent
+from allocenv.utils.provenance import is_command_line
 
 TaskName: TypeAlias = str
 TaskResult: TypeAlias = Any  # a JSON value
@@ -26,6 +34,10 @@ TARGET_CHUNK_SECONDS = 1.0  # far more than the overhead of a chunk, but little 
 MAX_CHUNKS_PER_SECOND = 200  # total over all workers; one process can easily submit and store this many
 MIN_CHUNKS_PER_WORKER = 4  # among the remaining tasks, so that all workers finish at about the same time
 SUBMITTED_CHUNKS_PER_WORKER = 2  # so that a worker's next chunk is ready when it finishes one
+
+WORKER_BYTES = 500_000_000  # what a worker is taken to need beyond the size of this process
+FORK_PATIENCE_SECONDS = 1.0  # less work than this does not repay the start of workers
+SPAWN_PATIENCE_SECONDS = 8.0
 
 
 class ChunkResult(NamedTuple):
@@ -107,69 +119,124 @@ def _chunk_size(n_waiting: int, n_workers: int, seconds_per_task: float) -> int:
     return max(1, min(target_size, max_size))
 
 
-@contextmanager
-def local_pool(work: Work, processes: int = 1) -> Iterator[Pool]:
-    """Open a pool that runs in this process or in forks of it. Forks inherit `work`, so it need not be picklable.
+def default_processes(n_tasks: int = sys.maxsize) -> int:
+    """Return the number of workers for a user who names none: one for each usable core, as far as the memory allows.
 
-    Raises:
-        UserError: several processes where this one cannot fork, or one of them died.
+    It is 1 where workers would be new interpreters, which lack what a script or a notebook has changed.
     """
-    if processes == 1:
-        yield _InProcessPool(work)
-        return
+    if multiprocessing.parent_process() is not None:  # whoever has started this process shares out the cores
+        return 1
+    if not _forks_workers() and not is_command_line():
+        return 1
 
-    obstacle = fork_obstacle()
-    if obstacle is not None:
-        raise ArgumentError(f"`processes`: expected 1 {obstacle}; got {processes}.")
-
-    other_children = set(multiprocessing.active_children())
-    pool = _ForkPool(work, processes)
-    try:
-        yield pool
-    except KeyboardInterrupt:
-        for worker in set(multiprocessing.active_children()) - other_children:
-            worker.kill()  # or each would first finish the chunks that it has been given
-        raise
-    except BrokenProcessPool:
-        raise UserError("A process of this evaluation died (out of memory?). Start it again.") from None
-    finally:
-        pool.executor.shutdown(cancel_futures=True)
+    worker_bytes: int = psutil.Process().memory_info().rss + WORKER_BYTES
+    return max(1, min(n_tasks, usable_cores(), usable_bytes() // worker_bytes))
 
 
-class _InProcessPool:
-    """A pool that runs each chunk in the caller's thread, where Ctrl-C and debuggers work."""
+class PreparedJob:
+    """The work of a job. A worker that cannot inherit it gets the job instead, and prepares it for its first task."""
 
-    n_workers = 1
-
-    def __init__(self, work: Work) -> None:
+    def __init__(self, job: Job, work: Work | None = None) -> None:
+        self.job = job
         self.work = work
 
-    def submit(self, tasks: Sequence[TaskName]) -> Future[ChunkResult]:
-        future: Future[ChunkResult] = Future()
-        future.set_result(run_chunk(self.work, tasks))
-        return future
+    def __call__(self, task: TaskName) -> TaskResult:
+        if self.work is None:
+            self.work = self.job.prepare()
+        return self.work(task)
+
+    def __reduce__(self) -> tuple[type, tuple[Job]]:
+        return PreparedJob, (self.job,)
 
 
-class _ForkPool:
-    """A pool of forks of this process."""
+@contextmanager
+def local_pool(work: Work, processes: int = 1, is_lazy: bool = False) -> Iterator["LocalPool"]:
+    """Open a pool on this machine. An exception in the block kills its workers.
 
-    def __init__(self, work: Work, n_workers: int) -> None:
+    Args:
+        work: the function that runs a task. Unless the workers are forks, cloudpickle must be able to send it.
+        processes: the number of workers. With 1, tasks run in the caller's thread, where Ctrl-C and debuggers work.
+        is_lazy: whether the first tasks run there too, until they have taken long enough to be worth workers.
+
+    Raises:
+        UserError: several processes where this one may start none, or one of them died.
+    """
+    if processes > 1 and multiprocessing.current_process().daemon:
+        place = "a worker of a multiprocessing.Pool, which may not start processes"
+        raise ArgumentError(f"`processes`: expected 1 in {place}; got {processes}.")
+
+    pool = LocalPool(work, processes, is_lazy)
+    try:
+        yield pool
+    except BrokenProcessPool:
+        raise ArgumentError("A worker process died (out of memory?). Start again, with fewer `processes`.") from None
+    except BaseException:
+        for pid in pool.pids:
+            with suppress(psutil.NoSuchProcess):
+                psutil.Process(pid).kill()  # or each would first finish the chunks that it has been given
+        raise
+    finally:
+        if pool.executor is not None:
+            pool.executor.shutdown()
+
+
+class LocalPool:
+    """The workers of `local_pool`."""
+
+    def __init__(self, work: Work, n_workers: int, is_lazy: bool) -> None:
+        self.work = work
         self.n_workers = n_workers
-        self.executor = ProcessPoolExecutor(
-            n_workers, multiprocessing.get_context("fork"), initializer=_set_worker_work, initargs=(work,)
-        )
+        self.executor: Executor | None = None
+
+        patience = FORK_PATIENCE_SECONDS if _forks_workers() else SPAWN_PATIENCE_SECONDS
+        self._seconds_until_start = patience if is_lazy else 0.0
+
+    @property
+    def pids(self) -> list[int]:
+        """The process ids of the workers that have started."""
+        return list(getattr(self.executor, "_processes", None) or ())  # neither executor has a public list
 
     def submit(self, tasks: Sequence[TaskName]) -> Future[ChunkResult]:
+        if self.n_workers == 1 or self._seconds_until_start > 0:
+            future: Future[ChunkResult] = Future()
+            future.set_result(run_chunk(self.work, tasks))
+            self._seconds_until_start -= future.result().seconds
+            return future
+
+        if self.executor is None:
+            self.executor = _start_executor(self.work, self.n_workers)
         return self.executor.submit(_run_in_worker, list(tasks))
 
 
-_worker_work: Work  # set only in the processes of a `_ForkPool`
+def _forks_workers() -> bool:
+    """Return whether workers are forks. Neither a GPU's context nor JAX's threads would survive in one."""
+    uses_gpu = "torch" in sys.modules and sys.modules["torch"].cuda.is_initialized()
+    return can_fork() and not uses_gpu and "jax" not in sys.modules
 
 
-def _set_worker_work(work: Work) -> None:
+def _start_executor(work: Work, n_workers: int) -> Executor:
+    if _forks_workers():
+        return ProcessPoolExecutor(n_workers, multiprocessing.get_context("fork"), _start_worker, (work,))
+
+    import loky
+
+    executor: Executor = loky.ProcessPoolExecutor(
+        n_workers, initializer=_start_worker, initargs=(work,), env={"OMP_NUM_THREADS": "1"}
+    )
+    return executor
+
+
+_worker_work: Work  # set only in the workers of a `LocalPool`
+
+
+def _start_worker(work: Work) -> None:
     global _worker_work
     _worker_work = work
+
+    signal.signal(signal.SIGINT, signal.SIG_IGN)  # the parent decides what Ctrl-C means
     end_with_parent()
+    if "torch" in sys.modules:
+        sys.modules["torch"].set_num_threads(1)  # a fork would wait forever for its parent's OpenMP threads
 
 
 def _run_in_worker(tasks: Sequence[TaskName]) -> ChunkResult:

@@ -9,35 +9,29 @@ import traceback
 from collections.abc import Callable
 from contextlib import suppress
 from multiprocessing.connection import Connection
-from multiprocessing.process import BaseProcess
 from multiprocessing.util import Finalize
 from threading import Thread
 from typing import Generic, TypeVar, cast
+
+import psutil
 
 T = TypeVar("T")
 
 _PR_SET_PDEATHSIG = 1  # see `man 2 prctl`
 
 
-def fork_obstacle() -> str | None:
-    """Return where this process runs, as part of a sentence, if it cannot fork even on request. Otherwise None."""
-    if "fork" not in multiprocessing.get_all_start_methods():
-        return "on this system, which cannot fork"
-    if multiprocessing.current_process().daemon:
-        return "in a worker of a multiprocessing.Pool, which may not start processes"
-    return None
+def can_fork() -> bool:
+    """Return whether work can move to a fork of this process.
 
-
-def may_fork_unasked() -> bool:
-    """Return whether work may move to a fork although the user has not asked for several processes.
-
-    That is so only on Linux. On macOS, a fork can crash in Apple's libraries, such as its BLAS.
+    That is so only on Linux. On macOS, a fork can crash in Apple's libraries, such as its BLAS. And a worker of a
+    `multiprocessing.Pool` may start no processes at all.
     """
-    return sys.platform == "linux" and fork_obstacle() is None
+    has_fork = sys.platform == "linux" and "fork" in multiprocessing.get_all_start_methods()
+    return has_fork and not multiprocessing.current_process().daemon
 
 
 def end_with_parent() -> None:
-    """Make this forked process end with its parent, even if the parent is killed and cannot clean up."""
+    """Make this worker process end with its parent, even if the parent is killed and cannot clean up."""
     parent = multiprocessing.parent_process()
     assert parent is not None
 
@@ -46,11 +40,11 @@ def end_with_parent() -> None:
         if os.getppid() != parent.pid:  # it died before the call
             os._exit(1)
     else:
-        Thread(target=_exit_after, args=(parent,), daemon=True).start()
+        Thread(target=_exit_after, args=(psutil.Process(parent.pid),), daemon=True).start()
 
 
-def _exit_after(process: BaseProcess) -> None:
-    process.join()
+def _exit_after(process: psutil.Process) -> None:
+    process.wait()
     os._exit(1)
 
 
@@ -59,7 +53,7 @@ class RemoteTracebackError(Exception):
 
 
 class Background(Generic[T]):
-    """A call that starts immediately in a forked process. Unless `may_fork_unasked`, it runs inside `result`.
+    """A call that starts immediately in a forked process. Unless `can_fork`, it runs inside `result`.
 
     Unlike an executor's task, the function need not be picklable and can be killed. Use this as a context manager:
     leaving the block kills the process. So does the end of the thread that started it.
@@ -69,7 +63,7 @@ class Background(Generic[T]):
         self.function = function
         self.process = None
 
-        if may_fork_unasked():
+        if can_fork():
             self.receiver, sender = multiprocessing.Pipe(duplex=False)
             self.process = multiprocessing.get_context("fork").Process(target=self._run, args=(sender,), daemon=True)
             self.process.start()

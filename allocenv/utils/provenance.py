@@ -6,20 +6,21 @@ import re
 import subprocess
 import sys
 import tempfile
+import time
 from contextlib import suppress
 from datetime import datetime, timezone
 from functools import cache
-from hashlib import blake2b
 from importlib.metadata import PackageNotFoundError, version
-from importlib.resources import files
 from pathlib import Path
 from typing import Any
 
+from allocenv.utils.hashing import checksum, fingerprint
 from allocenv.utils.shell import command_line
+from allocenv.utils.source_files import LIBRARY, SourceFile, files_fingerprint, imported_files, top_level
 
 _REPORTED_PACKAGES = ("allocenv", "numpy", "numba", "gymnasium", "torch", "stable-baselines3", "sb3-contrib")
 _NUMERICAL_PACKAGES = ("numpy", "numba", "scipy", "torch", "ortools")  # their version may change results
-_SOURCE_SUFFIXES = (".py", ".safetensors", ".json")
+_IMPORT_TIME = time.time()
 
 
 def provenance() -> dict[str, Any]:
@@ -50,33 +51,41 @@ def _processor() -> str:
 
 @cache
 def code_fingerprint() -> str:
-    """Return a 32-digit hex hash of our sources, pretrained weights and numerical package versions."""
-    digest = blake2b(digest_size=16)
-    for name, path in sorted(_source_files().items()):
-        digest.update(f"{name}:{path.stat().st_size};".encode())
-        digest.update(path.read_bytes())
+    """Return a hash of all our code that a command can reach, of our weights, and of the numerical packages."""
+    modules = _library_files()
+    weights = {}
+    for package in (LIBRARY, "allocenv.agents"):  # these are two folders in a checkout
+        folder = modules[package].path.parent
+        for file in folder.rglob("*.safetensors"):
+            card = file.with_suffix(".json")
+            name = ".".join([package, *file.relative_to(folder).parts])
+            weights[name] = [checksum(file), checksum(card) if card.exists() else None]
 
     versions = [platform.python_version(), *(_version(name) for name in _NUMERICAL_PACKAGES)]
-    digest.update(repr(versions).encode())
-    return digest.hexdigest()
+    return fingerprint((files_fingerprint(modules), weights, versions))
 
 
-def _source_files() -> dict[str, Path]:
-    """Return our files by their path in the installed package."""
-    sources = {}
-    for package in ("allocenv", "allocenv.agents"):  # these are two folders in a checkout
-        folder = Path(str(files(package)))
-        for path in folder.rglob("*"):
-            if path.suffix in _SOURCE_SUFFIXES:
-                sources[f"{package.replace('.', '/')}/{path.relative_to(folder).as_posix()}"] = path
-    return sources
+def is_edited_since_import() -> bool:
+    """Return whether one of our files has been saved while this process ran, which may thus hold older code."""
+    paths = [file.path for file in _library_files().values()]
+    return any(not path.exists() or _IMPORT_TIME < path.stat().st_mtime <= time.time() for path in paths)
+
+
+@cache
+def _library_files() -> dict[str, SourceFile]:
+    files = imported_files(["allocenv.api", "allocenv.cli.app"], [LIBRARY], with_entry_points=True)
+    return {name: file for name, file in files.items() if top_level(name) == LIBRARY}
+
+
+def is_command_line() -> bool:
+    """Return whether this process is the command `allocenv`, as opposed to a user's script or notebook."""
+    program = Path(sys.argv[0])
+    return program.stem == "allocenv" or program.parts[-2:] == ("allocenv", "__main__.py")
 
 
 def _command() -> str:
-    """Return the command line that started this process, whether `allocenv` or a user's script."""
-    program = Path(sys.argv[0])
-    is_allocenv = program.stem == "allocenv" or program.parts[-2:] == ("allocenv", "__main__.py")
-    launcher = ["allocenv"] if is_allocenv else ["python", program.name]
+    """Return the command line that started this process."""
+    launcher = ["allocenv"] if is_command_line() else ["python", Path(sys.argv[0]).name]
     return command_line(*launcher, *map(_without_temporary_folders, sys.argv[1:]))
 
 

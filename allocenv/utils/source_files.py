@@ -1,53 +1,72 @@
-"""Hashes of the files that hold code. Comments and docstrings do not count, nor does the layout of a user's files."""
+"""Hashes of modules and of all that they import. A file that nothing imports does not count."""
 
-import ast
 import inspect
-import re
 import site
 import sys
 import sysconfig
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Mapping
 from contextlib import suppress
-from functools import cache, lru_cache
+from functools import cache
 from importlib.machinery import ModuleSpec, PathFinder
 from importlib.util import find_spec, resolve_name
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
-from allocenv.utils.hashing import checksum, fingerprint
-from allocenv.utils.io import FileVersion
+from allocenv.utils.hashing import fingerprint
+from allocenv.utils.source_code import scan
 
-_TOKEN = re.compile(
-    rb"""
-    \n[ ]*r?"{3}[\s\S]*?"{3}          # a docstring
-    | \#.*                            # a comment
-    | (                               # what counts:
-        "{3}[\s\S]*?"{3}              # strings, in which a hash sign is no comment
-        | "(?:\\.|[^"\\\n])*"
-        | '(?:\\.|[^'\\\n])*'
-        | [^"'\#\n]+ | \n             # and all other code
-    )
-    """,
-    re.VERBOSE,
-)
+LIBRARY = "allocenv"
 
 
-def folder_fingerprint(folder: Path) -> str:
-    """Return a hash of the Python files in and below a folder of allocenv. It is the same on every system."""
-    files = {file.relative_to(folder).as_posix(): file for file in folder.rglob("[!.]*.py")}
-    return fingerprint({name: _text_fingerprint(FileVersion.of(file)) for name, file in files.items()})
+class SourceFile(NamedTuple):
+    """The file of a module, and the hash of its code."""
+
+    path: Path
+    checksum: str
 
 
-@cache
-def _text_fingerprint(version: FileVersion) -> str:
-    return code_checksum(version.path.read_bytes())
+def imported_files(
+    names: Iterable[str], packages: Collection[str] = (), with_entry_points: bool = False
+) -> dict[str, SourceFile]:
+    """Return those modules that are the user's own, and all such modules that they import, by name.
+
+    Nothing is imported, and an import inside a function counts even if it has not run yet.
+
+    Args:
+        names: the modules to start from.
+        packages: top-level packages that count too, even if they are installed, such as `LIBRARY`.
+        with_entry_points: whether all that allocenv's registries list counts as imported by them.
+    """
+    is_followed = cache(lambda package: package in packages or is_own_module(package))
+    pending = set(names)
+    seen = set()
+    files = {}
+
+    while pending:
+        name = pending.pop()
+        seen.add(name)
+        if not is_followed(top_level(name)):
+            continue
+
+        imports = {name.rpartition(".")[0] or name}
+        spec = _find_in_library(name) if top_level(name) == LIBRARY else _find_without_importing(name)
+        if spec is not None and spec.origin and (path := Path(spec.origin)).is_file():
+            code = scan(path.read_bytes())
+            files[name] = SourceFile(path, code.checksum)
+            imports.update(_absolute(code.imports, spec.parent or ""), code.entry_points if with_entry_points else ())
+        pending |= imports - seen
+
+    return files
 
 
-def code_checksum(source: bytes) -> str:
-    """Return a hash of the lines of code in one of our files. Parsing all of allocenv instead would take seconds."""
-    source = b"\n" + source.replace(b"\r\n", b"\n")
-    lines = b"".join(_TOKEN.findall(source)).splitlines()
-    return checksum(b"\n".join(line.rstrip() for line in lines if line.strip()))
+def files_fingerprint(files: Mapping[str, SourceFile]) -> str:
+    """Return a hash of the code of these modules. It is the same on every system."""
+    return fingerprint({name: file.checksum for name, file in files.items()})
+
+
+def modules_fingerprint(names: Iterable[str], own_packages: Iterable[str] = ()) -> str:
+    """Return a hash of the user's part of `imported_files`."""
+    return files_fingerprint(imported_files(names, set(own_packages) - {LIBRARY, ""}))
 
 
 def file_fingerprint(definition: Any) -> str | None:
@@ -63,42 +82,14 @@ def file_fingerprint(definition: Any) -> str | None:
         return None
 
     package = getattr(sys.modules.get(definition.__module__), "__package__", None) or ""
-    code_hash, imports = _read(file, package)
-    return fingerprint((code_hash, modules_fingerprint(imports, own_packages=[top_level(package)])))
-
-
-def modules_fingerprint(names: Iterable[str], own_packages: Iterable[str] = ()) -> str:
-    """Return a hash of those modules that are the user's own, and of all such modules that they import.
-
-    Nothing is imported, and an import inside a function counts even if it has not run yet.
-
-    Args:
-        names: the modules to start from.
-        own_packages: top-level packages that count as the user's own even if they are installed.
-    """
-    own_packages = set(own_packages)
-    pending = list(names)
-    seen = set()
-    hashes = {}
-
-    while pending:
-        name = pending.pop()
-        if name in seen or not is_own_module(name, own_packages):
-            continue
-        seen.add(name)
-
-        spec = _find_without_importing(name)
-        if spec is not None and spec.origin and Path(spec.origin).is_file():
-            hashes[name], imports = _read(Path(spec.origin), spec.parent or "")
-            pending += imports
-
-    return fingerprint(hashes)
+    code = scan(file.read_bytes())
+    return fingerprint((code.checksum, modules_fingerprint(_absolute(code.imports, package), [top_level(package)])))
 
 
 def is_own_module(name: str, own_packages: Iterable[str] = ()) -> bool:
     """Return whether a module belongs to neither allocenv, nor Python, nor an installed package but `own_packages`."""
     package = top_level(name)
-    if package in ("", "allocenv"):
+    if package in ("", LIBRARY):
         return False
     if package == "__main__" or package in own_packages:
         return True
@@ -156,36 +147,13 @@ def _find_without_importing(name: str) -> ModuleSpec | None:
     return None
 
 
-def _read(file: Path, package: str) -> tuple[str, tuple[str, ...]]:
-    """Return a hash of the code in a file, and the names of all that it imports."""
-    return _parse(file.read_bytes(), package)
+_find_in_library = cache(_find_without_importing)
 
 
-@lru_cache(maxsize=256)
-def _parse(source: bytes, package: str) -> tuple[str, tuple[str, ...]]:
-    try:
-        tree = ast.parse(source)
-    except (SyntaxError, ValueError):  # a compiled extension, or a file in the middle of an edit
-        return checksum(source), ()
-
-    for node in ast.walk(tree):
-        can_have_docstring = isinstance(node, ast.Module | ast.ClassDef | ast.FunctionDef)
-        if can_have_docstring and ast.get_docstring(node) is not None:  # type: ignore[arg-type]
-            del node.body[0]  # type: ignore[attr-defined]
-    return checksum(ast.unparse(tree)), tuple(_imported_names(tree, package))
-
-
-def _imported_names(tree: ast.Module, package: str) -> Iterator[str]:
-    """Yield every name that an import statement may load as a module, with the packages above it."""
-    names = []
-    for node in ast.walk(tree):
-        if isinstance(node, ast.Import):
-            names += [alias.name for alias in node.names]
-        elif isinstance(node, ast.ImportFrom):
-            with suppress(ImportError):  # a relative import outside of a package
-                module = resolve_name("." * node.level + (node.module or ""), package)
-                names += [f"{module}.{alias.name}" for alias in node.names]
-
+@cache
+def _absolute(names: tuple[str, ...], package: str) -> list[str]:
+    absolute_names = []
     for name in names:
-        parts = name.split(".")
-        yield from (".".join(parts[:length]) for length in range(1, len(parts) + 1))
+        with suppress(ImportError):  # a relative import outside of a package
+            absolute_names.append(resolve_name(name, package))
+    return absolute_names

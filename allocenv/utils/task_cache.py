@@ -1,6 +1,7 @@
-"""An on-disk cache of partial results, so that a stopped or killed run can resume."""
+"""An on-disk cache of partial results, so that a stopped or killed run can resume, and a later one reuse them."""
 
 import json
+import os
 import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
@@ -15,6 +16,7 @@ from allocenv.utils.pool import Pool, TaskName, TaskResult, run_tasks
 SHARD_FORMAT = "allocenv-shard-1"
 SHARDS_FOLDER = "shards"  # inside the output folder of an evaluation
 
+_KEY = re.compile(r"[0-9a-f]{16}")
 _SHARD_NAME = re.compile(r"[0-9a-f]{16}\.json")
 
 
@@ -48,6 +50,11 @@ class ResultCache:
         name = checksum(json.dumps(list(results)))
         write_atomically(self.folder / f"{name}.json", json.dumps(shard) + "\n")
 
+    def touch(self) -> None:
+        """Mark the cache as recently used, for `trim_caches`."""
+        with suppress(OSError):
+            os.utime(self.folder)
+
     def remove(self) -> None:
         """Delete the cache. Call this once the run has written its results."""
         for file in own_entries(self.folder, _SHARD_NAME):
@@ -69,6 +76,16 @@ class ResultCache:
         if shard.get("sum") != checksum(json.dumps(results)):
             raise UserError("the checksum does not match the results")
         return results
+
+
+def trim_caches(folder: Path, max_bytes: int) -> None:
+    """Delete the least recently used caches in a folder, until the others hold at most `max_bytes`."""
+    total_bytes = 0
+    with suppress(OSError):  # another process is doing the same
+        for cache_folder in sorted(own_entries(folder, _KEY), key=os.path.getmtime, reverse=True):
+            total_bytes += sum(map(os.path.getsize, own_entries(cache_folder, _SHARD_NAME)))
+            if total_bytes > max_bytes:
+                ResultCache(folder, cache_folder.name, log=lambda message: None).remove()
 
 
 def run_resumable(

@@ -74,6 +74,7 @@ def test_a_model_from_small_clusters_acts_on_the_real_one():
     assert table.valid["ppo"]
 
 
+@pytest.mark.slow
 def test_a_module_a_function_and_a_predictor_make_the_same_choices():
     class Scores(torch.nn.Module):
         def forward(self, obs):
@@ -124,6 +125,7 @@ def test_predict_takes_a_batch_whose_rows_are_at_different_stages():
         agent.predict(allocenv.make("vm", n_pms=6, two_step=False).reset()[0])
 
 
+@pytest.mark.slow
 def test_normalised_observations_are_normalised_again_or_refused(tmp_path):
     keys = ["slots", "bins", "context", "placements"]
     envs = VecNormalize(allocenv.make_sb3("vm", 16, **SMALL_PARAMS["vm"]), norm_obs_keys=keys)
@@ -151,6 +153,7 @@ def test_a_run_its_checkpoint_its_export_and_its_pickle_are_the_same_agent(tiny,
     assert all(objectives(results, name) == objectives(results, "run") for name in agents)
 
 
+@pytest.mark.slow
 def test_fine_tuning_starts_from_the_weights_and_resumes_without_them(tiny, tmp_path):
     model = small_model(allocenv.make("vm", n_pms=5))
     model.save(tmp_path / "model.zip")
@@ -176,6 +179,7 @@ def test_an_evaluation_ignores_the_training_parameters_but_mentions_them(tiny, t
     assert f"The training episodes of {run.name} had n_pms=3." in str(results)
 
 
+@pytest.mark.slow
 def test_a_file_is_evaluated_once_and_leakage_is_flagged(tiny, tmp_path):
     snapshot = DATA / "vm" / "bytedance.json"
     config = tiny(total_steps=16, n_eval_episodes=1).to_dict() | {"params": {"source": snapshot, "max_moves": 2}}

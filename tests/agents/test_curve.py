@@ -38,6 +38,7 @@ def test_a_run_without_evaluations_is_refused(tiny, tmp_path):
         read_training(tmp_path)
 
 
+@pytest.mark.slow
 def test_seeds_of_one_config_share_a_curve_and_other_configs_have_their_own(tiny, tmp_path):
     runs = []
     for name, seed, learning_rate in (("a", 0, 1e-3), ("b", 1, 1e-3), ("c", 0, 1e-4)):
@@ -52,6 +53,7 @@ def test_seeds_of_one_config_share_a_curve_and_other_configs_have_their_own(tiny
     assert single.values.shape == (len(shared.values), 1)
 
 
+@pytest.mark.slow
 def test_the_table_of_training_runs_names_the_problem_and_the_best_rule(tiny, tmp_path, succeeds):
     costs = {"greedy": 0.5, "look_ahead": 0.375, "oracle_x": 0.125, "bound": 0.1}
     baselines = {name: {"objective": cost, "score": (0.5 - cost) / 0.125} for name, cost in costs.items()}
@@ -66,6 +68,7 @@ def test_the_table_of_training_runs_names_the_problem_and_the_best_rule(tiny, tm
     assert "Best rule: look_ahead 0.3750" in out
 
 
+@pytest.mark.slow
 def test_only_runs_with_the_same_baselines_share_a_chart(tiny, tmp_path):
     runs = []
     for seed, rule_cost in enumerate([0.4, 0.4, 0.3]):
@@ -133,6 +136,7 @@ def test_a_variant_shares_a_chart_with_its_control_and_the_lines_that_hold_for_b
     assert list(group.baselines) == ["naive", "rule"]
 
 
+@pytest.mark.slow
 def test_compare_refuses_an_empty_table_and_spares_other_files(tiny, tmp_path, fails):
     train(tiny(total_steps=16), tmp_path / "run", progress=False, evaluate_fn=constant_objective(0.25))
     (tmp_path / "mine_curves.pdf").write_text("a figure of my own")

@@ -30,6 +30,7 @@ def train_run(tiny, tmp_path):
     return train_with
 
 
+@pytest.mark.slow
 def test_a_run_is_evaluated_with_its_parameters_and_the_users(train_run, succeeds):
     train_run(objective="cpu:8")
 

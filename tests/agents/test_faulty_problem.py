@@ -59,6 +59,7 @@ def test_a_mistake_is_named_before_anything_is_written(command, name, fails):
     assert f"{name}.{MISTAKES[name]}" in fails(*command.format(name).split())
 
 
+@pytest.mark.slow
 def test_check_takes_parameters_in_both_spellings(succeeds):
     # A single item always fits, so the loose mask is right.
     out = succeeds("check", "mistakes:LooseSlotMask", "--set", "params.n_items=1", "--set", "n_bags=1")

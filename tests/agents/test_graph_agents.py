@@ -79,6 +79,7 @@ def test_a_users_agents_get_the_graph_in_batches_of_limited_size(monkeypatch):
     assert max(agent.batch_sizes) == 4
 
 
+@pytest.mark.slow
 def test_a_validation_builds_no_graph_of_all_its_instances(tiny_agent, monkeypatch):
     agent = tiny_agent("graph")
     validation = Validation(agent.problem, 3)

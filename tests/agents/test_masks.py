@@ -75,6 +75,7 @@ def test_the_probabilities_lie_within_the_mask_and_peak_at_the_action(agent_and_
         assert probabilities[agent.predict(obs, action_masks=mask)[0]] == pytest.approx(probabilities.max(), rel=1e-3)
 
 
+@pytest.mark.slow
 def test_the_probabilities_are_those_of_sampling(tiny_agent):
     agent = tiny_agent("two_stage", output_gain=5.0).actor()
 

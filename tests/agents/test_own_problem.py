@@ -243,6 +243,7 @@ def test_a_state_that_does_not_count_its_steps_is_refused_at_the_start(fails):
     assert "Late.allocate_state: the state needs a field `steps`" in fails("evaluate", "uncounted:Late")
 
 
+@pytest.mark.slow
 def test_the_graph_of_the_guide_passes_the_check_and_trains(succeeds):
     (command,) = re.findall(r"^allocenv (train graph_packing.*) --steps", GUIDE, re.M)
     allocenv.check_problem(allocenv.make_problem("graph_packing:GraphPacking", n_items=8), episodes=2)

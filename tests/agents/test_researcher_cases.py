@@ -27,6 +27,7 @@ def table_in(folder):
     return read_results(Path(folder)).to_pandas()
 
 
+@pytest.mark.slow
 def test_a_function_is_compared_with_the_baselines(succeeds):
     succeeds(*EVALUATE, "--agent", "own_rule:rule", "--out", "out")
 

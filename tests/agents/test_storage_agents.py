@@ -98,6 +98,7 @@ def test_a_compiled_network_plays_the_episode_that_its_predict_does(config, trac
     assert compiled.metrics == stepped.metrics
 
 
+@pytest.mark.slow
 def test_other_agents_play_all_replays_in_one_batch(monkeypatch):
     windows = [replay_of(find_trace("workstation", seed).head(120)) for seed in range(3)]
     config = RunConfig.load("storage/maskable_ppo", {"params.source": "usr_0", "params.max_requests": 200})

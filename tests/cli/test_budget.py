@@ -45,6 +45,7 @@ def group_sizes(rows):
     return [int(rows[f"set/{prompt}"]["rollouts"]) for prompt in range(len(RATES))]
 
 
+@pytest.mark.slow
 def test_a_plan_chooses_short_prompts_with_both_outcomes(cli, tmp_path, history):
     out, rows, plan = run_plan(cli, tmp_path, history, "--total", 12, "--group", 4)
 
@@ -64,6 +65,7 @@ def test_a_plan_chooses_short_prompts_with_both_outcomes(cli, tmp_path, history)
     assert (tmp_path / "plan" / "rollouts_by_rate.png").read_bytes().startswith(b"\x89PNG")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("rewards", "message"),
     [((0, 1), None), ((-1, 1), "Rewards are -1 or 1: 1 counts as correct."), ((-1, 0.5, 2), "graded, from -1 to 2")],
@@ -78,6 +80,7 @@ def test_a_plan_says_how_rewards_became_rates(cli, tmp_path, rewards, message):
     assert (message or "") in plan["rewards"]
 
 
+@pytest.mark.slow
 def test_knapsack_rl_gives_every_prompt_a_group(cli, tmp_path, history):
     sizes = group_sizes(run_plan(cli, tmp_path, history, "--rule", "knapsack_rl")[1])
 

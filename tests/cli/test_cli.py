@@ -103,6 +103,7 @@ def test_no_option_has_two_names():
             assert len(option.opts) == 1, (words, option.opts)
 
 
+@pytest.mark.slow
 def test_help_loads_nothing_slow():
     """Every command's help, one after the other in a fresh interpreter."""
     helps = [[*words, "--help"] for words in commands(typer.main.get_command(app))]

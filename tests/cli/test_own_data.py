@@ -16,6 +16,7 @@ def write_snapshots(cli, folder, seeds):
         assert cli("data", "generate", "vm", "--machines", 6, "--seed", seed, "--out", f"{folder}/{seed}.json")[0] == 0
 
 
+@pytest.mark.slow
 def test_each_snapshot_of_a_folder_is_evaluated_once(cli, tmp_path):
     write_snapshots(cli, "days", range(25))
 
@@ -68,6 +69,7 @@ def test_a_trace_with_equal_timestamps_has_no_clock(fails, tmp_path):
     assert "no clock" in fails("evaluate", "storage", "--instances", "zero.csv", "--set", "mode=migration")
 
 
+@pytest.mark.slow
 def test_voting_says_how_few_questions_its_intervals_rest_on(cli, tmp_path):
     samples = [{"question": f"q{index % 8}", "answer": str(index % 3), "tokens": 10} for index in range(64)]
     (tmp_path / "log.jsonl").write_text("".join(json.dumps(sample) + "\n" for sample in samples))

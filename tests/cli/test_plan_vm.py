@@ -17,6 +17,7 @@ SAMPLE_FILES = {"bytedance": "bytedance.json", "kubernetes": "kubernetes.json", 
 QUICK = ("--seconds", "0.1")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", SAMPLE_FILES)
 @pytest.mark.parametrize("named", [False, True])
 def test_every_snapshot_format_can_be_planned(cli, tmp_path, name, named):
@@ -49,6 +50,7 @@ def test_every_snapshot_format_can_be_planned(cli, tmp_path, name, named):
     assert f"Written: {Path('here/plan.json')}" in out
 
 
+@pytest.mark.slow
 def test_the_report_gives_the_gain_and_the_reason(cli):
     _, out, _ = cli("plan", "vm", "--input", BYTEDANCE, *QUICK)
     # Free on the active machines: 30, 34 and 43.5 cores, 5 chunks; then 34, 34 and 39.5, 6: 1 - 96 / 107.5.
@@ -56,6 +58,7 @@ def test_the_report_gives_the_gain_and_the_reason(cli):
     assert "completes a free 16-core chunk" in out
 
 
+@pytest.mark.slow
 def test_the_export_style_must_match_the_format_of_the_snapshot(cli, fails):
     cli("plan", "vm", "--input", SAMPLES / "kubernetes.json", "--export", "kubectl", *QUICK)
     assert "kubectl" in Path("out/plan/commands.kubectl.txt").read_text()
@@ -71,11 +74,13 @@ def test_the_export_style_must_match_the_format_of_the_snapshot(cli, fails):
     assert "start migrate" in Path("out/plan/commands.openstack.txt").read_text()
 
 
+@pytest.mark.slow
 def test_the_table_can_be_left_out(cli):
     _, out, _ = cli("plan", "vm", "--input", BYTEDANCE, "--no-table", *QUICK)
     assert "chunk" not in out
 
 
+@pytest.mark.slow
 def test_a_goal_that_is_already_met_needs_no_move(cli):
     _, out, _ = cli("plan", "vm", "--input", BYTEDANCE, "--goal", "0.9", *QUICK)
     assert "Nothing to be gained: cpu:16 stays 0.2558" in out

@@ -80,6 +80,7 @@ def test_an_evaluation_names_its_rules_and_writes_what_it_shows(cli, trace, tmp_
     assert "data:image/png;base64," in page
 
 
+@pytest.mark.slow
 def test_a_trace_that_overloads_the_devices_says_so(cli, trace):
     assert "overloads a device" not in run_evaluation(cli, trace, "--set", "loop=open")
     write_trace(trace_of(np.arange(400), time_us=10 * np.arange(400)), trace, "msr")
@@ -122,6 +123,7 @@ def test_the_plan_has_a_setting_and_commands_for_each_stack(cli, tmp_path):
     assert max(len(line) for line in out.splitlines() if not line.startswith(("  ", "Written"))) <= 100
 
 
+@pytest.mark.slow
 def test_a_capacity_may_be_a_size(cli, trace, tmp_path):
     assert "H 100 GB, M" in run_evaluation(cli, trace, "--set", "shares=100GB")
     assert read_results(tmp_path / "figures").rows[1].metrics["on_fastest"] == 1  # lru has room for all ten pages
@@ -131,6 +133,7 @@ def test_a_capacity_may_be_a_size(cli, trace, tmp_path):
     assert "caches 20 % of the touched data (8 KiB)" in " ".join(out.split())
 
 
+@pytest.mark.slow
 def test_a_policy_that_moves_more_than_the_devices_can_do_is_named(cli, tmp_path):
     write_overloading_trace(tmp_path / "w.csv", 600)
 
@@ -258,6 +261,7 @@ def test_a_synthetic_trace_is_converted_and_described(cli, tmp_path):
     assert f"{len(before)}" in out
 
 
+@pytest.mark.slow
 def test_invalid_lines_are_skipped_only_on_request_and_are_counted(cli, fails, trace, caplog):
     trace.write_text(trace.read_text().replace("Read", "Raed", 1))
     assert "t.csv: line" in fails("evaluate", "storage", "--instances", trace, *QUICK)

@@ -74,6 +74,7 @@ def test_the_checker_finds_no_fault(problem):
     allocenv.check_problem(problem, seconds=0.1)
 
 
+@pytest.mark.slow
 @every_problem
 def test_the_checker_finds_no_fault_in_whole_episodes(problem):
     notes = allocenv.check_problem(replace(problem, **SMALL_PARAMS[built_in(type(problem))]), episodes=3)

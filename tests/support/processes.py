@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from allocenv.utils.process import may_fork_unasked
+from allocenv.utils.process import can_fork
 from tests.support.paths import ROOT
 
-needs_fork = pytest.mark.skipif(not may_fork_unasked(), reason="needs fork")
+needs_fork = pytest.mark.skipif(not can_fork(), reason="needs fork")
 
 
 def environment_with_cache(cache_folder: Path, **variables: str) -> dict[str, str]:

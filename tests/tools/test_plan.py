@@ -75,6 +75,7 @@ def test_the_function_is_silent_and_returns_the_report_of_the_command(problem, i
     assert ", ".join(map(str, saved_plan.files)) == file_names.strip()
 
 
+@pytest.mark.slow
 def test_the_solution_of_a_vm_plan_reaches_its_objective_in_the_environment(input_file):
     plan = allocenv.plan("vm", input_file("vm"), seconds=0.2)
     episode = replay(plan.planned.problem, plan.planned.cluster, plan.solution.actions)

@@ -32,6 +32,7 @@ def test_nothing_forks_unasked_on_macos(monkeypatch):
         assert call.result() == os.getpid()
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(sys.platform != "linux", reason="needs fork and prctl")
 @pytest.mark.parametrize(
     ("start", "is_killed"),

@@ -25,6 +25,7 @@ def test_pettingzoos_api_tests_pass():
     seed_test(lambda: MultiAgentEnv(**PARAMS), num_cycles=50)
 
 
+@pytest.mark.slow
 def test_the_example_in_the_docstring_runs():
     code = getdoc(MultiAgentEnv).partition("can play here:\n")[2].partition("\n\nA prefetch takes")[0]
     variables = {}

@@ -106,6 +106,7 @@ def test_a_copy_continues_like_the_original_but_independently(case, make, clone)
             assert_same(result, expected)
 
 
+@pytest.mark.slow
 @every_case
 def test_the_checkers_of_gymnasium_and_sb3_pass(case):
     """Warnings count as errors. Gymnasium's checker also renders in every declared mode."""

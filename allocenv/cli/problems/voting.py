@@ -42,7 +42,7 @@ def curves_command(
     source = instances or default_source()
     selection = Selection(pass_at=pass_at, min_frequency=min_frequency)
     comparison = compare_methods(source, against, selection)
-    run_comparison(comparison, seed, seeds, processes or 1, out)
+    run_comparison(comparison, seed, seeds, processes, out)
 
 
 def generate_command(

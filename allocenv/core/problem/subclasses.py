@@ -65,14 +65,15 @@ def validate_hook_names(problem_class: type[Problem]) -> None:
             raise UserError(f"{problem_class.__name__}.{name}: nothing calls this method (did you mean `{meant}`?).")
 
 
-def validate_variant(variant: Any, control: Any) -> None:
-    """Raise UserError if a variant overrides what its control's kernels bypass, or defines what nothing calls."""
+def validate_variant(variant: Any, control: Any) -> list[str]:
+    """Raise UserError if a variant overrides what its control's kernels bypass. Return notes on its unused methods."""
     own_classes = [cls for cls in variant.__mro__ if cls not in control.__mro__]
     members = {name: member for cls in reversed(own_classes) for name, member in vars(cls).items()}
     used_names = {name for cls in own_classes for name in _names_used_by(cls)}
     parameters = [field.name for field in fields(control)]
     own_parameters = [field.name for field in fields(variant)]
 
+    notes = []
     for name, member in members.items():
         if name.startswith(("__", "_abc_")) or name in _OPEN_MEMBERS or name in parameters:
             continue
@@ -85,10 +86,12 @@ def validate_variant(variant: Any, control: Any) -> None:
         elif name.startswith("_") or name in used_names:
             continue
         elif _function_of(member) is not None and name not in own_parameters:
-            advice = f"A variant may define {', '.join(HOOKS)}. Begin a helper's name with an underscore"
-            raise UserError(f"{subject}: nothing calls this method. {advice}.")
+            if name in _ADVICE:
+                raise UserError(f"{subject}: nothing calls this method. {_ADVICE[name]}.")
+            notes.append(f"{subject}: nothing calls this method. A variant may define {', '.join(HOOKS)}.")
         elif meant := closest_name(name, parameters, MISSPELLING_SIMILARITY):
             raise UserError(f"{subject}: nothing reads it (did you mean `{meant}`?).")
+    return notes
 
 
 def overrides(subclass: type, base: type, name: str) -> bool:

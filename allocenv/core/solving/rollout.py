@@ -3,7 +3,8 @@
 import copy
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Sequence
-from typing import Any, NamedTuple, Protocol, runtime_checkable
+from functools import partial
+from typing import Any, Literal, NamedTuple, Protocol, runtime_checkable
 
 import numpy as np
 
@@ -11,10 +12,11 @@ from allocenv.core.batch import Batch
 from allocenv.core.problem.base import Problem
 from allocenv.core.solving import clock
 from allocenv.core.solving.compiled import CompilablePolicy, CompiledNetwork
-from allocenv.core.solving.solver import Measurement, Solution, SolverOptions, never
+from allocenv.core.solving.solver import Measurement, Solution, SolverOptions, SolverSpec, never
 from allocenv.core.types import BoolArray, FloatArray, Instance, IntArray
 from allocenv.utils.errors import UserError
 
+BATCH_INSTANCES = 32  # that a `BatchSolver` gets at a time
 MAX_GRAPH_SLOTS = 8_000  # in all rows of a batch. A larger graph takes more memory, and saves little more time.
 
 
@@ -144,8 +146,19 @@ def graph_batch_size(problem: Problem) -> int:
 
 def solve_together(policy: Policy, name: str, problem: Problem, instances: Sequence[Instance]) -> list[Solution]:
     """Return the solutions of a `PolicySolver`, from episodes that are played side by side."""
-    episodes = rollout(problem, instances, policy)
+    episodes = []
+    batch_size = graph_batch_size(problem)  # large instances gain nothing, and would take much memory
+    for first in range(0, len(instances), batch_size):
+        episodes += rollout(problem, instances[first : first + batch_size], copy.copy(policy))
     return [Solution(episode.actions, episode.cost if episode.valid else np.inf, found_by=name) for episode in episodes]
+
+
+def policy_spec(
+    policy: Policy, name: str, role: Literal["quick", "none"] = "quick", learned: bool = False
+) -> SolverSpec:
+    """Return the spec of a deterministic policy without a memory, which evaluations can thus play in batches."""
+    solver = PolicySolver(lambda problem, rng: copy.copy(policy), name)
+    return SolverSpec(solver, role, learned, batch_solver=partial(solve_together, policy, name))
 
 
 def compiled_network(problem: Problem, policy: Policy) -> CompiledNetwork | None:

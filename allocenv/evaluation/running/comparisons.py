@@ -18,7 +18,7 @@ from allocenv.evaluation.tables.text import print_table
 from allocenv.utils.console import progress_bar, report_console
 from allocenv.utils.hashing import fingerprint
 from allocenv.utils.plotting import to_png
-from allocenv.utils.pool import Pool, TaskName, local_pool
+from allocenv.utils.pool import Pool, TaskName, default_processes, local_pool
 from allocenv.utils.profiling import Usage
 from allocenv.utils.provenance import code_fingerprint, provenance
 from allocenv.utils.task_cache import SHARDS_FOLDER, ResultCache, run_resumable
@@ -96,14 +96,14 @@ def compare(
         comparison.prepare(method)
 
     tasks = [f"{run_seed}/{method}" for method in methods for run_seed in range(seed, seed + seeds)]
+    show_run = show_progress if processes == 1 else no_progress  # workers cannot share the display
 
     def run_task(task: TaskName) -> list[dict[str, Any]]:
         seed_text, _, method = task.partition("/")
         run_seed = int(seed_text)
 
         def report_progress(run_fraction: float) -> None:
-            if processes == 1:  # forks cannot share the display
-                show_progress(f"{method}, seed {run_seed}", (tasks.index(task) + run_fraction) / len(tasks))
+            show_run(f"{method}, seed {run_seed}", (tasks.index(task) + run_fraction) / len(tasks))
 
         report_progress(0.0)
         row = _run_method(comparison, method, run_seed, report_progress)
@@ -132,7 +132,7 @@ def compare(
     )
 
 
-def run_comparison(comparison: Comparison, seed: int, seeds: int, processes: int, out: Path | None) -> Results:
+def run_comparison(comparison: Comparison, seed: int, seeds: int, processes: int | None, out: Path | None) -> Results:
     """Run `compare` for the command line: show progress, write the results into `out`, and print their table."""
     console = report_console()
     cache = None
@@ -143,7 +143,7 @@ def run_comparison(comparison: Comparison, seed: int, seeds: int, processes: int
         cache = ResultCache(out / SHARDS_FOLDER, key, partial(console.print, soft_wrap=True))
 
     with progress_bar(console) as show_progress:
-        results = compare(comparison, seed, seeds, processes, show_progress, cache)
+        results = compare(comparison, seed, seeds, processes or default_processes(), show_progress, cache)
 
     files = [] if out is None else save_results(results, partial(_draw_pictures, comparison), out)
     print_table(results, console=console)

@@ -104,7 +104,7 @@ class EvaluationJob:
                 names_by_objective.setdefault(objective, []).append(name)
 
         return [
-            f"Trained for another objective ({objective}), and not expected to do well on this one: {', '.join(names)}."
+            f"Caution: trained for another objective ({objective}), and not expected to do well: {', '.join(names)}."
             for objective, names in names_by_objective.items()
         ]
 
@@ -180,7 +180,9 @@ class EvaluationJob:
             kind = kind_of(problem, name, spec)
             limit = np.inf if takes_one_pass(problem, name, spec) else self.seconds
             batch_solvers = [spec.batch_solver] if spec.batch_solver else []
-            baselines[name] = Method([spec.solver], kind, limit, with_interface(problem, spec.interface), batch_solvers)
+            baselines[name] = Method(
+                [spec.solver], kind, limit, with_interface(problem, spec.interface), batch_solvers, is_baseline=True
+            )
         return baselines
 
 

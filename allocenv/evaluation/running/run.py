@@ -10,7 +10,7 @@ import numpy as np
 
 from allocenv.agents.engines.options import EngineOptions
 from allocenv.core.reporting.comparison import Picture
-from allocenv.core.reporting.rows import Row
+from allocenv.core.reporting.rows import Row, methods_of
 from allocenv.core.reporting.score import ObjectiveLabel
 from allocenv.core.solving.clock import counted
 from allocenv.core.solving.solver import SolverOptions
@@ -28,6 +28,7 @@ from allocenv.evaluation.running.leakage import (
     leakage_warnings,
     rewards_read_held_out,
 )
+from allocenv.evaluation.running.reuse import BaselineCache
 from allocenv.evaluation.running.runner import Method, MethodRunner
 from allocenv.problems.registry import spec_of
 from allocenv.problems.variants import control_of
@@ -48,6 +49,8 @@ def run_evaluation(
     report = spec_of(job.setting.problem).report
     objective = ObjectiveLabel.of(job.setting.problem)
     console = report_console(force_jupyter=False)
+    instance_hashes = {label: fingerprint(instance) for label, instance in job.setting.instances}
+
     cache = None
     if out is not None and (cache_key := job.cache_key) is not None:
         cache = ResultCache(out / SHARDS_FOLDER, cache_key, functools.partial(console.print, soft_wrap=True))
@@ -55,7 +58,7 @@ def run_evaluation(
     with progress_bar(console) as show_progress:
         # A local pool needs the runner before it starts. A cluster starts first, and prepares in parallel.
         get_runner = functools.cache(functools.partial(job.prepare, show_progress))
-        with engine.pool(job, get_runner) as pool:
+        with engine.pool(job, get_runner, is_lazy=True) as pool:
             runner = get_runner()
             methods = runner.rounds[-1]
             validate_reference(reference, list(methods))
@@ -63,8 +66,14 @@ def run_evaluation(
             show_progress("checking for leakage", 0.0)
             warnings = _check_leakage(job, runner)
 
-            listener = progress_listener(show_progress, job.seeds * _rows_per_seed(runner), objective)
-            rows = runner.run(pool, job.seed, job.seeds, listener, cache)
+            show_progress("looking for earlier results", 0.0)
+            baseline_cache = BaselineCache(runner, range(job.seed, job.seed + job.seeds), instance_hashes)
+            reused_rows = baseline_cache.read()
+
+            n_new_rows = job.seeds * _rows_per_seed(runner) - len(reused_rows)
+            listener = progress_listener(show_progress, n_new_rows, objective)
+            rows = runner.run(pool, job.seed, job.seeds, listener, cache, reused_rows, _local_methods(job, engine))
+            baseline_cache.write(rows)
 
     setting = job.setting
     notes = [*setting.notes, *job.objective_notes(methods), *_agent_notes(job, methods)]
@@ -81,11 +90,16 @@ def run_evaluation(
         rules=rules,
         checkpoints=job.checkpoints(methods),
         bounds=_lower_bounds(setting, rows),
-        fingerprints={label: fingerprint(instance) for label, instance in setting.instances},
+        fingerprints=instance_hashes,
         sources={label: source for label, instance in setting.instances if (source := report.source(instance))},
         params={key: one_line(str(value)) for key, value in setting.params.items()},
         provenance={**provenance(), "seed": job.seed},
-        details={"notes": notes, "reference": reference, "has_more_instances": setting.has_more},
+        details={
+            "notes": notes,
+            "reference": reference,
+            "reused": methods_of(reused_rows),
+            "has_more_instances": setting.has_more,
+        },
     )
 
     if report.table is not None:
@@ -104,6 +118,13 @@ def run_evaluation(
     if cache is not None:
         cache.remove()
     return results
+
+
+def _local_methods(job: EvaluationJob, engine: EngineOptions) -> list[str]:
+    """Return the agents that are the user's objects. They may keep a state, so they are only copied on request."""
+    if engine != EngineOptions():
+        return []
+    return [name for name, runs in job.agents.items() if any(agent.fingerprint is None for agent in runs)]
 
 
 def _rows_per_seed(runner: MethodRunner) -> int:

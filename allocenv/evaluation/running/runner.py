@@ -6,11 +6,13 @@ that it reports are measured.
 """
 
 import itertools
+import json
 import math
 import traceback
-from collections.abc import Iterable, Mapping, Sequence
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
-from typing import Any
+from typing import Any, NamedTuple, TypeAlias
 
 import numpy as np
 
@@ -18,6 +20,7 @@ from allocenv.core import Instance, Problem
 from allocenv.core.reporting.rows import Row
 from allocenv.core.solving.clock import counted, ran_out_of
 from allocenv.core.solving.replay import replay
+from allocenv.core.solving.rollout import BATCH_INSTANCES
 from allocenv.core.solving.solver import BatchSolver, Solution, Solver, SolverOptions
 from allocenv.evaluation import kinds
 from allocenv.evaluation.running.comparisons import RowListener, collect_rows
@@ -27,10 +30,9 @@ from allocenv.utils.pool import Pool, TaskName, local_pool
 from allocenv.utils.profiling import Usage
 from allocenv.utils.task_cache import ResultCache
 
-BATCH_INSTANCES = 32  # that a `BatchSolver` gets at a time
-BATCH_MARK = "+"  # follows the first of them in the name of a task
-
 MAX_ERROR_LENGTH = 600  # the longest exception message stored in a row, in characters
+
+_RowKey: TypeAlias = tuple[str, float, str, int]  # method, time limit, instance and seed
 
 
 @dataclass(frozen=True)
@@ -42,15 +44,28 @@ class Method:
     limit: float = np.inf  # in seconds of the counted clock
     problem: Problem | None = None  # the problem with the method's own `interface_params`, if they differ
     batch_solvers: Sequence[BatchSolver] = ()  # if given, the runner calls them in place of `solvers`
+    is_baseline: bool = False  # its results depend only on the problem and the code, and so can be reused
+
+
+class Task(NamedTuple):
+    """Some methods of a round on consecutive instances, with one seed. As a string, it is a task of a pool."""
+
+    round_index: int
+    first: int
+    n_instances: int
+    seed: int
+    methods: Sequence[str]
+
+    def __str__(self) -> str:
+        return json.dumps(self)
 
 
 @dataclass(frozen=True)
 class MethodRunner:
     """A runner of methods on the same instances. It is the `Work` of a pool.
 
-    A task runs all methods of a round on one instance with one seed, and is named `round/instance/seed`. Each method
-    gets a generator seeded `[seed, instance]`, so results depend neither on the order of tasks nor on their worker.
-    The measured times assume that the machine runs nothing but the workers.
+    Each method gets a generator seeded `[seed, instance]`, so results depend neither on the order of tasks nor on their
+    worker. The measured times assume that the machine runs nothing but the workers.
 
     Methods with `batch_solvers` have tasks of their own, each on a batch of instances that share its time.
 
@@ -66,24 +81,24 @@ class MethodRunner:
 
     def __call__(self, task: TaskName) -> list[dict[str, Any]]:
         """Run a task, and return its rows as dictionaries."""
-        round_index, instance_index, seed = map(int, task.replace(BATCH_MARK, "").split("/"))
-        label, instance = self.instances[instance_index]
+        return [row.to_dict() for row in self.run_task(Task(*json.loads(task)))]
 
-        records = []
-        for name, method in self.rounds[round_index].items():
-            if bool(method.batch_solvers) != (BATCH_MARK in task):
-                continue
+    def run_task(self, task: Task) -> list[Row]:
+        """Run a task in this process."""
+        instances = self.instances[task.first : task.first + task.n_instances]
 
+        all_rows = []
+        for name in task.methods:
+            method = self.rounds[task.round_index][name]
             problem = method.problem or self.problem
             for run, solver in enumerate(method.solvers):
-                options = SolverOptions(method.limit, np.random.default_rng([seed, instance_index]))
+                options = SolverOptions(method.limit, np.random.default_rng([task.seed, task.first]))
                 if method.batch_solvers:
-                    batch = self.instances[instance_index : instance_index + BATCH_INSTANCES]
-                    rows = _evaluate_batch(problem, batch, name, method.batch_solvers[run], solver, options)
+                    rows = _evaluate_batch(problem, instances, name, method.batch_solvers[run], solver, options)
                 else:
-                    rows = [evaluate_method(problem, label, instance, name, solver, options)]
-                records += [replace(row, seed=seed, limit=method.limit, run=run).to_dict() for row in rows]
-        return records
+                    rows = [evaluate_method(problem, *instances[0], name, solver, options)]
+                all_rows += [replace(row, seed=task.seed, limit=method.limit, run=run) for row in rows]
+        return all_rows
 
     def run(
         self,
@@ -92,6 +107,8 @@ class MethodRunner:
         seeds: int = 1,
         listener: RowListener | None = None,
         cache: ResultCache | None = None,
+        known_rows: Sequence[Row] = (),
+        local_methods: Collection[str] = (),
     ) -> list[Row]:
         """Run all tasks, and return their rows in a fixed order.
 
@@ -99,16 +116,63 @@ class MethodRunner:
             pool: a pool whose `Work` is this runner.
             seed: the first seed.
             seeds: the number of consecutive seeds per method.
-            listener: a function called with each row as it arrives.
+            listener: a function called with each new row as it arrives.
             cache: a store of finished tasks, which are not run again.
+            known_rows: results of earlier evaluations, which are not computed again either.
+            local_methods: the methods that run in this process, and not in the pool.
         """
-        parts = [str(index) for index in range(len(self.instances))]
-        if any(method.batch_solvers for methods in self.rounds for method in methods.values()):
-            parts = [part + BATCH_MARK for part in parts[::BATCH_INSTANCES]] + parts
+        known = {(row.method, row.limit, row.instance, row.seed) for row in known_rows}
+        all_seeds = range(seed, seed + seeds)
+        pooled_methods = {name for methods in self.rounds for name in methods if name not in local_methods}
 
-        grid = itertools.product(range(len(self.rounds)), parts, range(seed, seed + seeds))
-        tasks = [f"{round_index}/{part}/{task_seed}" for round_index, part, task_seed in grid]
-        return collect_rows(pool, tasks, listener, cache)
+        with local_pool(self) as this_process:
+            rows = collect_rows(this_process, self._tasks(local_methods, all_seeds, known), listener)
+        rows += collect_rows(pool, self._tasks(pooled_methods, all_seeds, known), listener, cache)
+        return self._in_order([*known_rows, *rows])
+
+    def _tasks(self, names: Collection[str], seeds: range, known: Collection[_RowKey]) -> list[TaskName]:
+        """Return the tasks that compute the missing rows of these methods."""
+        tasks = []
+        for (round_index, methods), seed in itertools.product(enumerate(self.rounds), seeds):
+            names_by_instance = defaultdict(list)
+            for name, method in methods.items():
+                is_missing = [
+                    name in names and (name, method.limit, label, seed) not in known for label, _ in self.instances
+                ]
+                if method.batch_solvers:
+                    tasks += [Task(round_index, first, size, seed, [name]) for first, size in _batches(is_missing)]
+                else:
+                    for index in np.flatnonzero(is_missing).tolist():
+                        names_by_instance[index].append(name)
+
+            tasks += [Task(round_index, index, 1, seed, missing) for index, missing in names_by_instance.items()]
+
+        # Slow and quick tasks alternate, so that the first ones tell how long a chunk will take.
+        return [str(task) for task in sorted(tasks, key=lambda task: task.first)]
+
+    def _in_order(self, rows: Iterable[Row]) -> list[Row]:
+        """Sort rows by round, instance, seed and method."""
+        instance_indices = {label: index for index, (label, _) in enumerate(self.instances)}
+        places = {
+            (name, method.limit): (round_index, method_index)
+            for round_index, methods in enumerate(self.rounds)
+            for method_index, (name, method) in enumerate(methods.items())
+        }
+
+        def position(row: Row) -> tuple[int, ...]:
+            round_index, method_index = places[row.method, row.limit]
+            return round_index, instance_indices[row.instance], row.seed, method_index, row.run
+
+        return sorted(rows, key=position)
+
+
+def _batches(is_missing: Sequence[bool]) -> Iterator[tuple[int, int]]:
+    """Yield the first index and the size of each batch of consecutive missing instances."""
+    groups = itertools.groupby(range(len(is_missing)), lambda index: (is_missing[index], index // BATCH_INSTANCES))
+    for (are_missing, _), group in groups:
+        if are_missing:
+            indices = list(group)
+            yield indices[0], len(indices)
 
 
 def run_methods(
@@ -120,11 +184,7 @@ def run_methods(
     seeds: int = 1,
     processes: int = 1,
 ) -> list[Row]:
-    """Run one round of methods on this machine. `MethodRunner` and its `run` describe the arguments.
-
-    Raises:
-        UserError: several processes on a system that cannot fork.
-    """
+    """Run one round of methods on this machine. `MethodRunner` and its `run` describe the arguments."""
     only_round = {name: method if isinstance(method, Method) else Method([method]) for name, method in methods.items()}
     runner = MethodRunner(problem, list(instances), [only_round])
 

@@ -81,7 +81,7 @@ def run_suite(
 
     n_runs = len(waiting)
     log(f"Runs to do: {n_runs}. Each trains and then tests. The first on a problem also compiles its environment.")
-    with progress_bar(console) as show_progress, engine.pool(job) as pool:
+    with progress_bar(console) as show_progress, engine.pool(job, n_tasks=n_runs) as pool:
         show_progress(_describe(waiting[0]), 0.0)
 
         for results in run_tasks(pool, [str(run) for run in waiting], max_chunk_size=1):

@@ -7,11 +7,10 @@ import pytest
 
 import allocenv
 from allocenv.agents.config import RunConfig, code
-from allocenv.agents.config.code import changed_parts, code_of
+from allocenv.agents.config.code import changed_parts, code_of, named_code
 from allocenv.agents.tuning.run import validate_same_search
 from allocenv.evaluation.inputs.grouping import load_agent_groups
-from allocenv.utils.io import write_atomically
-from allocenv.utils.source_files import folder_fingerprint
+from allocenv.utils.source_files import imported_files
 from tests.support.training import train_briefly
 
 PARTS = """
@@ -47,10 +46,13 @@ def edit_allocenv(monkeypatch):
     """A function that feigns an edit to one of our folders."""
 
     def edit(name):
-        monkeypatch.setattr(
-            code, "folder_fingerprint", lambda folder: "edited" if folder.name == name else folder_fingerprint(folder)
-        )
+        def edited_files(*arguments):
+            files = imported_files(*arguments)
+            return files | {key: file._replace(checksum="edited") for key, file in files.items() if f".{name}." in key}
 
+        monkeypatch.setattr(code, "imported_files", edited_files)
+
+    monkeypatch.setattr(code, "_first_hashes", {})
     return edit
 
 
@@ -88,6 +90,7 @@ def test_a_process_that_has_not_loaded_an_edit_passes_for_neither_version():
     assert in_between not in (old, code_of(config))
 
 
+@pytest.mark.slow
 def test_a_run_of_an_edited_network_is_neither_resumed_nor_pooled_with_new_seeds():
     train_briefly(OWN_NETWORK)
     write_parts(factor=2)
@@ -100,6 +103,7 @@ def test_a_run_of_an_edited_network_is_neither_resumed_nor_pooled_with_new_seeds
     assert [len(seeds) for seeds in load_agent_groups("runs").values()] == [1, 2]
 
 
+@pytest.mark.slow
 def test_after_an_edit_of_allocenv_a_run_still_loads_but_is_not_resumed(edit_allocenv):
     run = train_briefly()
     old_fingerprint = allocenv.load(run).fingerprint
@@ -154,19 +158,24 @@ def test_the_benchmark_refuses_the_stored_scores_of_edited_code(edit_allocenv):
 
 
 @pytest.mark.parametrize(
-    ("old", "new", "counts"),
-    [
-        ("it's one", "another", False),
-        ("Summary.", "Summary.\n\n    More # text.\n    ", False),
-        ("\n", "\r\n\r\n", False),
-        ("#fff", "#000", True),
-        ("+ 1", "- 1", True),
-        ("    return", "return", True),
-    ],
+    "entries", [{"params.objective": "cpu:16"}, {"params.label": "cpu:fast"}, {"init": "cpu:best"}]
 )
-def test_in_our_own_files_only_code_counts(old, new, counts):
-    source = 'def f(x):\n    """Summary."""\n    x.color = "#fff"  # it\'s one\n    return x + 1\n'
-    write_atomically("before/module.py", source)
-    write_atomically("after/module.py", source.replace(old, new))
+def test_a_text_with_a_colon_runs_no_script(entries):
+    Path("cpu.py").write_text("raise SystemExit('cpu.py was run')")
 
-    assert (folder_fingerprint(Path("before")) != folder_fingerprint(Path("after"))) == counts
+    assert named_code(entries, "vm") == {}
+
+
+def test_the_source_of_a_variant_is_code():
+    entries = {"agent_params.ppo_variants": [{"params": {"source": "parts:FACTOR"}}]}
+
+    assert list(named_code(entries, "vm")) == ["parts:FACTOR"]
+
+
+def test_a_run_does_not_depend_on_modules_that_its_agent_does_not_import(edit_allocenv):
+    configs = [RunConfig.load(name) for name in ("task/two_stage", "task/preassign")]
+    recorded = [code_of(config) for config in configs]
+
+    edit_allocenv("preassign")
+
+    assert list(map(changed_parts, recorded, map(code_of, configs))) == [[], ["allocenv.agents"]]

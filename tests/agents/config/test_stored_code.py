@@ -108,6 +108,7 @@ def test_a_model_card_imports_its_module_only_when_it_is_trusted(cli, run):
     assert MARKER.exists()
 
 
+@pytest.mark.slow
 def test_the_command_line_can_trust_a_run(cli):
     name_as_problem("download.extra")
 

@@ -3,6 +3,7 @@
 import pytest
 
 from allocenv.agents.engines.options import EngineOptions
+from tests.support.processes import needs_fork
 
 ADDRESS = ("--address", "127.0.0.1:1")
 
@@ -38,14 +39,14 @@ def test_an_existing_cluster_takes_no_number_of_processes(fails):
 def test_the_local_engine_prepares_a_job_once():
     job = DoublingJob()
 
-    with EngineOptions().pool(job) as pool:
+    with EngineOptions().pool(job, n_tasks=1) as pool:
         assert pool.submit(["a"]).result().results == ["aa"]
         assert pool.n_workers == 1
 
     assert job.n_preparations == 1
 
 
-@pytest.mark.posix("fork")
+@needs_fork
 def test_the_local_engine_reuses_work_that_is_already_prepared():
     job = DoublingJob()
 

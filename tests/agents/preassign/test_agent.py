@@ -214,6 +214,7 @@ def test_problems_without_rounds_are_refused(changes, message, tmp_path):
 # Acting
 
 
+@pytest.mark.slow
 def test_missions_are_decided_alike_alone_and_together(network):
     problem = make_problem("task", **TINY_MISSION, n_abilities=2)
     missions = sample_missions(problem, 3)
@@ -277,6 +278,7 @@ def play(agent, state=None, keeps_state=True, deterministic=True, exploration=0.
     return info["metrics/net"], state
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("n_slots", [SMALL_MISSION["n_slots"], 2])
 def test_a_state_from_an_earlier_episode_of_any_size_changes_nothing(pretrained, n_slots):
     expected, _ = play(pretrained)
@@ -287,6 +289,7 @@ def test_a_state_from_an_earlier_episode_of_any_size_changes_nothing(pretrained,
     assert net_value == expected
 
 
+@pytest.mark.slow
 def test_without_its_state_it_earns_about_as_much(pretrained):
     with_state, _ = play(pretrained)
     without_state, _ = play(pretrained, keeps_state=False)
@@ -313,6 +316,7 @@ def test_the_best_of_many_attempts_has_a_row_of_its_own(pretrained):
     assert objectives["preassign_sampled"] != objectives["preassign"]
 
 
+@pytest.mark.slow
 def test_sampled_episodes_differ(pretrained):
     torch.manual_seed(0)
     first, _ = play(pretrained, deterministic=False)

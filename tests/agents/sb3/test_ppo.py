@@ -58,6 +58,7 @@ def trained_weights(agent):
     return torch.cat([weight.flatten() for weight in agent.weights().values()])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("params", [{}, {"target_kl": 1e-6}, {"algorithm_kwargs": {"clip_range_vf": 0.01}}])
 @pytest.mark.parametrize(
     ("name", "original"), [("two_stage", stable_baselines3.PPO), ("maskable_ppo", sb3_contrib.MaskablePPO)]
@@ -72,6 +73,7 @@ def test_the_update_gives_the_weights_and_the_charts_of_sb3(name, original, para
     assert set(ours.logger.name_to_value) == set(theirs.logger.name_to_value) - {"train/clip_range_vf"}
 
 
+@pytest.mark.slow
 def test_another_loss_changes_nothing_else(tiny_agent):
     control = trained_weights(tiny_agent("two_stage"))
     changed = trained_weights(tiny_agent("two_stage", algorithm=Positive))

@@ -96,6 +96,7 @@ def test_cached_results_are_not_computed_again(tmp_path):
     assert baselines_with(solvers, tmp_path / "cache") == baselines
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", SMALL_PARAMS)
 def test_every_problem_has_reproducible_baselines(name):
     validation = Validation(make_problem(name, **SMALL_PARAMS[name]), 1)

@@ -49,6 +49,7 @@ def sessions_of(run):
 # The run folder
 
 
+@pytest.mark.slow
 def test_a_run_stores_its_config_versions_evaluations_and_checkpoints(tiny, evaluate_fn, tmp_path):
     config = tiny(total_steps=64)
 
@@ -72,6 +73,7 @@ def test_a_run_stores_its_config_versions_evaluations_and_checkpoints(tiny, eval
     assert read_header(result.last).step == 64
 
 
+@pytest.mark.slow
 def test_a_loaded_agent_acts_as_the_trained_one_and_leaves_the_global_generator_alone(tiny, evaluate_fn, tmp_path):
     result = train(tiny(total_steps=32), tmp_path, progress=False, evaluate_fn=evaluate_fn)
     torch.manual_seed(3)
@@ -83,6 +85,7 @@ def test_a_loaded_agent_acts_as_the_trained_one_and_leaves_the_global_generator_
     assert evaluate_fn(agent.policy()) == result.metrics
 
 
+@pytest.mark.slow
 def test_the_weights_of_the_set_network_fit_larger_instances(tiny, larger_problem, tmp_path):
     train(tiny(total_steps=16), tmp_path, progress=False)
     batch = Batch(larger_problem, 2)
@@ -93,6 +96,7 @@ def test_the_weights_of_the_set_network_fit_larger_instances(tiny, larger_proble
     assert policy(batch).shape == (2, 2)
 
 
+@pytest.mark.slow
 def test_the_weights_of_a_fixed_size_network_are_refused_for_larger_instances(tiny, larger_problem, tmp_path):
     train(tiny("sb3_contrib:RecurrentPPO", total_steps=16), tmp_path, progress=False)
 
@@ -115,6 +119,7 @@ def test_a_built_in_agent_is_found_by_its_name():
 # Evaluations and baselines
 
 
+@pytest.mark.slow
 def test_a_training_has_25_evaluations_unless_its_config_says_otherwise(tiny, tmp_path):
     config = RunConfig.load(tiny().to_dict(), {"agent_params": {"n_steps": 2, "batch_size": 4, "n_epochs": 1}})
     config = replace(config, train=replace(config.train, eval_every=None, total_steps=4 * 30))
@@ -137,6 +142,7 @@ def test_evaluations_that_draw_random_numbers_do_not_change_the_training(tiny, e
     assert_same_weights(tmp_path / "with", tmp_path / "without")
 
 
+@pytest.mark.slow
 def test_baselines_that_arrive_late_are_stored_and_do_not_change_the_training(tiny, evaluate_fn, tmp_path):
     def slow_baselines():
         yield Baselines()
@@ -181,6 +187,7 @@ def test_a_failing_baseline_is_reported_and_the_training_finishes(tiny, evaluate
 # Resuming
 
 
+@pytest.mark.slow
 def test_a_finished_run_continues_only_if_given_more_steps(tiny, tmp_path):
     train(tiny(total_steps=32), tmp_path, progress=False)
 
@@ -189,6 +196,7 @@ def test_a_finished_run_continues_only_if_given_more_steps(tiny, tmp_path):
     assert len(sessions_of(tmp_path)) == 2
 
 
+@pytest.mark.slow
 def test_a_run_is_not_resumed_with_another_config(tiny, tmp_path):
     train(tiny(total_steps=16), tmp_path, progress=False)
     other_config = tiny(total_steps=16, learning_rate=1)
@@ -216,6 +224,7 @@ def test_a_run_with_a_damaged_last_checkpoint_resumes_from_the_one_before(tiny, 
     assert_same_weights(damaged.folder, intact.folder)
 
 
+@pytest.mark.slow
 def test_a_run_that_lost_its_checkpoints_restarts_only_on_request(tiny, evaluate_fn, tmp_path):
     config = tiny(total_steps=32)
     train(config, tmp_path, progress=False, evaluate_fn=evaluate_fn)
@@ -228,6 +237,7 @@ def test_a_run_that_lost_its_checkpoints_restarts_only_on_request(tiny, evaluate
     assert train(config, tmp_path, progress=False, resume=False).finished
 
 
+@pytest.mark.slow
 def test_a_run_folder_is_locked_for_as_long_as_it_trains(tiny, tmp_path):
     def start_a_second_training(policy):
         with pytest.raises(InputError, match="another training running in it"):
@@ -238,6 +248,7 @@ def test_a_run_folder_is_locked_for_as_long_as_it_trains(tiny, tmp_path):
     assert train(tiny(total_steps=32), tmp_path, progress=False).finished
 
 
+@pytest.mark.slow
 def test_ctrl_c_finishes_the_iteration_saves_it_and_says_how_to_resume(tiny, tmp_path, monkeypatch, capsys):
     run_iteration = PPOAgent.run_iteration
 
@@ -258,6 +269,7 @@ def test_ctrl_c_finishes_the_iteration_saves_it_and_says_how_to_resume(tiny, tmp
     assert train(tiny(), tmp_path, progress=False).finished
 
 
+@pytest.mark.slow
 def test_a_run_that_stops_before_it_is_validated_again_is_not_loaded_with_its_initial_weights(
     tiny, evaluate_fn, tmp_path, monkeypatch, capsys
 ):

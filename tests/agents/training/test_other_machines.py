@@ -13,6 +13,8 @@ from allocenv.agents.two_stage.agent import TwoStageAgent
 from tests.support.processes import needs_fork
 from tests.support.training import train_briefly
 
+pytestmark = pytest.mark.slow
+
 
 @needs_fork
 def test_a_worker_of_a_multiprocessing_pool_can_train(tmp_path):

@@ -9,6 +9,8 @@ import pytest
 from allocenv.agents.config import RunConfig
 from tests.support.own_files import copy_own_files
 
+pytestmark = pytest.mark.slow
+
 TRAIN = ("train", "packing.toml")
 RUN = Path("runs/packing.Packing/maskable_ppo/tiny")
 
@@ -29,7 +31,6 @@ def card_of(cli, checkpoint):
     return json.loads(Path("out/weights/mine.json").read_text())
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("options", [(), ("--set", "train.eval_every=2"), ("--set", "train.num_threads=1")])
 def test_repeating_a_finished_run_changes_nothing(cli, options):
     before = all_files()

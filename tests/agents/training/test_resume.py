@@ -12,6 +12,8 @@ from allocenv.agents.files.checkpoint import Checkpoints, read_checkpoint, read_
 from allocenv.agents.training.loop import train
 from allocenv.wrappers.sb3 import AllocVecEnv
 
+pytestmark = pytest.mark.slow
+
 TRAIN_AND_DIE = """
 import os, signal, sys, warnings
 warnings.simplefilter("error")
@@ -60,7 +62,6 @@ def assert_same_training_state(first_run, second_run):
     assert are_equal(read_checkpoint(last_checkpoint(first_run)), read_checkpoint(last_checkpoint(second_run)))
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("agent", "moment", "checkpoint_every", "saved_step"),
     [

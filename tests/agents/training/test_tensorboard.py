@@ -61,6 +61,7 @@ def late_baselines(n_polls):
     return lambda: iter([Baselines()] * n_polls + [baselines])
 
 
+@pytest.mark.slow
 def test_a_run_logs_returns_losses_speed_and_pictures_and_shares_a_chart_with_its_baselines(tiny, tmp_path):
     config = tiny(total_steps=64, eval_every=16, figures=True)
     train(config, tmp_path, progress=False, evaluate_fn=constant_objective, baselines={"greedy": {"objective": 0.5}})
@@ -109,6 +110,7 @@ def test_a_run_without_evaluations_shows_the_metrics_of_its_training_episodes(ti
     assert {"final/vm/return", "final/vm/fragment rate, lower is better"} <= metric_tags & set(events.Tags()["scalars"])
 
 
+@pytest.mark.slow
 def test_events_after_the_last_checkpoint_are_dropped_on_resume(tiny, tmp_path, monkeypatch):
     config = tiny(checkpoint_every=32)
     run_iteration = PPOAgent.run_iteration
@@ -151,6 +153,7 @@ def test_new_baselines_replace_all_old_lines(tmp_path):
     assert read_events(tmp_path / "first_fit").Tags()["scalars"] == []
 
 
+@pytest.mark.slow
 def test_every_evaluation_gets_one_score_even_if_the_baselines_are_late_and_the_run_is_resumed(tiny, tmp_path):
     for total_steps in (32, 64):
         config = tiny(total_steps=total_steps, eval_every=16)

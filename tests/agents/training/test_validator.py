@@ -44,6 +44,7 @@ def checkpoint_arrays_of(run):
     return {file.relative_to(run): file.read_bytes() for file in run.glob("checkpoints/*/*.safetensors*")}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("agent", ["maskable_ppo", "two_stage"])
 def test_evaluations_curves_and_checkpoints_are_the_same_in_both_places(agent, tiny, monkeypatch, tmp_path):
     config = tiny(agent, **SETTINGS)
@@ -58,6 +59,7 @@ def test_evaluations_curves_and_checkpoints_are_the_same_in_both_places(agent, t
     assert background.best.name == foreground.best.name
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("num_threads", "steps_here"), [(1, [0, 192]), (2, list(range(0, 193, 32)))])
 def test_all_but_the_first_and_the_last_move_unless_torch_has_threads(
     num_threads, steps_here, tiny, monkeypatch, tmp_path
@@ -70,6 +72,7 @@ def test_all_but_the_first_and_the_last_move_unless_torch_has_threads(
     assert [entry["step"] for entry in evaluations_of(tmp_path) if entry["objective"] == os.getpid()] == steps_here
 
 
+@pytest.mark.slow
 def test_a_users_function_keeps_its_effects(tiny, tmp_path):
     config = tiny(**SETTINGS)
     policies = []
@@ -83,6 +86,7 @@ def test_a_users_function_keeps_its_effects(tiny, tmp_path):
     assert len(policies) == 7
 
 
+@pytest.mark.slow
 def test_a_stop_waits_for_the_running_validation(tiny, tmp_path):
     def stop_at_step_64(agent):
         if agent.steps_done == 64:
@@ -94,6 +98,7 @@ def test_a_stop_waits_for_the_running_validation(tiny, tmp_path):
     assert [entry["step"] for entry in evaluations_of(tmp_path)] == [0, 32, 64]
 
 
+@pytest.mark.slow
 def test_a_crash_during_a_validation_leaves_no_process_and_the_run_resumes_exactly(tiny, tmp_path):
     def crash_after_step_128(agent):
         if agent.steps_done > 128:
@@ -112,6 +117,7 @@ def test_a_crash_during_a_validation_leaves_no_process_and_the_run_resumes_exact
     assert_same_weights(resumed.folder, whole.folder)
 
 
+@pytest.mark.slow
 def test_an_error_in_the_background_ends_the_training(tiny, monkeypatch, tmp_path):
     training_process = os.getpid()
 

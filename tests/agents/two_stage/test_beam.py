@@ -27,6 +27,7 @@ def setting(problem="vm", network="graph"):
     return agent.policy(), agent.problem, agent.problem.validation_instances(8)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("network", ["graph", "tree"])
 @pytest.mark.parametrize("problem_name", PARAMS)
 def test_a_beam_finds_legal_plans_that_are_better_than_one_episode(problem_name, network):

@@ -185,6 +185,7 @@ def test_a_resumed_run_ends_with_the_same_weights(critic, n_steps, tmp_path):
     assert all(whole[name].equal(resumed[name]) for name in whole)
 
 
+@pytest.mark.slow
 def test_tensorboard_shows_the_episodes_and_the_losses(tmp_path):
     result = train(group_config(critic=False), tmp_path, progress=False)
     events = EventAccumulator(str(tmp_path)).Reload()

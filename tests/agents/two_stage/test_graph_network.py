@@ -44,6 +44,7 @@ def _seed_torch():
     torch.manual_seed(0)
 
 
+@pytest.mark.slow
 @given(GRAPHS, st.sampled_from([2, 20]))
 def test_the_stages_are_the_marginal_and_the_conditional_of_all_decisions(graph, spread):
     scores = torch.tensor(spread * graph.choices.features[:, 0], requires_grad=True)
@@ -70,6 +71,7 @@ def test_a_slot_keeps_its_logit_when_an_overwhelming_option_is_excluded():
     assert logits.slots().tolist() == [[0.0]]
 
 
+@pytest.mark.slow
 @settings(max_examples=20)
 @given(GRAPHS)
 def test_the_kernel_gives_the_outputs_and_gradients_of_plain_torch(graph):
@@ -114,6 +116,7 @@ def test_the_critic_respects_the_bound_on_the_return():
     assert values[~has_bound].min() > 50
 
 
+@pytest.mark.slow
 @given(GRAPHS)
 def test_the_rule_of_a_linear_network_takes_its_most_likely_actions(graph):
     network = LinearGraphNetwork(SCHEMA, scale=1000)

@@ -59,6 +59,7 @@ def test_groups_match_the_reference(obs):
             assert grouping.group_size[group] == dict(members)[features]
 
 
+@pytest.mark.slow
 @given(observations())
 def test_a_legal_slot_is_represented_by_the_first_legal_one_that_equals_it(obs):
     for row, representatives in enumerate(representative_slots(obs)):

@@ -72,6 +72,7 @@ def test_the_plan_reaches_the_objective_that_it_states(problem, instance, networ
     assert solution.found_by == "two_stage"
 
 
+@pytest.mark.slow
 def test_more_trajectories_are_never_worse_and_sometimes_better(problem, network):
     solvers = [TwoStageSolver(network, trajectories) for trajectories in (1, 5, 49)]
     instances = [problem.sample_instance(np.random.default_rng(seed)) for seed in range(12)]

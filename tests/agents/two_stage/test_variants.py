@@ -24,6 +24,7 @@ def make_agent(**agent_params):
     return TwoStageAgent(config, config.make_problem(), Logger(folder=None, output_formats=[]))
 
 
+@pytest.mark.slow
 def test_a_variant_trains_the_same_network_when_its_turn_comes():
     agent = make_agent(ppo_variants_start=0.5, ppo_variants_every=2 * ROLLOUT_STEPS)
     (variant,) = agent.variant_agents
@@ -47,6 +48,7 @@ def test_a_variant_follows_the_decay_of_the_entropy_bonus():
     assert agent.variant_agents[0].model.ent_coef == agent.model.ent_coef == pytest.approx(0.07)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("network", ["tree", "graph"])
 def test_training_with_variants_resumes_exactly(network, tmp_path):
     agent = make_agent(network=network)

@@ -41,11 +41,13 @@ def test_graphs_of_other_episodes_are_not_equal():
     assert random_graph([0]) != random_graph([1])
 
 
+@pytest.mark.slow
 @given(SEEDS)
 def test_taken_rows_are_as_if_written_alone(rows):
     assert random_graph(range(6)).take(rows) == random_graph(rows)
 
 
+@pytest.mark.slow
 @given(SEEDS, SEEDS)
 def test_joined_graphs_are_as_if_written_together(first, second):
     assert Graph.concatenate([random_graph(first), random_graph(second)]) == random_graph(first + second)

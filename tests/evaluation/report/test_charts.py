@@ -58,6 +58,7 @@ def curves_of(names, **baselines):
     return CurveGroup("vm", ObjectiveLabel(), curves, baselines)
 
 
+@pytest.mark.slow
 def test_a_method_has_one_colour_in_all_legends_of_a_report(tmp_path):
     evaluations = [SavedEvaluation(results_with(*costs), tmp_path) for costs in [(0.5, 0.6), (0.6, 0.5)]]
     html = render_report(evaluations, [curves_of(["other (unfinished)"], best=0.5)])

@@ -141,6 +141,7 @@ def test_the_report_is_small_and_needs_no_network(report):
     assert "src=" not in without_local_urls
 
 
+@pytest.mark.slow
 def test_the_report_contains_the_results(report):
     html = report.read_text("utf-8")
 

@@ -151,6 +151,7 @@ def test_training_samples_no_instance_of_the_test_set(name):
     assert not trained_on(problem, problem, instances_of(problem, "test"), seed=0)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "test_set", "validation_set"),
     [
@@ -168,6 +169,7 @@ def test_the_sets_for_testing_and_for_tuning_are_disjoint(name, test_set, valida
 STORAGE_RULES = ("lru_p05", "frequency", "cde", "heat")  # they have no role in the planner
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "params"),
     [("storage", {}), ("task", {}), ("task", {"action": "entity"}), ("budget", {}), ("voting", {})],

@@ -69,6 +69,7 @@ def test_a_row_holds_the_methods_own_time():
     assert row.cpu < row.wall
 
 
+@pytest.mark.slow
 @pytest.mark.posix("/proc")
 def test_a_row_holds_the_peak_memory():
     def allocate_320_mb(problem, instance, options):

@@ -34,6 +34,7 @@ def train(task, seed):
 """
 
 
+@pytest.mark.slow
 def test_the_best_rule_scores_1():
     results = allocenv.benchmark(agents={"rule": load_rule("value_per_token")}, tasks="budget")
 
@@ -142,6 +143,7 @@ def test_a_failing_task_leaves_the_others_but_no_ranking():
         results.iqm("mine")
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("small_test_sets")
 def test_an_agent_that_acts_illegally_gets_no_score():
     results = allocenv.benchmark(agents={"illegal": FixedChoice(action=0)}, tasks="voting")
@@ -191,6 +193,7 @@ def test_a_run_keeps_its_weights_but_no_replay_buffer():
         loop.train(RunConfig.load(folder / "config.toml"), folder, progress=False)
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("small_test_sets")
 def test_other_instances_than_those_of_the_anchors_get_no_score(monkeypatch):
     anchors = stored_anchors()["budget"]

@@ -1,9 +1,10 @@
 """The leaderboard knows which of its cells are stale, and says so."""
 
-from dataclasses import replace
+from dataclasses import fields, replace
 
 import pytest
 
+from allocenv.agents.two_stage.agent import TwoStageParams
 from allocenv.evaluation.suite.results import BenchmarkResults
 from allocenv.evaluation.suite.tables import STALE, markdown_results
 from allocenv.evaluation.suite.task import SYNTHETIC
@@ -35,12 +36,14 @@ def test_the_published_marks_and_scores_are_up_to_date():
     assert published.refreshed() == published, "Run python -m benchmarks.leaderboard."
 
 
+@pytest.mark.slow
 def test_a_cell_that_holds_is_neither_repeated_nor_marked(board):
     assert KEY not in board.to_run()
     assert STALE not in table_of(board)
 
 
-@pytest.mark.parametrize("dependency", ["environment", "settings"])
+@pytest.mark.slow
+@pytest.mark.parametrize("dependency", ["environment", "learning_rate", "width"])
 def test_a_stale_cell_is_marked_until_it_is_repeated(board, dependency):
     stale_board = with_earlier(dependency, board)
 
@@ -61,3 +64,11 @@ def test_runs_on_other_anchors_are_scored_again_and_lose_their_curves(board):
 
     assert record.curve
     assert rescored == replace(record, curve=[])
+
+
+def test_defaults_are_stored_too_and_a_new_option_changes_nothing(board):
+    (cell,) = board.cells
+    without_width = {name: value for name, value in cell.depends_on.items() if name != "width"}
+
+    assert {field.name for field in fields(TwoStageParams)} < set(cell.depends_on)
+    assert replace(cell, depends_on=without_width).changes == []

@@ -59,6 +59,7 @@ def test_the_steps_of_a_single_environment_count():
     assert decisions_of(lambda task: play(task.make(), 500), "voting") == 500
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("duplicate", [copy.deepcopy, lambda env: pickle.loads(pickle.dumps(env))])
 def test_the_steps_of_a_copy_count(duplicate):
     def use_task(task):
@@ -77,6 +78,7 @@ def test_environments_that_the_task_has_not_made_count():
     assert decisions_of(use_task, "voting") == 70
 
 
+@pytest.mark.slow
 def test_a_rollout_without_an_environment_counts():
     def use_task(task):
         rollout(task.problem, [task.problem.sample_instance(np.random.default_rng(0))], first_fit, steps=7)
@@ -97,6 +99,7 @@ def test_a_compiled_episode_counts_but_the_way_to_its_first_choice_does_not():
         assert meter.decisions == len(episode.actions)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "context", [pytest.param("fork", marks=pytest.mark.posix("fork")), pytest.param("spawn", marks=pytest.mark.slow)]
 )
@@ -118,6 +121,7 @@ def test_training_that_is_put_off_until_the_test_counts():
     assert enter(lambda task, seed: LateLearner(), "voting").records[0].decisions == 50
 
 
+@pytest.mark.slow
 def test_an_environment_that_cannot_be_counted_is_refused():
     sent_tasks = []
     decisions_of(lambda task: sent_tasks.append(pickle.dumps(task)), "budget")
@@ -150,6 +154,7 @@ def test_an_entry_that_is_a_tenth_over_its_budget_is_the_last_to_be_ranked(n_dec
     assert ("entry is not ranked: it took more decisions than the budget allows" in str(results)) != is_ranked
 
 
+@pytest.mark.slow
 def test_an_entry_without_any_counted_decision_is_listed_apart():
     results = allocenv.benchmark(
         {"pretrained": lambda task, seed: "value_per_token", "random": "random"}, tasks="budget", seeds=1
@@ -160,6 +165,7 @@ def test_an_entry_without_any_counted_decision_is_listed_apart():
     assert "* pretrained came trained" in str(results)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("task_name", ["vm-chunks", "budget"])
 def test_an_entry_that_trains_on_test_instances_is_refused(task_name):
     def train(task, seed):
@@ -190,6 +196,7 @@ def test_a_trained_agent_cannot_bring_another_observation_than_the_task_has(monk
     assert_is_refused(results, SYNTHETIC, "needs observation=full, but the task has observation=plain")
 
 
+@pytest.mark.slow
 def test_no_other_method_of_an_agent_is_shown_the_test():
     class Curious(FixedChoice):
         def was_trained_on(self, problem, instances):
@@ -213,6 +220,7 @@ def test_an_agent_is_never_shown_an_episode_that_has_ended(task_name):
     assert not enter(train, task_name).failures
 
 
+@pytest.mark.slow
 def test_an_agent_is_told_when_its_episodes_start():
     starts = []
 

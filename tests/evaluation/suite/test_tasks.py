@@ -78,6 +78,7 @@ def test_a_test_set_is_large_enough_to_carry_a_claim(task, leaderboard):
     assert records
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("task", "track"), EACH_TEST_SET)
 def test_the_anchors_were_measured_on_these_instances(task, track):
     problem, instances = replace(task.test_sets[track], size=N_PROBES).load(task.problem)
@@ -88,6 +89,7 @@ def test_the_anchors_were_measured_on_these_instances(task, track):
     np.testing.assert_allclose(objectives, expected, rtol=1e-6)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("task", "track"), EACH_TEST_SET)
 def test_the_anchors_were_measured_with_this_rule(task, track):
     problem, instances = replace(task.test_sets[track], size=N_RULE_PROBES).load(task.problem)

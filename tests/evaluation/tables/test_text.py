@@ -359,6 +359,7 @@ def test_a_rule_that_its_limit_has_stopped_is_marked_but_a_search_is_not():
     assert "Searches get 0.5 s of counted work per instance." in words_of(results)
 
 
+@pytest.mark.slow
 def test_the_terminal_has_four_lines_of_notes_and_the_markdown_has_all():
     notes = [f"This is note {number} of too many." for number in range(20)]
     details = {"notes": [*notes, "Caution: the last."], "reused": ["greedy", "rule"], "has_more_instances": True}

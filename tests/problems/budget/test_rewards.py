@@ -27,6 +27,7 @@ def outcomes(rng, group_size):
     return rng.random((N_GROUPS, group_size)) < rng.beta(0.3, 0.2, (N_GROUPS, 1))
 
 
+@pytest.mark.slow
 @given(
     st.lists(st.tuples(st.integers(0, 12), st.integers(1, 12)), min_size=1, max_size=6),
     st.sampled_from([(0.0, 1.0), (-1.0, 1.0), (0.5, 1.5), (0.0, 100.0), (0.1, 0.2), (0.0, 1e-20), (1e9, 1e9 + 1)]),

@@ -10,6 +10,8 @@ from benchmarks.tiny_grpo.arithmetic import END_TOKEN, PROMPT_LENGTH, answer_mas
 from benchmarks.tiny_grpo.attention import HEAD_WIDTH, N_HEADS
 from benchmarks.tiny_grpo.model import Transformer
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture(scope="module")
 def splits():
@@ -42,7 +44,6 @@ def plain_log_probabilities(model, prompts, completions):
     return (token_log_probs * torch.from_numpy(answer_mask(completions))).sum(dim=1)
 
 
-@pytest.mark.slow
 def test_the_prefix_tree_gives_the_probabilities_and_gradients_of_a_plain_transformer(model, splits):
     rng = np.random.default_rng(0)
     prompts = np.repeat(splits.train.prompts[::150], 4, axis=0)

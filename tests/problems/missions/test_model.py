@@ -85,6 +85,7 @@ def test_solvers_may_serve_a_task_that_is_not_offered():
     assert set(np.flatnonzero(batch.state.schedule.team[0, task])) == twin.default_team(task).members
 
 
+@pytest.mark.slow
 def test_no_episode_earns_more_than_its_bound_and_some_reach_it():
     margins = []
     for seed in range(100):

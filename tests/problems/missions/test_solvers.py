@@ -19,6 +19,7 @@ def solve(name, problem, instance, seconds=1.0):
     return solvers_of(problem)[name].solver(problem, instance, SolverOptions(seconds, np.random.default_rng(0)))
 
 
+@pytest.mark.slow
 def test_the_search_scores_an_episode_as_the_environment_does_and_never_makes_it_worse():
     n_unchanged = 0
     for seed in range(80):
@@ -45,6 +46,7 @@ def test_the_search_keeps_a_start_that_is_better_than_its_own():
     assert anneal(routing, 60.0, seed=1, max_iterations=0, start=good_schedule).schedule.routes == good_schedule.routes
 
 
+@pytest.mark.slow
 def test_sampling_improves_on_the_networks_episode_unless_the_temperature_is_near_zero():
     problem = Missions(preset="heteromrta")
     missions = [problem.sample_instance(np.random.default_rng(seed)) for seed in range(3)]

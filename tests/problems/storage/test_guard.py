@@ -34,6 +34,7 @@ def slowdown(trace, policy, **params):
     return episode.metrics["mean_latency_us"] / baseline.metrics["mean_latency_us"]
 
 
+@pytest.mark.slow
 @settings(max_examples=25, deadline=None)
 @given(
     devices=st.sampled_from(("H,M", "H,L", "H,M,L_SSD", "H,M,L_SSD,L")),

@@ -193,6 +193,7 @@ def test_training_and_validation_never_touch_the_half_that_the_test_measures(epi
     assert problem.overlap(test, Window(test.trace, 150, 250))
 
 
+@pytest.mark.slow
 def test_the_default_training_mixes_workloads_and_reaches_the_measured_half():
     problem = Storage()
     windows = [problem.sample_instance(np.random.default_rng(seed)) for seed in range(50)]

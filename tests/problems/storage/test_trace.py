@@ -41,6 +41,7 @@ def distinct_pages(requests):
     return sorted({page for request in requests for page in touched_pages(request)})
 
 
+@pytest.mark.slow
 @given(requests=random_requests)
 def test_pages_are_numbered_by_volume_and_address(requests):
     number_of = {page: number for number, page in enumerate(distinct_pages(requests))}
@@ -51,6 +52,7 @@ def test_pages_are_numbered_by_volume_and_address(requests):
         assert [number_of[page] for page in touched_pages(request)] == list(range(first_page, first_page + n_pages))
 
 
+@pytest.mark.slow
 @given(requests=random_requests)
 def test_addresses_are_adjacent_only_for_neighbours_on_the_same_volume(requests):
     are_neighbours = [

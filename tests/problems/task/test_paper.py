@@ -12,6 +12,8 @@ from allocenv.problems.task.state import CLOSED, NO_SLOT
 from tests.reference.task_paper_reference import N_SLOTS, ElectricTwin, GridTwin
 from tests.support.task_rules import earned_by_rule, sample_missions
 
+pytestmark = pytest.mark.slow
+
 N_TASKS = 30
 N_AREAS = 20
 NEED_RANGES = ((10, 80),) * 3

@@ -159,6 +159,7 @@ def test_the_pretrained_network_beats_the_patience_rule():
     assert verdicts["two_stage"] == "better"
 
 
+@pytest.mark.slow
 def test_the_linear_policy_earns_as_much_by_teams_as_by_entities_on_small_fleets():
     problem = TaskAllocation(n_entities=20, n_slots=3)
     missions = sample_missions(problem, 100)

@@ -91,6 +91,7 @@ def test_a_plan_moves_vms_only_from_the_fullest_machine_to_the_emptiest(uneven_c
     assert moves[0].reason == "evens out the load of pm0 and pm1"
 
 
+@pytest.mark.slow
 def test_a_second_plan_leaves_the_remaining_differences_alone(uneven_cluster):
     balanced = uneven_cluster.after_moves(plan_snapshot(uneven_cluster, "balance", seconds=0.3).moves)
     assert not plan_snapshot(balanced, "balance", seconds=0.3).document.moves

@@ -133,6 +133,7 @@ def test_gpu_clusters_keep_their_capacities_and_fit_the_state(source, n_pms):
     assert all((cluster.used <= cluster.capacity).all() for cluster in clusters)
 
 
+@pytest.mark.slow
 def test_in_gridlocked_clusters_most_gains_need_a_look_ahead():
     options = {"source": "gridlocked", "n_pms": 40, "max_moves": 12, "objective": "gpu:1"}
     rows = allocenv.evaluate("vm", against="greedy,look_ahead", **options).rows

@@ -104,6 +104,7 @@ def test_a_figure_is_drawn_for_any_cluster_size(n_pms, objective):
     assert picture.std() > 10  # it is not blank
 
 
+@pytest.mark.slow
 def test_a_move_changes_the_figure_and_its_headline():
     cluster = small_cluster()
     rules = VMRescheduling.on(cluster, objective="cpu:8").rules

@@ -208,6 +208,7 @@ def test_tasks_do_not_wait_for_a_delayed_entity_while_another_is_free(work, now,
     assert "more changes" not in str(result)
 
 
+@pytest.mark.slow
 def test_a_far_shorter_day_is_named_with_an_option_that_gives_it(tmp_path):
     mission = read_case("day")
     mission["entities"] += [{"id": name, "x": 0, "y": 0} for name in ("r3", "r4")]

@@ -81,18 +81,21 @@ def reasons(plan):
     return {entry["task"]: entry["reason"] for entry in plan["unserved"]}
 
 
+@pytest.mark.slow
 def test_a_day_of_technicians_is_short(tmp_path):
     plan, _ = checked_plan(town(), tmp_path, 1.0)
     assert len(plan["tasks"]) == 8
     assert plan["makespan"] < 430
 
 
+@pytest.mark.slow
 def test_a_required_entity_is_in_the_team(tmp_path):
     plan, _ = checked_plan(town(task={"panel": {"entity": "Ben"}, "office": {"entity": ["Ben", "Eve"]}}), tmp_path)
     assert teams(plan)["panel"] == {"Ben"}
     assert teams(plan)["office"] >= {"Ben", "Eve"}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("mission", "served"),
     [
@@ -274,6 +277,7 @@ def test_the_reason_for_an_unserved_task_suggests_remedies(tmp_path):
     )
 
 
+@pytest.mark.slow
 def test_replanning_keeps_started_work_and_spares_the_absent(tmp_path):
     mission = town(return_home=True)
     before, _ = checked_plan(mission, tmp_path, 0.5)
@@ -297,6 +301,7 @@ def test_replanning_keeps_started_work_and_spares_the_absent(tmp_path):
             assert absent_entity not in teams(after)[entry["task"]]
 
 
+@pytest.mark.slow
 def test_replanning_an_unchanged_day_changes_nothing(tmp_path):
     before, _ = checked_plan(town(return_home=True), tmp_path, 0.5)
     (tmp_path / "plan.json").write_text(json.dumps(before))
@@ -488,6 +493,7 @@ def test_plans_of_any_mission_are_legal_and_leave_out_nothing_that_fits(tmp_path
     checked_plan(drawn_mission(np.random.default_rng(seed), 8, 20), tmp_path_factory.mktemp("m"), 0.02)
 
 
+@pytest.mark.slow
 @settings(max_examples=15)
 @given(st.integers(0, 2**32))
 def test_no_plan_of_a_tiny_mission_is_worth_more(tmp_path_factory, seed):

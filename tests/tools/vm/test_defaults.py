@@ -148,6 +148,7 @@ def test_each_cluster_of_hosts_has_its_own_ratio_which_only_a_drain_raises():
     assert plan.emptied == ("db1",)
 
 
+@pytest.mark.slow
 def test_measured_load_limits_a_plan_whatever_the_ratio():
     plan = plan_snapshot(read_cluster(CASES / "rv_two_clusters", overcommit=10), seconds=0.3).document
     assert [name[:-1] for name in plan.emptied] == ["desk"]

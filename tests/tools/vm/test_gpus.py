@@ -29,6 +29,7 @@ def snapshot_with(folder, *items):
     return file
 
 
+@pytest.mark.slow
 def test_fill_moves_the_pods_that_take_the_cores_of_idle_gpus(tmp_path):
     plan = plan_for(STRANDED, objective="fill", out=tmp_path)
 
@@ -95,6 +96,7 @@ def test_a_cluster_without_gpus_gets_no_line_about_them():
     assert "GPU" not in str(plan_for(CASES / "repair_blocks_drain.json", drain="n1"))
 
 
+@pytest.mark.slow
 def test_a_pod_keeps_its_model_of_gpu_and_the_report_tells_what_another_would_gain(tmp_path):
     file = CASES / "gpu_model.json"
     plan = plan_for(file, objective="fill")
@@ -146,6 +148,7 @@ def test_no_pod_changes_its_model_to_make_room_for_a_pending_one(tmp_path):
     assert plan_for(file, allow="gpu-models").is_complete
 
 
+@pytest.mark.slow
 def test_pods_of_openb_keep_their_model():
     """The only other node with GPUs has another model. No pod uses its last GPU yet."""
     staying_pods = plan_for(DATA / "vm" / "openb", drain="n1").document.drain["n1"]

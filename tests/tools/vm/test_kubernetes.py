@@ -187,6 +187,7 @@ def test_allow_lets_pods_with_local_volumes_move(volumes: Json, switch: str) -> 
     assert len(plan_for(*items, allow=(switch,)).emptied) == 1
 
 
+@pytest.mark.slow
 def test_a_check_uses_the_allow_options_of_the_plan(tmp_path: Path) -> None:
     volume = {"volumes": [{"name": "v", "emptyDir": {}}]}
     (tmp_path / "x.json").write_text(json.dumps(cluster(A, B, pod("x-1", "a", spec=volume))))
@@ -224,6 +225,7 @@ def test_a_move_is_done_only_if_a_new_pod_of_the_same_controller_is_on_its_targe
     assert verdict(pod("y-1", None, "2"))[0] == VM_ELSEWHERE  # pods of a StatefulSet keep their names
 
 
+@pytest.mark.slow
 def test_a_plan_for_another_cluster_is_not_checked(tmp_path: Path) -> None:
     (tmp_path / "x.json").write_text(json.dumps(cluster(A, B, pod("x-1", "a"))))
     (tmp_path / "other.json").write_text(json.dumps(cluster(C, pod("z-1", "c"))))
@@ -374,6 +376,7 @@ def test_the_limit_of_moves_is_named_where_it_leaves_a_pod_waiting() -> None:
     assert pending_pods[1].pm is not None
 
 
+@pytest.mark.slow
 def test_a_drain_that_leaves_a_pod_is_incomplete(tmp_path: Path) -> None:
     held = pod("x-1", "a", owner=None)
     (tmp_path / "k.json").write_text(json.dumps(cluster(A, B, held, pod("y-1", "b"))))

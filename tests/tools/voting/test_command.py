@@ -38,6 +38,7 @@ def read_lines(path):
     return [json.loads(line) for line in path.read_text().splitlines()]
 
 
+@pytest.mark.slow
 def test_the_command_sends_the_settings_and_writes_the_answers(cli, tmp_path):
     requests = []
 

@@ -151,6 +151,7 @@ def test_the_log_of_another_run_is_refused_and_left_unchanged(log):
     assert log.read_text() == "my notes"
 
 
+@pytest.mark.slow
 def test_the_log_is_an_instance_for_training_and_evaluation(log, tmp_path):
     allocenv.vote([Question(text, reference="yes") for text in QUESTIONS], Model(), 3000, log, rule="self_consistency")
 

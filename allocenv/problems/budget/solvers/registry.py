@@ -2,7 +2,7 @@
 
 from functools import partial
 
-from allocenv.core.solving.rollout import PolicySolver
+from allocenv.core.solving.rollout import PolicySolver, policy_spec
 from allocenv.core.solving.solver import SolverSpec
 from allocenv.problems.budget.problem import MAX_GROUP, Budget
 from allocenv.problems.budget.solvers.greso import TUNED_GRESO, Greso
@@ -29,7 +29,7 @@ UNEQUAL_GROUP_RULES = {"knapsack_rl": knapsack_rl, "gvm": gvm}
 
 def solvers_for(problem: Budget) -> dict[str, SolverSpec]:
     """Return the solvers by name. Each baseline gets the group sizes that it needs, whatever `max_group` is."""
-    solvers = {RULE_NAME: SolverSpec(PolicySolver(lambda problem, rng: TUNED_RULE, RULE_NAME), role="quick")}
+    solvers = {RULE_NAME: policy_spec(TUNED_RULE, RULE_NAME)}
 
     for name, size in EQUAL_GROUP_SIZES.items():
         solvers[name] = _planned(name, partial(equal_groups, size), max(size, problem.max_group))

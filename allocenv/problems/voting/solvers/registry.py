@@ -2,7 +2,7 @@
 
 from functools import partial
 
-from allocenv.core.solving.rollout import Policy, PolicySolver
+from allocenv.core.solving.rollout import Policy, policy_spec
 from allocenv.core.solving.solver import ORACLE, SolverSpec
 from allocenv.problems.voting.problem import Voting
 from allocenv.problems.voting.solvers import rules
@@ -27,9 +27,7 @@ def policies_for(problem: Voting) -> dict[str, Policy]:
 
 def solvers_for(problem: Voting) -> dict[str, SolverSpec]:
     """Return the solvers by name."""
-    return {name: _solver_spec(name) for name in policies_for(problem)}
-
-
-def _solver_spec(name: str) -> SolverSpec:
-    solver = PolicySolver(lambda problem, rng: policies_for(problem)[name], name)
-    return SolverSpec(solver, role="none" if name.startswith(ORACLE) else "quick")
+    return {
+        name: policy_spec(policy, name, role="none" if name.startswith(ORACLE) else "quick")
+        for name, policy in policies_for(problem).items()
+    }

@@ -73,6 +73,7 @@ def test_kernels_get_arrays_of_the_same_type_for_any_number_of_tasks(n_tasks):
         assert array.flags.c_contiguous
 
 
+@pytest.mark.slow
 @settings(max_examples=60)
 @given(SEEDS)
 def test_an_event_simulation_gives_the_routes_the_same_times(seed):
@@ -104,6 +105,7 @@ def test_a_task_that_the_fleet_cannot_cover_is_left_out():
     assert np.isinf(schedule.start).tolist() == [False, True]
 
 
+@pytest.mark.slow
 @settings(max_examples=20)
 @given(SEEDS)
 @example(3227)  # ends later to save travel

@@ -16,6 +16,8 @@ from tests.reference.storage_best_placement import least_latency
 from tests.support.storage_systems import FAST_DEVICE, SLOW_DEVICE, simulate, two_devices
 from tests.support.storage_traces import READ, WRITE, trace_of, trace_of_requests
 
+pytestmark = pytest.mark.slow
+
 
 def belady(trace, min_uses=1):
     return Belady(future_of(trace), min_uses=min_uses)

@@ -1,9 +1,13 @@
 """Cold-data eviction, a baseline of Sibyl's comparison."""
 
+import pytest
+
 from allocenv.problems.storage.simulator.simulation import Simulation
 from allocenv.problems.storage.solvers.cde import CDE
 from tests.support.storage_systems import two_devices
 from tests.support.storage_traces import READ, WRITE, trace_of_requests
+
+pytestmark = pytest.mark.slow
 
 FAST = 0
 SLOW = 1

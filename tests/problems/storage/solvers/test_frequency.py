@@ -1,6 +1,7 @@
 """The baseline rule `frequency`."""
 
 import numpy as np
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -13,6 +14,8 @@ from allocenv.problems.storage.solvers.frequency import FrequencyReplayer, Setti
 from allocenv.problems.storage.solvers.registry import POLICIES
 from tests.reference.storage_frequency_reference import admits, choose_victims
 from tests.support.storage_traces import slow_twin, trace_of
+
+pytestmark = pytest.mark.slow
 
 N_REQUESTS = 60
 

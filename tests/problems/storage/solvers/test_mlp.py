@@ -37,6 +37,7 @@ def test_outputs_and_gradients_match_autograd(sizes):
     assert np.allclose(network.gradient, torch_weights.grad.numpy(), atol=1e-9)
 
 
+@pytest.mark.slow
 def test_adam_matches_torch():
     learning_rate = 0.01
     rng = np.random.default_rng(0)

@@ -13,6 +13,8 @@ from tests.reference.cache_reference import SlowS3Fifo
 from tests.support.storage_systems import FAST_DEVICE, SLOW_DEVICE, simulate, two_devices
 from tests.support.storage_traces import READ, WRITE, trace_of, trace_of_requests
 
+pytestmark = pytest.mark.slow
+
 N_PAGES = 14
 
 

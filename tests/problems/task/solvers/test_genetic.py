@@ -16,6 +16,8 @@ from allocenv.problems.task.solvers.genetic import GeneticPolicy, evolve_assignm
 from allocenv.problems.task.state import NO_TASK
 from tests.support.task_rules import earned_by_policy
 
+pytestmark = pytest.mark.slow
+
 TOLERANCE = 1e-9
 
 evolve_briefly = partial(evolve_assignment, population=40, generations=60)

@@ -7,6 +7,8 @@ from allocenv.core.solving.solver import SolverOptions
 from allocenv.problems.registry import solvers_of
 from allocenv.problems.task.problem import TaskAllocation
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.mark.wall_clock
 def test_patience_beats_greedy_even_without_time_to_tune():

@@ -115,6 +115,7 @@ JSON_VALUES = st.recursive(
 )
 
 
+@pytest.mark.slow
 @settings(max_examples=100)
 @given(name=st.sampled_from(["bytedance", "kubernetes", "plan"]), data=st.binary(max_size=60))
 def test_random_bytes_are_refused(tmp_path_factory: pytest.TempPathFactory, name: str, data: bytes) -> None:

@@ -37,6 +37,7 @@ def test_it_is_not_offered_for_objectives_that_it_ignores(objective):
     assert "look_ahead" not in solvers_of(VMRescheduling(n_pms=6, objective=objective))
 
 
+@pytest.mark.slow
 def test_ruin_and_recreate_improves_its_plans_for_gpus():
     problem = VMRescheduling("gridlocked", n_pms=40, max_moves=12, objective="gpu:1")
     solvers = solvers_of(problem)

@@ -60,6 +60,7 @@ def test_the_index_prefers_close_votes_then_few_and_short_samples():
     assert (np.diff(priorities) < 0).all()
 
 
+@pytest.mark.slow
 @settings(max_examples=40)
 @given(instance=instances(max_questions=3, max_samples=3), price=st.sampled_from([0.0, 0.4]))
 def test_no_plan_beats_the_exact_oracle(instance, price):
@@ -75,6 +76,7 @@ def test_no_plan_beats_the_exact_oracle(instance, price):
     assert rollout(problem, [instance], oracle_exact)[0].cost == pytest.approx(min(costs))
 
 
+@pytest.mark.slow
 @settings(max_examples=25)
 @given(batch=st.lists(instances(), min_size=2, max_size=2))
 def test_the_replay_equals_the_environment(batch):

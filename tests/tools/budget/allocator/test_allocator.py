@@ -31,6 +31,7 @@ def train(allocator, rates, n_steps, n_groups=20, lengths=None, reward_of=np.asa
 # Choosing
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("agent", [None, AGENT])
 def test_it_finds_the_prompts_with_both_outcomes(agent):
     batches = train(Allocator(len(RATES), agent=agent), RATES, 100, n_groups=25)
@@ -56,6 +57,7 @@ def test_it_chooses_by_source_if_no_prompt_returns():
     assert (rates[batches[10:]] == 0.5).mean() > 0.85
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("agent", [None, AGENT])
 def test_no_source_starves_however_small_or_hopeless(agent):
     sources = np.array(["useful"] * 490 + ["hopeless"] * 100 + ["tiny"] * 10)
@@ -114,6 +116,7 @@ def mixed_shares(allocator, rates, passes, lengths=None, candidates=None):
     return np.reshape(shares, (passes, 16)).mean(axis=1)
 
 
+@pytest.mark.slow
 @pytest.mark.filterwarnings("error")
 def test_after_30_passes_it_has_twice_as_many_gradients_as_shuffling():
     shares = mixed_shares(Allocator(600), RATES, passes=30)
@@ -135,6 +138,7 @@ def test_it_keeps_up_with_shuffling_if_nearly_all_prompts_are_useful():
     assert shares.min() > 0.65  # shuffling has 0.675, and the standard error is 0.008
 
 
+@pytest.mark.slow
 def test_a_run_is_long_if_its_candidates_are_a_small_part_of_the_data_set():
     shares = mixed_shares(Allocator(60_000), RATES, passes=20, candidates=np.arange(600))
     assert shares[-5:].mean() > 0.5
@@ -203,6 +207,7 @@ def share_of_open_prompts(reward_of, seed=0, **options):
     return (np.array(batches) < 10).mean()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("penalty", [1e-9, 1e-6, 1e-4])
 def test_a_length_penalty_does_not_make_solved_prompts_look_informative(penalty):
     for seed in range(5):  # with some, the first batches have only solved prompts

@@ -26,6 +26,7 @@ def renamed(case, old, new, folder, count=-1):
     return path
 
 
+@pytest.mark.slow
 def test_questions_with_the_same_text_are_distinguished_by_their_answers(tmp_path):
     prompts, report = plan_case("same_text_other_picture.jsonl", tmp_path)
     same_text = [prompt for prompt in prompts if "marked side" in prompt["prompt_id"]]
@@ -41,6 +42,7 @@ def test_merged_groups_are_reported_if_no_column_distinguishes_them(tmp_path):
     assert "If different questions share a text" in note
 
 
+@pytest.mark.slow
 def test_length_penalties_are_not_taken_for_success(tmp_path):
     prompts, report = plan_case("overlong_penalty.jsonl", tmp_path)
 

@@ -47,6 +47,7 @@ def test_the_parameters_of_a_disk_are_recovered(tmp_path):
     assert fit.max_p99_error < MAX_P99_ERROR
 
 
+@pytest.mark.slow
 def test_a_disk_is_found_if_its_sequential_jobs_have_another_block_size(tmp_path):
     parts = {
         "random": {"sizes": (4, 64), "modes": ALL_MODES[2:]},

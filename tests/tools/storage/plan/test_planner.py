@@ -172,6 +172,7 @@ def test_every_setting_has_commands_and_a_rule_of_its_own(stack):
     assert setting_commands(STACKS[stack].default)
 
 
+@pytest.mark.slow
 def test_without_reuse_the_cache_is_switched_off_or_harmless():
     scan = trace_of(np.arange(3000), write=np.arange(3000) % 2 == 0)
     for stack in STACKS.values():

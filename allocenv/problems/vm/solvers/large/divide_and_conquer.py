@@ -31,7 +31,7 @@ from allocenv.problems.vm.solvers.actions import actions_of, moves_of
 from allocenv.problems.vm.solvers.large.division import Divider, Part, chains_of, indices_by_label
 from allocenv.problems.vm.solvers.large.reunion import RatedMoves, best_moves, rate_moves
 from allocenv.utils.errors import UserError, is_bug, one_line
-from allocenv.utils.process import Background, RemoteTracebackError, may_fork_unasked
+from allocenv.utils.process import Background, RemoteTracebackError, can_fork
 
 PMS_PER_PART = 250
 MIN_MOVES_PER_PART = 25  # with fewer, a part could not afford the chains that take several moves
@@ -230,8 +230,8 @@ class _Rounds:
         outcomes = self._solve_in_turn(jobs[:1])  # this loads the kernels, which the other processes then inherit
         jobs = jobs[1:]
 
-        can_fork = may_fork_unasked() and not clock.is_counted()  # the counted clock does not see other processes
-        n_workers = max(min(self.options.workers, len(jobs) // MIN_PARTS_PER_WORKER), 1) if can_fork else 1
+        may_fork = can_fork() and not clock.is_counted()  # the counted clock does not see other processes
+        n_workers = max(min(self.options.workers, len(jobs) // MIN_PARTS_PER_WORKER), 1) if may_fork else 1
         own_jobs, *other_shares = (jobs[worker::n_workers] for worker in range(n_workers))
 
         with ExitStack() as stack:

@@ -264,6 +264,7 @@ def test_a_model_that_runs_out_of_time_proves_nothing():
     assert result.counts is not None or result.bound == np.inf
 
 
+@pytest.mark.slow
 def test_the_solver_stops_near_its_time_limit():
     cluster = calibrated_cluster(100, np.random.default_rng(0))
 

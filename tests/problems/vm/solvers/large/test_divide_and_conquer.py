@@ -28,6 +28,8 @@ from tests.reference import vm_reference as reference
 from tests.support.processes import needs_fork
 from tests.support.vm_examples import CORE, random_cluster
 
+pytestmark = pytest.mark.slow
+
 GREEDY = SOLVERS["greedy"].solver
 NO_MOVES = np.zeros((0, 3), np.int32)
 
@@ -85,7 +87,6 @@ def constrained_cluster(rng):
     )
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("objective", ["cpu:16", "cpu:8 + empty", "balance", "pending"])
 @settings(max_examples=40)
 @given(
