@@ -92,7 +92,7 @@ def wait_for_resources(bundles: list[dict[str, float]], purpose: str) -> None:
         ray.util.remove_placement_group(group)
 
 
-def _modules_of_subclasses(base: type) -> Iterator[str]:
+def _modules_of_subclasses(base: type[object]) -> Iterator[str]:
     for subclass in base.__subclasses__():
         yield subclass.__module__
         yield from _modules_of_subclasses(subclass)
