@@ -152,7 +152,7 @@ class _Portfolio:
         self.workers = workers
         self.listener = listener
 
-        self.start_time = clock.now()
+        self.start_time = clock.tick()
         self.lock = threading.Lock()
         self.proven = threading.Event()
         self.failures: dict[str, str] = {}  # solver -> reason
@@ -183,7 +183,7 @@ class _Portfolio:
             self._search(self._seconds_left())
 
         # An interrupt moves the clock far forward, so cap the duration.
-        self.result.seconds = min(clock.now() - self.start_time, self.time_limit)
+        self.result.seconds = min(clock.tick() - self.start_time, self.time_limit)
         self._validate_result()
         return self.result
 
@@ -294,7 +294,7 @@ class _Portfolio:
 
         cost = float(replayed.costs[-1])
         rank = (float(replayed.cut_off), *self.problem.sort_key(replayed.costs, replayed.rewards))  # finished first
-        elapsed = clock.now() - self.start_time
+        elapsed = clock.tick() - self.start_time
 
         with self.lock:
             improves = rank < self.best_rank and not np.allclose(rank, self.best_rank, rtol=0.0, atol=RANK_TOLERANCE)

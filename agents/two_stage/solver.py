@@ -41,7 +41,7 @@ class TwoStageSolver:
         self.temperature = temperature
 
     def __call__(self, problem: Problem, instance: Instance, options: SolverOptions) -> Solution:
-        start_time = clock.now()
+        start_time = clock.tick()
         seconds_per_row = row_seconds(self.network, problem, instance)
 
         def should_stop(n_rows: int = 1, must_finish: bool = False) -> bool:
@@ -51,7 +51,7 @@ class TwoStageSolver:
         # As in `PolicySolver`, a partial plan may be invalid. And the best of many episodes needs at least a whole one.
         must_finish = clock.is_counted() and (not problem.may_stop or self.trajectories is None)
         best = best_trajectory(self.network, problem, instance, 1, None, partial(should_stop, 1, must_finish))
-        episode_seconds = max(clock.now() - start_time, SECONDS_PER_STEP)
+        episode_seconds = max(clock.tick() - start_time, SECONDS_PER_STEP)
 
         n_tried = 1
         while not should_stop() and (self.trajectories is None or n_tried < self.trajectories):
@@ -69,7 +69,7 @@ class TwoStageSolver:
 
         if options.start is not None and options.start.objective <= best.objective:
             return options.start
-        return Solution(best.actions, best.objective, found_by=self.name, seconds=clock.now() - start_time)
+        return Solution(best.actions, best.objective, found_by=self.name, seconds=clock.tick() - start_time)
 
 
 def row_seconds(network: AnyDecodable, problem: Problem, instance: Instance) -> float:

@@ -168,12 +168,13 @@ def local_pool(work: Work, processes: int = 1, is_lazy: bool = False) -> Iterato
     pool = LocalPool(work, processes, is_lazy)
     try:
         yield pool
-    except BrokenProcessPool:
-        raise ArgumentError("A worker process died (out of memory?). Start again, with fewer `processes`.") from None
-    except BaseException:
+    except BaseException as error:
         for pid in pool.pids:
             with suppress(psutil.NoSuchProcess):
                 psutil.Process(pid).kill()  # or each would first finish the chunks that it has been given
+
+        if isinstance(error, BrokenProcessPool):
+            raise ArgumentError("A worker process died (out of memory?). Try fewer `processes`.") from None
         raise
     finally:
         if pool.executor is not None:

@@ -1,9 +1,11 @@
 """Replaying a plan in the environment, which is the sole authority on its legality and its objective."""
 
+from collections.abc import Sequence
 from typing import NamedTuple
 
 import numpy as np
 
+from allocenv.core.arrays import take_rows
 from allocenv.core.batch import Batch
 from allocenv.core.problem.base import Problem
 from allocenv.core.solving import clock
@@ -68,6 +70,36 @@ def replay(problem: Problem, instance: Instance, actions: IntArray) -> Replay:
     return Replay(costs, rewards, illegal, metrics, refused, cut_off=truncated and not complete, state=batch.state)
 
 
+def replay_together(problem: Problem, instances: Sequence[Instance], plans: Sequence[IntArray]) -> list[Replay]:
+    """Replay one plan [n, 2] on each instance, side by side. A valid plan's `costs` are only the first and the last."""
+    batch = Batch(problem, len(instances))
+    batch.load(instances)
+    start_costs = batch.costs()
+
+    lengths = np.array([len(plan) for plan in plans])
+    actions = np.tile(np.array(problem.noop_action, np.int32), (lengths.max(), batch.n, 1))
+    for row, plan in enumerate(plans):
+        actions[: len(plan), row] = plan
+
+    rewards = np.zeros((batch.n, len(actions)), np.float32)
+    illegal = np.zeros(rewards.shape, np.bool_)
+    replays = {}
+    for step, step_actions in enumerate(actions):
+        outcome = batch.step(step_actions)
+        rewards[:, step] = outcome.rewards
+        illegal[:, step] = outcome.illegal
+
+        for row in np.flatnonzero((lengths == step + 1) & (outcome.terminated | problem.may_stop)).tolist():
+            costs = np.array([start_costs[row], problem.cost(batch.state, row)])
+            if not illegal[row].any() and not np.isnan(costs).any():
+                state = take_rows(batch.state, np.array([row]))
+                metrics = problem.metrics(batch.state, row)
+                replays[row] = Replay(costs, rewards[row, : step + 1], illegal[row, : step + 1], metrics, state=state)
+
+    # On its own, a replay also says what is wrong with a plan.
+    return [replays.get(row) or replay(problem, instances[row], plans[row]) for row in range(batch.n)]
+
+
 def best_solution(
     problem: Problem, instance: Instance, actions: IntArray, name: str, start_time: float, incumbent: Solution | None
 ) -> Solution:
@@ -78,7 +110,7 @@ def best_solution(
         instance: the instance that both plans start from.
         actions: the solver's plan, [n, 2].
         name: the solver's name.
-        start_time: the value of `clock.now` when the solver started.
+        start_time: the time of the `clock` when the solver started.
         incumbent: the solver's warm-start solution, if any.
     """
     candidate = replay(problem, instance, actions)
@@ -87,4 +119,4 @@ def best_solution(
         known = replay(problem, instance, incumbent.actions)
         if problem.sort_key(known.costs, known.rewards) <= problem.sort_key(candidate.costs, candidate.rewards):
             return incumbent
-    return Solution(actions, float(candidate.costs[-1]), found_by=name, seconds=clock.now() - start_time)
+    return Solution(actions, float(candidate.costs[-1]), found_by=name, seconds=clock.tick() - start_time)

@@ -16,11 +16,11 @@ from typing import Any, NamedTuple, TypeAlias
 
 import numpy as np
 
-from allocenv.core import Instance, Problem
+from allocenv.core import Instance, IntArray, Problem
 from allocenv.core.reporting.rows import Row
 from allocenv.core.solving.clock import counted, ran_out_of
-from allocenv.core.solving.replay import replay
-from allocenv.core.solving.rollout import BATCH_INSTANCES
+from allocenv.core.solving.replay import Replay, replay, replay_together
+from allocenv.core.solving.rollout import BATCH_INSTANCES, graph_batch_size
 from allocenv.core.solving.solver import BatchSolver, Solution, Solver, SolverOptions
 from allocenv.evaluation import kinds
 from allocenv.evaluation.running.comparisons import RowListener, collect_rows
@@ -140,7 +140,8 @@ class MethodRunner:
                     name in names and (name, method.limit, label, seed) not in known for label, _ in self.instances
                 ]
                 if method.batch_solvers:
-                    tasks += [Task(round_index, first, size, seed, [name]) for first, size in _batches(is_missing)]
+                    batches = _batches(is_missing, min(BATCH_INSTANCES, graph_batch_size(self.problem)))
+                    tasks += [Task(round_index, first, size, seed, [name]) for first, size in batches]
                 else:
                     for index in np.flatnonzero(is_missing).tolist():
                         names_by_instance[index].append(name)
@@ -166,9 +167,9 @@ class MethodRunner:
         return sorted(rows, key=position)
 
 
-def _batches(is_missing: Sequence[bool]) -> Iterator[tuple[int, int]]:
+def _batches(is_missing: Sequence[bool], max_size: int) -> Iterator[tuple[int, int]]:
     """Yield the first index and the size of each batch of consecutive missing instances."""
-    groups = itertools.groupby(range(len(is_missing)), lambda index: (is_missing[index], index // BATCH_INSTANCES))
+    groups = itertools.groupby(range(len(is_missing)), lambda index: (is_missing[index], index // max_size))
     for (are_missing, _), group in groups:
         if are_missing:
             indices = list(group)
@@ -207,16 +208,15 @@ def _evaluate_batch(
     except Exception:  # one by one, the error recurs on the instances that cause it, and spares the others
         return [evaluate_method(problem, label, instance, name, solver, options) for label, instance in instances]
 
+    replays = replay_together(
+        problem, [instance for _, instance in instances], [_plan(solution) for solution in solutions]
+    )
+
     rows = []
-    for (label, instance), solution in zip(instances, solutions, strict=True):
-        row = evaluate_method(problem, label, instance, name, _returning(solution), options)
-        n_shares = len(instances)
-        rows.append(replace(row, wall=usage.wall / n_shares, cpu=usage.cpu / n_shares, peak_mb=usage.peak_mb))
+    for (label, _), solution, replay_result in zip(instances, solutions, replays, strict=True):
+        row = _row(problem, label, name, solution, replay_result, usage)
+        rows.append(replace(row, wall=row.wall / len(instances), cpu=row.cpu / len(instances)))
     return rows
-
-
-def _returning(solution: Solution) -> Solver:
-    return lambda problem, instance, options: solution
 
 
 def evaluate_method(
@@ -239,10 +239,18 @@ def evaluate_method(
             solution = Solution(np.zeros((0, 2), np.int32), np.inf)
         out_of_time = math.isfinite(options.seconds) and ran_out_of(options.seconds) and not solution.proven
 
-    is_measured = solution.measurement is not None
-    replay_result = replay(problem, instance, solution.actions[:0] if is_measured else solution.actions)
-    reason_refused = failure or replay_result.refused
+    row = _row(problem, label, name, solution, replay(problem, instance, _plan(solution)), usage)
+    if failure:
+        row = replace(row, legal=False, refused=failure, traceback=bug_traceback)
+    return replace(row, out_of_time=out_of_time)
 
+
+def _plan(solution: Solution) -> IntArray:
+    """Return the actions to replay, [n, 2]. There are none if the simulator has measured the method."""
+    return solution.actions if solution.measurement is None else solution.actions[:0]
+
+
+def _row(problem: Problem, label: str, name: str, solution: Solution, replay_result: Replay, usage: Usage) -> Row:
     row = Row(
         method=name,
         instance=label,
@@ -250,16 +258,14 @@ def evaluate_method(
         objective=float(replay_result.costs[-1]),
         bound=solution.bound,
         decisions=len(solution.actions),
-        legal=not reason_refused,
+        legal=not replay_result.refused,
         wall=usage.wall,
         cpu=usage.cpu,
         peak_mb=usage.peak_mb,
         metrics=replay_result.metrics,
-        refused=reason_refused,
+        refused=replay_result.refused,
         curves=spec_of(problem).report.curves(replay_result.state, 0),
         proven=solution.proven,
-        out_of_time=out_of_time,
-        traceback=bug_traceback,
     )
     if solution.measurement is None:
         return row

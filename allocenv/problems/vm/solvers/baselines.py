@@ -106,7 +106,7 @@ def filter_score(cluster: Cluster, rules: Rules, max_moves: int, seconds: float,
     does. This is `HA` in the paper, modelled on the filter and score plugins of the Kubernetes scheduler. Unlike greedy
     search, it never evaluates the VM and the machine together.
     """
-    deadline = clock.now() + seconds
+    deadline = clock.tick() + seconds
     placement = ScoredPlacement(cluster, rules)
 
     moves: list[Move] = []
@@ -153,7 +153,7 @@ def vector_packing(
     best fit decreasing (Panigrahy et al., "Heuristics for Vector Bin Packing", 2011). A round that does not lower the
     objective is undone, and the next one breaks ties differently.
     """
-    deadline = clock.now() + seconds
+    deadline = clock.tick() + seconds
     placement = ScoredPlacement(cluster, rules)
     has_moved = np.zeros(cluster.n_vms, np.bool_)
 
@@ -221,7 +221,7 @@ def pop(
     VMs in anti-affinity groups beyond hosts stay put. Source: Narayanan et al., "Solving Large-Scale Granular Resource
     Allocation Problems Efficiently with POP", SOSP 2021.
     """
-    deadline = clock.now() + seconds
+    deadline = clock.tick() + seconds
     bin_of = cluster.bin_of.copy()
     variant_of = cluster.variant_of.copy()
     rack_groups = np.flatnonzero(cluster.group_scope != HOST)
@@ -235,7 +235,7 @@ def pop(
         part = replace(cluster.subcluster(pms), movable=movable[vms])
 
         parts_left = n_parts - i
-        part_seconds = max(deadline - clock.now(), 0.0) / parts_left
+        part_seconds = max(deadline - clock.tick(), 0.0) / parts_left
         part_rules = _rules_for_part(cluster, part, rules)
         result = solve_exact(part, part_rules, moves_left // parts_left, part_seconds, workers=1)
         if not result.proven:

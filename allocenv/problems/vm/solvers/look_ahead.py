@@ -129,7 +129,7 @@ def follow_rule(
 
     The counted clock takes each step to last `slowdown` times as long as one of `look_ahead`.
     """
-    start_time = clock.now()
+    start_time = clock.tick()
     step_seconds = slowdown * (SECONDS_PER_STEP + problem.step_seconds(instance))
 
     def should_stop() -> bool:

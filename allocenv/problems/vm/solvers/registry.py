@@ -42,7 +42,7 @@ def as_solver(name: str, search: Search) -> Solver:
     """Return a solver that runs the search. It keeps the start solution if that is better."""
 
     def solve(problem: VMRescheduling, cluster: Cluster, options: SolverOptions) -> Solution:
-        start_time = clock.now()
+        start_time = clock.tick()
         actions = actions_of(problem, search(problem, cluster, options))
         return best_solution(problem, cluster, actions, name, start_time, options.start)
 
@@ -88,7 +88,7 @@ def _solve_exactly(problem: VMRescheduling, cluster: Cluster, options: SolverOpt
 
     Without a start solution it starts from the greedy one, because legal moves may not reach the placement it finds.
     """
-    start_time = clock.now()
+    start_time = clock.tick()
     rules = problem.rules
     max_moves = problem.max_moves
 
@@ -138,7 +138,7 @@ def _place_exactly(problem: VMRescheduling, cluster: Cluster, options: SolverOpt
     if max_migrations < 0:  # the exhaustive search assumes that the budget covers placing every waiting VM
         return PENDING_SOLVERS["room"].solver(problem, cluster, options)
 
-    start_time = clock.now()
+    start_time = clock.tick()
     result = search_reachable(cluster, problem.rules, max_migrations, REACHABLE_TIME_FRACTION * options.seconds)
 
     if result is not None:
@@ -148,7 +148,7 @@ def _place_exactly(problem: VMRescheduling, cluster: Cluster, options: SolverOpt
             return replace(solution, optimal=True)
         options = options._replace(start=solution)
 
-    seconds_left = max(options.seconds - (clock.now() - start_time), 0.0)
+    seconds_left = max(options.seconds - (clock.tick() - start_time), 0.0)
     return PENDING_SOLVERS["room"].solver(problem, cluster, options._replace(seconds=seconds_left))
 
 

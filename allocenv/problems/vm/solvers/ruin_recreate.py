@@ -76,7 +76,7 @@ def ruin_and_recreate(
         stop: ends the search early once it returns True.
         complete: returns the moves that follow a ruined plan's by a deadline, in place of greedy search.
     """
-    deadline = clock.now() + seconds
+    deadline = clock.tick() + seconds
     search = _Search(cluster, rules, max_moves, deadline, rng)
     round_seconds = SECONDS_PER_ROUND + SECONDS_PER_PAIR * cluster.n_pms * len(cluster.shape_nodes)
 

@@ -277,7 +277,7 @@ class ColumnGeneration:
         prices = self.best_prices(max_moves)
         bound = self.bound(max_moves)
         dual_value = self._dual_value(prices, max_moves)
-        halfway = clock.now() + (deadline - clock.now()) / 2
+        halfway = clock.tick() + (deadline - clock.tick()) / 2
 
         plan = self._find_plan_at_bound(prices, dual_value, bound, max_moves, halfway)
         if plan is None:
@@ -354,7 +354,7 @@ class ColumnGeneration:
 
         result = run_milp(
             tie_break * columns.n_moves - values,
-            deadline - clock.now(),
+            deadline - clock.tick(),
             constraints=[LinearConstraint(matrix, totals, totals), value_and_moves],
             integrality=np.ones(len(values)),
             bounds=Bounds(0, self.n_machines[columns.pm_type].astype(np.float64)),

@@ -103,7 +103,7 @@ def solve_model(
     moves_are_free = goal is None and coefficients.move_price == 0
     if result.counts is not None and model.is_proven and moves_are_free and n_places <= FEW_PLACES:
         model.minimise_moves_at_same_gain()
-        shortest = model.solve(deadline - clock.now(), result.counts, workers)
+        shortest = model.solve(deadline - clock.tick(), result.counts, workers)
         if shortest.counts is not None:
             result = result._replace(counts=shortest.counts)
     return result

@@ -123,7 +123,7 @@ def cheapest_assignment(
         coefficients,
         kinds,
         max_moves,
-        deadline=clock.now() + seconds,
+        deadline=clock.tick() + seconds,
         hint=counts_of(kinds, *start),
         goal=(coefficients.base - goal - TOLERANCE) / coefficients.unit,
         workers=workers,
@@ -151,7 +151,7 @@ class _ExactSearch:
         self.rules = rules
         self.max_moves = max_moves
         self.seconds = seconds
-        self.deadline = clock.now() + seconds
+        self.deadline = clock.tick() + seconds
         self.workers = workers
         self.coefficients = coefficients_of(cluster, rules)
         self.kinds = kinds_of(cluster, rules)
@@ -336,7 +336,7 @@ class _ExactSearch:
 
     def _deadline_after(self, fraction: float) -> float:
         """Return the time at which this fraction of the remaining time has passed."""
-        return clock.now() + fraction * (self.deadline - clock.now())
+        return clock.tick() + fraction * (self.deadline - clock.tick())
 
     def _to_gain(self, objective: float) -> float:
         return (self.coefficients.base - objective) / self.coefficients.unit

@@ -72,12 +72,12 @@ class Divided:
     max_rounds: int = 20
 
     def __call__(self, problem: VMRescheduling, cluster: Cluster, options: SolverOptions) -> Solution:
-        start_time = clock.now()
+        start_time = clock.tick()
         n_parts = self.n_parts or count_parts(cluster.n_pms, problem.max_moves)
         rounds = _Rounds(self, problem, Divider(cluster, n_parts), options, start_time + options.seconds)
 
         for _ in range(self.max_rounds):
-            round_start = clock.now()
+            round_start = clock.tick()
             gain_before = rounds.plan.rates.sum()
             rounds.play_round()
 
@@ -254,7 +254,7 @@ class _Rounds:
     def _solve_in_turn(self, jobs: Sequence[_Job]) -> _Outcomes:
         outcomes: _Outcomes = {}
         for job in jobs:
-            seconds = min(self.config.part_seconds, self.deadline - clock.now())
+            seconds = min(self.config.part_seconds, self.deadline - clock.tick())
             if seconds <= 0 or self.options.stop():
                 break
             try:

@@ -19,7 +19,7 @@ def drain(cluster: Cluster, rules: Rules, max_moves: int, seconds: float = np.in
     if rules.empty_weight == 0:
         return np.zeros((0, 3), np.int32)
 
-    deadline = clock.now() + seconds
+    deadline = clock.tick() + seconds
     drainer = _Drainer(cluster, rules)
     placement = drainer.placement
     moves: list[Move] = []

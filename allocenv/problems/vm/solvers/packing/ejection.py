@@ -71,7 +71,7 @@ def eject(cluster: Cluster, rules: Rules, max_moves: int, n_attempts: int, secon
     machines and the order of equally important VMs.
     """
     home = build_layout(cluster, rules)
-    deadline = clock.now() + seconds
+    deadline = clock.tick() + seconds
     value_of = {vm: leave_gain(home, vm) for vm in np.flatnonzero(waiting_mask(cluster)).tolist()}
     scratch = allocate_scratch(home, rules)
     rng = np.random.default_rng(0)

@@ -85,7 +85,7 @@ def search_reachable(cluster: Cluster, rules: Rules, max_moves: int, seconds: fl
     if cluster.n_variants.max(initial=1) > 1 or len(np.unique(cluster.cost[movable_vms])) > 1:
         return None
 
-    deadline = clock.now() + seconds
+    deadline = clock.tick() + seconds
     values = np.array([leave_gain(layout, vm) for vm in waiting.tolist()])
     max_value = float(values.sum()) - EPSILON
     tree = _initial_tree(cluster, layout, movable_vms, waiting, values, pms)

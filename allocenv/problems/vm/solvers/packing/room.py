@@ -37,7 +37,7 @@ def make_room(
     """
     search = _RoomSearch(cluster, rules, max_moves, seed)
     packing = search.packing
-    deadline = clock.now() + seconds
+    deadline = clock.tick() + seconds
 
     n_trials = MIN_TRIALS
     while clock.tick() < deadline and not stop():

@@ -87,7 +87,7 @@ def maximise_savings(
         use_full_model: whether to spend most of the time on the full CP-SAT model, if the cluster is small enough.
     """
     search = _SavingsSearch(cluster, rules, max_moves, seed, min_ratio, budget, stop)
-    start_time = clock.now()
+    start_time = clock.tick()
 
     search_seconds = seconds
     if use_full_model and _fits_full_model(cluster, seconds):
@@ -115,7 +115,7 @@ def maximise_savings(
         price=_net_savings(cluster, moves, cluster.price),
         disruption=float(cluster.cost[moves[:, MOVE_VM]].sum()),
         gap=max(bound - value, 0.0),
-        seconds=min(clock.now(), search_deadline) - start_time,
+        seconds=min(clock.tick(), search_deadline) - start_time,
     )
 
 
