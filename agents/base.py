@@ -1,7 +1,7 @@
 """The training interface shared by all agents: iterations to run, state to save and a policy to evaluate."""
 
 from abc import ABC, abstractmethod
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from typing import TYPE_CHECKING, Any, ClassVar, TypeAlias
 
 from allocenv.agents.acting import Agent
@@ -43,6 +43,11 @@ class Trainable(ABC):
     def default_settings(cls, agent_params: Any) -> dict[str, Any]:
         """Return the [train] keys whose defaults, for an agent with these `Params`, are not those of `TrainConfig`."""
         return {}
+
+    @classmethod
+    def params_for_problem(cls, config: RunConfig, given: Collection[str]) -> Any:
+        """Return the config's `agent_params`, with defaults that suit its problem. The user has set those `given`."""
+        return config.agent_params
 
     @classmethod
     def decisions_per_step(cls, problem: Problem) -> float:

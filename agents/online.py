@@ -46,7 +46,15 @@ class OnlineAgent(Trainable):
     """The problem's `OnlineLearner` that the config names as its agent. One iteration is one episode."""
 
     Params = OnlineParams
-    unused_settings = ("n_envs", "learning_rate", "learning_rate_decay", "device", "num_threads", "env_threads")
+    unused_settings = (
+        "n_envs",
+        "learning_rate",
+        "learning_rate_decay",
+        "reward_scale",
+        "device",
+        "num_threads",
+        "env_threads",
+    )
     bypasses_environment = True
 
     def __init__(self, config: RunConfig, problem: Problem, logger: Logger) -> None:

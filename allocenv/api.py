@@ -183,6 +183,8 @@ def evaluate(
     seeds: int = 1,
     sampled: bool = False,
     beam: bool = False,
+    samples: int | None = None,
+    beam_width: int | None = None,
     animate: bool = False,
     processes: int | None = None,
     engine: str = "local",
@@ -205,9 +207,10 @@ def evaluate(
             seeds of one agent, which share a row. If no names are given, runs are grouped by config.
         against: the baselines, as a list or a comma-separated string. `"main"` stands for the naive method, the best
             rule, the best search and the pretrained agent. Use `"all"` for all of them, or `[]` for none. A rule of
-            your own is a function from an observation to an action, or its `"module:name"`.
+            your own is a function from an observation to an action, or its `"module:name"`. For an `EpisodeProblem`,
+            it may be a function of `state` and `view`.
         instances: `"test"`, `"validation"` or another set from `allocenv list PROBLEM`,
-            a list of instances, or anything else that the problem's parameter `source` accepts.
+            a list of instances, a dictionary of them by name, or anything else that the parameter `source` accepts.
         seconds: the time limit per search and instance, measured in work done rather than wall time. Agents and
             one-pass rules have none.
         out: the output folder for results.json, rows.csv, table.md and a picture.
@@ -217,6 +220,8 @@ def evaluate(
         seeds: the number of seeds to run each method with on each instance.
         sampled: whether each two-stage agent also gets a row `NAME_sampled`, its best of many episodes in `seconds`.
         beam: whether each two-stage agent with a critic also gets a row `NAME_beam`, a beam search of `seconds`.
+        samples: gives the row `NAME_sampled` with this many episodes, in place of a time limit. The first is greedy.
+        beam_width: gives the row `NAME_beam` with this width, in place of a time limit.
         animate: whether to also save the first instance's best plan as a GIF. Requires `out`.
         processes: the number of parallel processes on this machine. By default, a long evaluation on Linux uses all
             usable cores, but agents that are your own functions or objects stay in this process.
@@ -230,7 +235,7 @@ def evaluate(
         UserError: an argument is invalid or would have no effect, or an agent does not fit the environment.
     """
     validate_seconds(seconds)
-    _validate_counts(limit=limit, seeds=seeds, processes=processes)
+    _validate_counts(limit=limit, seeds=seeds, processes=processes, samples=samples, beam_width=beam_width)
     engine_options = EngineOptions(engine, address, processes)
 
     folder = None if out is None else Path(out)
@@ -260,6 +265,7 @@ def evaluate(
         if duplicates := rule_groups.keys() & agent_groups.keys():
             raise ArgumentError(f"`against`: an agent is called {min(duplicates)} too; give it another name.")
 
+    searches = ((SAMPLED, sampled, samples), (BEAM, beam, beam_width))
     job = EvaluationJob(
         setting=choose_setting(problem, all_params, instances, limit, agent_groups),
         agents=agent_groups | rule_groups,
@@ -267,7 +273,7 @@ def evaluate(
         seconds=seconds,
         seed=seed,
         seeds=seeds,
-        searches=tuple(search for search, is_asked in ((SAMPLED, sampled), (BEAM, beam)) if is_asked),
+        searches={search: size for search, is_asked, size in searches if is_asked or size},
         own_rules=tuple(rule_groups),
     )
     return run_evaluation(job, engine_options, reference, folder, animate)

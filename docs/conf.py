@@ -54,6 +54,8 @@ NAVIGATION = {
         "Training and evaluating <docs/agents>",
         "The benchmark <docs/benchmark>",
         "Your own problem <docs/problems>",
+        "docs/job_shop",
+        "docs/fast_problems",
         "Clusters with Ray <docs/ray>",
         "Notebook: VMs <notebooks/02_vm_rescheduling>",
         "Notebook: storage <notebooks/03_hybrid_storage>",

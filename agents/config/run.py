@@ -159,7 +159,10 @@ class RunConfig:
             validate_generator_params(
                 problem_class, params.get("source", getattr(problem_class, "source", None)), names
             )
-        return run_config
+
+        given = get_table(tables, "agent_params", source)
+        agent_params = agent_class(run_config.agent).params_for_problem(run_config, given)
+        return dataclasses.replace(run_config, agent_params=agent_params)
 
     @classmethod
     def from_dict(cls, tables: Mapping[str, Any], source: str = "config") -> "RunConfig":

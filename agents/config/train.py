@@ -30,6 +30,8 @@ class TrainConfig:
         n_envs: the number of parallel environments.
         learning_rate: the optimiser's learning rate.
         learning_rate_decay: whether the rate decreases linearly, to zero at `total_steps`.
+        reward_scale: the number by which `two_stage` and SB3's algorithms divide the rewards. None means 1 for a
+            built-in problem. For any other, a run measures and stores the standard deviation of random play's returns.
         checkpoint_every: steps between checkpoints.
         keep_checkpoints: how many recent checkpoints to keep, besides the best.
         eval_every: steps between evaluations on the validation instances; None for `N_EVALUATIONS` in all.
@@ -45,6 +47,7 @@ class TrainConfig:
     n_envs: _EnvCount = 16
     learning_rate: LearningRate = 3e-4
     learning_rate_decay: bool = False
+    reward_scale: Annotated[float, Meta(gt=0, le=1e30)] | None = None
     checkpoint_every: Count = 50_000
     keep_checkpoints: Count = 3
     eval_every: Count | None = None

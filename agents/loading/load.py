@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 from allocenv.agents.acting import Agent
 from allocenv.agents.files.sources import AgentFiles, find_agent_files, source_hint
-from allocenv.agents.loading.rules import load_rule, rule_problems
+from allocenv.agents.loading.rules import EpisodeRuleAgent, is_episode_rule, load_rule, rule_problems
 from allocenv.utils.errors import UserError
 from allocenv.utils.imports import import_object, is_import_path
 
@@ -75,6 +75,8 @@ def _wrap_object(source: Any, name: str) -> Agent:
         return PredictorAgent(source, name)
     if isinstance(source, nn.Module):
         return ModuleAgent(source, name)
+    if is_episode_rule(source):
+        return EpisodeRuleAgent(source, name)
     if callable(source):
         return FunctionAgent(source, name)
 

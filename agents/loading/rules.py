@@ -1,5 +1,6 @@
-"""Rules that need only the observation, as agents: for demonstrations, videos and comparisons in your own loop."""
+"""Rules as agents: for demonstrations, videos and comparisons in your own loop."""
 
+import inspect
 from typing import Any
 
 import numpy as np
@@ -8,8 +9,11 @@ from allocenv.agents.acting import Agent, AgentState, Observations
 from allocenv.agents.masks import one_hot
 from allocenv.agents.shapes import describe_problem_shapes, describe_shapes, feature_counts, shape_mismatch
 from allocenv.core import Array, Problem
+from allocenv.core.solving.episode_rule import EpisodeRule, EpisodeRulePolicy
+from allocenv.core.solving.rollout import Policy
 from allocenv.core.spec import ObservationRule
 from allocenv.problems.registry import PROBLEMS, make_problem, spec_of
+from allocenv.utils.errors import UserError
 from allocenv.wrappers.single import AllocEnv
 from allocenv.wrappers.spaces import PLACEMENT, two_step_space
 
@@ -45,6 +49,27 @@ class RuleAgent(Agent):
 
     def make_env(self, problem: str | Problem | None = None, **params: Any) -> AllocEnv:
         return super().make_env(problem or self.problem_name, **params)
+
+
+class EpisodeRuleAgent(Agent):
+    """A rule of an `EpisodeProblem`. It reads the state, so it can be evaluated, but cannot act on observations."""
+
+    def __init__(self, rule: EpisodeRule, name: str) -> None:
+        super().__init__(name)
+        self.rule = rule
+
+    def act(
+        self, obs: Observations, state: AgentState, episode_start: Array | None, deterministic: bool
+    ) -> tuple[Array, AgentState]:
+        raise UserError(f"{self.name} reads the state, and not an observation. Pass it to allocenv.evaluate.")
+
+    def policy(self, problem: Problem) -> Policy:
+        return EpisodeRulePolicy(self.rule, self.name)
+
+
+def is_episode_rule(source: object) -> bool:
+    """Return whether this is a function whose second argument is called `view`."""
+    return inspect.isfunction(source) and list(inspect.signature(source).parameters)[1:2] == ["view"]
 
 
 def rule_problems() -> dict[str, str]:

@@ -73,7 +73,7 @@ class PreassignAgent(Trainable):
     """An agent that pre-assigns entities to tasks, then selects teams."""
 
     Params = PreassignParams
-    unused_settings = ("learning_rate_decay", "device", "env_threads")
+    unused_settings = ("learning_rate_decay", "reward_scale", "device", "env_threads")
     bypasses_environment = True
 
     def __init__(self, config: RunConfig, problem: Problem, logger: Logger) -> None:

@@ -69,6 +69,7 @@ class SB3Agent(Trainable, Generic[AlgorithmT]):
 
         set_random_seed(config.seed)  # SB3 seeds too, but only after `choose_policy`, which may create networks
         self.env = self.make_env()
+        self.env.reward_scale = config.train.reward_scale or 1.0
         self.model = self._build_model()
 
         # The setup that `learn` performs before its loop.

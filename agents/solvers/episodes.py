@@ -6,7 +6,7 @@ from typing import NamedTuple
 from allocenv.agents.acting import Agent, ObservationPolicy
 from allocenv.agents.nn.threads import one_thread
 from allocenv.agents.two_stage import TwoStagePolicy, TwoStageSolver
-from allocenv.agents.two_stage.beam import BeamSolver
+from allocenv.agents.two_stage.beam import MAX_WIDTH, BeamSolver
 from allocenv.core import Instance, Problem
 from allocenv.core.solving.rollout import (
     PolicySolver,
@@ -45,7 +45,7 @@ def batch_solver(agent: Agent) -> BatchSolver:
     return solve
 
 
-def sampling_solver(agent: Agent, problem: Problem) -> Solver | None:
+def sampling_solver(agent: Agent, problem: Problem, n_samples: int | None = None) -> Solver | None:
     """Return the solver that keeps the best of many trajectories of a two-stage agent.
 
     Returns None for other agents, and for partially observable problems, where keeping the best would be hindsight.
@@ -56,10 +56,10 @@ def sampling_solver(agent: Agent, problem: Problem) -> Solver | None:
     policy = agent.policy(problem)
     if not isinstance(policy, TwoStagePolicy):
         return None
-    return _SingleThreaded(TwoStageSolver(policy.network, name=agent.name, temperature=policy.temperature))
+    return _SingleThreaded(TwoStageSolver(policy.network, n_samples, agent.name, temperature=policy.temperature))
 
 
-def beam_solver(agent: Agent, problem: Problem) -> Solver | None:
+def beam_solver(agent: Agent, problem: Problem, width: int | None = None) -> Solver | None:
     """Return the beam search of a two-stage agent with a critic; otherwise None, as from `sampling_solver`."""
     if not problem.fully_observable:
         return None
@@ -67,7 +67,7 @@ def beam_solver(agent: Agent, problem: Problem) -> Solver | None:
     policy = agent.policy(problem)
     if not isinstance(policy, TwoStagePolicy) or not policy.has_critic:
         return None
-    return _SingleThreaded(BeamSolver(policy, agent.name))
+    return _SingleThreaded(BeamSolver(policy, agent.name, width or MAX_WIDTH))
 
 
 def planning_solver(agent: Agent, problem: Problem) -> Solver:

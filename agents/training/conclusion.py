@@ -46,6 +46,10 @@ def _compare(costs: Array, baselines: Baselines, fresh_costs: Mapping[str, Seque
         return "and no rule with a valid plan for each of them to compare it with"
 
     rule_costs = fresh_costs[baselines.rule]
+    if baselines.naive and np.mean(fresh_costs[baselines.naive]) < np.mean(rule_costs):
+        phrase = VERDICT_PHRASES[verdict(difference_interval(costs - fresh_costs[baselines.naive]))]
+        return f"{phrase} {baselines.naive}; no score, since every rule is worse than that"
+
     difference = difference_interval(costs - rule_costs)
     outcome = f"{VERDICT_PHRASES[verdict(difference)]} {baselines.rule}"
 

@@ -25,6 +25,7 @@ from allocenv.agents.training.messages import TrainingMessages
 from allocenv.agents.training.preflight import dry_run
 from allocenv.agents.training.progress import TrainingProgress
 from allocenv.agents.training.reporter import Reporter
+from allocenv.agents.training.reward_scale import with_reward_scale
 from allocenv.agents.training.saver import Saver
 from allocenv.agents.training.schedule import CostCallback, Schedule
 from allocenv.agents.training.shared_folder import setting_name
@@ -100,6 +101,7 @@ def train(
     problem = config.make_problem()
     is_resumed = resume and run_dir.has_checkpoints(folder)
     initial_weights = dry_run(config, problem, is_resumed, build_agent_fn)
+    config = with_reward_scale(config, problem, folder if is_resumed else None)
 
     label = ObjectiveLabel.of(problem)
     baselines_folder = baselines_folder or folder / BASELINES_FOLDER

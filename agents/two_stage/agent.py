@@ -5,8 +5,8 @@ Source: Ding et al., "VMR2L", EuroSys 2025, section 4.
 
 import inspect
 import warnings
-from collections.abc import Mapping
-from dataclasses import dataclass, field
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass, field, replace
 from functools import cached_property, partial
 from typing import Annotated, Any
 
@@ -32,12 +32,15 @@ from allocenv.agents.two_stage.graph.rollouts import GraphActorCritic, GraphBuff
 from allocenv.agents.two_stage.network import DEFAULT_N_QUERIES, TwoStageNetwork
 from allocenv.agents.two_stage.networks import TREE, Network, find_network, reads_graph
 from allocenv.agents.two_stage.policy import StepInputs, TwoStageActorCritic, TwoStageBuffer
+from allocenv.checker.definition import check_definition
 from allocenv.core import Problem
 from allocenv.core.graph.graph import Graph, GraphSchema
 from allocenv.core.problem.graph_variants import observed_schema, why_features_are_lost, why_no_graph
 from allocenv.core.solving.rollout import Policy
+from allocenv.problems.registry import PROBLEMS, built_in
 from allocenv.utils.errors import FieldError, UserError
 from allocenv.utils.imports import validate_arguments
+from allocenv.utils.log import warn_once
 from allocenv.wrappers.sb3 import AllocVecEnv
 
 #: The methods that the agent calls, by built-in network.
@@ -46,6 +49,9 @@ _METHODS = {
     GraphNetwork: ("encode", "scores", "values"),
 }
 _SETTINGS_FOR_ARRAYS = ("group_size", "macro_credit", "sequence_length")
+
+#: Up to this many slots times placements, the derived graph is the default. docs/fast_problems.md has the times.
+MAX_DERIVED_PAIRS = 2_000
 
 
 @dataclass(frozen=True)
@@ -58,6 +64,7 @@ class TwoStageParams(PPOParams):
             `linear` or `linear_graph`, their controls without hidden layers; or a subclass of
             `allocenv.BaseTwoStageNetwork` or `allocenv.BaseGraphNetwork` as `module:Class`. It is built with
             `network_kwargs`, and with `width` and `n_queries` if it has such arguments.
+            For a problem of your own, the default is `graph`, unless that is too large or a setting needs `tree`.
         optimizer_kwargs: further arguments of the optimiser, such as `weight_decay`.
         ent_coef_decay: whether `ent_coef` falls linearly to zero over the training.
         ortho_init: whether the linear layers start with orthogonal weights, unless the network initialises them.
@@ -137,15 +144,15 @@ class TwoStageAgent(OnPolicyAgent):
         """The configured network. Raises ConfigError if it cannot be built."""
         params = self.config.agent_params
         network_class: Any = find_network(params.network)
-        built_in = GraphNetwork if self.reads_graph else TwoStageNetwork
+        parent = GraphNetwork if self.reads_graph else TwoStageNetwork
 
-        if _overrides_only_forward(network_class, built_in):
-            methods = ", ".join(_METHODS[built_in])
+        if _overrides_only_forward(network_class, parent):
+            methods = ", ".join(_METHODS[parent])
             raise self._config_error("network", f"a change to one of {methods}: none calls forward")
 
         parameters = inspect.signature(network_class).parameters
         has_kwargs = any(parameter.kind is parameter.VAR_KEYWORD for parameter in parameters.values())
-        forwards_sizes = has_kwargs and issubclass(network_class, built_in)
+        forwards_sizes = has_kwargs and issubclass(network_class, parent)
 
         arguments = {}
         for name in ("width", "n_queries"):
@@ -176,6 +183,28 @@ class TwoStageAgent(OnPolicyAgent):
 
         self.validate_problem(self.config, problem)
         return observed_schema(problem)
+
+    @classmethod
+    def params_for_problem(cls, config: RunConfig, given: Collection[str]) -> Any:
+        params = config.agent_params
+        needs_tree = any(
+            getattr(params, name) != getattr(TwoStageParams, name) or f"agent_params.{name}" in config.search
+            for name in ("n_queries", *_SETTINGS_FOR_ARRAYS)
+        )
+        if "network" in given or params.network != TREE or built_in(PROBLEMS[config.problem]):
+            return params
+
+        problem = config.make_problem()
+        check_definition(problem)
+        n_pairs = problem.sizes.slots * problem.sizes.placements
+
+        reason = "only that one has these [agent_params]" if needs_tree else why_no_graph(problem)
+        if not reason and problem.graph_schema is None and n_pairs > MAX_DERIVED_PAIRS:
+            reason = f"a graph of up to {n_pairs:,} pairs is slow. For the graph, set agent_params.network=graph"
+        if reason:
+            warn_once(f"Note: the agent has the tree network, since {reason}.")
+            return params
+        return replace(params, network="graph")
 
     @classmethod
     def validate_problem(cls, config: RunConfig, problem: Problem) -> None:
@@ -300,7 +329,12 @@ class TwoStageAgent(OnPolicyAgent):
     def policy(self) -> Policy:
         params = self.config.agent_params
         network = self.network.for_decoding()
-        return TwoStagePolicy(network, temperature=params.sampling_temperature, has_critic=params.vf_coef > 0)
+        return TwoStagePolicy(
+            network,
+            temperature=params.sampling_temperature,
+            has_critic=params.vf_coef > 0,
+            reward_scale=self.env.reward_scale,
+        )
 
     def actor(self) -> Agent:
         rng = np.random.default_rng(self.config.seed)

@@ -44,7 +44,7 @@ class Plans(NamedTuple):
     """Partial plans of equal length."""
 
     actions: IntArray  # [B, steps, 2]
-    returns: Array  # [B]  the rewards so far
+    returns: Array  # [B]  the rewards so far, in the unit of the critic
     gaps: Array  # [B]
     keys: LongArray  # [B]  equal for plans that lead to equivalent states
 
@@ -57,6 +57,7 @@ class Beam:
 
     Attributes:
         best: the best valid plan so far. Its objective is infinite if there is none.
+        n_repeats: the number of plans that the latest step has dropped, since others had reached the same state.
     """
 
     def __init__(self, policy: TwoStagePolicy, problem: Problem, instance: Instance) -> None:
@@ -66,6 +67,7 @@ class Beam:
         self.batch.load([instance])
         self.plans = Plans(np.zeros((1, 0, 2), np.int32), np.zeros(1), np.zeros(1), np.zeros(1, np.int64))
         self.is_finished = False
+        self.n_repeats = 0
 
         self.best = Trajectory(np.inf, self.plans.actions[0])
         self._best_return = -np.inf
@@ -86,16 +88,27 @@ class Beam:
         self.plans = children.take(chosen)
         self.batch = self.batch.take(parents[chosen])
         outcome = self.batch.step(self.plans.actions[:, -1])
-        self.plans.returns[:] += outcome.rewards
+        self.plans.returns[:] += outcome.rewards / self.policy.reward_scale
 
         for row in np.flatnonzero(~outcome.illegal & (outcome.terminated | self.problem.may_stop)).tolist():
             self._keep_if_best(row)
 
         running = np.flatnonzero(~(outcome.terminated | outcome.truncated | outcome.illegal))
+        running = self._without_repeats(running)
         self.is_finished = len(running) == 0
         if 0 < len(running) < len(chosen):
             self.plans = self.plans.take(running)
             self.batch = self.batch.take(running)
+
+    def _without_repeats(self, rows: Array) -> Array:
+        """Return those of the rows whose state differs from that of all before them."""
+        keys = self.problem.state_keys(self.batch.state)
+        if keys is None:
+            return rows
+
+        first_rows = {keys[row].tobytes(): row for row in rows[::-1]}
+        self.n_repeats = len(rows) - len(first_rows)
+        return np.sort(list(first_rows.values()))
 
     def _children(self, scores: Scores) -> tuple[Array, Plans, Array]:
         """Return the parent [n] of each child worth a try, the children before their rewards, and their ranks [n]."""
@@ -153,15 +166,17 @@ class BeamSolver(NamedTuple):
         start_time = clock.now()
         beam = Beam(self.policy, problem, instance)
         seconds_per_row = row_seconds(self.policy.network, problem, instance)
-        steps_left = problem.for_instances([instance]).max_steps
+        steps_left = problem.expected_steps(instance)
 
         state_bytes = sum(array.nbytes for _, array in named_arrays(beam.batch.state))
-        max_width = np.clip(MAX_STATE_BYTES / state_bytes, 1, self.max_width)
-        width = max_width if options.seconds == np.inf else min(N_SLOTS, max_width)
+        width = max_width = self.max_width
+        if options.seconds < np.inf:
+            max_width = np.clip(MAX_STATE_BYTES / state_bytes, 1, max_width)
+            width = min(N_SLOTS, max_width)
         share = 1.0 if problem.may_stop or clock.is_counted() else 1.0 - RESERVE
 
         while not beam.is_finished and not options.stop():
-            n_rows = beam.batch.n
+            n_rows = beam.batch.n + beam.n_repeats
             step_start = clock.now()
             beam.advance(round(width))
             now = clock.charge(SECONDS_PER_STEP + n_rows * seconds_per_row)

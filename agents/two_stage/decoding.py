@@ -88,6 +88,7 @@ class TwoStagePolicy:
         placement_choices: the number of most likely placements to sample from.
         temperature: the softmax temperature for sampling.
         has_critic: whether the network has learned its values, so that a beam search can rely on them.
+        reward_scale: the unit of those values, in that of the problem's rewards.
     """
 
     network: AnyDecodable
@@ -96,6 +97,7 @@ class TwoStagePolicy:
     placement_choices: int = 8
     temperature: float = 1.0
     has_critic: bool = False
+    reward_scale: float = 1.0
     _scorer: LogitScorer | None = field(default=None, repr=False)
 
     @property
@@ -116,7 +118,7 @@ class TwoStagePolicy:
         """Return the network's outputs for the batch. They are valid until its next step."""
         if isinstance(self.network, GraphDecodable):
             sizes = batch.problem.sizes
-            return self.network.score(batch.graph(), sizes.slots, sizes.placements)
+            return self.network.score(batch.graph().in_units_of(self.reward_scale), sizes.slots, sizes.placements)
 
         obs = batch.observe()
         if self._scorer is None or self._scorer.network is not self.network or not self._scorer.fits(obs):

@@ -59,13 +59,13 @@ class TwoStageSolver:
             seconds_left = options.seconds - (clock.tick() - start_time)
             n_rows = int(np.clip(seconds_left / episode_seconds, MIN_BATCH_ROWS, BATCH_ROWS))
             if self.trajectories is not None:
-                n_rows = min(n_rows, self.trajectories - n_tried)
+                n_rows = min(n_rows, self.trajectories - n_tried + 1)
 
             stop = partial(should_stop, n_rows)
             candidate = best_trajectory(self.network, problem, instance, n_rows, options.rng, stop, self.temperature)
             if candidate.objective < best.objective:
                 best = candidate
-            n_tried += n_rows
+            n_tried += n_rows - 1  # the first row repeats the greedy episode
 
         if options.start is not None and options.start.objective <= best.objective:
             return options.start

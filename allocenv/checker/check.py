@@ -1,14 +1,19 @@
 """`check_problem`, which finds the usual errors in a problem's class, as Gymnasium's `check_env` does."""
 
+import math
 import time
 
 from allocenv.checker.definition import check_definition
 from allocenv.checker.findings import fault
 from allocenv.checker.global_rng import temporary_global_rngs
 from allocenv.checker.notes import MIN_EPISODES, notes_on
+from allocenv.checker.one_episode import check_methods
 from allocenv.checker.play import Play
 from allocenv.core import Problem
+from allocenv.core.problem.episode import EpisodeProblem
 from allocenv.problems.registry import make_problem, validate_subclass
+
+EPISODES_PER_DIRECT_CHECK = 50  # for every so many, the methods of an `EpisodeProblem` are checked on one instance
 
 
 def check_problem(problem: str | Problem, *, episodes: int = 200, seconds: float = 10.0) -> list[str]:
@@ -35,6 +40,9 @@ def check_problem(problem: str | Problem, *, episodes: int = 200, seconds: float
 
     with temporary_global_rngs():
         check_definition(problem)
+        if isinstance(problem, EpisodeProblem):
+            class_notes += check_methods(problem, n_instances=math.ceil(episodes / EPISODES_PER_DIRECT_CHECK))
+
         play = Play(problem)
         play.step()  # before the clock starts, since it may compile kernels
 

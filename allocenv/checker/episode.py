@@ -11,6 +11,7 @@ from allocenv.checker.graph import check_decisions, slots_with_decisions
 from allocenv.checker.rows import Rows
 from allocenv.core import BoolArray, Instance, Observation, Outcome, Problem
 from allocenv.core.graph.graph import Graph
+from allocenv.core.problem.episode import EpisodeProblem
 
 #: Chooses one of the indices at which a mask is True.
 Choice: TypeAlias = Callable[[BoolArray], int]
@@ -80,7 +81,8 @@ class Episode:
     def step(self, action: tuple[int, int]) -> Outcome:
         """Apply the result of `next_action`."""
         outcome = self.rows.step([action])
-        if outcome.illegal[0] and not self.is_stuck:
+        is_dead_end = outcome.terminated[0] and isinstance(self.problem, EpisodeProblem)
+        if outcome.illegal[0] and not (self.is_stuck or is_dead_end):
             raise self._step_disagrees(action, "refuses", "allows")
 
         self.n_steps += 1

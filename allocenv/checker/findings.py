@@ -4,7 +4,15 @@ from collections.abc import Iterable
 from inspect import unwrap
 
 from allocenv.core import Problem
+from allocenv.core.problem.episode import EpisodeProblem
 from allocenv.utils.errors import UserError
+
+#: The method of an `EpisodeProblem` from which each one of `Problem` is derived.
+_EPISODE_METHODS = {
+    **dict.fromkeys(("allocate_state", "reset_row"), "start"),
+    **dict.fromkeys(("observe", "placement_mask", "placement_features", "cost", "sizes"), "view"),
+    "step": "decide",
+}
 
 
 class ProblemError(UserError):
@@ -13,6 +21,8 @@ class ProblemError(UserError):
 
 def finding(problem: Problem, method: str, seen: str, advice: str) -> str:
     """Return the line "CLASS.METHOD: SEEN. ADVICE."."""
+    if isinstance(problem, EpisodeProblem):
+        method = _EPISODE_METHODS.get(method, method)
     return f"{type(problem).__name__}.{method}: {seen}. {advice}."
 
 

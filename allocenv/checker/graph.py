@@ -18,6 +18,11 @@ def check_tables(problem: Problem, graph: Graph) -> None:
     _check_rows(problem, graph)
     _check_menus(problem, graph)
 
+    for name, relation in graph.schema.relations.items():
+        if relation.pooling == "max" and (graph.edges[name].weights != 1).any():
+            seen = f"an edge of `{name}` has a weight, which pooling by `max` ignores"
+            raise fault(problem, METHOD, seen, "Make it a feature of a node, or pool by `sum`")
+
     if not all(np.isfinite(nodes.stakes).all() for nodes in graph.nodes.values()):
         raise fault(problem, METHOD, "a node's stake is not finite", "Give a reward as the stake, or 0")
     if np.isnan(graph.return_bounds).any():

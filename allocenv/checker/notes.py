@@ -8,6 +8,7 @@ import numpy as np
 from allocenv.checker.findings import finding
 from allocenv.checker.play import EndedEpisode, Play
 from allocenv.core import Array
+from allocenv.core.problem.episode import EpisodeProblem
 
 MAX_FEATURE = 100.0  # poor play may well lead to features ten times as large as the usual ones
 MIN_CORRELATION = 0.9  # between the returns and the gains in cost
@@ -31,6 +32,9 @@ def _on_instances(play: Play) -> Iterator[tuple[str, str, str]]:
 
 
 def _on_features(play: Play) -> Iterator[tuple[str, str, str]]:
+    if isinstance(play.problem, EpisodeProblem):  # `one_episode.py` names the feature
+        return
+
     for name, largest in play.largest_features.items():
         if largest > MAX_FEATURE:
             method = "placement_features" if name == "placements" else "observe"

@@ -56,7 +56,7 @@ class Play:
         self.can_hash_instances = True
         self.largest_features: dict[str, float] = {}
 
-        self._has_graph = not why_no_graph(problem)
+        self._has_graph = problem.graph_schema is not None and not why_no_graph(problem)
         self._instance_seeds: dict[int, int] = {}  # by row
         self._stale_arrays: dict[int, list[str]] = {}  # by row
         self._rng = np.random.default_rng(SEED)

@@ -10,12 +10,17 @@ from allocenv.core import Array, Problem, State
 
 def refusing_fractions(problem: Problem, state: State) -> State:
     """Return a state with the same memory, whose integer arrays raise ProblemError if a fraction is assigned."""
-    watched_arrays = {}
-    for name, array in state._asdict().items():
-        if isinstance(array, np.ndarray) and array.dtype.kind in "iu":
-            watched_arrays[name] = array.view(_WatchedArray)
-            watched_arrays[name].origin = (problem, name, array)
-    return state._replace(**watched_arrays)
+    return state._make(watched(problem, name, value) for name, value in state._asdict().items())
+
+
+def watched(problem: Problem, name: str, value: Any) -> Any:
+    """Return a view of an integer array that refuses fractions, and any other field of a state as it is."""
+    if not isinstance(value, np.ndarray) or value.dtype.kind not in "iu":
+        return value
+
+    view = value.view(_WatchedArray)
+    view.origin = (problem, name, value)
+    return view
 
 
 class _WatchedArray(np.ndarray):

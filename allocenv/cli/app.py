@@ -101,7 +101,7 @@ plan.callback()(_end_search_on_interrupt)
 check = _add_group(app, "check", "Check a custom problem (module:Class) for errors, or a VM plan on newer data.")
 check.callback()(_end_search_on_interrupt)
 
-export = _add_group(app, "export", "Export the weights of a trained agent, or an example algorithm.")
+export = _add_group(app, "export", "Export the weights of a trained agent, or an example to edit.")
 export.command("example")(export_example)
 export.command("weights")(export_weights)
 

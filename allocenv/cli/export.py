@@ -35,6 +35,7 @@ EXAMPLES = {
         "my_graph_network.py",
         "allocenv train vm --set name={module} --set agent_params.network={module}:GraphNetwork",
     ),
+    "job_shop": Example("allocenv.examples", "job_shop.py", "job_shop.py", "allocenv train {module}:JobShop"),
 }
 
 
@@ -60,11 +61,14 @@ def export_weights(
 
 def export_example(
     name: Annotated[
-        str, typer.Argument(help="ppo: PPO in a single file. network, graph_network: the tree or graph network.")
+        str,
+        typer.Argument(
+            help="ppo: PPO in a single file. network, graph_network: the tree or graph network. job_shop: a problem."
+        ),
     ] = "ppo",
     out: Annotated[Path | None, typer.Option(help="The file to write.")] = None,
 ) -> None:
-    """Write a file to edit, as a start for an algorithm or a network of your own."""
+    """Write a file to edit, as a start for an algorithm, a network or a problem of your own."""
     if name not in EXAMPLES:
         raise UserError(f"Expected the example {' or '.join(EXAMPLES)}, got {name!r}.")
 

@@ -9,7 +9,9 @@ from typing import Annotated, Any
 import typer
 
 from allocenv.cli import options
+from allocenv.problems.registry import built_in
 from allocenv.utils.errors import UserError
+from allocenv.utils.imports import import_path
 from allocenv.utils.shell import command_line
 
 SetName = Annotated[
@@ -44,6 +46,17 @@ def with_instance_sets(problem: str, write_one_file: Callable[..., None]) -> Cal
     return command
 
 
+def generate_set_command(
+    context: typer.Context,
+    out: Annotated[Path, typer.Option(help="The folder to write.")],
+    instances: Annotated[str, typer.Option(help="The instance set.")] = "test",
+    limit: options.InstanceLimit = None,
+    set_: options.Params = None,
+) -> None:
+    """Write an instance set of a problem of your own, for `train` and `evaluate`."""
+    _write_instance_set(context.info_name or "", instances, limit, set_ or [], out)
+
+
 def _write_instance_set(problem: str, set_name: str, limit: int | None, assignments: Sequence[str], out: Path) -> None:
     from allocenv.agents.config import parse_assignments
     from allocenv.agents.config.overrides import PARAMS_PREFIX
@@ -55,7 +68,8 @@ def _write_instance_set(problem: str, set_name: str, limit: int | None, assignme
     if os.path.exists(source := str(setting.params.get("source", ""))):
         raise UserError(f"{source}: expected a built-in set or source. `evaluate --instances` reads your own files.")
 
-    write_set(out, problem, setting.set_name, setting.params, setting.instances)
+    owner = built_in(type(setting.problem)) or import_path(type(setting.problem))
+    write_set(out, owner, setting.set_name, setting.params, setting.instances)
 
     for note in setting.notes:
         typer.echo(note)

@@ -1,6 +1,7 @@
 """The output of `allocenv list`: an overview of everything, and the page of one problem."""
 
 from collections.abc import Mapping
+from contextlib import suppress
 from inspect import getdoc
 
 from rich.table import Table
@@ -37,8 +38,9 @@ def print_problem(name: str) -> None:
 
     page = environment_page(name) if name in REGISTRY else f"# {name}\n\n{getdoc(problem_class)}\n"
     parent = built_in(problem_class) or name
-    if parent != name:
-        page += "\n" + "\n\n".join(feature_lists(problem)) + "\n"
+    if name not in REGISTRY:
+        with suppress(NotImplementedError):  # a problem need not name its features
+            page += "\n" + "\n\n".join(feature_lists(problem)) + "\n"
 
     solvers = [f"{solver_name} ({solver.role})" for solver_name, solver in solvers_of(problem).items()]
     configs = [

@@ -67,6 +67,8 @@ Beam = Annotated[
 Sampled = Annotated[
     bool, typer.Option("--sampled", help="Add a row for each two-stage agent: its best of many episodes in --seconds.")
 ]
+Samples = Annotated[int | None, typer.Option(min=1, help="As --sampled, with this many episodes and no time limit.")]
+BeamWidth = Annotated[int | None, typer.Option(min=1, help="As --beam, with this width and no time limit.")]
 Animate = Annotated[
     bool, typer.Option("--animate", help="With --out: also animate the best plan of the first instance (GIF).")
 ]

@@ -11,7 +11,8 @@ import numpy as np
 from typing_extensions import Self, TypeVar
 
 from allocenv.core.arrays import copy_arrays, load_arrays, named_arrays, take_rows
-from allocenv.core.graph.graph import Graph
+from allocenv.core.graph.derived import derive_graph
+from allocenv.core.graph.graph import Graph, GraphSchema
 from allocenv.core.observation import Observation
 from allocenv.core.problem.base import Outcome, Problem
 from allocenv.core.problem.graph_variants import own_schema, with_extra_features
@@ -92,6 +93,8 @@ class Batch(Generic[ProblemT]):
                 self.problem.reset_row(self.state, row, instance)
             except ValueError as error:
                 hint = "problem.for_instances([instance]) has room for one of another size"
+                if type(self.problem).for_instances is Problem.for_instances:
+                    hint = f"for one of another size, define {type(self.problem).__name__}.for_instances"
                 error_class = UserError if isinstance(error, UserError) else ValueError  # which may be a bug
                 raise error_class(f"Expected an instance of this problem: {hint} ({error}).") from error
 
@@ -172,6 +175,11 @@ class Batch(Generic[ProblemT]):
     def graph(self) -> Graph:
         """Return the graph of all episodes in new arrays. Raises UserError if the problem has none."""
         problem = self.problem
+        if problem.graph_schema is None:
+            obs = self.observe()
+            pairs = problem.legal_pairs(self.state, obs.slot_mask)
+            return derive_graph(self._schema, obs, pairs, problem.sizes.variants)
+
         graph = self._graph_builder.build(lambda out: problem.write_graph(self.state, out, self.n), self.n)
 
         if type(problem).shapes_reward:  # the bounds hold only for the problem's own rewards
@@ -179,10 +187,14 @@ class Batch(Generic[ProblemT]):
         return with_extra_features(problem, graph, self.observe()) if problem.adds_features else graph
 
     @cached_property
+    def _schema(self) -> GraphSchema:
+        return own_schema(self.problem)
+
+    @cached_property
     def _graph_builder(self) -> "GraphBuilder":
         from allocenv.core.graph.graph_writer import GraphBuilder  # imports numba, which `import allocenv` must not
 
-        return GraphBuilder(own_schema(self.problem))
+        return GraphBuilder(self._schema)
 
     def item_rewards(self) -> FloatArray:
         """Return the parts that add up to the latest rewards, [B, S + 1]: one for each slot, and then the rest.

@@ -72,6 +72,15 @@ class Observation(NamedTuple):
         self.slot_bin.fill(NO_BIN)
 
 
+class LegalPairs(NamedTuple):
+    """The n decisions that agents may take in B episodes, ordered by row and then by slot."""
+
+    rows: Array  # [n]  of integers, like the next two
+    slots: Array  # [n]
+    placements: Array  # [n]
+    features: FloatArray  # [n, P]
+
+
 def validate_finite(obs: Mapping[str, Array]) -> None:
     """Raise UserError if a feature is NaN or infinite. The message names the array and the column.
 

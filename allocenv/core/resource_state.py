@@ -51,6 +51,20 @@ class ResourceState(NamedTuple):
         """Return an empty state in which each item has a shape of its own."""
         return empty_resource_state(n_rows, items, bins, resources, shapes=items, variants=variants)
 
+    @staticmethod
+    def of(demand: ArrayLike, capacity: ArrayLike) -> "ResourceState":
+        """Return the state of a single episode, row 0, with all items unplaced. `reset` describes the arguments.
+
+        Here, `capacity` has an entry for each bin.
+        """
+        n_resources, n_bins = np.atleast_2d(capacity).shape
+        n_items, *other_axes = np.shape(demand)
+        n_variants = other_axes[0] if len(other_axes) == 2 else 1
+
+        state = ResourceState.allocate(1, n_items, n_bins, n_resources, n_variants)
+        state.reset(0, demand, capacity)
+        return state
+
     def reset(self, row: int, demand: ArrayLike, capacity: ArrayLike) -> None:
         """Start an episode in one row of a state from `allocate`, with all items unplaced.
 

@@ -34,6 +34,15 @@ _BOINF_MODELS = {
     "math500": (*_GPQA_MODELS, "Qwen3-14B"),
 }
 
+# The test shops have numbers like minutes and seconds, of which a few are skipped.
+_SD1_TIMES = [time for time in range(3128, 3318) if time % 100 < 60]
+_SD1_SKIPPED = (3132, 3143, 3154, 3204, 3215, 3224, 3236, 3247, 3258, 3310)
+_SHOPS = (  # the original folder, ours, and the files
+    ("data_dev/1005", "validation", [f"10j_5m_{number:03}.fjs" for number in range(1, 101)]),
+    ("data_test/1005", "sd1", [f"{time}_10j_5m.fjs" for time in _SD1_TIMES if time not in _SD1_SKIPPED]),
+    ("data_test/Public", "brandimarte", [f"Mk{number:02}.fjs" for number in range(1, 11)]),
+)
+
 DATASETS: dict[str, Dataset] = {
     "medium": Dataset(
         problem="vm",
@@ -287,5 +296,17 @@ DATASETS: dict[str, Dataset] = {
         files=("reasoning/math100_best_of_8.csv.xz",),
         content_sha256="cbe70ef344d0619c291c3767316e09c04e25cd35b97124ef480a377e4f3bef94",
         convert=voting.math_samples,
+    ),
+    "job_shop": Dataset(
+        problem="job_shop",
+        description="flexible job shops for the example: SD1, its validation set, and Brandimarte's ten",
+        licence="Apache-2.0",
+        cite="Song et al., IEEE TII 2023; Brandimarte, Annals of Operations Research 1993",
+        repository="songwenas12/fjsp-drl",
+        commit="d7637b70029be6cb8fe78e450dcb07767876daea",
+        originals=tuple(f"{folder}/{file}" for folder, _, files in _SHOPS for file in files),
+        sha256="8cd397f676964933e40a406b01a26a496d9c3b9202c939c857a402529cf73544",
+        files=tuple(f"job_shop/{folder}/{file}" for _, folder, files in _SHOPS for file in files),
+        content_sha256="8cd397f676964933e40a406b01a26a496d9c3b9202c939c857a402529cf73544",
     ),
 }

@@ -24,6 +24,8 @@ DESCRIPTIONS = {
     PUBLISHED: "as reported by its authors",
 }
 
+RANDOM = "random"  # the name of random play
+
 SAMPLED = "sampled"
 BEAM = "beam"
 

@@ -2,14 +2,19 @@
 
 import io
 import math
-from dataclasses import dataclass
+from collections.abc import Mapping
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
+from allocenv.core import IntArray
 from allocenv.core.reporting.statistics import Interval
+from allocenv.core.solving.replay import replay
 from allocenv.evaluation.analysis.result_data import ResultData
-from allocenv.evaluation.analysis.summary import MethodSummary, summarize
+from allocenv.evaluation.analysis.summary import MethodSummary, row_gaps, summarize
 from allocenv.evaluation.tables.text import markdown_table, print_table
 from allocenv.utils.console import WIDTH, report_console
+from allocenv.utils.errors import ArgumentError, UserError
+from allocenv.utils.spelling import did_you_mean
 
 if TYPE_CHECKING:
     import pandas
@@ -18,6 +23,10 @@ if TYPE_CHECKING:
 @dataclass(frozen=True, repr=False)
 class Results(ResultData):
     """The results of all methods on the same instances. `print(results)` shows their table."""
+
+    # For `final_state`; result files have neither.
+    problem_by_method: Mapping[str, Any] = field(default_factory=dict, compare=False)
+    instance_by_label: Mapping[str, Any] = field(default_factory=dict, compare=False)
 
     def __repr__(self) -> str:
         buffer = io.StringIO()
@@ -38,20 +47,58 @@ class Results(ResultData):
           over the instances otherwise.
         - `difference` to the reference method, paired by instance, with `difference_low` and `difference_high`.
         - `verdict` against that method: `better`, `worse` or `undecided`.
-        - `gap` to the best known objective, as a fraction, or as a difference if that objective is near zero.
+        - `gap`, the mean of each instance's gap to its best known objective, as a fraction of that. If one of those
+          is zero, all gaps are differences instead.
         - `seconds`, the mean wall time per instance, and `out_of_time`, whether a time limit has cut the method off.
         - `valid`, which is false after an illegal action or leakage.
 
         Args:
             per_instance: if True, return one row per method, training run, instance and seed instead, including the
-                problem's metrics.
+                problem's metrics and the `gap`.
         """
         import pandas
 
         if not per_instance:
             return pandas.DataFrame([self._record(summary) for summary in summarize(self)]).set_index("method")
 
-        return pandas.DataFrame([row.converted(self.objective_label).to_flat_dict() for row in self.final().rows])
+        final = self.final()
+        table = pandas.DataFrame([row.converted(self.objective_label).to_flat_dict() for row in final.rows])
+        return table.assign(gap=row_gaps(final, final.rows))
+
+    def plan(self, method: str, instance: str, *, run: int = 0, seed: int | None = None) -> IntArray:
+        """Return a method's decisions on an instance, [n, 2]: each is an item (slot) and its place (placement).
+
+        Args:
+            method: one of `methods`.
+            instance: one of `labels`.
+            run: the index of the training run, if the method has several.
+            seed: the seed of the evaluation; by default its first.
+
+        Raises:
+            UserError: there is no such row, or it has no plan.
+        """
+        wanted = {"method": method, "instance": instance, "run": run, "seed": self.seeds[0] if seed is None else seed}
+
+        rows = self.final().rows
+        for name, value in wanted.items():
+            known = list(dict.fromkeys(str(getattr(row, name)) for row in rows))
+            rows = [row for row in rows if getattr(row, name) == value]
+            if not rows:
+                hint = did_you_mean(str(value), known)
+                raise ArgumentError(
+                    f"`{name}`: expected one of these results, such as {known[0]}; got {value!r}{hint}."
+                )
+
+        plan = rows[0].plan
+        if plan is None:
+            raise UserError(f"{method} has no plan: it takes no actions, or these results were read from a file.")
+        return plan
+
+    def final_state(self, method: str, instance: str, *, run: int = 0, seed: int | None = None) -> Any:
+        """Return the state after a `plan`: that of an `EpisodeProblem`, or any other problem's arrays by name."""
+        plan = self.plan(method, instance, run=run, seed=seed)
+        problem = self.problem_by_method[method]
+        return problem.episode_state(replay(problem, self.instance_by_label[instance], plan).state, 0)
 
     def _record(self, summary: MethodSummary) -> dict[str, Any]:
         score = summary.score or Interval(math.nan, math.nan, math.nan)

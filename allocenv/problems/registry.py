@@ -17,6 +17,8 @@ from typing import Any, NamedTuple
 from allocenv.core import Problem
 from allocenv.core.instances.supply import describe_source, is_supplied
 from allocenv.core.problem.subclasses import overrides, validate_fields, validate_hook_names, validate_variant
+from allocenv.core.solving.episode_rule import EpisodeRulePolicy
+from allocenv.core.solving.rollout import policy_spec
 from allocenv.core.solving.solver import SolverSpec
 from allocenv.core.spec import ProblemSpec
 from allocenv.heuristics import GENERAL_SOLVERS
@@ -153,7 +155,11 @@ def solvers_of(problem: Problem) -> dict[str, SolverSpec]:
 
     if not is_user_defined(spec.problem):
         return dict(own_solvers)
-    return {**GENERAL_SOLVERS, **own_solvers}
+
+    # Beside the user's rules, the general ones run only on request: `greedy` tries every decision, which is slow.
+    general = {name: solver._replace(role="none") if spec.rules else solver for name, solver in GENERAL_SOLVERS.items()}
+    rules = {name: policy_spec(EpisodeRulePolicy(rule, name), name) for name, rule in spec.rules.items()}
+    return {**general, **rules, **own_solvers}
 
 
 def scale_methods(problem: Problem) -> tuple[str, list[str]]:

@@ -85,7 +85,8 @@ def environment_page(name: str, picture: str | None = None) -> str:
 def feature_lists(problem: Problem) -> list[str]:
     """Return a Markdown section for each array of features, with the meaning of its columns. The graph's come last."""
     sections = [_feature_list(key, names) for key, names in problem.feature_names._asdict().items()]
-    return sections if why_no_graph(problem) else sections + _graph_sections(observed_schema(problem))
+    writes_graph = problem.graph_schema is not None and not why_no_graph(problem)
+    return sections + _graph_sections(observed_schema(problem)) if writes_graph else sections
 
 
 def split_sections(docstring: str) -> tuple[str, dict[str, str]]:

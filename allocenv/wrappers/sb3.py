@@ -49,7 +49,12 @@ class AllocVecEnv(VecEnv):
         seed: the seed for the per-row random generators.
         threads: the number of threads that step the rows. It does not affect the results.
         render_mode: `ansi`, `rgb_array`, `human` or None.
+
+    Attributes:
+        reward_scale: the number by which `step` divides the rewards. The infos keep the problem's unit.
     """
+
+    reward_scale = 1.0
 
     def __init__(
         self, problem: Problem, n_envs: int, seed: int = 0, threads: int = 1, render_mode: str | None = None
@@ -108,6 +113,8 @@ class AllocVecEnv(VecEnv):
 
         self._episode_returns += rewards
         self._episode_lengths += 1
+        if self.reward_scale != 1:
+            rewards[~outcome.has_fixed_penalty] /= self.reward_scale
         self.observe()
 
         if dones.any():

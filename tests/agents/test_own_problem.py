@@ -19,12 +19,9 @@ from allocenv.problems.registry import solvers_of
 from allocenv.utils.hashing import fingerprint
 from tests.support.paths import DOCS
 
-GUIDE = (DOCS / "problems.md").read_text("utf-8")
-(PACKING_CODE,) = re.findall(r"```python\n(from dataclasses.*?)```", GUIDE, re.S)
-(FITTING_CODE,) = re.findall(r"```python\n(import numpy.*?)```", GUIDE, re.S)
-(PLANNING_CODE,) = re.findall(r"```python\n(import allocenv\n.*?)```", GUIDE, re.S)
-(REPORTING_CODE,) = re.findall(r"```python\n(import math.*?)```", GUIDE, re.S)
-(GRAPH_CODE,) = re.findall(r"```python\n(from allocenv import GraphSchema.*?)```", GUIDE, re.S)
+GUIDE = "".join((DOCS / page).read_text("utf-8") for page in ("problems.md", "fast_problems.md"))
+FILES = dict(re.findall(r"(?: as|this file,)\s`(\w+\.py)`.*?```python\n(.*?)```", GUIDE, re.S))
+RESULTS_CODE, PLANNING_CODE = re.findall(r"```python\n(import allocenv\n.*?)```", GUIDE, re.S)
 
 PACKING = "packing:Packing"
 FIT_PACKING = "fitting:FitPacking"  # a subclass with a solver of its own
@@ -73,16 +70,14 @@ def _example_files(tmp_path, monkeypatch):
     monkeypatch.syspath_prepend(str(tmp_path))
     monkeypatch.setattr("sys.dont_write_bytecode", True)  # `fails` checks that no file is written
 
-    Path("packing.py").write_text(PACKING_CODE)
-    Path("fitting.py").write_text(FITTING_CODE)
-    Path("reporting.py").write_text(REPORTING_CODE)
-    Path("graph_packing.py").write_text(GRAPH_CODE)
+    for name, code in FILES.items():
+        Path(name).write_text(code)
     Path("late.py").write_text(LATE_CODE)
 
 
 @pytest.fixture
 def packing():
-    return allocenv.make_problem(PACKING, n_items=8, n_bins=6)
+    return allocenv.make_problem(PACKING, n_items=8)
 
 
 @pytest.fixture
@@ -104,8 +99,8 @@ def test_the_problem_is_a_gymnasium_environment(packing):
     check_env(allocenv.make(packing), skip_render_check=True)
 
 
-def test_the_default_step_checks_the_mask_and_rewards_the_decrease_in_cost(packing):
-    batch = Batch(packing, 2)
+def test_the_default_step_checks_the_mask_and_rewards_the_decrease_in_cost():
+    batch = Batch(allocenv.make_problem("batched:Packing", n_items=8, n_bins=6), 2)
     batch.load([np.full(8, 50)] * 2)
 
     first_step = batch.step(np.array([[0, 0], [0, 6]]))
@@ -115,6 +110,23 @@ def test_the_default_step_checks_the_mask_and_rewards_the_decrease_in_cost(packi
     second_step = batch.step(np.array([[0, 0], [0, 0]]))
     assert second_step.rewards.tolist() == [1, 0]  # row 0's second item needs no new bin
     assert batch.placement_mask(np.zeros(2)).tolist() == [[False] + [True] * 5, [True] * 6]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", [PACKING, "assignment:Assignment", "batched:Packing", "knapsack:Knapsack"])
+def test_the_examples_pass_without_a_note(name):
+    assert allocenv.check_problem(name, episodes=2) == []
+
+
+def test_the_guide_leads_from_a_file_to_its_plan():
+    Path("files").mkdir()
+    Path("files/c05100.txt").write_text("2 3  1 9 1  9 2 9  5 5 5  5 5 5  10 5")
+
+    variables = {}
+    exec(RESULTS_CODE, variables)
+
+    assert variables["state"].worker_of.tolist() == [0, 1, 0]
+    assert variables["results"].best_known == {"c05100": 1931}
 
 
 def test_list_shows_the_problems_docstring(succeeds):
@@ -146,14 +158,14 @@ def test_a_run_is_evaluated_and_compared_on_the_problem_and_its_subclass(run, pa
 
 @pytest.mark.wall_clock
 def test_a_custom_solver_joins_the_general_heuristics(succeeds, caplog):
-    out = succeeds("evaluate", FIT_PACKING, "--limit", 1, "--seconds", 0.05)
+    out = succeeds("evaluate", "batched_rule:FitPacking", "--limit", 1, "--seconds", 0.05)
 
     assert all(name in out for name in ("best_fit", "greedy", "first_fit", "oracle_planner"))
     assert not caplog.messages  # no solver is reported as failed because its warm-up was short
 
 
 def test_a_report_chooses_the_main_baselines_and_a_bound_is_printed():
-    results = allocenv.evaluate("reporting:ReportedPacking", limit=2)
+    results = allocenv.evaluate(FIT_PACKING, limit=2)
 
     assert results.kinds == {"first_fit": "naive", "best_fit": "rule"}
     assert all(0 < results.bounds[row.instance] <= row.objective for row in results.rows)
@@ -186,7 +198,7 @@ def test_a_name_that_is_not_a_problem_is_refused(fails):
     Path("plain.py").write_text(LATE_CODE.replace("@dataclass(frozen=True)", ""))
 
     assert "write @dataclass(frozen=True) above class Late" in fails("list", "plain:Late")
-    assert "expected a subclass of allocenv.Problem" in fails("list", "packing:State")
+    assert "expected a subclass of allocenv.Problem" in fails("list", "batched:State")
     assert "No module named 'pecking'" in fails("list", "pecking:Packing")
 
 
@@ -204,7 +216,7 @@ def test_the_portfolio_plans_an_instance_as_the_guide_shows():
     exec(PLANNING_CODE, variables)
 
     result = variables["result"]
-    assert result.solution.objective < result.start == 30
+    assert result.start == 0 < result.solution.objective < 15
     assert len(result.solution.actions) == 30
 
 

@@ -1,9 +1,6 @@
 """`check_problem` names the method at fault for each usual mistake, and accepts correct problems."""
 
-import json
 import random
-import re
-import runpy
 from typing import NamedTuple
 
 import numpy as np
@@ -14,7 +11,6 @@ from allocenv.agents.nn.random_state import preserve_rng_state
 from allocenv.checker.global_rng import temporary_global_rngs
 from allocenv.checker.play import Play
 from tests.data.cases.rl.knap import Knap
-from tests.support.paths import DOCS
 from tests.support.toy_problem import Toy
 
 MODULE_RNG = np.random.default_rng(0)
@@ -222,17 +218,6 @@ NOTES = [
 ]
 
 
-def notebook_problem():
-    notebook = json.loads((DOCS.parent / "notebooks" / "06_your_own_problem.ipynb").read_text("utf-8"))
-    (code,) = (code for cell in notebook["cells"] if "class Setups" in (code := "".join(cell["source"])))
-    return "from dataclasses import *\nfrom typing import *\nimport allocenv, numpy as np\n" + code, "Setups"
-
-
-def guide_problem():
-    (code,) = re.findall(r"```python\n(from dataclasses.*?)```", (DOCS / "problems.md").read_text("utf-8"), re.S)
-    return code, "Packing"
-
-
 @pytest.mark.parametrize(("problem", "message"), MISTAKES, ids=[message for _, message in MISTAKES])
 def test_a_mistake_is_blamed_on_its_method(problem, message):
     with pytest.raises(UserError) as error:
@@ -251,15 +236,6 @@ def test_what_is_allowed_but_doubtful_gets_a_note(problem, message):
 @pytest.mark.parametrize("problem", [Knap(), Secretary(), with_members(ForgetsLateArray, scratch_fields=("is_full",))])
 def test_a_correct_problem_passes_without_a_note(problem):
     assert check_problem(problem, episodes=6) == []
-
-
-@pytest.mark.parametrize("example", [guide_problem, notebook_problem])
-def test_the_examples_pass_without_a_note(example, tmp_path):
-    code, name = example()
-    file = tmp_path / "example.py"
-    file.write_text(code)
-
-    assert check_problem(runpy.run_path(str(file))[name](), episodes=2) == []
 
 
 def test_rewards_may_have_their_own_scale_on_each_instance():

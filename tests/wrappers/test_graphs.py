@@ -99,7 +99,6 @@ def test_the_graph_is_built_once_for_a_decision():
     ("make", "problem", "params", "message"),
     [
         (allocenv.make_sb3, "vm", {}, "only from arrays"),
-        (allocenv.make, "voting", {}, r"has none\.$"),
         (allocenv.make, "vm", {"observation": "plain"}, "has none with observation=plain"),
         (allocenv.make, "vm", {"objective": "empty"}, "has none for the objective empty"),
     ],

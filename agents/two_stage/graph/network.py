@@ -197,7 +197,7 @@ class Update(nn.Module):
             hidden = hidden + self.own(hidden)
 
         for (name, relation), message in zip(self.relations.items(), self.messages, strict=True):
-            hidden = message(nodes[relation.sender], edges[name], len(hidden)).add_(hidden)
+            hidden = message(nodes[relation.sender], edges[name], nodes[self.node_type]).add_(hidden)
         return hidden.relu()
 
 
@@ -208,8 +208,8 @@ class SumMessage(nn.Module):
         super().__init__()
         self.send = nn.Linear(width, width, bias=False)
 
-    def forward(self, senders: Tensor, edges: Edges, n_receivers: int) -> Tensor:
-        return sum_over_edges(self.send(senders), edges, n_receivers)
+    def forward(self, senders: Tensor, edges: Edges, receivers: Tensor) -> Tensor:
+        return sum_over_edges(self.send(senders), edges, len(receivers))
 
 
 class MaxMessage(nn.Module):
@@ -225,9 +225,9 @@ class MaxMessage(nn.Module):
         self.register_buffer("label_features", torch.tensor(relation.labels, dtype=torch.float32), persistent=False)
         self.embed_label = mlp(len(relation.labels[0]), width, MAX_CHANNELS) if relation.labels else None
 
-    def forward(self, senders: Tensor, edges: Edges, n_receivers: int) -> Tensor:
+    def forward(self, senders: Tensor, edges: Edges, receivers: Tensor) -> Tensor:
         label_terms = None if self.embed_label is None else self.embed_label(self.label_features)
-        aggregate: Tensor = self.receive(max_over_edges(self.send(senders), edges, n_receivers, label_terms))
+        aggregate: Tensor = self.receive(max_over_edges(self.send(senders), edges, len(receivers), label_terms))
         return aggregate
 
 

@@ -50,7 +50,7 @@ class GraphVecEnv(AllocVecEnv):
     @cached_property
     def graph(self) -> Graph:
         """The present graph. It is built on demand, so once for a step and the restarts after it."""
-        return self.batch.graph()
+        return self.batch.graph().in_units_of(self.reward_scale)
 
     def _single_spaces(self) -> tuple[spaces.Space[Any], spaces.Space[Any]]:
         return spaces.Dict({ROW: spaces.Box(0, np.inf, (1,), np.int64)}), action_space(self.problem.sizes)
@@ -66,9 +66,9 @@ class GraphVecEnv(AllocVecEnv):
         n_items = self.problem.sizes.slots if self.graph.schema.has_item_rewards else 0
         outcome = super()._apply(actions)
 
-        self.item_rewards = self.batch.item_rewards()[:, :n_items]
+        self.item_rewards = self.batch.item_rewards()[:, :n_items] / self.reward_scale
         if outcome.truncated.any():
-            self.final_graph = self.batch.graph()
+            self.final_graph = self.batch.graph().in_units_of(self.reward_scale)
         return outcome
 
     def _final_info(self, row: int, outcome: Outcome) -> Info:

@@ -12,7 +12,7 @@ A `Graph` holds B episodes. Each of its tables lists their entries one episode a
 """
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from operator import attrgetter
 from typing import Any, Literal, NamedTuple, TypeAlias
 
@@ -39,7 +39,7 @@ class Relation(NamedTuple):
         receiver: the name of a node type.
         sender: the name of a node type.
         pooling: `sum` if the senders count together, each with its edge's weight. `max` if they are alternatives, of
-            which only the best counts.
+            which only the best counts. These edges have no weights.
         labels: with `max`, the features of each label that an edge can have; empty if the edges have none.
     """
 
@@ -207,6 +207,14 @@ class Graph:
         is_legal = np.ones(len(options), np.bool_)
         is_legal[self.exclusions.options[exclusions] - exclusion_offsets] = False
         return picks.repeat(counts)[is_legal], options[is_legal]
+
+    def in_units_of(self, reward_scale: float) -> "Graph":
+        """Return the graph with its bounds and stakes divided by a number, as an agent's rewards are."""
+        if reward_scale == 1:
+            return self
+
+        nodes = {name: table._replace(stakes=table.stakes / reward_scale) for name, table in self.nodes.items()}
+        return replace(self, return_bounds=self.return_bounds / reward_scale, nodes=nodes)
 
     def take(self, rows: ArrayLike) -> "Graph":
         """Return a copy of these episodes, in this order. A row may occur more than once."""

@@ -8,7 +8,7 @@ import os
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass
 from pathlib import Path
-from typing import Any, get_args
+from typing import Any
 
 from allocenv.core.types import Instance
 from allocenv.utils.checksums import read_verified, with_checksum
@@ -90,8 +90,3 @@ def read_members(folder: Path, instance_class: type) -> Iterator[tuple[str, Inst
 
 def _member_file(folder: Path, position: int) -> Path:
     return folder / f"instance-{position:04d}.json"
-
-
-def instance_class_of(problem_class: Any) -> Any:
-    """Return the second type argument of the class's base `Problem[State, Instance]`."""
-    return get_args(problem_class.__orig_bases__[0])[-1]

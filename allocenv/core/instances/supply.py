@@ -1,6 +1,6 @@
-"""A user's own instances. The parameter `source` of every built-in problem takes them in the same forms:
+"""A user's own instances. The parameter `source` takes them in the same forms for all problems:
 
-- a list of instances;
+- a list of instances, or a dictionary of them by name;
 - a function that returns an instance, given a random generator;
 - the `module:name` of such a list or function;
 - a folder that `allocenv data generate --instances` has written, which stands for the list of its instances;
@@ -11,7 +11,7 @@ import inspect
 import logging
 import math
 import os
-from collections.abc import Callable, Container, Iterator, Sequence
+from collections.abc import Callable, Container, Iterator, Mapping, Sequence
 from functools import cached_property, lru_cache
 from pathlib import Path
 from typing import Any, Generic, TypeAlias, TypeVar
@@ -47,15 +47,18 @@ class InstanceList(Generic[T]):
         examples: all of the instances.
     """
 
-    def __init__(self, instances: Sequence[T]) -> None:
-        self.examples = tuple(instances)
+    def __init__(self, instances: Sequence[T] | Mapping[str, T]) -> None:
+        self.examples: tuple[T, ...] = tuple(instances.values() if isinstance(instances, Mapping) else instances)
+        self._names = tuple(map(str, instances)) if isinstance(instances, Mapping) else ()
 
     def sample_instance(self, rng: np.random.Generator) -> T:
         """Return one of the instances."""
         return self.examples[rng.integers(len(self.examples))]
 
     def test_set(self) -> Iterator[tuple[str, T]]:
-        """Yield each instance with a label."""
+        """Yield each instance with its name, or else with a label."""
+        if self._names:
+            return zip(self._names, self.examples, strict=True)
         return label_distinct(TEST, self.examples)
 
     def validation_instances(self, n_instances: int) -> list[T]:
@@ -71,15 +74,20 @@ class InstanceFunction(Generic[T]):
 
     Args:
         function: returns an instance, given a random generator.
-        types: the classes that an instance may have.
+        types: the classes that an instance may have; empty for any.
         size_of: returns the length that an instance needs of each axis of the state.
+        owner: where the function comes from, for messages.
 
     Raises:
         UserError: the function does not return an instance, or has other randomness than its argument.
     """
 
     def __init__(
-        self, function: Callable[..., T], types: tuple[type, ...], size_of: Callable[[T], Sequence[int]]
+        self,
+        function: Callable[..., T],
+        types: tuple[type, ...],
+        size_of: Callable[[T], Sequence[int]],
+        owner: str = "source",
     ) -> None:
         self.function = function
         self._types = types
@@ -89,7 +97,7 @@ class InstanceFunction(Generic[T]):
         first, second = (fingerprint(self.generate(np.random.default_rng(PROBE_SEED))) for _ in range(2))
         if first != second:
             advice = "Draw all random numbers from `rng`"
-            raise UserError(f"source: {describe_source(function)} gave two instances for the same seed. {advice}.")
+            raise UserError(f"{owner}: {describe_source(function)} gave two instances for the same seed. {advice}.")
 
         # In a notebook, a function's instances can change with a global variable.
         self._key = (id(function), first)
@@ -143,9 +151,15 @@ def is_supplied(source: object) -> bool:
 
 
 def find_supply(
-    source: Any, types: tuple[type, ...], size_of: Callable[[T], Sequence[int]], built_in_names: Container[str] = ()
+    source: Any,
+    types: tuple[type, ...],
+    size_of: Callable[[T], Sequence[int]],
+    built_in_names: Container[str] = (),
+    stored_class: type | None = None,
 ) -> Supply[T] | None:
     """Return the instances of a source that `is_supplied`, and otherwise None. See `InstanceFunction` for the rest.
+
+    A stored set is read as `stored_class`, by default the first of the types.
 
     Raises:
         UserError: the source has none of the forms, its instances are not of these types, or it names both a stored
@@ -158,7 +172,7 @@ def find_supply(
             advice = f"Write ./{source} for the folder, or rename it to use the built-in source"
             raise UserError(f"source: {source} is both a folder here and a built-in source. {advice}.")
         if is_stored_set(source):
-            return InstanceList([instance for _, instance in read_members(Path(source), types[0])])
+            return InstanceList([instance for _, instance in read_members(Path(source), stored_class or types[0])])
         source = import_object(os.fspath(source))
 
     if callable(source):
@@ -166,13 +180,51 @@ def find_supply(
         return InstanceFunction(source, types, size_of)
 
     instances = [source] if isinstance(source, types) else source
-    if not isinstance(instances, list | tuple):
+    if not isinstance(instances, list | tuple | Mapping):
         raise UserError(f"source: expected {_FORMS}; got {type(source).__name__}.")
     if not instances:
         raise UserError("source: expected at least one instance, got an empty list.")
 
-    for instance in instances:
+    supply = InstanceList(instances)
+    for instance in supply.examples:
         _validate_type(instance, types, "each entry of the list to be")
+    return supply
+
+
+def read_files(names: Sequence[str], read: Callable[[Path], Any], pattern: str) -> InstanceList[Any]:
+    """Return the instances in files and folders, each named after its file.
+
+    Args:
+        names: the paths of the files and folders.
+        read: returns a file's instance, or yields several. These are named `FILE-1`, `FILE-2` and so on.
+        pattern: selects the files of a folder.
+
+    Raises:
+        UserError: a file is missing, or there is no instance.
+    """
+    files = [Path(name) for name in expand_folders(names) if name in names or Path(name).match(pattern)]
+    stems_differ = len({file.stem for file in files}) == len(files)
+
+    instances = {}
+    for file in files:
+        if not file.is_file():
+            raise UserError(f"source: {file}: no such file or folder.")
+
+        label = file.stem if stems_differ else file.as_posix()
+        try:
+            content = read(file)
+            if inspect.isgenerator(content):
+                instances |= {f"{label}-{number}": instance for number, instance in enumerate(content, start=1)}
+            else:
+                instances[label] = content
+        except UserError:
+            raise
+        except Exception as error:  # either the file or the reader is at fault, so both are shown
+            advice = "If that file holds no instance, set the problem's `file_pattern`"
+            raise RuntimeError(f"The error above arose in reading {file}. {advice}.") from error
+
+    if not instances:
+        raise UserError(f"source: expected instances in files named {pattern}, found none in {', '.join(names)}.")
     return InstanceList(instances)
 
 
@@ -225,6 +277,6 @@ def _validate_takes_rng(function: Callable[..., object]) -> None:
 
 
 def _validate_type(instance: object, types: tuple[type, ...], subject: str) -> None:
-    if not isinstance(instance, types):
+    if types and not isinstance(instance, types):
         expected = f"one {' or '.join(cls.__name__ for cls in types)}, as from the problem's `sample_instance`"
         raise UserError(f"source: expected {subject} {expected}; got {type(instance).__name__}.")

@@ -8,7 +8,7 @@ An action is a pair (slot, placement). A slot is an item as the agent sees it, a
 from abc import ABC, abstractmethod
 from collections.abc import Iterator, Mapping, Sequence
 from functools import cached_property
-from typing import TYPE_CHECKING, Any, ClassVar, Generic, NamedTuple
+from typing import TYPE_CHECKING, Any, ClassVar, Generic, NamedTuple, get_args
 
 import numpy as np
 from numpy.typing import ArrayLike
@@ -28,7 +28,7 @@ from allocenv.core.instances.instance_sets import (
     unknown_set,
 )
 from allocenv.core.instances.supply import InstanceList, Supply
-from allocenv.core.observation import FeatureNames, Observation, Sizes
+from allocenv.core.observation import FeatureNames, LegalPairs, Observation, Sizes
 from allocenv.core.problem.hooks import (
     FEATURE_HOOKS,
     NO_FEATURES,
@@ -59,7 +59,13 @@ class Outcome(NamedTuple):
     rewards: FloatArray  # [B]
     terminated: BoolArray  # [B]  the episode reached a terminal state
     truncated: BoolArray  # [B]  the episode was cut off
-    illegal: BoolArray  # [B]  the action was illegal, so it was penalised and had no effect
+    illegal: BoolArray  # [B]  the action was illegal, so it was penalised and had no effect; or it led to a dead end
+
+    @property
+    def has_fixed_penalty(self) -> BoolArray:
+        """Whether each reward is `ILLEGAL_REWARD`, which is not in the unit of the cost, [B]."""
+        is_fixed: BoolArray = self.illegal & (self.rewards == ILLEGAL_REWARD)
+        return is_fixed
 
     @classmethod
     def zeros(cls, n_rows: int) -> "Outcome":
@@ -77,7 +83,7 @@ class Problem(Immutable, ABC, Generic[StateT, InstanceT]):
 
     A subclass is a frozen dataclass whose fields are the problem's parameters. It must define the abstract members,
     plus either `act` and `is_over` or, for speed, `step`. Everything else is optional. Solvers are registered
-    separately: see `ProblemSpec`.
+    separately: see `ProblemSpec`. `EpisodeProblem` is a simpler way to write a problem, and this is the faster one.
 
     The type parameters are the state, a NamedTuple of arrays [B, ...], and the instance.
     """
@@ -90,6 +96,8 @@ class Problem(Immutable, ABC, Generic[StateT, InstanceT]):
     #: Whether `slot_mask` is a shortlist, which leaves out legal slots that are not worth an agent's choice. The
     #: two-step environment refuses those slots, so that its mask stays exact. `step` accepts them, for solvers.
     shortlists_slots: ClassVar[bool] = False
+    #: Whether `observe` may write `slot_bin`. If not, the derived graph saves the edges for it.
+    bins_hold_slots: ClassVar[bool] = True
     #: Whether different instances can share data, like windows of the same trace. See `overlap`.
     instances_share_data: ClassVar[bool] = False
     #: If `cost` is minus a gain, the name of that gain, such as "value packed". Results then show it with its own sign.
@@ -211,6 +219,10 @@ class Problem(Immutable, ABC, Generic[StateT, InstanceT]):
         """Return about how long it takes to observe and step one row of this instance, for the counted clock."""
         return PYTHON_STEP_SECONDS
 
+    def expected_steps(self, instance: InstanceT, /) -> int:
+        """Return about how many steps an episode on this instance takes. A beam search divides its time among them."""
+        return self.for_instances([instance]).max_steps
+
     def check(self, state: StateT, row: int, /) -> None:
         """Raise ValueError if the row breaks an invariant. `check_problem` calls this after every episode."""
 
@@ -234,16 +246,39 @@ class Problem(Immutable, ABC, Generic[StateT, InstanceT]):
     def placement_features(self, state: StateT, slots: IntArray, out: FloatArray, lo: int, hi: int) -> None:
         """Write the features of each placement of the chosen slots into `out`, [B, N * V, P], which starts as zeros."""
 
-    # The optional graph; see `graph.py`
+    # The graph; see `graph.py`. Without a `graph_schema`, it is derived from the arrays.
+
+    def legal_pairs(self, state: StateT, slot_mask: BoolArray, /) -> LegalPairs:
+        """Return the decisions of all rows for the derived graph, given the observation's `slot_mask` [B, S]."""
+        sizes = self.sizes
+        n_rows = len(slot_mask)
+        n_legal_slots = slot_mask.sum(axis=1)
+        legal_first = np.argsort(~slot_mask, axis=1, kind="stable").astype(np.int32)
+
+        # Each turn asks about one more legal slot of every row. A row that has no more repeats its first.
+        n_turns = n_legal_slots.max()
+        masks = np.zeros((n_turns, n_rows, sizes.placements), np.bool_)
+        features = np.zeros((*masks.shape, sizes.placement_features), np.float32)
+        for turn, mask in enumerate(masks):
+            slots = np.where(turn < n_legal_slots, legal_first[:, turn], legal_first[:, 0])
+            self.placement_mask(state, slots, mask, 0, n_rows)
+            self.placement_features(state, slots, features[turn], 0, n_rows)
+
+            mask[turn >= n_legal_slots] = False
+            if self.has_stop_slot:
+                mask[slots == self.noop_action[0]] &= np.arange(sizes.placements) == self.noop_action[1]
+
+        rows, turns, placements = np.nonzero(masks.swapaxes(0, 1))
+        return LegalPairs(rows, legal_first[rows, turns], placements, features[turns, rows, placements])
 
     @property
     def graph_schema(self) -> GraphSchema | None:
-        """The types of the nodes and edges that `write_graph` adds; None if there is no graph."""
+        """The types of the nodes and edges that `write_graph` adds; None if the problem writes no graph."""
         return None
 
     @property
     def no_graph_condition(self) -> str:
-        """The words that follow "has none" in a message, if the graph is missing only with some parameters."""
+        """The words that follow "has none" in a message, if these parameters rule out any graph."""
         return ""
 
     def write_graph(self, state: StateT, out: "GraphWriter", n_rows: int) -> None:
@@ -263,6 +298,10 @@ class Problem(Immutable, ABC, Generic[StateT, InstanceT]):
         Two plans whose decisions have the same keys, in any order, must lead to equivalent states. A beam search then
         keeps only one of them. None means that the order matters.
         """
+        return None
+
+    def state_keys(self, state: StateT, /) -> Array | None:
+        """Return an array [B, k] whose rows are equal only for equivalent states, of which a beam search keeps one."""
         return None
 
     # Hooks for variants. Each sees one episode, and costs nothing unless it is overridden.
@@ -310,8 +349,16 @@ class Problem(Immutable, ABC, Generic[StateT, InstanceT]):
 
     @cached_property
     def instance_supply(self) -> Supply[Any] | None:
-        """The user's list or function that a built-in problem has as its `source`; None for any other source."""
+        """The user's list or function that the problem has as its `source`; None for any other source."""
         return None
+
+    @property
+    def instance_class(self) -> type:
+        """The class of the instances, with which a stored set is read."""
+        declared = get_args(self.__orig_bases__[0])[-1:]  # type: ignore[attr-defined]
+        if declared and isinstance(declared[0], type) and declared[0] is not Any:  # as in `Problem[State, Instance]`
+            return declared[0]
+        return type(self.sample_instance(np.random.default_rng(0)))
 
     def for_instances(self, instances: Sequence[InstanceT]) -> Self:
         """Return a problem whose arrays are large enough for these instances, and whose episodes start from them."""
@@ -370,6 +417,10 @@ class Problem(Immutable, ABC, Generic[StateT, InstanceT]):
     def minimises(self) -> str:
         """A short description of `cost`. Use a class attribute if it does not depend on the parameters."""
         return f"minus the {self.maximises}" if self.maximises else "objective"
+
+    def episode_state(self, state: StateT, row: int, /) -> Any:
+        """Return one row of the state as users get it, in `shape_reward` and from `Results.final_state`."""
+        return EpisodeState(state, row)
 
     def metrics(self, state: StateT, row: int, /) -> dict[str, float]:
         """Return the row's metrics, which are logged at the end of an episode."""

@@ -1,12 +1,14 @@
-"""The graph as an agent gets it: the problem's own, with what a variant of the problem has changed."""
+"""The graph as an agent gets it: the problem's own, with what a variant has changed; or else the derived one."""
 
+from contextlib import suppress
 from dataclasses import replace
 from inspect import unwrap
 
 import numpy as np
 
+from allocenv.core.graph.derived import derived_schema
 from allocenv.core.graph.graph import Graph, GraphSchema, rows_of
-from allocenv.core.observation import Observation
+from allocenv.core.observation import FeatureNames, Observation
 from allocenv.core.problem.base import Problem
 from allocenv.core.types import FloatArray, IntArray
 from allocenv.utils.errors import UserError
@@ -20,15 +22,25 @@ def own_schema(problem: Problem) -> GraphSchema:
     if reason := why_no_graph(problem):
         raise UserError(f"Expected a problem with a graph, but {reason}.")
 
-    assert problem.graph_schema is not None
-    return problem.graph_schema
+    return problem.graph_schema or derived_schema(_column_names(problem), problem.bins_hold_slots)
+
+
+def _column_names(problem: Problem) -> FeatureNames:
+    """Return the names of the features, or their numbers if the problem names none."""
+    sizes = problem.sizes
+    counts = (sizes.slot_features, sizes.bin_features, sizes.context, sizes.placement_features)
+
+    with suppress(NotImplementedError):
+        if tuple(map(len, problem.feature_names)) == counts:  # a subclass may have added columns without names
+            return problem.feature_names
+    return FeatureNames._make(tuple(f"column {column}" for column in range(count)) for count in counts)
 
 
 def why_no_graph(problem: Problem) -> str:
     """Return why an agent cannot have the problem's graph; empty if it can."""
     name = type(problem).__name__
     if problem.graph_schema is None:
-        return f"{name} has none {problem.no_graph_condition}".rstrip()
+        return f"{name} has none {problem.no_graph_condition}" if problem.no_graph_condition else ""
     if problem.extra_feature_names.placements:
         return f"a graph has no place for {name}.extra_placement_features"
 
@@ -51,6 +63,9 @@ def why_features_are_lost(problem: Problem, graph: Graph) -> str:
 def observed_schema(problem: Problem) -> GraphSchema:
     """Return the schema with the problem's extra features. Every node has those of its slot and its bin."""
     schema = own_schema(problem)
+    if problem.graph_schema is None:  # the arrays have them already
+        return schema
+
     extra = problem.extra_feature_names
     nodes = {name: (*features, *extra.slots, *extra.bins) for name, features in schema.nodes.items()}
     return replace(schema, nodes=nodes, context=(*schema.context, *extra.context))

@@ -102,7 +102,7 @@ def _shaped_step(own_step: _Method) -> _Method:
                 next_obs=_row_of(next_obs, row),
                 metrics=metrics[row],
                 next_metrics=problem.metrics(state, row),
-                next_state=EpisodeState(state, row),
+                next_state=problem.episode_state(state, row),
             )
             out.rewards[row] = _shaped_reward(problem, transition)
 

@@ -58,7 +58,7 @@ class Transition(NamedTuple):
         next_obs: the same after it.
         metrics: the episode's `Problem.metrics` before the action. In these, a lower `objective` is always better.
         next_metrics: the same after it.
-        next_state: the simulator's arrays after the action.
+        next_state: the simulator's arrays after the action; for an `EpisodeProblem`, its own state.
     """
 
     reward: float

@@ -13,8 +13,8 @@ class Baselines(NamedTuple):
 
     naive: str  # what one would do without thinking about it
     rule: str  # the best rule
-    search: str | None  # the best search or, where the future is hidden, an oracle or a nearly optimal policy
-    pretrained: str | None
+    search: str | None = None  # the best search or, where the future is hidden, an oracle or a nearly optimal policy
+    pretrained: str | None = None
 
 
 class OwnTable(NamedTuple):
@@ -27,7 +27,7 @@ class OwnTable(NamedTuple):
 
 
 class Report(NamedTuple):
-    """The functions with which a problem shapes its evaluations.
+    """The ways in which a problem shapes its evaluations.
 
     Args:
         baselines: (problem) -> the methods to show by default. Without it, all are shown.
@@ -39,6 +39,7 @@ class Report(NamedTuple):
         curves: (state, row) -> series of numbers that describe a finished episode, for `draw`.
         table: (problem, instances by label, rows) -> the problem's own columns.
         draw: (problem, rows) -> pictures by file name. The best plan is then drawn only for an animation.
+        best_known: the best known objective by the name of an instance, with its natural sign. Tables then show gaps.
     """
 
     baselines: Callable[[Any], Baselines] | None = None
@@ -49,3 +50,4 @@ class Report(NamedTuple):
     curves: Callable[[State, int], Mapping[str, Sequence[float]]] = lambda state, row: {}
     table: Callable[[Any, Mapping[str, Instance], Sequence[Row]], OwnTable] | None = None
     draw: Callable[[Any, Sequence[Row]], Mapping[str, Picture]] | None = None
+    best_known: Mapping[str, float] = {}

@@ -1,5 +1,7 @@
 """The rows that an evaluation measures, and the columns in which a problem shows them."""
 
+import base64
+import zlib
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass, field, replace
 from typing import Any
@@ -7,6 +9,7 @@ from typing import Any
 import numpy as np
 
 from allocenv.core.reporting.score import ObjectiveLabel
+from allocenv.core.types import IntArray
 
 
 @dataclass(frozen=True)
@@ -32,6 +35,14 @@ class Row:
     out_of_time: bool = False  # the time limit has stopped the method
     run: int = 0  # the index of the training run, for an agent that was trained with several seeds
     traceback: str = field(default="", compare=False)  # of a bug that has stopped the method; never saved
+    packed_plan: str = field(default="", compare=False, repr=False)  # see `pack_plan`; in caches, but in no result file
+
+    @property
+    def plan(self) -> IntArray | None:
+        """The actions [n, 2]; None if the method takes none, or the row comes from a result file."""
+        if not self.packed_plan:
+            return None
+        return np.frombuffer(zlib.decompress(base64.b64decode(self.packed_plan)), "<i4").reshape(-1, 2).copy()
 
     def converted(self, label: ObjectiveLabel) -> "Row":
         """Return the row with its objectives changed from costs to their natural sign, or back."""
@@ -50,7 +61,7 @@ class Row:
     def to_flat_dict(self) -> dict[str, Any]:
         """Return a flat table row, with one column per metric and no curves."""
         values = self.to_dict()
-        del values["metrics"], values["curves"], values["traceback"]
+        del values["metrics"], values["curves"], values["traceback"], values["packed_plan"]
         return values | {f"metric_{name}": value for name, value in self.metrics.items()}
 
 
@@ -64,6 +75,11 @@ class Column:
     scale: float = 1.0
     interval: bool = True
     brief: bool = True  # also shown in a terminal, which has room for about five columns
+
+
+def pack_plan(actions: IntArray) -> str:
+    """Return actions [n, 2] as a short text. Rows travel as JSON, and a trace's plan has many thousands of actions."""
+    return base64.b64encode(zlib.compress(np.asarray(actions, "<i4").tobytes())).decode()
 
 
 def methods_of(rows: Sequence[Row]) -> list[str]:

@@ -27,6 +27,7 @@ class ResultData:
     rules: tuple[str, ...] = ()  # the methods of which the best scores 1; nor need these
     checkpoints: Mapping[str, tuple[CheckpointInfo, ...]] = field(default_factory=dict)  # method -> one for each run
     bounds: Mapping[str, float] = field(default_factory=dict)  # instance -> an objective that no plan can beat
+    best_known: Mapping[str, float] = field(default_factory=dict)  # instance -> its cost from `Report.best_known`
     fingerprints: Mapping[str, str] = field(default_factory=dict)  # instance -> content hash
     sources: Mapping[str, str] = field(default_factory=dict)  # instance -> the recording that it was cut from, if any
     params: Mapping[str, Any] = field(default_factory=dict)  # the problem's parameters that differ from the defaults

@@ -118,14 +118,20 @@ def choose_reference(results: ResultData, requested: str | None = None) -> str:
 
 
 def default_reference(results: ResultData) -> str:
-    """Return the problem's best rule. Failing that, return the best valid method, preferably a rule and no oracle."""
+    """Return the problem's best rule. Failing that, return the best valid method, preferably a rule and no oracle.
+
+    A win over a method that is worse than random play says nothing, so random play then takes its place.
+    """
     preferences = {kinds.RULE: 0, kinds.NAIVE: 0, kinds.YOURS: 2, kinds.ORACLE: 3}
 
     def rank(method: str) -> tuple[bool, int, float]:
         preference = preferences.get(results.kinds.get(method, kinds.RULE), 1)
         return not is_valid(results, method), preference, values_by_instance(results, method).mean()
 
-    return best_rule(results) or min(results.methods, key=rank)
+    reference = best_rule(results) or min(results.methods, key=rank)
+    if is_valid(results, kinds.RANDOM):
+        return min(reference, kinds.RANDOM, key=lambda method: values_by_instance(results, method).mean())
+    return reference
 
 
 def best_rule(results: ResultData) -> str | None:
@@ -181,43 +187,46 @@ def values_by_instance(results: ResultData, method: str, field: Literal["objecti
 
 
 def best_known(results: ResultData) -> Array:
-    """Return the lowest objective of a valid plan on each instance, [instances]; NaN where there is none."""
+    """Return each instance's given best cost, or else the lowest of a valid plan, [instances]; NaN without either."""
     best = dict.fromkeys(results.labels, np.nan)
     for row in results.rows:
         if row.legal and row.method not in results.warnings:
             best[row.instance] = float(np.fmin(best[row.instance], row.objective))
-    return np.array(list(best.values()))
+    return np.array([results.best_known.get(label, cost) for label, cost in best.items()])
 
 
 def gaps(results: ResultData, method: str) -> Array:
     """Return how far a method's objectives lie above the best known ones, [instances, seeds].
 
-    Gaps are fractions of the mean best known objective, or absolute differences if that is near zero; see `gap_unit`.
-    They are NaN for an invalid method.
+    Each gap is a fraction of its own instance's best known objective, or else a difference; see `gap_unit`. They are
+    NaN for an invalid method.
     """
     if not is_valid(results, method):
         return np.full((len(results.labels), len(results.seeds)), np.nan)
-
-    differences: Array = values_by_instance(results, method) - best_known(results)[:, None]
-    return differences / (gap_scale(results) or 1.0)
+    return _gaps_to(best_known(results)[:, None], values_by_instance(results, method), gap_unit(results))
 
 
-def gap_scale(results: ResultData) -> float | None:
-    """Return the magnitude of the mean best known objective, or None if it is too near zero to divide by."""
-    best = best_known(results)
-    if not np.isfinite(best).any():
-        return None
+def row_gaps(results: ResultData, rows: Sequence[Row]) -> Array:
+    """Return the gap of each of these rows of the results; NaN for an illegal plan."""
+    best = dict(zip(results.labels, best_known(results), strict=True))
+    costs = np.array([row.objective if row.legal else np.nan for row in rows])
+    return _gaps_to(np.array([best[row.instance] for row in rows]), costs, gap_unit(results))
 
-    scale = abs(float(np.nanmean(best)))
-    initial_objective = abs(float(np.mean([row.start for row in results.rows])))
-    if scale == 0 or scale < MIN_FRACTION_FOR_PERCENTAGES * initial_objective:
-        return None
-    return scale
+
+def _gaps_to(best: Array, costs: Array, unit: GapUnit) -> Array:
+    differences: Array = costs - best
+    return differences / np.abs(best) if unit == PERCENT else differences
 
 
 def gap_unit(results: ResultData) -> GapUnit:
-    """Return the unit in which the gaps of these results are printed."""
-    return ABSOLUTE if gap_scale(results.final()) is None else PERCENT
+    """Return the unit of the gaps: percent, unless a best known objective is too near zero to divide by."""
+    sizes = np.abs(best_known(results))
+    if not np.isfinite(sizes).any() or np.nanmin(sizes) <= GAP_TOLERANCE:
+        return ABSOLUTE
+
+    initial_objective = abs(float(np.mean([row.start for row in results.rows])))
+    is_small = np.nanmean(sizes) < MIN_FRACTION_FOR_PERCENTAGES * initial_objective
+    return ABSOLUTE if is_small and not results.best_known else PERCENT
 
 
 def margin_over_trainings(results: ResultData, method: str, other: str) -> float:

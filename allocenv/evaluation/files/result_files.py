@@ -68,7 +68,7 @@ def read_results(path: Path) -> Results:
         raise InputError(source, "format", file_format, f"{FORMAT!r}, as `allocenv evaluate --out` writes it")
 
     values = {key: value for key, value in document.items() if key not in ("format", CHECKSUM)}
-    known_keys = [field.name for field in fields(Results)]
+    known_keys = [field.name for field in fields(Results) if field.compare]
     for key, value in values.items():
         if key not in known_keys:
             raise InputError(source, key, value, f"a key among {', '.join(known_keys)}")
@@ -91,15 +91,18 @@ def _converted(results: Results) -> Results:
     """Return the results with their objectives changed from costs to the natural sign, or back."""
     label = results.objective_label
     bounds = {instance: label.natural(bound) for instance, bound in results.bounds.items()}
-    return replace(results, rows=[row.converted(label) for row in results.rows], bounds=bounds)
+    best_known = {instance: label.natural(cost) for instance, cost in results.best_known.items()}
+    return replace(results, rows=[row.converted(label) for row in results.rows], bounds=bounds, best_known=best_known)
 
 
 def _to_json(results: Results) -> str:
     """Return the document with one line per row, which keeps it small and its diffs readable."""
-    document = asdict(results) | {"format": FORMAT}
+    document = asdict(replace(results, problem_by_method={}, instance_by_label={})) | {"format": FORMAT}
+    del document["problem_by_method"], document["instance_by_label"]
     document["rows"] = [_with_nulls(record) for record in document["rows"]]
     for record in document["rows"]:
         del record["traceback"]  # it names the files of this machine
+        del record["packed_plan"]
     document = with_checksum(document)
 
     rows = ",\n".join(f"  {json.dumps(record)}" for record in document.pop("rows"))

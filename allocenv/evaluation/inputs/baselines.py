@@ -11,7 +11,8 @@ from allocenv.core import Instance, Problem
 from allocenv.core.solving.rollout import PolicySolver
 from allocenv.core.solving.solver import ORACLE, Solution, SolverOptions, SolverSpec
 from allocenv.evaluation import kinds
-from allocenv.heuristics import random_legal
+from allocenv.evaluation.kinds import RANDOM
+from allocenv.heuristics import GENERAL_SOLVERS, random_legal
 from allocenv.planner import as_solver
 from allocenv.problems.registry import scale_methods, solvers_of, spec_of
 from allocenv.utils.errors import ArgumentError, UserError
@@ -19,7 +20,6 @@ from allocenv.utils.imports import is_import_path
 from allocenv.utils.spelling import parse_names
 
 MAIN = "main"  # in `against`: the naive method, the best rule, the best search and the pretrained agent
-RANDOM = "random"
 PUBLISHED_PREFIX = "published_"  # of the rows with results from the literature
 
 KIND_BY_ROLE = {"anytime": kinds.SEARCH, "external": kinds.SEARCH, "exact": kinds.EXACT}
@@ -104,7 +104,11 @@ def takes_one_pass(problem: Problem, name: str, solver: SolverSpec) -> bool:
 
 def _main_baselines(problem: Problem, available: Mapping[str, SolverSpec]) -> list[str]:
     """Return the problem's main baselines that are available, or all for a problem that names none."""
-    baselines_for = spec_of(problem).report.baselines
+    spec = spec_of(problem)
+    baselines_for = spec.report.baselines
+    if baselines_for is None and spec.rules:
+        general = {*GENERAL_SOLVERS, "planner", f"{ORACLE}planner"} - {RANDOM, *spec.rules}
+        return [name for name in available if name not in general]
     if baselines_for is None:
         return list(available)
     return [name for name in baselines_for(problem) if name is not None and name in available]

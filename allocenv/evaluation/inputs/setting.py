@@ -2,27 +2,28 @@
 
 import os
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import fields
+from dataclasses import fields, replace
 from pathlib import Path
 from typing import Any, NamedTuple, TypeAlias
 
 from allocenv.agents.acting import Agent
 from allocenv.agents.config import build_problem
 from allocenv.core import Instance, Problem
-from allocenv.core.instances.instance_sets import TEST, bare_name, full_name, take
-from allocenv.core.instances.stored_sets import instance_class_of, is_stored_set, read_index, read_members
-from allocenv.core.instances.supply import describe_source, is_supplied, source_names
+from allocenv.core.instances.instance_sets import TEST, TEST_SEED, bare_name, full_name, sample_set, take
+from allocenv.core.instances.stored_sets import is_stored_set, read_index, read_members
+from allocenv.core.instances.supply import InstanceFunction, describe_source, find_supply, is_supplied, source_names
 from allocenv.core.problem.interface import with_interface
 from allocenv.evaluation.inputs.instances import validate_params_used, with_room_for
 from allocenv.problems.registry import PROBLEMS, built_in, spec_of, validate_generator_params
 from allocenv.problems.variants import added_params, as_variant, control_class
 from allocenv.utils.errors import UserError, one_line
+from allocenv.utils.imports import import_path, is_import_path
 from allocenv.wrappers.conversion import as_problem
 
 GIVEN_SET = "given"  # the set name for instances passed as objects
 
 #: The name of a set, or anything that a built-in problem takes as its `source`.
-Instances: TypeAlias = str | os.PathLike[str] | Sequence[Instance] | Callable[..., Instance]
+Instances: TypeAlias = str | os.PathLike[str] | Sequence[Instance] | Mapping[str, Instance] | Callable[..., Instance]
 
 
 class Setting(NamedTuple):
@@ -53,6 +54,7 @@ def choose_setting(
     problem_class = PROBLEMS.find(problem) if isinstance(problem, str) else type(problem)
     set_name = os.fspath(instances) if isinstance(instances, str | os.PathLike) else GIVEN_SET
 
+    given_params = params
     stored_set = _stored_set(set_name, problem_class)
     if stored_set is not None:
         set_params = _stored_params(stored_set, problem_class)
@@ -61,6 +63,8 @@ def choose_setting(
         if _is_source(instances, problem_class):
             params = _with_source(params, instances)
             instances = set_name = TEST
+        elif is_import_path(set_name):
+            set_name = GIVEN_SET
         set_name = bare_name(set_name, spec_of(problem_class).instance_set_version)
         set_params = spec_of(problem_class).params_for(set_name)
 
@@ -70,8 +74,10 @@ def choose_setting(
         problem = build_problem(problem_name, all_params, source=problem_name)
     else:
         problem_name = built_in(problem_class) or problem_class.__name__
-        problem = as_problem(problem, params)
-        all_params = _non_default_params(problem)
+        problem = as_problem(problem, given_params)
+        if params:  # the source that `instances` stands for
+            problem = replace(problem, **params)  # type: ignore[type-var]
+        all_params = _non_default_params(problem) | dict(params)
 
     validate_generator_params(problem_class, getattr(problem, "source", None), params)
     _validate_added_params(problem, all_params, agents)
@@ -81,7 +87,7 @@ def choose_setting(
     if stored_set is None:
         members = _members(problem, instances, set_name)
     else:
-        members = read_members(stored_set, instance_class_of(problem_class))
+        members = read_members(stored_set, problem.instance_class)
     labelled_instances, has_more = take(members, limit)
     _validate_labels([label for label, _ in labelled_instances])
 
@@ -126,11 +132,15 @@ def problem_for(agent: Agent, problem: Problem) -> Problem:
 
 def _members(problem: Problem, instances: Instances, set_name: str) -> Iterator[tuple[str, Instance]]:
     """Return the (label, instance) pairs of the named set, or of the instances passed as objects."""
-    if isinstance(instances, str | os.PathLike):
+    if isinstance(instances, str | os.PathLike) and not is_import_path(os.fspath(instances)):
         return problem.instance_set(set_name)
-    if callable(instances):
-        raise UserError(f"instances: expected a list, since {type(problem).__name__} has no parameter `source`.")
-    return ((f"{GIVEN_SET}-{index}", instance) for index, instance in enumerate(instances))
+    if not (isinstance(instances, str | os.PathLike | Mapping) or callable(instances)):
+        return ((f"{GIVEN_SET}-{index}", instance) for index, instance in enumerate(instances))
+
+    supply = find_supply(instances, types=(), size_of=lambda instance: ())
+    if isinstance(supply, InstanceFunction):
+        return sample_set(GIVEN_SET, supply.generate, TEST_SEED)
+    return supply.test_set() if supply else iter(())
 
 
 def _with_source(params: Mapping[str, Any], instances: Instances) -> dict[str, Any]:
@@ -151,7 +161,8 @@ def _stored_params(folder: Path, problem_class: type[Problem]) -> dict[str, Any]
     """Return the parameters that go with a stored set. Raises UserError if it is a set of another problem."""
     index = read_index(folder)
     name = built_in(problem_class) or problem_class.__name__
-    if index.problem != name:
+    known_names = {name, *(import_path(base) for base in problem_class.__mro__)}
+    if index.problem not in known_names:
         raise UserError(f"{folder}: expected instances of {name}, found those of {index.problem}.")
 
     # The files take the place of a function or list, and must not make us import any code.

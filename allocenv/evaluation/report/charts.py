@@ -20,7 +20,7 @@ import numpy as np
 from allocenv.core import Array
 from allocenv.core.reporting.score import LOWEST_DRAWN_SCORE, ObjectiveLabel, Scale
 from allocenv.core.reporting.statistics import Interval, margin_of_error, performance_profile
-from allocenv.evaluation.analysis.summary import PERCENT, MethodSummary, best_known, gap_scale, gap_unit, gaps
+from allocenv.evaluation.analysis.summary import PERCENT, MethodSummary, gap_unit, gaps, row_gaps
 from allocenv.evaluation.results import Results
 from allocenv.utils.escaping import chart_text
 
@@ -267,8 +267,6 @@ def _instance_gaps(results: Results, method: str) -> Array:
 
 def _time_and_gap_by_limit(results: Results, method: str) -> tuple[list[float], list[float]]:
     """Return a method's mean wall time and mean gap (in axis units) for each of its time limits."""
-    best_by_instance = dict(zip(results.labels, best_known(results), strict=True))
-    scale = gap_scale(results.final()) or 1.0
     factor = gap_unit(results).factor
     method_rows = [row for row in results.rows if row.method == method]
 
@@ -276,9 +274,8 @@ def _time_and_gap_by_limit(results: Results, method: str) -> tuple[list[float], 
     mean_gaps = []
     for limit in sorted({row.limit for row in method_rows}):
         rows = [row for row in method_rows if row.limit == limit]
-        mean_difference = float(np.mean([row.objective - best_by_instance[row.instance] for row in rows]))
         seconds.append(float(np.mean([row.wall for row in rows])))
-        mean_gaps.append(factor * mean_difference / scale)
+        mean_gaps.append(factor * float(row_gaps(results, rows).mean()))
     return seconds, mean_gaps
 
 

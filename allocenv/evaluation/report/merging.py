@@ -65,6 +65,7 @@ def _merge(first: SavedEvaluation, second: SavedEvaluation) -> SavedEvaluation:
         warnings=warnings,
         checkpoints=checkpoints,
         bounds=bounds,
+        best_known={**second.results.best_known, **first.results.best_known},
         provenance=provenance,
         details={**first.results.details, "notes": list(dict.fromkeys(notes)), "reused": reused},
     )

@@ -1,7 +1,7 @@
 """An evaluation as a job: everything that another process or machine needs to build its runner."""
 
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 
 import numpy as np
 
@@ -38,7 +38,8 @@ class EvaluationJob:
     seconds: float
     seed: int
     seeds: int
-    searches: tuple[str, ...] = ()  # those of `kinds.AGENT_SEARCHES` that were asked for
+    # Those of `kinds.AGENT_SEARCHES` that were asked for, each with its samples or width; None if `seconds` limit it
+    searches: Mapping[str, int | None] = field(default_factory=dict)
     own_rules: Collection[str] = ()  # the names of those `agents` that the user has given as baselines
 
     @property
@@ -129,7 +130,8 @@ class EvaluationJob:
             if search_rows.isdisjoint(kinds.search_row(name, search) for name in self.agents):
                 agent = "a two-stage agent with a critic" if search == kinds.BEAM else "a two-stage agent"
                 raise ArgumentError(
-                    f"`{search}`: needs {agent} under `agents`, on a problem without a hidden future. "
+                    f"`{search}`: needs {agent} under `agents`, on a problem without a hidden future "
+                    "(fully_observable = True). "
                     f"For a pretrained agent, name its row in `against`, such as two_stage_{search}."
                 )
 
@@ -160,10 +162,11 @@ class EvaluationJob:
                 methods[name] = replace(methods[name], batch_solvers=[batch_solver(agent) for agent in runs])
 
             for row, search in self.search_rows(name).items():
-                candidates = [make_solver[search](agent, problem) for agent in runs]
+                size = self.searches[search]
+                candidates = [make_solver[search](agent, problem, size) for agent in runs]
                 solvers = [solver for solver in candidates if solver is not None]
                 if len(solvers) == len(runs):
-                    methods[row] = Method(solvers, kinds.YOURS, self.seconds, problem)
+                    methods[row] = Method(solvers, kinds.YOURS, np.inf if size else self.seconds, problem)
         return methods
 
     def _baselines(self) -> dict[str, Method]:

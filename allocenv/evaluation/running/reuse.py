@@ -15,7 +15,7 @@ from platformdirs import user_cache_path
 from allocenv.core.instances.supply import source_names
 from allocenv.core.reporting.rows import Row
 from allocenv.evaluation.running.runner import MethodRunner, Task
-from allocenv.problems.registry import built_in, problem_fingerprint
+from allocenv.problems.registry import problem_fingerprint
 from allocenv.utils.errors import UserError, WriteError
 from allocenv.utils.hashing import fingerprint
 from allocenv.utils.paths import APP_NAME
@@ -106,7 +106,7 @@ class BaselineCache:
 def _problem_key(problem: Any) -> str:
     """Return a hash of a problem's code and parameters."""
     params = {field.name: getattr(problem, field.name) for field in fields(problem)}
-    if built_in(type(problem)):
+    if "source" in problem.sampling_params:
         params["source"] = source_names(params["source"])  # its instances have their own hashes
 
     # `repr` abridges an array and omits a function's code, whereas the other hash does not look into unknown objects.

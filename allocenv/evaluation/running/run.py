@@ -12,8 +12,6 @@ from allocenv.agents.engines.options import EngineOptions
 from allocenv.core.reporting.comparison import Picture
 from allocenv.core.reporting.rows import Row, methods_of
 from allocenv.core.reporting.score import ObjectiveLabel
-from allocenv.core.solving.clock import counted
-from allocenv.core.solving.solver import SolverOptions
 from allocenv.evaluation.analysis.summary import validate_reference
 from allocenv.evaluation.files.drawing import draw_plan
 from allocenv.evaluation.files.saving import PictureFile, save_results
@@ -77,6 +75,12 @@ def run_evaluation(
 
     setting = job.setting
     notes = [*setting.notes, *job.objective_notes(methods), *_agent_notes(job, methods)]
+    best_known = {
+        label: objective.natural(float(value)) for label, value in report.best_known.items() if label in instance_hashes
+    }
+    if report.best_known and not best_known and "source" in setting.params:
+        notes.insert(0, f"No gaps: `best_known` has none of these names, such as {setting.instances[0][0]}.")
+
     naive, rules = job.scale_rows()
     results = Results(
         problem=setting.problem_name,
@@ -90,6 +94,9 @@ def run_evaluation(
         rules=rules,
         checkpoints=job.checkpoints(methods),
         bounds=_lower_bounds(setting, rows),
+        best_known=best_known,
+        problem_by_method={name: method.problem or runner.problem for name, method in methods.items()},
+        instance_by_label=dict(setting.instances),
         fingerprints=instance_hashes,
         sources={label: source for label, instance in setting.instances if (source := report.source(instance))},
         params={key: one_line(str(value)) for key, value in setting.params.items()},
@@ -186,15 +193,8 @@ def _draw_best_plan(results: Results, runner: MethodRunner, animate: bool) -> li
         return []
     best = min(rows_with_plan, key=lambda row: row.objective)
 
-    # Rows do not store actions, so the method is run again.
-    method_variants = [methods[best.method] for methods in runner.rounds if best.method in methods]
-    method = next(method for method in method_variants if method.limit == best.limit)
-    problem = method.problem or runner.problem
-    options = SolverOptions(method.limit, np.random.default_rng([0, 0]))
-    with counted():
-        solution = method.solvers[best.run](problem, instance, options)
-
-    files = draw_plan(problem, instance, solution.actions, animate)
+    plan = np.zeros((0, 2), np.int32) if best.plan is None else best.plan
+    files = draw_plan(results.problem_by_method[best.method], instance, plan, animate)
     caption = f"The instance {label} after the best plan found."
     return [PictureFile(name, caption, content) for name, content in files.items()]
 
@@ -205,6 +205,9 @@ def _agent_notes(job: EvaluationJob, methods: Mapping[str, Method]) -> list[str]
         f"{search_row('NAME', search)} {AGENT_SEARCHES[search]}. That is search, and helps an untrained agent too."
         for search in job.searches
     ]
+    for search, size in job.searches.items():
+        if size is not None:
+            notes.append(f"{search_row('NAME', search)} has {size} plans, and no time limit.")
 
     batched_names = [name for name, method in methods.items() if method.batch_solvers]
     if batched_names and len(job.setting.instances) > 1:

@@ -17,7 +17,7 @@ from typing import Any, NamedTuple, TypeAlias
 import numpy as np
 
 from allocenv.core import Instance, IntArray, Problem
-from allocenv.core.reporting.rows import Row
+from allocenv.core.reporting.rows import Row, pack_plan
 from allocenv.core.solving.clock import counted, ran_out_of
 from allocenv.core.solving.replay import Replay, replay, replay_together
 from allocenv.core.solving.rollout import BATCH_INSTANCES, graph_batch_size
@@ -268,7 +268,7 @@ def _row(problem: Problem, label: str, name: str, solution: Solution, replay_res
         proven=solution.proven,
     )
     if solution.measurement is None:
-        return row
+        return replace(row, packed_plan=pack_plan(solution.actions))
 
     row = replace(row, legal=True, refused="")  # the empty plan that was replayed need not be a whole episode
     measurement = solution.measurement

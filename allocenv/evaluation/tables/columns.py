@@ -68,9 +68,17 @@ def score_cell(summary: MethodSummary, results: ResultData) -> Cell:
 
 def objective_cell(summary: MethodSummary, results: ResultData) -> Cell:
     """Return the mean objective, with its margin of error over the instances or, if it has several, training runs."""
+    if not summary.legal:  # an unfinished plan can cost less than any finished one
+        return Cell("objective", NO_VALUE, math.nan)
+
     mean = results.objective_label.natural(summary.objective.mean)
     decimals = objective_decimals(results)
     return Cell("objective", f"{mean:.{decimals}f}", mean, _margin_text(summary.objective, decimals))
+
+
+def gap_cell(summary: MethodSummary, results: ResultData) -> Cell:
+    """Return the mean of the instances' gaps to their best known objectives."""
+    return Cell("gap to best", gap_unit(results).text(summary.gap) if summary.valid else NO_VALUE, summary.gap)
 
 
 def comparison_cells(summary: MethodSummary, results: ResultData, reference: str) -> list[Cell]:
@@ -99,6 +107,7 @@ def main_cells(summary: MethodSummary, results: ResultData, reference: str) -> l
         Cell("kind", summary.kind),
         score_cell(summary, results),
         objective_cell(summary, results),
+        *([gap_cell(summary, results)] if results.best_known else []),
         *comparison_cells(summary, results, reference),
         Cell("time (s)", _seconds_text(summary.wall), summary.wall),
     ]
@@ -127,7 +136,7 @@ def detail_cells(summary: MethodSummary, results: ResultData, reference: str) ->
     unit = gap_unit(results)
     rankings = [
         Cell(f"win rate against {reference}", f"{100 * summary.win_rate:.0f} %", summary.win_rate),
-        Cell("gap to best", unit.text(summary.gap), summary.gap),
+        *([] if results.best_known else [gap_cell(summary, results)]),  # otherwise, it is among the main cells
         Cell("IQM of gaps", unit.text(summary.gap_iqm), summary.gap_iqm),
         Cell("best or tied", f"{100 * summary.best_fraction:.0f} %", summary.best_fraction),
     ]

@@ -40,8 +40,8 @@ def _row(summary: MethodSummary, results: ResultData, reference: str) -> list[Ce
     is_trained = summary.n_runs > 1 or summary.method in results.checkpoints
     seeds = Cell("seeds", str(summary.n_runs) if is_trained else "", summary.n_runs)
 
-    _, score, objective, difference, _, seconds = main_cells(summary, results, reference)
-    return [name, seeds, score, objective._replace(interval=""), difference, seconds]
+    _, score, objective, *gap, difference, _, seconds = main_cells(summary, results, reference)
+    return [name, seeds, score, objective._replace(interval=""), *gap, difference, seconds]
 
 
 def _note(results: ResultData) -> str:
@@ -56,7 +56,7 @@ def _note(results: ResultData) -> str:
 def _cell_text(cell: Cell) -> str:
     if cell.number is None or cell.text in ("", NO_VALUE):
         return latex_text(cell.text)
-    return "$" + cell.full_text.replace("±", r"\pm") + "$"  # for a true minus sign
+    return "$" + cell.full_text.replace("±", r"\pm").replace(" %", r"\,\%") + "$"  # for a true minus sign
 
 
 def _line(texts: Iterable[str]) -> str:

@@ -17,9 +17,11 @@ from allocenv.evaluation import kinds
 from allocenv.evaluation.analysis.advice import advice_on_undecided
 from allocenv.evaluation.analysis.result_data import ResultData
 from allocenv.evaluation.analysis.summary import (
+    ABSOLUTE,
     MethodSummary,
     best_rule,
     choose_reference,
+    gap_unit,
     has_scale_methods,
     scale_of,
     summarize,
@@ -186,7 +188,7 @@ def _reuse_notes(results: ResultData, max_names: float = math.inf) -> list[str]:
 
 def _result_notes(results: ResultData) -> list[str]:
     """Return the bound, the evaluation's own notes, the time limits and the checkpoints, in the order of importance."""
-    sentences = []
+    sentences = _gap_notes(results) if results.best_known else []
     if len(results.bounds) == len(results.labels):
         bound = results.objective_label.natural(float(np.mean([*results.bounds.values()])))
         side = "above" if results.higher_is_better else "below"
@@ -211,6 +213,16 @@ def _result_notes(results: ResultData) -> list[str]:
     if results.checkpoints:
         steps = [f"{method}, {_describe_checkpoints(infos)}" for method, infos in results.checkpoints.items()]
         sentences.append(f"Checkpoints: {'; '.join(steps)}.")
+    return sentences
+
+
+def _gap_notes(results: ResultData) -> list[str]:
+    sentences = ["Gap: the mean of the instances' gaps to their best known values."]
+    if gap_unit(results) == ABSOLUTE:
+        sentences.append(f"{CAUTION} a best known value is zero, so all gaps are differences, and not percentages.")
+    if unknown := [label for label in results.labels if label not in results.best_known]:
+        subject = f"{len(unknown)} of the instances, such as {unknown[0]}"
+        sentences.append(f"{CAUTION} no best value is given for {subject}. The best of this table stands in.")
     return sentences
 
 

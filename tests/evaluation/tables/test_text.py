@@ -44,7 +44,7 @@ def summaries_by_method(results, reference=None):
     return {summary.method: summary for summary in summarize(results, reference)}
 
 
-# The best known objectives are 0.2 on i and 0.3 on j, so their mean is 0.25.
+# The best known objectives are 0.2 on i and 0.3 on j.
 RESULTS = results_of(
     row("greedy", "i", 0.4, decisions=2),
     row("exact", "i", 0.2, bound=0.2, proven=True),
@@ -64,7 +64,7 @@ def test_a_summary_covers_all_instances():
     exact, greedy = summarize(RESULTS)
 
     assert greedy.objective.mean == pytest.approx(0.35)
-    assert greedy.gap == pytest.approx((0.35 - 0.25) / 0.25)
+    assert greedy.gap == pytest.approx(((0.4 - 0.2) / 0.2 + 0) / 2)
     assert greedy.best_fraction == 0.5
     assert greedy.decisions == 3
     assert greedy.n_proven == 0

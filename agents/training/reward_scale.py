@@ -1,0 +1,52 @@
+"""The number by which an agent divides its rewards, so that the unit of a user's cost makes no difference."""
+
+from dataclasses import replace
+from pathlib import Path
+
+import numpy as np
+
+from allocenv.agents.config import RunConfig
+from allocenv.agents.files.runs import CONFIG_FILE
+from allocenv.agents.registry import agent_class
+from allocenv.agents.sb3.base import SB3Agent
+from allocenv.core import Problem
+from allocenv.core.batch import Batch
+from allocenv.core.instances.supply import PROBE_SEED
+from allocenv.heuristics import random_legal
+from allocenv.problems.registry import built_in
+
+N_EPISODES = 32
+MAX_STEPS = 1_000  # of each
+ROUNDING = 1e-5  # returns that differ by less than this share of their rewards are equal
+
+
+def with_reward_scale(config: RunConfig, problem: Problem, resumed_folder: Path | None) -> RunConfig:
+    """Return the config with its `train.reward_scale`. A built-in problem needs none, and a resumed run has its own."""
+    takes_scale = issubclass(agent_class(config.agent), SB3Agent)
+    if config.train.reward_scale is not None or built_in(type(problem)) or not takes_scale:
+        return config
+
+    if resumed_folder is not None and (resumed_folder / CONFIG_FILE).is_file():
+        scale = RunConfig.load(resumed_folder / CONFIG_FILE).train.reward_scale
+    else:
+        scale = measure_reward_scale(problem)
+    return replace(config, train=replace(config.train, reward_scale=scale))
+
+
+def measure_reward_scale(problem: Problem) -> float:
+    """Return the standard deviation of random play's returns; if they are all equal, the size of their rewards."""
+    batch = Batch(problem, N_EPISODES, PROBE_SEED)
+    batch.reset()
+    policy = random_legal(np.random.default_rng(PROBE_SEED))
+
+    history = []
+    is_running = np.ones(batch.n, np.bool_)
+    while is_running.any() and len(history) < MAX_STEPS:
+        outcome = batch.step_rows(policy(batch), np.flatnonzero(is_running))
+        history.append(np.where(outcome.has_fixed_penalty, 0.0, outcome.rewards))
+        is_running &= ~(outcome.terminated | outcome.truncated)
+
+    rewards = np.array(history, np.float64)  # [steps, episodes]
+    spread = float(rewards.sum(axis=0).std())
+    size = float(np.abs(rewards).sum(axis=0).mean())
+    return spread if spread > ROUNDING * size else size or 1.0

@@ -1,0 +1,121 @@
+"""Checks of the methods of an `EpisodeProblem`, called directly so that a fault is blamed on the right one."""
+
+from collections.abc import Callable, Iterator
+from typing import Any
+
+import numpy as np
+
+from allocenv.checker.findings import fault, finding, quoted
+from allocenv.checker.global_rng import RANDOMNESS_ADVICE, call_without_global_rng
+from allocenv.checker.notes import MAX_FEATURE
+from allocenv.checker.rows import are_close
+from allocenv.checker.truncation import watched
+from allocenv.core import Instance
+from allocenv.core.problem.episode import EpisodeProblem
+from allocenv.core.problem.view import GROUPS, View
+
+EPISODES_PER_INSTANCE = 6
+
+
+def check_methods(problem: EpisodeProblem, n_instances: int) -> list[str]:
+    """Play random episodes on a few instances. Raise ProblemError at the first fault, and return notes."""
+    rng = np.random.default_rng(0)
+    notes: dict[str, str] = {}  # one for each subject
+
+    for _ in range(n_instances):
+        instance = problem.sample_instance(rng)
+        problem.reset_row(problem.allocate_state(1), 0, instance)  # checks the shapes of the features
+
+        endings = []
+        for _ in range(EPISODES_PER_INSTANCE):
+            n_views = 0
+            for view in _play(problem, instance, rng):
+                n_views += 1
+                notes = dict(_notes_on_features(problem, view)) | notes
+            endings.append((n_views, view))
+        notes |= _notes_on_endings(problem, endings)
+    return list(notes.values())
+
+
+def _play(problem: EpisodeProblem, instance: Instance, rng: np.random.Generator) -> Iterator[View]:
+    """Yield each view of a random episode."""
+    packer = problem.packer
+
+    def decide(packed: bytes, item: int, place: int) -> Any:
+        named_values = zip(packer.names, packer.values(packer.unpack(packed)), strict=True)
+        values = [watched(problem, name, value) if value.ndim else value.item() for name, value in named_values]
+        return problem.next_state(packer.build(values), item, place)
+
+    packed = _call_twice(problem, "start", problem.start, instance)
+    visited = {hash(packed)}
+
+    while True:
+        state = packer.unpack(packed)
+        view = call_without_global_rng(problem, "view", problem.checked_view, state)
+        if changed := _differences(problem, packed, packer.pack(state)):
+            advice = "That is lost: change the state in `decide`, and copy an array before you edit it here"
+            raise fault(problem, "view", f"it changes {quoted(changed)} in the state", advice)
+
+        yield view
+        if not view.legal.any():
+            return
+        if len(visited) > problem.max_steps:
+            advice = "Let it become all False when the plan is complete, or set a higher `max_steps` in the class"
+            raise fault(problem, "view", f"`legal` still allows decisions after {problem.max_steps:,} steps", advice)
+
+        item, place = rng.choice(np.argwhere(view.legal)).tolist()
+        packed = _call_twice(problem, "decide", decide, packed, item, place)
+        if hash(packed) in visited:
+            seen = f"item {item} to place {place} leaves the state as it has been before, so an episode may never end"
+            advice = "Change the state or return a new one, and let `legal` forbid what is done, or limit the moves"
+            raise fault(problem, "decide", seen, advice)
+        visited.add(hash(packed))
+
+
+def _call_twice(problem: EpisodeProblem, method: str, function: Callable[..., Any], *arguments: Any) -> bytes:
+    """Return the packed state that a function gives, which must be the same in two calls."""
+    first, second = (
+        problem.packer.pack(call_without_global_rng(problem, method, function, *arguments)) for _ in range(2)
+    )
+    if changed := _differences(problem, first, second):
+        seen = f"two equal calls give different values of {quoted(changed)}"
+        raise fault(problem, method, seen, f"{RANDOMNESS_ADVICE}. Change nothing but the state")
+    return first
+
+
+def _differences(problem: EpisodeProblem, first: bytes, second: bytes) -> list[str]:
+    if first == second:
+        return []
+
+    packer = problem.packer
+    values = (packer.values(packer.unpack(packed)) for packed in (first, second))
+    return [name for name, one, other in zip(packer.names, *values, strict=True) if not are_close(one, other)]
+
+
+def _notes_on_features(problem: EpisodeProblem, view: View) -> Iterator[tuple[str, str]]:
+    for group in GROUPS if view.legal.any() else ():
+        for name, values in getattr(view, group).items():
+            is_used = view.legal if group == "pairs" and np.shape(values) == view.legal.shape else True
+            size = np.abs(values, dtype=float).max(where=is_used, initial=0.0)
+            if size > MAX_FEATURE:
+                subject = f"{group}[{name!r}]"
+                advice = "Networks learn best from about -1 to 1, so divide it by a typical value of the instance"
+                yield subject, finding(problem, "view", f"{subject} reaches a size of {size:.3g}", advice)
+
+
+def _notes_on_endings(problem: EpisodeProblem, endings: list[tuple[int, View]]) -> dict[str, str]:
+    """Return notes by subject, given the length and the last view of several episodes on one instance."""
+    lengths = [length for length, view in endings if not view.missing]
+    costs = [view.cost for _, view in endings if not view.missing]
+
+    notes = {}
+    if not costs:
+        advice = "Agents must first learn to finish. If `legal` can rule out dead ends, let it"
+        notes["dead ends"] = finding(problem, "view", "all random episodes on an instance are dead ends", advice)
+    elif problem.maximises and min(costs) > 0:
+        advice = f"The cost is always minimised, so give minus the {problem.maximises}"
+        notes["sign"] = finding(problem, "view", "`cost` is positive, although `maximises` is set", advice)
+    elif np.ptp(lengths) > 0 and np.cov(lengths, costs)[0, 1] > 0 and not problem.maximises:
+        advice = "If those leave work undone, count it in `missing`; otherwise agents learn to get stuck"
+        notes["early ends"] = finding(problem, "view", "episodes that end earlier cost less", advice)
+    return notes

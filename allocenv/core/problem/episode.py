@@ -1,0 +1,348 @@
+"""`EpisodeProblem`: a problem that is written for one episode. It derives all that `Problem` needs for a batch.
+
+An item is a slot, and a place is a bin with one variant. A step unpacks a row's state, calls `decide` and `view`, and
+stores both results. All other methods only read what is stored.
+"""
+
+from abc import abstractmethod
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass, field, replace
+from functools import cached_property, wraps
+from inspect import get_annotations, unwrap
+from pathlib import Path
+from types import MethodType
+from typing import TYPE_CHECKING, Any, ClassVar, NamedTuple
+
+import numpy as np
+from typing_extensions import Self
+
+from allocenv.core.arrays import allocate_arrays
+from allocenv.core.instances.supply import (
+    PROBE_SEED,
+    InstanceFunction,
+    Supply,
+    UserSource,
+    find_supply,
+    read_files,
+    source_names,
+)
+from allocenv.core.observation import FeatureNames, LegalPairs, Observation, Sizes
+from allocenv.core.problem.base import ILLEGAL_REWARD, Outcome, Problem
+from allocenv.core.problem.hooks import FEATURE_HOOKS
+from allocenv.core.problem.packed_state import StatePacker
+from allocenv.core.problem.view import ADDED_FEATURES, GROUPS, Episodes, View, store_view, stored_view, validate_view
+from allocenv.core.types import Array, BoolArray, FloatArray, Instance, IntArray
+from allocenv.utils.errors import UserError
+
+if TYPE_CHECKING:
+    from matplotlib.axes import Axes
+    from matplotlib.figure import Figure
+
+MAX_STEPS = 10_000
+MAX_ILLEGAL_ACTIONS = 100  # after which an episode is cut off; an agent without a mask may repeat one for ever
+SPARE_BYTES = 64  # for a number that changes its type
+N_PENALTY_EPISODES = 8
+
+#: A subclass's own version of these would be ignored, or would contradict its view.
+DERIVED_MEMBERS = (
+    *("sizes", "feature_names", "allocate_state", "reset_row", "act", "step", "is_over", "cost", "may_stop"),
+    *("observe", "placement_mask", "placement_features", *FEATURE_HOOKS.values()),
+)
+
+
+class Room(NamedTuple):
+    """What an episode needs of a batch's arrays."""
+
+    items: int
+    places: int
+    state_bytes: int
+
+
+@dataclass(frozen=True)
+class EpisodeProblem(Problem[Episodes, Any]):
+    """A problem in which each decision puts an item in a place, written for one episode in plain NumPy.
+
+    A subclass is a frozen dataclass whose fields are the problem's parameters. It defines `sample_instance`, `start`,
+    `decide` and `view`. Instances may differ in size, and these methods see each at its own.
+
+    Args:
+        source: instances in place of those of `sample_instance`: files or a folder for `read_instance`, a stored set,
+            a list, a dictionary by name, a function of `rng`, or the `module:name` of one of the last three.
+        min_room: set by `for_instances`, to make room for instances that are larger than the problem's own.
+    """
+
+    source: UserSource[Any] | None = field(default=None, kw_only=True)
+    min_room: tuple[int, ...] = field(default=(0, 0, 0), kw_only=True, repr=False)
+
+    #: The files of a folder that hold instances, such as `*.txt`.
+    file_pattern: ClassVar[str] = "*"
+
+    sampling_params: ClassVar[tuple[str, ...]] = ("source",)
+    bins_hold_slots = False
+
+    def __init_subclass__(cls, **kwargs: Any) -> None:
+        for name in DERIVED_MEMBERS:
+            if name in vars(cls) or name in get_annotations(cls):
+                advice = "Say it in `view`, or give yours another name"
+                raise UserError(f"{cls.__name__}.{name}: an EpisodeProblem derives this itself. {advice}.")
+
+        super().__init_subclass__(**kwargs)
+        cls.sampling_params = tuple(dict.fromkeys([*cls.sampling_params, *cls.generator_params]))
+        cls.sample_instance = _from_supply(unwrap(cls.sample_instance))  # type: ignore[method-assign]
+
+    # What a subclass defines
+
+    @abstractmethod
+    def start(self, instance: Any, /) -> Any:
+        """Return the first state of an episode: a dataclass or NamedTuple of arrays, numbers and further such records.
+
+        It is copied, so it may hold the instance's own arrays. Its arrays must not grow later.
+        """
+
+    @abstractmethod
+    def decide(self, state: Any, item: int, place: int, /) -> Any:
+        """Apply a legal decision. Either change the state in place, or return a new one."""
+
+    @abstractmethod
+    def view(self, state: Any, /) -> View:
+        """Return the legal decisions, the cost and the features of a state, including the last one of an episode."""
+
+    def read_instance(self, path: Path, /) -> Any:
+        """Return the instance in a file. If a file holds several, `yield` each."""
+        raise UserError(f"{path}: to read files, define {type(self).__name__}.read_instance(self, path).")
+
+    def draw(self, state: Any, axes: "Axes", /) -> None:
+        """Draw a state, for `render`, TensorBoard and reports. Without this method, they show the places' features."""
+
+    def dead_end_penalty(self, missing: int, /) -> float:
+        """Return what is added to the cost of an episode that ends with decisions missing.
+
+        By default, it is as much as a whole random episode costs, plus the dearest decision for each missing one.
+        """
+        episode_cost, decision_cost = self._random_costs
+        return (episode_cost + missing * decision_cost) or float(missing)
+
+    @property
+    def max_steps(self) -> int:
+        """The length at which an episode is taken to be endless. A subclass may set a higher number."""
+        return MAX_STEPS
+
+    # One episode
+
+    def first_state(self, instance: Instance) -> Any:
+        """Return the result of `start`, as a copy that shares no array with the instance."""
+        return self.packer.unpack(self.packer.pack(self.start(instance)))
+
+    def next_state(self, state: Any, item: int, place: int) -> Any:
+        """Return the state after `decide`, which may have changed the given one."""
+        result = self.decide(state, item, place)
+        if result is not None and type(result) is not type(state):
+            expected = f"nothing or a new {type(state).__name__}, got {type(result).__name__}"
+            raise UserError(f"{type(self).__name__}.decide: expected it to return {expected}. `view` gives the cost.")
+        return state if result is None else result
+
+    def checked_view(self, state: Any) -> View:
+        """Return the result of `view`. Raises UserError if a part of it has the wrong type."""
+        view = self.view(state)
+        validate_view(view, f"{type(self).__name__}.view")
+        return view
+
+    def _random_episode(self, instance: Instance, rng: np.random.Generator) -> Iterator[float]:
+        """Yield the cost of each state of an episode of random decisions."""
+        state = self.first_state(instance)
+        for _ in range(self.max_steps + 1):
+            view = self.checked_view(state)
+            yield float(view.cost)
+
+            if not view.legal.any():
+                return
+            state = self.next_state(state, *rng.choice(np.argwhere(view.legal)).tolist())
+
+    @cached_property
+    def _random_costs(self) -> tuple[float, float]:
+        """The most that the cost moves in a random episode, and in one of its steps."""
+        rng = np.random.default_rng(PROBE_SEED)
+        episodes = [list(self._random_episode(self.sample_instance(rng), rng)) for _ in range(N_PENALTY_EPISODES)]
+        changes = [np.abs(np.diff(costs)) for costs in episodes]
+        return float(max(map(np.sum, changes))), float(np.concatenate(changes).max())
+
+    def expected_steps(self, instance: Instance, /) -> int:
+        return len(list(self._random_episode(instance, np.random.default_rng(PROBE_SEED)))) - 1
+
+    # Instances and sizes
+
+    @cached_property
+    def instance_supply(self) -> Supply[Any] | None:
+        if self.source is None:
+            return None
+
+        supply = find_supply(self.source, (), self._room_for, stored_class=self.instance_class)
+        return supply or read_files(source_names(self.source), self.read_instance, self.file_pattern)
+
+    @property
+    def instance_class(self) -> type:
+        return type(self._generate(np.random.default_rng(PROBE_SEED)))
+
+    @cached_property
+    def _generate(self) -> Callable[[np.random.Generator], Instance]:
+        """The subclass's `sample_instance`, as it was written."""
+        return MethodType(unwrap(type(self).sample_instance), self)
+
+    @cached_property
+    def _supply(self) -> Supply[Any]:
+        return self.instance_supply or InstanceFunction(self._generate, (), self._room_for, type(self).__name__)
+
+    @cached_property
+    def _example(self) -> Instance:
+        supply = self._supply
+        if isinstance(supply, InstanceFunction):
+            return supply.generate(np.random.default_rng(PROBE_SEED))
+        return supply.examples[0]
+
+    @cached_property
+    def packer(self) -> StatePacker:
+        """Converts between the subclass's states and bytes."""
+        return StatePacker(self.start(self._example), type(self).__name__)
+
+    @cached_property
+    def _own_names(self) -> FeatureNames:
+        view = self.checked_view(self.first_state(self._example))
+        return FeatureNames._make(tuple(getattr(view, group)) for group in GROUPS)
+
+    @cached_property
+    def feature_names(self) -> FeatureNames:
+        return FeatureNames._make(own + added for own, added in zip(self._own_names, ADDED_FEATURES, strict=True))
+
+    def _room_for(self, instance: Instance) -> Room:
+        packed = self.packer.pack(self.start(instance))
+        n_items, n_places = self.checked_view(self.packer.unpack(packed)).legal.shape
+        return Room(n_items, n_places, len(packed) + SPARE_BYTES)
+
+    def _room_for_all(self, instances: Sequence[Instance], minimum: Sequence[int]) -> Room:
+        return Room._make(np.max([minimum, *map(self._room_for, instances)], axis=0).tolist())
+
+    @cached_property
+    def _room(self) -> Room:
+        return self._room_for_all(self._supply.examples, self.min_room)
+
+    @cached_property
+    def sizes(self) -> Sizes:
+        return Sizes(self._room.items, self._room.places, 1, *map(len, self.feature_names))
+
+    def for_instances(self, instances: Sequence[Instance]) -> Self:
+        room = self._room_for_all(instances, self._room)
+        return self if room == self._room else replace(self, min_room=tuple(room))
+
+    # Stepping a batch
+
+    def allocate_state(self, n_rows: int, /) -> Episodes:
+        n_items, n_places, n_bytes = self._room
+        return allocate_arrays(Episodes, B=n_rows, S=n_items, N=n_places, bytes=n_bytes, **self.sizes._asdict())
+
+    def reset_row(self, state: Episodes, row: int, instance: Instance, /) -> None:
+        self._store(self.first_state(instance), state, row)
+        state.steps[row] = state.n_illegal[row] = 0
+
+        if state.is_over[row]:
+            raise UserError(f"{type(self).__name__}.view: expected a legal decision at the start, but found none.")
+
+    def step(self, state: Episodes, actions: IntArray, out: Outcome, lo: int, hi: int) -> None:
+        n_items, n_places, _ = self._room
+
+        for row, (item, place) in enumerate(actions[lo:hi].tolist(), start=lo):
+            if 0 <= item < n_items and 0 <= place < n_places and state.legal[row, item, place]:
+                cost_before = self.cost(state, row)
+                self._store(self.next_state(self.episode_state(state, row), item, place), state, row)
+                out.rewards[row] = cost_before - self.cost(state, row)
+                out.illegal[row] = _is_dead_end(state, row)
+            else:
+                state.n_illegal[row] += 1
+                out.rewards[row] = ILLEGAL_REWARD
+                out.illegal[row] = True
+
+        state.steps[lo:hi] += 1
+        is_too_long = (state.steps[lo:hi] >= self.max_steps) | (state.n_illegal[lo:hi] >= MAX_ILLEGAL_ACTIONS)
+        out.terminated[lo:hi] = state.is_over[lo:hi]
+        out.truncated[lo:hi] = is_too_long & ~state.is_over[lo:hi]
+
+    def _store(self, own_state: Any, state: Episodes, row: int) -> None:
+        name = type(self).__name__
+        packed = self.packer.pack(own_state)
+        view = self.checked_view(own_state)
+
+        for axis, needed, available in zip(Room._fields, (*view.legal.shape, len(packed)), self._room, strict=True):
+            if needed > available:
+                found = f"an episode needs {needed} {axis.replace('_', ' ')}, but there is room for {available}"
+                raise UserError(f"{name}: {found}. The state and `legal` must have their full size from the start.")
+
+        state.packed[row] = np.frombuffer(packed.ljust(self._room.state_bytes, b"\0"), np.uint8)
+        store_view(view, self._own_names, state, row, f"{name}.view")
+
+    # Reading a batch
+
+    def episode_state(self, state: Episodes, row: int, /) -> Any:
+        """Return a copy of a row's state, of the class that `start` returns."""
+        return self.packer.unpack(state.packed[row].tobytes())
+
+    def episode_view(self, state: Episodes, row: int, /) -> View:
+        """Return a copy of a row's view."""
+        return stored_view(state, row, self._own_names)
+
+    def state_keys(self, state: Episodes, /) -> Array:
+        return state.packed
+
+    def cost(self, state: Episodes, row: int, /) -> float:
+        penalty = self.dead_end_penalty(state.missing.item(row)) if _is_dead_end(state, row) else 0.0
+        return float(state.cost[row] + penalty)
+
+    def observe(self, state: Episodes, out: Observation, lo: int, hi: int) -> None:
+        out.slots[lo:hi] = state.items[lo:hi]
+        out.bins[lo:hi] = state.places[lo:hi]
+        out.context[lo:hi] = state.context[lo:hi]
+        out.slot_mask[lo:hi] = state.legal[lo:hi].any(axis=2)
+
+    def placement_mask(self, state: Episodes, slots: IntArray, out: BoolArray, lo: int, hi: int) -> None:
+        _copy_chosen(state.legal[lo:hi], slots[lo:hi], out[lo:hi])
+
+    def placement_features(self, state: Episodes, slots: IntArray, out: FloatArray, lo: int, hi: int) -> None:
+        _copy_chosen(state.pairs[lo:hi], slots[lo:hi], out[lo:hi])
+
+    def legal_pairs(self, state: Episodes, slot_mask: BoolArray, /) -> LegalPairs:
+        rows, items, places = np.nonzero(state.legal)
+        return LegalPairs(rows, items, places, state.pairs[rows, items, places])
+
+    def explain_illegal(self, instance: Instance, state: Episodes, row: int, slot: int, placement: int, /) -> str:
+        reason = f"a dead end, with {state.missing[row]} missing" if _is_dead_end(state, row) else "not legal now"
+        return f"item {slot} to place {placement}: {reason}"
+
+    def render_figure(self, state: Episodes, row: int, /) -> "Figure":
+        if type(self).draw is EpisodeProblem.draw:
+            return super().render_figure(state, row)
+
+        from matplotlib.figure import Figure
+
+        figure = Figure(figsize=(7, 3), layout="constrained")
+        self.draw(self.episode_state(state, row), figure.subplots())
+        return figure
+
+
+def _from_supply(own_sample: Callable[..., Instance]) -> Any:
+    """Return a `sample_instance` that follows `source`, and gives only instances that fit the arrays."""
+
+    @wraps(own_sample)
+    def sample_instance(problem: EpisodeProblem, rng: np.random.Generator) -> Instance:
+        is_called_through_super = type(problem).sample_instance is not sample_instance
+        return own_sample(problem, rng) if is_called_through_super else problem._supply.sample_instance(rng)
+
+    return sample_instance
+
+
+def _is_dead_end(state: Episodes, row: int) -> bool:
+    return bool(state.is_over[row] and state.missing[row])
+
+
+def _copy_chosen(by_slot: Array, slots: IntArray, out: Array) -> None:
+    """Copy the entry of each row's slot, or zeros if there is no such slot."""
+    exists = (slots >= 0) & (slots < by_slot.shape[1])
+    out[exists] = by_slot[exists, slots[exists]]
+    out[~exists] = 0

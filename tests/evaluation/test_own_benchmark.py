@@ -1,0 +1,120 @@
+"""From a user's files to a table with gaps, and back to the plans."""
+
+from dataclasses import replace
+
+import numpy as np
+import pytest
+
+import allocenv
+from allocenv.evaluation.analysis.summary import choose_reference
+from allocenv.evaluation.files.result_files import read_results, write_results
+from allocenv.evaluation.tables.latex import latex_table
+from tests.support.machines import MACHINES, NAMED, Machines, fastest, slowest
+
+
+@pytest.fixture
+def files(tmp_path):
+    """A folder of instances on which the rule `fastest` has makespans of 2 and 900."""
+    folder = tmp_path / "files"
+    folder.mkdir()
+    np.savetxt(folder / "small.txt", np.ones((2, 2)))
+    np.savetxt(folder / "tall.txt", np.tile([100, 999], (9, 1)))
+    (folder / "README.md").write_text("no instance")
+    return folder
+
+
+def registered(best_known=None, rule=fastest, **members):
+    problem_class = type("Mine", (Machines,), members)
+    report = allocenv.Report(best_known=best_known or {})
+    allocenv.register(allocenv.ProblemSpec(problem_class, rules={"rule": rule}, report=report))
+    return problem_class()
+
+
+def test_the_gap_is_the_mean_of_the_instances_gaps(files):
+    results = allocenv.evaluate(registered({"small": 1, "tall": 900}), instances=files)
+
+    assert (results.labels, results.methods) == (["small", "tall"], ["random", "rule"])
+    assert results.to_pandas(per_instance=True).query("method == 'rule'").gap.tolist() == [1, 0]
+    assert "50.00 %" in str(results)
+    assert r"$50.00\,\%$" in latex_table(results)
+
+
+def test_best_known_gains_keep_their_sign_in_files(files, tmp_path):
+    def view(self, state):
+        return replace(Machines.view(self, state), cost=-state.makespan)
+
+    problem = registered({"small": 4, "tall": 1000}, maximises="gain", view=view)
+    write_results(allocenv.evaluate(problem, instances=files), tmp_path)
+
+    assert '"small": 4.0' in (tmp_path / "results.json").read_text()
+    assert read_results(tmp_path).to_pandas().gap["rule"] == pytest.approx(0.3)
+
+
+@pytest.mark.parametrize(
+    ("best_known", "gap", "note"),
+    [({"small": 0, "tall": 890}, 6, "is zero"), ({"small": 1}, 0.5, "such as tall"), ({"Small": 1}, 0, "No gaps")],
+)
+def test_a_best_value_that_is_zero_or_missing_is_noted(files, best_known, gap, note):
+    results = allocenv.evaluate(registered(best_known), instances=files, against="rule")
+
+    assert results.to_pandas().gap["rule"] == gap
+    assert note in str(results)
+
+
+def test_a_file_may_hold_several_instances(files):
+    problem = registered(read_instance=lambda self, path: (instance for instance in NAMED.values()))
+
+    assert allocenv.evaluate(problem, instances=files / "small.txt").labels == ["small-1", "small-2"]
+
+
+def test_an_error_of_the_reader_names_the_file(files):
+    with pytest.raises(RuntimeError, match=r"README\.md.*file_pattern"):
+        allocenv.evaluate(registered(file_pattern="*"), instances=files)
+
+
+@pytest.mark.parametrize("members", [{}, {"sampling_params": ()}], ids=["with a source", "without"])
+@pytest.mark.parametrize("instances", [NAMED, "tests.support.machines:NAMED"])
+def test_instances_keep_their_names(instances, members):
+    assert allocenv.evaluate(registered(**members), instances=instances).labels == list(NAMED)
+
+
+def test_a_stored_set_holds_the_same_instances(succeeds):
+    succeeds("data", "generate", MACHINES, "--out", "stored")
+    generated, *stored = (
+        allocenv.evaluate(MACHINES, against="first_fit", **options).fingerprints
+        for options in ({}, {"instances": "stored"}, {"source": "stored"})
+    )
+
+    assert stored == [generated, generated]
+
+
+def test_plans_and_final_states_survive_the_cache(monkeypatch, tmp_path):
+    monkeypatch.setenv("ALLOCENV_RESULT_CACHE_MB", "1")
+    monkeypatch.setattr("allocenv.evaluation.running.reuse.user_cache_path", lambda *args, **kwargs: tmp_path)
+
+    _, results = (allocenv.evaluate(MACHINES, instances=NAMED, against="first_fit") for _ in range(2))
+
+    assert results.details["reused"] == ["first_fit"]
+    assert results.plan("first_fit", "small").tolist() == [[0, 0], [1, 0]]
+    assert results.final_state("first_fit", "large").load.tolist() == [9, 0, 0, 0]
+    with pytest.raises(allocenv.UserError, match="did you mean `large`"):
+        results.plan("first_fit", "larg")
+
+
+def test_a_rule_that_is_worse_than_random_is_no_reference():
+    references = [choose_reference(allocenv.evaluate(registered(rule=rule))) for rule in (fastest, slowest)]
+
+    assert references == ["rule", "random"]
+
+
+def test_a_rule_needs_no_registration():
+    (row,) = allocenv.evaluate(MACHINES, against=[slowest], instances=[np.array([[1, 2], [3, 4]])]).rows
+
+    assert row.plan.tolist() == [[1, 1], [0, 1]]
+
+
+def test_scores_that_could_be_of_items_or_of_places_are_refused():
+    problem = registered(rule=lambda state, view: state.load)
+
+    with pytest.raises(allocenv.UserError, match=r"rule: expected it to return \(item, place\), or scores"):
+        allocenv.evaluate(problem, instances=NAMED)

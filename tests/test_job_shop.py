@@ -1,0 +1,54 @@
+"""The worked example makes valid schedules, and the rules' figures on its page hold."""
+
+import itertools
+
+import numpy as np
+import pytest
+
+import allocenv
+from allocenv.examples.job_shop import RULES, JobShop
+from tests.support.paths import DOCS
+
+
+def checked_makespan(times, ends):
+    """Return the makespan of a schedule, in which each operation must run once, in order, and alone on its machine."""
+    scheduled = np.argwhere(ends)
+    assert scheduled[:, :2].tolist() == np.argwhere(times.any(axis=2)).tolist()
+
+    spans = [(job, machine, ends[job, op, machine], times[job, op, machine]) for job, op, machine in scheduled]
+    assert all(0 < time <= end for _, _, end, time in spans)
+    for (job, machine, end, time), (job_2, machine_2, end_2, time_2) in itertools.combinations(spans, 2):
+        assert job != job_2 or end <= end_2 - time_2
+        assert machine != machine_2 or end <= end_2 - time_2 or end_2 <= end - time
+    return ends.max()
+
+
+@pytest.mark.slow
+def test_the_cost_is_the_makespan_of_a_valid_schedule():
+    rng = np.random.default_rng(0)
+    shops = {str(size): JobShop(*size).sample_instance(rng) for size in [(1, 1), (2, 7), (12, 2), (10, 5)]}
+
+    results = allocenv.evaluate(JobShop(), instances=shops)
+
+    assert allocenv.check_problem(JobShop(4, 3), episodes=4) == []
+    for row in results.rows:
+        assert row.objective == checked_makespan(
+            shops[row.instance], results.final_state(row.method, row.instance).ends
+        )
+
+
+def test_a_file_is_read(tmp_path):
+    (tmp_path / "shop.fjs").write_text("2\t2\t1.3\n 2  1 2 7  2 1 3 2 4 \n1 1 1 5\n\n")
+
+    assert JobShop().read_instance(tmp_path / "shop.fjs").tolist() == [[[0, 7], [3, 4]], [[5, 0], [0, 0]]]
+
+
+@pytest.mark.slow
+@pytest.mark.data
+def test_the_page_has_the_results_of_the_rules_on_brandimarte():
+    table = allocenv.evaluate(JobShop(), instances=allocenv.data_file("job_shop/brandimarte")).to_pandas()
+    lines = (DOCS / "job_shop.md").read_text("utf-8").splitlines()
+
+    for name in RULES:
+        (line,) = (line for line in lines if line.startswith(f"| `{name}` |"))
+        assert line.endswith(f"| {table.objective[name]:.1f} | {100 * table.gap[name]:.1f} % |")
