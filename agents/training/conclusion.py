@@ -53,7 +53,10 @@ def _compare(costs: Array, baselines: Baselines, fresh_costs: Mapping[str, Seque
     difference = difference_interval(costs - rule_costs)
     outcome = f"{VERDICT_PHRASES[verdict(difference)]} {baselines.rule}"
 
-    scale = Scale.between(fresh_costs[baselines.naive], rule_costs) if baselines.naive else None
+    if baselines.naive is None or not np.isfinite(fresh_costs[baselines.naive]).all():
+        return f"{outcome}; no score, since the naive method has invalid plans"
+
+    scale = Scale.between(fresh_costs[baselines.naive], rule_costs)
     if scale is None:
         return f"{outcome}; no score, since that rule is not clearly better than the naive method"
 

@@ -113,14 +113,18 @@ def test_the_default_step_checks_the_mask_and_rewards_the_decrease_in_cost():
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("name", [PACKING, "assignment:Assignment", "batched:Packing", "knapsack:Knapsack"])
+@pytest.mark.parametrize("name", [PACKING, "batched:Packing", "knapsack:Knapsack"])
 def test_the_examples_pass_without_a_note(name):
     assert allocenv.check_problem(name, episodes=2) == []
 
 
+@pytest.mark.slow
 def test_the_guide_leads_from_a_file_to_its_plan():
     Path("files").mkdir()
     Path("files/c05100.txt").write_text("2 3  1 9 1  9 2 9  5 5 5  5 5 5  10 5")
+
+    (note,) = allocenv.check_problem("assignment:Assignment", episodes=2)
+    assert "are dead ends" in note
 
     variables = {}
     exec(RESULTS_CODE, variables)

@@ -64,7 +64,7 @@ def replay(problem: Problem, instance: Instance, actions: IntArray) -> Replay:
         if truncated:
             refused = f"cut off after {len(actions)} actions, before the episode was finished"
         else:
-            refused = "the plan ends before the episode does"
+            refused = "the plan ends before the episode does" if len(actions) else "it has found no valid plan"
 
     metrics = problem.metrics(batch.state, 0)
     return Replay(costs, rewards, illegal, metrics, refused, cut_off=truncated and not complete, state=batch.state)
