@@ -127,8 +127,8 @@ class JobShop(allocenv.EpisodeProblem):
 
 def four_terms(shop, view):
     """Prefer a job with much work left and few machines, and a short operation on one of its fastest machines."""
-    urgency = view.items["work left"] - 0.25 * view.items["machines"]
-    return urgency[:, None] - 4 * view.pairs["time lost"] - 0.25 * view.pairs["time"]
+    urgency = view.items["work left"] - 0.5 * view.items["machines"]
+    return urgency[:, None] - 4 * view.pairs["time lost"] - 0.1 * view.pairs["time"]
 
 
 def on_fastest_machine(priorities, view):

@@ -90,3 +90,13 @@ def test_a_mistake_is_blamed_on_its_member(message):
 
     with pytest.raises(UserError, match=rf"^Faulty\.{message}"):
         check_problem(problem, episodes=12)
+
+
+def test_a_weight_that_the_pooling_would_ignore_is_refused(monkeypatch):
+    schema = GraphKnap().graph_schema
+    relations = {name: relation._replace(pooling="max") for name, relation in schema.relations.items()}
+    monkeypatch.setattr(GraphKnap, "graph_schema", replace(schema, relations=relations))
+    monkeypatch.setattr(GraphWriter, "add_edge", lambda out, *arguments: ADD_EDGE(out, *arguments, weight=0.5))
+
+    with pytest.raises(UserError, match="has a weight, which pooling by `max` ignores"):
+        check_problem(GraphKnap(), episodes=1)
