@@ -9,7 +9,7 @@ from allocenv.agents.config import RunConfig
 from allocenv.agents.files.runs import CONFIG_FILE
 from allocenv.agents.registry import agent_class
 from allocenv.agents.sb3.base import SB3Agent
-from allocenv.core import Problem
+from allocenv.core import Array, Problem
 from allocenv.core.batch import Batch
 from allocenv.core.instances.supply import PROBE_SEED
 from allocenv.heuristics import random_legal
@@ -39,7 +39,7 @@ def measure_reward_scale(problem: Problem) -> float:
     batch.reset()
     policy = random_legal(np.random.default_rng(PROBE_SEED))
 
-    history = []
+    history: list[Array] = []
     is_running = np.ones(batch.n, np.bool_)
     while is_running.any() and len(history) < MAX_STEPS:
         outcome = batch.step_rows(policy(batch), np.flatnonzero(is_running))

@@ -51,7 +51,7 @@ _METHODS = {
 _SETTINGS_FOR_ARRAYS = ("group_size", "macro_credit", "sequence_length")
 
 #: Up to this many slots times placements, the derived graph is the default. docs/fast_problems.md has the times.
-MAX_DERIVED_PAIRS = 2_000
+MAX_DERIVED_PAIRS = 1_000
 
 
 @dataclass(frozen=True)

@@ -51,8 +51,9 @@ class JobShop(allocenv.EpisodeProblem):
         mean = times.sum(axis=2) / np.count_nonzero(times, axis=2).clip(min=1)
         least = np.where(times > 0, times, mean[..., None]).min(axis=2)
 
-        work = [time[:, ::-1].cumsum(axis=1)[:, ::-1] for time in (mean, least)]
-        return Shop(times, *work, np.zeros_like(times), np.zeros(n_jobs, int), np.zeros(n_jobs), np.zeros(n_machines))
+        mean_work, least_work = (time[:, ::-1].cumsum(axis=1)[:, ::-1] for time in (mean, least))
+        ends = np.zeros_like(times)
+        return Shop(times, mean_work, least_work, ends, np.zeros(n_jobs, int), np.zeros(n_jobs), np.zeros(n_machines))
 
     def decide(self, shop, job, machine):
         operation = shop.next_operation[job]

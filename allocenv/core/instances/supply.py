@@ -205,7 +205,7 @@ def read_files(names: Sequence[str], read: Callable[[Path], Any], pattern: str) 
     files = [Path(name) for name in expand_folders(names) if name in names or Path(name).match(pattern)]
     stems_differ = len({file.stem for file in files}) == len(files)
 
-    instances = {}
+    instances: dict[str, Any] = {}
     for file in files:
         if not file.is_file():
             raise UserError(f"source: {file}: no such file or folder.")

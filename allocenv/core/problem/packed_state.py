@@ -33,7 +33,7 @@ class StatePacker:
     """
 
     def __init__(self, example: Any, owner: str) -> None:
-        if not _field_names(type(example)):
+        if not _field_names(example.__class__):
             found = type(example).__name__
             raise UserError(f"{owner}.start: expected it to return a dataclass or NamedTuple with fields, got {found}.")
 
@@ -45,7 +45,7 @@ class StatePacker:
     def values(self, state: Any) -> list[Array]:
         """Return each value as an array. Raises UserError if the state holds anything that would be lost."""
         for name in getattr(state, "__dict__", ()):
-            if name not in _field_names(type(state)):
+            if name not in _field_names(state.__class__):
                 advice = f"Declare it in {type(state).__name__}, with a type"
                 raise UserError(f"{self.owner}: the state's `{name}` is not a field, and would be lost. {advice}.")
 
@@ -81,7 +81,7 @@ class StatePacker:
 
 
 def _build_like(example: Any, values: Iterator[Any]) -> Any:
-    names = _field_names(type(example))
+    names = _field_names(example.__class__)
     if not names:
         return next(values)
 
@@ -96,9 +96,9 @@ def _build_like(example: Any, values: Iterator[Any]) -> Any:
 
 
 def _value_names(record: Any, prefix: str = "") -> Iterator[str]:
-    for name in _field_names(type(record)):
+    for name in _field_names(record.__class__):
         member = getattr(record, name)
-        if _field_names(type(member)):
+        if _field_names(member.__class__):
             yield from _value_names(member, f"{prefix}{name}.")
         else:
             yield prefix + name

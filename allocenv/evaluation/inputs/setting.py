@@ -11,7 +11,14 @@ from allocenv.agents.config import build_problem
 from allocenv.core import Instance, Problem
 from allocenv.core.instances.instance_sets import TEST, TEST_SEED, bare_name, full_name, sample_set, take
 from allocenv.core.instances.stored_sets import is_stored_set, read_index, read_members
-from allocenv.core.instances.supply import InstanceFunction, describe_source, find_supply, is_supplied, source_names
+from allocenv.core.instances.supply import (
+    InstanceFunction,
+    Supply,
+    describe_source,
+    find_supply,
+    is_supplied,
+    source_names,
+)
 from allocenv.core.problem.interface import with_interface
 from allocenv.evaluation.inputs.instances import validate_params_used, with_room_for
 from allocenv.problems.registry import PROBLEMS, built_in, spec_of, validate_generator_params
@@ -137,7 +144,7 @@ def _members(problem: Problem, instances: Instances, set_name: str) -> Iterator[
     if not (isinstance(instances, str | os.PathLike | Mapping) or callable(instances)):
         return ((f"{GIVEN_SET}-{index}", instance) for index, instance in enumerate(instances))
 
-    supply = find_supply(instances, types=(), size_of=lambda instance: ())
+    supply: Supply[Instance] | None = find_supply(instances, types=(), size_of=lambda instance: ())
     if isinstance(supply, InstanceFunction):
         return sample_set(GIVEN_SET, supply.generate, TEST_SEED)
     return supply.test_set() if supply else iter(())

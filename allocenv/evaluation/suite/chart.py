@@ -10,7 +10,7 @@ from matplotlib.axes import Axes
 from matplotlib.figure import Figure
 
 from allocenv.core.reporting.charts import GREY
-from allocenv.evaluation.inputs.baselines import RANDOM
+from allocenv.evaluation.kinds import RANDOM
 from allocenv.evaluation.report.charts import COLOURS, MARKERS
 from allocenv.evaluation.suite.aggregates import score_profile
 from allocenv.evaluation.suite.scores import BenchmarkScores

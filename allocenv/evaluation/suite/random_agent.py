@@ -5,7 +5,7 @@ import numpy as np
 from allocenv.agents.acting import Agent, AgentState, Observations
 from allocenv.core import Array, Problem
 from allocenv.core.solving.rollout import Policy
-from allocenv.evaluation.inputs.baselines import RANDOM
+from allocenv.evaluation.kinds import RANDOM
 from allocenv.heuristics import random_legal
 
 

@@ -8,7 +8,7 @@ import numpy as np
 
 from allocenv.core import Array
 from allocenv.core.reporting.statistics import Interval
-from allocenv.evaluation.inputs.baselines import RANDOM
+from allocenv.evaluation.kinds import RANDOM
 from allocenv.evaluation.suite.aggregates import (
     ScoreSample,
     cut_means,

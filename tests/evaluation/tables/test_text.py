@@ -85,7 +85,7 @@ def test_a_method_with_an_illegal_plan_is_not_ranked():
     assert honest.best_fraction == 1
     assert slow.difference.mean == pytest.approx(0.1)
     assert np.isnan(cheat.gap)
-    assert "| cheat (ILLEGAL) | rule | 0.1000 | – | – |" in markdown_table(results)
+    assert "| cheat (ILLEGAL) | rule | – | – | – |" in markdown_table(results)
 
 
 def test_a_method_with_a_warning_is_marked_and_does_not_set_the_best_known_objective():
