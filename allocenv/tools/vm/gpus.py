@@ -35,9 +35,18 @@ def gpu_change(
     return GPUChange(before=measure_gpus(snapshot), after=measure_gpus(snapshot, free_after))
 
 
+def machines_with_gpu_shares(snapshot: Cluster) -> list[str]:
+    """Return the machines on which a device scheduler has handed out shares of GPUs."""
+    reasons = snapshot.pin_reasons
+    holders = {vm for vm, reason in reasons.items() if reason.startswith(DEVICE_SHARES) and "gpu" in reason.lower()}
+    return sorted(
+        {snapshot.pm_ids[snapshot.bin_of[index]] for index, vm in enumerate(snapshot.vm_ids) if vm in holders}
+    )
+
+
 def fill_obstacle(snapshot: Cluster) -> str:
     """Return why the objective `fill` has no meaning for the cluster; empty if it has one."""
-    if any(reason.startswith(DEVICE_SHARES) and "gpu" in reason.lower() for reason in snapshot.pin_reasons.values()):
+    if machines_with_gpu_shares(snapshot):
         return "only the device scheduler knows which shares of the GPUs are free"
     if not snapshot.typical_pods:
         resource = "a GPU" if has_gpus(snapshot) else "cores or GPUs"
@@ -48,7 +57,10 @@ def fill_obstacle(snapshot: Cluster) -> str:
 def gpu_lines(plan: Plan, snapshot: Cluster) -> list[str]:
     """Return the lines of the report about stranded GPUs; none for a cluster without GPUs."""
     if plan.gpus is None:
-        return [f"Stranded GPUs are not known: {fill_obstacle(snapshot)}."] if has_gpus(snapshot) else []
+        lines = [f"Stranded GPUs are not known: {fill_obstacle(snapshot)}."] if has_gpus(snapshot) else []
+        if set(plan.avoid).intersection(machines_with_gpu_shares(snapshot)):
+            lines.append("Without --objective, no pod moves to a node with such shares, where it might strand them.")
+        return lines
 
     before = plan.gpus.before
     after = plan.gpus.after

@@ -26,7 +26,7 @@ from allocenv.tools.vm.drain import remaining_vms, search_drain
 from allocenv.tools.vm.gangs import GangSearch
 from allocenv.tools.vm.goals import default_objective, goal_value, validate_chunks, validate_fill
 from allocenv.tools.vm.gpu_models import keep_gpu_models
-from allocenv.tools.vm.gpus import gpu_change
+from allocenv.tools.vm.gpus import gpu_change, machines_with_gpu_shares
 from allocenv.tools.vm.preferences import retarget_for_preferences
 from allocenv.tools.vm.repair import Repair, after_repairs, find_repairs, with_real_limits
 from allocenv.tools.vm.replicas import keep_replicas_apart
@@ -113,7 +113,11 @@ def plan_snapshot(
         snapshot = avoid_machines(snapshot, avoid)
     if drain_pms:
         objective = "empty"
-    objective = objective or default_objective(snapshot, max_moves)
+    if not objective:
+        objective = default_objective(snapshot, max_moves)
+        if objective == "empty" and (unknown_machines := machines_with_gpu_shares(snapshot)):
+            snapshot = avoid_machines(snapshot, unknown_machines)  # what a move there would cost is not known
+            avoid = sorted({*avoid, *unknown_machines})
 
     snapshot = with_real_limits(snapshot)
     cluster = close_machines(snapshot, drain_pms) if drain_pms else prepare_for_objective(snapshot, objective)

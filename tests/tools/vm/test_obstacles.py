@@ -94,6 +94,14 @@ def test_pods_with_shares_of_a_gpu_break_no_rule_and_stay():
     assert "4 hold resources that only a device scheduler accounts for (nvidia.com/gpumem)" in str(plan)
 
 
+def test_nothing_moves_unasked_to_nodes_whose_gpus_are_shared_by_annotations():
+    plan = plan_for(CASES / "shared_gpus_kai.json")
+
+    assert not plan.document.moves
+    assert "only a device scheduler accounts for (gpu-fraction)" in str(plan)
+    assert len(plan_for(CASES / "shared_gpus_kai.json", objective="empty").document.moves) == 1
+
+
 def test_they_stay_under_the_default_scheduler_too(tmp_path):
     file = tmp_path / "cluster.json"
     file.write_text((CASES / "shared_gpus_hami.json").read_text().replace("hami-scheduler", "default-scheduler"))

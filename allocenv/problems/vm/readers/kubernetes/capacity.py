@@ -7,17 +7,19 @@ from math import gcd
 from allocenv.problems.vm.cluster import INT_MAX, PM, VM
 from allocenv.problems.vm.placement_rules import Overload
 from allocenv.problems.vm.readers.fields import Field
-from allocenv.problems.vm.readers.kubernetes.labels import ZONE, label_scope
+from allocenv.problems.vm.readers.kubernetes.labels import GPU_SHARE_KEYS, ZONE, label_scope
 from allocenv.problems.vm.readers.kubernetes.objects import (
     Node,
     NodeSet,
     ObjectsByKind,
     Pod,
     Template,
+    annotations_of,
     is_ready,
     is_terminating,
     name_of,
     nominated_node,
+    per_template,
 )
 from allocenv.problems.vm.readers.kubernetes.prices import Prices, node_price
 from allocenv.problems.vm.readers.kubernetes.quantities import (
@@ -87,7 +89,7 @@ class NodeCapacity:
 
     def unlisted_requests(self, pod: Pod) -> list[str]:
         """Return the pod's resources that a device scheduler accounts for. They are not part of its demand."""
-        return self._unlisted_by_key[_demand_key(pod)]
+        return [*self._unlisted_by_key[_demand_key(pod)], *_gpu_share_annotations(pod)]
 
     def would_grow(self, pod: Pod) -> bool:
         """Return whether the pod's replacement would request more of any resource than the pod has now."""
@@ -251,6 +253,11 @@ def _domain(node: Node, key: str) -> str:
 def _demand_key(pod: Pod) -> tuple[Template, bool]:
     """Return a key that is equal for pods with the same demand."""
     return pod.template, pod.node != ""
+
+
+@per_template
+def _gpu_share_annotations(pod: Pod) -> list[str]:
+    return [key for key in annotations_of(pod.item) if key in GPU_SHARE_KEYS]
 
 
 def _unlisted_resources(pods: Iterable[Pod], allocatable: Iterable[Counter[str]]) -> list[str]:

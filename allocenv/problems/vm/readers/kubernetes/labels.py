@@ -49,6 +49,9 @@ MIRROR_POD = "kubernetes.io/config.mirror"
 PREFER_NO_EVICTION = "descheduler.alpha.kubernetes.io/prefer-no-eviction"
 DELETION_COST = "controller.kubernetes.io/pod-deletion-cost"
 
+# Annotations by which a pod asks KAI or Run:ai for a share of a GPU. Source: github.com/NVIDIA/KAI-Scheduler.
+GPU_SHARE_KEYS = ("gpu-fraction", "gpu-memory")
+
 # Only these annotations are read. Others hold text of any kind and length.
 KNOWN_ANNOTATIONS = (
     SAFE_TO_EVICT,
@@ -58,6 +61,7 @@ KNOWN_ANNOTATIONS = (
     MIRROR_POD,
     PREFER_NO_EVICTION,
     DELETION_COST,
+    *GPU_SHARE_KEYS,
     *GANG_KEYS,
     *GANG_MINIMUM_KEYS,
     *YUNIKORN_APPLICATION_KEYS,
