@@ -169,3 +169,15 @@ def test_runs_appended_to_one_file_are_all_read_with_their_measured_sizes(tmp_pa
         del job["job options"]["bs"]
     (tmp_path / "fio.json").write_text("\n".join(json.dumps({**run, "jobs": [job]}) for job in run["jobs"]))
     assert read_fio(tmp_path / "fio.json") == read_fio(original)
+
+
+def test_sibyls_three_columns_are_read_but_not_guessed_in_another_order_or_unit(tmp_path):
+    file = tmp_path / "trace.csv"
+    file.write_text("2153943040,8192,Write\n2148159488,4096,Read\n2153943040,4096,Read\n")
+    trace = read_requests(file).trace
+    assert (trace.requests.is_write.tolist(), trace.n_pages) == ([True, False, False], 3)
+
+    for line in ("8192,2153943040,Write\n", "4206921,8192,Write\n"):
+        file.write_text(3 * line)
+        with pytest.raises(InputError, match="--columns"):
+            read_requests(file)

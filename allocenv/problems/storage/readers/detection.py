@@ -115,6 +115,8 @@ def _detect_from_requests(lines: list[str]) -> str | None:
             return "msr" if _holds_sizes_in_bytes(lines, MSR.roles.index("size")) else None
         if _looks_like_spc(fields):
             return "spc" if _is_plausible_spc(lines) else None
+        if len(fields) == 3 and _operation_column(fields) == 2:
+            return "sibyl" if _is_plausible_sibyl(lines) else None
         if _looks_like_blkparse(line.split()):
             return "blkparse"
     return None
@@ -150,6 +152,15 @@ def _holds_sizes_in_bytes(lines: list[str], column: int) -> bool:
     sizes = [parse_float(line.split(",")[column]) for line in lines if line.count(",") >= column]
     n_whole_sectors = sum(size > 0 and size % SECTOR_BYTES == 0 for size in sizes)
     return n_whole_sectors > len(sizes) / 2
+
+
+def _is_plausible_sibyl(lines: list[str]) -> bool:
+    """Return whether the first two columns are in bytes, and the first, as offsets do, reaches further."""
+    if not (_holds_sizes_in_bytes(lines, 0) and _holds_sizes_in_bytes(lines, 1)):
+        return False
+
+    rows = [line.split(",") for line in lines if "," in line]
+    return sum(parse_float(row[0]) > parse_float(row[1]) for row in rows) > len(rows) / 2
 
 
 def _is_plausible_spc(lines: list[str]) -> bool:

@@ -49,6 +49,8 @@ LAYOUTS = (
     Layout("iosnoop", f"time:s,-,{_IOSNOOP_COLUMNS}", f"STARTs ENDs {_IOSNOOP_HEADER}", _IOSNOOP_FOOTER),
     # MQSim's ASCII traces (Tavakkol et al., FAST 2018)
     Layout("mqsim", "time:ns,volume,offset:512,size:512,op:1=read:0=write"),
+    # The traces that Sibyl replays: github.com/CMU-SAFARI/Sibyl (Singh et al., ISCA 2022)
+    Layout("sibyl", "offset,size,op"),
     # Virtual desktop traces (Lee et al., SYSTOR 2017)
     Layout("systor", "time:s,-,op,volume,offset,size", "Timestamp Response IOType LUN Offset Size"),
     # Tencent's cloud block storage (Zhang et al., ATC 2020)
