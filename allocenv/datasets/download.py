@@ -10,7 +10,7 @@ from pathlib import Path
 from urllib.parse import quote
 
 from allocenv.datasets.fetch import DownloadError, HostError, ProgressCallback, fetch_url
-from allocenv.datasets.registry import Dataset
+from allocenv.datasets.registry import Dataset, Source
 from allocenv.utils.io import compress, decompress, write_atomically
 
 FILE_HOST = "https://raw.githubusercontent.com"
@@ -48,11 +48,13 @@ def download(
         HostError: the host cannot be reached, or is rate-limiting requests.
         OSError: the files cannot be written.
     """
-    originals = _fetch_originals(dataset, mirror, on_progress)
+    originals: dict[str, bytes] = {}
+    for source in dataset.sources:
+        originals |= _fetch_originals(source, mirror, on_progress)
 
     checksum = joined_checksum(originals.values())
     if checksum != dataset.sha256:
-        location = _file_url(dataset, dataset.originals[0], mirror)
+        location = _file_url(dataset.sources[0], dataset.originals[0], mirror)
         if len(originals) > 1:
             location += f" ({len(originals)} files, joined)"
         raise DownloadError(f"{location}: expected SHA-256 {dataset.sha256}, got {checksum}. Nothing was written.")
@@ -78,30 +80,30 @@ def content_checksum(contents: Iterable[bytes]) -> str:
     return joined_checksum(decompress(content) for content in contents)
 
 
-def _file_url(dataset: Dataset, path: str, mirror: str | None) -> str:
-    return f"{mirror or FILE_HOST}/{dataset.repository}/{dataset.commit}/{quote(path)}"
+def _file_url(source: Source, path: str, mirror: str | None) -> str:
+    return f"{mirror or FILE_HOST}/{source.repository}/{source.commit}/{quote(path)}"
 
 
-def _fetch_originals(dataset: Dataset, mirror: str | None, on_progress: ProgressCallback) -> dict[str, bytes]:
-    """Return the content of each original by its path, in the data set's order."""
+def _fetch_originals(source: Source, mirror: str | None, on_progress: ProgressCallback) -> dict[str, bytes]:
+    """Return the content of each original by its path, in the source's order."""
     archive_files = {}
-    if len(dataset.originals) > MAX_INDIVIDUAL_DOWNLOADS:
-        archive_files = _fetch_from_archive(dataset, mirror, on_progress)
+    if len(source.originals) > MAX_INDIVIDUAL_DOWNLOADS:
+        archive_files = _fetch_from_archive(source, mirror, on_progress)
 
     originals = {}
-    for path in dataset.originals:
+    for path in source.originals:
         if path in archive_files:
             originals[path] = archive_files[path]
         else:
-            originals[path] = fetch_url(_file_url(dataset, path, mirror), on_progress)
+            originals[path] = fetch_url(_file_url(source, path, mirror), on_progress)
     return originals
 
 
-def _fetch_from_archive(dataset: Dataset, mirror: str | None, on_progress: ProgressCallback) -> dict[str, bytes]:
+def _fetch_from_archive(source: Source, mirror: str | None, on_progress: ProgressCallback) -> dict[str, bytes]:
     """Return the originals found in the repository archive, or nothing if it is missing or corrupt."""
-    url = f"{mirror or ARCHIVE_HOST}/{dataset.repository}/archive/{dataset.commit}.tar.gz"
+    url = f"{mirror or ARCHIVE_HOST}/{source.repository}/archive/{source.commit}.tar.gz"
     try:
-        return _extract(fetch_url(url, on_progress), dataset.originals)
+        return _extract(fetch_url(url, on_progress), source.originals)
     except HostError:
         raise
     except (DownloadError, tarfile.TarError, EOFError, OSError):

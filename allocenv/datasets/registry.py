@@ -2,7 +2,15 @@
 
 from typing import NamedTuple
 
-from allocenv.datasets.converters import budget, common, storage, task, voting
+from allocenv.datasets.converters import aircraft, budget, common, storage, task, voting
+
+
+class Source(NamedTuple):
+    """Files in a public GitHub repository, pinned to a commit."""
+
+    repository: str  # OWNER/NAME
+    commit: str
+    originals: tuple[str, ...]  # paths in the repository
 
 
 class Dataset(NamedTuple):
@@ -20,6 +28,12 @@ class Dataset(NamedTuple):
     content_sha256: str  # checksum of the output files, decompressed and concatenated
     convert: common.Converter = common.copy  # converts the originals to the output files
     opt_in_reason: str = ""  # why the data set is downloaded only when requested by name
+    other_sources: tuple[Source, ...] = ()  # further repositories, whose originals follow and have other paths
+
+    @property
+    def sources(self) -> tuple[Source, ...]:
+        """All repositories, in order."""
+        return Source(self.repository, self.commit, self.originals), *self.other_sources
 
 
 _ROUTING_IDS = [i for i in range(50) if i % 3 != 2]  # our published results use two of every three problems
@@ -230,6 +244,34 @@ DATASETS: dict[str, Dataset] = {
         files=("task/heteromrta_15r20t.json",),
         content_sha256="358513ed41ae55aa1cf73548f4b0fe0eb0735fb02a3a114eb82b227b459011cb",
         convert=task.heteromrta_problems,
+    ),
+    "aircraft": Dataset(
+        problem="task",
+        description="24 projects that take a Boeing 737 apart: 10 to 1,459 tasks",
+        licence="MIT",
+        cite="Thomas and Schaus, Aircraft Disassembly Scheduling, CPAIOR 2024",
+        repository="cftmthomas/AircraftDisassemblyScheduling",
+        commit="3ae2967312417565538f1c66d72364676071abd7",
+        originals=tuple(
+            f"results/{model}/Auto/solutions/B737NG-600-{part}-Anon.json"
+            for part in ("01", "02", "04", "05", "07", "08", "10", "20", "40", "50", "70", "80", "Full")
+            for model in ("LexicographicalSearch", "Relaxed")
+        ),
+        other_sources=(
+            Source(
+                repository="cftmthomas/AircraftDisassembly",
+                commit="8d44343ecb08fb75747079ec1c1c7dad537557c4",
+                originals=tuple(
+                    f"results/{model}/solutions/B737NG600-{n_tasks}.json"
+                    for n_tasks in (10, 15, 30, 40, 75, 100, 200, 300, 600, 800, 1454)
+                    for model in ("CPOAll", "CPONone")
+                ),
+            ),
+        ),
+        sha256="e5f16c71c4dd11e841ce29447a494caccf3811068f556a7c99ab97454e20442d",
+        files=("task/aircraft_disassembly.json.gz",),
+        content_sha256="a268f8a8726b97f9297819f7d374ae2ff3aa1ccf0c68a39c0341a1574cf47a1e",
+        convert=aircraft.projects,
     ),
     "taskalloc": Dataset(
         problem="task",

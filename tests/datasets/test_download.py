@@ -6,6 +6,7 @@ import tarfile
 import threading
 from email.utils import formatdate
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
 from typing import NamedTuple
 
 import pytest
@@ -14,7 +15,8 @@ from allocenv.datasets import commands, fetch
 from allocenv.datasets.commands import select_datasets
 from allocenv.datasets.download import content_checksum, download, is_downloaded, joined_checksum
 from allocenv.datasets.fetch import DownloadError, HostError
-from allocenv.datasets.registry import DATASETS, Dataset
+from allocenv.datasets.registry import DATASETS, Dataset, Source
+from allocenv.utils.io import write_atomically
 from allocenv.utils.paths import data_file
 
 CONTENT = {f"{name}.txt": f"{name} {'x' * 1000}\n".encode() for name in "abcd"}
@@ -298,3 +300,13 @@ def test_the_data_folder_matches_the_published_checksums(name):
     contents = [data_file(file).read_bytes() for file in DATASETS[name].files]
 
     assert content_checksum(contents) == DATASETS[name].content_sha256
+
+
+def test_a_data_set_can_come_from_two_repositories(tmp_path):
+    for path in ("owner/name/c0ffee/a.txt", "owner/other/beef/b.txt"):
+        write_atomically(tmp_path / path, CONTENT[Path(path).name])
+    joined = dataset("ab")._replace(originals=("a.txt",), other_sources=(Source("owner/other", "beef", ("b.txt",)),))
+
+    download(joined, tmp_path / "data", tmp_path.as_uri())
+
+    assert is_downloaded(joined, tmp_path / "data")

@@ -81,6 +81,7 @@ def _load_tables(mission: MissionArrays, row: int, routing: Routing) -> None:
     order = np.arange(n_tasks) if is_in_order else topological_order(n_tasks, routing.precedences)
     copy_padded(mission.tasks_in_order[row], np.array(order))
     copy_padded(mission.tasks_by_distance[row], routing.travel_times[:n_tasks, :n_tasks].argsort(kind="stable"))
+    copy_padded(mission.tail[row], routing.tails)
     copy_padded(mission.kind[row], _kinds(routing))
     _match_skills(mission, row)
 

@@ -76,6 +76,7 @@ class MissionArrays(NamedTuple):
     skills: Annotated[Indices, "B T K"]  # the first `n_needed` are those that the task needs
     team_size: Annotated[Array, "B T"]  # a lower bound of the number of members
     way_home: Annotated[Array, "B T"]  # a lower bound of the longest journey home of a member
+    tail: Annotated[Array, "B T"]  # see `Routing.tails`
     likely_time: Annotated[Array, "B T"]  # that a member travels, waits and works
     tasks_in_order: Annotated[Indices, "B T"]  # predecessors first
     tasks_by_yield: Annotated[Indices, "B T"]  # the most value per time first

@@ -1,4 +1,4 @@
-"""Planning a whole day: the search for routes, which may start from an agent's schedule. `replan.py` plans its rest."""
+"""Planning a whole day: the search for routes, from a rule's or an agent's schedule. `replan.py` plans its rest."""
 
 from dataclasses import replace
 
@@ -8,8 +8,9 @@ from allocenv.agents.acting import Agent
 from allocenv.core.solving import clock
 from allocenv.problems.missions.readers.to_routing import RoutingMission
 from allocenv.problems.missions.routing.bound import max_served_value
-from allocenv.problems.missions.routing.model import Schedule
+from allocenv.problems.missions.routing.model import Routing, Schedule
 from allocenv.problems.missions.routing.planner import plan_routing
+from allocenv.problems.missions.solvers.first_schedule import TIME_FRACTION, best_rule_schedule
 from allocenv.tools.missions.agent_schedule import pretrained_schedule, schedule_with
 from allocenv.tools.missions.document import Plan, mission_time
 from allocenv.tools.missions.schedule import schedule_to_plan
@@ -30,7 +31,7 @@ def plan_day(
         agent_schedule = schedule_with(agent, mission.problem, agent_seconds, seed)
 
     search_seconds = seconds - min(clock.now() - start_time, agent_seconds)
-    schedule = plan_routing(mission.problem, search_seconds, seed, start=agent_schedule)
+    schedule = search_from_rules(mission.problem, search_seconds, seed, agent_schedule)
     plan = schedule_to_plan(mission, schedule, source)
     plan = replace(plan, bound=max_served_value(mission.problem) if plan.unserved else plan.value)
     if agent is None or agent_schedule is None:
@@ -39,6 +40,15 @@ def plan_day(
     if schedule.routes == agent_schedule.routes:
         return replace(plan, found_by=agent.name), (f"{agent.name} made this plan; the search found no better one.",)
     return plan, (f"The search improved on {agent.name}, {_describe_schedule(mission, agent_schedule)}.",)
+
+
+def search_from_rules(routing: Routing, seconds: float, seed: int, other_start: Schedule | None = None) -> Schedule:
+    """Return the result of a search from the best rule's schedule, or from the other one if that is no worse."""
+    start_time = clock.now()
+    rule_schedule = best_rule_schedule(routing, seconds)
+
+    seconds_left = seconds - min(clock.now() - start_time, TIME_FRACTION * seconds)
+    return plan_routing(routing, seconds_left, seed, starts=[other_start, rule_schedule])
 
 
 def _describe_schedule(mission: RoutingMission, schedule: Schedule) -> str:

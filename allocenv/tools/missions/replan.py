@@ -8,11 +8,11 @@ import numpy as np
 from allocenv.problems.missions.readers.to_routing import RoutingMission
 from allocenv.problems.missions.readers.values import MAX_NUMBER
 from allocenv.problems.missions.routing.model import Schedule
-from allocenv.problems.missions.routing.planner import plan_routing
 from allocenv.tools.missions.alternative import describe_gain
 from allocenv.tools.missions.current import Activity, ReplanRequest, read_current_plan
 from allocenv.tools.missions.document import Journey, Plan
 from allocenv.tools.missions.minimal_change import NEGLIGIBLE_SHIFT, Commitment, solve_with_few_changes
+from allocenv.tools.missions.planner import search_from_rules
 from allocenv.tools.missions.progress import DayProgress
 from allocenv.tools.missions.schedule import schedule_to_plan, sort_returns, sort_services
 from allocenv.tools.missions.terminal import short_name
@@ -52,7 +52,7 @@ def replan(
     if remaining.tasks:
         commitments = _commitments(remaining, planned_tasks, request)
         schedule = solve_with_few_changes(remaining.problem, commitments, (1 - ALTERNATIVE_FRACTION) * seconds, seed)
-        free_schedule = plan_routing(remaining.problem, ALTERNATIVE_FRACTION * seconds, seed)
+        free_schedule = search_from_rules(remaining.problem, ALTERNATIVE_FRACTION * seconds, seed)
     else:
         schedule = free_schedule = Schedule.empty(0, len(mission.entities))
 

@@ -28,7 +28,7 @@ def test_the_search_scores_an_episode_as_the_environment_does_and_never_makes_it
         batch = play(routing, random_legal(rng))
         schedule = batch.problem.schedule(batch.state, 0)
 
-        result = anneal(routing, 60.0, seed=0, max_iterations=0, start=schedule)
+        result = anneal(routing, 60.0, seed=0, max_iterations=0, starts=[schedule])
         assert result.objectives <= anneal(routing, 60.0, seed=0, max_iterations=0).objectives
         assert routing.value @ np.isfinite(result.schedule.start) >= routing.value @ np.isfinite(schedule.start)
         if result.schedule.routes == schedule.routes:
@@ -43,7 +43,9 @@ def test_the_search_keeps_a_start_that_is_better_than_its_own():
     good_schedule = anneal(routing, 60.0, seed=0, max_iterations=2000).schedule
 
     assert anneal(routing, 60.0, seed=1, max_iterations=0).schedule.makespan > good_schedule.makespan
-    assert anneal(routing, 60.0, seed=1, max_iterations=0, start=good_schedule).schedule.routes == good_schedule.routes
+    assert (
+        anneal(routing, 60.0, seed=1, max_iterations=0, starts=[good_schedule]).schedule.routes == good_schedule.routes
+    )
 
 
 @pytest.mark.slow

@@ -174,7 +174,7 @@ def test_the_last_pass_swaps_a_served_task_for_a_more_valuable_one(tmp_path):
     start.start[1:4] = (0, 10, 20)
     start.team[1:4] = True
     start.routes[0].extend((1, 2, 3))
-    schedule = plan_routing(problem, stop=lambda: True, start=start)
+    schedule = plan_routing(problem, stop=lambda: True, starts=[start])
 
     assert sorted(schedule.routes[0]) == [1, 2, 4]
 

@@ -47,6 +47,9 @@ def test_the_plan_of_a_large_mission_ends_earlier_with_the_agent(tmp_path, monke
 
     with_agent = plan_missions(path, preset="dcmrta", seconds=0.6).document
     monkeypatch.setattr(planner, "pretrained_schedule", lambda *arguments: None)
+    from_rules = plan_missions(path, preset="dcmrta", seconds=0.6).document
+    monkeypatch.setattr(planner, "best_rule_schedule", lambda *arguments: None)
     search_alone = plan_missions(path, preset="dcmrta", seconds=0.6).document
 
     assert with_agent.makespan < 0.95 * search_alone.makespan
+    assert with_agent.makespan < from_rules.makespan < search_alone.makespan

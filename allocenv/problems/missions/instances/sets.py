@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from allocenv.core.instances.instance_sets import SAMPLED_SETS, TEST, sample_set, unknown_set
 from allocenv.problems.missions.instance import MissionInstance
 from allocenv.problems.missions.instances.generators import MissionGenerator
+from allocenv.problems.missions.readers.aircraft import AIRCRAFT_SETS, aircraft_missions
 from allocenv.problems.missions.readers.benchmarks import BENCHMARK_FILES, benchmark_missions
 
 VERSION = 2  # incremented whenever the contents of a set change
@@ -20,6 +21,8 @@ INSTANCE_SETS = SAMPLED_SETS | {
     "technicians": f"{N_TECHNICIANS} generated working days with time windows, shifts and precedences; needs no data",
     "dcmrta": "34 of 50 published missions of 20 identical robots and 50 tasks, with published results",
     "heteromrta": "34 of 50 published missions of 15 robots with five skills and 20 tasks, with published results",
+    "aircraft": "18 real projects of up to 600 tasks that take an aircraft apart, with their best known makespans",
+    "aircraft_large": "6 more of these, with 729 to 1,459 tasks",
 }
 
 
@@ -33,4 +36,6 @@ def named_set(name: str) -> Iterator[tuple[str, MissionInstance]]:
         return sample_set(name, MissionGenerator("technicians").sample, HELD_OUT_SEED + 1, N_TECHNICIANS)
     if name in BENCHMARK_FILES:
         return ((mission.name, mission) for mission in benchmark_missions(name))
+    if name in AIRCRAFT_SETS:
+        return ((mission.name, mission) for mission in aircraft_missions(name))
     raise unknown_set(name, INSTANCE_SETS)

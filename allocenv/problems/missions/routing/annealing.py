@@ -8,7 +8,7 @@ Source: Schrimpf et al., "Record breaking optimization results using the ruin an
 Computational Physics, 2000.
 """
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from typing import NamedTuple
 
 import numpy as np
@@ -100,7 +100,7 @@ def anneal(
     seed: int,
     max_iterations: int | None = None,
     stop: Callable[[], bool] = never,
-    start: Schedule | None = None,
+    starts: Sequence[Schedule | None] = (),
     swap_seconds: float = 0.0,
 ) -> SearchResult:
     """Return the best schedule found.
@@ -112,12 +112,12 @@ def anneal(
         max_iterations: if given, the search is a single cycle of this length. The same seed then gives the same
             schedule, unless the time limit ends the search first.
         stop: a callback; the search ends once it returns True.
-        start: a valid schedule to start from. The result is at least as good.
+        starts: valid schedules, of which the search starts from the best. The result is at least as good.
         swap_seconds: the further time limit for a last pass that swaps served tasks for more valuable ones.
     """
     start_time = clock.now()
     search = _Search(problem, seed)
-    if start is not None:
+    for start in filter(None, starts):
         search.offer(start, problem.precedences)
     cycle_length = CYCLE_ITERATIONS_PER_TASK * problem.n_tasks if max_iterations is None else max_iterations
 

@@ -154,6 +154,16 @@ class Routing:
         """The tasks that must wait for each task, in the same format as `predecessors`."""
         return _neighbour_table(self.n_tasks, self.precedences)
 
+    @cached_property
+    def tails(self) -> Array:
+        """The work in the longest chain of tasks that begins with each task, [T]. The longest is the critical path."""
+        tails = self.duration.copy()
+        if self.precedences:
+            positions = np.argsort(topological_order(self.n_tasks, self.precedences))
+            for first, second in sorted(self.precedences, key=lambda precedence: -positions[precedence[0]]):
+                tails[first] = max(tails[first], self.duration[first] + tails[second])
+        return tails
+
 
 class Schedule(NamedTuple):
     """A solution: the times, teams and routes."""

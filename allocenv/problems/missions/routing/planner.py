@@ -1,6 +1,6 @@
 """Runs several searches for a routing problem in parallel."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextvars import copy_context
 from functools import partial
@@ -23,7 +23,7 @@ def plan_routing(
     seed: int = 0,
     workers: int | None = None,
     stop: Callable[[], bool] = never,
-    start: Schedule | None = None,
+    starts: Sequence[Schedule | None] = (),
 ) -> Schedule:
     """Return the best schedule found within the time limit.
 
@@ -33,7 +33,7 @@ def plan_routing(
         seed: the base random seed. Because of the time limit, results still depend on the machine's speed.
         workers: the number of parallel searches, each with its own seed; by default one per processor.
         stop: a callback; the searches end once it returns True.
-        start: a valid schedule to start from. The result is at least as good.
+        starts: valid schedules, of which the search starts from the best. The result is at least as good.
 
     Raises:
         UserError: the time limit is not positive.
@@ -44,7 +44,7 @@ def plan_routing(
     if is_counted():
         workers = 1  # several threads would advance the counted clock in an unpredictable order
     n_workers = workers or usable_cores()
-    search = partial(anneal, stop=stop, start=start, swap_seconds=max(SWAP_FRACTION * seconds, MIN_SWAP_SECONDS))
+    search = partial(anneal, stop=stop, starts=starts, swap_seconds=max(SWAP_FRACTION * seconds, MIN_SWAP_SECONDS))
 
     with ThreadPoolExecutor(n_workers) as pool:
         # The context carries the choice of clock into the threads.

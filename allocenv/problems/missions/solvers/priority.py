@@ -1,6 +1,6 @@
 """Priority rules: the task with the lowest score is served next, by its default team.
 
-A task's score is the start time of its earliest team, in the observation's unit of time, less three bonuses. The
+A task's score is the start time of its earliest team, in the observation's unit of time, less its bonuses. The
 rules consider every ready task, also those that agents are not offered.
 
 Axes: B rows.
@@ -34,11 +34,13 @@ class PriorityRule(NamedTuple):
         size_bonus: for each three members of its team.
         distance_bonus: for the longest journey home of a member.
         risk_bonus: for its value per time that it takes the team, times the tightness of its deadline.
+        tail_bonus: for the longest chain of work that begins with it.
     """
 
     size_bonus: float = 0.0
     distance_bonus: float = 0.0
     risk_bonus: float = 0.0
+    tail_bonus: float = 0.0
 
     def __call__(self, batch: Batch[Missions]) -> IntArray:
         """Return one action per row, [B, 2]."""
@@ -50,6 +52,9 @@ class PriorityRule(NamedTuple):
 EARLIEST_START = PriorityRule()
 #: From `python -m benchmarks.tune_hardest_first`.
 HARDEST_FIRST = PriorityRule(size_bonus=0.3, distance_bonus=1.0, risk_bonus=3.0)
+#: Of the tasks that can start first, the one with the longest tail. It is the parallel scheme with the rule LST in
+#: Kolisch, "Serial and parallel resource-constrained project scheduling methods revisited", EJOR 1996.
+CRITICAL_PATH = PriorityRule(tail_bonus=1e-6)
 
 
 @kernel
@@ -117,4 +122,5 @@ def _score(state: State, row: int, task: int, start: float, rule: PriorityRule) 
     score: float = start / unit
     score -= rule.size_bonus * (size / TYPICAL_TEAM)
     score -= rule.distance_bonus * (way_home / unit)
+    score -= rule.tail_bonus * (mission.tail[row, task] / unit)
     return score - rule.risk_bonus * risk

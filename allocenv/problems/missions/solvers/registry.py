@@ -7,6 +7,7 @@ import numpy as np
 
 from allocenv.core import IntArray
 from allocenv.core.batch import Batch
+from allocenv.core.solving import clock
 from allocenv.core.solving.graph_rule import read_graph_rule
 from allocenv.core.solving.rollout import policy_spec
 from allocenv.core.solving.solver import Solution, SolverOptions, SolverSpec
@@ -16,7 +17,8 @@ from allocenv.problems.missions.problem import Missions
 from allocenv.problems.missions.routing.annealing import anneal
 from allocenv.problems.missions.routing.model import Routing
 from allocenv.problems.missions.routing.objective import LOST_VALUE, TIME
-from allocenv.problems.missions.solvers.priority import EARLIEST_START, HARDEST_FIRST
+from allocenv.problems.missions.solvers.first_schedule import best_rule_schedule
+from allocenv.problems.missions.solvers.priority import CRITICAL_PATH, EARLIEST_START, HARDEST_FIRST
 
 #: The weights of `linear`, by the preset on which they were tuned.
 LINEAR_WEIGHTS = {
@@ -29,6 +31,7 @@ def solvers_for(problem: Missions) -> dict[str, SolverSpec]:
     return {
         "linear": policy_spec(linear, "linear", learned=True),
         "hardest_first": policy_spec(HARDEST_FIRST, "hardest_first"),
+        "critical_path": policy_spec(CRITICAL_PATH, "critical_path"),
         "earliest_start": policy_spec(EARLIEST_START, "earliest_start"),
         "annealing": SolverSpec(solve_by_annealing, "external"),
     }
@@ -51,7 +54,9 @@ def solve_by_annealing(problem: Missions, instance: MissionInstance, options: So
 
     It may form any team, not only the offered ones, so its schedule cannot be written as actions.
     """
-    result = anneal(instance.routing, options.seconds, options.draw_seed(), stop=options.stop)
+    deadline = clock.now() + options.seconds
+    start = best_rule_schedule(instance.routing, options.seconds)
+    result = anneal(instance.routing, deadline - clock.now(), options.draw_seed(), stop=options.stop, starts=[start])
     return Solution.without_actions(planner_objective(instance.routing, result.objectives), found_by="annealing")
 
 

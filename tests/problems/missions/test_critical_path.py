@@ -1,0 +1,77 @@
+"""The rules and the search know the critical path, on made-up projects and on real ones."""
+
+import json
+
+import numpy as np
+import pytest
+
+import allocenv
+from allocenv.problems.missions.instance import MissionInstance
+from allocenv.problems.missions.readers.aircraft import FILE, as_mission
+from allocenv.problems.missions.routing.model import Routing
+from allocenv.problems.missions.solvers.first_schedule import best_rule_schedule
+from allocenv.tools.missions.planner import search_from_rules
+from allocenv.utils.io import decompress
+from allocenv.utils.paths import data_file
+
+
+def project(n_people, durations, team_sizes=1, **options):
+    needs = np.broadcast_to(team_sizes, len(durations))[:, None]
+    return Routing.create(0.0, np.ones((n_people, 1)), 0.0, needs, durations, objective="makespan", **options)
+
+
+@pytest.mark.parametrize("seed", range(5))
+def test_a_tail_is_the_longest_chain_that_begins_with_the_task(seed):
+    rng = np.random.default_rng(seed)
+    order = rng.permutation(9).tolist()
+    precedences = tuple((order[i], order[j]) for j in range(9) for i in range(j) if rng.random() < 0.3)
+    routing = project(1, rng.integers(0, 9, 9), precedences=precedences)
+
+    def tail(task):
+        return routing.duration[task] + max((tail(second) for first, second in precedences if first == task), default=0)
+
+    assert routing.tails.tolist() == [tail(task) for task in range(9)]
+
+
+def test_the_rule_begins_with_a_long_chain_at_the_end_of_the_list():
+    routing = project(3, [1] * 60, precedences=tuple((task, task + 1) for task in range(40, 59)))
+
+    results = allocenv.evaluate(
+        "missions", instances=[MissionInstance(routing)], against="critical_path,earliest_start"
+    )
+
+    assert {row.method: row.objective for row in results.rows} == {"critical_path": 20, "earliest_start": 33}
+
+
+def test_a_job_that_needs_everyone_for_a_whole_shift_comes_first():
+    shifts = [(0, np.inf)] * 3 + [(0, 8), (8, 24)]
+    routing = project(5, [0.25] * 64 + [8], team_sizes=[1] * 64 + [4], shift=shifts)
+
+    assert search_from_rules(routing, seconds=0.02, seed=0).makespan == 12
+
+
+def test_no_rule_takes_the_time_of_a_short_search():
+    assert best_rule_schedule(project(50, [1] * 500), search_seconds=0.01) is None
+
+
+def test_a_technician_is_one_entity_for_each_stretch_of_presence():
+    technicians = [{"certificates": ["B2"], "absent": [[5, 9], [0, 2], [6, 7]]}]
+    tasks = {"work": [4, 1], "people": [1, 1], "certificates": [["B2"], []], "after": [[1], []]}
+
+    routing = as_mission({"name": "small", "best_known_relaxed": 13, "technicians": technicians, **tasks}).routing
+
+    assert routing.shift.tolist() == [[2, 5], [9, np.inf]]
+    assert best_rule_schedule(routing, search_seconds=1.0).start.tolist() == [9, 2]
+
+
+@pytest.mark.data
+def test_the_rule_is_within_two_percent_of_the_best_known_schedules_of_the_aircraft():
+    projects = json.loads(decompress(data_file(FILE).read_bytes()))
+    best_known = {project["name"]: project["best_known_relaxed"] for project in projects}
+
+    rows = allocenv.evaluate("missions", instances="aircraft", against="critical_path").rows
+    gaps = [row.objective / best_known[row.instance] - 1 for row in rows]
+
+    assert len(gaps) == 18
+    assert min(gaps) >= 0
+    assert np.mean(gaps) < 0.02
