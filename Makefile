@@ -77,9 +77,12 @@ demo-maskable-ppo:
 	$(BIN)/allocenv train vm/maskable_ppo --steps 24000 --set train.eval_every=2400 --set train.figures=false \
 		$(DEMO_TRAINING) >$(DEMO_LOG) 2>&1
 
-test: setup  ## the fast tests, on every layer and every problem; ARGS='tests/problems/vm' for a part
-	$(PYTEST) -m 'not slow and not data' $(or $(ARGS),tests)
-	@echo 'Left out: most trainings, the rarer solvers, Ray clusters, browsers, servers, the notebooks and real data.'
+# The tests of the commands reach these too. Their own tests compile many more kernels, and run if ARGS covers them.
+DETAILS := $(addprefix tools/,vm storage missions) $(addprefix problems/,vm/readers vm/solvers storage/readers task/solvers budget/solvers)
+
+test: setup  ## the fast tests of every problem, agent and command; ARGS='tests/problems/vm' for all fast ones of a folder
+	$(PYTEST) -m 'not slow and not data' $(or $(ARGS),tests $(addprefix --ignore=tests/,$(DETAILS)))
+	@echo 'Left out: most trainings, details of solvers, readers and tools, Ray clusters, browsers, servers, the notebooks and real data.'
 	@echo '`make test-all` runs them too.'
 
 test-all: setup  ## all tests and the notebooks; ARGS='-m data' for only those that need real data

@@ -253,6 +253,7 @@ def test_a_recommended_config_has_enough_iterations_for_a_dense_curve_and_draws_
 
 
 @every_problem
+@pytest.mark.slow
 def test_a_resumed_training_ends_with_the_weights_of_an_uninterrupted_one(name, tmp_path):
     overrides = SHORT_TRAINING | {f"params.{key}": value for key, value in SMALL_PARAMS[name].items()}
     overrides |= {"agent_params.group_size": 1, "agent_params.critic": True}

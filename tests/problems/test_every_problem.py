@@ -69,6 +69,7 @@ def test_a_registered_name_has_a_problem_and_a_gymnasium_id(name):
 
 
 @every_problem
+@pytest.mark.slow
 def test_the_checker_finds_no_fault(problem):
     """It compares the masks with each other and with `step`, and a reused row of a batch with a new state."""
     allocenv.check_problem(problem, seconds=0.1)

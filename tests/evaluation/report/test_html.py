@@ -153,6 +153,7 @@ def test_the_report_contains_the_results(report):
     assert html.count("<img alt=") == len(PROBLEMS)
 
 
+@pytest.mark.slow
 def test_the_report_opens_with_the_scores_and_the_curves(report):
     opening, _, _ = report.read_text("utf-8").partition("</section>")
 

@@ -132,6 +132,7 @@ def test_every_agent_gets_the_same_number_of_decisions(task):
 
 
 @EACH_TASK
+@pytest.mark.slow
 def test_the_linear_entry_trains_as_two_stage_does(task):
     two_stage = as_algorithm("two_stage", {}).config(task, seed=0)
     linear = as_algorithm("linear_policy", {}).config(task, seed=0)
