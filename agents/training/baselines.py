@@ -36,6 +36,7 @@ KINDS = ("naive", "rule", "learned", "ceiling", "search", "exact")
 WARM_STARTED_KINDS = ("search", "exact")
 SEARCH_SECONDS = 1.0  # of each warm-started solver, for all instances together; the others finish their episodes
 
+NO_NAIVE_PLANS = "the naive method, by default random play, has invalid plans"
 BOUND = "bound"  # the baseline that is not a solver
 POLL_SECONDS = 0.01  # how long training waits for the baselines after each iteration
 

@@ -8,7 +8,7 @@ from collections.abc import Mapping, Sequence
 import numpy as np
 
 from allocenv.agents.sb3.inference import without_torch
-from allocenv.agents.training.baselines import Baselines
+from allocenv.agents.training.baselines import NO_NAIVE_PLANS, Baselines
 from allocenv.agents.training.validation import Validation
 from allocenv.core import Array
 from allocenv.core.reporting.score import ObjectiveLabel, Scale, verdict
@@ -37,10 +37,13 @@ def conclude(
 
     costs = np.array([episode.cost for episode in episodes])
     label = ObjectiveLabel.of(fresh.problem)
-    return f"{heading}: {label.name} {label.natural(costs.mean()):.5g}, {_compare(costs, baselines, fresh_costs)}."
+    comparison = _compare(costs, baselines, fresh_costs, label)
+    return f"{heading}: {label.name} {label.natural(costs.mean()):.5g}, {comparison}."
 
 
-def _compare(costs: Array, baselines: Baselines, fresh_costs: Mapping[str, Sequence[float]]) -> str:
+def _compare(
+    costs: Array, baselines: Baselines, fresh_costs: Mapping[str, Sequence[float]], label: ObjectiveLabel
+) -> str:
     """Return the score of these costs with its 95 % interval, and the verdict against the best rule."""
     if baselines.rule is None or not np.isfinite(fresh_costs[baselines.rule]).all():
         return "and no rule with a valid plan for each of them to compare it with"
@@ -54,7 +57,8 @@ def _compare(costs: Array, baselines: Baselines, fresh_costs: Mapping[str, Seque
     outcome = f"{VERDICT_PHRASES[verdict(difference)]} {baselines.rule}"
 
     if baselines.naive is None or not np.isfinite(fresh_costs[baselines.naive]).all():
-        return f"{outcome}; no score, since the naive method has invalid plans"
+        rule_objective = label.natural(float(np.mean(rule_costs)))
+        return f"{outcome} with {rule_objective:.5g}; no score, since {NO_NAIVE_PLANS}"
 
     scale = Scale.between(fresh_costs[baselines.naive], rule_costs)
     if scale is None:

@@ -7,6 +7,7 @@ from allocenv.agents.base import Trainable
 from allocenv.agents.files.checkpoint import LoadedCheckpoint, read_header
 from allocenv.agents.files.runs import CONFIG_FILE
 from allocenv.agents.training import run_dir
+from allocenv.agents.training.baselines import NO_NAIVE_PLANS
 from allocenv.agents.training.history import ValidationHistory
 from allocenv.agents.training.progress import TrainingProgress
 from allocenv.agents.training.validation import (
@@ -76,7 +77,9 @@ class TrainingMessages:
             f"{name} {self._format(metrics[OBJECTIVE])}" for name, metrics in self.history.baselines.metrics.items()
         ]
         self.progress.print(f"For comparison, on the same instances: {'; '.join(results)}.")
-        if self.history.baselines.scale is None:
+        if self.history.baselines.naive is None and self.history.baselines.rule is not None:
+            self.progress.print(f"The steps get no score: {NO_NAIVE_PLANS}.")
+        elif self.history.baselines.scale is None:
             self.progress.print(
                 "The steps get no score: these instances do not show that a rule beats the naive method."
             )

@@ -40,6 +40,7 @@ def evaluate_episodes(
     instances or on rewards that depend on test data.
     """
     from allocenv.agents.config import parse_assignments
+    from allocenv.core.problem.episode import DEAD_END
     from allocenv.evaluation.kinds import YOURS
     from allocenv.evaluation.tables.text import print_table
     from allocenv.heuristics import HEURISTICS
@@ -74,7 +75,11 @@ def evaluate_episodes(
 
     # The general heuristics may be unable to finish an episode of a user's problem, which is not the user's fault.
     excused = {name for name in HEURISTICS if results.kinds.get(name) != YOURS}
-    has_illegal_plan = any(not row.legal and row.method not in excused for row in results.rows)
+    has_illegal_plan = any(
+        results.kinds.get(row.method) == YOURS or DEAD_END not in row.refused  # any baseline may get stuck
+        for row in results.rows
+        if not row.legal and row.method not in excused
+    )
     has_bug = any(row.traceback for row in results.rows)
     if results.warnings or has_illegal_plan or has_bug:
         raise typer.Exit(1)

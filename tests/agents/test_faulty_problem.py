@@ -131,14 +131,17 @@ class TorchNetwork(allocenv.TwoStageNetwork):
 COLUMNS = {"slots": r"slots\[:, 2\]", "bins": r"bins\[:, 0\]", "context": r"context\[0\]", "placements": "placements"}
 
 
-def agent_for(name, **agent_params):
+def agent_for(name, network="tree"):
+    agent_params = {"network": network} if name == "two_stage" else {}
     tables = {"problem": "knap:Knap", "agent": name, "train": {"n_envs": 4}, "agent_params": agent_params}
     return untrained_agent(RunConfig.load(tables))
 
 
-@pytest.mark.parametrize("agent_name", ["two_stage", "two_stage in torch", "maskable_ppo", "stable_baselines3:DQN"])
+@pytest.mark.parametrize(
+    "agent_name", ["two_stage", "two_stage in torch", "two_stage graph", "maskable_ppo", "stable_baselines3:DQN"]
+)
 def test_a_late_nan_never_becomes_an_action(agent_name, monkeypatch):
-    agent = agent_for(agent_name.split()[0])
+    agent = agent_for(agent_name.split()[0], "graph" if "graph" in agent_name else "tree")
     if "torch" in agent_name:
         agent.network.__class__ = TorchNetwork
     problem = LateNan()
@@ -151,6 +154,7 @@ def test_a_late_nan_never_becomes_an_action(agent_name, monkeypatch):
 
         agent.env.batch.problem = problem
         agent.env.batch.reset()
+        vars(agent.env).pop("graph", None)
         with pytest.raises(allocenv.UserError, match=f"NaN in `{column}"):
             agent.run_iteration()
 

@@ -61,6 +61,20 @@ def test_a_best_value_that_is_zero_or_missing_is_noted(files, best_known, gap, n
     assert note in str(results)
 
 
+@pytest.mark.parametrize(("best", "caution"), [(3, "rule beats"), (-2, "rule has another sign")])
+def test_an_implausible_gap_gets_a_caution(files, best, caution):
+    assert caution in str(allocenv.evaluate(registered({"small": best}), instances=files, against="rule"))
+
+
+def test_with_dead_ends_the_gap_covers_the_valid_plans_and_says_so(files, succeeds):
+    problem = replace(registered({"small": 1, "tall": 900}), deadline=500)
+
+    assert "| 100.00 % (1/2) |" in allocenv.evaluate(problem, instances=files, against="rule").to_markdown()
+    succeeds(
+        "evaluate", MACHINES, "--instances", files, "--set=deadline=500", "--against=tests.support.machines:fastest"
+    )
+
+
 def test_a_file_may_hold_several_instances(files):
     problem = registered(read_instance=lambda self, path: (instance for instance in NAMED.values()))
 

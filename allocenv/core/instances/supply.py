@@ -191,13 +191,16 @@ def find_supply(
     return supply
 
 
-def read_files(names: Sequence[str], read: Callable[[Path], Any], pattern: str) -> InstanceList[Any]:
+def read_files(
+    names: Sequence[str], read: Callable[[Path], Any], pattern: str, try_out: Callable[[Any], None]
+) -> InstanceList[Any]:
     """Return the instances in files and folders, each named after its file.
 
     Args:
         names: the paths of the files and folders.
         read: returns a file's instance, or yields several. These are named `FILE-1`, `FILE-2` and so on.
         pattern: selects the files of a folder.
+        try_out: starts an episode, so that an instance which was misread fails under the name of its file.
 
     Raises:
         UserError: a file is missing, or there is no instance.
@@ -214,14 +217,18 @@ def read_files(names: Sequence[str], read: Callable[[Path], Any], pattern: str) 
         try:
             content = read(file)
             if inspect.isgenerator(content):
-                instances |= {f"{label}-{number}": instance for number, instance in enumerate(content, start=1)}
+                named = {f"{label}-{number}": instance for number, instance in enumerate(content, start=1)}
             else:
-                instances[label] = content
+                named = {label: content}
+
+            for instance in named.values():
+                try_out(instance)
+            instances |= named
         except UserError:
             raise
         except Exception as error:  # either the file or the reader is at fault, so both are shown
-            advice = "If that file holds no instance, set the problem's `file_pattern`"
-            raise RuntimeError(f"The error above arose in reading {file}. {advice}.") from error
+            advice = "Check `read_instance`. Unpack an archive first, and skip other files with `file_pattern`"
+            raise RuntimeError(f"The error above arose with {file}. {advice}.") from error
 
     if not instances:
         raise UserError(f"source: expected instances in files named {pattern}, found none in {', '.join(names)}.")

@@ -6,6 +6,7 @@ stores both results. All other methods only read what is stored.
 
 from abc import abstractmethod
 from collections.abc import Callable, Iterator, Sequence
+from copy import deepcopy
 from dataclasses import dataclass, field, replace
 from functools import cached_property, wraps
 from inspect import get_annotations, unwrap
@@ -42,6 +43,7 @@ MAX_STEPS = 10_000
 MAX_ILLEGAL_ACTIONS = 100  # after which an episode is cut off; an agent without a mask may repeat one for ever
 SPARE_BYTES = 64  # for a number that changes its type
 N_PENALTY_EPISODES = 8
+DEAD_END = "a dead end"  # in the reason why a plan is refused
 
 #: A subclass's own version of these would be ignored, or would contradict its view.
 DERIVED_MEMBERS = (
@@ -177,7 +179,13 @@ class EpisodeProblem(Problem[Episodes, Any]):
             return None
 
         supply = find_supply(self.source, (), self._room_for, stored_class=self.instance_class)
-        return supply or read_files(source_names(self.source), self.read_instance, self.file_pattern)
+        if supply is not None:
+            return supply
+
+        def try_out(instance: Instance) -> None:
+            self.checked_view(self.start(deepcopy(instance)))
+
+        return read_files(source_names(self.source), self.read_instance, self.file_pattern, try_out)
 
     @property
     def instance_class(self) -> type:
@@ -312,7 +320,10 @@ class EpisodeProblem(Problem[Episodes, Any]):
         return LegalPairs(rows, items, places, state.pairs[rows, items, places])
 
     def explain_illegal(self, instance: Instance, state: Episodes, row: int, slot: int, placement: int, /) -> str:
-        reason = f"a dead end, with {state.missing[row]} missing" if _is_dead_end(state, row) else "not legal now"
+        reason = f"{DEAD_END}, with {state.missing[row]} missing" if _is_dead_end(state, row) else "not legal now"
+        n_items, n_places = state.shape[row]
+        if not state.is_over[row] and not (0 <= slot < n_items and 0 <= placement < n_places):
+            reason = f"out of range, with {n_items} items and {n_places} places"
         return f"item {slot} to place {placement}: {reason}"
 
     def render_figure(self, state: Episodes, row: int, /) -> "Figure":

@@ -13,6 +13,8 @@ from allocenv.core.solving.solver import Solution
 from allocenv.core.types import Array, BoolArray, FloatArray, Instance, IntArray, State
 from allocenv.utils.errors import UserError
 
+NO_PLAN = "it has found no valid plan"
+
 
 class Replay(NamedTuple):
     """The objective values and rewards along a sequence of n actions."""
@@ -64,7 +66,7 @@ def replay(problem: Problem, instance: Instance, actions: IntArray) -> Replay:
         if truncated:
             refused = f"cut off after {len(actions)} actions, before the episode was finished"
         else:
-            refused = "the plan ends before the episode does" if len(actions) else "it has found no valid plan"
+            refused = "the plan ends before the episode does" if len(actions) else NO_PLAN
 
     metrics = problem.metrics(batch.state, 0)
     return Replay(costs, rewards, illegal, metrics, refused, cut_off=truncated and not complete, state=batch.state)

@@ -16,6 +16,7 @@ from typing import Any
 
 from allocenv.core.reporting.rows import Row
 from allocenv.core.reporting.score import ObjectiveLabel
+from allocenv.evaluation.analysis.summary import row_gaps
 from allocenv.evaluation.results import Results
 from allocenv.utils.checksums import CHECKSUM, verify_checksum, with_checksum
 from allocenv.utils.errors import InputError
@@ -41,8 +42,11 @@ _NULL_VALUES = {
 
 def write_results(results: Results, folder: Path) -> list[Path]:
     """Write results.json, rows.csv and, if pyarrow is installed, rows.parquet into a folder. Return their paths."""
+    gaps = row_gaps(results, results.rows).tolist() if results.best_known else []
     results = _converted(results)
     records = [row.to_flat_dict() for row in results.rows]
+    for record, gap in zip(records, gaps, strict=False):
+        record["gap"] = gap
     header = list(dict.fromkeys(key for record in records for key in record))
 
     contents: dict[str, str | bytes] = {FILE: _to_json(results), "rows.csv": _to_csv(records, header)}

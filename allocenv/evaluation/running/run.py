@@ -207,7 +207,7 @@ def _agent_notes(job: EvaluationJob, methods: Mapping[str, Method]) -> list[str]
     ]
     for search, size in job.searches.items():
         if size is not None:
-            notes.append(f"{search_row('NAME', search)} has {size} plans, and no time limit.")
+            notes.append(f"The {search} search has {size} plans, and no time limit.")
 
     batched_names = [name for name, method in methods.items() if method.batch_solvers]
     if batched_names and len(job.setting.instances) > 1:

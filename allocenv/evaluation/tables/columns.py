@@ -11,7 +11,7 @@ import numpy as np
 
 from allocenv.core.reporting.statistics import Interval
 from allocenv.evaluation.analysis.result_data import ResultData
-from allocenv.evaluation.analysis.summary import MethodSummary, gap_unit
+from allocenv.evaluation.analysis.summary import MethodSummary, gap_unit, row_gaps
 
 NO_VALUE = "–"
 SIGNIFICANT_DIGITS = 4  # of a typical objective
@@ -77,8 +77,14 @@ def objective_cell(summary: MethodSummary, results: ResultData) -> Cell:
 
 
 def gap_cell(summary: MethodSummary, results: ResultData) -> Cell:
-    """Return the mean of the instances' gaps to their best known objectives."""
-    return Cell("gap to best", gap_unit(results).text(summary.gap) if summary.valid else NO_VALUE, summary.gap)
+    """Return the mean of the instances' gaps. With illegal plans, it is that of the others, which are counted."""
+    unit = gap_unit(results)
+    if summary.legal or not results.best_known or summary.method in results.warnings:
+        return Cell("gap to best", unit.text(summary.gap) if summary.valid else NO_VALUE, summary.gap)
+
+    legal_rows = [row for row in results.final().rows if row.method == summary.method and row.legal]
+    text = unit.text(row_gaps(results, legal_rows).mean()) if legal_rows else NO_VALUE
+    return Cell("gap to best", text, math.nan, interval=f"({len(legal_rows)}/{summary.n_plans})")
 
 
 def comparison_cells(summary: MethodSummary, results: ResultData, reference: str) -> list[Cell]:

@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from allocenv.evaluation.analysis.result_data import ResultData
 from allocenv.evaluation.analysis.summary import MethodSummary, best_rule, choose_reference, scale_of, summarize
 from allocenv.evaluation.tables.columns import NO_VALUE, Cell, main_cells, name_cell, without_constant_columns
-from allocenv.evaluation.tables.text import count_instances, interval_units, table_title
+from allocenv.evaluation.tables.text import PARTIAL_GAP, count_instances, interval_units, table_title
 from allocenv.utils.errors import printable
 from allocenv.utils.escaping import latex_text
 
@@ -50,12 +50,14 @@ def _note(results: ResultData) -> str:
         sentences.append(f"Score: 0 is {results.naive}, and 1 is {best_rule(results)}, with which it is paired.")
     if len(results.methods) > 1 and (units := interval_units(results)):
         sentences.append(f"±: half the 95% interval of a paired difference, over {' and '.join(units)}.")
+    if results.best_known and not all(row.legal for row in results.rows):
+        sentences.append(PARTIAL_GAP)
     return " ".join(sentences)
 
 
 def _cell_text(cell: Cell) -> str:
     if cell.number is None or cell.text in ("", NO_VALUE):
-        return latex_text(cell.text)
+        return latex_text(cell.full_text)
     return "$" + cell.full_text.replace("±", r"\pm").replace(" %", r"\,\%") + "$"  # for a true minus sign
 
 

@@ -13,6 +13,8 @@ from rich.console import Console
 from rich.table import Table
 
 from allocenv.agents.files.runs import CheckpointInfo
+from allocenv.core.problem.episode import DEAD_END
+from allocenv.core.solving.replay import NO_PLAN
 from allocenv.evaluation import kinds
 from allocenv.evaluation.analysis.advice import advice_on_undecided
 from allocenv.evaluation.analysis.result_data import ResultData
@@ -23,6 +25,7 @@ from allocenv.evaluation.analysis.summary import (
     choose_reference,
     gap_unit,
     has_scale_methods,
+    row_gaps,
     scale_of,
     summarize,
 )
@@ -42,6 +45,8 @@ from allocenv.utils.provenance import machine
 MAX_NOTE_LINES = 4  # under a table in the terminal
 MAX_REUSED_NAMES = 3
 CAUTION = "Caution:"  # a note that starts with this is never left out
+PARTIAL_GAP = "A gap with (k/n) covers only the k valid plans of n."
+BEST_KNOWN_ROUNDING = 1e-4  # of published values, as a gap
 MORE_NOTES = "More in table.md (--out)."
 
 
@@ -218,6 +223,17 @@ def _result_notes(results: ResultData) -> list[str]:
 
 def _gap_notes(results: ResultData) -> list[str]:
     sentences = ["Gap: the mean of the instances' gaps to their best known values."]
+    if not all(row.legal for row in results.rows):
+        sentences.append(f"{CAUTION} {PARTIAL_GAP}")
+
+    for row, gap in zip(results.rows, row_gaps(results, results.rows), strict=True):
+        has_other_sign = row.objective * results.best_known.get(row.instance, 0.0) < 0
+        if row.legal and (gap < -BEST_KNOWN_ROUNDING or has_other_sign):
+            verb = "has another sign than" if has_other_sign else "beats"
+            advice = "Check that value, and the problem's `cost`, `legal` and `missing`"
+            sentences.append(f"{CAUTION} {row.method} {verb} the best known value of {row.instance}. {advice}.")
+            break
+
     if gap_unit(results) == ABSOLUTE:
         sentences.append(f"{CAUTION} a best known value is zero, so all gaps are differences, and not percentages.")
     if unknown := [label for label in results.labels if label not in results.best_known]:
@@ -239,6 +255,8 @@ def describe_warnings(results: ResultData) -> list[str]:
         first = illegal_rows[0]
         example = f", such as {first.instance}, {first.refused}" if first.refused else ""
         sentences.append(f"{method}: ILLEGAL on {n_instances} of {len(results.labels)} instances{example}.")
+        if results.kinds.get(method) == kinds.YOURS and (DEAD_END in first.refused or first.refused == NO_PLAN):
+            sentences[-1] += " Try a larger --beam-width, or train on instances that are as tight as these."
     return sentences + _checkpoint_warnings(results)
 
 
@@ -279,6 +297,8 @@ def _describe_scale(results: ResultData) -> str:
         return f"Score: 0 is {results.naive}, and 1 is the best rule, {rule}."
     if has_scale_methods(results):
         return f"No score: with {count_instances(results)}, {rule} is not clearly better than {results.naive}."
+    if any(row.method == results.naive and not row.legal for row in results.rows):
+        return f"No score: {results.naive}, which would score 0, has invalid plans."
     if results.rules:
         return f"No score: it needs valid results of {', '.join(results.rules)} and {results.naive}."
     return "No score: the problem has no best rule."
