@@ -61,7 +61,10 @@ def folds(recordings: Sequence[Recording]) -> Iterator[tuple[list[Recording], li
 def tune_index(problem: Voting, rng: np.random.Generator) -> rules.Rule:
     """Return the index with the weights of `INDEX_GRID` that have the highest mean accuracy."""
     replay = Replay([problem.sample_instance(rng) for _ in range(TUNING_INSTANCES)], Selection())
-    candidates = [partial(rules.index, samples_weight=samples, length_weight=length) for samples, length in INDEX_GRID]
+    candidates = [
+        partial(rules.index, upset_weight=1.0, samples_weight=samples, length_weight=length)
+        for samples, length in INDEX_GRID
+    ]
     return max(candidates, key=lambda rule: replay.play(rule, TUNING_BUDGETS).solved.mean())
 
 

@@ -86,9 +86,26 @@ class Episode:
         else:
             self.drawn[question].append(self.undrawn[question].pop(0))
 
+    def is_solved(self, samples: list[Sample]) -> bool:
+        answers = submitted(samples, self.selection)
+        return any(sample.correct and sample.answer in answers for sample in samples)
+
     def cost(self) -> float:
-        n_wrong = 0
-        for samples in self.drawn:
-            answers = submitted(samples, self.selection)
-            n_wrong += not any(sample.correct and sample.answer in answers for sample in samples)
+        n_wrong = sum(not self.is_solved(samples) for samples in self.drawn)
         return (n_wrong + self.price * self.spent / self.instance.mean_tokens) / len(self.drawn)
+
+    def gain(self, question: int) -> float:
+        """Return the reward `gain` for the next sample of an open question."""
+        drawn = self.drawn[question]
+        if not drawn:
+            return 0.2
+
+        further = []
+        for sample in self.undrawn[question][:8]:
+            further.append(sample)
+            if tally(drawn + further, 1.0)["log_upset"] < tally(drawn, 1.0)["log_upset"] - 1e-9:
+                break
+
+        tokens = statistics.fmean(sample.tokens for sample in drawn + self.undrawn[question])
+        change = self.is_solved(drawn + further) - self.is_solved(drawn)
+        return change * self.instance.mean_tokens / tokens - self.price * len(further)

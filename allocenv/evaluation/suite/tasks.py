@@ -17,7 +17,7 @@ _GPUS = {"source": "gridlocked", "objective": "gpu:1"}
 _PLACEMENT = {"mode": "placement", "devices": "H,L_SSD"}
 _MIGRATION = {"mode": "migration", "devices": "H,L_SSD"}
 _SMALL_POOLS = {"prompts": 64, "offered": 24}
-_FEW_SAMPLES = {"questions": 16, "budget": 3.0, "max_samples": 12}
+_FEW_SAMPLES = {"source": "synthetic_v3", "questions": 16, "budget": 3.0, "max_samples": 12}
 
 TASKS = (
     Task(
@@ -160,13 +160,14 @@ TASKS = (
         params=_FEW_SAMPLES,
         decisions=400_000,
         naive="self_consistency",
-        rule="index",
+        rule="index_v3",
         search="gittins",
         oracle="oracle_exact",
         test_sets={
             SYNTHETIC: TestSet(5000, _FEW_SAMPLES),
             REAL: TestSet(2000, {**_FEW_SAMPLES, "source": "boinf"}, origin="recorded answers of reasoning models"),
         },
+        configs={"two_stage": "voting/objective"},
     ),
 )
 

@@ -18,6 +18,7 @@ from allocenv.core.arrays import allocate_arrays, copy_padded
 from allocenv.core.problem.base import ILLEGAL_REWARD, Outcome
 from allocenv.core.resource_state import ResourceState, clear, empty_resource_state, place
 from allocenv.jit import by_address, kernel
+from allocenv.problems.voting import reward
 from allocenv.problems.voting.samples import Questions
 from allocenv.problems.voting.selection import Selection, submission_history
 from allocenv.problems.voting.tally import Tally, tally_history, value_after
@@ -131,7 +132,9 @@ def open_questions(state: State, lo: int, hi: int) -> BoolArray:
 
 
 @kernel
-def step_rows(state: State, actions: IntArray, price: float, max_steps: int, out: Outcome, lo: int, hi: int) -> None:
+def step_rows(
+    state: State, actions: IntArray, price: float, pays_gain: bool, max_steps: int, out: Outcome, lo: int, hi: int
+) -> None:
     """Apply one action in each row: a sample for a question, or with the placement Q, the end of the episode."""
     stop_placement = state.solved.shape[1]
 
@@ -146,6 +149,9 @@ def step_rows(state: State, actions: IntArray, price: float, max_steps: int, out
         elif placement == stop_placement:
             state.stopped[row] = True
             out.rewards[row] = 0.0
+        elif pays_gain:
+            out.rewards[row] = _gain(state, row, placement, price)
+            _draw_sample(state, row, placement, price)
         else:
             out.rewards[row] = _draw_sample(state, row, placement, price)
 
@@ -161,8 +167,18 @@ def _is_over(state: State, row: int) -> bool:
 
 
 @kernel
+def _gain(state: State, row: int, question: int, price: float) -> float:
+    n_drawn = int(state.alloc.used[row, SAMPLES, question])
+    first = _next_sample(state, row, question) - n_drawn
+    tokens = state.alloc.demand[row, first : first + state.alloc.capacity[row, SAMPLES, question], 0, TOKENS]
+
+    log_upset = state.history.log_upset[row, question]
+    return reward.gain(state.solved[row, question], log_upset, tokens, n_drawn, state.mean_tokens[row], price)
+
+
+@kernel
 def _draw_sample(state: State, row: int, question: int, price: float) -> float:
-    """Draw the question's next sample, and return the reward.
+    """Draw the question's next sample, and return the decrease of the objective.
 
     A sample that would exceed the budget is cut off there, as a server does with `max_tokens`. It gives no answer.
     """
@@ -171,11 +187,11 @@ def _draw_sample(state: State, row: int, question: int, price: float) -> float:
     paid_tokens = min(tokens, state.budget[row] - state.spent[row])
     state.spent[row] += paid_tokens
 
-    gain = -price * paid_tokens / state.mean_tokens[row]
+    decrease = -price * paid_tokens / state.mean_tokens[row]
     if paid_tokens == tokens:
         _place_next_sample(state, row, question)
-        gain += int(state.solved[row, question, n_drawn + 1]) - int(state.solved[row, question, n_drawn])
-    return float(gain / state.alloc.n_bins[row])
+        decrease += int(state.solved[row, question, n_drawn + 1]) - int(state.solved[row, question, n_drawn])
+    return float(decrease / state.alloc.n_bins[row])
 
 
 @kernel

@@ -12,7 +12,7 @@ from allocenv.core import BoolArray, FeatureNames, FloatArray, IntArray, Observa
 from allocenv.core.instances.instance_sets import TEST, VALIDATION, sample_set, unknown_set
 from allocenv.core.instances.supply import InstanceList, Supply, UserSource, expand_folders, find_supply, source_names
 from allocenv.core.resource_state import check
-from allocenv.problems.voting import model, observation
+from allocenv.problems.voting import benchmark_v3, model, observation
 from allocenv.problems.voting.instances.generator import generate_recording
 from allocenv.problems.voting.instances.sets import (
     BATCHES_PER_RECORDING,
@@ -24,6 +24,7 @@ from allocenv.problems.voting.instances.sets import (
 from allocenv.problems.voting.model import SAMPLES, TOKENS, State
 from allocenv.problems.voting.readers.recordings import PUBLISHED_FILES, SYNTHETIC, load_recordings
 from allocenv.problems.voting.render import render_figure
+from allocenv.problems.voting.reward import GAIN, OBJECTIVE, REWARDS
 from allocenv.problems.voting.samples import Questions, Recording, draw_questions
 from allocenv.problems.voting.selection import DEFAULT_MIN_FREQUENCY, METHODS_WITH_SCORES, SELECTION_METHODS, Selection
 from allocenv.problems.voting.tally import MAX_SAMPLES
@@ -32,6 +33,7 @@ from allocenv.utils.errors import UserError
 if TYPE_CHECKING:
     from matplotlib.figure import Figure
 
+GENERATORS = (SYNTHETIC, benchmark_v3.SOURCE)
 MAX_VALUES = {"questions": 10_000, "max_samples": MAX_SAMPLES, "pass_at": MAX_SAMPLES}
 
 
@@ -67,6 +69,8 @@ class Voting(Problem[State, Questions]):
             samples have scores, `best_of_n` or `best_of_majority`.
         pass_at: the number of submitted answers, k. A question is solved if one of them is correct.
         min_frequency: the share of the samples that an answer needs for `best_of_majority`.
+        reward: `objective` for the change in the objective, or `gain` for what the chosen question's next few samples
+            will gain. Gains teach an agent to stop, and need a discount of 0: their sum is not the objective.
 
     Source: self-consistency (arXiv 2203.11171), Adaptive-Consistency (arXiv 2305.11860), TTSPM (arXiv 2505.20522) and
         Best-of-Majority (arXiv 2510.03199); Best-of-Infinity (arXiv 2509.21091) for the samples.
@@ -85,6 +89,7 @@ class Voting(Problem[State, Questions]):
     selection: str = "weighted"
     pass_at: int = 1
     min_frequency: float = DEFAULT_MIN_FREQUENCY
+    reward: str = OBJECTIVE
 
     def __post_init__(self) -> None:
         for name, maximum in MAX_VALUES.items():
@@ -100,6 +105,8 @@ class Voting(Problem[State, Questions]):
             raise UserError(f"Expected min_frequency from 0 to 1, got {self.min_frequency}.")
         if self.selection not in SELECTION_METHODS:
             raise UserError(f"Expected a selection, one of {', '.join(SELECTION_METHODS)}; got {self.selection!r}.")
+        if self.reward not in REWARDS:
+            raise UserError(f"Expected a reward, one of {', '.join(REWARDS)}; got {self.reward!r}.")
 
         if self.instance_supply is not None:
             n_questions, max_samples = _largest_size(self.instance_supply.examples)
@@ -122,7 +129,7 @@ class Voting(Problem[State, Questions]):
     @cached_property
     def recordings(self) -> tuple[Recording, ...]:
         """All recordings of the source; none for the generator or an `instance_supply`."""
-        if self.instance_supply is not None or self.source == SYNTHETIC:
+        if self.instance_supply is not None or self.source in GENERATORS:
             return ()
         if names := source_names(self.source):
             files = expand_folders(names, PUBLISHED_FILES)
@@ -165,13 +172,15 @@ class Voting(Problem[State, Questions]):
     def instance_supply(self) -> Supply[Questions] | None:
         if isinstance(self.source, list | tuple) and {type(entry) for entry in self.source} == {Recording}:
             return None
-        return find_supply(self.source, (Questions,), _size_of, (SYNTHETIC, *PUBLISHED_FILES))
+        return find_supply(self.source, (Questions,), _size_of, (*GENERATORS, *PUBLISHED_FILES))
 
     def sample_instance(self, rng: np.random.Generator) -> Questions:
         if self.instance_supply is not None:
             return self.instance_supply.sample_instance(rng)
         if self.source == SYNTHETIC:
             return self._generate(rng)
+        if self.source == benchmark_v3.SOURCE:
+            return self._draw(benchmark_v3.generate_recording(rng, self.questions, self.max_samples), rng)
 
         # Each data set is drawn equally often, however many models it has.
         datasets = list(dict.fromkeys(recording.dataset for recording in self._training_recordings))
@@ -254,7 +263,7 @@ class Voting(Problem[State, Questions]):
         model.reset_row(state, row, instance, self.selection_settings)
 
     def step(self, state: State, actions: IntArray, out: Outcome, lo: int, hi: int) -> None:
-        model.step_rows(state, actions, float(self.price), self.max_steps, out, lo, hi)
+        model.step_rows(state, actions, float(self.price), self.reward == GAIN, self.max_steps, out, lo, hi)
 
     def is_over(self, state: State, row: int) -> bool:
         return not model.open_questions(state, row, row + 1).any()

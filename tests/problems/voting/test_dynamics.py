@@ -18,6 +18,7 @@ N_QUESTIONS = 4
 STOP = N_QUESTIONS
 
 
+@pytest.mark.parametrize("reward", ["objective", "gain"])
 @settings(max_examples=150)
 @given(
     instance=instances(N_QUESTIONS),
@@ -25,8 +26,10 @@ STOP = N_QUESTIONS
     pass_at=st.integers(1, 2),
     placements=st.lists(st.sampled_from([0, 0, 0, 0, 1, 1, 2, 3, -1, STOP + 1]), min_size=8, max_size=30),
 )
-def test_random_episodes_match_the_reference(instance, method, pass_at, placements):
-    problem = Voting(questions=N_QUESTIONS, max_samples=10, price=0.05, selection=method, pass_at=pass_at)
+def test_random_episodes_match_the_reference(reward, instance, method, pass_at, placements):
+    problem = Voting(
+        questions=N_QUESTIONS, max_samples=10, price=0.05, selection=method, pass_at=pass_at, reward=reward
+    )
     expected = reference.Episode(instance, problem.selection_settings, problem.price)
     batch = Batch(problem, 1)
     batch.reset()  # nothing of this larger episode may remain
@@ -37,13 +40,15 @@ def test_random_episodes_match_the_reference(instance, method, pass_at, placemen
         assert np.flatnonzero(batch.placement_mask(np.zeros(1))).tolist() == legal
 
         cost_before = expected.cost()
+        gain = expected.gain(placement) if placement in legal[:-1] else 0.0
         if placement == STOP:
             expected.stopped = True
         elif placement in legal:
             expected.draw(placement)
         outcome = batch.step(np.array([[0, placement]]))
 
-        expected_reward = cost_before - expected.cost() if placement in legal else ILLEGAL_REWARD
+        legal_reward = gain if reward == "gain" else cost_before - expected.cost()
+        expected_reward = legal_reward if placement in legal else ILLEGAL_REWARD
         assert outcome.rewards[0] == pytest.approx(expected_reward, abs=1e-6)
         assert outcome.illegal[0] == (placement not in legal)
         assert outcome.terminated[0] == (not expected.open_questions())

@@ -7,6 +7,7 @@ from allocenv.core.batch import Batch
 from allocenv.problems.voting import observation
 from allocenv.problems.voting.instances.generator import generate_recording
 from allocenv.problems.voting.problem import Voting
+from allocenv.problems.voting.samples import NO_ANSWER
 from tests.support.voting import make_instance
 
 
@@ -23,6 +24,38 @@ def test_a_sample_that_exceeds_the_budget_is_paid_for_and_gives_no_answer():
     assert rewards == pytest.approx([(1 - 0.1) / 2, -0.05 / 2])
     assert batch.outcome.terminated[0]
     assert batch.problem.metrics(batch.state, 0)["tokens"] == 0.75
+
+
+@pytest.mark.parametrize(
+    ("answers", "expected"),
+    [
+        ("aaaa", -0.01),
+        ("baaaa", 1 - 0.03),  # 3 to 1 is the first vote that is clearer than 1 to 0
+        ("b--------aa", -0.08),  # the change lies beyond the horizon
+    ],
+)
+def test_the_gain_of_a_second_sample_counts_those_that_it_leads_to(answers, expected):
+    problem = Voting(questions=1, price=0.01, reward="gain")
+    _, rewards = play(problem, make_instance([answers], budget=1000), [0, 0, 1])
+
+    assert rewards == pytest.approx([0.2, expected, 0.0])
+
+
+def test_generated_samples_have_the_traits_of_recorded_ones():
+    models = [generate_recording(np.random.default_rng(seed), 100, 40).samples for seed in range(50)]
+    answers = np.concatenate([samples.answers for samples in models])
+    correct = np.concatenate([samples.correct for samples in models])
+    lengths = np.concatenate([samples.tokens / samples.mean_tokens for samples in models])
+
+    assert not correct[answers == NO_ANSWER].any()
+    assert lengths[answers == NO_ANSWER].mean() > 2
+
+    spreads = [np.log(samples.tokens).std(axis=1).mean() for samples in models]
+    assert max(spreads) > 2 * min(spreads)
+
+    agreement = (answers == answers[:, :1]).mean(axis=1)
+    is_nearly_sure = (agreement >= 0.9) & (agreement < 1)
+    assert 0.04 < np.mean(~correct[is_nearly_sure, 0]) < 0.15
 
 
 def test_the_features_of_a_question():
@@ -88,6 +121,7 @@ def test_budgets_cover_their_range():
         {"max_samples": 1001},
         {"selection": "vote"},
         {"pass_at": 0},
+        {"reward": "gains"},
         {"min_frequency": 2},
     ],
 )

@@ -6,7 +6,7 @@ import numpy as np
 
 from allocenv.problems.voting.samples import Recording
 
-VERSION = 2  # incremented whenever the content of a set changes
+VERSION = 3  # incremented whenever the content of a set changes
 INSTANCES_PER_SET = 100  # a batch has few questions, so its accuracy is noisy
 N_SYNTHETIC_TEST_BATCHES = 800  # for a score within 0.2; more batches of a recording would only repeat its questions
 BATCHES_PER_RECORDING = 5

@@ -4,6 +4,7 @@ from functools import partial
 
 from allocenv.core.solving.rollout import Policy, policy_spec
 from allocenv.core.solving.solver import ORACLE, SolverSpec
+from allocenv.problems.voting import benchmark_v3
 from allocenv.problems.voting.problem import Voting
 from allocenv.problems.voting.solvers import rules
 from allocenv.problems.voting.solvers.gittins import gittins
@@ -19,6 +20,7 @@ def policies_for(problem: Voting) -> dict[str, Policy]:
         "adaptive_consistency": RulePolicy(rules.adaptive_consistency),
         "ttspm": RulePolicy(partial(rules.ttspm, price=problem.price)),
         "index": RulePolicy(partial(rules.index, price=problem.price)),
+        benchmark_v3.RULE: RulePolicy(partial(rules.index, price=problem.price, **benchmark_v3.INDEX_WEIGHTS)),
         "gittins": RulePolicy(partial(gittins, price=problem.price)),
         "oracle_ttspm": oracle_ttspm,
         "oracle_exact": oracle_exact,

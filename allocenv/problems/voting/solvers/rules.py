@@ -20,10 +20,11 @@ Rule: TypeAlias = Callable[[Tally], Array]
 FIRST = np.inf  # the priority of a question without samples
 STOP = -np.inf
 
-# The weights of `index`. `python -m benchmarks.voting_folds` tunes them again on other questions and models.
-SAMPLES_WEIGHT = 0.45
-LENGTH_WEIGHT = 0.17
-INDEX_OFFSET = -3.0  # turns the index into the log of a gain, for stopping at a price; fitted on synthetic samples
+# The weights of `index`, fitted to synthetic samples. `python -m benchmarks.voting_folds` tunes them on recorded ones.
+UPSET_WEIGHT = 1.46
+SAMPLES_WEIGHT = 0.84
+LENGTH_WEIGHT = 0.4
+INDEX_OFFSET = -1.54  # turns the index into the log of a gain, for stopping at a price
 
 
 def self_consistency(tally: Tally, n_samples: float = np.inf) -> Array:
@@ -77,14 +78,19 @@ def ttspm_log_gain(success_rate: Array, n_samples: Array) -> Array:
 
 
 def index(
-    tally: Tally, price: float = 0.0, samples_weight: float = SAMPLES_WEIGHT, length_weight: float = LENGTH_WEIGHT
+    tally: Tally,
+    price: float = 0.0,
+    upset_weight: float = UPSET_WEIGHT,
+    samples_weight: float = SAMPLES_WEIGHT,
+    length_weight: float = LENGTH_WEIGHT,
+    offset: float = INDEX_OFFSET,
 ) -> Array:
     """Prefer questions whose vote is close, that have had few samples, and whose samples are short. This is ours.
 
     The first term is the criterion of Adaptive-Consistency. Alone, it would spend the budget on ties that never break.
     """
     log_samples = np.log(np.maximum(tally.n_samples, 1))
-    log_gain = INDEX_OFFSET + tally.log_upset - samples_weight * log_samples - length_weight * tally.log_length
+    log_gain = offset + upset_weight * tally.log_upset - samples_weight * log_samples - length_weight * tally.log_length
     return by_gain(tally, log_gain, price)
 
 
