@@ -134,7 +134,7 @@ def train(
     if progress and result.baselines.metrics:
         policy = TrainedAgent.from_run(folder).policy(validation.problem)
         with spinner(report_console(stderr=True)) as set_text:
-            set_text("Scoring the best checkpoint on fresh instances")
+            set_text("Scoring the agent on fresh instances")
             conclusion = conclude(policy, validation, result.baselines, scale_costs(validation.fresh, cache_folder))
         if run_config.source_paths or has_seen_all_its_data(run_config):
             conclusion += " The agent was trained on the same source, so test it on other data."
@@ -149,7 +149,8 @@ def load(source: object) -> Agent:
 
     - the name of a pretrained agent, such as `"vm_two_stage"` (`allocenv list` shows them);
     - the name of a rule that needs only the observation, such as `"look_ahead"`;
-    - a run folder, for its best checkpoint; or `RUN/checkpoints/last`, or `RUN/checkpoints/step-N`;
+    - a run folder, for its last checkpoint, or an earlier one that validation has shown to be clearly better;
+    - `RUN/checkpoints/last`, or `RUN/checkpoints/step-N`;
     - a .safetensors file written by `allocenv export weights`;
     - a Stable-Baselines3 model, or its .zip file;
     - a function that maps one observation to an integer action, or an object with SB3's `predict`;

@@ -52,6 +52,7 @@ class Header(NamedTuple):
     sizes: Sizes
     step: int
     best: bool = False  # no earlier evaluation of the run was better
+    prefer_last: bool = False  # the best evaluation so far is not clearly better than the latest
 
 
 @dataclass(frozen=True)
@@ -74,6 +75,7 @@ class _Contents:
     arrays: str  # the checksum of arrays.safetensors
     tree: dict[str, Any]  # the result of `encode`
     resume: str | None = None  # the checksum of resume.safetensors.zst; None if there are no such arrays
+    prefer_last: bool = False
 
 
 def write_checkpoint(folder: Path, header: Header, state: Mapping[str, Any]) -> None:
@@ -144,6 +146,7 @@ def read_header(folder: Path) -> Header:
         sizes=Sizes(**contents.sizes),
         step=contents.step,
         best=contents.best,
+        prefer_last=contents.prefer_last,
     )
 
 
@@ -230,7 +233,7 @@ class Checkpoints:
 
     def save(self, header: Header, state: Mapping[str, Any], best: bool = False) -> Path:
         """Write a new last checkpoint, delete those that are no longer needed, and return its folder."""
-        checkpoint = self.folder / f"step-{header.step:010d}"
+        checkpoint = self.folder / checkpoint_name(header.step)
         write_checkpoint(checkpoint, header._replace(best=best), state)
 
         older = [other for other in self.newest_first() if step_of(other) < header.step]
@@ -254,8 +257,11 @@ class Checkpoints:
         remove_if_empty(self.folder)
 
     def find(self, which: str = "last") -> Path | None:
-        """Return the folder of the checkpoint `last`, `best` or `step-N`; None if it does not exist."""
-        if which == "last":
+        """Return the folder of the checkpoint `last`, `best` or `step-N`; None if it does not exist.
+
+        `best` is the last one, unless the one with the best evaluation is clearly better.
+        """
+        if which == "last" or (which == "best" and self._prefers_last()):
             return next(iter(self.newest_first()), None)
         if which == "best":
             return next(filter(_is_best, self.newest_first()), None)
@@ -265,6 +271,9 @@ class Checkpoints:
 
     def validate_best_is_known(self) -> None:
         """Raise CheckpointError if a damaged checkpoint may be the best one."""
+        if self._prefers_last():
+            return
+
         for candidate in _candidates_for_best(self.newest_first()):
             if not _is_best(candidate):
                 expected = "an intact one, since it may be the best (delete its folder to use another)"
@@ -293,8 +302,20 @@ class Checkpoints:
         checkpoints = [entry for entry in entries if entry.is_dir() and _FOLDER_NAME.fullmatch(entry.name)]
         return sorted(checkpoints, key=step_of, reverse=True)
 
+    def _prefers_last(self) -> bool:
+        last = self.find("last")
+        try:
+            return last is not None and read_header(last).prefer_last
+        except CheckpointError:
+            return False
+
     def _own_folders(self) -> list[Path]:
         return [*self.newest_first(), *own_entries(self.folder, _HIDDEN_NAME)]
+
+
+def checkpoint_name(step: int) -> str:
+    """Return the name of the folder of a step's checkpoint."""
+    return f"step-{step:010d}"
 
 
 def step_of(checkpoint: Path) -> int:

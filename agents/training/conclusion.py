@@ -1,6 +1,6 @@
-"""The last word of a training: how its best checkpoint compares with the best rule.
+"""The last word of a training: how its chosen checkpoint compares with the best rule.
 
-The best of many checkpoints was also lucky on the instances that chose it, so it is judged on others.
+That checkpoint may have been lucky on the instances that chose it, so it is judged on others.
 """
 
 from collections.abc import Mapping, Sequence
@@ -21,13 +21,13 @@ VERDICT_PHRASES = {"better": "better than", "worse": "worse than", "undecided": 
 def conclude(
     policy: Policy, validation: Validation, baselines: Baselines, fresh_costs: Mapping[str, Sequence[float]]
 ) -> str:
-    """Return the objective of the best checkpoint's policy on fresh instances, with its score and the verdict.
+    """Return the objective of the chosen checkpoint's policy on fresh instances, with its score and the verdict.
 
     `fresh_costs` are the `scale_costs` of `validation.fresh`.
     """
     fresh = validation.fresh
     if not fresh.instances:
-        return "No verdict: the problem has no validation instances besides those that chose the best checkpoint."
+        return "No verdict: the problem has no validation instances besides those of the curve."
 
     episodes = rollout(fresh.problem, fresh.instances, without_torch(policy, fresh.problem.sizes))
     heading = f"On {len(episodes)} fresh {'instance' if len(episodes) == 1 else 'instances'}"

@@ -1,13 +1,22 @@
-"""The validation results of a run, and the scores that follow from them."""
+"""The validation results of a run, and the scores and the choice of a checkpoint that follow from them.
+
+The best of many validations was also lucky, and more training usually helps. So a run stands for its last checkpoint,
+unless the best validation is clearly better than the last one.
+"""
 
 from dataclasses import dataclass, field
+
+import numpy as np
 
 from allocenv.agents.training.baselines import Baselines
 from allocenv.agents.training.validation import (
     INVALID_COST,
-    Metrics,
+    MeanMetrics,
     ranking_cost,
 )
+from allocenv.core.reporting.statistics import difference_interval
+
+SIGNIFICANCE = 0.05  # at most this often, luck alone makes any earlier validation clearly better than the last
 
 
 @dataclass
@@ -16,20 +25,26 @@ class ValidationHistory:
 
     Args:
         evaluations: the `step`, the `decisions` and the metrics of each validation.
-        best_cost: the `ranking_cost` of the best checkpoint; None before the first validation.
+        best_cost: the `ranking_cost` of the best validation; None before the first.
+        best_objectives: its objective on each instance.
+        prefer_last: whether there is a validation, and the best one is not clearly better than the last.
         baselines: the results of other methods. They may arrive after the first validations.
     """
 
     evaluations: list[dict[str, float]] = field(default_factory=list)
     best_cost: float | None = None
+    best_objectives: list[float] = field(default_factory=list)
+    prefer_last: bool = False
     baselines: Baselines = field(default_factory=Baselines)
 
-    def add(self, step: int, decisions: int, metrics: Metrics) -> bool:
+    def add(self, step: int, decisions: int, metrics: MeanMetrics) -> bool:
         """Append the validation of a step, and return whether it is now the best."""
         cost = ranking_cost(metrics)
         is_best = self.best_cost is None or cost < self.best_cost
         if is_best:
             self.best_cost = cost
+            self.best_objectives = metrics.objectives
+        self.prefer_last = cost == self.best_cost or self._may_be_unlucky(metrics)
 
         self.evaluations.append({"step": step, **metrics, "decisions": decisions})
         return is_best
@@ -45,6 +60,16 @@ class ValidationHistory:
         return {decisions: score for decisions, score in scores.items() if score is not None}
 
     @property
+    def chosen_cost(self) -> float | None:
+        """The `ranking_cost` of the last validation or, if that is clearly worse, of the best; None without any."""
+        return ranking_cost(self.last_metrics) if self.prefer_last else self.best_cost
+
+    @property
+    def best_step(self) -> int:
+        """The step of the best validation. There must be one."""
+        return int(min(self.evaluations, key=ranking_cost)["step"])
+
+    @property
     def last_step(self) -> int:
         """The step of the last validation. There must be one."""
         return int(self.evaluations[-1]["step"])
@@ -55,3 +80,17 @@ class ValidationHistory:
         if not self.evaluations:
             return {}
         return {name: value for name, value in self.evaluations[-1].items() if name not in ("step", "decisions")}
+
+    def _may_be_unlucky(self, metrics: MeanMetrics) -> bool:
+        """Return whether the choice of instances can explain that a new validation is behind the best one.
+
+        The test is paired and one-sided, with Bonferroni's correction for the validations from which the best was
+        picked. Invalid episodes are never excused, and a mean without its instances' objectives counts as exact.
+        """
+        is_paired = len(metrics.objectives) == len(self.best_objectives) > 0
+        is_valid = ranking_cost(metrics) < INVALID_COST
+        if not (is_paired and is_valid):
+            return False
+
+        differences = np.subtract(metrics.objectives, self.best_objectives)
+        return difference_interval(differences, tail=SIGNIFICANCE / len(self.evaluations)).low <= 0

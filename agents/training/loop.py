@@ -48,7 +48,7 @@ class RunResult:
     finished: bool  # False if it was interrupted; the same call resumes it
     seconds: float  # duration of this session
     last: Path  # the last checkpoint
-    best: Path | None  # the checkpoint with the best evaluation; None if there was no evaluation
+    best: Path | None  # the last checkpoint, or an earlier one that is clearly better; None if there was no evaluation
     metrics: dict[str, float]  # metrics from the last evaluation
     baselines: Baselines  # empty unless this session has computed them
     stopped_by_callback: bool = False

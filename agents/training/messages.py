@@ -4,8 +4,8 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from allocenv.agents.base import Trainable
-from allocenv.agents.files.checkpoint import LoadedCheckpoint, read_header
-from allocenv.agents.files.runs import CONFIG_FILE
+from allocenv.agents.files.checkpoint import LoadedCheckpoint, checkpoint_name, read_header
+from allocenv.agents.files.runs import CHECKPOINTS_FOLDER, CONFIG_FILE
 from allocenv.agents.training import run_dir
 from allocenv.agents.training.history import ValidationHistory
 from allocenv.agents.training.progress import TrainingProgress
@@ -14,13 +14,10 @@ from allocenv.agents.training.validation import (
     INVALID_COST,
     OBJECTIVE,
     Metrics,
-    ranking_cost,
 )
 from allocenv.core.reporting.score import ObjectiveLabel
 from allocenv.utils.process import can_fork
 from allocenv.utils.shell import command_line
-
-NOTABLE_DECLINE = 0.05  # of the score; the end of such a curve no longer shows the agent that is evaluated
 
 
 @dataclass(frozen=True)
@@ -65,7 +62,7 @@ class TrainingMessages:
 
     def print_stop(self, step: int) -> None:
         """Say where an interrupted training has stopped, and how to resume it."""
-        best_step = self._best_step()
+        best_step = read_header(run_dir.find_checkpoint(self.folder, "best")).step
         weights = f"the checkpoint of step {best_step:,}" if best_step else "the initial weights"
         self.progress.print(f"Stopped at step {step:,}. For now, `load` and `evaluate` use {weights}.")
         self.progress.print(f"To resume: allocenv train {command_line(self.folder / CONFIG_FILE)}")
@@ -92,7 +89,7 @@ class TrainingMessages:
         self.progress.print_step(step, message)
 
     def print_end(self, step: int) -> None:
-        """Name the best checkpoint of a finished training, and say if the curve has fallen since."""
+        """Say which checkpoint of a finished training will be used, and why."""
         self.progress.print(f"Trained for {step:,} steps.")
         if self.history.best_cost is None:
             return
@@ -103,22 +100,21 @@ class TrainingMessages:
             )
             return
 
-        best_step = self._best_step()
-        self.progress.print(f"The best checkpoint is that of step {best_step:,}.")
+        best_step = self.history.best_step
+        best = f"step {best_step:,} ({self._format(self.history.best_cost)})"
+        if not self.history.prefer_last:
+            self.progress.print(f"`load` and `evaluate` use {best}, which is clearly better than the last checkpoint.")
+            return
 
-        best_score = self.history.score(self.history.best_cost)
-        last_score = self.history.score(ranking_cost(self.history.last_metrics))
-        if best_score is not None and last_score is not None and last_score < best_score - NOTABLE_DECLINE:
-            self.progress.print(
-                f"The curve has since fallen from {best_score:.2f} to {last_score:.2f}. "
-                "`load` and `evaluate` use the best weights, not the last."
-            )
+        self.progress.print("`load` and `evaluate` use the last checkpoint.")
+        if self.history.chosen_cost != self.history.best_cost:
+            n_instances = len(self.history.best_objectives)
+            instances = "a single instance" if n_instances == 1 else f"{n_instances} instances"
+            path = command_line(self.folder / CHECKPOINTS_FOLDER / checkpoint_name(best_step))
+            self.progress.print(f"On {instances}, the lead of {best} may be chance. Its weights are in {path}.")
 
     def _format(self, cost: float, with_score: bool = True) -> str:
         """Return an objective in its natural sign, followed by its score if that is known."""
         text = f"{self.label.natural(cost):.5g}"
         score = self.history.score(cost) if with_score else None
         return text if score is None else f"{text}, score {score:.3f}"
-
-    def _best_step(self) -> int:
-        return read_header(run_dir.find_checkpoint(self.folder, "best")).step

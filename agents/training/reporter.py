@@ -15,7 +15,7 @@ from allocenv.agents.training.messages import TrainingMessages
 from allocenv.agents.training.tensorboard import TensorBoardWriter
 from allocenv.agents.training.validation import (
     INVALID_COST,
-    Metrics,
+    MeanMetrics,
 )
 from allocenv.utils.errors import WriteError, is_bug, one_line
 
@@ -57,7 +57,7 @@ class Reporter:
         self.writer.record("time", {"steps_per_second": steps_per_second})
         self.writer.flush(self.agent.decisions_done)
 
-    def report_evaluation(self, step: int, metrics: Metrics) -> bool:
+    def report_evaluation(self, step: int, metrics: MeanMetrics) -> bool:
         """Store, draw and print the validation of a step. Return whether it is the best so far."""
         is_first = not self.history.evaluations
         decisions = self._decisions_by_step[step]
@@ -153,6 +153,6 @@ class Reporter:
         )
 
         self.writer.record_scores(history.score_by_decisions())
-        if history.best_cost is not None and history.best_cost < INVALID_COST:
-            decisions = int(history.evaluations[-1]["decisions"])
-            self.writer.record_best(decisions, history.best_cost, history.score(history.best_cost))
+        cost = history.chosen_cost
+        if cost is not None and cost < INVALID_COST:
+            self.writer.record_best(int(history.evaluations[-1]["decisions"]), cost, history.score(cost))

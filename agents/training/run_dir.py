@@ -151,7 +151,7 @@ def read_setting(folder: Path) -> str | None:
 def find_checkpoint(folder: Path, which: str) -> Path:
     """Return the checkpoint `best`, `last` or `step-N` of a run.
 
-    If the run has not been evaluated since it began to learn, `best` is the last.
+    `best` is the last, unless validation has shown that an earlier one is clearly better.
 
     Raises:
         CheckpointError: it does not exist, the run's config has changed, or a damaged checkpoint may be the best.
@@ -161,11 +161,7 @@ def find_checkpoint(folder: Path, which: str) -> Path:
     checkpoints = Checkpoints(folder / CHECKPOINTS_FOLDER)
     if which == "best":
         checkpoints.validate_best_is_known()
-        checkpoint = checkpoints.find("best")
-
-        evaluations = _read_if_intact(folder / RESULTS_FILE).get("evaluations", [])
-        if checkpoint is None or [evaluation["step"] for evaluation in evaluations] == [0]:
-            checkpoint = checkpoints.find("last")
+        checkpoint = checkpoints.find("best") or checkpoints.find("last")
     else:
         checkpoint = checkpoints.find(which)
 

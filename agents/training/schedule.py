@@ -13,7 +13,7 @@ from allocenv.agents.sb3.inference import without_torch
 from allocenv.agents.training.reporter import Reporter
 from allocenv.agents.training.saver import Saver
 from allocenv.agents.training.validation import (
-    Metrics,
+    MeanMetrics,
     PolicyEvaluator,
 )
 from allocenv.agents.training.validator import Validator
@@ -134,7 +134,7 @@ class Schedule:
         if later_checkpoint is not None:
             self.saver.save(*later_checkpoint, self.history, is_best=False)
 
-    def _report(self, step: int, metrics: Metrics) -> bool:
+    def _report(self, step: int, metrics: MeanMetrics) -> bool:
         is_best = self.reporter.report_evaluation(step, metrics)
         if self.cost_callback is not None and self.history.best_cost is not None:
             self.cost_callback(step, self.history.best_cost)

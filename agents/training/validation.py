@@ -29,6 +29,14 @@ Metrics: TypeAlias = Mapping[str, float]
 PolicyEvaluator: TypeAlias = Callable[[Policy], Metrics]
 
 
+class MeanMetrics(dict[str, float]):
+    """The means of metrics over instances. `objectives` has each instance's objective, for paired comparisons."""
+
+    def __init__(self, means: Metrics, objectives: Sequence[float]) -> None:
+        super().__init__({name: float(value) for name, value in means.items()})
+        self.objectives = [float(objective) for objective in objectives]
+
+
 class Validation:
     """A fixed set of held-out instances for checkpoint selection: the problem's `validation_instances`.
 
@@ -68,7 +76,7 @@ class Validation:
         """Further instances, which have no part in choosing a checkpoint. A source may not have any."""
         return Validation(self.given_problem, self.n_requested + self.n_fresh_requested, excluded=self.instances)
 
-    def __call__(self, policy: Policy) -> dict[str, float]:
+    def __call__(self, policy: Policy) -> MeanMetrics:
         """Play one episode on each instance; return the means of their final metrics, `return` and `INVALID`."""
         episodes = rollout(self.problem, self.instances, policy)
 
@@ -78,7 +86,7 @@ class Validation:
 
         means["return"] = float(np.mean([episode.rewards.sum(dtype=np.float64) for episode in episodes]))
         means[INVALID] = float(np.mean([not episode.valid for episode in episodes]))
-        return means
+        return MeanMetrics(means, [episode.metrics[OBJECTIVE] for episode in episodes])
 
 
 def ranking_cost(metrics: Metrics) -> float:

@@ -5,7 +5,7 @@ from functools import partial
 
 from allocenv.agents.config.train import TrainConfig
 from allocenv.agents.nn.random_state import preserve_rng_state
-from allocenv.agents.training.validation import PolicyEvaluator, Validation
+from allocenv.agents.training.validation import MeanMetrics, PolicyEvaluator, Validation
 from allocenv.core.solving.rollout import Policy
 from allocenv.utils.process import Background, can_fork
 
@@ -27,7 +27,7 @@ class Validator:
 
         # Any other function may have effects, which would be lost with its process.
         self._can_fork = type(evaluate_fn) is Validation and _is_fork_safe(settings)
-        self._process: Background[tuple[dict[str, float], float]] | None = None
+        self._process: Background[tuple[MeanMetrics, float]] | None = None
         self._last_start_time = time.perf_counter()
         self._last_seconds = 0.0  # so the first one runs here, and later processes inherit what it has compiled
 
@@ -37,7 +37,7 @@ class Validator:
         interval_seconds = time.perf_counter() - self._last_start_time
         return self._can_fork and self._last_seconds > max(SLOW_SECONDS, SLOW_SHARE * interval_seconds)
 
-    def run(self, policy: Policy) -> dict[str, float]:
+    def run(self, policy: Policy) -> MeanMetrics:
         """Validate the policy in this process, and return its metrics."""
         self._last_start_time = time.perf_counter()
         metrics, self._last_seconds = self._timed_metrics(policy)
@@ -53,7 +53,7 @@ class Validator:
         """Whether a validation was started, and `result` would not have to wait."""
         return self._process is not None and self._process.is_done(seconds=0)
 
-    def result(self) -> dict[str, float]:
+    def result(self) -> MeanMetrics:
         """Wait for the validation that was started. Return its metrics, or raise its error."""
         assert self._process is not None
         metrics, self._last_seconds = self._process.result()
@@ -66,10 +66,12 @@ class Validator:
             self._process.close()
             self._process = None
 
-    def _timed_metrics(self, policy: Policy) -> tuple[dict[str, float], float]:
+    def _timed_metrics(self, policy: Policy) -> tuple[MeanMetrics, float]:
         start_time = time.perf_counter()
         with preserve_rng_state():
-            metrics = {name: float(value) for name, value in self.evaluate_fn(policy).items()}
+            metrics = self.evaluate_fn(policy)
+        if not isinstance(metrics, MeanMetrics):
+            metrics = MeanMetrics(metrics, objectives=())
         return metrics, time.perf_counter() - start_time
 
 

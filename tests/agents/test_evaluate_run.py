@@ -24,7 +24,8 @@ def train_run(tiny, tmp_path):
     def train_with(name="mine", **params):
         config = tiny(total_steps=16)
         config = replace(config, name=name, params={**config.params, **params})
-        train(config, tmp_path / "runs" / name, progress=False, evaluate_fn=lambda policy: {"objective": 0.5})
+        results = iter([{"objective": 0.5}, {"objective": 0.6}])
+        train(config, tmp_path / "runs" / name, progress=False, evaluate_fn=lambda policy: next(results))
         return tmp_path / "runs" / name
 
     return train_with

@@ -10,6 +10,7 @@ from allocenv.core.types import Array
 
 Values: TypeAlias = Sequence[float] | Array
 
+TAIL = 0.025  # the probability beyond each end of a 95 % interval
 TIE_TOLERANCE = 1e-12  # a smaller difference is rounding noise
 MIN_EQUAL_DIFFERENCES = 6  # by chance alone, fewer have the same sign more often than one time in twenty
 
@@ -46,11 +47,12 @@ def mean_interval(values: Values) -> Interval:
     return Interval(mean, mean - margin, mean + margin)
 
 
-def difference_interval(differences: Values) -> Interval:
+def difference_interval(differences: Values, tail: float = TAIL) -> Interval:
     """Return the mean of paired differences, one per instance, with Student's t interval.
 
     It is unbounded if the sample says nothing about the spread: with one instance, or if a few all differ by the same
     amount, as they easily do where the objective is a count. Differences within rounding noise count as zero.
+    `tail` is the probability beyond each end.
     """
     sample = np.asarray(differences, np.float64)
     sample = np.where(np.abs(sample) <= TIE_TOLERANCE, 0.0, sample)
@@ -61,7 +63,7 @@ def difference_interval(differences: Values) -> Interval:
     if np.ptp(sample) <= TIE_TOLERANCE and len(sample) < MIN_EQUAL_DIFFERENCES and sample.any():
         return Interval(mean, -math.inf, math.inf)
 
-    margin = margin_of_error(sample) + _continuity_correction(sample)
+    margin = margin_of_error(sample, tail) + _continuity_correction(sample)
     return Interval(mean, mean - margin, mean + margin)
 
 
@@ -94,14 +96,14 @@ def performance_profile(gaps: Values, thresholds: Values) -> Array:
     return fractions
 
 
-def margin_of_error(values: Values) -> float:
+def margin_of_error(values: Values, tail: float = TAIL) -> float:
     """Return half the width of Student's t interval for the mean of independent values; 0 for a single value."""
     from scipy.special import stdtrit
 
     n = len(values)
     if n < 2:
         return 0.0
-    return float(stdtrit(n - 1, 0.975) * np.std(values, ddof=1) / np.sqrt(n))
+    return float(stdtrit(n - 1, 1 - tail) * np.std(values, ddof=1) / np.sqrt(n))
 
 
 def interquartile_mean(values: Array, axis: int) -> Array:

@@ -19,7 +19,6 @@ from allocenv.agents.sb3.algorithms import PPOAgent
 from allocenv.agents.training.baselines import Baselines
 from allocenv.agents.training.loop import train
 from allocenv.core.batch import Batch
-from allocenv.core.reporting.score import Scale
 from allocenv.problems.registry import make_problem
 from allocenv.utils.errors import InputError
 from allocenv.utils.shell import command_line
@@ -156,21 +155,6 @@ def test_baselines_that_arrive_late_are_stored_and_do_not_change_the_training(ti
 
     assert results_of(tmp_path / "with")["baselines"] == BASELINES
     assert_same_weights(tmp_path / "with", tmp_path / "without")
-
-
-@pytest.mark.parametrize(("last_objective", "is_reported"), [(0.7, True), (0.41, False)])
-def test_a_curve_that_ends_well_below_its_best_is_reported(tiny, tmp_path, capsys, last_objective, is_reported):
-    objectives = iter([0.4, last_objective])
-    baselines = Baselines(BASELINES, scale=Scale(naive=1.0, rule=0.5))
-
-    train(
-        tiny(total_steps=16),
-        tmp_path,
-        evaluate_fn=lambda policy: {"objective": next(objectives)},
-        baselines=lambda: iter([baselines]),
-    )
-
-    assert ("The curve has since fallen from 1.20" in capsys.readouterr().err) == is_reported
 
 
 def test_a_failing_baseline_is_reported_and_the_training_finishes(tiny, evaluate_fn, tmp_path, caplog):

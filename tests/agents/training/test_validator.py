@@ -8,6 +8,7 @@ import sys
 
 import pytest
 
+from allocenv.agents.files.checkpoint import read_checkpoint
 from allocenv.agents.training import validator
 from allocenv.agents.training.loop import train
 from allocenv.agents.training.tensorboard import read_scalars
@@ -57,6 +58,7 @@ def test_evaluations_curves_and_checkpoints_are_the_same_in_both_places(agent, t
     assert curves_of(background.folder) == curves_of(foreground.folder)
     assert checkpoint_arrays_of(background.folder) == checkpoint_arrays_of(foreground.folder)
     assert background.best.name == foreground.best.name
+    assert read_checkpoint(background.last)["best_objectives"] == read_checkpoint(foreground.last)["best_objectives"]
 
 
 @pytest.mark.slow
