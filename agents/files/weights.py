@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, TypeAlias
 
 from safetensors import SafetensorError
 
-from allocenv.agents.files.model_cards import ModelCard
+from allocenv.agents.files.model_cards import OUTSIDE_DATA, ModelCard
 from allocenv.utils.checksums import read_verified
 from allocenv.utils.errors import InputError, UserError
 from allocenv.utils.hashing import checksum
@@ -28,7 +28,7 @@ def read_exported(file: Path) -> tuple[Weights, ModelCard]:
     from safetensors.torch import load  # imports torch
 
     card_file = file.with_suffix(".json")
-    card = read_verified(card_file)
+    card = read_verified(card_file, editable=[OUTSIDE_DATA])
 
     content = read_content(file)
     try:

@@ -8,7 +8,8 @@ import pytest
 
 import allocenv
 from allocenv.agents.config import RunConfig
-from allocenv.agents.files.model_cards import model_cards
+from allocenv.agents.files.model_cards import model_cards, weights_file
+from allocenv.agents.files.weights import read_exported
 from allocenv.agents.solvers.pretrained import _solver_name, pretrained_solvers
 from allocenv.core.solving.replay import replay
 from allocenv.core.solving.solver import SolverOptions
@@ -46,6 +47,16 @@ def test_a_model_card_names_a_command_that_trains_its_agent(name):
     assert (program, command) == ("allocenv", "train")
     assert config.agent_params == RunConfig.from_dict(card["config"]).agent_params
     assert card["trained_with"].get("command", card["command"]).startswith("allocenv train ")
+
+
+@pytest.mark.parametrize("name", model_cards())
+def test_a_model_card_lists_its_outside_data_or_says_that_it_has_none(name):
+    _, card = read_exported(weights_file(name))
+
+    assert card.get("outside_data") != []  # as the export leaves it
+    for entry in card.get("outside_data", []):
+        assert entry.keys() == {"data", "result", "command"}
+        assert bool(entry["command"]) == (entry["data"] != "none")
 
 
 @pytest.mark.slow
