@@ -61,10 +61,8 @@ def folds(recordings: Sequence[Recording]) -> Iterator[tuple[list[Recording], li
 def tune_index(problem: Voting, rng: np.random.Generator) -> rules.Rule:
     """Return the index with the weights of `INDEX_GRID` that have the highest mean accuracy."""
     replay = Replay([problem.sample_instance(rng) for _ in range(TUNING_INSTANCES)], Selection())
-    candidates = [
-        partial(rules.index, upset_weight=1.0, samples_weight=samples, length_weight=length)
-        for samples, length in INDEX_GRID
-    ]
+    grid = [rules.VOTE_WEIGHTS._replace(samples=samples, length=length) for samples, length in INDEX_GRID]
+    candidates = [partial(rules.index, weights=weights) for weights in grid]
     return max(candidates, key=lambda rule: replay.play(rule, TUNING_BUDGETS).solved.mean())
 
 

@@ -25,7 +25,7 @@ SEED = 600_004
 BATCHES_PER_DATASET = 1000
 ROWS = 100  # episodes that are played side by side
 NAIVE = "self_consistency"
-RULES = ("index", "index_v3")
+RULES = ("index", "index_vote")
 
 
 def recorded_batches(problem: Voting) -> list[Questions]:

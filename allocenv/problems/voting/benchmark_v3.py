@@ -1,7 +1,4 @@
-"""The generator and the rule of version 3 of the benchmark, which its published scores depend on.
-
-They serve nothing else, and go with that version.
-"""
+"""The generator of version 3 of the benchmark. It serves only the published scores, and goes with that version."""
 
 import numpy as np
 
@@ -9,8 +6,6 @@ from allocenv.problems.voting.instances import generator
 from allocenv.problems.voting.samples import Recording, Samples
 
 SOURCE = "synthetic_v3"
-RULE = "index_v3"
-INDEX_WEIGHTS = {"upset_weight": 1.0, "samples_weight": 0.45, "length_weight": 0.17, "offset": -3.0}
 
 
 def generate_recording(rng: np.random.Generator, n_questions: int, n_samples: int) -> Recording:

@@ -12,7 +12,7 @@ from allocenv.problems.voting.samples import Questions
 
 def baselines(problem: Voting) -> Baselines:
     """Return the main baselines."""
-    rule = benchmark_v3.RULE if problem.source == benchmark_v3.SOURCE else "index"
+    rule = "index_vote" if problem.source == benchmark_v3.SOURCE else "index"
     return Baselines(naive="self_consistency", rule=rule, search="gittins", pretrained="two_stage")
 
 

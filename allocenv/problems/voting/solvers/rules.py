@@ -8,7 +8,7 @@ Rules with a `price` estimate the log of a sample's gain, and stop once that is 
 """
 
 from collections.abc import Callable
-from typing import TypeAlias
+from typing import NamedTuple, TypeAlias
 
 import numpy as np
 
@@ -20,11 +20,21 @@ Rule: TypeAlias = Callable[[Tally], Array]
 FIRST = np.inf  # the priority of a question without samples
 STOP = -np.inf
 
-# The weights of `index`, fitted to synthetic samples. `python -m benchmarks.voting_folds` tunes them on recorded ones.
-UPSET_WEIGHT = 1.46
-SAMPLES_WEIGHT = 0.84
-LENGTH_WEIGHT = 0.4
-INDEX_OFFSET = -1.54  # turns the index into the log of a gain, for stopping at a price
+
+class IndexWeights(NamedTuple):
+    """The weights of `index`. The offset turns their sum into the log of a gain, for stopping at a price."""
+
+    upset: float
+    samples: float
+    length: float
+    offset: float
+
+
+#: For `allocenv vote` and its curves, which have no price. They were tuned for accuracy on recorded samples, and
+#: `python -m benchmarks.voting_folds` tunes them again on other questions and models.
+VOTE_WEIGHTS = IndexWeights(upset=1.0, samples=0.45, length=0.17, offset=-3.0)
+#: For the environment's objective, with its price. They were fitted to synthetic samples alone.
+ENVIRONMENT_WEIGHTS = IndexWeights(upset=1.46, samples=0.84, length=0.4, offset=-1.54)
 
 
 def self_consistency(tally: Tally, n_samples: float = np.inf) -> Array:
@@ -77,20 +87,14 @@ def ttspm_log_gain(success_rate: Array, n_samples: Array) -> Array:
     return log_gain
 
 
-def index(
-    tally: Tally,
-    price: float = 0.0,
-    upset_weight: float = UPSET_WEIGHT,
-    samples_weight: float = SAMPLES_WEIGHT,
-    length_weight: float = LENGTH_WEIGHT,
-    offset: float = INDEX_OFFSET,
-) -> Array:
+def index(tally: Tally, price: float = 0.0, weights: IndexWeights = VOTE_WEIGHTS) -> Array:
     """Prefer questions whose vote is close, that have had few samples, and whose samples are short. This is ours.
 
     The first term is the criterion of Adaptive-Consistency. Alone, it would spend the budget on ties that never break.
     """
     log_samples = np.log(np.maximum(tally.n_samples, 1))
-    log_gain = offset + upset_weight * tally.log_upset - samples_weight * log_samples - length_weight * tally.log_length
+    closeness = weights.offset + weights.upset * tally.log_upset
+    log_gain = closeness - weights.samples * log_samples - weights.length * tally.log_length
     return by_gain(tally, log_gain, price)
 
 
