@@ -161,7 +161,7 @@ TASKS = (
         decisions=400_000,
         naive="self_consistency",
         rule="index_vote",
-        search="gittins",
+        search="gittins_v3",
         oracle="oracle_exact",
         test_sets={
             SYNTHETIC: TestSet(5000, _FEW_SAMPLES),

@@ -1,4 +1,6 @@
-"""The generator of version 3 of the benchmark. It serves only the published scores, and goes with that version."""
+"""The generator and the Gittins table behind the scores of version 3 of the benchmark. They go with that version."""
+
+from pathlib import Path
 
 import numpy as np
 
@@ -6,6 +8,7 @@ from allocenv.problems.voting.instances import generator
 from allocenv.problems.voting.samples import Recording, Samples
 
 SOURCE = "synthetic_v3"
+GITTINS_TABLE = Path(__file__).with_name("solvers") / "gittins_v3.safetensors"
 
 
 def generate_recording(rng: np.random.Generator, n_questions: int, n_samples: int) -> Recording:
