@@ -67,7 +67,7 @@ def test_a_run_stores_its_config_versions_evaluations_and_checkpoints(tiny, eval
     assert evaluations[-1] == {"step": 64, "decisions": 32, **result.metrics}
     assert results_of(tmp_path)["baselines"] == BASELINES
 
-    best_evaluation = min(evaluations, key=lambda evaluation: evaluation["objective"])
+    best_evaluation = min(reversed(evaluations), key=lambda evaluation: evaluation["objective"])  # the last wins a tie
     assert read_header(result.best).step == best_evaluation["step"]
     assert read_header(result.last).step == 64
 
