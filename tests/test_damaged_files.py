@@ -234,7 +234,7 @@ def test_damaged_kernels_are_compiled_again(plain, tmp_path):
 def test_a_damaged_best_checkpoint_is_still_reported_after_later_checkpoints(tmp_path):
     train_until_worse(tmp_path)
     best = find_checkpoint(tmp_path, "best")
-    header = read_header(best)
+    header = read_header(find_checkpoint(tmp_path, "last"))
     (best / "state.json").write_text('{"format": 3}')
 
     with pytest.raises(CheckpointError, match="damaged"):
