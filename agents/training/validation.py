@@ -86,7 +86,7 @@ class Validation:
 
         means["return"] = float(np.mean([episode.rewards.sum(dtype=np.float64) for episode in episodes]))
         means[INVALID] = float(np.mean([not episode.valid for episode in episodes]))
-        return MeanMetrics(means, [episode.metrics[OBJECTIVE] for episode in episodes])
+        return MeanMetrics(means, [episode.cost for episode in episodes])
 
 
 def ranking_cost(metrics: Metrics) -> float:

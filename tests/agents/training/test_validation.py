@@ -68,8 +68,7 @@ def test_validation_averages_the_final_metrics_and_returns_of_the_episodes():
 
     metrics = validation(first_fit)
 
-    assert len(metrics.objectives) == 6
-    assert metrics["objective"] == pytest.approx(np.mean(metrics.objectives))
+    assert metrics.objectives == (-n_placed).tolist()
     assert metrics["placed"] == pytest.approx(n_placed.mean())
     assert metrics["return"] == pytest.approx(np.mean(n_placed * (n_placed + 1) / 2))  # the items earn 1, 2 and 3
 

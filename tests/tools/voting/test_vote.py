@@ -69,10 +69,12 @@ def test_vote_allocates_and_answers_as_the_environment_does(rule):
         return None if samples.answers[position] == NO_ANSWER else samples.answers[position], samples.tokens[position]
 
     result = allocenv.vote(QUESTIONS, replay_sample, instance.budget, rule=rule)
-    (episode,) = rollout(problem, [instance], policies_for(problem)[rule])
+    (episode,) = rollout(problem, [instance], policies_for(problem)["index_vote" if rule == "index" else rule])
+    correct_answers = [set(map(str, row[mask])) for row, mask in zip(samples.answers, samples.correct, strict=True)]
+    is_solved = [answer in correct for answer, correct in zip(result.answers, correct_answers, strict=True)]
 
     assert order == [question for question in episode.actions[:, 1] if question < 12]
-    assert result.answers.count("0") / 12 == pytest.approx(episode.metrics["accuracy"])
+    assert np.mean(is_solved) == pytest.approx(episode.metrics["accuracy"])
 
 
 def test_concurrent_requests_overlap_and_keep_the_budget():
