@@ -5,14 +5,18 @@ from typing import Any
 
 import numpy as np
 
-from allocenv.checker.findings import fault, finding, quoted
+from allocenv.checker.findings import ProblemError, fault, finding, quoted
 from allocenv.checker.global_rng import RANDOMNESS_ADVICE, call_without_global_rng
 from allocenv.checker.notes import MAX_FEATURE
 from allocenv.checker.rows import are_close
 from allocenv.checker.truncation import watched
 from allocenv.core import Instance
-from allocenv.core.problem.episode import EpisodeProblem
+from allocenv.core.problem.episode import DEAD_END, EpisodeProblem
 from allocenv.core.problem.view import GROUPS, View
+from allocenv.core.solving.episode_rule import EpisodeRulePolicy
+from allocenv.core.solving.replay import replay
+from allocenv.core.solving.rollout import rollout
+from allocenv.problems.registry import spec_of
 
 EPISODES_PER_INSTANCE = 6
 
@@ -25,6 +29,7 @@ def check_methods(problem: EpisodeProblem, n_instances: int) -> list[str]:
     for _ in range(n_instances):
         instance = problem.sample_instance(rng)
         problem.reset_row(problem.allocate_state(1), 0, instance)  # checks the shapes of the features
+        _check_rules(problem, instance)
 
         endings = []
         for _ in range(EPISODES_PER_INSTANCE):
@@ -35,6 +40,14 @@ def check_methods(problem: EpisodeProblem, n_instances: int) -> list[str]:
             endings.append((n_views, view))
         notes |= _notes_on_endings(problem, endings)
     return list(notes.values())
+
+
+def _check_rules(problem: EpisodeProblem, instance: Instance) -> None:
+    for name, rule in spec_of(problem).rules.items():
+        (episode,) = rollout(problem, [instance], EpisodeRulePolicy(rule, name))
+        replayed = replay(problem, instance, episode.actions)
+        if replayed.illegal.any() and DEAD_END not in replayed.refused:
+            raise ProblemError(f"{name}: {replayed.refused}. Return a legal (item, place), in this order.")
 
 
 def _play(problem: EpisodeProblem, instance: Instance, rng: np.random.Generator) -> Iterator[View]:
@@ -112,10 +125,10 @@ def _notes_on_endings(problem: EpisodeProblem, endings: list[tuple[int, View]]) 
     if not costs:
         advice = "Agents must first learn to finish. If `legal` can rule out dead ends, let it"
         notes["dead ends"] = finding(problem, "view", "all random episodes on an instance are dead ends", advice)
-    elif problem.maximises and min(costs) > 0:
+    if problem.maximises and all(view.cost > 0 for _, view in endings):
         advice = f"The cost is always minimised, so give minus the {problem.maximises}"
         notes["sign"] = finding(problem, "view", "`cost` is positive, although `maximises` is set", advice)
-    elif np.ptp(lengths) > 0 and np.cov(lengths, costs)[0, 1] > 0 and not problem.maximises:
+    elif len(set(lengths)) > 1 and np.cov(lengths, costs)[0, 1] > 0 and not problem.maximises:
         advice = "If those leave work undone, count it in `missing`; otherwise agents learn to get stuck"
         notes["early ends"] = finding(problem, "view", "episodes that end earlier cost less", advice)
     return notes

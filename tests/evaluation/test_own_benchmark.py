@@ -132,3 +132,8 @@ def test_scores_that_could_be_of_items_or_of_places_are_refused():
 
     with pytest.raises(allocenv.UserError, match=r"rule: expected it to return \(item, place\), or scores"):
         allocenv.evaluate(problem, instances=NAMED)
+
+
+def test_the_check_plays_the_rules():
+    with pytest.raises(allocenv.UserError, match="rule: action 1, item 0 to place 4: out of range"):
+        allocenv.check_problem(registered(rule=lambda state, view: (0, 4)), episodes=1)

@@ -40,7 +40,7 @@ class EpisodeRulePolicy(NamedTuple):
 
         n_items, n_places = shape = view.legal.shape
         if np.shape(result) not in (shape, (n_items, 1), (1, n_places)):
-            expected = f"(item, place), or scores of the shape {shape}, {(n_items, 1)} or {(1, n_places)}"
+            expected = f"(item, place), or scores of the shape {shape}, as from `item_scores[:, None]`"
             raise UserError(f"{self.name}: expected it to return {expected}; got the shape {np.shape(result)}.")
 
         scores = np.broadcast_to(result, shape)[items, places]
