@@ -16,7 +16,14 @@ from typing import Any
 
 from allocenv.utils.hashing import checksum, fingerprint
 from allocenv.utils.shell import command_line
-from allocenv.utils.source_files import LIBRARY, SourceFile, files_fingerprint, imported_files, top_level
+from allocenv.utils.source_files import (
+    LIBRARY,
+    LIBRARY_FOLDERS,
+    SourceFile,
+    files_fingerprint,
+    imported_files,
+    top_level,
+)
 
 _REPORTED_PACKAGES = ("allocenv", "numpy", "numba", "gymnasium", "torch", "stable-baselines3", "sb3-contrib")
 _NUMERICAL_PACKAGES = ("numpy", "numba", "scipy", "torch", "ortools")  # their version may change results
@@ -54,7 +61,7 @@ def code_fingerprint() -> str:
     """Return a hash of all our code that a command can reach, of our weights, and of the numerical packages."""
     modules = _library_files()
     weights = {}
-    for package in (LIBRARY, "allocenv.agents"):  # these are two folders in a checkout
+    for package in LIBRARY_FOLDERS:
         folder = modules[package].path.parent
         for file in folder.rglob("*.safetensors"):
             card = file.with_suffix(".json")
@@ -67,8 +74,10 @@ def code_fingerprint() -> str:
 
 def is_edited_since_import() -> bool:
     """Return whether one of our files has been saved while this process ran, which may thus hold older code."""
-    paths = [file.path for file in _library_files().values()]
-    return any(not path.exists() or _IMPORT_TIME < path.stat().st_mtime <= time.time() for path in paths)
+    try:
+        return any(_IMPORT_TIME < file.path.stat().st_mtime <= time.time() for file in _library_files().values())
+    except FileNotFoundError:
+        return True
 
 
 @cache

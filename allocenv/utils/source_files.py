@@ -7,6 +7,7 @@ import sysconfig
 from collections.abc import Collection, Iterable, Mapping
 from contextlib import suppress
 from functools import cache
+from importlib import import_module
 from importlib.machinery import ModuleSpec, PathFinder
 from importlib.util import find_spec, resolve_name
 from pathlib import Path
@@ -16,6 +17,7 @@ from allocenv.utils.hashing import fingerprint
 from allocenv.utils.source_code import scan
 
 LIBRARY = "allocenv"
+LIBRARY_FOLDERS = (LIBRARY, "allocenv.agents")  # these packages lie side by side in a checkout
 
 
 class SourceFile(NamedTuple):
@@ -48,12 +50,15 @@ def imported_files(
         if not is_followed(top_level(name)):
             continue
 
-        imports = {name.rpartition(".")[0] or name}
-        spec = _find_in_library(name) if top_level(name) == LIBRARY else _find_without_importing(name)
-        if spec is not None and spec.origin and (path := Path(spec.origin)).is_file():
-            code = scan(path.read_bytes())
-            files[name] = SourceFile(path, code.checksum)
-            imports.update(_absolute(code.imports, spec.parent or ""), code.entry_points if with_entry_points else ())
+        parent, _, _ = name.rpartition(".")
+        imports = {parent or name}
+        path = _path_of(name)
+        if path is not None:
+            with suppress(OSError):  # it has been deleted, or lies in an archive
+                code = scan(path.read_bytes())
+                files[name] = SourceFile(path, code.checksum)
+                package = name if path.stem == "__init__" else parent
+                imports.update(_absolute(code.imports, package), code.entry_points if with_entry_points else ())
         pending |= imports - seen
 
     return files
@@ -113,8 +118,9 @@ def top_level(name: str) -> str:
     return name.partition(".")[0]
 
 
+@cache
 def _is_installed(location: str) -> bool:
-    return any(Path(location).resolve().is_relative_to(folder) for folder in _installation_folders())
+    return any(map(Path(location).resolve().is_relative_to, _installation_folders()))
 
 
 @cache
@@ -147,7 +153,24 @@ def _find_without_importing(name: str) -> ModuleSpec | None:
     return None
 
 
-_find_in_library = cache(_find_without_importing)
+def _path_of(name: str) -> Path | None:
+    if top_level(name) == LIBRARY and (name in _library_paths() or name not in sys.modules):  # else its file is new
+        return _library_paths().get(name)
+
+    spec = _find_without_importing(name)
+    return Path(spec.origin) if spec is not None and spec.has_location and spec.origin else None
+
+
+@cache
+def _library_paths() -> dict[str, Path]:
+    """Return the file of each of our modules. Python's finders would ask the disk about thousands of names."""
+    paths = {}
+    for package in LIBRARY_FOLDERS:
+        folder = Path(import_module(package).__path__[0])
+        for file in folder.rglob("*.py"):
+            name = ".".join([package, *file.relative_to(folder).with_suffix("").parts])
+            paths[name.removesuffix(".__init__")] = file
+    return paths
 
 
 @cache
