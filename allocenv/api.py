@@ -59,7 +59,7 @@ def train(
 
     Args:
         config: a problem name such as `"vm"` (which trains its two-stage agent), a built-in config such as
-            `"vm/varied"`, a problem with any agent such as `"vm/stable_baselines3:DQN"`, a TOML file,
+            `"vm/vmr2l"`, a problem with any agent such as `"vm/stable_baselines3:DQN"`, a TOML file,
             or the equivalent dictionary.
         seed: a random seed that overrides the config's (default: 0).
         init: weights to fine-tune: a pretrained name, a run, a checkpoint, a .safetensors or an SB3 .zip file.

@@ -1,6 +1,6 @@
 """From the name of a config to its tables.
 
-A config is a TOML file, a built-in config such as `vm/varied`, `PROBLEM/AGENT` for any agent, or a problem alone for
+A config is a TOML file, a built-in config such as `vm/vmr2l`, `PROBLEM/AGENT` for any agent, or a problem alone for
 its two-stage agent. An agent without a built-in config borrows MaskablePPO's environment and training length.
 A variant has the configs of the built-in problem that it extends, as in `my_file:MyVM/varied`.
 A subclass of a built-in agent has that agent's config.

@@ -19,7 +19,7 @@ def train_command(
     config: Annotated[
         str,
         typer.Argument(
-            help="A problem such as vm, for its two-stage agent; a config such as vm/varied; a problem with any "
+            help="A problem such as vm, for its two-stage agent; a config such as vm/vmr2l; a problem with any "
             "agent, such as vm/ppo or vm/stable_baselines3:DQN; or a TOML file."
         ),
     ],

@@ -42,7 +42,7 @@ REGISTRY = {
     "vm": BuiltInProblem(
         class_path="allocenv.problems.vm.problem:VMRescheduling",
         spec_path="allocenv.problems.vm.spec:SPEC",
-        env_name="VMRescheduling-v3",
+        env_name="VMRescheduling-v4",
         summary="Migrate a few VMs so that the free cores come in usable chunks.",
     ),
     "storage": BuiltInProblem(

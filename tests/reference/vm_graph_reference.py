@@ -5,16 +5,17 @@ from collections import Counter
 
 import numpy as np
 
-from allocenv.problems.vm.graph.schema import REMAINDER_STEPS
+from allocenv.problems.vm.graph.schema import GAIN_COLUMNS, REMAINDER_STEPS
 
 LEAVES = 1
 ARRIVES = -1
 
 
-def half_moves(start, cluster, scale):
-    """Return (machine, sign, remainder after it, its wraps, its follow-ups) for each half-move that is not internal.
+def half_moves(start, cluster, scale, slots):
+    """Return (machine, sign, remainder after it, wraps, follow-ups, gains) for each half-move that is not internal.
 
     A follow-up is (sign, whether it needs the room, its wraps, the step of the remainder after it).
+    `slots` has the observed features of the VMs.
     """
     may_move = cluster.can_move & (cluster.bin_of == start.bin_of) & (cluster.variant_of == start.variant_of)
     forms = [(shape, v) for shape in set(cluster.shape_of[may_move]) for v in range(cluster.n_variants[shape])]
@@ -56,5 +57,8 @@ def half_moves(start, cluster, scale):
 
         for form, sign in [(form, LEAVES) for form in held] + [(form, ARRIVES) for form in forms if fits(form, free)]:
             remainder, wraps = outcome(form, sign, free)
-            found.append((pm, sign, round(remainder * scale.chunk), wraps, sorted(follow_ups(form, sign, free, held))))
+            leavers = [vm for vm in vms if sign == LEAVES and (cluster.shape_of[vm], cluster.variant_of[vm]) == form]
+            gains = [max(slots[leavers, column].tolist(), default=0.0) for column in GAIN_COLUMNS]
+            next_moves = sorted(follow_ups(form, sign, free, held))
+            found.append((pm, sign, round(remainder * scale.chunk), wraps, next_moves, gains))
     return sorted(found)

@@ -324,6 +324,12 @@ class Cluster:
             pending_affinities=(),
         )
 
+    def truncated(self, max_vms: int) -> "Cluster":
+        """Return as many of the first machines as hold at most `max_vms` VMs together."""
+        if self.n_vms <= max_vms:
+            return self
+        return self.subcluster(np.flatnonzero(np.bincount(self.bin_of).cumsum() <= max_vms))
+
     def with_placement(self, bin_of: IntArray, variant_of: IntArray) -> "Cluster":
         """Return the same cluster with its VMs placed as given, [M] each. The caller must ensure that they fit."""
         return replace(self, bin_of=bin_of.astype(np.int32), variant_of=variant_of.astype(np.int32))

@@ -83,10 +83,11 @@ class VMRescheduling(Problem[Episode, Cluster]):
 
     Args:
         source: `calibrated`, `roomy` or `crowded` (synthetic clusters with ByteDance's sizes), `odd` or `pods`
-            (like these sets), `varied` (new sizes and constraints every time), `mixed` (`varied` and `calibrated`),
-            `gpus` or `gridlocked` (synthetic GPU clusters, for the objectives `gpu:1` and `fill`), `t1` (simulated
-            churn), `medium` or `large` (real snapshots), snapshot files or a folder of them, a list of clusters, or a
-            function of `rng` that returns one.
+            (like these sets), `varied` (new sizes and constraints every time), `scheduled` (new sizes that double,
+            packed by best fit), `gpus` or `gridlocked` (synthetic GPU clusters, for the objectives `gpu:1` and `fill`),
+            `mixed` (`scheduled`, `varied`, and `gridlocked` with 16 cores for each GPU), `t1` (simulated churn),
+            `medium` or `large` (real snapshots), snapshot files or a folder of them, a list of clusters, or a function
+            of `rng` that returns one.
             For the objective `pending`, `calibrated` has pending pods, and files are limited to a single snapshot.
         n_pms: the number of machines of a synthetic cluster; the largest number where it varies.
         objective: what to minimise, such as `cpu:16` or, for GPUs, `fill`; see `objective.py`.
@@ -272,7 +273,10 @@ class VMRescheduling(Problem[Episode, Cluster]):
         merges_vms = not self.extra_feature_names.slots  # a user's feature may tell equal VMs apart
         survey = allocate_survey(self.dims, self.scale)
         directory = allocate_directory(self.dims)
-        write_graph(self.scale, float(self.move_price), merges_vms, state.model, slot_masks, survey, directory, out)
+        slots = state.obs_cache.slots
+        write_graph(
+            self.scale, float(self.move_price), merges_vms, state.model, slots, slot_masks, survey, directory, out
+        )
 
     def decision_keys(self, state: Episode, rows: IntArray, actions: IntArray) -> LongArray:
         return actions.astype(np.int64)  # an agent moves no VM twice

@@ -10,7 +10,7 @@ from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.instances.sets import INSTANCE_SETS, VERSION
 from allocenv.problems.vm.problem import VMRescheduling
 from allocenv.problems.vm.solvers.large.divide_and_conquer import divide_if_large, is_large
-from allocenv.problems.vm.solvers.linear import GPU_OBJECTIVE, is_tuned_for
+from allocenv.problems.vm.solvers.linear import is_tuned_for
 from allocenv.problems.vm.solvers.look_ahead import LookAhead
 from allocenv.problems.vm.solvers.registry import solvers_for
 
@@ -23,10 +23,8 @@ def baselines(problem: VMRescheduling) -> Baselines:
     elif "linear" in solvers_for(problem) and is_tuned_for(problem):
         rule = "linear"
 
-    has_graph_agent = problem.graph_schema is not None and problem.objective != GPU_OBJECTIVE
-    return Baselines(
-        naive="greedy", rule=rule, search="planner", pretrained="two_stage" if has_graph_agent else "vmr2l"
-    )
+    pretrained = "vmr2l" if problem.graph_schema is None else "two_stage"
+    return Baselines(naive="greedy", rule=rule, search="planner", pretrained=pretrained)
 
 
 def adapt_portfolio(problem: VMRescheduling, solvers: Mapping[str, SolverSpec]) -> dict[str, SolverSpec]:

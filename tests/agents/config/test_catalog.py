@@ -35,7 +35,7 @@ def test_a_file_takes_precedence_over_a_built_in_config(tmp_path):
     [
         ("vm/two_stag", "nearest: vm/two_stage, "),
         ("two_stage", "nearest: .*task/two_stage"),
-        ("configs/vm/varied.toml", r"nearest: vm/varied\)"),
+        ("configs/vm/vmr2l.toml", r"nearest: vm/vmr2l\)"),
         ("task-allocation", "nearest: .*task/two_stage"),
         ("nothing_like_it", "`allocenv list` names them"),
     ],

@@ -83,7 +83,7 @@ def test_another_loss_changes_nothing_else(tiny_agent):
     assert torch.equal(without_effect, control)
 
 
-@pytest.mark.parametrize("name", ["vm", "vm/varied", "budget/two_stage"])
+@pytest.mark.parametrize("name", ["vm", "vm/vmr2l", "budget/two_stage"])
 def test_a_subclass_of_an_agent_has_its_config(name):
     control = RunConfig.load(name)
     config = RunConfig.load(name, {"agent": PositiveAgent})

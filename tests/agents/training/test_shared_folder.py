@@ -20,7 +20,7 @@ def chart_of(tmp_path):
 
 
 def test_all_agents_share_the_charts_of_the_default_problem(chart_of):
-    assert chart_of("vm") == chart_of("vm/maskable_ppo") == chart_of("vm/varied", "params.n_pms=100") == "vm"
+    assert chart_of("vm") == chart_of("vm/maskable_ppo") == chart_of("vm/vmr2l", "params.n_pms=100") == "vm"
 
 
 def test_another_validation_is_named_after_what_differs(chart_of):

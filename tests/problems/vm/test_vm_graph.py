@@ -39,7 +39,9 @@ def half_moves_in(graph, chunk):
         has_size = features[schema.MOVE_SIZE] > -1
         remainder = has_size * round(chunk * (features[schema.MOVE_AFTER + schema.AMOUNT_REMAINDER] + 1.5) / 3)
         sign = features[schema.MOVE_SIGN]
-        found.append((graph.choices.bins[node], sign, remainder, sign * features[schema.MOVE_WRAPS] / 2, follow_ups))
+        wraps = sign * features[schema.MOVE_WRAPS] / 2
+        gains = [gain / 2 for gain in features[schema.MOVE_GAINS :]]
+        found.append((graph.choices.bins[node], sign, remainder, wraps, follow_ups, gains))
     return sorted(found)
 
 
@@ -54,7 +56,8 @@ def play_and_compare(start, objective, seed, n_moves):
         decisions = graph.decisions()
         cluster = problem.snapshot(start, batch.state, 0)
         assert sorted(decisions[:, :2].tolist()) == legal_actions(batch)
-        assert half_moves_in(graph, problem.scale.chunk) == half_moves(start, cluster, problem.scale)
+        expected = half_moves(start, cluster, problem.scale, batch.observe().slots[0])
+        assert half_moves_in(graph, problem.scale.chunk) == expected
 
         vm, placement, departure, arrival = rng.choice(decisions)
         reward = batch.step([[vm, placement]]).rewards[0]

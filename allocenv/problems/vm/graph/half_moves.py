@@ -22,6 +22,7 @@ from allocenv.problems.vm.graph.schema import (
     CELL_REMAINDER,
     DEPARTURE,
     FOLLOW_UP,
+    GAIN_COLUMNS,
     HALF_MOVE,
     MOVE_AFTER,
     MOVE_BEFORE,
@@ -29,6 +30,7 @@ from allocenv.problems.vm.graph.schema import (
     MOVE_EQUALS,
     MOVE_FEW_PARTNERS,
     MOVE_FEW_VMS,
+    MOVE_GAINS,
     MOVE_IS_INTERNAL,
     MOVE_IS_WIDE,
     MOVE_ODD_SIZE,
@@ -70,9 +72,20 @@ def add_cells(scale: Scale, state: State, survey: Survey, out: GraphWriter, row:
 
 @kernel
 def add_departures(
-    scale: Scale, move_price: float, merges_vms: bool, state: State, survey: Survey, out: GraphWriter, row: int, pm: int
+    scale: Scale,
+    move_price: float,
+    merges_vms: bool,
+    state: State,
+    slots: FloatArray,
+    survey: Survey,
+    out: GraphWriter,
+    row: int,
+    pm: int,
 ) -> None:
-    """Add the departures from the surveyed machine. With `merges_vms`, those of one form and price share a node."""
+    """Add the departures from the surveyed machine, given the features of all VMs, [M + 1, F].
+
+    With `merges_vms`, those of one form and price share a node. Their constraints may differ; it shows the best gains.
+    """
     vm = as_index(state.alloc.first_held[row, pm])
     while vm != NO_ITEM:
         if may_move(state, row, vm):
@@ -80,13 +93,19 @@ def add_departures(
             equal = survey.holder[form]
             price = move_price * state.cost[row, vm]
 
-            if merges_vms and equal != NONE and price == move_price * state.cost[row, equal]:
+            is_merged = merges_vms and equal != NONE and price == move_price * state.cost[row, equal]
+            if is_merged:
                 survey.departure_node[vm] = survey.departure_node[equal]
             else:
                 node = _add_half_move(scale, state, survey, out, row, pm, form, vm)
                 out.features[HALF_MOVE, node, MOVE_PRICE] = min(2 * price, MAX_AMOUNT)
                 survey.departure_node[vm] = node
                 survey.holder[form] = vm
+
+            gains = out.features[HALF_MOVE, survey.departure_node[vm], MOVE_GAINS:]
+            for index, column in enumerate(GAIN_COLUMNS):
+                gain = 2 * slots[vm, column]
+                gains[index] = max(gains[index], gain) if is_merged else gain
         vm = as_index(state.alloc.next_held[row, vm])
 
 
@@ -95,7 +114,8 @@ def add_arrivals(scale: Scale, state: State, survey: Survey, out: GraphWriter, r
     """Add the arrivals on the surveyed machine, after its departures."""
     survey.machine_arrivals[pm, 0] = survey.n_arrivals[0]
 
-    for form in range(survey.n_forms[0]):
+    for index in range(survey.n_candidates[0]):
+        form = survey.candidates[index]
         if not survey.has_room[form] and not _fits_internally(state, survey, row, pm, form):
             continue
 
@@ -238,7 +258,8 @@ def _add_follow_ups(scale: Scale, survey: Survey, out: GraphWriter, node: int, f
     Left out are those that would undo it, and arrivals that would break a chunk.
     """
     other_room = 0
-    for other in range(survey.n_forms[0]):
+    for index in range(survey.n_candidates[0]):
+        other = survey.candidates[index]
         is_same = other == form
         shares_cell = survey.cells[other] & survey.cells[form] != 0
         kind = survey.kind_node[survey.shape[other]]

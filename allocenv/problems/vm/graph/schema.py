@@ -7,7 +7,9 @@ A *follow-up* is a half-move that would be possible on the same machine afterwar
 direction form a *kind*. A kind aggregates its *partners*, the half-moves that would complete its own to migrations, and
 so comes to know their price.
 
-The graph does arithmetic two half-moves deep on one machine. It holds no price or gain of the rule `look_ahead`.
+The graph does arithmetic two half-moves deep on one machine. A large chunk takes more moves than that, so a departure
+also shows the gains by which the rule `look_ahead` ranks its VM.
+
 Amounts are in chunks. A remainder *wraps* if it passes a multiple of a chunk, so that one more chunk is won or lost.
 """
 
@@ -16,6 +18,14 @@ import itertools
 from allocenv.core.graph.graph import GraphSchema, Relation
 from allocenv.core.observation import FeatureTable
 from allocenv.jit import inlined
+from allocenv.problems.vm.observation import (
+    SLOT_FEATURES,
+    VM_BLOCKER_GAIN,
+    VM_BUNDLE_GAIN,
+    VM_MOVE_GAIN,
+    VM_OFFER,
+    VM_ROOM_GAIN,
+)
 
 DEPARTURE = 0
 ARRIVAL = 1
@@ -48,6 +58,10 @@ MOVE_OTHER_REMAINDERS = MOVE_FEATURES.add("the remainders of the machine's other
 MOVE_OTHER_ROOM = MOVE_FEATURES.add("the largest arrival into one of these that it makes possible, or impossible")
 MOVE_PRICE = MOVE_FEATURES.add("the price of the VM's migration, for a departure")
 MOVE_IS_STOP = MOVE_FEATURES.add("whether this is no half-move, but the stop action")
+
+# These columns of the observation come last, because the weights of the rule `linear` end before them.
+GAIN_COLUMNS = (VM_MOVE_GAIN, VM_BUNDLE_GAIN, VM_OFFER, VM_ROOM_GAIN, VM_BLOCKER_GAIN)
+MOVE_GAINS = MOVE_FEATURES.add(*(f"departing VM: {SLOT_FEATURES.descriptions[column]}" for column in GAIN_COLUMNS))
 
 CELL_FEATURES = FeatureTable()
 CELL_REMAINDER = CELL_FEATURES.add("the remainder")

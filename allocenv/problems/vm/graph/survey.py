@@ -1,6 +1,8 @@
 """What the kernels of the graph note about a cluster while they describe it.
 
-A *form* is a shape in one of its variants. Only the shapes of VMs that may move have forms.
+A *form* is a shape in one of its variants. Only the shapes of VMs that may move have forms. A machine's *candidates*
+are the forms that might fit once one of its VMs has left. They include all that occur in its half-moves and follow-ups,
+and are few if the machine is nearly full.
 
 Axes: M VMs, N machines, K cells of a machine, R resources, S shapes, Q forms, H half-moves.
 """
@@ -57,7 +59,10 @@ class Survey(NamedTuple):
     cell_vms: Annotated[IntArray, "K"]
     n_held: Annotated[IntArray, "Q"]
     holder: Annotated[IntArray, "Q"]  # one of these VMs, or NONE
-    has_room: Annotated[BoolArray, "Q"]
+    max_free: Annotated[LongArray, "R"]  # the most that is free after any one departure
+    n_candidates: Annotated[LongArray, "1"]
+    candidates: Annotated[LongArray, "Q"]
+    has_room: Annotated[BoolArray, "Q"]  # valid only for candidates
 
     # The nodes. Those arrivals for which there is room form a linked list for each shape.
     kind_node: Annotated[IntArray, "S"]  # of its departures; that of its arrivals follows
@@ -130,9 +135,10 @@ def survey_cluster(scale: Scale, state: State, survey: Survey, row: int) -> None
             for variant in range(alloc.n_variants[row, shape]):
                 _add_form(scale, survey, shape, variant, alloc.demand[row, shape, variant])
 
-    survey.mean_size[0] = min(_mean_demand(state, survey, row, scale.resource) / scale.chunk, MAX_MEAN_SIZE)
+    n_cells = _count_cells(scale, state, row)
+    survey.mean_size[0] = min(_mean_demand(state, survey, row, scale.resource, n_cells) / scale.chunk, MAX_MEAN_SIZE)
     for resource in range(survey.per_chunk.size):
-        survey.per_chunk[resource] = _mean_demand(state, survey, row, resource) / survey.mean_size[0]
+        survey.per_chunk[resource] = _mean_demand(state, survey, row, resource, n_cells) / survey.mean_size[0]
     for cell in range(scale.n_cells):
         survey.per_chunk[main_resource(scale, cell)] = 0.0
 
@@ -166,14 +172,24 @@ def _add_form(scale: Scale, survey: Survey, shape: int, variant: int, demand: In
 
 
 @kernel
-def _mean_demand(state: State, survey: Survey, row: int, resource: int) -> float:
-    """Return the mean demand of the VMs that could take any of the resource; 1 if there are none."""
+def _count_cells(scale: Scale, state: State, row: int) -> int:
+    """Return the number of cells of the cluster's largest machine. The arrays may have room for more."""
+    for cell in range(scale.n_cells - 1, 0, -1):
+        for pm in range(state.alloc.n_bins[row]):
+            if state.alloc.capacity[row, main_resource(scale, cell), pm] > 0:
+                return cell + 1
+    return 1
+
+
+@kernel
+def _mean_demand(state: State, survey: Survey, row: int, resource: int, n_cells: int) -> float:
+    """Return the mean demand of the VMs that could take any of the resource on `n_cells` cells; 1 if there are none."""
     total = 0.0
     n_vms = 0
     for form in range(survey.n_forms[0]):
         shape = survey.shape[form]
         demand = state.alloc.demand[row, shape, survey.variant[form], resource]
-        if demand > 0:
+        if demand > 0 and survey.last_cell[form] < n_cells:
             total += survey.n_of_shape[shape] * np.float64(demand)
             n_vms += survey.n_of_shape[shape]
     return total / n_vms if n_vms else 1.0
@@ -181,17 +197,17 @@ def _mean_demand(state: State, survey: Survey, row: int, resource: int) -> float
 
 @kernel
 def survey_machine(scale: Scale, state: State, survey: Survey, row: int, pm: int) -> None:
-    """Note what a machine has free, which forms fit, and which it holds."""
+    """Note what a machine has free, which forms it holds, and its candidates."""
     alloc = state.alloc
     for resource in range(survey.free.size):
         survey.free[resource] = alloc.capacity[row, resource, pm] - alloc.used[row, resource, pm]
+        survey.max_free[resource] = survey.free[resource]
     for cell in range(scale.n_cells):
         survey.cell_load[cell] = 0
         survey.cell_vms[cell] = 0
     for form in range(survey.n_forms[0]):
         survey.n_held[form] = 0
         survey.holder[form] = NONE
-        survey.has_room[form] = form_fits(survey, form, survey.free)
 
     vm = alloc.first_held[row, pm]
     while vm != NO_ITEM:
@@ -200,4 +216,16 @@ def survey_machine(scale: Scale, state: State, survey: Survey, row: int, pm: int
             survey.n_held[form] += 1
             survey.cell_load[survey.first_cell[form]] += survey.size[form]
             survey.cell_vms[survey.first_cell[form]] += survey.size[form] > 0
+
+            for index in range(survey.n_resources[form]):
+                resource = survey.resources[form, index]
+                free_after = max(survey.free[resource], 0) + survey.amounts[form, index]
+                survey.max_free[resource] = max(survey.max_free[resource], free_after)
         vm = alloc.next_held[row, vm]
+
+    survey.n_candidates[0] = 0
+    for form in range(survey.n_forms[0]):
+        if form_fits(survey, form, survey.max_free):
+            survey.has_room[form] = form_fits(survey, form, survey.free)
+            survey.candidates[survey.n_candidates[0]] = form
+            survey.n_candidates[0] += 1

@@ -1,6 +1,6 @@
 """Writing the whole graph of a cluster: its kinds, its machines one by one, its decisions and its context."""
 
-from allocenv.core import BoolArray
+from allocenv.core import BoolArray, FloatArray
 from allocenv.core.graph.graph import NO_NODE, NO_SLOT
 from allocenv.core.graph.graph_writer import GraphWriter, add_node, add_option, add_pick, finish_row, next_menu
 from allocenv.core.observation import NO_BIN
@@ -43,12 +43,16 @@ def write_graph(
     move_price: float,
     merges_vms: bool,
     state: State,
+    slots: FloatArray,
     slot_masks: BoolArray,
     survey: Survey,
     directory: Directory,
     out: GraphWriter,
 ) -> None:
-    """Describe an episode for each row of `slot_masks`, [B, M + 1]. For `merges_vms`, see `add_departures`."""
+    """Describe an episode for each row of `slot_masks`, [B, M + 1].
+
+    `slots` has the VMs' present features, [B, M + 1, F]. For `merges_vms`, see `add_departures`.
+    """
     for row in range(len(slot_masks)):
         survey_cluster(scale, state, survey, row)
         _add_kinds(scale, state, survey, out, row)
@@ -57,7 +61,7 @@ def write_graph(
             if state.active[row, pm]:
                 survey_machine(scale, state, survey, row, pm)
                 add_cells(scale, state, survey, out, row, pm)
-                add_departures(scale, move_price, merges_vms, state, survey, out, row, pm)
+                add_departures(scale, move_price, merges_vms, state, slots[row], survey, out, row, pm)
                 add_arrivals(scale, state, survey, out, row, pm)
 
         add_migrations(state, survey, directory, slot_masks[row], out, row)

@@ -100,7 +100,7 @@ def churned_cluster(base: Cluster, rng: np.random.Generator) -> Cluster:
         UserError: no attempt came near the target rate.
     """
     churn = Churn()
-    machines = _machines_of(base)
+    machines = machines_of(base)
     vms = Arrivals(np.arange(base.n_vms, dtype=np.int32), base.shape_of, base.bin_of, base.variant_of)
 
     survivors, arrivals, rate = _churn_to_target(machines, vms, base.shape_of, churn, CHURN_ATTEMPTS, rng)
@@ -117,7 +117,7 @@ def calibrated_cluster(
 ) -> Cluster:
     """Generate a synthetic cluster of `n_pms` machines. If no attempt reaches TARGET_RATE, the nearest is returned."""
     empty_cluster = _empty_cluster(n_pms, calibration.memory_per_core)
-    machines, vms = _pack(_machines_of(empty_cluster), calibration.empty_fraction, rng)
+    machines, vms = _pack(machines_of(empty_cluster), calibration.empty_fraction, rng)
 
     used_cores = machines.demand[:, 0, machines.cpu_rows].sum(axis=1)[vms.shape_of].sum()
     full_utilisation = float(used_cores / (machines.is_open.sum() * NODES_PER_PM * CORES_PER_NODE * UNITS["cpu"]))
@@ -128,7 +128,14 @@ def calibrated_cluster(
         tolerance=calibration.tolerance * max(1.0, (100 / n_pms) ** 0.5),
     )
 
-    survivors, arrivals, _ = _churn_to_target(machines, vms, _flavour_pool(), churn, CALIBRATION_ATTEMPTS, rng)
+    return cluster_after_churn(empty_cluster, machines, vms, _flavour_pool(), churn, rng)
+
+
+def cluster_after_churn(
+    empty_cluster: Cluster, machines: Machines, vms: Arrivals, pool: IntArray, churn: Churn, rng: np.random.Generator
+) -> Cluster:
+    """Return the empty cluster with `vms` on its `machines`, after a churn whose arrivals have shapes from `pool`."""
+    survivors, arrivals, _ = _churn_to_target(machines, vms, pool, churn, CALIBRATION_ATTEMPTS, rng)
     n_vms = len(survivors) + len(arrivals.bin_of)
     return replace(
         empty_cluster,
@@ -195,7 +202,7 @@ def _churn_to_target(
     return best
 
 
-def _machines_of(cluster: Cluster) -> Machines:
+def machines_of(cluster: Cluster) -> Machines:
     """Return the cluster's machines without its VMs."""
     if "cpu" not in cluster.cell_resources:
         raise UserError(f"Expected cells with 'cpu', got {', '.join(cluster.cell_resources) or 'none'}.")
@@ -275,20 +282,27 @@ def _empty_cluster(n_pms: int, memory_per_core: int) -> Cluster:
     """Return machines without VMs, with one shape for each of FLAVOURS."""
     nodes, cores, _ = np.array(FLAVOURS, np.int32).T
     node_capacity = np.array([[CORES_PER_NODE * UNITS["cpu"]], [MIB_PER_NODE]], np.int32)
+    shape_demand = cores[:, None] * np.array([UNITS["cpu"], memory_per_core], np.int32)
+    return cluster_without_vms("calibrated", np.tile(node_capacity, (NODES_PER_PM, n_pms)), nodes, shape_demand)
+
+
+def cluster_without_vms(source: str, capacity: IntArray, shape_nodes: IntArray, shape_demand: IntArray) -> Cluster:
+    """Return empty machines with cores and memory on two NUMA nodes. The arguments are fields of `Cluster`."""
+    n_pms = capacity.shape[1]
     no_entries = np.zeros(0, np.int32)
 
     return Cluster(
-        source="calibrated",
+        source=source,
         cell_resources=("cpu", "memory"),
         host_resources=(),
         n_cells=NODES_PER_PM,
         pm_ids=numbered_ids("pm", n_pms),
         vm_ids=(),
-        capacity=np.tile(node_capacity, (NODES_PER_PM, n_pms)),
+        capacity=capacity,
         active=np.ones(n_pms, np.bool_),
         rack_of=(np.arange(n_pms) // PMS_PER_RACK).astype(np.int32),
-        shape_nodes=nodes,
-        shape_demand=cores[:, None] * np.array([UNITS["cpu"], memory_per_core], np.int32),
+        shape_nodes=shape_nodes,
+        shape_demand=shape_demand,
         shape_of=no_entries,
         bin_of=no_entries,
         variant_of=no_entries,

@@ -74,7 +74,7 @@ def family_cluster(family: Family, n_pms: int, rng: np.random.Generator, n_cells
     shape_nodes, shape_demand = _shapes(family)
 
     # Fill the machines.
-    node_sizes = _to_units(np.array(family.node_sizes))
+    node_sizes = to_units(np.array(family.node_sizes))
     capacity = np.zeros((n_pms, n_cells, len(RESOURCES)), np.int32)
     capacity[:, : family.n_nodes] = node_sizes[rng.integers(len(node_sizes), size=n_pms), None]
 
@@ -120,11 +120,11 @@ def _shapes(family: Family) -> tuple[IntArray, IntArray]:
     memory = cores * np.tile(family.gib_per_core, len(family.vm_cores))
 
     is_wide = family.has_wide_vms & (cores == cores.max())
-    return np.where(is_wide, 2, 1).astype(np.int32), _to_units(np.column_stack([cores, memory]))
+    return np.where(is_wide, 2, 1).astype(np.int32), to_units(np.column_stack([cores, memory]))
 
 
-def _to_units(cores_and_gib: Array) -> IntArray:
-    """Convert pairs [n, 2] to millicores and MiB."""
+def to_units(cores_and_gib: Array) -> IntArray:
+    """Convert pairs of cores and GiB, [n, 2], to millicores and MiB."""
     amounts: IntArray = np.rint(cores_and_gib * [UNITS[name] for name in RESOURCES]).astype(np.int32)
     return amounts
 
@@ -257,11 +257,7 @@ class VariedSource:
     def sample_instance(self, rng: np.random.Generator) -> Cluster:
         n_pms = int(np.ceil(self.n_pms * rng.triangular(MIN_PMS_FRACTION, TYPICAL_PMS_FRACTION, 1.0)))
         cluster = family_cluster(random_family(rng), n_pms, rng, MAX_NODES)
-
-        # Keep as many machines as there is room for their VMs.
-        n_vms_so_far = np.bincount(cluster.bin_of, minlength=n_pms).cumsum()
-        kept_pms = np.flatnonzero(n_vms_so_far <= self.max_dims.vms)
-        return cluster if len(kept_pms) == n_pms else cluster.subcluster(kept_pms)
+        return cluster.truncated(self.max_dims.vms)
 
 
 def _log_uniform(low: float, high: float, n: int, rng: np.random.Generator) -> Array:

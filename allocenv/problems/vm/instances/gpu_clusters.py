@@ -110,11 +110,7 @@ class GpuSource:
             departure_prob = rng.choice(DEPARTURE_PROBS)
 
         cluster = _build(full, stays=rng.random(len(full.shapes)) >= departure_prob)
-
-        # Keep as many nodes as there is room for their pods.
-        n_pods_so_far = np.bincount(cluster.bin_of, minlength=self.n_pms).cumsum()
-        kept_nodes = np.flatnonzero(n_pods_so_far <= self.max_dims.vms)
-        return cluster if len(kept_nodes) == self.n_pms else cluster.subcluster(kept_nodes)
+        return cluster.truncated(self.max_dims.vms)
 
 
 def _fill_cluster(n_nodes: int, rng: np.random.Generator) -> _FullCluster:

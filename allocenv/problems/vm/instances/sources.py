@@ -12,7 +12,9 @@ from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.instances.calibrated import CALIBRATIONS, calibrated_cluster, churned_cluster
 from allocenv.problems.vm.instances.families import FAMILIES, VariedSource, family_cluster
 from allocenv.problems.vm.instances.gpu_clusters import GpuSource
+from allocenv.problems.vm.instances.mixed import MixedSource
 from allocenv.problems.vm.instances.overfull import OverfullSource
+from allocenv.problems.vm.instances.scheduled import ScheduledSource
 from allocenv.problems.vm.model import Dimensions, dimensions_of
 from allocenv.problems.vm.readers.detection import detect_format
 from allocenv.problems.vm.readers.registry import read_cluster
@@ -21,14 +23,12 @@ from allocenv.utils.io import FileVersion, visible_entries
 from allocenv.utils.paths import data_file
 
 REAL_SNAPSHOTS = ("medium", "large")
-SOURCE_NAMES = (*CALIBRATIONS, "varied", "mixed", *FAMILIES, "gpus", "gridlocked", "t1", *REAL_SNAPSHOTS)
+SOURCE_NAMES = (*CALIBRATIONS, "varied", "scheduled", "mixed", *FAMILIES, "gpus", "gridlocked", "t1", *REAL_SNAPSHOTS)
 
 # A generated cluster may have up to MAX_VMS_FACTOR * (the example's VM count) + EXTRA_VMS VMs.
 MAX_VMS_FACTOR = 1.25
 EXTRA_VMS = 16
 MAX_DRAWS = 100
-
-CALIBRATED_SHARE = 0.5  # of the source `mixed`
 
 
 class Source(Protocol):
@@ -93,33 +93,11 @@ class GeneratedSource:
         raise UserError(f"None of {MAX_DRAWS} clusters had at most {max_vms} VMs.")
 
 
-@dataclass(frozen=True)
-class MixedSource:
-    """A source that draws from `second` with a probability, and otherwise from `first`. Their resources agree."""
-
-    first: Source
-    second: Source
-    probability: float
-
-    @property
-    def example(self) -> Cluster:
-        return self.first.example
-
-    @property
-    def max_dims(self) -> Dimensions:
-        return Dimensions._make(map(max, self.first.max_dims, self.second.max_dims))
-
-    def sample_instance(self, rng: np.random.Generator) -> Cluster:
-        source = self.second if rng.random() < self.probability else self.first
-        return source.sample_instance(rng)
-
-
 def find_source(names: Sequence[str], n_pms: int, places_vms: bool = False) -> Source:
     """Return the source with this name, or of these files.
 
     Args:
-        names: a key of `CALIBRATIONS` or `FAMILIES`, `varied`, `mixed`, `gpus`, `gridlocked`, `t1`, a real snapshot,
-            or the paths of snapshots or of folders of them.
+        names: one of `SOURCE_NAMES`, or the paths of snapshots or of folders of them.
         n_pms: the number of machines in a synthetic cluster.
         places_vms: whether the clusters should have waiting VMs, for the `pending` objective.
 
@@ -140,8 +118,10 @@ def find_source(names: Sequence[str], n_pms: int, places_vms: bool = False) -> S
         return GeneratedSource(generate(np.random.default_rng(0)), generate)
     if name == "varied":
         return VariedSource(n_pms)
+    if name == "scheduled":
+        return ScheduledSource(n_pms)
     if name == "mixed":
-        return MixedSource(VariedSource(n_pms), find_source(["calibrated"], n_pms), CALIBRATED_SHARE)
+        return MixedSource(n_pms)
     if name in FAMILIES:
         generate = partial(family_cluster, FAMILIES[name], n_pms)
         return GeneratedSource(generate(np.random.default_rng(0)), generate)

@@ -1,4 +1,4 @@
-"""The rule `linear`: a tuned weighted sum of the features in the agent's graph.
+"""The rule `linear`: a tuned weighted sum of the features in the agent's graph, without the look-ahead's gains.
 
 It is the best rule for whole GPUs, and on the synthetic families of clusters with their usual chunks. Where it was not
 tuned, as with ByteDance's VM sizes or with chunks that take many moves, it can be far behind `look_ahead`.
@@ -10,7 +10,7 @@ from allocenv.core.solving.graph_rule import read_graph_rule
 from allocenv.core.solving.solver import Solution, SolverOptions
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.instances.families import FAMILY_SOURCE, PODS_SOURCE
-from allocenv.problems.vm.instances.sources import FixedSource, MixedSource
+from allocenv.problems.vm.instances.sources import FixedSource
 from allocenv.problems.vm.problem import VMRescheduling
 from allocenv.problems.vm.solvers.look_ahead import follow_rule
 
@@ -38,7 +38,7 @@ def is_tuned_for(problem: VMRescheduling) -> bool:
         return True
 
     source = problem.clusters
-    if isinstance(source, MixedSource) or problem.move_price > 0:
+    if problem.move_price > 0:
         return False
     clusters = source.clusters if isinstance(source, FixedSource) else [source.example]
     return all(cluster.source == TUNED_SOURCES.get(problem.objective) for cluster in clusters)
