@@ -57,7 +57,7 @@ $(DOCS_MARK): $(MARK)
 	$(INSTALL) -e '.[docs]'
 	touch $(DOCS_MARK)
 
-SMALL_CLUSTER := --set n_pms=20 --set max_moves=10
+SMALL_CLUSTER := --set source=calibrated --set n_pms=20 --set max_moves=10
 DEMO_TRAINING := $(SMALL_CLUSTER) --set train.n_eval_episodes=20 --out out/demo/runs
 DEMO_LOG := out/demo/maskable_ppo.log
 

@@ -12,7 +12,7 @@ ARRIVES = -1
 
 
 def half_moves(start, cluster, scale, slots):
-    """Return (machine, sign, remainder after it, wraps, follow-ups, gains) for each half-move that is not internal.
+    """Return (machine, sign, remainder after it, wraps, follow-ups, other room, gains) for each external half-move.
 
     A follow-up is (sign, whether it needs the room, its wraps, the step of the remainder after it).
     `slots` has the observed features of the VMs.
@@ -49,6 +49,16 @@ def half_moves(start, cluster, scale, slots):
             if is_related and not is_pointless:
                 yield other_sign, needs_room, wraps, math.ceil(round(REMAINDER_STEPS * remainder, 9))
 
+    def other_room(form, sign, free):
+        """Return the largest odd size that comes to fit into the remainder of other cells, or ceases to."""
+        after = free + sign * cluster.demand[form]
+        sizes = [0]
+        for other in forms:
+            is_apart = not set(cells_of(form)) & set(cells_of(other))
+            if is_apart and fits(other, free) != fits(other, after) and outcome(other, ARRIVES, after)[1] == 0:
+                sizes += [cluster.demand[other][cell] % scale.chunk for cell in cells_of(other)]
+        return max(sizes)
+
     found = []
     for pm in np.flatnonzero(cluster.active):
         free = cluster.capacity[:, pm] - cluster.used[:, pm]
@@ -60,5 +70,6 @@ def half_moves(start, cluster, scale, slots):
             leavers = [vm for vm in vms if sign == LEAVES and (cluster.shape_of[vm], cluster.variant_of[vm]) == form]
             gains = [max(slots[leavers, column].tolist(), default=0.0) for column in GAIN_COLUMNS]
             next_moves = sorted(follow_ups(form, sign, free, held))
-            found.append((pm, sign, round(remainder * scale.chunk), wraps, next_moves, gains))
+            room = other_room(form, sign, free)
+            found.append((pm, sign, round(remainder * scale.chunk), wraps, next_moves, room, gains))
     return sorted(found)

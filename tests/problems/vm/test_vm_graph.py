@@ -40,8 +40,9 @@ def half_moves_in(graph, chunk):
         remainder = has_size * round(chunk * (features[schema.MOVE_AFTER + schema.AMOUNT_REMAINDER] + 1.5) / 3)
         sign = features[schema.MOVE_SIGN]
         wraps = sign * features[schema.MOVE_WRAPS] / 2
+        room = round(chunk * (features[schema.MOVE_OTHER_ROOM] / 2) ** 2)
         gains = [gain / 2 for gain in features[schema.MOVE_GAINS :]]
-        found.append((graph.choices.bins[node], sign, remainder, wraps, follow_ups, gains))
+        found.append((graph.choices.bins[node], sign, remainder, wraps, follow_ups, room, gains))
     return sorted(found)
 
 
@@ -75,6 +76,12 @@ def play_and_compare(start, objective, seed, n_moves):
 @given(snapshot=snapshots(), objective=st.sampled_from(CHUNKS), seed=st.integers(0, 2**16))
 def test_the_graphs_of_a_random_episode_match_the_reference(snapshot, objective, seed):
     play_and_compare(build_cluster("test", *snapshot), objective, seed, n_moves=4)
+
+
+@pytest.mark.slow
+def test_the_graphs_of_nodes_with_many_gpus_match_the_reference():
+    for cluster in VMRescheduling("gpus", 4, "gpu:1").validation_instances(6):
+        play_and_compare(cluster, "gpu:1", seed=0, n_moves=2)
 
 
 def test_pods_can_change_their_gpu_on_a_node_without_free_cores():

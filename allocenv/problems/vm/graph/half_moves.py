@@ -48,7 +48,17 @@ from allocenv.problems.vm.graph.schema import (
     REMAINDER_STEPS,
     follow_up_label,
 )
-from allocenv.problems.vm.graph.survey import CELL_BITS, NONE, Survey, form_fits, form_of, main_resource, may_move
+from allocenv.problems.vm.graph.survey import (
+    ANY_CELL,
+    CELL_BITS,
+    NONE,
+    Survey,
+    form_fits,
+    form_of,
+    main_resource,
+    may_move,
+    narrow_candidates,
+)
 from allocenv.problems.vm.model import State
 from allocenv.problems.vm.observation import Scale
 
@@ -112,6 +122,7 @@ def add_departures(
 @kernel
 def add_arrivals(scale: Scale, state: State, survey: Survey, out: GraphWriter, row: int, pm: int) -> None:
     """Add the arrivals on the surveyed machine, after its departures."""
+    narrow_candidates(survey)
     survey.machine_arrivals[pm, 0] = survey.n_arrivals[0]
 
     for index in range(survey.n_candidates[0]):
@@ -258,8 +269,7 @@ def _add_follow_ups(scale: Scale, survey: Survey, out: GraphWriter, node: int, f
     Left out are those that would undo it, and arrivals that would break a chunk.
     """
     other_room = 0
-    for index in range(survey.n_candidates[0]):
-        other = survey.candidates[index]
+    for other in survey.affected[: _list_affected(survey, form, direction)]:
         is_same = other == form
         shares_cell = survey.cells[other] & survey.cells[form] != 0
         kind = survey.kind_node[survey.shape[other]]
@@ -286,6 +296,21 @@ def _add_follow_ups(scale: Scale, survey: Survey, out: GraphWriter, node: int, f
             add_edge(out, FOLLOW_UP, node, kind + ARRIVAL, 1.0, label)
 
     out.features[HALF_MOVE, node, MOVE_OTHER_ROOM] = 2 * (1 - 2 * direction) * math.sqrt(other_room / scale.chunk)
+
+
+@kernel
+def _list_affected(survey: Survey, form: int, direction: int) -> int:
+    """List the candidates to which a half-move might matter, and return their number. With eight GPUs, they are few."""
+    cells = survey.cells[form] | ANY_CELL
+    triggers = survey.triggers[direction]
+    candidates = survey.candidates
+    affected = survey.affected
+
+    n_affected = 0
+    for index in range(survey.n_candidates[0]):
+        affected[n_affected] = candidates[index]
+        n_affected += triggers[index] & cells != 0  # a branch would be hard to predict
+    return n_affected
 
 
 @inlined

@@ -1,8 +1,7 @@
 """What the kernels of the graph note about a cluster while they describe it.
 
 A *form* is a shape in one of its variants. Only the shapes of VMs that may move have forms. A machine's *candidates*
-are the forms that might fit once one of its VMs has left. They include all that occur in its half-moves and follow-ups,
-and are few if the machine is nearly full.
+are the forms that might fit once one of its VMs has left. They include all that occur in its half-moves and follow-ups.
 
 Axes: M VMs, N machines, K cells of a machine, R resources, S shapes, Q forms, H half-moves.
 """
@@ -16,12 +15,14 @@ from allocenv.core.arrays import allocate_arrays
 from allocenv.core.resource_state import NO_ITEM
 from allocenv.jit import by_address, inlined, kernel
 from allocenv.jit.indices import as_index
+from allocenv.problems.vm.graph.schema import ARRIVAL, DEPARTURE
 from allocenv.problems.vm.look_ahead import has_migrated
 from allocenv.problems.vm.model import Dimensions, State
 from allocenv.problems.vm.observation import Scale
 
 NONE = -1  # ends a linked list
-CELL_BITS = 63
+CELL_BITS = 62
+ANY_CELL = 1 << CELL_BITS
 MAX_MEAN_SIZE = 2.0  # chunks
 
 
@@ -57,12 +58,15 @@ class Survey(NamedTuple):
     cell_node: Annotated[IntArray, "K"]
     cell_load: Annotated[LongArray, "K"]
     cell_vms: Annotated[IntArray, "K"]
+    holds_shape: Annotated[BoolArray, "S"]
     n_held: Annotated[IntArray, "Q"]
     holder: Annotated[IntArray, "Q"]  # one of these VMs, or NONE
     max_free: Annotated[LongArray, "R"]  # the most that is free after any one departure
     n_candidates: Annotated[LongArray, "1"]
     candidates: Annotated[LongArray, "Q"]
-    has_room: Annotated[BoolArray, "Q"]  # valid only for candidates
+    triggers: Annotated[LongArray, "2 Q"]  # by direction and candidate: the cells on which a half-move can matter to it
+    affected: Annotated[LongArray, "Q"]  # the candidates that the present half-move triggers
+    has_room: Annotated[BoolArray, "Q"]  # by form, but valid only for candidates
 
     # The nodes. Those arrivals for which there is room form a linked list for each shape.
     kind_node: Annotated[IntArray, "S"]  # of its departures; that of its arrivals follows
@@ -205,6 +209,8 @@ def survey_machine(scale: Scale, state: State, survey: Survey, row: int, pm: int
     for cell in range(scale.n_cells):
         survey.cell_load[cell] = 0
         survey.cell_vms[cell] = 0
+    for shape in range(survey.holds_shape.size):
+        survey.holds_shape[shape] = False
     for form in range(survey.n_forms[0]):
         survey.n_held[form] = 0
         survey.holder[form] = NONE
@@ -213,6 +219,7 @@ def survey_machine(scale: Scale, state: State, survey: Survey, row: int, pm: int
     while vm != NO_ITEM:
         if may_move(state, row, vm):
             form = form_of(state, survey, row, vm)
+            survey.holds_shape[survey.shape[form]] = True
             survey.n_held[form] += 1
             survey.cell_load[survey.first_cell[form]] += survey.size[form]
             survey.cell_vms[survey.first_cell[form]] += survey.size[form] > 0
@@ -223,9 +230,39 @@ def survey_machine(scale: Scale, state: State, survey: Survey, row: int, pm: int
                 survey.max_free[resource] = max(survey.max_free[resource], free_after)
         vm = alloc.next_held[row, vm]
 
-    survey.n_candidates[0] = 0
+    _list_candidates(scale, survey)
+
+
+@kernel
+def _list_candidates(scale: Scale, survey: Survey) -> None:
+    n_candidates = 0
     for form in range(survey.n_forms[0]):
-        if form_fits(survey, form, survey.max_free):
-            survey.has_room[form] = form_fits(survey, form, survey.free)
-            survey.candidates[survey.n_candidates[0]] = form
-            survey.n_candidates[0] += 1
+        if not form_fits(survey, form, survey.max_free):
+            continue
+
+        cell = survey.first_cell[form]
+        is_short = survey.size[form] > max(survey.free[main_resource(scale, cell)], 0)
+        survey.has_room[form] = not is_short and form_fits(survey, form, survey.free)
+
+        # Through the host's resources, a departure from other cells can make room for the form, and an arrival can take
+        # it. The graph shows the latter only by the form's odd size.
+        may_gain_room = not is_short and not survey.has_room[form]
+        may_lose_room = survey.has_room[form] and survey.odd_size[form] > 0
+        survey.triggers[DEPARTURE, n_candidates] = ANY_CELL if may_gain_room else survey.cells[form]
+        survey.triggers[ARRIVAL, n_candidates] = ANY_CELL if may_lose_room else survey.cells[form]
+        survey.candidates[n_candidates] = form
+        n_candidates += 1
+    survey.n_candidates[0] = n_candidates
+
+
+@kernel
+def narrow_candidates(survey: Survey) -> None:
+    """Keep only the candidates that matter to arrivals: those that fit now, or whose shape is on the machine."""
+    n_kept = 0
+    for index in range(survey.n_candidates[0]):
+        form = survey.candidates[index]
+        if survey.has_room[form] or survey.holds_shape[survey.shape[form]]:
+            survey.candidates[n_kept] = form
+            survey.triggers[ARRIVAL, n_kept] = survey.triggers[ARRIVAL, index]
+            n_kept += 1
+    survey.n_candidates[0] = n_kept
