@@ -20,6 +20,7 @@ from matplotlib.figure import Figure
 from allocenv.core.reporting.charts import COLOURS, DARK
 from allocenv.evaluation.suite.anchors import stored_anchors
 from allocenv.evaluation.suite.records import Record
+from allocenv.evaluation.suite.tables import STALE
 from allocenv.evaluation.suite.task import SYNTHETIC
 from allocenv.evaluation.tables.text import markdown_grid
 from allocenv.utils.io import read_json_object, write_atomically
@@ -61,12 +62,12 @@ class Point:
 
 
 def stored_points() -> list[Point]:
-    """Return the points beyond a single budget that are not stale."""
+    """Return the points beyond a single budget, without those of a task that has changed."""
     if not RESULTS_FILE.exists():
         return []
 
     points = convert(read_json_object(RESULTS_FILE)["points"], list[Point], str(RESULTS_FILE))
-    return [point for point in points if not point.cell.changes]
+    return [point for point in points if "task" not in point.cell.changes]
 
 
 def line(algorithm: str, task: str) -> list[Point]:
@@ -80,16 +81,17 @@ def line(algorithm: str, task: str) -> list[Point]:
 
 
 def measure(folder: Path, algorithms: Sequence[str], tasks: Sequence[str], processes: int | None) -> None:
-    """Carry out the missing runs, the short ones first, and store each point as soon as it is complete."""
+    """Carry out the missing and stale runs, the short ones first, and store each point as soon as it is complete."""
     commit = provenance()["commit"]
 
     for budget, task, algorithm in product(SEEDS_BY_BUDGET, tasks, algorithms):
-        if any(point.budget == budget for point in line(algorithm, task)):
+        if any(point.budget == budget and not point.cell.changes for point in line(algorithm, task)):
             continue
 
         seeds = fresh_seeds(commit, SEEDS_BY_BUDGET[budget])
         records = run_cell(algorithm, task, seeds, out=folder / commit[:8], budget=budget, processes=processes)
-        points = [*stored_points(), Point.of(Cell.of_present(algorithm, task, commit), budget, records)]
+        points = [point for point in stored_points() if point.budget != budget or not point.cell.holds(records[0])]
+        points.append(Point.of(Cell.of_present(algorithm, task, commit), budget, records))
         write_atomically(RESULTS_FILE, json.dumps({"points": list(map(asdict, points))}, indent=1) + "\n")
 
 
@@ -100,6 +102,8 @@ def table() -> str:
 
     machines = " and ".join(sorted({point.cell.machine for point in points}))
     footer = f"The test data is synthetic. Written by `python -m benchmarks.scaling FOLDER`; {machines}."
+    if any(point.cell.changes for point in points):
+        footer += f" {STALE} marks runs on an earlier environment or config."
     return f"{markdown_grid(headers, list(map(_row, points)))}\n\n{footer}\n"
 
 
@@ -107,7 +111,7 @@ def _row(point: Point) -> list[str]:
     scores = point.scores
     spread = f"{min(scores):.2f} to {max(scores):.2f}" if len(scores) > 1 else ""
     figures = [str(point.budget), str(len(scores)), f"{np.mean(scores):.2f}", spread, f"{point.cpu_seconds / 60:.0f}"]
-    return [point.cell.task, point.cell.algorithm, *figures]
+    return [point.cell.task, point.cell.algorithm + (STALE if point.cell.changes else ""), *figures]
 
 
 def plot() -> Figure:

@@ -149,7 +149,7 @@ def test_the_table_of_the_beam_against_search_is_that_of_the_stored_results():
     assert f"<!-- beam:start -->\n{beam.table()}<!-- beam:end -->" in beam.PAGE.read_text("utf-8")
 
 
-def test_the_table_of_longer_trainings_is_that_of_the_stored_runs_that_still_hold():
+def test_the_table_of_longer_trainings_is_that_of_the_stored_runs():
     assert f"<!-- scaling:start -->\n{scaling.table()}<!-- scaling:end -->" in scaling.PAGE.read_text("utf-8")
 
 
