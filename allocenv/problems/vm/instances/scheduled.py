@@ -116,7 +116,7 @@ def _sample_sizes(n_pms: int, rng: np.random.Generator) -> tuple[Cluster, IntArr
 
 def _sample_shapes(n_nodes: int, node_chunks: float, rng: np.random.Generator) -> tuple[IntArray, Array]:
     """Return the NUMA nodes that each shape takes, and its chunks on each of them, [S] each."""
-    smallest = 2 ** np.round(np.log2(node_chunks / rng.uniform(*SMALLEST_VMS_PER_NODE)))
+    smallest = float(2 ** np.round(np.log2(node_chunks / rng.uniform(*SMALLEST_VMS_PER_NODE))))
     doubling = min(smallest, MAX_SMALLEST_VM_CHUNKS) * 2 ** np.arange(MAX_DOUBLING_SIZES)
     doubling = doubling[doubling <= node_chunks]
     halfway = 1.5 * rng.choice(doubling[1:-1], rng.choice(HALFWAY_SIZE_COUNTS), replace=False)
