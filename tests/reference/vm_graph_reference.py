@@ -5,16 +5,17 @@ from collections import Counter
 
 import numpy as np
 
-from allocenv.problems.vm.graph.schema import REMAINDER_STEPS
+from allocenv.problems.vm.graph.schema import GAIN_COLUMNS, REMAINDER_STEPS
 
 LEAVES = 1
 ARRIVES = -1
 
 
-def half_moves(start, cluster, scale):
-    """Return (machine, sign, remainder after it, its wraps, its follow-ups) for each half-move that is not internal.
+def half_moves(start, cluster, scale, slots):
+    """Return (machine, sign, remainder after it, wraps, follow-ups, other room, gains) for each external half-move.
 
     A follow-up is (sign, whether it needs the room, its wraps, the step of the remainder after it).
+    `slots` has the observed features of the VMs.
     """
     may_move = cluster.can_move & (cluster.bin_of == start.bin_of) & (cluster.variant_of == start.variant_of)
     forms = [(shape, v) for shape in set(cluster.shape_of[may_move]) for v in range(cluster.n_variants[shape])]
@@ -48,6 +49,16 @@ def half_moves(start, cluster, scale):
             if is_related and not is_pointless:
                 yield other_sign, needs_room, wraps, math.ceil(round(REMAINDER_STEPS * remainder, 9))
 
+    def other_room(form, sign, free):
+        """Return the largest odd size that comes to fit into the remainder of other cells, or ceases to."""
+        after = free + sign * cluster.demand[form]
+        sizes = [0]
+        for other in forms:
+            is_apart = not set(cells_of(form)) & set(cells_of(other))
+            if is_apart and fits(other, free) != fits(other, after) and outcome(other, ARRIVES, after)[1] == 0:
+                sizes += [cluster.demand[other][cell] % scale.chunk for cell in cells_of(other)]
+        return max(sizes)
+
     found = []
     for pm in np.flatnonzero(cluster.active):
         free = cluster.capacity[:, pm] - cluster.used[:, pm]
@@ -56,5 +67,9 @@ def half_moves(start, cluster, scale):
 
         for form, sign in [(form, LEAVES) for form in held] + [(form, ARRIVES) for form in forms if fits(form, free)]:
             remainder, wraps = outcome(form, sign, free)
-            found.append((pm, sign, round(remainder * scale.chunk), wraps, sorted(follow_ups(form, sign, free, held))))
+            leavers = [vm for vm in vms if sign == LEAVES and (cluster.shape_of[vm], cluster.variant_of[vm]) == form]
+            gains = [max(slots[leavers, column].tolist(), default=0.0) for column in GAIN_COLUMNS]
+            next_moves = sorted(follow_ups(form, sign, free, held))
+            room = other_room(form, sign, free)
+            found.append((pm, sign, round(remainder * scale.chunk), wraps, next_moves, room, gains))
     return sorted(found)

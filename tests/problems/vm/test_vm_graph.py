@@ -39,7 +39,10 @@ def half_moves_in(graph, chunk):
         has_size = features[schema.MOVE_SIZE] > -1
         remainder = has_size * round(chunk * (features[schema.MOVE_AFTER + schema.AMOUNT_REMAINDER] + 1.5) / 3)
         sign = features[schema.MOVE_SIGN]
-        found.append((graph.choices.bins[node], sign, remainder, sign * features[schema.MOVE_WRAPS] / 2, follow_ups))
+        wraps = sign * features[schema.MOVE_WRAPS] / 2
+        room = round(chunk * (features[schema.MOVE_OTHER_ROOM] / 2) ** 2)
+        gains = [gain / 2 for gain in features[schema.MOVE_GAINS :]]
+        found.append((graph.choices.bins[node], sign, remainder, wraps, follow_ups, room, gains))
     return sorted(found)
 
 
@@ -54,7 +57,8 @@ def play_and_compare(start, objective, seed, n_moves):
         decisions = graph.decisions()
         cluster = problem.snapshot(start, batch.state, 0)
         assert sorted(decisions[:, :2].tolist()) == legal_actions(batch)
-        assert half_moves_in(graph, problem.scale.chunk) == half_moves(start, cluster, problem.scale)
+        expected = half_moves(start, cluster, problem.scale, batch.observe().slots[0])
+        assert half_moves_in(graph, problem.scale.chunk) == expected
 
         vm, placement, departure, arrival = rng.choice(decisions)
         reward = batch.step([[vm, placement]]).rewards[0]
@@ -72,6 +76,12 @@ def play_and_compare(start, objective, seed, n_moves):
 @given(snapshot=snapshots(), objective=st.sampled_from(CHUNKS), seed=st.integers(0, 2**16))
 def test_the_graphs_of_a_random_episode_match_the_reference(snapshot, objective, seed):
     play_and_compare(build_cluster("test", *snapshot), objective, seed, n_moves=4)
+
+
+@pytest.mark.slow
+def test_the_graphs_of_nodes_with_many_gpus_match_the_reference():
+    for cluster in VMRescheduling("gpus", 4, "gpu:1").validation_instances(6):
+        play_and_compare(cluster, "gpu:1", seed=0, n_moves=2)
 
 
 def test_pods_can_change_their_gpu_on_a_node_without_free_cores():

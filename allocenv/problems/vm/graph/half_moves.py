@@ -22,6 +22,7 @@ from allocenv.problems.vm.graph.schema import (
     CELL_REMAINDER,
     DEPARTURE,
     FOLLOW_UP,
+    GAIN_COLUMNS,
     HALF_MOVE,
     MOVE_AFTER,
     MOVE_BEFORE,
@@ -29,6 +30,7 @@ from allocenv.problems.vm.graph.schema import (
     MOVE_EQUALS,
     MOVE_FEW_PARTNERS,
     MOVE_FEW_VMS,
+    MOVE_GAINS,
     MOVE_IS_INTERNAL,
     MOVE_IS_WIDE,
     MOVE_ODD_SIZE,
@@ -46,7 +48,17 @@ from allocenv.problems.vm.graph.schema import (
     REMAINDER_STEPS,
     follow_up_label,
 )
-from allocenv.problems.vm.graph.survey import CELL_BITS, NONE, Survey, form_fits, form_of, main_resource, may_move
+from allocenv.problems.vm.graph.survey import (
+    ANY_CELL,
+    CELL_BITS,
+    NONE,
+    Survey,
+    form_fits,
+    form_of,
+    main_resource,
+    may_move,
+    narrow_candidates,
+)
 from allocenv.problems.vm.model import State
 from allocenv.problems.vm.observation import Scale
 
@@ -70,9 +82,20 @@ def add_cells(scale: Scale, state: State, survey: Survey, out: GraphWriter, row:
 
 @kernel
 def add_departures(
-    scale: Scale, move_price: float, merges_vms: bool, state: State, survey: Survey, out: GraphWriter, row: int, pm: int
+    scale: Scale,
+    move_price: float,
+    merges_vms: bool,
+    state: State,
+    slots: FloatArray,
+    survey: Survey,
+    out: GraphWriter,
+    row: int,
+    pm: int,
 ) -> None:
-    """Add the departures from the surveyed machine. With `merges_vms`, those of one form and price share a node."""
+    """Add the departures from the surveyed machine, given the features of all VMs, [M + 1, F].
+
+    With `merges_vms`, those of one form and price share a node. Their constraints may differ; it shows the best gains.
+    """
     vm = as_index(state.alloc.first_held[row, pm])
     while vm != NO_ITEM:
         if may_move(state, row, vm):
@@ -80,22 +103,30 @@ def add_departures(
             equal = survey.holder[form]
             price = move_price * state.cost[row, vm]
 
-            if merges_vms and equal != NONE and price == move_price * state.cost[row, equal]:
+            is_merged = merges_vms and equal != NONE and price == move_price * state.cost[row, equal]
+            if is_merged:
                 survey.departure_node[vm] = survey.departure_node[equal]
             else:
                 node = _add_half_move(scale, state, survey, out, row, pm, form, vm)
                 out.features[HALF_MOVE, node, MOVE_PRICE] = min(2 * price, MAX_AMOUNT)
                 survey.departure_node[vm] = node
                 survey.holder[form] = vm
+
+            gains = out.features[HALF_MOVE, survey.departure_node[vm], MOVE_GAINS:]
+            for index, column in enumerate(GAIN_COLUMNS):
+                gain = 2 * slots[vm, column]
+                gains[index] = max(gains[index], gain) if is_merged else gain
         vm = as_index(state.alloc.next_held[row, vm])
 
 
 @kernel
 def add_arrivals(scale: Scale, state: State, survey: Survey, out: GraphWriter, row: int, pm: int) -> None:
     """Add the arrivals on the surveyed machine, after its departures."""
+    narrow_candidates(survey)
     survey.machine_arrivals[pm, 0] = survey.n_arrivals[0]
 
-    for form in range(survey.n_forms[0]):
+    for index in range(survey.n_candidates[0]):
+        form = survey.candidates[index]
         if not survey.has_room[form] and not _fits_internally(state, survey, row, pm, form):
             continue
 
@@ -238,7 +269,7 @@ def _add_follow_ups(scale: Scale, survey: Survey, out: GraphWriter, node: int, f
     Left out are those that would undo it, and arrivals that would break a chunk.
     """
     other_room = 0
-    for other in range(survey.n_forms[0]):
+    for other in survey.affected[: _list_affected(survey, form, direction)]:
         is_same = other == form
         shares_cell = survey.cells[other] & survey.cells[form] != 0
         kind = survey.kind_node[survey.shape[other]]
@@ -265,6 +296,21 @@ def _add_follow_ups(scale: Scale, survey: Survey, out: GraphWriter, node: int, f
             add_edge(out, FOLLOW_UP, node, kind + ARRIVAL, 1.0, label)
 
     out.features[HALF_MOVE, node, MOVE_OTHER_ROOM] = 2 * (1 - 2 * direction) * math.sqrt(other_room / scale.chunk)
+
+
+@kernel
+def _list_affected(survey: Survey, form: int, direction: int) -> int:
+    """List the candidates to which a half-move might matter, and return their number. With eight GPUs, they are few."""
+    cells = survey.cells[form] | ANY_CELL
+    triggers = survey.triggers[direction]
+    candidates = survey.candidates
+    affected = survey.affected
+
+    n_affected = 0
+    for index in range(survey.n_candidates[0]):
+        affected[n_affected] = candidates[index]
+        n_affected += triggers[index] & cells != 0  # a branch would be hard to predict
+    return n_affected
 
 
 @inlined

@@ -1,6 +1,7 @@
 """What the kernels of the graph note about a cluster while they describe it.
 
-A *form* is a shape in one of its variants. Only the shapes of VMs that may move have forms.
+A *form* is a shape in one of its variants. Only the shapes of VMs that may move have forms. A machine's *candidates*
+are the forms that might fit once one of its VMs has left. They include all that occur in its half-moves and follow-ups.
 
 Axes: M VMs, N machines, K cells of a machine, R resources, S shapes, Q forms, H half-moves.
 """
@@ -14,12 +15,14 @@ from allocenv.core.arrays import allocate_arrays
 from allocenv.core.resource_state import NO_ITEM
 from allocenv.jit import by_address, inlined, kernel
 from allocenv.jit.indices import as_index
+from allocenv.problems.vm.graph.schema import ARRIVAL, DEPARTURE
 from allocenv.problems.vm.look_ahead import has_migrated
 from allocenv.problems.vm.model import Dimensions, State
 from allocenv.problems.vm.observation import Scale
 
 NONE = -1  # ends a linked list
-CELL_BITS = 63
+CELL_BITS = 62
+ANY_CELL = 1 << CELL_BITS
 MAX_MEAN_SIZE = 2.0  # chunks
 
 
@@ -55,9 +58,15 @@ class Survey(NamedTuple):
     cell_node: Annotated[IntArray, "K"]
     cell_load: Annotated[LongArray, "K"]
     cell_vms: Annotated[IntArray, "K"]
+    holds_shape: Annotated[BoolArray, "S"]
     n_held: Annotated[IntArray, "Q"]
     holder: Annotated[IntArray, "Q"]  # one of these VMs, or NONE
-    has_room: Annotated[BoolArray, "Q"]
+    max_free: Annotated[LongArray, "R"]  # the most that is free after any one departure
+    n_candidates: Annotated[LongArray, "1"]
+    candidates: Annotated[LongArray, "Q"]
+    triggers: Annotated[LongArray, "2 Q"]  # by direction and candidate: the cells on which a half-move can matter to it
+    affected: Annotated[LongArray, "Q"]  # the candidates that the present half-move triggers
+    has_room: Annotated[BoolArray, "Q"]  # by form, but valid only for candidates
 
     # The nodes. Those arrivals for which there is room form a linked list for each shape.
     kind_node: Annotated[IntArray, "S"]  # of its departures; that of its arrivals follows
@@ -130,9 +139,10 @@ def survey_cluster(scale: Scale, state: State, survey: Survey, row: int) -> None
             for variant in range(alloc.n_variants[row, shape]):
                 _add_form(scale, survey, shape, variant, alloc.demand[row, shape, variant])
 
-    survey.mean_size[0] = min(_mean_demand(state, survey, row, scale.resource) / scale.chunk, MAX_MEAN_SIZE)
+    n_cells = _count_cells(scale, state, row)
+    survey.mean_size[0] = min(_mean_demand(state, survey, row, scale.resource, n_cells) / scale.chunk, MAX_MEAN_SIZE)
     for resource in range(survey.per_chunk.size):
-        survey.per_chunk[resource] = _mean_demand(state, survey, row, resource) / survey.mean_size[0]
+        survey.per_chunk[resource] = _mean_demand(state, survey, row, resource, n_cells) / survey.mean_size[0]
     for cell in range(scale.n_cells):
         survey.per_chunk[main_resource(scale, cell)] = 0.0
 
@@ -166,14 +176,24 @@ def _add_form(scale: Scale, survey: Survey, shape: int, variant: int, demand: In
 
 
 @kernel
-def _mean_demand(state: State, survey: Survey, row: int, resource: int) -> float:
-    """Return the mean demand of the VMs that could take any of the resource; 1 if there are none."""
+def _count_cells(scale: Scale, state: State, row: int) -> int:
+    """Return the number of cells of the cluster's largest machine. The arrays may have room for more."""
+    for cell in range(scale.n_cells - 1, 0, -1):
+        for pm in range(state.alloc.n_bins[row]):
+            if state.alloc.capacity[row, main_resource(scale, cell), pm] > 0:
+                return cell + 1
+    return 1
+
+
+@kernel
+def _mean_demand(state: State, survey: Survey, row: int, resource: int, n_cells: int) -> float:
+    """Return the mean demand of the VMs that could take any of the resource on `n_cells` cells; 1 if there are none."""
     total = 0.0
     n_vms = 0
     for form in range(survey.n_forms[0]):
         shape = survey.shape[form]
         demand = state.alloc.demand[row, shape, survey.variant[form], resource]
-        if demand > 0:
+        if demand > 0 and survey.last_cell[form] < n_cells:
             total += survey.n_of_shape[shape] * np.float64(demand)
             n_vms += survey.n_of_shape[shape]
     return total / n_vms if n_vms else 1.0
@@ -181,23 +201,68 @@ def _mean_demand(state: State, survey: Survey, row: int, resource: int) -> float
 
 @kernel
 def survey_machine(scale: Scale, state: State, survey: Survey, row: int, pm: int) -> None:
-    """Note what a machine has free, which forms fit, and which it holds."""
+    """Note what a machine has free, which forms it holds, and its candidates."""
     alloc = state.alloc
     for resource in range(survey.free.size):
         survey.free[resource] = alloc.capacity[row, resource, pm] - alloc.used[row, resource, pm]
+        survey.max_free[resource] = survey.free[resource]
     for cell in range(scale.n_cells):
         survey.cell_load[cell] = 0
         survey.cell_vms[cell] = 0
+    for shape in range(survey.holds_shape.size):
+        survey.holds_shape[shape] = False
     for form in range(survey.n_forms[0]):
         survey.n_held[form] = 0
         survey.holder[form] = NONE
-        survey.has_room[form] = form_fits(survey, form, survey.free)
 
     vm = alloc.first_held[row, pm]
     while vm != NO_ITEM:
         if may_move(state, row, vm):
             form = form_of(state, survey, row, vm)
+            survey.holds_shape[survey.shape[form]] = True
             survey.n_held[form] += 1
             survey.cell_load[survey.first_cell[form]] += survey.size[form]
             survey.cell_vms[survey.first_cell[form]] += survey.size[form] > 0
+
+            for index in range(survey.n_resources[form]):
+                resource = survey.resources[form, index]
+                free_after = max(survey.free[resource], 0) + survey.amounts[form, index]
+                survey.max_free[resource] = max(survey.max_free[resource], free_after)
         vm = alloc.next_held[row, vm]
+
+    _list_candidates(scale, survey)
+
+
+@kernel
+def _list_candidates(scale: Scale, survey: Survey) -> None:
+    n_candidates = 0
+    for form in range(survey.n_forms[0]):
+        if not form_fits(survey, form, survey.max_free):
+            continue
+
+        cell = survey.first_cell[form]
+        is_short = survey.size[form] > max(survey.free[main_resource(scale, cell)], 0)
+        survey.has_room[form] = not is_short and form_fits(survey, form, survey.free)
+
+        # Through the host's resources, a departure from other cells can make room for the form, and an arrival can take
+        # it. The graph shows the latter only by the form's odd size.
+        may_gain_room = not is_short and not survey.has_room[form]
+        may_lose_room = survey.has_room[form] and survey.odd_size[form] > 0
+        survey.triggers[DEPARTURE, n_candidates] = ANY_CELL if may_gain_room else survey.cells[form]
+        survey.triggers[ARRIVAL, n_candidates] = ANY_CELL if may_lose_room else survey.cells[form]
+        survey.candidates[n_candidates] = form
+        n_candidates += 1
+    survey.n_candidates[0] = n_candidates
+
+
+@kernel
+def narrow_candidates(survey: Survey) -> None:
+    """Keep only the candidates that matter to arrivals: those that fit now, or whose shape is on the machine."""
+    n_kept = 0
+    for index in range(survey.n_candidates[0]):
+        form = survey.candidates[index]
+        if survey.has_room[form] or survey.holds_shape[survey.shape[form]]:
+            survey.candidates[n_kept] = form
+            survey.triggers[ARRIVAL, n_kept] = survey.triggers[ARRIVAL, index]
+            n_kept += 1
+    survey.n_candidates[0] = n_kept
