@@ -1,6 +1,6 @@
 """The graph of a problem that writes none: a node for each slot, each bin and each legal pair of the two.
 
-A pair hears from its slot and its bin, and each of these from the best of its pairs. A pair also repeats their
+A pair gets messages from its slot and its bin, and each of these aggregates its pairs. A pair also repeats their
 features, so that the network's linear shortcut can express any weighted rule.
 """
 

@@ -7,6 +7,8 @@ from allocenv.core.reporting.comparison import Picture
 from allocenv.core.reporting.rows import Column, Row
 from allocenv.core.types import Instance, State
 
+BEST_KNOWN = "best_known"  # a published result of this name counts as an entry of `Report.best_known`
+
 
 class Baselines(NamedTuple):
     """The names of the methods that an evaluation shows by default. It skips those that do not suit the parameters."""

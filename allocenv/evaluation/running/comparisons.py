@@ -38,8 +38,8 @@ def progress_listener(show_progress: ShowProgress, n_rows: int, label: Objective
     counter = itertools.count(1)
 
     def show_row(row: Row) -> None:
-        objective = label.natural(row.objective)
-        show_progress(f"{row.instance}: {row.method} {objective:.4f} in {row.wall:.2f} s", next(counter) / n_rows)
+        outcome = f"{label.natural(row.objective):.4f}" if row.legal else "has no valid plan"
+        show_progress(f"{row.instance}: {row.method} {outcome} in {row.wall:.2f} s", next(counter) / n_rows)
 
     return show_row
 

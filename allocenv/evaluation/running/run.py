@@ -10,6 +10,7 @@ import numpy as np
 
 from allocenv.agents.engines.options import EngineOptions
 from allocenv.core.reporting.comparison import Picture
+from allocenv.core.reporting.report import BEST_KNOWN
 from allocenv.core.reporting.rows import Row, methods_of
 from allocenv.core.reporting.score import ObjectiveLabel
 from allocenv.evaluation.analysis.summary import validate_reference
@@ -78,6 +79,9 @@ def run_evaluation(
     best_known = {
         label: objective.natural(float(value)) for label, value in report.best_known.items() if label in instance_hashes
     }
+    for label, instance in setting.instances:
+        if BEST_KNOWN in report.published(instance):
+            best_known[label] = report.published(instance)[BEST_KNOWN]
     if report.best_known and not best_known and "source" in setting.params:
         notes.insert(0, f"No gaps: `best_known` has none of these names, such as {setting.instances[0][0]}.")
 

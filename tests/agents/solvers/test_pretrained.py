@@ -53,8 +53,8 @@ def test_a_model_card_names_a_command_that_trains_its_agent(name):
 def test_a_model_card_lists_its_outside_data_or_says_that_it_has_none(name):
     _, card = read_exported(weights_file(name))
 
-    assert card.get("outside_data") != []  # as the export leaves it
-    for entry in card.get("outside_data", []):
+    assert card["outside_data"]  # the export leaves it empty
+    for entry in card["outside_data"]:
         assert entry.keys() == {"data", "result", "command"}
         assert bool(entry["command"]) == (entry["data"] != "none")
 

@@ -69,9 +69,10 @@ def test_the_rule_is_within_two_percent_of_the_best_known_schedules_of_the_aircr
     projects = json.loads(decompress(data_file(FILE).read_bytes()))
     best_known = {project["name"]: project["best_known_relaxed"] for project in projects}
 
-    rows = allocenv.evaluate("missions", instances="aircraft", against="critical_path").rows
-    gaps = [row.objective / best_known[row.instance] - 1 for row in rows]
+    results = allocenv.evaluate("missions", instances="aircraft", against="critical_path")
+    gaps = [row.objective / best_known[row.instance] - 1 for row in results.rows]
 
+    assert results.to_pandas().gap["critical_path"] == pytest.approx(np.mean(gaps))
     assert len(gaps) == 18
     assert min(gaps) >= 0
     assert np.mean(gaps) < 0.02

@@ -12,6 +12,7 @@ import zlib
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
+from allocenv.core.reporting.report import BEST_KNOWN
 from allocenv.problems.missions.instance import MissionInstance
 from allocenv.problems.missions.routing.model import Routing
 from allocenv.utils.errors import InputError
@@ -56,7 +57,7 @@ def as_mission(project: Mapping[str, Any]) -> MissionInstance:
         return_home=False,
         objective="makespan",
     )
-    return MissionInstance(routing, project["name"], published={"best_known": float(project["best_known_relaxed"])})
+    return MissionInstance(routing, project["name"], published={BEST_KNOWN: float(project["best_known_relaxed"])})
 
 
 def _skills(n_people: int, certificates: Sequence[str]) -> list[int]:
