@@ -329,7 +329,7 @@ def benchmark(
         out: the folder for the runs, the tables, the plots, and `scores.npz` for rliable.
         resume: whether to keep the finished runs of these algorithms. If False, they are run again.
         processes: the number of parallel runs on this machine; on Linux, one for each usable core by default. It does
-            not change the scores.
+            not change the scores. A closure or a notebook's function stays in this process by default.
         engine: `"local"` or `"ray"`.
         address: the Ray cluster's address; by default one is started on this machine.
 

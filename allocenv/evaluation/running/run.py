@@ -85,6 +85,9 @@ def run_evaluation(
     if report.best_known and not best_known and "source" in setting.params:
         notes.insert(0, f"No gaps: `best_known` has none of these names, such as {setting.instances[0][0]}.")
 
+    if job.searches:  # first, so that a terminal has room for it
+        search_rows = " and ".join(search_row("NAME", search) for search in job.searches)
+        notes.insert(0, f"The search in {search_rows} helps an untrained agent too.")
     naive, rules = job.scale_rows()
     results = Results(
         problem=setting.problem_name,
@@ -205,10 +208,7 @@ def _draw_best_plan(results: Results, runner: MethodRunner, animate: bool) -> li
 
 def _agent_notes(job: EvaluationJob, methods: Mapping[str, Method]) -> list[str]:
     """Return the notes that explain the agents' searches, and the times of agents that play in batches."""
-    notes = [
-        f"{search_row('NAME', search)} {AGENT_SEARCHES[search]}. That is search, and helps an untrained agent too."
-        for search in job.searches
-    ]
+    notes = [f"{search_row('NAME', search)} {AGENT_SEARCHES[search]}." for search in job.searches]
     for search, size in job.searches.items():
         if size is not None:
             notes.append(f"The {search} search has {size} plans, and no time limit.")

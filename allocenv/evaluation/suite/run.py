@@ -79,6 +79,9 @@ def run_suite(
     if not waiting:
         return
 
+    if engine == EngineOptions() and _may_keep_state(job):
+        engine = EngineOptions(processes=1)
+
     n_runs = len(waiting)
     log(f"Runs to do: {n_runs}. Each trains and then tests. The first on a problem also compiles its environment.")
     with progress_bar(console) as show_progress, engine.pool(job, n_tasks=n_runs) as pool:
@@ -93,6 +96,12 @@ def run_suite(
 
             if waiting:
                 show_progress(_describe(waiting[0]), 1 - len(waiting) / n_runs)
+
+
+def _may_keep_state(job: SuiteJob) -> bool:
+    """Return whether an algorithm is a closure or the like. In a worker, its effects would be lost."""
+    task = next(iter(job.tasks.values()))
+    return any(algorithm.is_trained_here and algorithm.key(task) is None for algorithm in job.algorithms.values())
 
 
 def _with_names(sources: object) -> list[tuple[str, object]]:
