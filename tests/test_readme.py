@@ -35,6 +35,7 @@ SAMPLE_OPTIONS = {
     "task-instances-teams": "--limit 1 --against linear_cma,tuned_patience,greedy",
     "task-preassign": "--limit 1 --against preassign,greedy --reference greedy",
     "task-preassign-sizes": "--limit 1 --against preassign,greedy --reference greedy",
+    "missions-aircraft": "--limit 2 --against critical_path,linear,two_stage",
     "missions-dcmrta": "--limit 1 --against two_stage,linear,earliest_start,published_rl_lf",
     "missions-heteromrta": "--limit 1 --against two_stage,linear,earliest_start,published_ctas_d",
     "missions-technicians": "--limit 1 --against two_stage,linear,hardest_first",
