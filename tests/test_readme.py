@@ -51,6 +51,7 @@ TABLES_OF_REAL_DATA = (
     "vm-instances",
     "storage-real",
     "storage-real-migration",
+    "missions-aircraft",
     "missions-dcmrta",
     "missions-heteromrta",
     "budget-boinf",
