@@ -52,3 +52,11 @@ def test_the_page_has_the_results_of_the_rules_on_brandimarte():
     for name in RULES:
         (line,) = (line for line in lines if line.startswith(f"| `{name}` |"))
         assert line.endswith(f"| {table.objective[name]:.1f} | {100 * table.gap[name]:.1f} % |")
+
+
+@pytest.mark.parametrize("line", ["1 1 0 5", "1 1 3 5", "2 1 1 0 1 2 5", "2 1 1 5", "1 1 1", "2 0 1 2 5"])
+def test_a_job_that_could_not_be_finished_is_refused(line, tmp_path):
+    (tmp_path / "shop.fjs").write_text(f"1 2\n{line}\n")
+
+    with pytest.raises(allocenv.UserError, match=r"shop\.fjs: job 1"):
+        JobShop().read_instance(tmp_path / "shop.fjs")

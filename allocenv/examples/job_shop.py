@@ -114,9 +114,12 @@ class JobShop(allocenv.EpisodeProblem):
         for job, words in enumerate(jobs):
             numbers = map(int, words)
             for operation in range(next(numbers)):
-                for _ in range(next(numbers)):
-                    machine = next(numbers) - 1
-                    times[job, operation, machine] = next(numbers)
+                options = [(next(numbers, 0), next(numbers, 0)) for _ in range(next(numbers, 0))]
+                if not options or not all(1 <= machine <= times.shape[2] and time > 0 for machine, time in options):
+                    expected = f"machines from 1 to {header[1]}, each with a positive time; found {options}"
+                    raise allocenv.UserError(f"{path}: job {job + 1}, operation {operation + 1}: expected {expected}.")
+                for machine, time in options:
+                    times[job, operation, machine - 1] = time
         return times
 
     def draw(self, shop, axes):
