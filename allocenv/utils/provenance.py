@@ -18,10 +18,10 @@ from allocenv.utils.hashing import checksum, fingerprint
 from allocenv.utils.shell import command_line
 from allocenv.utils.source_files import (
     LIBRARY,
-    LIBRARY_FOLDERS,
     SourceFile,
     files_fingerprint,
     imported_files,
+    library_folders,
     top_level,
 )
 
@@ -61,8 +61,7 @@ def code_fingerprint() -> str:
     """Return a hash of all our code that a command can reach, of our weights, and of the numerical packages."""
     modules = _library_files()
     weights = {}
-    for package in LIBRARY_FOLDERS:
-        folder = modules[package].path.parent
+    for package, folder in library_folders().items():
         for file in folder.rglob("*.safetensors"):
             card = file.with_suffix(".json")
             name = ".".join([package, *file.relative_to(folder).parts])

@@ -17,7 +17,6 @@ from allocenv.utils.hashing import fingerprint
 from allocenv.utils.source_code import scan
 
 LIBRARY = "allocenv"
-LIBRARY_FOLDERS = (LIBRARY, "allocenv.agents")  # these packages lie side by side in a checkout
 
 
 class SourceFile(NamedTuple):
@@ -118,6 +117,13 @@ def top_level(name: str) -> str:
     return name.partition(".")[0]
 
 
+def library_folders() -> dict[str, Path]:
+    """Return the folders of our two packages, which lie side by side in a checkout."""
+    # In an editable installation, `allocenv.__path__` is any folder of that name beside the script, such as a cache.
+    agents = f"{LIBRARY}.agents"
+    return {LIBRARY: Path(__file__).parents[1], agents: Path(import_module(agents).__path__[0])}
+
+
 @cache
 def _is_installed(location: str) -> bool:
     return any(map(Path(location).resolve().is_relative_to, _installation_folders()))
@@ -165,8 +171,7 @@ def _path_of(name: str) -> Path | None:
 def _library_paths() -> dict[str, Path]:
     """Return the file of each of our modules. Python's finders would ask the disk about thousands of names."""
     paths = {}
-    for package in LIBRARY_FOLDERS:
-        folder = Path(import_module(package).__path__[0])
+    for package, folder in library_folders().items():
         for file in folder.rglob("*.py"):
             name = ".".join([package, *file.relative_to(folder).with_suffix("").parts])
             paths[name.removesuffix(".__init__")] = file
