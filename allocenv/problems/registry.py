@@ -63,7 +63,7 @@ REGISTRY = {
     "missions": BuiltInProblem(
         class_path="allocenv.problems.missions.problem:Missions",
         spec_path="allocenv.problems.missions.spec:SPEC",
-        env_name="MissionScheduling-v2",
+        env_name="MissionScheduling-v3",
         summary="Choose the next task of a mission, and the team that travels there.",
     ),
     "budget": BuiltInProblem(

@@ -46,8 +46,8 @@ def fleet_of(state: State, row: int) -> Fleet:
 def default_team(state: State, row: int, task: int) -> float:
     """Write the default team of a ready task to `scratch.is_member`, and return its start.
 
-    It is the team that can start first, unless an alternative costs less in start, travel and price together. With
-    deadlines, it never starts later than necessary, because the delay tends to cost other tasks.
+    It is the team that can start first, unless an alternative costs less in start, travel and price together. In a
+    working day, it never starts later than necessary, because the delay tends to cost other tasks.
     """
     layout = layout_of(state, row)
     fleet = fleet_of(state, row)
@@ -62,7 +62,7 @@ def default_team(state: State, row: int, task: int) -> float:
             continue
 
         start = build_team(layout, fleet, task, *weights)
-        is_late = state.mission.has_deadlines[row] and start > first_start
+        is_late = state.mission.is_working_day[row] and start > first_start
         cost = np.inf if is_late else _cost(state, row, task, start)
         if cost < best_cost:
             best_cost = cost

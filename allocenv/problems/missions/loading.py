@@ -6,13 +6,15 @@ from allocenv.core import Array, LongArray
 from allocenv.core.arrays import copy_padded
 from allocenv.core.resource_state import ResourceState
 from allocenv.jit import kernel
+from allocenv.problems.missions.deadlines import is_working_day, last_starts, tasks_at_risk
 from allocenv.problems.missions.routing.data import objective_weights
 from allocenv.problems.missions.routing.dispatch import make_layout
 from allocenv.problems.missions.routing.model import NO_TASK, TOLERANCE, Routing, topological_order
 from allocenv.problems.missions.state import MIN_SHORTLISTED, MissionArrays, State, shortlist_length
 
 TIME_UNIT = 0.5  # as a fraction of the mean time per task, which is its work plus its mean travel time
-REWARD_UNIT = 0.4  # in units of time, for missions without deadlines
+REWARD_UNIT = 0.4  # in units of time, for missions in which no task is at risk
+RISKY_REWARD_UNIT = 4.0  # and for those in which a few are
 
 # In a good schedule, a member travels and waits for about this fraction of the mean travel time to the task. Without it
 # in the forecast, putting off the tasks of large teams would look like a gain.
@@ -40,12 +42,11 @@ def load_mission(state: State, row: int, routing: Routing) -> None:
     mission.travel_weight[row] = weights.travel_weight
     mission.has_prices[row] = layout.price.any()
     has_deadlines = np.isfinite(layout.latest_start).any()
-    mission.has_deadlines[row] = has_deadlines
-    mission.n_shortlisted[row] = shortlist_length(routing.n_tasks) if has_deadlines else MIN_SHORTLISTED
     mission.has_bound[row] = not has_deadlines and _has_straight_routes(place_xy, routing.travel_times.copy())
 
-    _load_scales(mission, row, routing)
     _load_tables(mission, row, routing)
+    _load_deadlines(mission, row, routing)
+    _load_scales(mission, row, routing)
     _load_resources(state.alloc, row, routing)
 
 
@@ -62,6 +63,17 @@ def day_length(routing: Routing) -> float:
     return float(last_release + time_per_entity + longest_round_trip) or 1.0
 
 
+def _load_deadlines(mission: MissionArrays, row: int, routing: Routing) -> None:
+    n_tasks = routing.n_tasks
+    last_start = last_starts(routing, mission.latest_start[row, : routing.n_entities, :n_tasks])
+    order = mission.tasks_in_order[row, :n_tasks].tolist()
+
+    copy_padded(mission.last_start[row], last_start)
+    copy_padded(mission.is_at_risk[row], tasks_at_risk(routing, last_start, order))
+    mission.is_working_day[row] = is_working_day(last_start)
+    mission.n_shortlisted[row] = shortlist_length(n_tasks) if mission.is_working_day[row] else MIN_SHORTLISTED
+
+
 def _load_scales(mission: MissionArrays, row: int, routing: Routing) -> None:
     unit = TIME_UNIT * (float((routing.duration + routing.mean_travel_to).mean()) or 1.0)
     mission.time_unit[row] = unit
@@ -71,8 +83,10 @@ def _load_scales(mission: MissionArrays, row: int, routing: Routing) -> None:
 
     # A lost task costs a whole day, and the total travel is not shared among the entities. Without a larger unit, such
     # missions would dominate a mixed training batch.
-    has_large_costs = mission.has_deadlines[row] or routing.objective == "travel"
-    mission.reward_unit[row] = mission.day_length[row] if has_large_costs else REWARD_UNIT * unit
+    if mission.is_working_day[row] or routing.objective == "travel":
+        mission.reward_unit[row] = mission.day_length[row]
+    else:
+        mission.reward_unit[row] = (RISKY_REWARD_UNIT if mission.is_at_risk[row].any() else REWARD_UNIT) * unit
 
 
 def _load_tables(mission: MissionArrays, row: int, routing: Routing) -> None:

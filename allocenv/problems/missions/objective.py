@@ -50,7 +50,7 @@ def _combine(state: State, row: int, makespan: float, travel_home: float, lost_v
 
 
 @kernel
-def earliest_return(state: State, row: int, task: int) -> float:
+def _earliest_return(state: State, row: int, task: int) -> float:
     """Return the earliest time at which a team could be home from an open task."""
     time: float = state.tasks.start[row, task] + state.mission.duration[row, task] + state.mission.way_home[row, task]
     return time
@@ -61,7 +61,7 @@ def earliest_makespan(state: State, row: int) -> float:
     """Return the makespan if every open task could have its earliest team."""
     makespan, _ = end_of_day(state, row)
     for task in state.tasks.open[row, : state.tasks.n_open[row]]:
-        makespan = max(makespan, earliest_return(state, row, task))
+        makespan = max(makespan, _earliest_return(state, row, task))
     return makespan
 
 

@@ -2,7 +2,8 @@
 
 The candidates of all ready tasks compete for a shortlist, on which little idle time and an early start count. A task
 on that list is offered with its default team, and then with its shortlisted ones. So the number of offers is bounded,
-however large the mission.
+however large the mission. Two ready tasks are offered whatever their rank, since putting them off may be ruinous: that
+with the longest tail, and that which a deadline needs first.
 """
 
 import numpy as np
@@ -38,6 +39,7 @@ def update_offers(state: State, row: int) -> None:
         if status in (READY, BLOCKED):
             tasks.open[row, tasks.n_open[row]] = task
             tasks.n_open[row] += 1
+    _pass_backwards(state, row)
 
     state.offers.length[row] = 0
     for position in range(_write_shortlist(state, row)):
@@ -46,6 +48,7 @@ def update_offers(state: State, row: int) -> None:
             _offer_default_team(state, row, task)
         if state.offers.n_of_task[row, task] < N_TEAMS:
             _offer_candidate(state, row, task, state.scratch.listed_candidate[row, position])
+    _offer_critical_tasks(state, row)
 
 
 @inlined
@@ -79,6 +82,50 @@ def _update_task(state: State, row: int, task: int) -> int:
 
     tasks.start[row, task] = state.candidates.start[row, task, 0]
     return BLOCKED if is_blocked else READY
+
+
+@kernel
+def _pass_backwards(state: State, row: int) -> None:
+    """Write `time_after` and `late_start` of the open tasks, by the backward pass of the critical path method."""
+    mission = state.mission
+    open_tasks = state.tasks.open[row, : state.tasks.n_open[row]]
+    duration = mission.duration[row]
+    time_after = state.tasks.time_after[row]
+    late_start = state.tasks.late_start[row]
+
+    for task in open_tasks:
+        time_after[task] = mission.way_home[row, task]
+        late_start[task] = mission.last_start[row, task]
+
+    for task in open_tasks[::-1]:
+        for predecessor in mission.predecessors[row, task]:
+            if predecessor == NO_TASK:
+                break
+            time_after[predecessor] = max(time_after[predecessor], duration[task] + time_after[task])
+            late_start[predecessor] = min(late_start[predecessor], late_start[task] - duration[predecessor])
+
+
+@kernel
+def _offer_critical_tasks(state: State, row: int) -> None:
+    """Offer the ready task with the longest tail, and that with the earliest late start."""
+    longest = as_index(NO_TASK)
+    longest_tail = -np.inf
+    most_urgent = as_index(NO_TASK)
+    first_late_start = np.inf
+
+    for task in state.tasks.open[row, : state.tasks.n_open[row]]:
+        if state.tasks.status[row, task] != READY:
+            continue
+        if state.mission.tail[row, task] > longest_tail:
+            longest = as_index(task)
+            longest_tail = state.mission.tail[row, task]
+        if state.tasks.late_start[row, task] < first_late_start:
+            most_urgent = as_index(task)
+            first_late_start = state.tasks.late_start[row, task]
+
+    for critical_task in (longest, most_urgent):
+        if critical_task != NO_TASK and state.offers.n_of_task[row, critical_task] == 0:
+            _offer_default_team(state, row, critical_task)
 
 
 @kernel
@@ -117,9 +164,12 @@ def _insert(state: State, row: int, length: int, key: float, task: int, candidat
     keys = state.scratch.listed_key[row]
     tasks = state.scratch.listed_task[row]
     candidates = state.scratch.listed_candidate[row]
+    tails = state.mission.tail[row]  # at a single site, many keys are equal
 
     position = length
-    while position > 0 and key < keys[position - 1]:
+    while position > 0 and key <= keys[position - 1]:
+        if key == keys[position - 1] and tails[task] <= tails[tasks[position - 1]]:
+            break
         keys[position] = keys[position - 1]
         tasks[position] = tasks[position - 1]
         candidates[position] = candidates[position - 1]

@@ -76,8 +76,8 @@ def item_rewards(state: State, out: FloatArray, lo: int, hi: int) -> None:
 
 @kernel
 def stake(state: State, row: int, task: int) -> float:
-    """Return the reward for losing an open task; 0 in a mission without deadlines."""
-    if not state.mission.has_deadlines[row]:
+    """Return the reward for losing an open task; 0 unless it is at risk."""
+    if not state.mission.is_at_risk[row, task]:
         return 0.0
     reward: float = (_likely_cost(state, row, task) - _penalty(state, row, task)) / state.mission.reward_unit[row]
     return reward

@@ -82,13 +82,17 @@ class MissionArrays(NamedTuple):
     tasks_by_yield: Annotated[Indices, "B T"]  # the most value per time first
     tasks_by_distance: Annotated[Indices, "B T T"]  # from each task, the nearest first
 
+    # See `deadlines.py`
+    last_start: Annotated[Array, "B T"]
+    is_at_risk: Annotated[BoolArray, "B T"]
+    is_working_day: Annotated[BoolArray, "B"]
+
     # Scales; see `loading.py`
     time_weight: Annotated[Array, "B"]  # converts the planner's objective TIME into ours
     day_length: Annotated[Array, "B"]  # the objective's price for an `unserved_penalty` of 1
     mean_travel: Annotated[Array, "B"]  # from a place to a task; never 0
     time_unit: Annotated[Array, "B"]  # the time that is observed as 1
     reward_unit: Annotated[Array, "B"]  # the change of the objective that is worth a reward of 1
-    has_deadlines: Annotated[BoolArray, "B"]
     has_prices: Annotated[BoolArray, "B"]
     has_bound: Annotated[BoolArray, "B"]  # no open task can be lost, and no detour saves time
 
@@ -143,6 +147,8 @@ class Tasks(NamedTuple):
     n_open: Annotated[LongArray, "B"]
     open: Annotated[Indices, "B T"]  # predecessors first
     release: Annotated[Array, "B T"]  # when its window is open and its predecessors have ended
+    time_after: Annotated[Array, "B T"]  # the least time from its end until its open successors' teams are home
+    late_start: Annotated[Array, "B T"]  # a later start costs it or an open successor; inf unless one is pressed
     ready_at: Annotated[Array, "B T M"]  # when a crew could start it; inf if the crew is too late or of no use
     start: Annotated[Array, "B T"]  # the earliest one of an open task, the real one of a served task, or else inf
     total_distance: Annotated[Array, "B T"]  # the sum of the finite travel times to the tasks that are not served
@@ -261,7 +267,7 @@ class State(NamedTuple):
 
 
 def shortlist_length(n_tasks: int) -> int:
-    """Return the number of candidates to offer with deadlines. A task that is never offered in time would be lost."""
+    """Return the number of candidates to offer in a working day, where a task that is offered late is lost."""
     return min(max(n_tasks // TASKS_PER_SHORTLISTED, MIN_SHORTLISTED), MAX_SHORTLISTED)
 
 
@@ -277,7 +283,7 @@ def empty_state(n_rows: int, shape: Shape, schema: GraphSchema) -> State:
 
     axes = {"B": n_rows, "T": shape.tasks, "M": shape.entities, "K": shape.skills, "A": shape.predecessors}
     axes |= {"C": MAX_CANDIDATES, "V": N_TEAMS, "E": MAX_EDGES, "L": shortlist_length(shape.tasks)}
-    axes |= {"O": 2 * axes["L"]}  # each candidate may bring its task's default team along
+    axes |= {"O": 2 * axes["L"] + 2}  # each candidate may bring a default team along, and two tasks always come
     axes |= {f"{node_type}_columns": len(features) for node_type, features in schema.nodes.items()}
     axes |= {"context_columns": len(schema.context)}
     return State(

@@ -1,4 +1,4 @@
-"""Random missions: two kinds that follow published benchmarks, and a working day of technicians.
+"""Random missions: two kinds that follow published benchmarks, a working day of technicians, and projects.
 
 Each generator takes a random number generator and the numbers of entities and tasks.
 """
@@ -11,6 +11,7 @@ import numpy as np
 from allocenv.core import Array, LongArray
 from allocenv.core.instances.size_ranges import Range, sample_size
 from allocenv.problems.missions.instance import MissionInstance, Shape, largest_shape
+from allocenv.problems.missions.instances.projects import MAX_PREDECESSORS, MAX_SKILLS, project
 from allocenv.problems.missions.routing.model import Precedence, Routing
 
 # The benchmarks, in the unit square. Their speed is the default of `Routing.create`.
@@ -143,6 +144,7 @@ KINDS = {
     "dcmrta": Kind(dcmrta, entities=(20, 20), tasks=(50, 50), skills=1),
     "heteromrta": Kind(heteromrta, entities=(15, 15), tasks=(20, 20), skills=N_SPECIES),
     "technicians": Kind(technicians, entities=(6, 14), tasks=(15, 45), skills=N_TRADES, predecessors=1),
+    "projects": Kind(project, entities=(5, 20), tasks=(15, 50), skills=MAX_SKILLS, predecessors=MAX_PREDECESSORS),
 }
 
 #: The kinds of mission in each preset. They are equally likely.

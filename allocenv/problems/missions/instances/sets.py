@@ -8,7 +8,7 @@ from allocenv.problems.missions.instances.generators import MissionGenerator
 from allocenv.problems.missions.readers.aircraft import AIRCRAFT_SETS, aircraft_missions
 from allocenv.problems.missions.readers.benchmarks import BENCHMARK_FILES, benchmark_missions
 
-VERSION = 2  # incremented whenever the contents of a set change
+VERSION = 3  # incremented whenever the contents of a set change
 
 # Training episodes are seeded with [seed, row], both small numbers, so they never draw these missions.
 HELD_OUT_SEED = 930_000

@@ -1,7 +1,7 @@
 """What an offer means for the other open tasks: which its members could serve next, and which it harms.
 
-With deadlines, it harms a task by taking away entities that could have served it in time. Without, it harms a task by
-pushing it towards the end of the mission. `features.harm` holds the degree, for the graph's edges.
+In a working day, it harms a task by taking away entities that could have served it in time. Otherwise, it does so by
+pushing it towards the end of the mission or a deadline. `features.harm` holds the degree, for the graph's edges.
 """
 
 import numpy as np
@@ -95,15 +95,21 @@ def describe_delays(state: State, row: int, offer: int, members: Indices, way_ho
     due_time = state.outlook.due_time[row]
     margin = MARGIN * mission.time_unit[row]
     worst_lateness = in_units(state, row, offer_end(state, row, offer) + way_home - due_time)
+    _describe_threat(state, row, offer, state.offers.task[row, offer], state.offers.start[row, offer])
 
     for position, task in enumerate(state.tasks.open[row, : state.tasks.n_open[row]]):
         harm[position] = 0.0
-        due_start = due_time - mission.duration[row, task] - mission.way_home[row, task]
-        if next_starts[task] <= due_start - margin or not _competes(state, row, offer, members, task):
+        late_start = state.tasks.late_start[row, task]
+        due_start = min(due_time - mission.duration[row, task] - state.tasks.time_after[row, task], late_start)
+        is_safe = next_starts[task] <= due_start - margin and late_start == np.inf
+        if is_safe or not _competes(state, row, offer, members, task):
             continue
 
+        start = _delayed_start(state, row, offer, task)
+        _describe_threat(state, row, offer, task, start)
+
         lateness_before = in_units(state, row, state.tasks.start[row, task] - due_start)
-        lateness = in_units(state, row, _delayed_start(state, row, offer, task) - due_start)
+        lateness = in_units(state, row, start - due_start)
         pressure = max(lateness + MARGIN, 0.0) ** 2 - max(lateness_before + MARGIN, 0.0) ** 2
 
         worst_lateness = max(worst_lateness, lateness)
@@ -112,6 +118,18 @@ def describe_delays(state: State, row: int, offer: int, members: Indices, way_ho
         features[columns.TEAM_PRESSURE] += pressure * mission.team_size[row, task] / 3.0
 
     features[columns.LATENESS] = 5.0 * max(worst_lateness, 0.0)
+
+
+@inlined
+def _describe_threat(state: State, row: int, offer: int, task: int, start: float) -> None:
+    """Add the share of a task's time until its late start that the offer takes away, by letting it start at `start`."""
+    delay = start - state.tasks.start[row, task]
+    slack = state.tasks.late_start[row, task] - state.tasks.start[row, task]
+    if delay > 0.0 and slack < np.inf:
+        value = state.mission.unserved_penalty[row, task]
+        features = state.features.offers[row, offer]
+        features[columns.LOST_VALUE] += value * (delay > slack)
+        features[columns.THREATENED_VALUE] += value * (delay / slack if delay < slack else 1.0) / 2.0
 
 
 @inlined
@@ -125,7 +143,7 @@ def _competes(state: State, row: int, offer: int, members: Indices, task: int) -
 
 @inlined
 def _delayed_start(state: State, row: int, offer: int, task: int) -> float:
-    """Return when a task could start once the offer has been taken, in a mission without deadlines.
+    """Return when a task could start once the offer has been taken, if no deadline or shift were in the way.
 
     That is at the latest when the offer's members arrive, since all who could have served it are then back.
     """

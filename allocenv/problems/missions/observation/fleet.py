@@ -48,7 +48,7 @@ def describe_crew(state: State, row: int, crew: int) -> None:
     features[columns.CREW_WAY_HOME] = in_units(state, row, way_home)
     features[columns.CREW_RETURN] = in_units(state, row, free_at + way_home - outlook.expected_end[row]) / 2.0
     features[columns.COMPANIONS] = n_companions / 2.0
-    if mission.has_deadlines[row]:
+    if mission.is_working_day[row]:
         _describe_load(state, row, crew)
 
 
@@ -80,7 +80,7 @@ def describe_mission(state: State, row: int) -> None:
     least_valuable = mission.tasks_by_value[row, mission.n_tasks[row] - 1]
 
     context[columns.TRAVEL_SCALE] = in_units(state, row, mission.mean_travel[row])
-    context[columns.HAS_DEADLINES] = mission.has_deadlines[row]
+    context[columns.IS_WORKING_DAY] = mission.is_working_day[row]
     context[columns.TRAVEL_WEIGHT] = min(mission.travel_weight[row] * mission.n_entities[row], 1.0)
     context[columns.END_WEIGHT] = mission.time_weight[row] * mission.time_unit[row] / mission.reward_unit[row]
     context[columns.LOWEST_URGENCY] = mission.urgency[row, least_valuable]
@@ -147,6 +147,6 @@ def _describe_fleet(state: State, row: int) -> None:
     context[columns.HEAVIEST_LOAD] = heaviest_load
     context[columns.MEAN_TIME_LEFT] = in_units(state, row, time_left / n_entities) / 4.0
     context[columns.FREE_SPREAD] = in_units(state, row, spread / n_entities)
-    if state.mission.has_deadlines[row]:
+    if state.mission.is_working_day[row]:
         demand = n_entities * (outlook.expected_end[row] - outlook.now[row])
         context[columns.FLEET_LOAD] = 2.0 * demand / (state.mission.time_unit[row] + time_left)

@@ -22,7 +22,7 @@ def describe_offer(state: State, row: int, offer: int) -> None:
     """Write the features of an offer. Those of the tasks and crews must have been written."""
     n_crews = list_member_crews(state, row, offer)
     members = state.scratch.team[row, :n_crews]
-    way_home = 0.0
+    way_home = state.tasks.time_after[row, state.offers.task[row, offer]]
     for crew in members:
         entity = state.crews.entity[row, crew]
         way_home = max(way_home, state.mission.return_time[row, entity, state.offers.task[row, offer]])
@@ -33,7 +33,7 @@ def describe_offer(state: State, row: int, offer: int) -> None:
     _describe_others(state, row, offer)
 
     describe_next_tasks(state, row, offer, members)
-    if state.mission.has_deadlines[row]:
+    if state.mission.is_working_day[row]:
         describe_losses(state, row, offer, members)
     else:
         describe_delays(state, row, offer, members, way_home)
@@ -66,7 +66,7 @@ def _describe_costs(state: State, row: int, offer: int, members: Indices) -> Non
 
     travel = 0.0
     price = 0.0
-    latest_start = np.inf
+    latest_start = max(state.tasks.late_start[row, task], offers.start[row, offer])
     for crew in members:
         entity = state.crews.entity[row, crew]
         travel += offers.n_taken[row, offer, crew] * mission.travel[row, state.crews.place[row, crew], task]

@@ -2,15 +2,17 @@
 
 - *Now* is the mean time at which the entities are free.
 - The *expected end* is when the fleet would finish if it shared the open tasks evenly. Each skill has one too.
+  Nobody works during an absence. But in a working day, whose tasks may not fit, the shifts' ends are ignored.
 - The *due time* is a likely makespan: the last expected end plus a journey home, or the earliest makespan if later.
-- With deadlines, a crew's *time left* lasts until the latest end of a task that it can serve. Each task's work is
+- In a working day, a crew's *time left* lasts until the latest end of a task that it can serve. Each task's work is
   spread over those who can serve it, in proportion to their time left. A crew's *load* is the fraction that this fills.
-  Without deadlines, both are 0.
+  In other missions, both are 0.
 """
 
 import numpy as np
 
 from allocenv.jit import inlined, kernel
+from allocenv.jit.indices import as_index
 from allocenv.problems.missions.objective import earliest_makespan
 from allocenv.problems.missions.routing.model import NO_TASK
 from allocenv.problems.missions.state import SERVED, State, is_open
@@ -18,6 +20,7 @@ from allocenv.problems.missions.state import SERVED, State, is_open
 LIKELY_WAY_HOME = 0.6  # as a fraction of the mean travel time
 MIN_ROOM = 1e-3  # in units of time; keeps a load finite
 WORST_USE = 3.0  # the idle time, in units, of a crew without an offer
+ANY_SKILL = -1
 
 
 @kernel
@@ -28,7 +31,7 @@ def update_outlook(state: State, row: int) -> None:
     _update_chains(state, row)
     _update_uses(state, row)
 
-    if state.mission.has_deadlines[row]:
+    if state.mission.is_working_day[row]:
         for task in state.mission.tasks_by_yield[row, : state.mission.n_tasks[row]]:
             if is_open(state, row, task):
                 _spread_work(state, row, task)
@@ -38,11 +41,6 @@ def update_outlook(state: State, row: int) -> None:
 def _update_ends(state: State, row: int) -> None:
     mission = state.mission
     outlook = state.outlook
-    n_entities = mission.n_entities[row]
-
-    busy_time = 0.0
-    for entity in range(n_entities):
-        busy_time += state.schedule.free_at[row, entity]
 
     demand = 0.0
     first_start = np.inf
@@ -50,9 +48,9 @@ def _update_ends(state: State, row: int) -> None:
         demand += mission.team_size[row, task] * mission.likely_time[row, task]
         first_start = min(first_start, state.tasks.start[row, task])
 
-    outlook.now[row] = busy_time / n_entities
+    outlook.now[row] = _end_of_work(state, row, as_index(ANY_SKILL), 0.0)
     outlook.first_start[row] = first_start
-    outlook.expected_end[row] = (busy_time + demand) / n_entities
+    outlook.expected_end[row] = _end_of_work(state, row, as_index(ANY_SKILL), demand)
     outlook.earliest_makespan[row] = earliest_makespan(state, row)
 
     last_end = outlook.expected_end[row]
@@ -65,16 +63,36 @@ def _update_ends(state: State, row: int) -> None:
 @kernel
 def _skill_end(state: State, row: int, skill: int) -> float:
     """Return when the entities with a skill would finish if they shared its work evenly; 0 if there are none."""
-    mission = state.mission
-    supply = 0
-    total_time = 0.0
-    for entity in range(mission.n_entities[row]):
-        supply += mission.ability[row, entity, skill]
-        total_time += mission.ability[row, entity, skill] * state.schedule.free_at[row, entity]
-
+    demand = 0.0
     for task in state.tasks.open[row, : state.tasks.n_open[row]]:
-        total_time += mission.need[row, task, skill] * mission.likely_time[row, task]
-    return total_time / max(supply, 1)
+        demand += state.mission.need[row, task, skill] * state.mission.likely_time[row, task]
+    return _end_of_work(state, row, skill, demand)
+
+
+@kernel
+def _end_of_work(state: State, row: int, skill: int, demand: float) -> float:
+    """Return by when the shifts of the entities with a skill add up to their time spent so far, plus `demand`."""
+    mission = state.mission
+    time = 0.0
+
+    while True:  # from one change of shifts to the next
+        supply = 0
+        remaining = demand
+        next_change = np.inf
+        for entity in range(mission.n_entities[row]):
+            units = 1 if skill == ANY_SKILL else mission.ability[row, entity, skill]
+            start = 0.0 if mission.is_working_day[row] else mission.shift[row, entity, 0]
+            end = np.inf if mission.is_working_day[row] else mission.shift[row, entity, 1]
+            remaining += units * (state.schedule.free_at[row, entity] - min(max(time, start), end))
+            if units > 0 and time < end:
+                supply += units * (start <= time)
+                next_change = min(next_change, start if time < start else end)
+
+        if supply > 0 and time + remaining / supply <= next_change:
+            return time + remaining / supply
+        if next_change == np.inf:
+            return time
+        time = next_change
 
 
 @kernel
@@ -83,7 +101,7 @@ def _update_options(state: State, row: int) -> None:
     mission = state.mission
     crews = state.crews
     outlook = state.outlook
-    longest_time_left = mission.day_length[row] if mission.has_deadlines[row] else 0.0
+    longest_time_left = mission.day_length[row] if mission.is_working_day[row] else 0.0
 
     for crew in range(crews.length[row]):
         outlook.time_left[row, crew] = 0.0
@@ -109,7 +127,7 @@ def _update_options(state: State, row: int) -> None:
             outlook.spare[row, task, skill] = spare
             least_spare = min(least_spare, spare)
 
-        outlook.slack[row, task] = slack
+        outlook.slack[row, task] = min(slack, state.tasks.late_start[row, task] - state.tasks.start[row, task])
         outlook.least_spare[row, task] = least_spare
         outlook.prior_load[row, task] = 0.0
 

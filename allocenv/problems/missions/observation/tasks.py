@@ -3,7 +3,6 @@
 import numpy as np
 
 from allocenv.jit import inlined, kernel
-from allocenv.problems.missions.objective import earliest_return
 from allocenv.problems.missions.observation import columns
 from allocenv.problems.missions.observation.scales import (
     FAR,
@@ -52,7 +51,7 @@ def _describe_times(state: State, row: int, task: int) -> None:
     outlook = state.outlook
     features = state.features.tasks[row, task]
     starts_in = state.tasks.start[row, task] - outlook.now[row]
-    home_at = earliest_return(state, row, task)
+    home_at = state.tasks.start[row, task] + state.mission.duration[row, task] + state.tasks.time_after[row, task]
 
     least_idle_time = np.inf
     for candidate in range(state.candidates.length[row, task]):
@@ -64,11 +63,11 @@ def _describe_times(state: State, row: int, task: int) -> None:
 
     features[columns.EARLIEST_START] = in_units(state, row, starts_in) / 2.0
     features[columns.LEAST_IDLE_TIME] = 2.0 * in_units(state, row, least_idle_time)
-    features[columns.SHORTEST_WAY_HOME] = in_units(state, row, state.mission.way_home[row, task])
+    features[columns.TIME_AFTER] = in_units(state, row, state.tasks.time_after[row, task])
     features[columns.EARLIEST_RETURN] = in_units(state, row, home_at - outlook.expected_end[row]) / 2.0
     features[columns.CRITICALITY] = 2.0 * np.exp(in_units(state, row, home_at - outlook.due_time[row]))
     features[columns.SKILL_END] = in_units(state, row, skill_end - outlook.expected_end[row])
-    if state.mission.has_deadlines[row]:
+    if state.tasks.late_start[row, task] < np.inf:
         features[columns.TIGHTNESS] = tightness(state, row, outlook.slack[row, task])
         features[columns.LATEST_START] = in_units(state, row, starts_in + outlook.slack[row, task]) / 4.0
 

@@ -12,6 +12,7 @@ from allocenv.core.solving.graph_rule import read_graph_rule
 from allocenv.core.solving.rollout import policy_spec
 from allocenv.core.solving.solver import Solution, SolverOptions, SolverSpec
 from allocenv.problems.missions.instance import MissionInstance
+from allocenv.problems.missions.instances.generators import KINDS
 from allocenv.problems.missions.loading import day_length, time_weight
 from allocenv.problems.missions.problem import Missions
 from allocenv.problems.missions.routing.annealing import anneal
@@ -21,9 +22,7 @@ from allocenv.problems.missions.solvers.first_schedule import best_rule_schedule
 from allocenv.problems.missions.solvers.priority import CRITICAL_PATH, EARLIEST_START, HARDEST_FIRST
 
 #: The weights of `linear`, by the preset on which they were tuned.
-LINEAR_WEIGHTS = {
-    preset: Path(__file__).with_name(f"{preset}.safetensors") for preset in ("dcmrta", "heteromrta", "technicians")
-}
+LINEAR_WEIGHTS = {preset: Path(__file__).with_name(f"{preset}.safetensors") for preset in KINDS}
 
 
 def solvers_for(problem: Missions) -> dict[str, SolverSpec]:
@@ -40,7 +39,14 @@ def solvers_for(problem: Missions) -> dict[str, SolverSpec]:
 def linear(batch: Batch[Missions]) -> IntArray:
     """Return the actions [B, 2] of the `GraphRule` that was tuned on the preset most like each row's mission."""
     mission = batch.state.mission
-    presets = np.select([mission.has_deadlines, mission.n_skills > 1], ["technicians", "heteromrta"], "dcmrta")
+    has_chains = (mission.tail > mission.duration).any(axis=1)
+    has_one_site = ~mission.travel[:, 0].any(axis=1)
+    conditions = {
+        "technicians": mission.is_working_day,
+        "projects": has_chains | has_one_site | mission.is_at_risk.any(axis=1),
+        "heteromrta": mission.n_skills > 1,
+    }
+    presets = np.select(list(conditions.values()), list(conditions), "dcmrta")
 
     actions = np.zeros((batch.n, 2), np.int32)
     for preset in set(presets):
