@@ -174,7 +174,6 @@ def test_a_change_that_the_graph_network_cannot_follow_is_refused(overrides, mes
         ("train vm --set objective=empty", "none for the objective empty. Train vm/vmr2l"),
         ("train vm --set objective=pending", "none for the objective pending. Train vm/vmr2l"),
         ("train vm --set objective=fill", "vm/vmr2l"),
-        ("train vm --set observation=plain", "none with observation=plain. Train vm/vmr2l"),
         ("train vm --set agent_params.optimizer=adam", "or {} for none"),
         ("train vm --init vm_vmr2l", "weights of the same agent, network"),
         ("evaluate vm --agent vm_two_stage --set objective=empty --limit 1", "vm_two_stage: the agent reads a graph"),

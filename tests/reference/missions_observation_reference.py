@@ -25,8 +25,14 @@ class Observer(Prospects):
         self.team_time = {task: twin.team_size(task) * twin.likely_times[task] for task in self.open}
         self.able_for = {task: self.able(task) for task in self.open}
 
-        self.now = fmean(map(twin.free_at, twin.entities))
-        self.end = self.now + sum(self.team_time.values()) / len(twin.entities)
+        demand = sum(self.routing.need[task] * twin.likely_times[task] for task in self.open)
+        self.skill_ends = {
+            skill: self.end_of_work(units, demand[skill])
+            for skill, units in enumerate(self.routing.ability.T)
+            if units.any()
+        }
+        self.now = self.end_of_work(np.ones(len(twin.entities)), 0)
+        self.end = self.end_of_work(np.ones(len(twin.entities)), sum(self.team_time.values()))
         self.earliest_makespan = max(twin.makespan(), *map(self.earliest_return, self.open))
         last_end = max(self.end, self.skill_end(self.routing.ability.sum(axis=0)))
         self.due = max(self.earliest_makespan, last_end + 0.6 * twin.mean_travel)
@@ -63,23 +69,38 @@ class Observer(Prospects):
             self.routing.return_times[self.routing.ability[:, skill] > 0, task].min() for skill in self.skills(task)
         )
 
+    def time_after(self, task):
+        chains = [self.work[later] + self.time_after(later) for later in self.successors(task)]
+        return max([self.shortest_way_home(task), *chains])
+
+    def way_home(self, task, team):
+        return max(self.time_after(task), *(self.twin.way_home(each, task) for each in team.members))
+
     def earliest_return(self, task):
-        return self.start[task] + self.work[task] + self.shortest_way_home(task)
+        return self.start[task] + self.work[task] + self.time_after(task)
+
+    def end_of_work(self, units, demand):
+        """Return when the entities, weighted by their units, have been present for their time so far and the demand."""
+        shifts = np.tile([0, np.inf], (len(units), 1)) if self.twin.is_working_day else self.routing.shift
+        free_at = np.array([self.twin.free_at(entity) for entity in self.twin.entities])
+
+        low, high = shifts[units > 0].min(), min(shifts[units > 0].max(), 1e6)
+        for _ in range(60):
+            middle = (low + high) / 2
+            is_enough = units @ (np.clip(middle, *shifts.T) - free_at) >= demand
+            low, high = (low, middle) if is_enough else (middle, high)
+        return high
 
     def skill_end(self, amounts):
         """Return the last expected end among the skills with a positive amount."""
-        busy = sum(self.routing.ability[entity] * self.twin.free_at(entity) for entity in self.twin.entities)
-        demand = sum(self.routing.need[task] * self.twin.likely_times[task] for task in self.open)
-        return max((busy + demand)[amounts > 0] / self.routing.ability.sum(axis=0)[amounts > 0], default=0)
+        return max((self.skill_ends[skill] for skill in np.flatnonzero(amounts)), default=0)
 
     def spare(self, task):
         return (self.routing.ability[self.able_for[task]].sum(axis=0) - self.routing.need[task])[self.skills(task)]
 
     def slack(self, task):
-        return max(self.twin.latest_start(entity, task) - self.ready_at(entity, task) for entity in self.able_for[task])
-
-    def successors(self, task):
-        return [second for first, second in self.routing.precedences if first == task and second in self.open]
+        slack = max(self.twin.latest_start(each, task) - self.ready_at(each, task) for each in self.able_for[task])
+        return min(slack, self.late_start(task) - self.start[task])
 
     def chain_value(self, task):
         later_values = [min(self.chain_value(later), len(self.twin.tasks)) for later in self.successors(task)]
@@ -116,13 +137,13 @@ class Observer(Prospects):
         ends = [
             twin.latest_start(entity, task) + self.work[task] for task in self.open if entity in self.able_for[task]
         ]
-        return min(max(ends) - twin.free_at(entity), twin.day) if ends and twin.has_deadlines else 0.0
+        return min(max(ends) - twin.free_at(entity), twin.day) if ends and twin.is_working_day else 0.0
 
     def _load_shares(self, task):
         ability = self.routing.ability * np.isin(self.twin.entities, self.able_for[task])[:, None]
         room = 1e-3 * self.twin.unit + self.time_left @ ability
         shares = (ability > 0) * self.routing.need[task] * self.twin.likely_times[task] / room
-        return shares.max(axis=1) * self.twin.has_deadlines
+        return shares.max(axis=1) * self.twin.is_working_day
 
     # Tasks, crews and the context
 
@@ -149,7 +170,7 @@ class Observer(Prospects):
             twin.is_blocked(task),
             units(self.start[task] - self.now) / 2,
             2 * units(min(map(self.idle_time, self.candidates[task]))),
-            units(self.shortest_way_home(task)),
+            units(self.time_after(task)),
             units(self.earliest_return(task) - self.end) / 2,
             2 * math.exp(units(self.earliest_return(task) - self.due)),
             units(self.skill_end(self.routing.need[task]) - self.end),
@@ -159,8 +180,8 @@ class Observer(Prospects):
             2 * units(sum(filter(math.isfinite, distances)) / max(len(distances), 1)),
             sum(twin.team_size(other) * self.task_nearness(legs[other]) for other in legs) / 5,
             sum(self.nearness(entity, task) for entity in able) / size,
-            self.tightness(self.slack(task)),
-            twin.has_deadlines * units(self.start[task] + self.slack(task) - self.now) / 4,
+            (self.late_start(task) < math.inf) * self.tightness(self.slack(task)),
+            (self.late_start(task) < math.inf) * units(self.start[task] + self.slack(task) - self.now) / 4,
             2 / (1 + min(self.spare(task))),
             2 * self.work_shares(task) @ prior_load,
             2 * self.load[able].mean(),
@@ -180,14 +201,14 @@ class Observer(Prospects):
         entity = crew[0]
         free_at = twin.free_at(entity)
         way_home = twin.ways_home().get(entity, 0)
-        tasks = [task for task in self.open if twin.has_deadlines and entity in self.able_for[task]]
+        tasks = [task for task in self.open if twin.is_working_day and entity in self.able_for[task]]
         others = set(twin.entities) - set(crew) if twin.routes[entity] else ()
 
         return [
             len(crew) / 2,
             self.units(free_at - self.now),
             self.units(self.time_left[entity]) / 4,
-            twin.has_deadlines * self.units(self.routing.shift_end[entity] - self.now) / 4,
+            twin.is_working_day * self.units(self.routing.shift_end[entity] - self.now) / 4,
             np.count_nonzero(self.routing.ability[entity]) - 1,
             self.units(self.skill_end(self.routing.ability[entity]) - self.end),
             2 * self.load[entity],
@@ -225,13 +246,13 @@ class Observer(Prospects):
             2 * max(2 - n_rounds, 0),
             3 * max(1 - n_rounds, 0),
             fmean(twin.penalty[task] for task in self.open),
-            twin.has_deadlines * 2 * sum(self.team_time.values()) / (twin.unit + self.time_left.sum()),
+            twin.is_working_day * 2 * sum(self.team_time.values()) / (twin.unit + self.time_left.sum()),
             self.load.max(),
             units(self.time_left.mean()) / 4,
             units(sum(twin.ways_home().values()) / n_entities),
             units(fmean(abs(twin.free_at(entity) - self.now) for entity in twin.entities)),
             units(twin.mean_travel),
-            twin.has_deadlines,
+            twin.is_working_day,
             min(twin.travel_weight * n_entities, 1),
             twin.time_weight * twin.unit / twin.reward_unit,
             min(twin.urgency),
@@ -245,7 +266,7 @@ class Observer(Prospects):
 
     def removed_shares(self, task, team):
         shares = {}
-        for other, start in self.next_starts(task, team).items() if self.twin.has_deadlines else ():
+        for other, start in self.next_starts(task, team).items() if self.twin.is_working_day else ():
             removed = [
                 each for each in team.members & set(self.able_for[other]) if start > self.twin.latest_start(each, other)
             ]
@@ -255,19 +276,26 @@ class Observer(Prospects):
         return shares
 
     def delays(self, task, team):
-        """Return the lateness of the other tasks afterwards, and the increase in their pressure."""
-        lateness = {}
-        pressure = {}
-        for other, members_arrive in () if self.twin.has_deadlines else self.next_starts(task, team).items():
+        """Return how much later each task can start; nothing in a working day."""
+        delays = {} if self.twin.is_working_day else {task: team.start - self.start[task]}
+        for other, members_arrive in () if self.twin.is_working_day else self.next_starts(task, team).items():
             times = {
                 each: members_arrive if each in team.members else self.ready_at(each, other)
                 for each in self.able_for[other]
             }
             queue = sorted(times, key=times.get)
             last = next(each for n, each in enumerate(queue, 1) if not self.twin.lacking_skills(queue[:n], other))
+            delays[other] = max(times[last] - self.start[other], 0)
+        return delays
 
-            before = self.earliest_return(other) - self.due
-            lateness[other] = self.units(before + max(times[last] - self.start[other], 0))
+    def lateness(self, task, team):
+        """Return the lateness of the other tasks afterwards, and the increase in their pressure."""
+        delays = self.delays(task, team)
+        lateness = {}
+        pressure = {}
+        for other in set(delays) - {task}:
+            before = max(self.earliest_return(other) - self.due, self.start[other] - self.late_start(other))
+            lateness[other] = self.units(before + delays[other])
             pressure[other] = max(lateness[other] + 1, 0) ** 2 - max(self.units(before) + 1, 0) ** 2
         return lateness, pressure
 
@@ -283,7 +311,7 @@ class Observer(Prospects):
             next_tasks[other] = fraction * self.task_nearness(starts[other] - end) / 2
 
         harm = {other: share / 2 for other, share in self.removed_shares(task, team).items()}
-        harm |= {other: min(pressure, 1) for other, pressure in self.delays(task, team)[1].items()}
+        harm |= {other: min(pressure, 1) for other, pressure in self.lateness(task, team)[1].items()}
         return {
             "own_task": {task: 1},
             "next_tasks": next_tasks,
@@ -299,7 +327,8 @@ class Observer(Prospects):
         end = team.start + self.work[task]
         travel = fmean(twin.leg(each, task) for each in team.members)
         idle_time = units(self.idle_time(team))
-        way_home = max(twin.way_home(each, task) for each in team.members)
+        way_home = self.way_home(task, team)
+        latest_start = min(self.late_start(task), *(twin.latest_start(each, task) for each in team.members))
 
         return [
             units(team.start - min(self.start.values())),
@@ -315,7 +344,7 @@ class Observer(Prospects):
             units(end + way_home - self.end) / 2,
             3 * max(units(end + way_home - max(self.end, self.earliest_makespan)), 0),
             2 * math.exp(units(self.earliest_return(task) - self.due)),
-            self.tightness(min(twin.latest_start(each, task) for each in team.members) - team.start),
+            self.tightness(max(latest_start - team.start, 0)),
             2 * twin.penalty[task] / (0.1 + size * (units(self.work[task]) + idle_time)),
             50 * twin.time_weight * twin.price[list(team.members)].sum() / twin.reward_unit,
             30 * twin.time_weight * twin.travel_weight * size * travel / twin.reward_unit,
@@ -355,16 +384,20 @@ class Observer(Prospects):
             for each in team.members
         }
         shares = self.removed_shares(task, team)
-        lateness, pressure = self.delays(task, team)
-        own_lateness = self.units(end + max(twin.way_home(each, task) for each in team.members) - self.due)
+        threats = [(self.chain_value(other), share) for other, share in shares.items()]
+        for other, delay in self.delays(task, team).items():
+            if self.late_start(other) < math.inf:
+                threats.append((twin.penalty[other], min(delay / (self.late_start(other) - self.start[other]), 1)))
+        lateness, pressure = self.lateness(task, team)
+        own_lateness = self.units(end + self.way_home(task, team) - self.due)
 
         return [
             2 * fmean(self.units(min(gaps[each], default=self._left_after(each, end))) for each in team.members),
             2 * fmean(1 / (1 + len(gaps[each])) for each in team.members),
-            sum(self.chain_value(other) for other in shares if shares[other] == 1),
-            sum(self.chain_value(other) * shares[other] for other in shares) / 2,
+            sum(value for value, share in threats if share == 1),
+            sum(value * share for value, share in threats) / 2,
             sum(self.per_time(self.chain_value(other), other) * shares[other] ** 2 for other in shares),
-            0 if twin.has_deadlines else 5 * max(0, own_lateness, *lateness.values()),
+            0 if twin.is_working_day else 5 * max(0, own_lateness, *lateness.values()),
             sum(pressure.values()),
             sum(pressure[other] * twin.team_size(other) for other in pressure) / 3,
         ]

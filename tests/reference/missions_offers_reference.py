@@ -35,6 +35,13 @@ class Prospects:
         """Return the entities that could take part in the task."""
         return [each for each in self.twin.entities if self.twin.can_start(each, task, self.ready_at(each, task))]
 
+    def successors(self, task):
+        return [second for first, second in self.twin.routing.precedences if first == task and second in self.open]
+
+    def late_start(self, task):
+        late_end = min(map(self.late_start, self.successors(task)), default=math.inf)
+        return min(self.twin.last_start[task], late_end - self.twin.routing.duration[task])
+
     def idle_time(self, team):
         total = 0.0
         for entity in team.members:  # `sum` rounds differently since Python 3.12, which would break ties otherwise
@@ -100,18 +107,24 @@ class Prospects:
         twin = self.twin
         handicap = (5.0 if len(self.open) <= 16 else 0.2) * twin.unit
         entries = []
-        for task in (task for task in self.open if not twin.is_blocked(task)):
+        ready = [task for task in self.open if not twin.is_blocked(task)]
+        for task in ready:
             keys = [self.idle_time(team) + 0.8 * team.start for team in self.candidates[task]]
             for index, team in enumerate(self.candidates[task]):
                 key = min(keys) if index == keys.index(min(keys)) else 2 * keys[index] - min(keys) + handicap
                 entries.append((key, task, Team(frozenset(team.members), team.start)))
 
-        length = min(max(len(twin.tasks) // 3, 20), 100) if twin.has_deadlines else 20
+        length = min(max(len(twin.tasks) // 3, 20), 100) if twin.is_working_day else 20
         offers = {}
-        for _, task, team in sorted(entries, key=lambda entry: entry[0])[:length]:
+        for _, task, team in sorted(entries, key=lambda entry: (entry[0], -twin.tail(entry[1])))[:length]:
             teams = offers.setdefault(task, [twin.default_team(task)])
             if team not in teams and len(teams) < 6:
                 teams.append(team)
+
+        longest = sorted(ready, key=twin.tail, reverse=True)
+        most_urgent = sorted((task for task in ready if self.late_start(task) < math.inf), key=self.late_start)
+        for task in longest[:1] + most_urgent[:1]:
+            offers.setdefault(task, [twin.default_team(task)])
         return offers
 
 

@@ -41,9 +41,38 @@ class Twin:
 
         self.travel_weight = {"finish": 0.5, "travel": 1e5, "makespan": 0.0}[routing.objective] / routing.n_entities
         self.time_weight = 1 / self.travel_weight if routing.objective == "travel" else 1.0
-        limits = [self.latest_start(entity, task) for entity in self.entities for task in self.tasks]
-        self.has_deadlines = any(math.isfinite(limit) for limit in limits)
-        self.reward_unit = self.day if self.has_deadlines or routing.objective == "travel" else self.task_time / 5
+
+        distant = 2 * self._likely_length(task_times)
+        self.last_start = [self._last_start(task, distant) for task in self.tasks]
+        self.is_working_day = mean(map(math.isfinite, self.last_start)) > 0.5
+        self.reward_unit = self.task_time * (2 if any(map(self.is_at_risk, self.tasks)) else 0.2)
+        if self.is_working_day or routing.objective == "travel":
+            self.reward_unit = self.day
+
+    # Deadlines
+
+    def is_at_risk(self, task):
+        return self.last_start[task] < math.inf or any(map(self.is_at_risk, self.predecessors(task)))
+
+    def _likely_length(self, task_times):
+        routing = self.routing
+        first = min(routing.shift_start)
+        ends = [
+            max(first, routing.earliest_start[task]) + self.tail(task) + 2 * (task_times[task] - routing.duration[task])
+            for task in self.tasks
+        ]
+        on_duty = [(routing.shift_start <= time) & (time < routing.shift_end) for time in routing.shift_start]
+        for ability, need in zip(routing.ability.T, routing.need.T, strict=True):
+            ends.append(first + need @ task_times / max(1, *(ability[present].sum() for present in on_duty)))
+        return max(ends)
+
+    def _last_start(self, task, distant):
+        useful = [entity for entity in self.entities if self.routing.ability[entity] @ self.routing.need[task]]
+        limits = {entity: self.latest_start(entity, task) for entity in useful}
+        staying = [entity for entity in useful if limits[entity] + self.routing.duration[task] >= distant]
+        if not self.lacking_skills(staying, task):
+            return math.inf
+        return max(filter(math.isfinite, (limits[each] for each in useful if each not in staying)), default=math.inf)
 
     # Times
 
@@ -61,6 +90,9 @@ class Twin:
 
     def predecessors(self, task):
         return [first for first, second in self.routing.precedences if second == task]
+
+    def tail(self, task):
+        return self.routing.tails[task]  # which has a test of its own
 
     def ready_at(self, entity, task):
         ends = [self.ends.get(first, math.inf) for first in self.predecessors(task)]
@@ -119,7 +151,7 @@ class Twin:
 
     def default_team(self, task):
         teams = [team for weights in TEAM_WEIGHTS if (team := self.build_team(task, *weights))]
-        latest_start = teams[0].start if self.has_deadlines else math.inf
+        latest_start = teams[0].start if self.is_working_day else math.inf
         return min((team for team in teams if team.start <= latest_start), key=lambda team: self.team_cost(task, team))
 
     def team_cost(self, task, team):

@@ -99,7 +99,6 @@ def test_the_graph_is_built_once_for_a_decision():
     ("make", "problem", "params", "message"),
     [
         (allocenv.make_sb3, "vm", {}, "only from arrays"),
-        (allocenv.make, "vm", {"observation": "plain"}, "has none with observation=plain"),
         (allocenv.make, "vm", {"objective": "empty"}, "has none for the objective empty"),
     ],
 )
@@ -118,3 +117,9 @@ def test_a_space_with_a_graph_can_be_sampled(name):
 
         assert first in space
         assert space.sample()["graph"] == first["graph"] != space.sample()["graph"]
+
+
+def test_the_plain_vm_observation_gets_only_the_derived_graph():
+    problem = allocenv.make_problem("vm", observation="plain", n_pms=4)
+
+    assert observed_schema(problem) == derived_schema(problem)

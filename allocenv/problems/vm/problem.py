@@ -258,12 +258,11 @@ class VMRescheduling(Problem[Episode, Cluster]):
 
     @property
     def graph_schema(self) -> GraphSchema | None:
-        return None if self.no_graph_condition else SCHEMA
+        # Our graph would do the arithmetic that the plain observation leaves to the agent, which gets the derived one.
+        return None if self.no_graph_condition or self.observation != FULL else SCHEMA
 
     @property
     def no_graph_condition(self) -> str:
-        if self.observation != FULL:  # it would do the arithmetic that the plain observation leaves to the agent
-            return f"with observation={self.observation}"
         if self.places_vms or not interpreted(counts_one_chunk_size)(self.rules):
             return f"for the objective {self.objective}"
         return ""

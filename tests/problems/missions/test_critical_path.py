@@ -1,4 +1,4 @@
-"""The rules and the search know the critical path, on made-up projects and on real ones."""
+"""The offers, the rules and the search know the critical path, on made-up projects and on real ones."""
 
 import json
 
@@ -13,6 +13,7 @@ from allocenv.problems.missions.solvers.first_schedule import best_rule_schedule
 from allocenv.tools.missions.planner import search_from_rules
 from allocenv.utils.io import decompress
 from allocenv.utils.paths import data_file
+from tests.support.mission_episodes import start
 
 
 def project(n_people, durations, team_sizes=1, **options):
@@ -41,6 +42,51 @@ def test_the_rule_begins_with_a_long_chain_at_the_end_of_the_list():
     )
 
     assert {row.method: row.objective for row in results.rows} == {"critical_path": 20, "earliest_start": 33}
+
+
+def offered_tasks(batch):
+    return set(batch.graph().choices.slots.tolist())
+
+
+def test_equal_offers_go_to_the_longer_tails():
+    assert offered_tasks(start(project(3, np.arange(1, 61)))) == set(range(40, 60))
+
+
+def test_the_longest_tail_and_the_way_to_a_deadline_are_offered_although_they_would_keep_a_team_waiting():
+    routing = project(
+        3,
+        [1] * 60 + [30, 0.25, 0.25],
+        earliest_start=[0] * 60 + [2, 2, 0],
+        latest_end=[np.inf] * 62 + [5],
+        precedences=((61, 62),),
+    )
+
+    assert offered_tasks(start(routing)) == {*range(20), 60, 61}
+
+
+@pytest.mark.parametrize(
+    ("limits", "is_working_day", "n_at_risk"),
+    [
+        ({"shift": [(0, np.inf), (0, 3), (6, np.inf)]}, False, 0),
+        ({"shift": (0, 25)}, False, 0),
+        ({"latest_end": 25}, False, 0),
+        ({"latest_end": [5] + [np.inf] * 29}, False, 2),
+        ({"shift": (0, 12)}, True, 30),
+        ({"shift": [(0, 10), (10, 20), (20, 30)]}, True, 30),
+    ],
+    ids=["absence", "long shifts", "distant deadlines", "one deadline", "short shifts", "relays"],
+)
+def test_only_near_deadlines_for_most_tasks_make_a_working_day(limits, is_working_day, n_at_risk):
+    mission = start(project(3, [1] * 30, precedences=((0, 1),), **limits)).state.mission
+
+    assert (mission.is_working_day[0], mission.is_at_risk.sum()) == (is_working_day, n_at_risk)
+
+
+def test_someone_who_comes_after_the_end_does_not_change_the_expected_end():
+    batch = start(project(3, [1] * 30, shift=[(0, np.inf), (0, 5), (500, np.inf)]))
+    batch.graph()
+
+    assert (batch.state.outlook.now[0], batch.state.outlook.expected_end[0]) == (0, 25)
 
 
 def test_a_job_that_needs_everyone_for_a_whole_shift_comes_first():

@@ -39,7 +39,7 @@ def assert_same_graph(graph, observer):
 
     for node, task in enumerate(observer.open):
         loss = (observer.pending_cost(task) - twin.day * twin.penalty[task]) / twin.reward_unit
-        assert tasks.stakes[node] == pytest.approx(loss * twin.has_deadlines, abs=TOLERANCE)
+        assert tasks.stakes[node] == pytest.approx(loss * twin.is_at_risk(task), abs=TOLERANCE)
         assert tasks.features[node] == pytest.approx(squash(observer.task_features(task)), abs=TOLERANCE)
         assert_same_edges(graph, node, observer.task_edges(task), observer)
 
@@ -108,5 +108,5 @@ def test_offers_and_edges_per_node_stay_few_in_a_large_mission(kind, n_shortlist
 
     graph = batch.graph()
     batch.problem.check(batch.state, 0)
-    assert n_shortlisted <= len(graph.decisions()) <= 2 * n_shortlisted
+    assert n_shortlisted <= len(graph.decisions()) <= 2 * n_shortlisted + 2
     assert max(np.bincount(edges.receivers).max(initial=0) for edges in graph.edges.values()) == MAX_EDGES
