@@ -283,10 +283,14 @@ class Observer(Prospects):
                 each: members_arrive if each in team.members else self.ready_at(each, other)
                 for each in self.able_for[other]
             }
-            queue = sorted(times, key=times.get)
-            last = next(each for n, each in enumerate(queue, 1) if not self.twin.lacking_skills(queue[:n], other))
-            delays[other] = max(times[last] - self.start[other], 0)
+            starts = [max(time, self.start[other]) for time in times.values()]
+            possible_starts = [start for start in starts if self._has_team(other, start, times)]
+            delays[other] = min(possible_starts, default=math.inf) - self.start[other]
         return delays
+
+    def _has_team(self, task, start, arrivals):
+        present = [each for each in arrivals if arrivals[each] <= start <= self.twin.latest_start(each, task)]
+        return not self.twin.lacking_skills(present, task)
 
     def lateness(self, task, team):
         """Return the lateness of the other tasks afterwards, and the increase in their pressure."""

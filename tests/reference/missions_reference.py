@@ -45,8 +45,8 @@ class Twin:
         distant = 2 * self._likely_length(task_times)
         self.last_start = [self._last_start(task, distant) for task in self.tasks]
         self.is_working_day = mean(map(math.isfinite, self.last_start)) > 0.5
-        self.reward_unit = self.task_time * (2 if any(map(self.is_at_risk, self.tasks)) else 0.2)
-        if self.is_working_day or routing.objective == "travel":
+        self.reward_unit = max(self.task_time / 5, max(routing.tails) / 10)
+        if any(map(self.is_at_risk, self.tasks)) or routing.objective == "travel":
             self.reward_unit = self.day
 
     # Deadlines

@@ -14,7 +14,7 @@ from allocenv.problems.missions.state import MIN_SHORTLISTED, MissionArrays, Sta
 
 TIME_UNIT = 0.5  # as a fraction of the mean time per task, which is its work plus its mean travel time
 REWARD_UNIT = 0.4  # in units of time, for missions in which no task is at risk
-RISKY_REWARD_UNIT = 4.0  # and for those in which a few are
+LEAST_REWARD_UNIT = 0.1  # as a fraction of the critical path, with which the cost of a mistake grows
 
 # In a good schedule, a member travels and waits for about this fraction of the mean travel time to the task. Without it
 # in the forecast, putting off the tasks of large teams would look like a gain.
@@ -42,6 +42,7 @@ def load_mission(state: State, row: int, routing: Routing) -> None:
     mission.travel_weight[row] = weights.travel_weight
     mission.has_prices[row] = layout.price.any()
     has_deadlines = np.isfinite(layout.latest_start).any()
+    mission.has_deadlines[row] = has_deadlines
     mission.has_bound[row] = not has_deadlines and _has_straight_routes(place_xy, routing.travel_times.copy())
 
     _load_tables(mission, row, routing)
@@ -83,10 +84,10 @@ def _load_scales(mission: MissionArrays, row: int, routing: Routing) -> None:
 
     # A lost task costs a whole day, and the total travel is not shared among the entities. Without a larger unit, such
     # missions would dominate a mixed training batch.
-    if mission.is_working_day[row] or routing.objective == "travel":
+    if mission.is_at_risk[row].any() or routing.objective == "travel":
         mission.reward_unit[row] = mission.day_length[row]
     else:
-        mission.reward_unit[row] = (RISKY_REWARD_UNIT if mission.is_at_risk[row].any() else REWARD_UNIT) * unit
+        mission.reward_unit[row] = max(REWARD_UNIT * unit, LEAST_REWARD_UNIT * routing.tails.max())
 
 
 def _load_tables(mission: MissionArrays, row: int, routing: Routing) -> None:

@@ -93,6 +93,7 @@ class MissionArrays(NamedTuple):
     mean_travel: Annotated[Array, "B"]  # from a place to a task; never 0
     time_unit: Annotated[Array, "B"]  # the time that is observed as 1
     reward_unit: Annotated[Array, "B"]  # the change of the objective that is worth a reward of 1
+    has_deadlines: Annotated[BoolArray, "B"]  # or shifts that end, however distant
     has_prices: Annotated[BoolArray, "B"]
     has_bound: Annotated[BoolArray, "B"]  # no open task can be lost, and no detour saves time
 

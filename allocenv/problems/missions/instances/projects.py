@@ -17,20 +17,22 @@ MAX_DEADLINES = 3
 
 # Each project draws its own value from these ranges.
 WORK_SPREAD = (0.3, 1.3)  # the standard deviation of the logarithm
-LARGEST_TEAM = (0.15, 0.9)  # as a fraction of those who have a skill
-PRECEDENCE_DENSITY = (0.0, 0.6)  # the chance of each of a task's possible predecessors
+LARGEST_TEAM = (0.1, 0.8)  # as a fraction of those who have a skill
+PRECEDENCE_DENSITY = (0.0, 0.5)  # the chance of each of a task's possible predecessors
+LONG_JOB = (5.0, 25.0)
 SITE_WIDTH = (0.2, 2.0)  # as a travel time
 
 WORK_STEP = 0.25  # the median work is 1; estimates are round, so that tasks often end together
 QUALIFICATION_PROBABILITY = 0.5
-ABSENCE_PROBABILITY = 0.4
+LONG_JOB_PROBABILITY = 0.3
+ABSENCE_PROBABILITY = 0.5
 TRAVEL_PROBABILITY = 0.2
-DEADLINE_PROBABILITY = 0.3
+DEADLINE_PROBABILITY = 0.25
 
 
 def project(rng: np.random.Generator, n_entities: int, n_tasks: int) -> Routing:
     """Generate a project. A person with an absence counts as two entities, before it and after it."""
-    n_absent = int(rng.integers(n_entities // 3 + 1)) if rng.random() < ABSENCE_PROBABILITY else 0
+    n_absent = int(rng.integers(n_entities // 4, n_entities // 2 + 1)) if rng.random() < ABSENCE_PROBABILITY else 0
     n_people = n_entities - n_absent
     sample_skills = _sample_qualifications if rng.random() < QUALIFICATION_PROBABILITY else _sample_trades
     ability, need = sample_skills(rng, n_people, n_tasks)
@@ -42,7 +44,7 @@ def project(rng: np.random.Generator, n_entities: int, n_tasks: int) -> Routing:
         ability=np.concatenate([ability, ability[absent]]),
         need=need,
         task_xy=site_width * rng.random((n_tasks, 2)),
-        duration=WORK_STEP * np.ceil(rng.lognormal(0.0, rng.uniform(*WORK_SPREAD), n_tasks) / WORK_STEP),
+        duration=_sample_work(rng, n_tasks),
         speed=1.0,
         precedences=_sample_precedences(rng, n_tasks),
         objective="makespan" if rng.random() < 0.5 else "finish",
@@ -82,6 +84,18 @@ def _sample_team_sizes(rng: np.random.Generator, supply: LongArray, n_tasks: int
     return rng.integers(1, largest + 1, (n_tasks, len(supply)))
 
 
+def _sample_work(rng: np.random.Generator, n_tasks: int) -> Array:
+    work = rng.lognormal(0.0, rng.uniform(*WORK_SPREAD), n_tasks)
+    if rng.random() < LONG_JOB_PROBABILITY:
+        work[rng.integers(n_tasks)] = rng.uniform(*LONG_JOB)
+    return _rounded_up(work)
+
+
+def _rounded_up(times: Array) -> Array:
+    rounded: Array = WORK_STEP * np.ceil(times / WORK_STEP)
+    return rounded
+
+
 def _sample_precedences(rng: np.random.Generator, n_tasks: int) -> tuple[Precedence, ...]:
     """Let tasks wait for earlier ones. The nearer these are, the longer the chains."""
     seconds = np.repeat(np.arange(1, n_tasks), MAX_PREDECESSORS)
@@ -93,12 +107,12 @@ def _sample_precedences(rng: np.random.Generator, n_tasks: int) -> tuple[Precede
 
 def _sample_shifts(rng: np.random.Generator, n_people: int, absent: LongArray, length: float) -> Array:
     """Return the shifts, [M, 2]. The last entities are those people again who have been absent."""
-    leaves_at = rng.uniform(0.0, length, len(absent))
-    returns_at = leaves_at + rng.uniform(0.0, length / 2.0, len(absent))
+    leaves_at = rng.uniform(0.0, 1.5 * length, len(absent))
+    returns_at = leaves_at + rng.uniform(0.0, length, len(absent))
 
     shift = np.tile([0.0, np.inf], (n_people + len(absent), 1))
-    shift[absent, 1] = WORK_STEP * np.ceil(leaves_at / WORK_STEP)
-    shift[n_people:, 0] = WORK_STEP * np.ceil(returns_at / WORK_STEP)
+    shift[absent, 1] = _rounded_up(leaves_at)
+    shift[n_people:, 0] = _rounded_up(returns_at)
     return shift
 
 

@@ -101,7 +101,7 @@ def describe_delays(state: State, row: int, offer: int, members: Indices, way_ho
         harm[position] = 0.0
         late_start = state.tasks.late_start[row, task]
         due_start = min(due_time - mission.duration[row, task] - state.tasks.time_after[row, task], late_start)
-        is_safe = next_starts[task] <= due_start - margin and late_start == np.inf
+        is_safe = next_starts[task] <= due_start - margin and not mission.has_deadlines[row]
         if is_safe or not _competes(state, row, offer, members, task):
             continue
 
@@ -143,26 +143,36 @@ def _competes(state: State, row: int, offer: int, members: Indices, task: int) -
 
 @inlined
 def _delayed_start(state: State, row: int, offer: int, task: int) -> float:
-    """Return when a task could start once the offer has been taken, if no deadline or shift were in the way.
+    """Return when a task could start once the offer has been taken, or inf.
 
-    That is at the latest when the offer's members arrive, since all who could have served it are then back.
+    That is at the latest when the offer's members arrive, unless the task then no longer fits into somebody's shift.
     """
-    crews = state.crews
-    ready_at = state.tasks.ready_at[row, task]
-    members_arrive = state.scratch.next_start[row, task]
     start: float = state.tasks.start[row, task]
-
-    for skill in state.mission.skills[row, task, : state.mission.n_needed[row, task]]:
-        while start < members_arrive:
-            supply = 0
-            next_arrival = members_arrive
-            for crew in range(crews.length[row]):
-                n_staying = crews.size[row, crew] - state.offers.n_taken[row, offer, crew]
-                units = n_staying * state.mission.ability[row, crews.entity[row, crew], skill]
-                supply += units * (ready_at[crew] <= start)
-                next_arrival = min(next_arrival, ready_at[crew] if (ready_at[crew] > start) & (units > 0) else np.inf)
-
-            if supply >= state.mission.need[row, task, skill]:
-                break
-            start = next_arrival
+    while start < np.inf:
+        earlier_start = start
+        for skill in state.mission.skills[row, task, : state.mission.n_needed[row, task]]:
+            start = _next_chance(state, row, offer, task, skill, start)
+        if start == earlier_start:
+            break
     return start
+
+
+@inlined
+def _next_chance(state: State, row: int, offer: int, task: int, skill: int, start: float) -> float:
+    """Return `start` if the task would then have enough of a skill, and otherwise when more of it arrives."""
+    crews = state.crews
+    members_arrive = state.scratch.next_start[row, task]
+    supply = 0
+    next_arrival: float = members_arrive if members_arrive > start else np.inf
+
+    for crew in range(crews.length[row]):
+        entity = crews.entity[row, crew]
+        ready_at = state.tasks.ready_at[row, task, crew]
+        is_in_time = (ready_at < np.inf) & (start <= state.mission.latest_start[row, entity, task])
+        units = is_in_time * state.mission.ability[row, entity, skill]
+        n_taken = state.offers.n_taken[row, offer, crew]
+        n_staying = crews.size[row, crew] - n_taken
+
+        supply += units * (n_staying * (ready_at <= start) + n_taken * (members_arrive <= start))
+        next_arrival = min(next_arrival, ready_at if (ready_at > start) & (units * n_staying > 0) else np.inf)
+    return start if supply >= state.mission.need[row, task, skill] else next_arrival
