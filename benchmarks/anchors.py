@@ -1,44 +1,63 @@
-"""Measure the anchors of the benchmark's scale, and store them in the package. It needs the real data.
+"""Measure the methods that the benchmark shows beside the agents, and store their scores. It needs the real data.
 
-    python -m benchmarks.anchors [TASK...]
+    python -m benchmarks.anchors [TASK...] [--only handwritten]
 
-If a figure changes, all scores of that task change with it: raise `VERSION` in `suite/tasks.py`.
+The scale is measured only for a test set that has none in `anchors.json`. A better rule never moves it.
 """
 
+import argparse
 import json
-import sys
+from collections.abc import Sequence
 from dataclasses import asdict, replace
 
-from allocenv.evaluation.suite.anchors import ANCHORS_FILE, Anchors, baseline_objectives
+from allocenv.evaluation.suite.anchors import (
+    ANCHORS_FILE,
+    Anchors,
+    baseline_objectives,
+    stored_anchors,
+    validate_anchors_hold,
+)
 from allocenv.evaluation.suite.task import Task
 from allocenv.evaluation.suite.tasks import TASKS, choose_tasks
 from allocenv.problems.registry import spec_of
 from allocenv.utils.io import read_json_object, write_atomically
 
 SEARCH_SECONDS = 0.5  # of the counted clock, for each instance
+ROLES = ("handwritten", "search", "oracle")
 
 
-def measure(task: Task, track: str) -> Anchors:
-    """Run the task's baselines on a test set."""
+def measure(task: Task, track: str, roles: Sequence[str]) -> Anchors:
+    """Return the anchors of a test set, with new scores for the methods in these roles."""
     problem, instances = task.test_sets[track].load(task.problem)
-    naive = baseline_objectives(problem, instances, task.naive)
-    rule = baseline_objectives(problem, instances, task.rule_on(track))
-    anchors = replace(Anchors.of(naive, rule), higher_is_better=bool(problem.maximises))
 
-    def ceiling(method: str | None) -> float | None:
-        if method is None:
-            return None
-        return anchors.score(float(baseline_objectives(problem, instances, method, SEARCH_SECONDS).mean()))
+    anchors = stored_anchors().get(task.name, {}).get(track)
+    if anchors is None:
+        naive = baseline_objectives(problem, instances, task.naive)
+        rule = baseline_objectives(problem, instances, task.rule_on(track))
+        sources = tuple(filter(None, map(spec_of(problem).report.source, instances)))
+        anchors = replace(Anchors.of(naive, rule), higher_is_better=bool(problem.maximises), sources=sources)
+    else:
+        validate_anchors_hold(task, track, problem, instances)
 
-    sources = tuple(filter(None, map(spec_of(problem).report.source, instances)))
-    return replace(anchors, search=ceiling(task.search), oracle=ceiling(task.oracle), sources=sources)
+    methods = {"handwritten": task.handwritten or task.rule, "search": task.search, "oracle": task.oracle}
+    scores = {
+        role: anchors.score(float(baseline_objectives(problem, instances, method, SEARCH_SECONDS).mean()))
+        for role, method in methods.items()
+        if role in roles and method is not None
+    }
+    return replace(anchors, **scores)
 
 
 def main() -> None:
-    for task in choose_tasks(sys.argv[1:] or "all"):
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("tasks", nargs="*", metavar="TASK", help="default: all")
+    parser.add_argument("--only", nargs="+", choices=ROLES, default=ROLES, help="default: all")
+    arguments = parser.parse_args()
+
+    for task in choose_tasks(arguments.tasks or "all"):
         by_track = {}
         for track in task.test_sets:
-            anchors = measure(task, track)
+            anchors = measure(task, track, arguments.only)
             by_track[track] = asdict(anchors.converted())
             print(f"{task.name}, {track}: {anchors.standard_errors:.0f} standard errors apart")
 

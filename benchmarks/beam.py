@@ -1,6 +1,6 @@
 """Compare the beam search of the two-stage agent with each task's search, at equal measured CPU time.
 
-    python -m benchmarks.beam                    # only the page and the picture, from the stored results
+    python -m benchmarks.beam                    # only the page, from the stored results
     python -m benchmarks.beam FOLDER [TASK...]   # first measure; FOLDER is that of `allocenv benchmark two_stage`
 
 The two methods take turns on the first instances of the synthetic test set, so a busy machine slows both alike.
@@ -13,12 +13,10 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 
 import numpy as np
-from matplotlib.figure import Figure
 
 from allocenv.agents.loading.trained import TrainedAgent
-from allocenv.agents.solvers.episodes import beam_solver, episode_solver
+from allocenv.agents.solvers.episodes import beam_solver
 from allocenv.core import Array
-from allocenv.core.reporting.charts import COLOURS, DARK
 from allocenv.core.reporting.rows import Row
 from allocenv.core.reporting.statistics import difference_interval
 from allocenv.core.solving.solver import Solver, SolverOptions
@@ -31,7 +29,6 @@ from allocenv.evaluation.suite.task import SYNTHETIC, Task
 from allocenv.evaluation.suite.tasks import choose_tasks
 from allocenv.evaluation.tables.text import markdown_grid
 from allocenv.utils.io import read_json_object, write_atomically
-from allocenv.utils.plotting import to_png
 from allocenv.utils.provenance import machine
 from allocenv.utils.validation import convert
 from benchmarks.pages import ROOT, STORED, replace_table
@@ -46,12 +43,10 @@ SHORT_RUNS = {
     "missions-technicians": (0.2, 80),
 }
 TASK_NAMES = tuple(SHORT_RUNS)
-N_PLOTTED = 20
-LONG_RUN = (1.0, N_PLOTTED)
+LONG_RUN = (1.0, 20)
 WARM_UP_SECONDS = 0.5  # long enough for a search to load all its kernels and libraries
 
 PAGE = ROOT / "docs" / "benchmark.md"
-PICTURE = ROOT / "docs" / "pictures" / "beam.png"
 RESULTS_FILE = STORED / "beam.json"
 
 
@@ -78,8 +73,6 @@ class Comparison:
     seed: int  # of the agent
     machine: str
     search_name: str
-    rule: Series
-    agent: Series
     beam: list[Series]
     search: list[Series]
 
@@ -120,14 +113,12 @@ def compare(task: Task, folder: Path) -> Comparison:
     search_name = SEARCHES[task.problem]
     search = baselines[search_name].solver
     beam = beam_solver(agent, problem)
-    episodes = [baselines[task.rule].solver, episode_solver(agent)]
-    for solver in (beam, search, *episodes):
+    for solver in (beam, search):
         run(solver, 0, WARM_UP_SECONDS)
 
     pairs = [take_turns(run, beam, search, limit, n) for limit, n in (SHORT_RUNS[task.name], LONG_RUN)]
-    rule, episode = (Series.of([run(solver, index) for index in range(N_PLOTTED)]) for solver in episodes)
     beams, searches = map(list, zip(*pairs, strict=True))
-    return Comparison(task.key, seed, machine(), search_name, rule, episode, beams, searches)
+    return Comparison(task.key, seed, machine(), search_name, beams, searches)
 
 
 def stored_comparisons() -> dict[str, Comparison]:
@@ -166,35 +157,6 @@ def _cells(task_name: str, search_name: str, beam: Series, search: Series) -> li
     return [task_name, str(len(differences)), *summary(beam), search_name, *summary(search), *outcome]
 
 
-def plot() -> Figure:
-    """Return the front page's plot of score against CPU time, on the instances that all methods have in common."""
-    comparisons = stored_comparisons()
-    figure = Figure(figsize=(10, 3.4), layout="constrained")
-    figure.suptitle(f"Score against CPU time, on the first {N_PLOTTED} test instances", x=0.01, ha="left", fontsize=11)
-    (charts,) = figure.subplots(1, len(comparisons), sharex=True, sharey=True, squeeze=False)
-
-    for axes, (name, comparison) in zip(charts, comparisons.items(), strict=True):
-        lines = {
-            "the best rule": ([comparison.rule], DARK, "^"),
-            "our agent, one episode": ([comparison.agent], COLOURS[0], "D"),
-            "its beam search": (comparison.beam, COLOURS[0], "o-"),
-            "classical search": (comparison.search, COLOURS[1], "s-"),
-        }
-        for label, (points, colour, style) in lines.items():
-            seconds = [unpack(series.seconds)[:N_PLOTTED].mean() for series in points]
-            scores = [series.scores(name)[:N_PLOTTED].mean() for series in points]
-            axes.plot(seconds, scores, style, color=colour, label=label)
-
-        axes.axhline(1, color=DARK, linestyle="--", linewidth=0.7)
-        axes.set(title=name, xscale="log", xlabel="seconds per instance")
-        axes.xaxis.set_major_formatter("{x:g}")
-        axes.spines[["top", "right"]].set_visible(False)
-
-    charts[0].set_ylabel("score")
-    figure.legend(handles=charts[0].lines[: len(lines)], loc="outside lower center", ncols=len(lines), frameon=False)
-    return figure
-
-
 def measure(folder: Path, task_names: Sequence[str]) -> None:
     """Compare the methods on these tasks, and store each result."""
     for task in choose_tasks(task_names):
@@ -212,7 +174,6 @@ def main() -> None:
     if len(sys.argv) > 1:
         measure(Path(sys.argv[1]), sys.argv[2:] or TASK_NAMES)
     replace_table(PAGE, "beam", table())
-    write_atomically(PICTURE, to_png(plot()))
 
 
 if __name__ == "__main__":

@@ -1,24 +1,20 @@
 """The cells of the leaderboard: what the runs of one algorithm on one task depend on, and whether they still hold.
 
-A cell is *stale* once its task, its environment's version or its algorithm's settings have changed. New anchors do not
-make it stale, since its objectives can be scored again. Other changes to the code are meant to leave results as they
-are, and `python -m benchmarks.leaderboard FOLDER --probe` tests that.
+A cell is *stale* once its task, its environment's version or its algorithm's settings have changed. Other changes to
+the code are meant to leave results as they are, and `python -m benchmarks.leaderboard FOLDER --probe` tests that.
 """
 
 import json
-import math
 import sys
 from collections.abc import Sequence
 from dataclasses import asdict, dataclass, replace
 from typing import Any
 
 import allocenv
-from allocenv.core.reporting.score import ObjectiveLabel
 from allocenv.evaluation.suite.algorithms import ConfigAlgorithm, FunctionAlgorithm, as_algorithm
-from allocenv.evaluation.suite.anchors import stored_anchors
 from allocenv.evaluation.suite.files import LEADERBOARD_FILE
 from allocenv.evaluation.suite.records import Record
-from allocenv.evaluation.suite.task import SYNTHETIC, Task
+from allocenv.evaluation.suite.task import Task
 from allocenv.evaluation.suite.tasks import TASKS, VERSION
 from allocenv.problems.registry import REGISTRY
 from allocenv.utils.io import read_json_object, write_atomically
@@ -77,7 +73,8 @@ class Board:
         return convert(read_json_object(LEADERBOARD_FILE), cls, str(LEADERBOARD_FILE))
 
     def write(self) -> None:
-        write_atomically(LEADERBOARD_FILE, json.dumps(asdict(self), indent=1) + "\n")
+        document = asdict(self) | {"records": [record.stored_fields() for record in self.records]}
+        write_atomically(LEADERBOARD_FILE, json.dumps(document, indent=1) + "\n")
 
     def to_run(self) -> dict[tuple[str, str], list[str]]:
         """Return the algorithm and the task of each cell that is stale or missing, with the reasons."""
@@ -94,15 +91,16 @@ class Board:
         return Board(self.version, [*cells, new_cell], [*kept_records, *records])
 
     def refreshed(self) -> "Board":
-        """Return the board on the present anchors, with the stale runs marked, and without those of other tasks."""
+        """Return the board with the stale runs marked, and without those of other tasks."""
         cells = []
         records = []
         for cell in sorted(self.cells, key=lambda cell: (cell.algorithm, cell.task)):
             changes = cell.changes if cell.task in TASKS_BY_NAME else ["task"]
             if "task" not in changes:
                 cells.append(cell)
+                task_key = TASKS_BY_NAME[cell.task].key
                 runs = filter(cell.holds, self.records)
-                records += [replace(_rescored(record), is_stale=bool(changes)) for record in runs]
+                records += [replace(record, is_stale=bool(changes), task_key=task_key) for record in runs]
         return Board(VERSION, cells, records)
 
 
@@ -145,14 +143,3 @@ def _settings(name: str, task: Task) -> dict[str, str]:
     config = algorithm.config(task, seed=0)
     entries = {key: getattr(config.train, key) for key in TRAINING_SETTINGS} | asdict(config.agent_params)
     return {key: str(value) for key, value in sorted(entries.items())}
-
-
-def _rescored(record: Record) -> Record:
-    """Return the run on the present anchors. Its curve has no objectives to score again, and goes if they changed."""
-    label = ObjectiveLabel(higher_is_better=record.higher_is_better)
-    anchors = stored_anchors()[record.task]
-    scores = {track: anchors[track].score(label.natural(objective)) for track, objective in record.objectives.items()}
-
-    is_same_scale = math.isclose(scores[SYNTHETIC], record.scores[SYNTHETIC], abs_tol=1e-6)
-    curve = record.curve if is_same_scale else []
-    return replace(record, scores=scores, curve=curve, task_key=TASKS_BY_NAME[record.task].key)

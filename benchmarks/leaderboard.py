@@ -15,13 +15,14 @@ from pathlib import Path
 from allocenv.evaluation.suite.anchors import stored_anchors
 from allocenv.evaluation.suite.files import leaderboard_records
 from allocenv.evaluation.suite.results import BenchmarkResults
-from allocenv.evaluation.suite.tables import NO_VALUE, markdown_results, ranking_grid
+from allocenv.evaluation.suite.tables import NO_VALUE, markdown_results
 from allocenv.evaluation.suite.task import REAL, SYNTHETIC
 from allocenv.evaluation.suite.tasks import TASKS, choose_tasks
 from allocenv.evaluation.tables.text import markdown_grid
 from allocenv.utils.io import write_atomically
 from allocenv.utils.plotting import to_png
 from allocenv.utils.provenance import provenance
+from benchmarks import front_page
 from benchmarks.cells import ALGORITHMS, Board, fresh_seeds, run_cell
 from benchmarks.pages import ROOT, replace_table
 
@@ -29,7 +30,6 @@ N_SEEDS = 5
 PROBE_TOLERANCE = 0.03  # beyond the range of a cell's seeds, since another processor trains as another seed would
 
 PAGE = ROOT / "docs" / "benchmark.md"
-FRONT_PAGE = ROOT / "README.md"
 PICTURES = ROOT / "docs" / "pictures"
 
 
@@ -76,16 +76,10 @@ def tables() -> dict[tuple[Path, str], str]:
     footer = f"Written by `python -m benchmarks.leaderboard`; {machine}."
 
     return {
-        (FRONT_PAGE, "ranking"): f"{_short_ranking(results)}\n\n{footer}\n",
         (PAGE, "leaderboard"): f"{markdown_results(results)}\n{footer}\n",
         (PAGE, "tasks"): _tasks_table(),
         (PAGE, "real_tasks"): _real_tasks_table(),
     }
-
-
-def _short_ranking(results: BenchmarkResults) -> str:
-    headers = ["algorithm", "seeds", "mean score on synthetic data (95 %)", "CPU minutes of training per seed"]
-    return markdown_grid(headers, [[*row[:3], row[-1]] for row in ranking_grid(results).rows])
 
 
 def _tasks_table() -> str:
@@ -145,6 +139,7 @@ def main() -> None:
 
     for (page, name), table in tables().items():
         replace_table(page, name, table)
+    front_page.main()
 
     results = stored_results()
     figures = {"benchmark": results.figure(), "curves": results.curves_figure()}

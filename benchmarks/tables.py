@@ -18,7 +18,7 @@ from dataclasses import replace
 
 from allocenv.evaluation.files.result_files import read_results
 from allocenv.evaluation.tables.text import markdown_metrics_table, markdown_table
-from benchmarks import quality_over_time
+from benchmarks import front_page, quality_over_time
 from benchmarks.pages import ROOT, STORED, page_of, pages_of_tables, replace_table
 
 
@@ -61,6 +61,7 @@ def main() -> None:
             replace_table(page, mark, table)
             print(f"Written: {mark} in {page.relative_to(ROOT)}")
 
+    front_page.main()
     if set(arguments.names or table_names()) & set(quality_over_time.TITLES):
         quality_over_time.draw_quality_over_time()
 

@@ -3,7 +3,7 @@
     python -m benchmarks.tune_linear_rules [NAME...]
 
 Each is the benchmark's entry `linear_policy`, trained on the training instances of a task for several times the
-budget. These rules are anchors, so run `python -m benchmarks.anchors` afterwards.
+budget. New weights do not move the benchmark's scale.
 """
 
 import sys
@@ -44,6 +44,7 @@ TASKS_AND_FILES = {
     "dcmrta": (ROBOTS, LINEAR_WEIGHTS["dcmrta"]),
     "heteromrta": (replace(ROBOTS, params={"preset": "heteromrta"}), LINEAR_WEIGHTS["heteromrta"]),
     "technicians": (TECHNICIANS, LINEAR_WEIGHTS["technicians"]),
+    "projects": (replace(ROBOTS, params={"preset": "projects"}, decisions=100_000), LINEAR_WEIGHTS["projects"]),
 }
 N_BUDGETS = 4
 

@@ -11,7 +11,7 @@ from allocenv.cli.app import app
 from allocenv.evaluation.files.result_files import read_results
 from allocenv.evaluation.suite.tasks import TASKS
 from allocenv.problems.registry import REGISTRY
-from benchmarks import admitted_gpus, beam, large, leaderboard, scaling
+from benchmarks import admitted_gpus, beam, front_page, large, leaderboard, scaling
 from benchmarks.gpu_trace import churned_cluster
 from benchmarks.pages import ROOT, STORED, problem_pages, replace_table
 from benchmarks.storage_tables import TABLES as STORAGE_TABLES
@@ -125,6 +125,12 @@ def test_the_example_on_the_page_of_a_problem_runs(problem):
     assert variables["env"].spec.id == f"allocenv/{REGISTRY[problem].env_name}"
 
 
+def test_the_front_page_names_every_environment():
+    names = {name for entry in REGISTRY.values() for name in (entry.env_name, *entry.forms)}
+
+    assert set(re.findall(r"[A-Z]\w+-v\d+", front_page.PAGE.read_text("utf-8"))) == names
+
+
 def test_a_table_replaces_only_the_text_between_its_marks(tmp_path):
     page = tmp_path / "README.md"
     page.write_text("before\n<!-- vm:start -->\nold\n<!-- vm:end -->\nafter\n")
@@ -140,6 +146,12 @@ def test_a_table_replaces_only_the_text_between_its_marks(tmp_path):
 def test_the_tables_of_the_benchmark_are_what_the_leaderboard_gives():
     for (page, name), table in leaderboard.tables().items():
         assert f"<!-- {name}:start -->\n{table}<!-- {name}:end -->" in page.read_text("utf-8")
+
+
+@pytest.mark.slow
+def test_the_tables_of_the_front_page_are_what_the_stored_results_give():
+    for name, table in front_page.tables().items():
+        assert f"<!-- {name}:start -->\n{table}<!-- {name}:end -->" in front_page.PAGE.read_text("utf-8")
 
 
 def test_the_leaderboard_has_every_seed_of_every_algorithm():

@@ -39,6 +39,15 @@ def test_the_gap_is_the_mean_of_the_instances_gaps(files):
     assert r"$50.00\,\%$" in latex_table(results)
 
 
+def test_the_plans_are_saved(files, tmp_path):
+    results = allocenv.evaluate(registered(), instances=files)
+    write_results(results, tmp_path)
+
+    with np.load(tmp_path / "plans.npz") as plans:
+        assert len(plans) == 4
+        assert plans["rule/tall/0/0"].tolist() == results.plan("rule", "tall").tolist()
+
+
 def test_best_known_gains_keep_their_sign_in_files(files, tmp_path):
     def view(self, state):
         return replace(Machines.view(self, state), cost=-state.makespan)

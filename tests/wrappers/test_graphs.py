@@ -10,6 +10,8 @@ from gymnasium.utils.env_checker import check_env
 from gymnasium.vector import AutoresetMode, SyncVectorEnv
 
 import allocenv
+from allocenv.core.graph.derived import derived_schema
+from allocenv.core.problem.graph_variants import own_schema
 from allocenv.heuristics import random_legal
 from allocenv.problems.registry import REGISTRY
 from allocenv.wrappers.page import environment_page
@@ -122,4 +124,4 @@ def test_a_space_with_a_graph_can_be_sampled(name):
 def test_the_plain_vm_observation_gets_only_the_derived_graph():
     problem = allocenv.make_problem("vm", observation="plain", n_pms=4)
 
-    assert observed_schema(problem) == derived_schema(problem)
+    assert own_schema(problem) == derived_schema(problem.feature_names, problem.bins_hold_slots)

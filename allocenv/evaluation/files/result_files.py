@@ -14,6 +14,8 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import Any
 
+import numpy as np
+
 from allocenv.core.reporting.rows import Row
 from allocenv.core.reporting.score import ObjectiveLabel
 from allocenv.evaluation.analysis.summary import row_gaps
@@ -26,6 +28,7 @@ from allocenv.utils.validation import convert
 
 FORMAT = "allocenv-results-4"
 FILE = "results.json"
+PLANS = "plans.npz"
 PICTURE = "picture.png"  # the first instance under the best plan
 ANIMATION = "episode.gif"
 
@@ -41,7 +44,7 @@ _NULL_VALUES = {
 
 
 def write_results(results: Results, folder: Path) -> list[Path]:
-    """Write results.json, rows.csv and, if pyarrow is installed, rows.parquet into a folder. Return their paths."""
+    """Write results.json, rows.csv, the plans and, with pyarrow, rows.parquet into a folder. Return their paths."""
     gaps = row_gaps(results, results.rows).tolist() if results.best_known else []
     results = _converted(results)
     records = [row.to_flat_dict() for row in results.rows]
@@ -50,6 +53,7 @@ def write_results(results: Results, folder: Path) -> list[Path]:
     header = list(dict.fromkeys(key for record in records for key in record))
 
     contents: dict[str, str | bytes] = {FILE: _to_json(results), "rows.csv": _to_csv(records, header)}
+    contents[PLANS] = _to_plans(results.final().rows)
     if find_spec("pyarrow") is not None:
         contents["rows.parquet"] = _to_parquet(records, header)
 
@@ -117,6 +121,14 @@ def _to_json(results: Results) -> str:
 
 def _to_csv(records: Sequence[Mapping[str, Any]], header: Sequence[str]) -> str:
     return spreadsheet_csv([header, *([record.get(name) for name in header] for record in records)])
+
+
+def _to_plans(rows: Sequence[Row]) -> bytes:
+    """Return an archive with the actions [n, 2] of each row that has a plan, as `METHOD/INSTANCE/RUN/SEED`."""
+    plans = {f"{row.method}/{row.instance}/{row.run}/{row.seed}": row.plan for row in rows if row.packed_plan}
+    buffer = io.BytesIO()
+    np.savez_compressed(buffer, **plans)  # type: ignore[arg-type]
+    return buffer.getvalue()
 
 
 def _to_parquet(records: Sequence[Mapping[str, Any]], header: Sequence[str]) -> bytes:

@@ -1,6 +1,6 @@
 """The anchors of the benchmark's scale: on each test set, the naive method scores 0 and the best rule scores 1.
 
-They are stored in `anchors.json`, which `python -m benchmarks.anchors` writes, so that no user has to compute them.
+They are numbers in `anchors.json`, which stay the same within a version, whatever becomes of the rules.
 Those of the validation sets are computed when they are first needed, and cached in the benchmark's folder.
 """
 
@@ -42,7 +42,8 @@ class Anchors:
         rule: the mean objective of the best rule.
         naive_objectives: the naive method's objective on each instance, as `pack` writes them.
         rule_objectives: the same of the rule.
-        search: the score of the task's `search`; None if it has none, and on validation sets.
+        handwritten: the score of the task's best handwritten rule; None on validation sets.
+        search: the same of its `search`, if it has one.
         oracle: the same of its `oracle`.
         sources: the recording from which each instance was cut; empty if the instances are independent.
         higher_is_better: whether the stored objectives are gains.
@@ -52,6 +53,7 @@ class Anchors:
     rule: float
     naive_objectives: str
     rule_objectives: str
+    handwritten: float | None = None
     search: float | None = None
     oracle: float | None = None
     sources: tuple[str, ...] = ()
@@ -86,6 +88,11 @@ class Anchors:
         """Return the score of a mean objective."""
         return Scale(self.naive, self.rule).score(mean_objective)
 
+    def objective(self, score: float) -> float:
+        """Return the mean objective that has this score, in its natural sign."""
+        cost = self.naive + score * (self.rule - self.naive)
+        return ObjectiveLabel(higher_is_better=self.higher_is_better).natural(cost)
+
     def scores_on_first(self, objectives: Array) -> Array:
         """Return a score for each objective [..., n] on the first n instances, from its lead over the rule's.
 
@@ -99,7 +106,8 @@ class Anchors:
         """Return how much each instance raises the score of these objectives [I]. The deviations' mean is zero.
 
         A score is a ratio of two means. On another choice of instances, both change, and to first order the score
-        changes by the mean of their deviations (the delta method).
+        changes by the mean of their deviations (the delta method). Instances from the same source are not
+        independent, so they get one deviation together.
         """
         naive_objectives = unpack(self.naive_objectives)
         leads = naive_objectives - objectives
@@ -107,6 +115,9 @@ class Anchors:
 
         residuals = leads - self.score(float(objectives.mean())) * gaps
         deviations: Array = (residuals - residuals.mean()) / (self.naive - self.rule)
+        if self.sources:
+            names, indices = np.unique(self.sources, return_inverse=True)
+            deviations = np.bincount(indices, deviations) * (len(names) / len(deviations))
         return deviations
 
 

@@ -5,12 +5,13 @@ import json
 import logging
 from collections.abc import Sequence
 from dataclasses import asdict, replace
+from functools import cache
 from pathlib import Path
 
 import numpy as np
 
 from allocenv.core.instances.instance_sets import VALIDATION
-from allocenv.evaluation.suite.anchors import anchors_of
+from allocenv.evaluation.suite.anchors import anchors_of, stored_anchors
 from allocenv.evaluation.suite.records import Record, read_record, record_files
 from allocenv.evaluation.suite.results import BenchmarkResults
 from allocenv.evaluation.suite.tables import markdown_results
@@ -87,6 +88,8 @@ def collect_results(
 def folder_records(out: Path, tasks: Sequence[Task]) -> list[Record]:
     """Return the folder's records of these tasks. Those that are damaged or of another version are left out, loudly."""
     task_keys = {task.name: (task.key, task.code_key) for task in tasks}
+    tasks_by_name = {task.name: task for task in tasks}
+    task_anchors = cache(lambda name: anchors_of(tasks_by_name[name], out))
 
     records = []
     for file in record_files(out):
@@ -97,8 +100,8 @@ def folder_records(out: Path, tasks: Sequence[Task]) -> list[Record]:
             continue
 
         is_current = task_keys.get(record.task) == (record.task_key, record.code_key)
-        if is_current and all(map(record.has_result, record.scores)):
-            records.append(record)
+        if is_current and all(map(record.has_result, record.objectives)):
+            records.append(record.scored(task_anchors(record.task)) if record.objectives else record)
         elif record.task in task_keys:
             _log.warning("Warning: left out %s, which is from another version of the benchmark or its code.", file)
     return records
@@ -114,7 +117,7 @@ def leaderboard_records(tasks: Sequence[Task], taken_names: Sequence[str] = ()) 
         if record.algorithm in taken_names:
             record = replace(record, algorithm=f"published_{record.algorithm}")
         if record.task_key in task_keys:
-            records.append(record)
+            records.append(record.scored(stored_anchors()[record.task]))
     return records
 
 

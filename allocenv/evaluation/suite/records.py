@@ -1,14 +1,18 @@
 """The record of one run, and the folder that keeps the records.
 
 A benchmark's folder holds `NAME/TASK/seedN.json` for each finished run. These files are all that resuming needs.
+They hold objectives, which are scored when they are read, so that no folder can show a score on another scale.
 """
 
 import json
-from dataclasses import asdict, dataclass, field
+from collections.abc import Mapping
+from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
+from typing import Any
 
 from allocenv.core import Array
 from allocenv.core.reporting.score import ObjectiveLabel
+from allocenv.evaluation.suite.anchors import Anchors
 from allocenv.evaluation.suite.packing import unpack
 from allocenv.utils.checksums import read_verified, with_checksum
 from allocenv.utils.io import write_atomically
@@ -27,7 +31,7 @@ class Record:
         seed: the training seed.
         algorithm_key: the `Algorithm.key`, by which a change of code or settings is noticed.
         task_key: the `Task.key`.
-        scores: the score on each track that could be tested.
+        scores: the score on each track that could be tested; empty until it is `scored`.
         objectives: the mean objective behind each score, with its natural sign.
         instance_objectives: the objective on each instance, as `pack` writes them.
         errors: why there is no score, by track, or under `TRAINING` for all tracks.
@@ -63,7 +67,17 @@ class Record:
 
     def has_result(self, track: str) -> bool:
         """Return whether it holds all that the tables need of a track."""
-        return track in self.scores and track in self.instance_objectives
+        return track in self.objectives and track in self.instance_objectives
+
+    def scored(self, anchors: Mapping[str, Anchors]) -> "Record":
+        """Return the record with the scores of its objectives, given its task's anchors by track."""
+        label = ObjectiveLabel(higher_is_better=self.higher_is_better)
+        scores = {track: anchors[track].score(label.natural(objective)) for track, objective in self.objectives.items()}
+        return replace(self, scores=scores)
+
+    def stored_fields(self) -> dict[str, Any]:
+        """Return what a file keeps of the record."""
+        return {name: value for name, value in asdict(self).items() if name != "scores"}
 
 
 def run_folder(out: Path, algorithm: str, task: str, seed: int) -> Path:
@@ -83,7 +97,7 @@ def record_files(out: Path) -> list[Path]:
 
 def write_record(out: Path, record: Record) -> None:
     """Store a record, in place of any earlier one of the same run."""
-    write_atomically(record_file(out, record), json.dumps(with_checksum(asdict(record)), indent=1) + "\n")
+    write_atomically(record_file(out, record), json.dumps(with_checksum(record.stored_fields()), indent=1) + "\n")
 
 
 def read_record(file: Path) -> Record:

@@ -150,7 +150,7 @@ def _finished_runs(job: SuiteJob, all_tasks: Sequence[Task], resume: bool, log: 
         if is_same and task.name not in job.tasks:
             continue
 
-        if not resume or not record.scores or (is_same and key is None):
+        if not resume or not record.objectives or (is_same and key is None):
             stale_files.append(file)
         elif not is_same:
             raise ArgumentError(

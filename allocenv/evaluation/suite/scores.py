@@ -2,7 +2,6 @@
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
-from functools import cached_property
 
 import numpy as np
 
@@ -44,7 +43,7 @@ class BenchmarkScores:
     is_quick: bool = False
     reference: str | None = None
     anchors: Mapping[str, Mapping[str, Anchors]] = field(default_factory=stored_anchors)
-    _samples: dict[str, ScoreSample] = field(default_factory=dict, init=False, compare=False)
+    _samples: dict[tuple[str, str], ScoreSample] = field(default_factory=dict, init=False, compare=False)
 
     @property
     def algorithms(self) -> list[str]:
@@ -88,49 +87,49 @@ class BenchmarkScores:
         records = [record for record in self.records if (record.algorithm, record.task) == (algorithm, task)]
         return {record.seed: record.scores[track] for record in records if track in record.scores}
 
-    def scores(self) -> dict[str, Array]:
+    def scores(self, track: str = SYNTHETIC) -> dict[str, Array]:
         """Return each ranked algorithm's scores, [seeds, tasks], as rliable takes them. The best comes first.
 
         An algorithm is left out if a run has failed, since the others alone would flatter it, or has exceeded its
         budget. Each task counts with as many of its first seeds as all tasks have. Agents that came trained are last.
-        The real track is not ranked; `task_scores` has its scores.
         """
         matrices = {
-            algorithm: np.array([[record.scores[SYNTHETIC] for record in row] for row in rows])
-            for algorithm, rows in self._ranked_records.items()
+            algorithm: np.array([[record.scores[track] for record in row] for row in rows])
+            for algorithm, rows in self._ranked_records(track).items()
         }
         ranking = sorted(matrices, key=lambda name: (self.came_trained(name), -cut_means(matrices[name])))
         return {algorithm: matrices[algorithm] for algorithm in ranking}
 
-    def mean_score(self, algorithm: str) -> Interval:
+    def mean_score(self, algorithm: str, track: str = SYNTHETIC) -> Interval:
         """Return the mean of an algorithm's scores, with those below 0 counted as 0. The ranking is by this.
 
         Like all 95 % intervals here, it comes from a bootstrap over the seeds and the test instances of each task.
         """
-        return mean_of_cut_scores(self.sample(algorithm))
+        return mean_of_cut_scores(self.sample(algorithm, track))
 
-    def iqm(self, algorithm: str) -> Interval:
+    def iqm(self, algorithm: str, track: str = SYNTHETIC) -> Interval:
         """Return the interquartile mean of an algorithm's scores."""
-        return iqm_of_scores(self.sample(algorithm))
+        return iqm_of_scores(self.sample(algorithm, track))
 
-    def probability_of_improvement(self, algorithm: str, other: str) -> Interval:
+    def probability_of_improvement(self, algorithm: str, other: str, track: str = SYNTHETIC) -> Interval:
         """Return the probability that a run of one algorithm beats a run of another, on a task drawn at random."""
-        return probability_of_higher_score(self.sample(algorithm), self.sample(other))
+        return probability_of_higher_score(self.sample(algorithm, track), self.sample(other, track))
 
-    def sample(self, algorithm: str) -> ScoreSample:
+    def sample(self, algorithm: str, track: str = SYNTHETIC) -> ScoreSample:
         """Return an algorithm's scores for the bootstrap. Raises UserError unless it is ranked."""
-        if algorithm not in self._ranked_records:
-            names = list(self.scores())
+        ranked_records = self._ranked_records(track)
+        if algorithm not in ranked_records:
+            names = list(self.scores(track))
             raise UserError(
                 f"{algorithm}: expected an algorithm with scores on all tasks, within the budget "
                 f"({', '.join(names) or 'there is none'}){did_you_mean(algorithm, names)}."
             )
 
-        if algorithm not in self._samples:
-            columns = zip(*self._ranked_records[algorithm], strict=True)
-            resampled = [self._on_resampled_instances(records, seed) for seed, records in enumerate(columns)]
-            self._samples[algorithm] = ScoreSample(self.scores()[algorithm], np.stack(resampled, axis=2))
-        return self._samples[algorithm]
+        if (algorithm, track) not in self._samples:
+            columns = zip(*ranked_records[algorithm], strict=True)
+            resampled = [self._on_resampled_instances(records, track, seed) for seed, records in enumerate(columns)]
+            self._samples[algorithm, track] = ScoreSample(self.scores(track)[algorithm], np.stack(resampled, axis=2))
+        return self._samples[algorithm, track]
 
     def cpu_minutes(self, algorithm: str) -> float | None:
         """Return the CPU time that one seed takes to train on all tasks; None for agents that came trained."""
@@ -164,28 +163,25 @@ class BenchmarkScores:
             for record in self.records
         )
 
-    @cached_property
-    def _ranked_records(self) -> dict[str, list[list[Record]]]:
-        """The records of each algorithm that is ranked, [seeds][tasks]."""
+    def _ranked_records(self, track: str) -> dict[str, list[list[Record]]]:
+        """Return the records of each algorithm that is ranked on a track, [seeds][tasks]."""
+        tasks = self.tasks_of(track)
         ranked_records = {}
         for algorithm in self.algorithms:
             records = {(record.seed, record.task): record for record in self.records if record.algorithm == algorithm}
-            if self.budget_excess(algorithm) or any(SYNTHETIC not in record.scores for record in records.values()):
-                continue
 
             # The runs of different tasks are independent, so their seeds need not be the same.
-            columns = [
-                [records[seed, name] for seed, name in sorted(records) if name == task.name] for task in self.tasks
-            ]
-            if all(columns):
+            columns = [[records[seed, name] for seed, name in sorted(records) if name == task.name] for task in tasks]
+            is_complete = all(column and all(track in record.scores for record in column) for column in columns)
+            if tasks and is_complete and not self.budget_excess(algorithm):
                 ranked_records[algorithm] = [list(row) for row in zip(*columns, strict=False)]
         return ranked_records
 
-    def _on_resampled_instances(self, records: Sequence[Record], seed: int) -> Array:
+    def _on_resampled_instances(self, records: Sequence[Record], track: str, seed: int) -> Array:
         """Return the scores of a task's runs in each draw of its instances. A seed gives all algorithms the same."""
-        anchors = self.anchors[records[0].task][SYNTHETIC]
-        deviations = [anchors.score_deviations(record.instance_costs(SYNTHETIC)) for record in records]
+        anchors = self.anchors[records[0].task][track]
+        deviations = [anchors.score_deviations(record.instance_costs(track)) for record in records]
 
-        scores = np.array([record.scores[SYNTHETIC] for record in records])
+        scores = np.array([record.scores[track] for record in records])
         resampled_scores: Array = scores + resampled_means(np.stack(deviations), seed)
         return resampled_scores

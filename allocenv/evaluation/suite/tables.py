@@ -16,13 +16,13 @@ from allocenv.utils.escaping import markdown_text
 
 NO_VALUE = "–"
 STALE = "†"
-CEILINGS = ["search", "oracle"]
-MAX_HEADER_WIDTH = 58  # of the algorithms' columns in one terminal table; further ones get another
+REFERENCES = ["by hand", "search", "oracle"]
+MAX_HEADER_WIDTH = 48  # of the algorithms' columns in one terminal table; further ones get another
 MIN_COLUMN_WIDTH = 6
 COLUMN_GAP = 3
 
 SHORT_LEGEND = (
-    "On each task, the naive method scores 0 and the best rule 1. Only synthetic data is ranked.",
+    "On each task, the naive method scores 0 and the best rule 1.",
     "Intervals are too narrow with three seeds or fewer. table.md explains the columns.",
 )
 
@@ -39,8 +39,8 @@ def print_results(results: BenchmarkScores, console: Console) -> None:
     for track in results.tracks:
         for algorithms in _column_groups(in_order(results)):
             console.print(summary_table(title(results, track), *task_grid(results, track, algorithms)))
-        if track == SYNTHETIC and results.scores():
-            console.print(summary_table("", *ranking_grid(results)))
+        if results.scores(track):
+            console.print(summary_table("", *ranking_grid(results, track)))
 
     print_lines(console, [*SHORT_LEGEND, *_cautions(results)])
 
@@ -50,8 +50,8 @@ def markdown_results(results: BenchmarkScores) -> str:
     blocks = []
     for track in results.tracks:
         blocks += [f"**{title(results, track)}**", markdown_grid(*task_grid(results, track))]
-        if track == SYNTHETIC and results.scores():
-            blocks.append(markdown_grid(*ranking_grid(results)))
+        if results.scores(track):
+            blocks.append(markdown_grid(*ranking_grid(results, track)))
 
     blocks.append(markdown_text(" ".join([*_legend(results), *_cautions(results)])))
     return "\n\n".join(blocks) + "\n"
@@ -74,21 +74,22 @@ def task_grid(results: BenchmarkScores, track: str, algorithms: Sequence[str] | 
         cells = [_task_cell(results, algorithm, task, track) for algorithm in algorithms]
         if not results.is_validation:
             anchors = results.anchors[task.name][track]
-            cells += [NO_VALUE if score is None else f"{score:.2f}" for score in (anchors.search, anchors.oracle)]
+            scores = (anchors.handwritten, anchors.search, anchors.oracle)
+            cells += [NO_VALUE if score is None else f"{score:.2f}" for score in scores]
         rows.append([task.name, *cells])
-    return Grid(["task", *algorithms, *([] if results.is_validation else CEILINGS)], rows)
+    return Grid(["task", *algorithms, *([] if results.is_validation else REFERENCES)], rows)
 
 
-def ranking_grid(results: BenchmarkScores) -> Grid:
-    """Return the statistics over all tasks of the synthetic track, for the algorithms that are ranked."""
-    matrices = results.scores()
+def ranking_grid(results: BenchmarkScores, track: str = SYNTHETIC) -> Grid:
+    """Return the statistics over all tasks of a track, for the algorithms that are ranked."""
+    matrices = results.scores(track)
     reference = results.reference if results.reference in matrices else next(iter(matrices))
 
     rows = []
     for algorithm, scores in matrices.items():
         improvement = ""
         if algorithm != reference:
-            probability = results.probability_of_improvement(algorithm, reference)
+            probability = results.probability_of_improvement(algorithm, reference, track)
             improvement = _interval_text(probability, min(len(scores), len(matrices[reference])))
 
         minutes = results.cpu_minutes(algorithm)
@@ -98,8 +99,8 @@ def ranking_grid(results: BenchmarkScores) -> Grid:
                 + ("*" if results.came_trained(algorithm) else "")
                 + (STALE if results.stale_tasks(algorithm) else ""),
                 str(len(scores)),
-                _interval_text(results.mean_score(algorithm), len(scores)),
-                f"{results.iqm(algorithm).mean:.2f}",
+                _interval_text(results.mean_score(algorithm, track), len(scores)),
+                f"{results.iqm(algorithm, track).mean:.2f}",
                 f"{scores.mean(axis=0).min():.2f}",
                 improvement,
                 NO_VALUE if minutes is None else f"{minutes:.1f}",
@@ -112,7 +113,8 @@ def ranking_grid(results: BenchmarkScores) -> Grid:
 
 def _legend(results: BenchmarkScores) -> list[str]:
     lines = [
-        "On each task, the naive method scores 0 and the best rule 1. Search is the best method that we",
+        "On each task, the naive method scores 0 and the best rule 1, which may be a trained linear policy.",
+        "The column by hand is our best handwritten rule. Search is the best method that we",
         "know without the future, and an oracle sees the future, so no agent can be expected to reach it.",
         "The ranking is by the mean of all scores, where those below 0 count as 0. IQM, the interquartile",
         "mean, is that of their middle half. P(beats X) is the chance of a higher score than X on a random",
@@ -120,7 +122,7 @@ def _legend(results: BenchmarkScores) -> list[str]:
         "and are too narrow with three or fewer. CPU minutes are the training time of one seed.",
     ]
     if REAL in results.tracks:
-        lines.append("The real track is not ranked: its test sets are small, and seeds differ widely on them.")
+        lines.append("No agent trains on the real or published data, but we studied it while designing the generators.")
     return lines
 
 

@@ -65,6 +65,7 @@ class Task:
         naive: the method that scores 0.
         rule: the method that scores 1.
         test_sets: the test set of each track. Not every task has real data.
+        handwritten: our best handwritten rule, where `rule` is a trained linear policy.
         search: the best method that we know among those that do not see the future, if one is above the rule.
         oracle: a method that sees the future, or something else that is hidden from agents.
         configs: the built-in config of an agent on this task, where that is not `PROBLEM/AGENT`.
@@ -77,6 +78,7 @@ class Task:
     naive: str
     rule: str
     test_sets: Mapping[str, TestSet]
+    handwritten: str | None = None
     search: str | None = None
     oracle: str | None = None
     configs: Mapping[str, str] = field(default_factory=dict)

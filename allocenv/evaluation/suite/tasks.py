@@ -7,7 +7,7 @@ from allocenv.evaluation.suite.task import REAL, SYNTHETIC, Task, TestSet
 from allocenv.utils.errors import ArgumentError, UserError
 from allocenv.utils.spelling import parse_names
 
-VERSION = 3  # incremented whenever a task, its environment or its anchors change
+VERSION = 3  # incremented whenever a task or its anchors change
 QUICK_FRACTION = 0.02  # of each budget, in a smoke test
 
 _VARIED_VMS = {"source": "varied", "n_pms": 40, "max_moves": 10}
@@ -27,6 +27,7 @@ TASKS = (
         decisions=25_600,
         naive="greedy",
         rule="linear",
+        handwritten="look_ahead",
         search="planner",
         test_sets={
             SYNTHETIC: TestSet(500, _VARIED_VMS),
@@ -56,6 +57,7 @@ TASKS = (
         decisions=25_600,
         naive="greedy",
         rule="linear",
+        handwritten="look_ahead",
         search="planner",
         test_sets={SYNTHETIC: TestSet(160, _SMALL_PODS)},
     ),
@@ -66,6 +68,7 @@ TASKS = (
         decisions=25_600,
         naive="greedy",
         rule="linear",
+        handwritten="look_ahead",
         search="planner",
         test_sets={
             SYNTHETIC: TestSet(200, {**_GPUS, "n_pms": 100, "max_moves": 40}),
@@ -94,6 +97,7 @@ TASKS = (
         decisions=320_000,
         naive="no_prefetch",
         rule="linear",
+        handwritten="heat",
         oracle="oracle_prefetch",
         test_sets={
             SYNTHETIC: TestSet(24, _MIGRATION | {"max_requests": 3_000}, "workstations"),
@@ -113,6 +117,7 @@ TASKS = (
         decisions=200_000,
         naive="greedy",
         rule="linear_cma",
+        handwritten="tuned_patience",
         oracle="oracle_planner",
         test_sets={SYNTHETIC: TestSet(100)},
     ),
@@ -123,6 +128,7 @@ TASKS = (
         decisions=250_000,
         naive="earliest_start",
         rule="linear",
+        handwritten="hardest_first",
         search="two_stage_beam",
         test_sets={
             SYNTHETIC: TestSet(500, {"preset": "dcmrta"}),
@@ -138,6 +144,7 @@ TASKS = (
         decisions=250_000,
         naive="earliest_start",
         rule="linear",
+        handwritten="hardest_first",
         search="annealing",
         test_sets={SYNTHETIC: TestSet(1000, {"preset": "technicians"})},
     ),

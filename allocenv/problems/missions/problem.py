@@ -57,21 +57,23 @@ class Missions(Problem[State, MissionInstance]):
     `allocenv plan missions` reads is an instance, and every episode gives a plan that satisfies all its constraints.
 
     Action: an offer, which is a task and one of up to six teams for it. The 20 pairs with the least idle time and the
-        earliest start are offered (up to 100 in large missions with deadlines), and team 0 of each of their tasks,
-        which is the rules' choice. The task is appended to the members' routes, and starts as early as possible. If no
-        task can be served, (0, 0) ends the episode.
+        earliest start are offered (up to 100 in a large working day), and team 0 of each of their tasks, which is the
+        rules' choice. So are the task that begins the longest chain of work, and that which a deadline needs first. The
+        task is appended to the members' routes, and starts as early as possible. If no task can be served, (0, 0) ends
+        the episode. A `working day` is a mission in which near deadlines or the ends of shifts threaten most tasks.
 
     Observation: slots are the tasks, the only bin is the fleet, and placements are a task's offers. The graph has the
         same features, on offers, tasks and crews. A crew is a set of equal entities at one place. `Now` is the mean
         time at which the entities are free, the `expected end` supposes that they share the open tasks evenly, and the
-        `due time` is a likely makespan. With deadlines, a crew's `load` is the fraction of its time left that its share
-        of the tasks would fill. Times are measured in half the mean time per task (work plus travel), and clipped at
-        10. Each feature x is squashed to x / (1 + |x| / 5).
+        `due time` is a likely makespan. In a working day, a crew's `load` is the fraction of its time left that its
+        share of the tasks would fill. Times are measured in half the mean time per task (work plus travel), and clipped
+        at 10. Each feature x is squashed to x / (1 + |x| / 5).
 
     Rewards: the decrease in a forecast of the objective, which grows when a team waits, travels far or is
         paid, and when a task can no longer be served. The return is a constant minus the objective, in fifths of the
-        mean time per task or, with deadlines or the objective `travel`, in days. The objective is that of
-        `plan missions` (for the benchmarks, the makespan), plus a day for each task of mean value that is left out.
+        mean time per task, or tenths of the critical path if that is more. With a near deadline or the objective
+        `travel`, it is in days. The objective is that of `plan missions` (for the benchmarks, the makespan),
+        plus a day for each task of mean value that is left out.
 
     Start: no task is scheduled, and each entity is at its depot.
 
@@ -81,7 +83,7 @@ class Missions(Problem[State, MissionInstance]):
     Args:
         source: `generated`, files that `plan missions` reads or a folder of them, a list of missions, or a function of
             `rng` that returns one.
-        preset: the kind of generated missions: `dcmrta`, `heteromrta`, `technicians`, or `mixed` for all three.
+        preset: the kind of generated missions: `dcmrta`, `heteromrta`, `technicians`, `projects`, or `mixed` for all.
         n_entities: the number of entities in generated missions, or a (low, high) range; None: the kind's default.
         n_tasks: the number of tasks in generated missions, or a range; None: the kind's default.
         task_table: the table of tasks, if `source` is a table of entities. By default its name is that of the source,

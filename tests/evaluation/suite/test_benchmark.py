@@ -207,10 +207,21 @@ def test_other_instances_than_those_of_the_anchors_get_no_score(monkeypatch):
 
 @pytest.mark.slow
 @pytest.mark.usefixtures("small_test_sets")
+def test_a_folder_is_scored_when_it_is_read(monkeypatch):
+    first_scores = allocenv.benchmark("random", tasks="budget", seeds=1).scores()["random"]
+    anchors = stored_anchors()["budget"][SYNTHETIC]
+    twice_as_far = replace(anchors, rule=2 * anchors.rule - anchors.naive)
+    monkeypatch.setitem(stored_anchors()["budget"], SYNTHETIC, twice_as_far)
+
+    assert allocenv.benchmark(tasks="budget").scores()["random"] == pytest.approx(first_scores / 2)
+
+
+@pytest.mark.slow
+@pytest.mark.usefixtures("small_test_sets")
 def test_a_damaged_record_is_run_again():
     expected = allocenv.benchmark("random", tasks="budget", seeds=1).scores()
     (file,) = record_files(Path("benchmark"))
-    file.write_text(json.dumps(json.loads(file.read_text()) | {"scores": {SYNTHETIC: 9.0}}))
+    file.write_text(json.dumps(json.loads(file.read_text()) | {"objectives": {SYNTHETIC: 9.0}}))
 
     assert allocenv.benchmark("random", tasks="budget", seeds=1).scores() == expected
 

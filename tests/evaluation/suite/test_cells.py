@@ -5,9 +5,9 @@ from dataclasses import fields, replace
 import pytest
 
 from allocenv.agents.two_stage.agent import TwoStageParams
+from allocenv.evaluation.suite.anchors import stored_anchors
 from allocenv.evaluation.suite.results import BenchmarkResults
 from allocenv.evaluation.suite.tables import STALE, markdown_results
-from allocenv.evaluation.suite.task import SYNTHETIC
 from allocenv.evaluation.suite.tasks import VERSION, choose_tasks
 from benchmarks.cells import Board
 
@@ -27,10 +27,11 @@ def with_earlier(dependency, board):
 
 
 def table_of(board):
-    return markdown_results(BenchmarkResults(choose_tasks("voting"), board.records))
+    records = [record.scored(stored_anchors()["voting"]) for record in board.records]
+    return markdown_results(BenchmarkResults(choose_tasks("voting"), records))
 
 
-def test_the_published_marks_and_scores_are_up_to_date():
+def test_the_published_marks_are_up_to_date():
     published = Board.read()
 
     assert published.refreshed() == published, "Run python -m benchmarks.leaderboard."
@@ -55,15 +56,6 @@ def test_a_stale_cell_is_marked_until_it_is_repeated(board, dependency):
 
 def test_runs_on_other_instances_or_with_another_budget_are_dropped(board):
     assert with_earlier("task", board).records == []
-
-
-def test_runs_on_other_anchors_are_scored_again_and_lose_their_curves(board):
-    record = board.records[0]
-
-    (rescored,) = replace(board, records=[replace(record, scores={SYNTHETIC: 2.0})]).refreshed().records
-
-    assert record.curve
-    assert rescored == replace(record, curve=[])
 
 
 def test_defaults_are_stored_too_and_a_new_option_changes_nothing(board):

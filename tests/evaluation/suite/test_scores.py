@@ -92,15 +92,28 @@ def test_algorithms_are_compared_on_the_same_draws_of_the_instances():
     assert results_of(records).probability_of_improvement("better", "agent") == (1, 1, 1)
 
 
-def test_the_real_track_is_shown_by_task_and_does_not_affect_the_ranking():
+def test_the_real_track_has_a_ranking_of_its_own():
     record = record_of("agent", TASKS[0], 0, RULE)
-    with_real_score = replace(record, scores=record.scores | {REAL: 0.42})
+    objectives = with_score(0.42)
+    with_real_score = replace(
+        record,
+        objectives=record.objectives | {REAL: objectives.mean()},
+        instance_objectives=record.instance_objectives | {REAL: pack(objectives)},
+    ).scored({SYNTHETIC: ANCHORS, REAL: ANCHORS})
     with_real_error = replace(record, algorithm="unfit", errors={REAL: "too many bins"})
 
     results = results_of([with_real_score, with_real_error])
-    synthetic_tables, real_tables = str(results).split("real or published")
 
     assert list(results.scores()) == ["agent", "unfit"]
-    assert "IQM " in synthetic_tables
-    assert "0.42" in real_tables
-    assert "worst task" not in real_tables
+    assert list(results.scores(REAL)) == ["agent"]
+    assert results.mean_score("agent").mean == pytest.approx(1)
+    assert results.mean_score("agent", REAL) == pytest.approx((0.42, 0.42, 0.42), abs=1e-4)
+    assert "worst task" in str(results).split("real or published")[1]
+
+
+def test_parts_of_one_recording_count_as_one_instance():
+    objectives = RULE + np.random.default_rng(3).normal(0, 1, N_INSTANCES)
+    sources = tuple(f"{index:03}" for index in range(N_INSTANCES))
+    in_parts = replace(Anchors.of(np.tile(NAIVE, 3), np.tile(RULE, 3)), sources=3 * sources)
+
+    assert in_parts.score_deviations(np.tile(objectives, 3)) == pytest.approx(ANCHORS.score_deviations(objectives))

@@ -15,10 +15,11 @@ from allocenv.evaluation.suite.anchors import N_PROBES, baseline_objectives, sto
 from allocenv.evaluation.suite.files import collect_results
 from allocenv.evaluation.suite.packing import unpack
 from allocenv.evaluation.suite.task import REAL, SYNTHETIC
-from allocenv.evaluation.suite.tasks import TASKS, choose_tasks
+from allocenv.evaluation.suite.tasks import TASKS, VERSION, choose_tasks
 from allocenv.problems.registry import REGISTRY, make_problem, scale_methods
+from allocenv.utils.hashing import checksum
 
-N_RULE_PROBES = 4  # more than N_PROBES, because a small change to a rule leaves many results as they were
+SCALE_BY_VERSION = {3: "10febdf998dbb125"}
 COLLAPSE = 0.25  # of the score; healthy seeds lie within 0.15 of their median
 
 EACH_TASK = pytest.mark.parametrize("task", TASKS, ids=lambda task: task.name)
@@ -89,15 +90,15 @@ def test_the_anchors_were_measured_on_these_instances(task, track):
     np.testing.assert_allclose(objectives, expected, rtol=1e-6)
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize(("task", "track"), EACH_TEST_SET)
-def test_the_anchors_were_measured_with_this_rule(task, track):
-    problem, instances = replace(task.test_sets[track], size=N_RULE_PROBES).load(task.problem)
+def test_the_scale_stays_the_same_within_a_version():
+    """Others cite scores by the version. A better rule gets a score above 1, and does not become the anchor."""
+    scales = [
+        (task.key, track, anchors.naive, anchors.rule)
+        for task in TASKS
+        for track, anchors in stored_anchors()[task.name].items()
+    ]
 
-    objectives = baseline_objectives(problem, instances, task.rule_on(track))
-
-    expected = unpack(stored_anchors()[task.name][track].rule_objectives)[:N_RULE_PROBES]
-    np.testing.assert_allclose(objectives, expected, rtol=1e-6)
+    assert checksum(repr(scales)) == SCALE_BY_VERSION[VERSION]
 
 
 @EACH_TASK

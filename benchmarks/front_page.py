@@ -1,0 +1,116 @@
+"""Write the README's tables from the leaderboard and from the stored evaluations. It measures nothing.
+
+python -m benchmarks.front_page
+"""
+
+from dataclasses import replace
+from typing import NamedTuple
+
+import numpy as np
+
+from allocenv.core.reporting.score import ObjectiveLabel
+from allocenv.evaluation.files.result_files import read_results
+from allocenv.evaluation.suite.files import leaderboard_records
+from allocenv.evaluation.suite.results import BenchmarkResults
+from allocenv.evaluation.suite.tables import NO_VALUE, STALE, ranking_grid
+from allocenv.evaluation.suite.task import REAL, SYNTHETIC, Task
+from allocenv.evaluation.suite.tasks import TASKS
+from allocenv.evaluation.tables.text import markdown_grid
+from allocenv.problems.registry import make_problem
+from benchmarks.pages import ROOT, STORED, replace_table
+
+PAGE = ROOT / "README.md"
+
+
+class OutsideData(NamedTuple):
+    """A stored evaluation on data that others made, and its methods."""
+
+    title: str
+    evaluation: str
+    handwritten: str
+    search: str | None = None
+    agent: str = "two_stage"
+
+
+OUTSIDE_DATA = (
+    OutsideData("ByteDance's cluster, with simulated changes", "vm-instances", "look_ahead", "planner"),
+    OutsideData("Alibaba's GPU pods, placed by us", "vm-openb", "look_ahead"),
+    OutsideData("block traces: placement", "storage-real", "heat"),
+    OutsideData("block traces: migration", "storage-real-migration", "heat", agent="migration"),
+    OutsideData("DCMRTA's generated missions", "missions-dcmrta", "hardest_first", "annealing"),
+    OutsideData("HeteroMRTA's generated missions", "missions-heteromrta", "hardest_first", "annealing"),
+    OutsideData("taking aircraft apart", "missions-aircraft", "critical_path", "annealing"),
+    OutsideData("recorded answers: budget", "budget-boinf", "value_per_token"),
+    OutsideData("recorded answers: voting", "voting-instances", "index"),
+)
+
+
+def tables() -> dict[str, str]:
+    """Return each table by the name of its marks."""
+    results = BenchmarkResults(TASKS, leaderboard_records(TASKS))
+    baselines = ["objective", "usual practice", "handwritten rule"]
+
+    grids = {
+        "objectives": (
+            ["task", *baselines, "trained linear policy", "our agent", "search"],
+            [_task_row(results, task) for task in TASKS],
+        ),
+        "outside_data": (
+            ["data", *baselines, "our agent", "search", "agent against rule"],
+            [_outside_row(data) for data in OUTSIDE_DATA],
+        ),
+        "ranking": (["algorithm", "our test sets", "outside data"], _ranking_rows(results)),
+    }
+    return {name: markdown_grid(*grid) + "\n" for name, grid in grids.items()}
+
+
+def _task_row(results: BenchmarkResults, task: Task) -> list[str]:
+    anchors = results.anchors[task.name][SYNTHETIC]
+
+    def baseline(score: float | None) -> str:
+        return NO_VALUE if score is None else _number(anchors.objective(score))
+
+    def learner(algorithm: str) -> str:
+        mark = STALE if task.name in results.stale_tasks(algorithm) else ""
+        return mark + baseline(float(np.mean(list(results.task_scores(algorithm, task.name).values()))))
+
+    return [
+        task.name,
+        _label(ObjectiveLabel.of(make_problem(task.problem, **task.params))),
+        baseline(0.0),
+        baseline(anchors.handwritten),
+        learner("linear_policy"),
+        learner("two_stage"),
+        baseline(anchors.search),
+    ]
+
+
+def _outside_row(data: OutsideData) -> list[str]:
+    results = read_results(STORED / data.evaluation)
+    table = replace(results, details={**results.details, "reference": data.handwritten}).to_pandas()
+
+    methods = (results.naive, data.handwritten, data.agent, data.search)
+    cells = [NO_VALUE if method is None else _number(table.objective[method]) for method in methods]
+    return [data.title, _label(results.objective_label), *cells, table.verdict[data.agent]]
+
+
+def _ranking_rows(results: BenchmarkResults) -> list[list[str]]:
+    outside_means = {name: mean for name, _, mean, *_ in ranking_grid(results, REAL).rows}
+    return [[name, mean, outside_means[name]] for name, _, mean, *_ in ranking_grid(results).rows]
+
+
+def _label(label: ObjectiveLabel) -> str:
+    return f"{label.name} {'↑' if label.higher_is_better else '↓'}"
+
+
+def _number(objective: float) -> str:
+    return f"{objective:#.4g}"
+
+
+def main() -> None:
+    for name, table in tables().items():
+        replace_table(PAGE, name, table)
+
+
+if __name__ == "__main__":
+    main()
