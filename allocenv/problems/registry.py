@@ -50,7 +50,7 @@ REGISTRY = {
     "storage": BuiltInProblem(
         class_path="allocenv.problems.storage.problem:Storage",
         spec_path="allocenv.problems.storage.spec:SPEC",
-        env_name="HybridStorage-v4",
+        env_name="HybridStorage-v5",
         summary="Choose which data lies on the small, fast device.",
         forms={"StorageMigration-v3": {"mode": "migration"}},
     ),

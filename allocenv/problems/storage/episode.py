@@ -5,10 +5,9 @@ Axes: B rows, S slots, D devices, and T requests of the trace.
 
 from typing import Annotated, NamedTuple
 
-import numpy as np
-
 from allocenv.core import Array, BoolArray, FloatArray, IntArray, LongArray
 from allocenv.jit import by_address
+from allocenv.problems.storage.simulator.device_io import slow_only_seeks_us
 from allocenv.problems.storage.simulator.devices import idle_latency_us
 from allocenv.problems.storage.simulator.guard import Guard
 from allocenv.problems.storage.simulator.heat import Prices
@@ -85,17 +84,6 @@ class Episode(NamedTuple):
 
 def slow_only_latency_us(requests: Requests, rules: Rules) -> Array:
     """Return the latency of each request if the slowest device served them all, with seeks but no queueing: [T]."""
-    timing = rules.timing
-    slowest = len(rules.capacity) - 1
-    latency = idle_latency_us(requests, timing, slowest)
-
-    full_seek_us = timing.full_seek_us[slowest]
-    if full_seek_us > 0.0:
-        address = requests.address[requests.first_page]
-        head = np.concatenate([[0], (address + requests.n_pages)[:-1]])
-        distance = np.abs(address - head)
-
-        track_us = timing.track_us[slowest]
-        seek_us = track_us + (full_seek_us - track_us) * np.sqrt(np.minimum(distance / rules.span, 1.0))
-        latency = latency + np.where(distance > 0, seek_us + timing.rotation_us[slowest], 0.0)
-    return latency
+    transfer_us = idle_latency_us(requests, rules.timing, device=len(rules.capacity) - 1)
+    latency_us: Array = transfer_us + slow_only_seeks_us(requests, rules)
+    return latency_us

@@ -12,7 +12,9 @@ from allocenv.problems.storage.instances.sets import Window, replay_of
 from allocenv.problems.storage.instances.sources import find_trace
 from allocenv.problems.storage.problem import Storage
 from allocenv.problems.storage.reward import PAYOUT_REQUESTS
+from allocenv.problems.storage.simulator.costs import eviction_us
 from allocenv.problems.storage.simulator.heat import tuned_settings
+from allocenv.problems.storage.simulator.placement_gain import placement_gain_us
 from allocenv.problems.storage.solvers.heat import heat_policy
 from allocenv.problems.storage.solvers.registry import replay_policy
 from tests.reference.storage_heat_reference import SlowHeat
@@ -167,6 +169,22 @@ def test_a_useless_page_on_an_empty_device_costs_only_its_promotion():
     batch = start(Window(trace_of(range(0, 2000, 2)), 0, 400))
 
     assert batch.step(FAST).rewards[0] == pytest.approx(-10 / 37)
+
+
+@pytest.mark.parametrize("is_write", [False, True])
+@pytest.mark.parametrize("run_length", [1, 4])
+def test_sequential_requests_share_the_seek_that_they_save_on_a_disk(run_length, is_write):
+    """A run is used twice, each time after the same seek. A write gains its own time, and a read that of the next."""
+    run = range(500, 500 + run_length)
+    trace = trace_of([0, *run, 0, *run, *range(1000, 7000, 2)], is_write=is_write)
+    batch = start(Window(trace, 1, 1000), devices="H,L", shares=1.0)
+    _, _, rules, params, tables = batch.problem.setup_of(batch.state, 0)
+
+    gain_us = placement_gain_us(trace.requests, rules, tables.values, batch.state.model, 0, 0)
+
+    saving_us = params.slow_only_us[1 : 1 + run_length].mean() - 10
+    promotion_and_eviction_us = 10 + eviction_us(rules, 0, run_length) / run_length
+    assert gain_us == pytest.approx(saving_us if is_write else saving_us - promotion_and_eviction_us, abs=0.1)
 
 
 @pytest.mark.parametrize("devices", ["H,L_SSD", "H,M,L_SSD"])

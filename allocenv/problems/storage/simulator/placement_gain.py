@@ -13,6 +13,9 @@ The value of a page on a device is measured against the slowest one, and comes f
 - Both of these costs are small until the device is nearly full. Otherwise an agent stops filling it halfway, for fear
   of evictions that then never happen.
 
+A disk serves a run of sequential requests with one seek, so each of them saves only its share of that seek. With a
+whole seek for each, an agent would fill the fast device with data that the disk reads quickly anyway.
+
 Axes: M pages, T requests, P page accesses and D devices. Times are in microseconds.
 """
 
@@ -25,7 +28,8 @@ from allocenv.core import Array, FloatArray, IntArray, LongArray
 from allocenv.core.arrays import allocate_arrays
 from allocenv.jit import by_address, kernel
 from allocenv.problems.storage.simulator.costs import access_us, eviction_us, page_saving_us, wear_us
-from allocenv.problems.storage.simulator.devices import WRITE
+from allocenv.problems.storage.simulator.device_io import slow_only_seeks_us
+from allocenv.problems.storage.simulator.devices import READ, WRITE
 from allocenv.problems.storage.simulator.guard import Guard, allocate_guard
 from allocenv.problems.storage.simulator.heat import (
     NEARLY_FULL,
@@ -57,11 +61,12 @@ class PageValues(NamedTuple):
     """The value of each page of each request on each device, once the request has been served; 0 on the slowest."""
 
     first_access: LongArray  # [T]  the index of each request's first page among all page accesses
+    spared_seek_us: Array  # [T]  see `_spared_seeks_us`
     saving_us: FloatArray  # [P, D]  the time that it will save
     room_us: FloatArray  # [P, D]  the price of its room and its own eviction if the device is full
 
 
-NO_VALUES = PageValues(np.zeros(0, np.int64), np.zeros((0, 0), np.float32), np.zeros((0, 0), np.float32))
+NO_VALUES = PageValues(np.zeros(0, np.int64), np.zeros(0), np.zeros((0, 0), np.float32), np.zeros((0, 0), np.float32))
 
 
 @by_address
@@ -91,6 +96,7 @@ def page_values(trace: Trace, rules: Rules, history: History, horizon: int) -> P
 
     evictions = _evictions_of_heat(requests, rules, history, first_access)
     run_pages = _run_pages(requests)
+    spared_seek_us = _spared_seeks_us(requests, rules)
 
     n_devices = len(rules.capacity)
     saving_us = np.zeros((len(clock), n_devices), np.float32)
@@ -99,12 +105,23 @@ def page_values(trace: Trace, rules: Rules, history: History, horizon: int) -> P
         lifetime = LIFETIME * rules.capacity[device] / rules.capacity[0]
         prospects = allocate_arrays(_Prospects, P=len(clock))
         next_use = np.full(trace.n_pages, NEVER, np.int64)
-        _look_back(requests, rules, history.clock, first_access, run_pages, device, lifetime, next_use, prospects)
+        _look_back(
+            requests,
+            rules,
+            history.clock,
+            first_access,
+            run_pages,
+            spared_seek_us,
+            device,
+            lifetime,
+            next_use,
+            prospects,
+        )
 
         price_us = _room_price_us(rules, history, evictions, prospects, device, lifetime)
         saving_us[:, device], own_eviction_us, room = _discounted(prospects, clock, lifetime)
         room_us[:, device] = own_eviction_us + price_us * (1.0 - room)
-    return PageValues(first_access, saving_us, room_us)
+    return PageValues(first_access, spared_seek_us, saving_us, room_us)
 
 
 @kernel
@@ -132,6 +149,7 @@ def placement_gain_us(
 
     if is_write:
         gain_us += access_us(rules, slowest, WRITE, n_pages, False) - access_us(rules, device, WRITE, n_pages, False)
+        gain_us -= values.spared_seek_us[request]
         return gain_us - wear_us(rules, device, n_pages)
     return gain_us - _promotion_us(rules, device, n_moved)
 
@@ -142,6 +160,17 @@ def _value_us(rules: Rules, values: PageValues, state: State, row: int, access: 
     crowding = min(used_fraction / NEARLY_FULL, 1.0) ** CROWDING_EXPONENT
     value_us: float = values.saving_us[access, device] - crowding * values.room_us[access, device]
     return value_us
+
+
+def _spared_seeks_us(requests: Requests, rules: Rules) -> Array:
+    """Return the mean seek that `costs.py` assumes, less each request's share of its run's seek, [T]; 0 for flash."""
+    slowest = len(rules.capacity) - 1
+    mean_seek_us = access_us(rules, slowest, READ, 1, False) - access_us(rules, slowest, READ, 1, True)
+
+    seek_us = slow_only_seeks_us(requests, rules)
+    run = np.cumsum(seek_us > 0.0)
+    share_us: Array = np.bincount(run, weights=seek_us)[run] / np.bincount(run)[run]
+    return mean_seek_us - share_us
 
 
 # The costs of moves
@@ -203,6 +232,7 @@ def _look_back(
     clock: Array,
     first_access: LongArray,
     run_pages: Array,
+    spared_seek_us: Array,
     device: int,
     lifetime: float,
     next_use: LongArray,
@@ -244,6 +274,7 @@ def _look_back(
                 later_room += SECOND_CHANCE * (1.0 - later_room)
 
             read_saving_us = page_saving_us(rules, rules.capacity.size - 1, device, read_pages)
+            read_saving_us -= spared_seek_us[next_request] / read_pages
             prospects.saving_us[access] = read_saving_us + later_us
             prospects.room[access] = later_room
 
