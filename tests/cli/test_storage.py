@@ -89,11 +89,16 @@ def test_a_trace_that_overloads_the_devices_says_so(cli, trace):
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    ("devices", "method", "is_cautioned"),
-    [("H,L", "two_stage", True), ("H,L", "lru", False), ("H,M", "two_stage", False)],
+    ("mode", "devices", "method", "is_cautioned"),
+    [
+        ("migration", "H,L", "migration", True),
+        ("migration", "H,L", "lru", False),
+        ("migration", "H,M", "migration", False),
+        ("placement", "H,L", "two_stage", False),
+    ],
 )
-def test_the_pretrained_agent_comes_with_a_caution_on_a_hard_disk(cli, trace, devices, method, is_cautioned):
-    out = run_evaluation(cli, trace, "--set", f"devices={devices}", "--against", method)
+def test_the_agent_for_migration_comes_with_a_caution_on_a_hard_disk(cli, trace, mode, devices, method, is_cautioned):
+    out = run_evaluation(cli, trace, "--set", f"mode={mode}", "--set", f"devices={devices}", "--against", method)
     assert ("does not fit a hard disk" in out) == is_cautioned
 
 
