@@ -149,7 +149,7 @@ def placement_gain_us(
 
     if is_write:
         gain_us += access_us(rules, slowest, WRITE, n_pages, False) - access_us(rules, device, WRITE, n_pages, False)
-        gain_us -= values.spared_seek_us[request]
+        gain_us -= float(values.spared_seek_us[request])
         return gain_us - wear_us(rules, device, n_pages)
     return gain_us - _promotion_us(rules, device, n_moved)
 
