@@ -45,6 +45,16 @@ def tasks_at_risk(routing: Routing, last_start: Array, order: list[int]) -> Bool
     return is_at_risk
 
 
+def tails_with_deadlines(routing: Routing, last_start: Array) -> Array:
+    """Return the tails [T] as if each near deadline began a chain that lasts until a distant time.
+
+    A working day keeps its own tails, since its deadlines cannot all be met.
+    """
+    if is_working_day(last_start) or np.isinf(last_start).all():
+        return routing.tails
+    return routing.tails_from(np.maximum(routing.duration, DISTANT * _likely_length(routing) - last_start))
+
+
 def _likely_length(routing: Routing) -> float:
     """Estimate the end of the mission from its longest chain and from its busiest skill."""
     first_departure = routing.shift_start.min()

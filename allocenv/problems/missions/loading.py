@@ -6,7 +6,7 @@ from allocenv.core import Array, LongArray
 from allocenv.core.arrays import copy_padded
 from allocenv.core.resource_state import ResourceState
 from allocenv.jit import kernel
-from allocenv.problems.missions.deadlines import is_working_day, last_starts, tasks_at_risk
+from allocenv.problems.missions.deadlines import is_working_day, last_starts, tails_with_deadlines, tasks_at_risk
 from allocenv.problems.missions.routing.data import objective_weights
 from allocenv.problems.missions.routing.dispatch import make_layout
 from allocenv.problems.missions.routing.model import NO_TASK, TOLERANCE, Routing, topological_order
@@ -71,6 +71,7 @@ def _load_deadlines(mission: MissionArrays, row: int, routing: Routing) -> None:
 
     copy_padded(mission.last_start[row], last_start)
     copy_padded(mission.is_at_risk[row], tasks_at_risk(routing, last_start, order))
+    copy_padded(mission.tail_with_deadlines[row], tails_with_deadlines(routing, last_start))
     mission.is_working_day[row] = is_working_day(last_start)
     mission.n_shortlisted[row] = shortlist_length(n_tasks) if mission.is_working_day[row] else MIN_SHORTLISTED
 

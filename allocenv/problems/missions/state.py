@@ -84,6 +84,7 @@ class MissionArrays(NamedTuple):
 
     # See `deadlines.py`
     last_start: Annotated[Array, "B T"]
+    tail_with_deadlines: Annotated[Array, "B T"]
     is_at_risk: Annotated[BoolArray, "B T"]
     is_working_day: Annotated[BoolArray, "B"]
 

@@ -44,6 +44,14 @@ def test_the_rule_begins_with_a_long_chain_at_the_end_of_the_list():
     assert {row.method: row.objective for row in results.rows} == {"critical_path": 20, "earliest_start": 33}
 
 
+def test_the_rule_begins_with_the_short_tasks_that_lead_to_a_deadline():
+    routing = project(2, [3] * 10 + [1, 1, 2], latest_end=[np.inf] * 11 + [2, np.inf], precedences=((10, 11),))
+
+    (row,) = allocenv.evaluate("missions", instances=[MissionInstance(routing)], against="critical_path").rows
+
+    assert (row.metrics["unserved"], row.objective) == (0, 17)
+
+
 def offered_tasks(batch):
     return set(batch.graph().choices.slots.tolist())
 

@@ -157,7 +157,11 @@ class Routing:
     @cached_property
     def tails(self) -> Array:
         """The work in the longest chain of tasks that begins with each task, [T]. The longest is the critical path."""
-        tails = self.duration.copy()
+        return self.tails_from(self.duration)
+
+    def tails_from(self, own_tails: Array) -> Array:
+        """Return the tails [T], given those that the tasks would have without successors, [T]."""
+        tails = own_tails.copy()
         if self.precedences:
             positions = np.argsort(topological_order(self.n_tasks, self.precedences))
             for first, second in sorted(self.precedences, key=lambda precedence: -positions[precedence[0]]):

@@ -34,7 +34,7 @@ class PriorityRule(NamedTuple):
         size_bonus: for each three members of its team.
         distance_bonus: for the longest journey home of a member.
         risk_bonus: for its value per time that it takes the team, times the tightness of its deadline.
-        tail_bonus: for the longest chain of work that begins with it.
+        tail_bonus: for the longest chain of work that begins with it, or that a near deadline stands for.
     """
 
     size_bonus: float = 0.0
@@ -122,5 +122,5 @@ def _score(state: State, row: int, task: int, start: float, rule: PriorityRule) 
     score: float = start / unit
     score -= rule.size_bonus * (size / TYPICAL_TEAM)
     score -= rule.distance_bonus * (way_home / unit)
-    score -= rule.tail_bonus * (mission.tail[row, task] / unit)
+    score -= rule.tail_bonus * (mission.tail_with_deadlines[row, task] / unit)
     return score - rule.risk_bonus * risk
