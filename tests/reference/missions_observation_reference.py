@@ -31,6 +31,7 @@ class Observer(Prospects):
             for skill, units in enumerate(self.routing.ability.T)
             if units.any()
         }
+        self.chain_unit = max(twin.unit, max(map(self.time_after, self.open)) / 4)
         self.now = self.end_of_work(np.ones(len(twin.entities)), 0)
         self.end = self.end_of_work(np.ones(len(twin.entities)), sum(self.team_time.values()))
         self.earliest_makespan = max(twin.makespan(), *map(self.earliest_return, self.open))
@@ -170,7 +171,7 @@ class Observer(Prospects):
             twin.is_blocked(task),
             units(self.start[task] - self.now) / 2,
             2 * units(min(map(self.idle_time, self.candidates[task]))),
-            units(self.time_after(task)),
+            self.time_after(task) / self.chain_unit,
             units(self.earliest_return(task) - self.end) / 2,
             2 * math.exp(units(self.earliest_return(task) - self.due)),
             units(self.skill_end(self.routing.need[task]) - self.end),
@@ -344,7 +345,7 @@ class Observer(Prospects):
             3 * units(travel),
             3 * (idle_time - units(min(map(self.idle_time, self.candidates[task])))),
             (size - twin.team_size(task)) * units(self.work[task]),
-            units(way_home),
+            min(way_home / self.chain_unit, 10),
             units(end + way_home - self.end) / 2,
             3 * max(units(end + way_home - max(self.end, self.earliest_makespan)), 0),
             2 * math.exp(units(self.earliest_return(task) - self.due)),

@@ -192,6 +192,7 @@ class Outlook(NamedTuple):
     skill_end: Annotated[Array, "B K"]
     earliest_makespan: Annotated[Array, "B"]
     due_time: Annotated[Array, "B"]
+    chain_unit: Annotated[Array, "B"]  # the `time_after` that is observed as 1
 
     # By open task
     spare: Annotated[LongArray, "B T K"]  # the units of a needed skill that could come in time, less the need

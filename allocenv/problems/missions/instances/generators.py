@@ -144,7 +144,7 @@ KINDS = {
     "dcmrta": Kind(dcmrta, entities=(20, 20), tasks=(50, 50), skills=1),
     "heteromrta": Kind(heteromrta, entities=(15, 15), tasks=(20, 20), skills=N_SPECIES),
     "technicians": Kind(technicians, entities=(6, 14), tasks=(15, 45), skills=N_TRADES, predecessors=1),
-    "projects": Kind(project, entities=(5, 20), tasks=(15, 50), skills=MAX_SKILLS, predecessors=MAX_PREDECESSORS),
+    "projects": Kind(project, entities=(5, 40), tasks=(15, 50), skills=MAX_SKILLS, predecessors=MAX_PREDECESSORS),
 }
 
 #: The kinds of mission in each preset. They are equally likely.

@@ -18,7 +18,7 @@ MAX_DEADLINES = 3
 # Each project draws its own value from these ranges.
 WORK_SPREAD = (0.3, 1.3)  # the standard deviation of the logarithm
 LARGEST_TEAM = (0.1, 0.8)  # as a fraction of those who have a skill
-PRECEDENCE_DENSITY = (0.0, 0.5)  # the chance of each of a task's possible predecessors
+PRECEDENCE_DENSITY = (0.0, 0.8)  # the chance of each of a task's possible predecessors
 LONG_JOB = (5.0, 25.0)
 SITE_WIDTH = (0.2, 2.0)  # as a travel time
 

@@ -7,6 +7,7 @@ from allocenv.problems.missions.observation import columns
 from allocenv.problems.missions.observation.consequences import describe_delays, describe_losses, describe_next_tasks
 from allocenv.problems.missions.observation.scales import (
     FAR,
+    HORIZON,
     MIN_TEAM_TIME,
     crew_nearness,
     in_step,
@@ -51,7 +52,7 @@ def _describe_times(state: State, row: int, offer: int, way_home: float) -> None
     features[columns.DELAY] = in_units(state, row, start - outlook.first_start[row])
     features[columns.EXTRA_DELAY] = in_units(state, row, start - state.tasks.start[row, task])
     features[columns.END] = in_units(state, row, end - outlook.now[row]) / 2.0
-    features[columns.WAY_HOME] = in_units(state, row, way_home)
+    features[columns.WAY_HOME] = min(way_home / outlook.chain_unit[row], HORIZON)
     features[columns.RETURN] = in_units(state, row, end + way_home - outlook.expected_end[row]) / 2.0
     features[columns.OVERRUN] = 3.0 * in_units(state, row, max(overrun, 0.0))
     features[columns.TASK_CRITICALITY] = state.features.tasks[row, task, columns.CRITICALITY]

@@ -20,6 +20,7 @@ from allocenv.problems.missions.state import SERVED, State, is_open
 LIKELY_WAY_HOME = 0.6  # as a fraction of the mean travel time
 MIN_ROOM = 1e-3  # in units of time; keeps a load finite
 WORST_USE = 3.0  # the idle time, in units, of a crew without an offer
+LONGEST_CHAIN = 4.0  # as observed. In units of time, all chains of a long project would be clipped to the same length
 ANY_SKILL = -1
 
 
@@ -44,10 +45,13 @@ def _update_ends(state: State, row: int) -> None:
 
     demand = 0.0
     first_start = np.inf
+    longest_chain = 0.0
     for task in state.tasks.open[row, : state.tasks.n_open[row]]:
         demand += mission.team_size[row, task] * mission.likely_time[row, task]
         first_start = min(first_start, state.tasks.start[row, task])
+        longest_chain = max(longest_chain, state.tasks.time_after[row, task])
 
+    outlook.chain_unit[row] = max(mission.time_unit[row], longest_chain / LONGEST_CHAIN)
     outlook.now[row] = _end_of_work(state, row, as_index(ANY_SKILL), 0.0)
     outlook.first_start[row] = first_start
     outlook.expected_end[row] = _end_of_work(state, row, as_index(ANY_SKILL), demand)

@@ -63,7 +63,7 @@ def _describe_times(state: State, row: int, task: int) -> None:
 
     features[columns.EARLIEST_START] = in_units(state, row, starts_in) / 2.0
     features[columns.LEAST_IDLE_TIME] = 2.0 * in_units(state, row, least_idle_time)
-    features[columns.TIME_AFTER] = in_units(state, row, state.tasks.time_after[row, task])
+    features[columns.TIME_AFTER] = state.tasks.time_after[row, task] / outlook.chain_unit[row]
     features[columns.EARLIEST_RETURN] = in_units(state, row, home_at - outlook.expected_end[row]) / 2.0
     features[columns.CRITICALITY] = 2.0 * np.exp(in_units(state, row, home_at - outlook.due_time[row]))
     features[columns.SKILL_END] = in_units(state, row, skill_end - outlook.expected_end[row])
