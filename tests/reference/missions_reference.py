@@ -45,9 +45,15 @@ class Twin:
         distant = 2 * self._likely_length(task_times)
         self.last_start = [self._last_start(task, distant) for task in self.tasks]
         self.is_working_day = mean(map(math.isfinite, self.last_start)) > 0.5
-        self.reward_unit = max(self.task_time / 5, max(routing.tails) / 10)
-        if any(map(self.is_at_risk, self.tasks)) or routing.objective == "travel":
+
+        if self.is_working_day or routing.objective == "travel":
             self.reward_unit = self.day
+        elif n_at_risk := sum(map(self.is_at_risk, self.tasks)):
+            self.reward_unit = self.day * max(n_at_risk / 3, 1)
+        elif max(routing.tails) > 4 * mean(map(mean, to_task)):
+            self.reward_unit = distant / 8
+        else:
+            self.reward_unit = self.task_time / 5
 
     # Deadlines
 

@@ -12,7 +12,7 @@ import numpy as np
 from allocenv.core import Array, BoolArray
 from allocenv.problems.missions.routing.model import Routing
 
-DISTANT = 2.0  # as a multiple of `_likely_length`
+DISTANT = 2.0  # as a multiple of `likely_length`
 
 
 def last_starts(routing: Routing, latest_start: Array) -> Array:
@@ -25,7 +25,7 @@ def last_starts(routing: Routing, latest_start: Array) -> Array:
     if not np.isfinite(latest_start).any():
         return np.full(routing.n_tasks, np.inf)
 
-    stays = latest_start + routing.duration >= DISTANT * _likely_length(routing)
+    stays = latest_start + routing.duration >= DISTANT * likely_length(routing)
     lacks_a_team = (stays.T @ routing.ability < routing.need).any(axis=1)
     last_start = np.where(stays, -np.inf, latest_start).max(axis=0)
     return np.where(lacks_a_team & np.isfinite(last_start), last_start, np.inf)
@@ -52,10 +52,10 @@ def tails_with_deadlines(routing: Routing, last_start: Array) -> Array:
     """
     if is_working_day(last_start) or np.isinf(last_start).all():
         return routing.tails
-    return routing.tails_from(np.maximum(routing.duration, DISTANT * _likely_length(routing) - last_start))
+    return routing.tails_from(np.maximum(routing.duration, DISTANT * likely_length(routing) - last_start))
 
 
-def _likely_length(routing: Routing) -> float:
+def likely_length(routing: Routing) -> float:
     """Estimate the end of the mission from its longest chain and from its busiest skill."""
     first_departure = routing.shift_start.min()
     chain_ends = np.maximum(routing.earliest_start, first_departure) + routing.tails + 2.0 * routing.mean_travel_to

@@ -6,15 +6,25 @@ from allocenv.core import Array, LongArray
 from allocenv.core.arrays import copy_padded
 from allocenv.core.resource_state import ResourceState
 from allocenv.jit import kernel
-from allocenv.problems.missions.deadlines import is_working_day, last_starts, tails_with_deadlines, tasks_at_risk
+from allocenv.problems.missions.deadlines import (
+    is_working_day,
+    last_starts,
+    likely_length,
+    tails_with_deadlines,
+    tasks_at_risk,
+)
 from allocenv.problems.missions.routing.data import objective_weights
 from allocenv.problems.missions.routing.dispatch import make_layout
 from allocenv.problems.missions.routing.model import NO_TASK, TOLERANCE, Routing, topological_order
 from allocenv.problems.missions.state import MIN_SHORTLISTED, MissionArrays, State, shortlist_length
 
 TIME_UNIT = 0.5  # as a fraction of the mean time per task, which is its work plus its mean travel time
-REWARD_UNIT = 0.4  # in units of time, for missions in which no task is at risk
-LEAST_REWARD_UNIT = 0.1  # as a fraction of the critical path, with which the cost of a mistake grows
+
+# See `_reward_unit`
+ROUTING_REWARD_UNIT = 0.4  # in units of time
+PROJECT_REWARD_UNIT = 0.25  # as a fraction of the mission's likely length
+PROJECT_CHAIN = 4.0  # a project's critical path is longer than so many mean journeys
+WORST_LOSS = 3.0  # in units of reward, if all tasks are lost that a few deadlines put at risk
 
 # In a good schedule, a member travels and waits for about this fraction of the mean travel time to the task. Without it
 # in the forecast, putting off the tasks of large teams would look like a gain.
@@ -82,13 +92,23 @@ def _load_scales(mission: MissionArrays, row: int, routing: Routing) -> None:
     mission.mean_travel[row] = routing.mean_travel_to.mean() or unit
     mission.time_weight[row] = time_weight(routing)
     mission.day_length[row] = day_length(routing)
+    mission.reward_unit[row] = _reward_unit(mission, row, routing)
 
-    # A lost task costs a whole day, and the total travel is not shared among the entities. Without a larger unit, such
-    # missions would dominate a mixed training batch.
-    if mission.is_at_risk[row].any() or routing.objective == "travel":
-        mission.reward_unit[row] = mission.day_length[row]
-    else:
-        mission.reward_unit[row] = max(REWARD_UNIT * unit, LEAST_REWARD_UNIT * routing.tails.max())
+
+def _reward_unit(mission: MissionArrays, row: int, routing: Routing) -> float:
+    """Return about what a bad decision costs, so that no kind of mission dominates a mixed training batch."""
+    day = float(mission.day_length[row])
+
+    # A lost task costs a whole day, and the total travel is not shared among the entities.
+    if mission.is_working_day[row] or routing.objective == "travel":
+        return day
+    if n_at_risk := int(mission.is_at_risk[row].sum()):
+        return day * max(n_at_risk / WORST_LOSS, 1.0)
+
+    # In a project, it can keep everybody waiting. Otherwise it is a detour.
+    if routing.tails.max() > PROJECT_CHAIN * routing.mean_travel_to.mean():
+        return PROJECT_REWARD_UNIT * likely_length(routing)
+    return ROUTING_REWARD_UNIT * float(mission.time_unit[row])
 
 
 def _load_tables(mission: MissionArrays, row: int, routing: Routing) -> None:

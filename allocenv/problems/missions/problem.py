@@ -70,10 +70,10 @@ class Missions(Problem[State, MissionInstance]):
         at 10. Each feature x is squashed to x / (1 + |x| / 5).
 
     Rewards: the decrease in a forecast of the objective, which grows when a team waits, travels far or is
-        paid, and when a task can no longer be served. The return is a constant minus the objective, in fifths of the
-        mean time per task, or tenths of the critical path if that is more. With a near deadline or the objective
-        `travel`, it is in days. The objective is that of `plan missions` (for the benchmarks, the makespan),
-        plus a day for each task of mean value that is left out.
+        paid, and when a task can no longer be served. The return is a constant minus the objective, in a unit that
+        suits the mission: a fifth of the mean time per task for robots, a quarter of a project, or a working day. The
+        objective is that of `plan missions` (for the benchmarks, the makespan), plus a day for each task of mean value
+        that is left out.
 
     Start: no task is scheduled, and each entity is at its depot.
 
