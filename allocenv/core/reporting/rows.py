@@ -35,7 +35,7 @@ class Row:
     out_of_time: bool = False  # the time limit has stopped the method
     run: int = 0  # the index of the training run, for an agent that was trained with several seeds
     traceback: str = field(default="", compare=False)  # of a bug that has stopped the method; never saved
-    packed_plan: str = field(default="", compare=False, repr=False)  # see `pack_plan`; in caches, but not in results.json
+    packed_plan: str = field(default="", compare=False, repr=False)  # see `pack_plan`; not in results.json
 
     @property
     def plan(self) -> IntArray | None:

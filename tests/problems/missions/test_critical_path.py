@@ -1,4 +1,4 @@
-"""The offers, the rules and the search know the critical path, on made-up projects and on real ones."""
+"""The agent, the rules and the search know the critical path, on made-up projects and on real ones."""
 
 import json
 
@@ -7,7 +7,7 @@ import pytest
 
 import allocenv
 from allocenv.problems.missions.instance import MissionInstance
-from allocenv.problems.missions.readers.aircraft import FILE, as_mission
+from allocenv.problems.missions.readers.aircraft import AIRCRAFT_SETS, FILE, as_mission
 from allocenv.problems.missions.routing.model import Routing
 from allocenv.problems.missions.solvers.first_schedule import best_rule_schedule
 from allocenv.tools.missions.planner import search_from_rules
@@ -130,3 +130,21 @@ def test_the_rule_is_within_two_percent_of_the_best_known_schedules_of_the_aircr
     assert len(gaps) == 18
     assert min(gaps) >= 0
     assert np.mean(gaps) < 0.02
+
+
+@pytest.mark.data
+@pytest.mark.parametrize(("n_deadlines", "largest_gap"), [(0, 0.03), (1, 0.06)])
+def test_the_pretrained_agent_is_near_the_best_known_schedules_of_the_aircraft(n_deadlines, largest_gap):
+    """A deadline is the very time at which a random task ends in the best known schedule."""
+    rng = np.random.default_rng(43016)
+    missions = []
+    for aircraft in json.loads(decompress(data_file(FILE).read_bytes())):
+        n_tasks = len(aircraft["work"])
+        if n_tasks in AIRCRAFT_SETS["aircraft"]:
+            missions.append(as_mission(aircraft))
+            for task in rng.integers(n_tasks, size=n_deadlines):
+                missions[-1].routing.latest_end[task] = aircraft["best_start"][task] + aircraft["work"][task]
+
+    table = allocenv.evaluate("missions", instances=missions, against="two_stage").to_pandas()
+
+    assert 0 < table.gap["two_stage"] < largest_gap
