@@ -23,7 +23,7 @@ SCENES = {
     "vm": ("vm_two_stage", SMALL_CLUSTER, CLUSTER_SEED, 2),
     "storage": ("storage_two_stage", {}, 2, 560),
     "task": ("task_two_stage", {}, 1, 12),
-    "missions": ("missions_two_stage", {}, 1, 15),
+    "missions": ("missions_two_stage", {"preset": "heteromrta"}, 1, 15),
     "budget": ("budget_two_stage", {}, 1, 877),
     "voting": ("voting_two_stage", {}, 2, 97),
 }

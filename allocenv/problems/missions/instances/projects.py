@@ -59,7 +59,7 @@ def project(rng: np.random.Generator, n_entities: int, n_tasks: int) -> Routing:
 
 def _sample_trades(rng: np.random.Generator, n_people: int, n_tasks: int) -> tuple[LongArray, LongArray]:
     """Return the abilities [M, K] and the needs [T, K], where each person has one trade and a task may need several."""
-    n_trades = rng.integers(1, min(MAX_SKILLS, n_people) + 1)
+    n_trades = int(rng.integers(1, min(MAX_SKILLS, n_people) + 1))
     trades = np.concatenate([np.arange(n_trades), rng.integers(n_trades, size=n_people - n_trades)])
     ability = np.eye(n_trades, dtype=np.int64)[trades]
 
