@@ -1,15 +1,19 @@
 """The agent, the rules and the search know the critical path, on made-up projects and on real ones."""
 
 import json
+from dataclasses import replace
 
 import numpy as np
 import pytest
 
 import allocenv
+from allocenv.core.solving.graph_rule import read_graph_rule
 from allocenv.problems.missions.instance import MissionInstance
+from allocenv.problems.missions.instances.generators import dcmrta
 from allocenv.problems.missions.readers.aircraft import AIRCRAFT_SETS, FILE, as_mission
 from allocenv.problems.missions.routing.model import Routing
 from allocenv.problems.missions.solvers.first_schedule import best_rule_schedule
+from allocenv.problems.missions.solvers.registry import LINEAR_WEIGHTS, linear
 from allocenv.tools.missions.planner import search_from_rules
 from allocenv.utils.io import decompress
 from allocenv.utils.paths import data_file
@@ -50,6 +54,16 @@ def test_the_rule_begins_with_the_short_tasks_that_lead_to_a_deadline():
     (row,) = allocenv.evaluate("missions", instances=[MissionInstance(routing)], against="critical_path").rows
 
     assert (row.metrics["unserved"], row.objective) == (0, 17)
+
+
+def test_a_chain_does_not_take_the_robots_weights_from_linear():
+    routing = replace(dcmrta(np.random.default_rng(0), 20, 50), precedences=((0, 1), (1, 2)))
+    batch = start(routing)
+
+    for _ in range(10):
+        actions = linear(batch)
+        assert actions.tolist() == read_graph_rule(LINEAR_WEIGHTS["dcmrta"])(batch).tolist()
+        batch.step(actions)
 
 
 def offered_tasks(batch):

@@ -23,6 +23,7 @@ from allocenv.problems.missions.solvers.priority import CRITICAL_PATH, EARLIEST_
 
 #: The weights of `linear`, by the preset on which they were tuned.
 LINEAR_WEIGHTS = {preset: Path(__file__).with_name(f"{preset}.safetensors") for preset in KINDS}
+LITTLE_TRAVEL = 0.7  # in units of time; the robots' mean journey is about 1
 
 
 def solvers_for(problem: Missions) -> dict[str, SolverSpec]:
@@ -41,9 +42,10 @@ def linear(batch: Batch[Missions]) -> IntArray:
     mission = batch.state.mission
     has_chains = (mission.tail > mission.duration).any(axis=1)
     has_one_site = ~mission.travel[:, 0].any(axis=1)
+    travels_little = mission.mean_travel < LITTLE_TRAVEL * mission.time_unit
     conditions = {
         "technicians": mission.is_working_day,
-        "projects": has_chains | has_one_site | mission.is_at_risk.any(axis=1),
+        "projects": (has_chains & travels_little) | has_one_site | mission.is_at_risk.any(axis=1),
         "heteromrta": mission.n_skills > 1,
     }
     presets = np.select(list(conditions.values()), list(conditions), "dcmrta")
