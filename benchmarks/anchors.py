@@ -17,35 +17,44 @@ from allocenv.evaluation.suite.anchors import (
     stored_anchors,
     validate_anchors_hold,
 )
-from allocenv.evaluation.suite.task import Task
+from allocenv.evaluation.suite.task import Part, Task
 from allocenv.evaluation.suite.tasks import TASKS, choose_tasks
 from allocenv.problems.registry import spec_of
 from allocenv.utils.io import read_json_object, write_atomically
 
 SEARCH_SECONDS = 0.5  # of the counted clock, for each instance
-ROLES = ("handwritten", "search", "oracle")
+ROLES = ("handwritten", "usual", "search", "oracle")
 
 
 def measure(task: Task, track: str, roles: Sequence[str]) -> Anchors:
     """Return the anchors of a test set, with new scores for the methods in these roles."""
-    problem, instances = task.test_sets[track].load(task.problem)
+    parts = task.test_sets[track].load(task.problem)
 
     anchors = stored_anchors().get(task.name, {}).get(track)
     if anchors is None:
-        naive = baseline_objectives(problem, instances, task.naive)
-        rule = baseline_objectives(problem, instances, task.rule_on(track))
-        sources = tuple(filter(None, map(spec_of(problem).report.source, instances)))
-        anchors = replace(Anchors.of(naive, rule), higher_is_better=bool(problem.maximises), sources=sources)
+        naive = baseline_objectives(parts, task.naive)
+        rule = baseline_objectives(parts, task.rule_on(track))
+        higher_is_better = bool(parts[0].problem.maximises)
+        anchors = replace(Anchors.of(naive, rule), higher_is_better=higher_is_better, sources=_sources(parts))
     else:
-        validate_anchors_hold(task, track, problem, instances)
+        validate_anchors_hold(task, track, parts)
 
-    methods = {"handwritten": task.handwritten or task.rule, "search": task.search, "oracle": task.oracle}
+    methods = dict(zip(ROLES, (task.handwritten or task.rule, task.usual, task.search, task.oracle), strict=True))
     scores = {
-        role: anchors.score(float(baseline_objectives(problem, instances, method, SEARCH_SECONDS).mean()))
+        role: anchors.score(float(baseline_objectives(parts, method, SEARCH_SECONDS).mean()))
         for role, method in methods.items()
         if role in roles and method is not None
     }
     return replace(anchors, **scores)
+
+
+def _sources(parts: Sequence[Part]) -> tuple[str, ...]:
+    """Return a name for each episode, which those share that are not independent; no names if all are."""
+    _, problem, instances = parts[0]
+    sources = tuple(filter(None, map(spec_of(problem).report.source, instances)))
+    if not sources and len(parts) > 1:
+        sources = tuple(map(str, range(len(instances))))
+    return sources * len(parts)
 
 
 def main() -> None:

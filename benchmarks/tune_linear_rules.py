@@ -24,19 +24,21 @@ from allocenv.agents.two_stage.graph.linear_network import LinearGraphNetwork
 from allocenv.core import FloatArray, Sizes
 from allocenv.core.solving.linear_rule import LinearRule
 from allocenv.evaluation.suite.algorithms import LinearPolicy
-from allocenv.evaluation.suite.task import Task
+from allocenv.evaluation.suite.task import SYNTHETIC, Task
 from allocenv.evaluation.suite.tasks import choose_tasks
 from allocenv.problems.missions.solvers.registry import LINEAR_WEIGHTS
 from allocenv.problems.storage.solvers.registry import MIGRATION_WEIGHTS
 from allocenv.problems.vm.solvers.linear import LINEAR_WEIGHTS as VM_WEIGHTS
 from allocenv.utils.io import write_atomically
 
-CHUNKS, PODS, GPUS = choose_tasks("vm-chunks,vm-pods,vm-gpus")
-MIGRATION, ROBOTS, TECHNICIANS = choose_tasks("storage-migration,missions")
+CHUNKS, GPUS = choose_tasks("vm-chunks,vm-gpus")
+MIGRATION, ROBOTS, TECHNICIANS, PROJECTS = choose_tasks("storage-migration,missions")
+VARIED = replace(CHUNKS, params=CHUNKS.test_sets[SYNTHETIC].params)
+PODS = replace(CHUNKS, params={"source": "pods", "objective": "cpu:4", "n_pms": 24, "max_moves": 12})
 DEFAULT_MIGRATION = replace(MIGRATION, params={**MIGRATION.params, "devices": "H,M", "source": "workstation,phased"})
 
 TASKS_AND_FILES = {
-    "chunks": (CHUNKS, VM_WEIGHTS["cpu:16"]),
+    "chunks": (VARIED, VM_WEIGHTS["cpu:16"]),
     "pods": (PODS, VM_WEIGHTS["cpu:4"]),
     "gpus": (GPUS, VM_WEIGHTS["gpu:1"]),
     "migration_m": (DEFAULT_MIGRATION, MIGRATION_WEIGHTS["H,M"]),
@@ -44,7 +46,7 @@ TASKS_AND_FILES = {
     "dcmrta": (ROBOTS, LINEAR_WEIGHTS["dcmrta"]),
     "heteromrta": (replace(ROBOTS, params={"preset": "heteromrta"}), LINEAR_WEIGHTS["heteromrta"]),
     "technicians": (TECHNICIANS, LINEAR_WEIGHTS["technicians"]),
-    "projects": (replace(ROBOTS, params={"preset": "projects"}, decisions=100_000), LINEAR_WEIGHTS["projects"]),
+    "projects": (PROJECTS, LINEAR_WEIGHTS["projects"]),
 }
 N_BUDGETS = 4
 

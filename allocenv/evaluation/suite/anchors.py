@@ -18,7 +18,7 @@ from allocenv.core.reporting.statistics import one_per_source
 from allocenv.evaluation.inputs.baselines import available_baselines, takes_one_pass
 from allocenv.evaluation.running.runner import Method, run_methods
 from allocenv.evaluation.suite.packing import pack, unpack
-from allocenv.evaluation.suite.task import SYNTHETIC, Task
+from allocenv.evaluation.suite.task import SYNTHETIC, Part, Task
 from allocenv.problems.registry import make_problem, problem_fingerprint
 from allocenv.utils.errors import UserError
 from allocenv.utils.hashing import fingerprint
@@ -43,9 +43,10 @@ class Anchors:
         naive_objectives: the naive method's objective on each instance, as `pack` writes them.
         rule_objectives: the same of the rule.
         handwritten: the score of the task's best handwritten rule; None on validation sets.
-        search: the same of its `search`, if it has one.
+        usual: the same of its `usual` practice, if it has one.
+        search: the same of its `search`.
         oracle: the same of its `oracle`.
-        sources: the recording from which each instance was cut; empty if the instances are independent.
+        sources: the recording or the instance behind each episode; empty if the episodes are independent.
         higher_is_better: whether the stored objectives are gains.
     """
 
@@ -54,6 +55,7 @@ class Anchors:
     naive_objectives: str
     rule_objectives: str
     handwritten: float | None = None
+    usual: float | None = None
     search: float | None = None
     oracle: float | None = None
     sources: tuple[str, ...] = ()
@@ -93,15 +95,6 @@ class Anchors:
         cost = self.naive + score * (self.rule - self.naive)
         return ObjectiveLabel(higher_is_better=self.higher_is_better).natural(cost)
 
-    def scores_on_first(self, objectives: Array) -> Array:
-        """Return a score for each objective [..., n] on the first n instances, from its lead over the rule's.
-
-        Their mean estimates the score on the whole set, for a method that is too slow to run on it.
-        """
-        leads = unpack(self.rule_objectives)[: objectives.shape[-1]] - objectives
-        scores: Array = 1 + leads / (self.naive - self.rule)
-        return scores
-
     def score_deviations(self, objectives: Array) -> Array:
         """Return how much each instance raises the score of these objectives [I]. The deviations' mean is zero.
 
@@ -138,7 +131,7 @@ def anchors_of(task: Task, out: Path) -> dict[str, Anchors]:
     cache = ResultCache(out / CACHE_FOLDER, fingerprint((task.key, code_key)), log=lambda message: None)
 
     def measure(method: str) -> list[float]:
-        objectives: list[float] = baseline_objectives(*test_set.load(task.problem), method).tolist()
+        objectives: list[float] = baseline_objectives(test_set.load(task.problem), method).tolist()
         return objectives
 
     objectives = {}
@@ -148,8 +141,12 @@ def anchors_of(task: Task, out: Path) -> dict[str, Anchors]:
     return {SYNTHETIC: Anchors.of(np.array(objectives[task.naive]), np.array(objectives[task.rule]))}
 
 
-def baseline_objectives(problem: Problem, instances: Sequence[Instance], name: str, seconds: float = 1.0) -> Array:
-    """Return a baseline's objective on each instance. A search gets these seconds of the counted clock."""
+def baseline_objectives(parts: Sequence[Part], name: str, seconds: float = 1.0) -> Array:
+    """Return a baseline's objective in each episode of a test. A search gets these seconds of the counted clock."""
+    return np.concatenate([_part_objectives(part.problem, part.instances, name, seconds) for part in parts])
+
+
+def _part_objectives(problem: Problem, instances: Sequence[Instance], name: str, seconds: float) -> Array:
     spec = available_baselines(problem, instances)[name]
     limit = np.inf if takes_one_pass(problem, name, spec) else seconds
     method = Method([spec.solver], limit=limit, problem=with_interface(problem, spec.interface))
@@ -161,15 +158,17 @@ def baseline_objectives(problem: Problem, instances: Sequence[Instance], name: s
     return np.array([row.objective for row in rows])
 
 
-def validate_anchors_hold(task: Task, track: str, problem: Problem, instances: Sequence[Instance]) -> None:
+def validate_anchors_hold(task: Task, track: str, parts: Sequence[Part]) -> None:
     """Raise UserError if this installation has other test instances than the anchors were measured on.
 
     NumPy does not promise the same random numbers in every version, and a data file may have been replaced.
     """
-    expected = unpack(stored_anchors()[task.name][track].naive_objectives)[:N_PROBES]
-    actual = baseline_objectives(problem, instances[:N_PROBES], task.naive)
+    expected = unpack(stored_anchors()[task.name][track].naive_objectives).reshape(len(parts), -1)[:, :N_PROBES]
+    probes = [part._replace(instances=part.instances[:N_PROBES]) for part in parts]
+    actual = baseline_objectives(probes, task.naive)
 
-    if len(instances) != task.test_sets[track].size or not np.allclose(actual, expected, rtol=PROBE_TOLERANCE):
+    has_all_instances = all(len(part.instances) == task.test_sets[track].size for part in parts)
+    if not has_all_instances or not np.allclose(actual, expected.ravel(), rtol=PROBE_TOLERANCE):
         raise UserError(
             f"The {track} test instances of {task.name} are not those of the benchmark, so a score would mean nothing. "
             "Install the versions in constraints.txt, and for real data run `allocenv data get` again."

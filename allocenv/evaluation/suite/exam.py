@@ -13,7 +13,7 @@ from allocenv.evaluation.inputs.setting import problem_for
 from allocenv.evaluation.suite.anchors import Anchors
 from allocenv.evaluation.suite.meter import Meter, instance_fingerprint
 from allocenv.evaluation.suite.random_agent import RandomAgent
-from allocenv.evaluation.suite.task import TestSet
+from allocenv.evaluation.suite.task import Part, TestSet
 from allocenv.problems.registry import make_problem
 from allocenv.utils.errors import UserError
 
@@ -32,21 +32,21 @@ class Exam:
         anchors: the baselines' results on them.
 
     Attributes:
-        problem: the problem, sized to fit the instances.
-        instances: the instances.
-        fingerprints: their fingerprints, as a meter notes them.
+        parts: the problem and the instances for each of the set's variations.
+        fingerprints: the instances' fingerprints, as a meter notes them.
     """
 
     def __init__(self, problem_name: str, test_set: TestSet, anchors: Anchors) -> None:
         self.anchors = anchors
-        self._fixed_params = test_set.params
-        self.problem, self.instances = test_set.load(problem_name)
-        self.fingerprints = {instance_fingerprint(instance) for instance in self.instances}
+        self.parts = test_set.load(problem_name)
+        self.fingerprints = {instance_fingerprint(instance) for part in self.parts for instance in part.instances}
 
         # The arrays that these parameters give in training too, if the instances fit into them.
-        self._padded_problem = self.problem
-        if test_set.instances in (None, VALIDATION):
-            self._padded_problem = with_room_for(make_problem(problem_name, **test_set.params), self.instances)
+        is_sampled = test_set.instances in (None, VALIDATION)
+        self._padded_problems = [
+            with_room_for(make_problem(problem_name, **part.params), part.instances) if is_sampled else part.problem
+            for part in self.parts
+        ]
 
     def objectives(self, agent: Agent, meter: Meter) -> Array:
         """Play one episode on each instance with the agent's most likely actions, and return their objectives.
@@ -56,13 +56,14 @@ class Exam:
         Raises:
             UserError: the agent does not fit the problem, asks for more than observations, or acts illegally.
         """
-        problem = self._problem_for(agent)
-        meter.exempt(problem)
-
         episodes = []
-        for first in range(0, len(self.instances), EPISODES_PER_BATCH):
-            instances = self.instances[first : first + EPISODES_PER_BATCH]
-            episodes += rollout(problem, instances, _policy(agent, problem))
+        for part, padded_problem in zip(self.parts, self._padded_problems, strict=True):
+            problem = _problem_for(agent, part, padded_problem)
+            meter.exempt(problem)
+
+            for first in range(0, len(part.instances), EPISODES_PER_BATCH):
+                instances = part.instances[first : first + EPISODES_PER_BATCH]
+                episodes += rollout(problem, instances, _policy(agent, problem))
 
         if n_invalid := sum(not episode.valid for episode in episodes):
             raise UserError(
@@ -73,25 +74,28 @@ class Exam:
 
     def was_in_training_of(self, agent: Agent) -> bool:
         """Return whether the config of an agent of `allocenv.train` shows that it has seen these instances."""
-        return type(agent) is TrainedAgent and agent.was_trained_on(self.problem, self.instances)
+        if type(agent) is not TrainedAgent:
+            return False
+        return any(agent.was_trained_on(part.problem, part.instances) for part in self.parts)
 
-    def _problem_for(self, agent: Agent) -> Problem:
-        """Return the problem to play on. It is padded for any agent that may be a flat network."""
-        if type(agent) not in BUILT_IN_AGENTS:
-            return self._padded_problem
 
-        training_problem = agent.config.make_problem() if isinstance(agent, TrainedAgent) else self.problem
-        problem = self._padded_problem if agent.has_fixed_sizes(training_problem) else self.problem
+def _problem_for(agent: Agent, part: Part, padded_problem: Problem) -> Problem:
+    """Return the problem to play on. It is the padded one for any agent that may be a flat network."""
+    if type(agent) not in BUILT_IN_AGENTS:
+        return padded_problem
 
-        for name, value in agent.interface(type(problem)).items():
-            if self._fixed_params.get(name, value) != value:
-                raise UserError(f"The agent needs {name}={value}, but the task has {name}={self._fixed_params[name]}.")
+    training_problem = agent.config.make_problem() if isinstance(agent, TrainedAgent) else part.problem
+    problem = padded_problem if agent.has_fixed_sizes(training_problem) else part.problem
 
-        own_problem = problem_for(agent, problem)
-        if changes_observation(type(own_problem), type(problem)):
-            variant = type(own_problem).__name__
-            raise UserError(f"{agent.name}: expected the task's own features, got those of {variant}. Use `evaluate`.")
-        return own_problem
+    for name, value in agent.interface(type(problem)).items():
+        if part.params.get(name, value) != value:
+            raise UserError(f"The agent needs {name}={value}, but the task has {name}={part.params[name]}.")
+
+    own_problem = problem_for(agent, problem)
+    if changes_observation(type(own_problem), type(problem)):
+        variant = type(own_problem).__name__
+        raise UserError(f"{agent.name}: expected the task's own features, got those of {variant}. Use `evaluate`.")
+    return own_problem
 
 
 def _policy(agent: Agent, problem: Problem) -> Policy:

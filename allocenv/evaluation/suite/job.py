@@ -150,7 +150,7 @@ class SuiteJob:
         if (task.key, track) not in self._exams:
             exam = Exam(task.problem, task.test_sets[track], anchors_of(task, self.out)[track])
             if not task.is_for_validation:
-                validate_anchors_hold(task, track, exam.problem, exam.instances)
+                validate_anchors_hold(task, track, exam.parts)
             self._exams[task.key, track] = exam
         return self._exams[task.key, track]
 
@@ -174,7 +174,7 @@ def _tested(record: Record, agent: Agent, track: str, exam: Exam, meter: Meter) 
         return _with_error(record, track, error)
 
     cost = float(costs.mean())
-    label = ObjectiveLabel.of(exam.problem)
+    label = ObjectiveLabel.of(exam.parts[0].problem)
     return replace(
         record,
         scores=record.scores | {track: exam.anchors.score(cost)},

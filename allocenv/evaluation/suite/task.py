@@ -1,9 +1,9 @@
 """What a task of the benchmark fixes: its environment, its budget, its test instances and its anchors."""
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cached_property
-from typing import Any
+from typing import Any, NamedTuple
 
 from allocenv.agents.config.code import environment_code
 from allocenv.core import Instance, Problem
@@ -17,6 +17,14 @@ SYNTHETIC = "synthetic"
 REAL = "real"
 
 
+class Part(NamedTuple):
+    """The instances of a test set under one of its variations."""
+
+    params: Mapping[str, Any]  # those that the test set fixes
+    problem: Problem  # sized to fit the instances
+    instances: list[Instance]
+
+
 @dataclass(frozen=True)
 class TestSet:
     """The instances on which a task scores an agent.
@@ -27,6 +35,7 @@ class TestSet:
         instances: an instance set of the problem. Without one, they are sampled with seeds that training never uses.
         origin: where the data comes from, for pages.
         rule: the method that scores 1 on them, where that is not the task's.
+        variations: further parameters. Every instance is played once with each of them.
     """
 
     __test__ = False  # tells pytest that this is no test
@@ -36,21 +45,30 @@ class TestSet:
     instances: str | None = None
     origin: str = "synthetic"
     rule: str | None = None
+    variations: Sequence[Mapping[str, Any]] = ({},)
 
-    def load(self, problem_name: str) -> tuple[Problem, list[Instance]]:
-        """Return the problem, sized to fit the instances, and the instances. Raises MissingData without their files."""
+    @property
+    def n_episodes(self) -> int:
+        """The number of episodes in a test."""
+        return self.size * len(self.variations)
+
+    def load(self, problem_name: str) -> list[Part]:
+        """Return the problem and the instances for each variation. Raises MissingData without their files."""
+        return [self._load_part(problem_name, {**self.params, **variation}) for variation in self.variations]
+
+    def _load_part(self, problem_name: str, params: Mapping[str, Any]) -> Part:
         if self.instances is None:
-            problem = make_problem(problem_name, **self.params)
+            problem = make_problem(problem_name, **params)
             instances = [instance for _, instance in sample_set("test", problem.sample_instance, TEST_SEED, self.size)]
-            return problem.for_instances(instances), instances
+            return Part(params, problem.for_instances(instances), instances)
 
         if self.instances == VALIDATION:  # the named set may be shorter
-            problem = make_problem(problem_name, **self.params)
+            problem = make_problem(problem_name, **params)
             instances = problem.validation_instances(self.size)
-            return problem.for_instances(instances), instances
+            return Part(params, problem.for_instances(instances), instances)
 
-        setting = choose_setting(problem_name, self.params, self.instances, self.size, agent_groups={})
-        return setting.problem, [instance for _, instance in setting.instances]
+        setting = choose_setting(problem_name, params, self.instances, self.size, agent_groups={})
+        return Part(params, setting.problem, [instance for _, instance in setting.instances])
 
 
 @dataclass(frozen=True)
@@ -65,6 +83,7 @@ class Task:
         naive: the method that scores 0.
         rule: the method that scores 1.
         test_sets: the test set of each track. Not every task has real data.
+        usual: what is usually done in practice, where that is not `naive`.
         handwritten: our best handwritten rule, where `rule` is a trained linear policy.
         search: the best method that we know among those that do not see the future, if one is above the rule.
         oracle: a method that sees the future, or something else that is hidden from agents.
@@ -78,6 +97,7 @@ class Task:
     naive: str
     rule: str
     test_sets: Mapping[str, TestSet]
+    usual: str | None = None
     handwritten: str | None = None
     search: str | None = None
     oracle: str | None = None
@@ -105,7 +125,10 @@ class Task:
     @property
     def key(self) -> str:
         """A hash of all that a score depends on. Scores with different keys cannot be compared."""
-        test_sets = {track: (test.size, dict(test.params), test.instances) for track, test in self.test_sets.items()}
+        test_sets = {
+            track: (test.size, dict(test.params), test.instances, test.variations)
+            for track, test in self.test_sets.items()
+        }
         return fingerprint(repr((self.problem, dict(self.params), self.decisions, self.naive, self.rule, test_sets)))
 
     @cached_property

@@ -7,23 +7,23 @@ from allocenv.evaluation.suite.task import REAL, SYNTHETIC, Task, TestSet
 from allocenv.utils.errors import ArgumentError, UserError
 from allocenv.utils.spelling import parse_names
 
-VERSION = 3  # incremented whenever a task or its anchors change
+VERSION = 4  # its tasks and anchors are fixed, so that scores can be cited
 QUICK_FRACTION = 0.02  # of each budget, in a smoke test
 
 _VARIED_VMS = {"source": "varied", "n_pms": 40, "max_moves": 10}
 _PLAIN_VMS = {**_VARIED_VMS, "observation": "plain"}
-_SMALL_PODS = {"source": "pods", "objective": "cpu:4", "n_pms": 24, "max_moves": 12}
 _GPUS = {"source": "gridlocked", "objective": "gpu:1"}
 _PLACEMENT = {"mode": "placement", "devices": "H,L_SSD"}
 _MIGRATION = {"mode": "migration", "devices": "H,L_SSD"}
+_PROJECTS = {"preset": "projects"}
 _SMALL_POOLS = {"prompts": 64, "offered": 24}
-_FEW_SAMPLES = {"source": "synthetic_v3", "questions": 16, "budget": 3.0, "max_samples": 12}
+_FEW_SAMPLES = {"questions": 16, "budget": 3.0, "max_samples": 12}
 
 TASKS = (
     Task(
         name="vm-chunks",
         problem="vm",
-        params=_VARIED_VMS,
+        params={"source": "mixed", "n_pms": 50, "max_moves": 14},
         decisions=25_600,
         naive="greedy",
         rule="linear",
@@ -34,8 +34,9 @@ TASKS = (
             REAL: TestSet(
                 20,
                 instances="t1",
-                origin="T1: simulated changes to one real snapshot from ByteDance",
+                origin="T1: simulated changes to one real snapshot from ByteDance, each for chunks of 8, 16 and 32 cores",
                 rule="look_ahead",
+                variations=({"objective": "cpu:8"}, {"objective": "cpu:16"}, {"objective": "cpu:32"}),
             ),
         },
     ),
@@ -49,17 +50,6 @@ TASKS = (
         search="planner",
         test_sets={SYNTHETIC: TestSet(500, _PLAIN_VMS)},
         configs={"two_stage": "vm/plain"},
-    ),
-    Task(
-        name="vm-pods",
-        problem="vm",
-        params=_SMALL_PODS,
-        decisions=25_600,
-        naive="greedy",
-        rule="linear",
-        handwritten="look_ahead",
-        search="planner",
-        test_sets={SYNTHETIC: TestSet(160, _SMALL_PODS)},
     ),
     Task(
         name="vm-gpus",
@@ -84,6 +74,7 @@ TASKS = (
         decisions=320_000,
         naive="slow_only",
         rule="heat",
+        usual="lru",
         oracle="oracle_placement",
         test_sets={
             SYNTHETIC: TestSet(24, _PLACEMENT, "workstations"),
@@ -97,6 +88,7 @@ TASKS = (
         decisions=320_000,
         naive="no_prefetch",
         rule="linear",
+        usual="lru",
         handwritten="heat",
         oracle="oracle_prefetch",
         test_sets={
@@ -149,6 +141,22 @@ TASKS = (
         test_sets={SYNTHETIC: TestSet(1000, {"preset": "technicians"})},
     ),
     Task(
+        name="missions-projects",
+        problem="missions",
+        params=_PROJECTS,
+        decisions=100_000,
+        naive="earliest_start",
+        rule="linear",
+        handwritten="critical_path",
+        search="annealing",
+        test_sets={
+            SYNTHETIC: TestSet(1000, _PROJECTS),
+            REAL: TestSet(
+                18, instances="aircraft", origin="real projects that take an aircraft apart", rule="critical_path"
+            ),
+        },
+    ),
+    Task(
         name="budget",
         problem="budget",
         params=_SMALL_POOLS,
@@ -158,7 +166,7 @@ TASKS = (
         oracle="oracle_rates",
         test_sets={
             SYNTHETIC: TestSet(200, _SMALL_POOLS),
-            REAL: TestSet(200, {**_SMALL_POOLS, "source": "boinf"}, origin="recorded answers of reasoning models"),
+            REAL: TestSet(200, _SMALL_POOLS, "boinf", origin="recorded answers of reasoning models"),
         },
     ),
     Task(
@@ -167,12 +175,11 @@ TASKS = (
         params=_FEW_SAMPLES,
         decisions=400_000,
         naive="self_consistency",
-        rule="index_vote",
-        search="gittins_v3",
+        rule="index",
         oracle="oracle_exact",
         test_sets={
             SYNTHETIC: TestSet(5000, _FEW_SAMPLES),
-            REAL: TestSet(2000, {**_FEW_SAMPLES, "source": "boinf"}, origin="recorded answers of reasoning models"),
+            REAL: TestSet(4200, _FEW_SAMPLES, "boinf", origin="recorded answers of reasoning models"),
         },
         configs={"two_stage": "voting/objective"},
     ),

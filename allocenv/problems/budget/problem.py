@@ -3,7 +3,7 @@
 import math
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
-from functools import cached_property
+from functools import cached_property, partial
 from itertools import cycle, islice
 from typing import TYPE_CHECKING, Any
 
@@ -11,7 +11,7 @@ import numpy as np
 from typing_extensions import Self
 
 from allocenv.core import BoolArray, FeatureNames, FloatArray, IntArray, Observation, Outcome, Problem, Sizes
-from allocenv.core.instances.instance_sets import INSTANCES_PER_SET, TEST, TEST_SEED, unknown_set
+from allocenv.core.instances.instance_sets import INSTANCES_PER_SET, TEST, TEST_SEED, GeneratedSet, unknown_set
 from allocenv.core.instances.supply import Supply, UserSource, find_supply, source_names
 from allocenv.problems.budget import model, observation, render
 from allocenv.problems.budget.instances.generator import generate_pool
@@ -159,9 +159,9 @@ class Budget(Problem[State, Instance]):
             raise unknown_set(name, INSTANCE_SETS)
 
         if name in PUBLISHED_FILES:
-            return self._recorded_set(load_pools(name))
+            return GeneratedSet(partial(self._recorded_set, load_pools(name)), INSTANCES_PER_SET)
         if name == TEST and self.instance_supply is None and self.source != SYNTHETIC:
-            return self._recorded_set(half_of(self._source_pools, held_out=True))
+            return self._recorded_set(half_of(self._source_pools, held_out=True), INSTANCES_PER_SET)
         return super().instance_set(name)
 
     def for_instances(self, instances: Sequence[Instance]) -> Self:
@@ -204,8 +204,8 @@ class Budget(Problem[State, Instance]):
     def _training_pools(self) -> list[Pool]:
         return list(half_of(self._source_pools, held_out=False).values())
 
-    def _recorded_set(self, pools: Mapping[str, Pool]) -> Iterator[tuple[str, Instance]]:
-        for index, (name, pool) in enumerate(islice(cycle(pools.items()), INSTANCES_PER_SET)):
+    def _recorded_set(self, pools: Mapping[str, Pool], size: int) -> Iterator[tuple[str, Instance]]:
+        for index, (name, pool) in enumerate(islice(cycle(pools.items()), size)):
             rng = np.random.default_rng([TEST_SEED, index])
             yield f"{name}-{index}", draw_instance(pool, rng, self.prompts, self.passes_range)
 

@@ -2,17 +2,17 @@
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
-from functools import cached_property
+from functools import cached_property, partial
 from typing import TYPE_CHECKING, cast
 
 import numpy as np
 from typing_extensions import Self
 
 from allocenv.core import BoolArray, FeatureNames, FloatArray, IntArray, Observation, Outcome, Problem, Sizes
-from allocenv.core.instances.instance_sets import TEST, VALIDATION, sample_set, unknown_set
+from allocenv.core.instances.instance_sets import TEST, VALIDATION, GeneratedSet, sample_set, unknown_set
 from allocenv.core.instances.supply import InstanceList, Supply, UserSource, expand_folders, find_supply, source_names
 from allocenv.core.resource_state import check
-from allocenv.problems.voting import benchmark_v3, model, observation
+from allocenv.problems.voting import model, observation
 from allocenv.problems.voting.instances.generator import generate_recording
 from allocenv.problems.voting.instances.sets import (
     BATCHES_PER_RECORDING,
@@ -33,7 +33,6 @@ from allocenv.utils.errors import UserError
 if TYPE_CHECKING:
     from matplotlib.figure import Figure
 
-GENERATORS = (SYNTHETIC, benchmark_v3.SOURCE)
 MAX_VALUES = {"questions": 10_000, "max_samples": MAX_SAMPLES, "pass_at": MAX_SAMPLES}
 
 
@@ -129,7 +128,7 @@ class Voting(Problem[State, Questions]):
     @cached_property
     def recordings(self) -> tuple[Recording, ...]:
         """All recordings of the source; none for the generator or an `instance_supply`."""
-        if self.instance_supply is not None or self.source in GENERATORS:
+        if self.instance_supply is not None or self.source == SYNTHETIC:
             return ()
         if names := source_names(self.source):
             files = expand_folders(names, PUBLISHED_FILES)
@@ -172,15 +171,13 @@ class Voting(Problem[State, Questions]):
     def instance_supply(self) -> Supply[Questions] | None:
         if isinstance(self.source, list | tuple) and {type(entry) for entry in self.source} == {Recording}:
             return None
-        return find_supply(self.source, (Questions,), _size_of, (*GENERATORS, *PUBLISHED_FILES))
+        return find_supply(self.source, (Questions,), _size_of, (SYNTHETIC, *PUBLISHED_FILES))
 
     def sample_instance(self, rng: np.random.Generator) -> Questions:
         if self.instance_supply is not None:
             return self.instance_supply.sample_instance(rng)
         if self.source == SYNTHETIC:
             return self._generate(rng)
-        if self.source == benchmark_v3.SOURCE:
-            return self._draw(benchmark_v3.generate_recording(rng, self.questions, self.max_samples), rng)
 
         # Each data set is drawn equally often, however many models it has.
         datasets = list(dict.fromkeys(recording.dataset for recording in self._training_recordings))
@@ -193,11 +190,13 @@ class Voting(Problem[State, Questions]):
             raise unknown_set(name, SEEDS)
 
         if name == "boinf":
-            return self._recorded_set(load_recordings(name), SEEDS[name])
+            recordings = load_recordings(name)
+            return GeneratedSet(partial(self._recorded_batches, recordings, SEEDS[name]), _set_size(recordings))
         if name == TEST and isinstance(self.instance_supply, InstanceList):
             return self.instance_supply.test_set()
         if name == TEST and self.recordings:
-            return self._recorded_set(self._half_of_source(held_out=True), SEEDS[name])
+            recordings = self._half_of_source(held_out=True)
+            return self._recorded_batches(recordings, SEEDS[name], _set_size(recordings))
 
         n_batches = N_SYNTHETIC_TEST_BATCHES if name == TEST else INSTANCES_PER_SET
         return sample_set(name, self.sample_instance, SEEDS[name], n_batches)
@@ -233,15 +232,16 @@ class Voting(Problem[State, Questions]):
             raise UserError(f"source: none of its few questions is in the half for {purpose}. Record more questions.")
         return halves
 
-    def _recorded_set(self, recordings: Sequence[Recording], seed: int) -> Iterator[tuple[str, Questions]]:
-        n_batches = max(BATCHES_PER_RECORDING, INSTANCES_PER_SET // len(recordings))
+    def _recorded_batches(self, recordings: Sequence[Recording], seed: int, n: int) -> Iterator[tuple[str, Questions]]:
+        """Yield n labelled batches, from each recording in turn."""
         have_same_names = len({(recording.dataset, recording.model) for recording in recordings}) < len(recordings)
 
-        for batch in range(n_batches):
-            for index, recording in enumerate(recordings):
-                number = f"{index}.{batch}" if have_same_names else str(batch)
-                label = "-".join(part for part in (recording.dataset, recording.model, number) if part)
-                yield label, self._draw(recording, np.random.default_rng([seed, index, batch]))
+        for position in range(n):
+            batch, index = divmod(position, len(recordings))
+            recording = recordings[index]
+            number = f"{index}.{batch}" if have_same_names else str(batch)
+            label = "-".join(part for part in (recording.dataset, recording.model, number) if part)
+            yield label, self._draw(recording, np.random.default_rng([seed, index, batch]))
 
     def _generate(self, rng: np.random.Generator) -> Questions:
         return self._draw(generate_recording(rng, self.questions, self.max_samples), rng)
@@ -304,6 +304,10 @@ class Voting(Problem[State, Questions]):
     def render_figure(self, state: State, row: int) -> "Figure":
         """Return a picture of the votes on each question."""
         return render_figure(state, row)
+
+
+def _set_size(recordings: Sequence[Recording]) -> int:
+    return len(recordings) * max(BATCHES_PER_RECORDING, INSTANCES_PER_SET // len(recordings))
 
 
 def _size_of(instance: Questions) -> tuple[int, ...]:

@@ -5,15 +5,10 @@ from collections.abc import Sequence
 import numpy as np
 
 from allocenv.core.reporting.report import Baselines, Report
-from allocenv.problems.voting import benchmark_v3
 from allocenv.problems.voting.problem import Voting
 from allocenv.problems.voting.samples import Questions
 
-
-def baselines(problem: Voting) -> Baselines:
-    """Return the main baselines."""
-    rule = "index_vote" if problem.source == benchmark_v3.SOURCE else "index"
-    return Baselines(naive="self_consistency", rule=rule, search="gittins", pretrained="two_stage")
+BASELINES = Baselines(naive="self_consistency", rule="index", search="gittins", pretrained="two_stage")
 
 
 def notes(problem: Voting, instances: Sequence[Questions]) -> list[str]:
@@ -30,4 +25,4 @@ def notes(problem: Voting, instances: Sequence[Questions]) -> list[str]:
     ]
 
 
-REPORT = Report(baselines=baselines, notes=notes)
+REPORT = Report(baselines=lambda problem: BASELINES, notes=notes)

@@ -45,7 +45,7 @@ def generate_recording(rng: np.random.Generator, n_questions: int, n_samples: in
     """Return `n_samples` samples of a random model on each of `n_questions` new questions."""
     logits = rng.normal(rng.uniform(*ABILITY_RANGE), DIFFICULTY_STD, (n_questions, 1))
     is_usual = rng.random((n_questions, n_samples)) < 1.0 / (1.0 + np.exp(-logits))
-    answers = np.where(is_usual, USUAL_ANSWER, other_answers(rng, n_questions, n_samples))
+    answers = np.where(is_usual, USUAL_ANSWER, _other_answers(rng, n_questions, n_samples))
 
     tokens = _lengths(rng, logits, is_usual)
     token_limit = np.ceil(tokens.mean() * np.exp(rng.uniform(*np.log(TOKEN_LIMIT_RANGE))))
@@ -59,14 +59,14 @@ def generate_recording(rng: np.random.Generator, n_questions: int, n_samples: in
         answers=answers.astype(np.int32),
         tokens=np.minimum(tokens, token_limit).astype(np.int32),
         correct=correct,
-        scores=reward_model_scores(rng, correct),
+        scores=_reward_model_scores(rng, correct),
         n_samples=np.full(n_questions, n_samples, np.int32),
     )
     question_keys = rng.integers(np.iinfo(np.int64).max, size=n_questions)
     return Recording("synthetic", "synthetic", samples, question_keys, has_scores=True, has_labels=True)
 
 
-def other_answers(rng: np.random.Generator, n_questions: int, n_samples: int) -> Array:
+def _other_answers(rng: np.random.Generator, n_questions: int, n_samples: int) -> Array:
     """Return each sample's answer if it is not the usual one, [Q, M]. Their frequencies fall geometrically."""
     mean_agreement = rng.uniform(*OTHER_AGREEMENT_RANGE)
     alpha = AGREEMENT_CONCENTRATION * mean_agreement
@@ -77,7 +77,7 @@ def other_answers(rng: np.random.Generator, n_questions: int, n_samples: int) ->
     return np.where(is_unanswered, NO_ANSWER, answers)
 
 
-def reward_model_scores(rng: np.random.Generator, correct: BoolArray) -> FloatArray:
+def _reward_model_scores(rng: np.random.Generator, correct: BoolArray) -> FloatArray:
     """Return the score of each sample, [Q, M]."""
     wrong_score = rng.normal(-1.0, ANSWER_SCORE_STD, (len(correct), 1))
     scores = ~correct * wrong_score + rng.normal(0.0, SAMPLE_SCORE_STD, correct.shape)

@@ -8,8 +8,8 @@ from allocenv.problems.voting.samples import Recording
 
 VERSION = 3  # incremented whenever the content of a set changes
 INSTANCES_PER_SET = 100  # a batch has few questions, so its accuracy is noisy
-N_SYNTHETIC_TEST_BATCHES = 800  # for a score within 0.2; more batches of a recording would only repeat its questions
-BATCHES_PER_RECORDING = 5
+N_SYNTHETIC_TEST_BATCHES = 800  # for a score within 0.2
+BATCHES_PER_RECORDING = 5  # more would repeat its questions, with other samples
 
 SEEDS = {"validation": 600_001, "test": 600_002, "boinf": 600_003}  # training uses smaller seeds
 INSTANCE_SETS = {

@@ -33,13 +33,13 @@ N_VARIABLES = 5  # of the polynomials, counting the constant 1
 FIRST_FACTORS, SECOND_FACTORS = np.array(list(combinations_with_replacement(range(N_VARIABLES), 2))).T
 
 
-def gittins(tally: Tally, price: float = 0.0, table_file: Path = TABLE_FILE) -> Array:
+def gittins(tally: Tally, price: float = 0.0) -> Array:
     """Sample the question with the highest Gittins index, until no index reaches the price.
 
     It reads only statistics that an agent observes too. The table assumes the weighted vote and one submitted answer.
     It was fitted for prices from 0.002 upwards, so `index` makes better use of a very large budget without a price.
     """
-    table = _stored_table(table_file)
+    table = _stored_table()
     row = np.minimum(tally.n_samples, len(table) - 1)  # further samples are valued like the last one of the table
 
     log_index = np.einsum("...t,...t->...", table[row, capped_lead(tally)], quadratic_terms(tally))
@@ -67,7 +67,7 @@ def quadratic_terms(tally: Tally) -> FloatArray:
 
 
 @cache
-def _stored_table(file: Path) -> FloatArray:
+def _stored_table() -> FloatArray:
     """Return the coefficients of the log of the index, [samples so far, lead, T]."""
-    table: FloatArray = load(file.read_bytes())["log_index"]
+    table: FloatArray = load(TABLE_FILE.read_bytes())["log_index"]
     return table

@@ -4,7 +4,6 @@ from functools import partial
 
 from allocenv.core.solving.rollout import Policy, policy_spec
 from allocenv.core.solving.solver import ORACLE, SolverSpec
-from allocenv.problems.voting import benchmark_v3
 from allocenv.problems.voting.problem import Voting
 from allocenv.problems.voting.solvers import rules
 from allocenv.problems.voting.solvers.gittins import gittins
@@ -22,7 +21,6 @@ def policies_for(problem: Voting) -> dict[str, Policy]:
         "index": RulePolicy(partial(rules.index, price=problem.price, weights=rules.ENVIRONMENT_WEIGHTS)),
         "index_vote": RulePolicy(partial(rules.index, price=problem.price)),
         "gittins": RulePolicy(partial(gittins, price=problem.price)),
-        "gittins_v3": RulePolicy(partial(gittins, price=problem.price, table_file=benchmark_v3.GITTINS_TABLE)),
         "oracle_ttspm": oracle_ttspm,
         "oracle_exact": oracle_exact,
     }
