@@ -15,7 +15,6 @@ _PLAIN_VMS = {**_VARIED_VMS, "observation": "plain"}
 _GPUS = {"source": "gridlocked", "objective": "gpu:1"}
 _PLACEMENT = {"mode": "placement", "devices": "H,L_SSD"}
 _MIGRATION = {"mode": "migration", "devices": "H,L_SSD"}
-_PROJECTS = {"preset": "projects"}
 _SMALL_POOLS = {"prompts": 64, "offered": 24}
 _FEW_SAMPLES = {"questions": 16, "budget": 3.0, "max_samples": 12}
 
@@ -34,7 +33,7 @@ TASKS = (
             REAL: TestSet(
                 20,
                 instances="t1",
-                origin="T1: simulated changes to one real snapshot from ByteDance, each for chunks of 8, 16 and 32 cores",
+                origin="T1: simulated changes to one real snapshot from ByteDance, for chunks of 8, 16 and 32 cores",
                 rule="look_ahead",
                 variations=({"objective": "cpu:8"}, {"objective": "cpu:16"}, {"objective": "cpu:32"}),
             ),
@@ -143,14 +142,15 @@ TASKS = (
     Task(
         name="missions-projects",
         problem="missions",
-        params=_PROJECTS,
+        params={"preset": "projects"},
         decisions=100_000,
         naive="earliest_start",
         rule="linear",
         handwritten="critical_path",
         search="annealing",
         test_sets={
-            SYNTHETIC: TestSet(1000, _PROJECTS),
+            # With deadlines and absences, a few projects would decide the mean.
+            SYNTHETIC: TestSet(1200, {"preset": "plain_projects"}),
             REAL: TestSet(
                 18, instances="aircraft", origin="real projects that take an aircraft apart", rule="critical_path"
             ),

@@ -84,6 +84,7 @@ class Missions(Problem[State, MissionInstance]):
         source: `generated`, files that `plan missions` reads or a folder of them, a list of missions, or a function of
             `rng` that returns one.
         preset: the kind of generated missions: `dcmrta`, `heteromrta`, `technicians`, `projects`, or `mixed` for all.
+            `plain_projects` are projects without absences, travel or deadlines.
         n_entities: the number of entities in generated missions, or a (low, high) range; None: the kind's default.
         n_tasks: the number of tasks in generated missions, or a range; None: the kind's default.
         task_table: the table of tasks, if `source` is a table of entities. By default its name is that of the source,

@@ -11,7 +11,7 @@ import numpy as np
 from allocenv.core import Array, LongArray
 from allocenv.core.instances.size_ranges import Range, sample_size
 from allocenv.problems.missions.instance import MissionInstance, Shape, largest_shape
-from allocenv.problems.missions.instances.projects import MAX_PREDECESSORS, MAX_SKILLS, project
+from allocenv.problems.missions.instances.projects import MAX_PREDECESSORS, MAX_SKILLS, plain_project, project
 from allocenv.problems.missions.routing.model import Precedence, Routing
 
 # The benchmarks, in the unit square. Their speed is the default of `Routing.create`.
@@ -147,8 +147,12 @@ KINDS = {
     "projects": Kind(project, entities=(5, 40), tasks=(15, 50), skills=MAX_SKILLS, predecessors=MAX_PREDECESSORS),
 }
 
-#: The kinds of mission in each preset. They are equally likely.
-PRESETS = {"mixed": tuple(KINDS)} | {name: (name,) for name in KINDS}
+#: The kinds of mission in each preset, by name. They are equally likely.
+PRESETS = {
+    "mixed": KINDS,
+    **{name: {name: kind} for name, kind in KINDS.items()},
+    "plain_projects": {"projects": KINDS["projects"]._replace(generate=plain_project)},
+}
 
 
 class MissionGenerator:
@@ -156,8 +160,8 @@ class MissionGenerator:
 
     def __init__(self, preset: str, entities: Range | None = None, tasks: Range | None = None) -> None:
         self.kinds = {
-            name: KINDS[name]._replace(entities=entities or KINDS[name].entities, tasks=tasks or KINDS[name].tasks)
-            for name in PRESETS[preset]
+            name: kind._replace(entities=entities or kind.entities, tasks=tasks or kind.tasks)
+            for name, kind in PRESETS[preset].items()
         }
 
     @property

@@ -30,6 +30,22 @@ TRAVEL_PROBABILITY = 0.2
 DEADLINE_PROBABILITY = 0.25
 
 
+def plain_project(rng: np.random.Generator, n_entities: int, n_tasks: int) -> Routing:
+    """Generate a project as in the textbooks: it has no absences, travel or deadlines, and only its end counts."""
+    sample_skills = _sample_qualifications if rng.random() < QUALIFICATION_PROBABILITY else _sample_trades
+    ability, need = sample_skills(rng, n_entities, n_tasks)
+
+    return Routing.create(
+        start_xy=0.0,
+        ability=ability,
+        need=need,
+        task_xy=np.zeros((n_tasks, 2)),
+        duration=_sample_work(rng, n_tasks),
+        precedences=_sample_precedences(rng, n_tasks),
+        objective="makespan",
+    )
+
+
 def project(rng: np.random.Generator, n_entities: int, n_tasks: int) -> Routing:
     """Generate a project. A person with an absence counts as two entities, before it and after it."""
     n_absent = int(rng.integers(n_entities // 4, n_entities // 2 + 1)) if rng.random() < ABSENCE_PROBABILITY else 0
