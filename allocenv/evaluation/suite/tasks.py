@@ -38,6 +38,7 @@ TASKS = (
                 variations=({"objective": "cpu:8"}, {"objective": "cpu:16"}, {"objective": "cpu:32"}),
             ),
         },
+        configs={"maskable_ppo": "vm/mixed_maskable_ppo"},
     ),
     Task(
         name="vm-plain",
@@ -155,6 +156,7 @@ TASKS = (
                 18, instances="aircraft", origin="real projects that take an aircraft apart", rule="critical_path"
             ),
         },
+        configs={"two_stage": "missions/projects"},
     ),
     Task(
         name="budget",
