@@ -1,16 +1,12 @@
-"""Measure how many more GPUs new pods get after a plan, and write the tables of docs/results/vm.md.
+"""Measure how many more GPUs new pods get after a plan, and print the tables of docs/results/vm.md.
 
-    python -m benchmarks.admitted_gpus [--rerun [ROW ...]]
+    python -m benchmarks.admitted_gpus
 
 New pods ask for as many GPUs as are free, and a best-fit scheduler places those that fit. The same pods arrive at the
-cluster with and without the plan. The tables come from results/admitted_gpus.json. With `--rerun`, that is computed
-again first, which needs `allocenv data get openb` and about four CPU minutes. A ROW such as "openb fill greedy" limits
-that to the rows that start with it.
+cluster with and without the plan. It needs `allocenv data get openb` and about four CPU minutes.
 """
 
-import argparse
-import json
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from dataclasses import replace
 
 import numpy as np
@@ -27,12 +23,7 @@ from allocenv.tools.vm.gpu_models import keep_gpu_models
 from allocenv.tools.vm.planner import plan_snapshot
 from allocenv.tools.vm.stranding import measure_gpus
 from allocenv.tools.vm.transfers import replay_transfers
-from allocenv.utils.io import write_atomically
 from benchmarks.gpu_trace import CPU, MEMORY, admitted_gpus, churned_cluster, draw_pods, gpus_of, trace_pods
-from benchmarks.pages import ROOT, STORED, replace_table
-
-PAGE = ROOT / "docs" / "results" / "vm.md"
-RESULTS = STORED / "admitted_gpus.json"
 
 N_CLUSTERS = 10
 N_ARRIVALS = 10  # sequences of new pods per cluster and mix
@@ -105,23 +96,19 @@ def measure(cluster: Cluster, index: int, moves: list[Move]) -> Record:
     return {name: round(value, 3) for name, value in record.items()}
 
 
-def run(rows: Sequence[str]) -> Results:
-    """Return the stored results, with new ones for the rows whose "set plan" starts with one of `rows`."""
-    results = read_stored()
+def run() -> Results:
+    """Measure every plan on every set."""
+    results: Results = {}
     for set_name, plans in PLANS.items():
-        selected_plans = [plan for plan in (NO_PLAN, *plans) if f"{set_name} {plan}".startswith(tuple(rows))]
-        clusters = clusters_of(set_name) if selected_plans else []
-        for plan in selected_plans:
+        clusters = clusters_of(set_name)
+        results[set_name] = {}
+        for plan in (NO_PLAN, *plans):
+            print(f"{set_name}: {plan}", flush=True)
             results[set_name][plan] = [
                 measure(cluster, index, [] if plan == NO_PLAN else make_moves(cluster, *plan.split()))
                 for index, cluster in enumerate(clusters)
             ]
     return results
-
-
-def tables(results: Results) -> dict[str, str]:
-    """Return the two tables by the names of their marks."""
-    return {"admitted_gpus": _plans_table(results), "admitted_gpus_mixes": _mixes_table(results)}
 
 
 def _plans_table(results: Results) -> str:
@@ -168,19 +155,10 @@ def _markdown(rows: list[list[str]], n_text_columns: int) -> str:
     return "".join(f"| {' | '.join(row)} |\n" for row in [rows[0], alignment, *rows[1:]])
 
 
-def read_stored() -> Results:
-    return json.loads(RESULTS.read_text())
-
-
 def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--rerun", nargs="*", metavar="ROW", help="compute these rows again first, or all")
-    if (rows := parser.parse_args().rerun) is not None:
-        write_atomically(RESULTS, json.dumps(run(rows or [""])) + "\n")
-
-    for name, table in tables(read_stored()).items():
-        replace_table(PAGE, name, table)
-        print(table)
+    results = run()
+    print(_plans_table(results))
+    print(_mixes_table(results))
 
 
 if __name__ == "__main__":

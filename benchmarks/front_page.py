@@ -30,13 +30,14 @@ class OutsideData(NamedTuple):
     handwritten: str
     search: str | None = None
     agent: str = "two_stage"
+    usual: str | None = None  # by default, the naive method
 
 
 OUTSIDE_DATA = (
     OutsideData("ByteDance's cluster, with simulated changes", "vm-instances", "look_ahead", "planner"),
     OutsideData("Alibaba's GPU pods, placed by us", "vm-openb", "look_ahead"),
-    OutsideData("block traces: placement", "storage-real", "heat"),
-    OutsideData("block traces: migration", "storage-real-migration", "heat", agent="migration"),
+    OutsideData("block traces: placement", "storage-real", "heat", usual="lru"),
+    OutsideData("block traces: migration", "storage-real-migration", "heat", agent="migration", usual="lru"),
     OutsideData("DCMRTA's generated missions", "missions-dcmrta", "hardest_first", "annealing"),
     OutsideData("HeteroMRTA's generated missions", "missions-heteromrta", "hardest_first", "annealing"),
     OutsideData("taking aircraft apart", "missions-aircraft", "critical_path", "annealing"),
@@ -77,7 +78,7 @@ def _task_row(results: BenchmarkResults, task: Task) -> list[str]:
     return [
         task.name,
         _label(ObjectiveLabel.of(make_problem(task.problem, **task.params))),
-        baseline(0.0),
+        baseline(0.0 if anchors.usual is None else anchors.usual),
         baseline(anchors.handwritten),
         learner("linear_policy"),
         learner("two_stage"),
@@ -89,7 +90,7 @@ def _outside_row(data: OutsideData) -> list[str]:
     results = read_results(STORED / data.evaluation)
     table = replace(results, details={**results.details, "reference": data.handwritten}).to_pandas()
 
-    methods = (results.naive, data.handwritten, data.agent, data.search)
+    methods = (data.usual or results.naive, data.handwritten, data.agent, data.search)
     cells = [NO_VALUE if method is None else _number(table.objective[method]) for method in methods]
     return [data.title, _label(results.objective_label), *cells, table.verdict[data.agent]]
 

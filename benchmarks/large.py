@@ -1,6 +1,6 @@
 """Time, memory and quality on large clusters. Run it on an idle machine.
 
-    python -m benchmarks.large                (1,000 to 50,000 machines; writes the VM page's table and picture)
+    python -m benchmarks.large                (1,000 to 50,000 machines; prints the table, and draws the picture)
     python -m benchmarks.large --kubernetes   (prints the plan for a file with 5,000 nodes and 50,000 pods)
 
 Each measurement has a process of its own, which inherits the loaded kernels.
@@ -33,11 +33,10 @@ from allocenv.problems.vm.readers.bytedance import write_bytedance
 from allocenv.problems.vm.solvers.large.divide_and_conquer import Divided
 from allocenv.utils.io import write_atomically
 from allocenv.utils.plotting import to_png
-from benchmarks.pages import ROOT, STORED, page_of, replace_table
+from benchmarks.pages import ROOT
 
 T = TypeVar("T")
 
-RESULTS = STORED / "large_clusters.json"
 PICTURE = ROOT / "docs" / "pictures" / "large_clusters.png"
 SIZES = (1_000, 3_000, 10_000, 50_000)
 MAX_UNDIVIDED_SIZE = 10_000  # 50,000 machines would take a quarter of an hour
@@ -305,31 +304,13 @@ def measure_all(folder: Path) -> Measurements:
 # Reporting
 
 
-def store(measurements: Measurements) -> None:
-    rows = [[method, n_pms, *run] for method, by_size in measurements.items() for n_pms, run in by_size.items()]
-    write_atomically(
-        RESULTS,
-        json.dumps({"cores": N_CORES, "columns": ["method", "machines", *Measurement._fields], "rows": rows}) + "\n",
-    )
-
-
-def read_stored() -> tuple[Measurements, int]:
-    """Return the stored measurements, and the number of cores that they had."""
-    stored = json.loads(RESULTS.read_text())
-
-    measurements: dict[str, dict[int, Measurement]] = {}
-    for method, n_pms, *figures in stored["rows"]:
-        measurements.setdefault(method, {})[n_pms] = Measurement(*figures)
-    return measurements, stored["cores"]
-
-
 def exponent(by_size: Mapping[int, Measurement], field: str) -> float:
     """Return the power of the number of machines with which a figure grows from the first size to the last."""
     first, *_, last = by_size
     return float(np.log(getattr(by_size[last], field) / getattr(by_size[first], field)) / np.log(last / first))
 
 
-def table(measurements: Measurements, n_cores: int) -> str:
+def table(measurements: Measurements) -> str:
     lines = [
         "| machines | method | fragment rate | wall time (s) | CPU time (s) | memory (MB) |",
         "| ---: | --- | ---: | ---: | ---: | ---: |",
@@ -344,7 +325,7 @@ def table(measurements: Measurements, n_cores: int) -> str:
         f"{method}: n^{exponent(by_size, 'wall_seconds'):.2f} (n^{exponent(by_size, 'cpu_seconds'):.2f})"
         for method, by_size in measurements.items()
     )
-    caption = f"`python -m benchmarks.large`; {n_cores} cores. Growth of wall time (and CPU time): {growth}."
+    caption = f"`python -m benchmarks.large`; {N_CORES} cores. Growth of wall time (and CPU time): {growth}."
     return "\n".join([*lines, "", caption, ""])
 
 
@@ -392,8 +373,7 @@ def main() -> None:
             plan_for_kubernetes(Path(folder))
         else:
             measurements = measure_all(Path(folder))
-            store(measurements)
-            replace_table(page_of("large_clusters"), "large_clusters", table(measurements, N_CORES))
+            print(table(measurements))
             draw(measurements)
 
 

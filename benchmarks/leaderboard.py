@@ -16,7 +16,7 @@ from allocenv.evaluation.suite.anchors import stored_anchors
 from allocenv.evaluation.suite.files import leaderboard_records
 from allocenv.evaluation.suite.results import BenchmarkResults
 from allocenv.evaluation.suite.tables import NO_VALUE, markdown_results
-from allocenv.evaluation.suite.task import REAL, SYNTHETIC
+from allocenv.evaluation.suite.task import SYNTHETIC
 from allocenv.evaluation.suite.tasks import TASKS, choose_tasks
 from allocenv.evaluation.tables.text import markdown_grid
 from allocenv.utils.io import write_atomically
@@ -78,39 +78,20 @@ def tables() -> dict[tuple[Path, str], str]:
     return {
         (PAGE, "leaderboard"): f"{markdown_results(results)}\n{footer}\n",
         (PAGE, "tasks"): _tasks_table(),
-        (PAGE, "real_tasks"): _real_tasks_table(),
     }
 
 
 def _tasks_table() -> str:
-    headers = ["task", "decisions", "score 0", "score 1", "search", "oracle", "test instances", "anchors apart"]
-    rows = [
-        [
-            task.name,
-            f"{task.decisions:,}",
-            task.naive,
-            task.rule,
-            task.search or NO_VALUE,
-            task.oracle or NO_VALUE,
-            str(task.test_sets[SYNTHETIC].size),
-            _anchors_apart(task.name, SYNTHETIC),
-        ]
-        for task in TASKS
-    ]
-    return _text_table(headers, rows)
+    """Return a row for each test set. That of outside data leaves out what it shares with the row above."""
+    headers = ["task", "decisions", "test data", "instances", "score 0", "score 1", "search", "oracle", "anchors apart"]
 
-
-def _real_tasks_table() -> str:
-    test_sets = {task.name: task.test_sets[REAL] for task in TASKS if REAL in task.test_sets}
-    rows = [[name, test.origin, str(test.size), _anchors_apart(name, REAL)] for name, test in test_sets.items()]
-    return _text_table(["task", "data", "test instances", "anchors apart"], rows)
-
-
-def _anchors_apart(task_name: str, track: str) -> str:
-    return f"{stored_anchors()[task_name][track].standard_errors:.0f} s.e."
-
-
-def _text_table(headers: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
+    rows = []
+    for task in TASKS:
+        for track, test_set in task.test_sets.items():
+            training = [task.name, f"{task.decisions:,}"] if track == SYNTHETIC else ["", ""]
+            methods = [task.naive, task.rule_on(track), task.search or NO_VALUE, task.oracle or NO_VALUE]
+            distance = f"{stored_anchors()[task.name][track].standard_errors:.0f} s.e."
+            rows.append([*training, test_set.origin, str(test_set.size), *methods, distance])
     return markdown_grid(headers, rows).replace("---:", "---") + "\n"
 
 

@@ -1,4 +1,4 @@
-"""Measure and write the tables of storage's results that combine several systems or traces. They need the real data.
+"""Measure and print the tables of storage's results that combine several systems or traces. They need the real data.
 
 python -m benchmarks.storage_tables accountings   # the papers' agents, with moves charged and in the background
 python -m benchmarks.storage_tables idle          # the pretrained agent for migration against the rule
@@ -19,9 +19,7 @@ from allocenv.problems.storage.instances.sources import find_trace
 from allocenv.problems.storage.problem import Storage
 from allocenv.problems.storage.solvers.registry import replay_policy
 from allocenv.utils.provenance import machine
-from benchmarks.pages import ROOT, replace_table
 
-PAGE = ROOT / "docs" / "results" / "storage.md"
 SEEDS = (0, 1, 2)
 RANDOM_POLICIES = ("lru_p05", "sibyl", "harmonia")
 DEVICE_PAIRS = ("H,M", "H,L_SSD")
@@ -124,9 +122,7 @@ def main():
     table = "".join(f"| {' | '.join(row)} |\n" for row in (headers, alignments, *rows))
 
     command = f"python -m benchmarks.storage_tables {arguments.table}"
-    text = f"{table}\n`{command}`; second halves; {caption}; {machine()}.\n"
-    replace_table(PAGE, f"storage_{arguments.table}", text)
-    print(text)
+    print(f"{table}\n`{command}`; second halves; {caption}; {machine()}.")
 
 
 if __name__ == "__main__":

@@ -3,7 +3,7 @@
     python -m benchmarks.voting_folds
 
 Each of the nine folds holds out one benchmark and one group of model families. The index is tuned on the recordings
-that share neither, and scored on the held-out recordings. The table goes into docs/results/voting.md. It needs
+that share neither, and scored on the held-out recordings. It prints a table of docs/results/voting.md. It needs
 `allocenv data get boinf` and one to two CPU minutes.
 """
 
@@ -31,7 +31,6 @@ from allocenv.problems.voting.selection import Selection
 from allocenv.problems.voting.solvers import rules
 from allocenv.problems.voting.solvers.replay import Replay
 from allocenv.utils.provenance import machine
-from benchmarks.pages import ROOT, replace_table
 
 #: The other models are Qwen3, or fine-tuned from Qwen2.5 or QwQ, so they all count as one family.
 FAMILY_GROUPS = {"EXAONE-Deep-32B": 1, "Phi-4-reasoning": 2, "gpt-oss-20b": 2}
@@ -134,9 +133,7 @@ def main() -> None:
         print(f"Fold {fold}: {held_out[0].dataset}, {held_out[0].model}, ...: {index.keywords}", flush=True)
 
     caption = f"`python -m benchmarks.voting_folds`; 9 folds; bootstrap over questions; {machine()}."
-    table = f"{bootstrap_table(recordings, scores)}\n\n{caption}\n"
-    print(table)
-    replace_table(ROOT / "docs/results/voting.md", "voting_folds", table)
+    print(f"{bootstrap_table(recordings, scores)}\n\n{caption}")
 
 
 if __name__ == "__main__":

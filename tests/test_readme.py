@@ -9,15 +9,10 @@ import pytest
 
 from allocenv.cli.app import app
 from allocenv.evaluation.files.result_files import read_results
-from allocenv.evaluation.suite.tasks import TASKS
 from allocenv.problems.registry import REGISTRY
-from benchmarks import admitted_gpus, beam, front_page, large, leaderboard, scaling
-from benchmarks.gpu_trace import churned_cluster
+from benchmarks import front_page, leaderboard
 from benchmarks.pages import ROOT, STORED, problem_pages, replace_table
-from benchmarks.storage_tables import TABLES as STORAGE_TABLES
-from benchmarks.tables import stored_arguments, table_names, tables_of
-from benchmarks.tiny_grpo import report as tiny_grpo
-from benchmarks.tiny_grpo.run import STORED_RUNS, read_runs
+from benchmarks.tables import stored_arguments, table_names, table_of
 
 PROBLEM_PAGES = "\n".join(page.read_text("utf-8") for page in problem_pages())
 
@@ -26,25 +21,17 @@ PROBLEM_PAGES = "\n".join(page.read_text("utf-8") for page in problem_pages())
 SAMPLE_OPTIONS = {
     "vm-instances": "--limit 1 --against greedy,look_ahead,vector_packing",
     "vm-openb": "--against greedy,linear,vmr2l --limit 2",
-    "vm-pods": "--limit 1 --against greedy,look_ahead,two_stage",
     "storage-instances": "--limit 1 --against slow_only,lru,frequency,two_stage",
     "storage-real": "--limit 1 --against heat,two_stage",
     "storage-real-migration": "--limit 1 --against heat,migration",
-    "storage-workstations": "--limit 1 --against no_prefetch,heat,migration",
-    "task-instances": "--limit 1 --against linear_cma,tuned_patience,greedy",
     "task-instances-teams": "--limit 1 --against linear_cma,tuned_patience,greedy",
-    "task-preassign": "--limit 1 --against preassign,greedy --reference greedy",
-    "task-preassign-sizes": "--limit 1 --against preassign,greedy --reference greedy",
     "missions-aircraft": "--limit 2 --against critical_path,linear,two_stage",
     "missions-dcmrta": "--limit 1 --against two_stage,linear,earliest_start,published_rl_lf",
     "missions-heteromrta": "--limit 1 --against two_stage,linear,earliest_start,published_ctas_d",
     "missions-technicians": "--limit 1 --against two_stage,linear,hardest_first",
     "budget": "--limit 1 --against equal_8,value_per_token,two_stage,mopps,greso",
     "budget-boinf": "--limit 1 --against equal_8,value_per_token",
-    "budget-grpo": "--limit 1 --against equal_8,knapsack_rl",
     "voting-instances": "--limit 1 --against self_consistency,index,two_stage",
-    "voting": "--seeds 1 --against index",
-    "voting-scores": "--seeds 1 --against best_of_majority",
 }
 TABLES_OF_REAL_DATA = (
     "vm-openb",
@@ -55,10 +42,7 @@ TABLES_OF_REAL_DATA = (
     "missions-dcmrta",
     "missions-heteromrta",
     "budget-boinf",
-    "budget-grpo",
-    "voting",
     "voting-instances",
-    "voting-scores",
 )
 
 
@@ -73,28 +57,15 @@ def objectives(results):
 
 def test_every_table_has_its_results():
     marked_names = re.findall(r"<!-- (\S+):start -->", PROBLEM_PAGES)
-    assert {
-        *table_names(),
-        *({f"{name}-details" for name in table_names()} & set(marked_names)),
-        *(f"storage_{name}" for name in STORAGE_TABLES),
-        *tiny_grpo.tables(read_runs(STORED_RUNS)),
-        *admitted_gpus.tables(admitted_gpus.read_stored()),
-        "large_clusters",
-        "voting_folds",
-    } == set(marked_names)
-    assert len(marked_names) == len(set(marked_names))
+
+    assert sorted(marked_names) == table_names()
     assert "vm-instances" in marked_names
-
-
-def test_the_table_of_large_clusters_is_what_its_results_give():
-    assert table_on_page("large_clusters") == large.table(*large.read_stored())
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("name", table_names())
 def test_a_table_is_what_its_results_give(name):
-    for mark, table in tables_of(name).items():
-        assert table_on_page(mark) == table
+    assert table_on_page(name) == table_of(name)
 
 
 @pytest.mark.slow
@@ -157,35 +128,3 @@ def test_the_tables_of_the_front_page_are_what_the_stored_results_give():
 def test_the_leaderboard_has_every_seed_of_every_algorithm():
     seed_counts = [len(scores) for scores in leaderboard.stored_results().scores().values()]
     assert seed_counts == [leaderboard.N_SEEDS] * len(leaderboard.ALGORITHMS)
-
-
-def test_the_table_of_the_beam_against_search_is_that_of_the_stored_results():
-    assert f"<!-- beam:start -->\n{beam.table()}<!-- beam:end -->" in beam.PAGE.read_text("utf-8")
-
-
-def test_the_table_of_longer_trainings_is_that_of_the_stored_runs():
-    assert f"<!-- scaling:start -->\n{scaling.table()}<!-- scaling:end -->" in scaling.PAGE.read_text("utf-8")
-
-
-def test_the_beam_was_measured_against_the_present_anchors():
-    task_keys = {comparison.task_key for comparison in beam.stored_comparisons().values()}
-
-    assert task_keys <= {task.key for task in TASKS}
-
-
-def test_the_tables_of_the_tiny_model_are_what_its_stored_runs_give():
-    for name, table in tiny_grpo.tables(read_runs(STORED_RUNS)).items():
-        assert table_on_page(name) == table
-
-
-def test_the_tables_of_admitted_gpus_are_what_their_stored_results_give():
-    for name, table in admitted_gpus.tables(admitted_gpus.read_stored()).items():
-        assert table_on_page(name) == table
-
-
-@pytest.mark.data
-def test_a_sample_of_the_admitted_gpus_can_be_recomputed():
-    cluster = churned_cluster(0)
-    record = admitted_gpus.measure(cluster, 0, admitted_gpus.make_moves(cluster, "fill", "greedy"))
-
-    assert record == pytest.approx(admitted_gpus.read_stored()["churn"]["fill greedy"][0])

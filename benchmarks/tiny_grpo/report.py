@@ -1,4 +1,4 @@
-"""Write the tables and the figure of the tiny model into the budget's page, from the runs that `run.py` has stored.
+"""Print the tables and draw the figure of the tiny model, from the runs that `run.py` has stored.
 
 python -m benchmarks.tiny_grpo.report
 """
@@ -17,12 +17,11 @@ from allocenv.core.reporting.statistics import margin_of_error
 from allocenv.problems.budget.value import DEFAULT_REPEAT_DISCOUNT, DEFAULT_SATURATION, first_value, freshness
 from allocenv.utils.io import write_atomically
 from allocenv.utils.plotting import to_png
-from benchmarks.pages import ROOT, replace_table
+from benchmarks.pages import ROOT
 from benchmarks.tiny_grpo.arithmetic import KINDS
 from benchmarks.tiny_grpo.grpo import ONE_EPOCH, POOL, ROLLOUTS_PER_STEP, SMALL_POOL, Outcome, Run
 from benchmarks.tiny_grpo.run import FIRST_TUNING_SEED, MEASURES, STORED_RUNS, has_all_measures, read_runs
 
-PAGE = ROOT / "docs" / "results" / "budget.md"
 FIGURE = ROOT / "docs" / "pictures" / "tiny_grpo.png"
 
 ALLOCATOR = "allocator"
@@ -81,20 +80,20 @@ def start_of(runs: dict[Run, Outcome]) -> Result:
     return Result(POOL, "start", 0, 0.0, [outcome for run, outcome in runs.items() if run.steps == 0])
 
 
-def tables(runs: dict[Run, Outcome]) -> dict[str, str]:
-    """Return the page's tables by the names of their marks."""
+def tables(runs: dict[Run, Outcome]) -> list[str]:
+    """Return the tables of docs/results/budget.md."""
     measures_table = _measures_table({run: runs[run] for run in runs if run.setting != SMALL_POOL})
     runs = of_first_start(runs)
     results = averaged_results(runs)
-    return {
-        "tiny_grpo_measures": measures_table,
-        "tiny_grpo_long": _measures_table({run: runs[run] for run in runs if run.setting == SMALL_POOL}),
-        "tiny_grpo": _accuracy_table(results),
-        "tiny_grpo_savings": _savings_table(results),
-        "tiny_grpo_sources": _sources_table(start_of(runs), results),
-        "tiny_grpo_rates": _learning_rates_table(runs),
-        "tiny_grpo_value": _correlation_table(runs),
-    }
+    return [
+        measures_table,
+        _savings_table(results),
+        _accuracy_table(results),
+        _sources_table(start_of(runs), results),
+        _learning_rates_table(runs),
+        _measures_table({run: runs[run] for run in runs if run.setting == SMALL_POOL}),
+        _correlation_table(runs),
+    ]
 
 
 def _measures_table(runs: dict[Run, Outcome]) -> str:
@@ -257,8 +256,7 @@ def draw(runs: dict[Run, Outcome]) -> None:
 
 def main() -> None:
     runs = read_runs(STORED_RUNS)
-    for name, table in tables(runs).items():
-        replace_table(PAGE, name, table)
+    for table in tables(runs):
         print(table)
     draw(of_first_start(runs))
 

@@ -127,13 +127,6 @@ def markdown_table(results: ResultData, reference: str | None = None) -> str:
     return f"{table}\n\n{markdown_code(results.command)}; {markdown_text(footer)}\n"
 
 
-def markdown_metrics_table(results: ResultData) -> str:
-    """Return only the problem's own columns as Markdown, without those that are the same in all rows."""
-    rows = [[Cell("method", summary.method), *metric_cells(summary, results)] for summary in summarize(results)]
-    rows = without_constant_columns(rows)
-    return markdown_grid(_headers(rows), _texts(rows)) + "\n"
-
-
 def markdown_grid(headers: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
     """Return a Markdown table with names in its first column, and numbers in the others."""
     alignments = ["---", *["---:"] * (len(headers) - 1)]
