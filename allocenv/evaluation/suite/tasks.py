@@ -156,7 +156,7 @@ TASKS = (
                 18, instances="aircraft", origin="real projects that take an aircraft apart", rule="critical_path"
             ),
         },
-        configs={"two_stage": "missions/projects"},
+        configs={"two_stage": "missions/projects", "maskable_ppo": "missions/projects_maskable_ppo"},
     ),
     Task(
         name="budget",
