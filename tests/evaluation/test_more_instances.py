@@ -38,6 +38,19 @@ def test_generated_sets_grow_by_new_instances_and_keep_their_first_ones(name):
     assert len(set(all_hashes)) == len(all_hashes)
 
 
+@pytest.mark.data
+@pytest.mark.parametrize("name", ["budget", "voting"])
+def test_published_recordings_give_new_draws_and_keep_their_first_ones(name):
+    problem = allocenv.make_problem(name, **SMALL_PARAMS[name])
+    usual = hashes_by_label(problem.instance_set("boinf"))
+
+    members, _ = take(problem.instance_set("boinf"), len(usual) + 3)
+    extended = hashes_by_label(members)
+
+    assert list(extended.items())[:-3] == list(usual.items())
+    assert len(set(extended.values())) == len(extended)
+
+
 @pytest.mark.slow
 def test_asking_for_100_instances_gives_100(succeeds):
     assert "test-v1: 100 instances" in succeeds(*EVALUATE, "--limit", 100)

@@ -166,7 +166,7 @@ def test_an_entry_without_any_counted_decision_is_listed_apart():
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("task_name", ["vm-chunks", "budget"])
+@pytest.mark.parametrize("task_name", ["vm-plain", "budget"])
 def test_an_entry_that_trains_on_test_instances_is_refused(task_name):
     def train(task, seed):
         play_vector(task.make_vec(3), 2, seed=TEST_SEED)
@@ -188,7 +188,8 @@ def test_an_agent_that_asks_for_the_simulator_is_refused():
 
 def test_a_trained_agent_cannot_bring_another_observation_than_the_task_has(monkeypatch):
     (task,) = tasks.choose_tasks("vm-chunks")
-    test_set = replace(task.test_sets[SYNTHETIC], params={**task.params, "observation": "plain"})
+    test_set = task.test_sets[SYNTHETIC]
+    test_set = replace(test_set, params={**test_set.params, "observation": "plain"})
     monkeypatch.setattr(tasks, "TASKS", [replace(task, test_sets={SYNTHETIC: test_set})])
 
     results = allocenv.benchmark(agents="vm_two_stage")
@@ -241,4 +242,4 @@ def test_a_flat_network_gets_a_score_where_the_test_has_the_sizes_of_the_trainin
     def train(task, seed):
         return MaskablePPO("MultiInputPolicy", task.make_sb3(2), n_steps=16, batch_size=32, n_epochs=1).learn(32)
 
-    assert "entry" in enter(train, "vm-chunks,vm-pods").scores()
+    assert "entry" in enter(train, "vm-plain,missions-projects").scores()

@@ -44,6 +44,7 @@ def test_a_problem_stands_for_its_tasks():
     assert [task.name for task in choose_tasks("voting, missions")] == [
         "missions-robots",
         "missions-technicians",
+        "missions-projects",
         "voting",
     ]
 
@@ -82,12 +83,19 @@ def test_a_test_set_is_large_enough_to_carry_a_claim(task, leaderboard):
 @pytest.mark.slow
 @pytest.mark.parametrize(("task", "track"), EACH_TEST_SET)
 def test_the_anchors_were_measured_on_these_instances(task, track):
-    problem, instances = replace(task.test_sets[track], size=N_PROBES).load(task.problem)
+    parts = replace(task.test_sets[track], size=N_PROBES).load(task.problem)
 
-    objectives = baseline_objectives(problem, instances, task.naive)
+    objectives = baseline_objectives(parts, task.naive)
 
-    expected = unpack(stored_anchors()[task.name][track].naive_objectives)[:N_PROBES]
-    np.testing.assert_allclose(objectives, expected, rtol=1e-6)
+    expected = unpack(stored_anchors()[task.name][track].naive_objectives).reshape(len(parts), -1)[:, :N_PROBES]
+    np.testing.assert_allclose(objectives, expected.ravel(), rtol=1e-6)
+
+
+def test_a_cluster_that_is_played_with_three_chunk_sizes_counts_once():
+    anchors = stored_anchors()["vm-chunks"][REAL]
+    objectives = unpack(anchors.rule_objectives)
+
+    assert (len(objectives), len(anchors.score_deviations(objectives))) == (60, 20)
 
 
 def test_the_scale_stays_the_same_within_a_version():
@@ -105,7 +113,7 @@ def test_the_scale_stays_the_same_within_a_version():
 def test_the_anchors_hold_the_objective_of_every_instance(task):
     for track, anchors in stored_anchors()[task.name].items():
         for mean, objectives in [(anchors.naive, anchors.naive_objectives), (anchors.rule, anchors.rule_objectives)]:
-            assert len(unpack(objectives)) == task.test_sets[track].size
+            assert len(unpack(objectives)) == task.test_sets[track].n_episodes
             assert unpack(objectives).mean() == pytest.approx(mean, rel=1e-6)
 
 
@@ -147,4 +155,6 @@ def test_the_linear_entry_trains_as_two_stage_does(task):
 
 @pytest.mark.parametrize("task", choose_tasks("all"), ids=lambda task: task.name)
 def test_the_anchors_are_those_of_every_other_table(task):
-    assert scale_methods(make_problem(task.problem, **task.params)) == (task.naive, [task.rule])
+    problem = make_problem(task.problem, **task.test_sets[SYNTHETIC].params)
+
+    assert scale_methods(problem) == (task.naive, [task.rule])

@@ -20,10 +20,10 @@ def test_the_validation_instances_are_other_instances_of_the_same_problem(task):
     validation_task = task.for_validation()
     test_set, validation_set = task.test_sets[SYNTHETIC], validation_task.test_sets[SYNTHETIC]
 
-    _, test_instances = replace(test_set, size=N_COMPARED).load(task.problem)
-    _, validation_instances = replace(validation_set, size=N_COMPARED).load(task.problem)
+    (test_part,) = replace(test_set, size=N_COMPARED).load(task.problem)
+    (validation_part,) = replace(validation_set, size=N_COMPARED).load(task.problem)
 
-    assert len(set(map(instance_fingerprint, test_instances + validation_instances))) == 2 * N_COMPARED
+    assert len(set(map(instance_fingerprint, test_part.instances + validation_part.instances))) == 2 * N_COMPARED
     assert (validation_set.size, validation_set.params) == (test_set.size, test_set.params)
     assert validation_task.is_for_validation
     assert not task.is_for_validation

@@ -4,6 +4,7 @@ import pytest
 
 from allocenv.agents.solvers.portfolio import default_portfolio
 from allocenv.evaluation.suite.anchors import baseline_objectives
+from allocenv.evaluation.suite.task import TestSet
 from allocenv.planner import run_portfolio
 from allocenv.problems.registry import scale_methods, solvers_of
 from allocenv.problems.vm.problem import VMRescheduling
@@ -22,9 +23,9 @@ from allocenv.problems.vm.problem import VMRescheduling
 )
 def test_the_rule_that_scores_one_is_the_better_one(params, best_rule):
     problem = VMRescheduling(**params)
-    clusters = problem.validation_instances(20)
+    parts = TestSet(20, params, "validation").load("vm")
 
-    means = {rule: baseline_objectives(problem, clusters, rule).mean() for rule in ("look_ahead", "linear")}
+    means = {rule: baseline_objectives(parts, rule).mean() for rule in ("look_ahead", "linear")}
 
     assert min(means, key=means.get) == best_rule
     assert scale_methods(problem) == ("greedy", [best_rule])

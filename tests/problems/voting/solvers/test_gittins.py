@@ -43,17 +43,13 @@ def test_a_tie_comes_before_a_clear_vote_even_beyond_the_table():
 
 
 @pytest.mark.long
-@pytest.mark.parametrize(
-    ("source", "table", "rule", "min_score"),
-    [("synthetic_v3", "gittins_v3", "index_vote", 1.15), ("synthetic", "gittins", "index", 0.95)],
-)
-def test_the_score_of_a_stored_table_on_its_generator(source, table, rule, min_score):
-    problem = Voting(source, questions=16, budget=3.0, max_samples=12)
+def test_the_stored_table_is_about_as_good_as_the_rule():
+    problem = Voting(questions=16, budget=3.0, max_samples=12)
     replay = Replay(problem.validation_instances(8000), problem.selection_settings)
 
     def mean_cost(name):
         solved, tokens = replay.play(policies_for(problem)[name].rule, [problem.budget])
         return 1.0 - solved.mean() + problem.price * tokens.mean()
 
-    scale = Scale(naive=mean_cost("self_consistency"), rule=mean_cost(rule))
-    assert scale.score(mean_cost(table)) >= min_score
+    scale = Scale(naive=mean_cost("self_consistency"), rule=mean_cost("index"))
+    assert scale.score(mean_cost("gittins")) >= 0.95
