@@ -87,7 +87,8 @@ class Task:
         handwritten: our best handwritten rule, where `rule` is a trained linear policy.
         search: the best method that we know among those that do not see the future, if one is above the rule.
         oracle: a method that sees the future, or something else that is hidden from agents.
-        configs: the built-in config of an agent on this task, where that is not `PROBLEM/AGENT`.
+        configs: the built-in config of an agent on this task, where that is not `PROBLEM/AGENT`. If `maskable_ppo` has
+            one, every agent that is not named borrows it.
     """
 
     name: str

@@ -38,7 +38,7 @@ TASKS = (
                 variations=({"objective": "cpu:8"}, {"objective": "cpu:16"}, {"objective": "cpu:32"}),
             ),
         },
-        configs={"maskable_ppo": "vm/mixed_maskable_ppo"},
+        configs={"two_stage": "vm/two_stage", "maskable_ppo": "vm/mixed_maskable_ppo"},
     ),
     Task(
         name="vm-plain",

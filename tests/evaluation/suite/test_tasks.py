@@ -8,6 +8,7 @@ import pytest
 from stable_baselines3.common.logger import Logger
 
 from allocenv.agents.base import build_agent
+from allocenv.agents.config import RunConfig
 from allocenv.agents.two_stage.graph.linear_network import LinearGraphNetwork
 from allocenv.agents.two_stage.linear_network import LinearNetwork
 from allocenv.evaluation.suite.algorithms import as_algorithm
@@ -127,6 +128,13 @@ def test_the_leaderboard_is_of_these_tasks_and_anchors(leaderboard):
             cost = -record.objectives[track] if record.higher_is_better else record.objectives[track]
             assert record.instance_costs(track).mean() == pytest.approx(cost)
             assert stored_anchors()[record.task][track].score(cost) == pytest.approx(score)
+
+
+@EACH_TASK
+def test_our_agent_never_borrows_the_config_of_maskable_ppo(task):
+    own_config = RunConfig.load(task.configs.get("two_stage", task.problem))
+
+    assert as_algorithm("two_stage", {}).config(task, seed=0).agent_params == own_config.agent_params
 
 
 @EACH_TASK
