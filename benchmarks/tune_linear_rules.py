@@ -46,7 +46,7 @@ TASKS_AND_FILES = {
     "dcmrta": (ROBOTS, LINEAR_WEIGHTS["dcmrta"]),
     "heteromrta": (replace(ROBOTS, params={"preset": "heteromrta"}), LINEAR_WEIGHTS["heteromrta"]),
     "technicians": (TECHNICIANS, LINEAR_WEIGHTS["technicians"]),
-    "projects": (PROJECTS, LINEAR_WEIGHTS["projects"]),
+    "projects": (replace(PROJECTS, params={"preset": "projects"}), LINEAR_WEIGHTS["projects"]),
 }
 N_BUDGETS = 4
 

@@ -15,6 +15,7 @@ _PLAIN_VMS = {**_VARIED_VMS, "observation": "plain"}
 _GPUS = {"source": "gridlocked", "objective": "gpu:1"}
 _PLACEMENT = {"mode": "placement", "devices": "H,L_SSD"}
 _MIGRATION = {"mode": "migration", "devices": "H,L_SSD"}
+_PROJECTS = {"preset": "plain_projects"}  # with deadlines, a few penalties would decide both a score and an update
 _SMALL_POOLS = {"prompts": 64, "offered": 24}
 _FEW_SAMPLES = {"questions": 16, "budget": 3.0, "max_samples": 12}
 
@@ -143,15 +144,14 @@ TASKS = (
     Task(
         name="missions-projects",
         problem="missions",
-        params={"preset": "projects"},
+        params=_PROJECTS,
         decisions=100_000,
         naive="earliest_start",
         rule="linear",
         handwritten="critical_path",
         search="annealing",
         test_sets={
-            # With deadlines and absences, a few projects would decide the mean.
-            SYNTHETIC: TestSet(1200, {"preset": "plain_projects"}),
+            SYNTHETIC: TestSet(1200, _PROJECTS),
             REAL: TestSet(
                 18, instances="aircraft", origin="real projects that take an aircraft apart", rule="critical_path"
             ),
