@@ -110,7 +110,7 @@ constraints:  ## pin what pyproject.toml asks for, on every supported Python; ne
 bench: setup  ## speeds of environments and searches, by pytest-benchmark, on an idle machine
 	$(BIN)/python -m pytest -q -o python_files='bench_*.py' benchmarks
 
-readme: setup  ## write every table of the problems' pages by the command below it (20 minutes, idle machine, $$ALLOCENV_DATA)
+readme: setup  ## write the stored tables again, each by the command below it (ten minutes, idle machine, $$ALLOCENV_DATA)
 	ALLOCENV_RESULT_CACHE_MB=0 $(BIN)/python -m benchmarks.tables --rerun
 
 notebooks: setup  ## execute the notebooks and store their outputs (five minutes, $$ALLOCENV_DATA)

@@ -47,6 +47,7 @@ TASKS_AND_FILES = {
     "heteromrta": (replace(ROBOTS, params={"preset": "heteromrta"}), LINEAR_WEIGHTS["heteromrta"]),
     "technicians": (TECHNICIANS, LINEAR_WEIGHTS["technicians"]),
     "projects": (replace(PROJECTS, params={"preset": "projects"}), LINEAR_WEIGHTS["projects"]),
+    "plain_projects": (PROJECTS, LINEAR_WEIGHTS["plain_projects"]),
 }
 N_BUDGETS = 4
 

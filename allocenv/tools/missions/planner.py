@@ -39,7 +39,7 @@ def plan_day(
 
     if schedule.routes == agent_schedule.routes:
         return replace(plan, found_by=agent.name), (f"{agent.name} made this plan; the search found no better one.",)
-    return plan, (f"The search improved on {agent.name}, {_describe_schedule(mission, agent_schedule)}.",)
+    return plan, (f"The search replaced the plan of {agent.name}, {_describe_schedule(mission, agent_schedule)}.",)
 
 
 def search_from_rules(routing: Routing, seconds: float, seed: int, other_start: Schedule | None = None) -> Schedule:

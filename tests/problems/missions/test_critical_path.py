@@ -10,6 +10,7 @@ import allocenv
 from allocenv.core.solving.graph_rule import read_graph_rule
 from allocenv.problems.missions.instance import MissionInstance
 from allocenv.problems.missions.instances.generators import dcmrta
+from allocenv.problems.missions.instances.projects import plain_project
 from allocenv.problems.missions.readers.aircraft import AIRCRAFT_SETS, FILE, as_mission
 from allocenv.problems.missions.routing.model import Routing
 from allocenv.problems.missions.solvers.first_schedule import best_rule_schedule
@@ -64,6 +65,14 @@ def test_a_chain_does_not_take_the_robots_weights_from_linear():
         actions = linear(batch)
         assert actions.tolist() == read_graph_rule(LINEAR_WEIGHTS["dcmrta"])(batch).tolist()
         batch.step(actions)
+
+
+@pytest.mark.parametrize(("deadline", "preset"), [(np.inf, "plain_projects"), (3.0, "projects")])
+def test_linear_has_other_weights_for_a_project_with_a_near_deadline(deadline, preset):
+    routing = plain_project(np.random.default_rng(0), 20, 40)
+    batch = start(replace(routing, latest_end=np.append(deadline, np.full(39, np.inf))))
+
+    assert linear(batch).tolist() == read_graph_rule(LINEAR_WEIGHTS[preset])(batch).tolist()
 
 
 def offered_tasks(batch):

@@ -12,7 +12,7 @@ from allocenv.core.solving.graph_rule import read_graph_rule
 from allocenv.core.solving.rollout import policy_spec
 from allocenv.core.solving.solver import Solution, SolverOptions, SolverSpec
 from allocenv.problems.missions.instance import MissionInstance
-from allocenv.problems.missions.instances.generators import KINDS
+from allocenv.problems.missions.instances.generators import PRESETS
 from allocenv.problems.missions.loading import day_length, time_weight
 from allocenv.problems.missions.problem import Missions
 from allocenv.problems.missions.routing.annealing import anneal
@@ -22,7 +22,7 @@ from allocenv.problems.missions.solvers.first_schedule import best_rule_schedule
 from allocenv.problems.missions.solvers.priority import CRITICAL_PATH, EARLIEST_START, HARDEST_FIRST
 
 #: The weights of `linear`, by the preset on which they were tuned.
-LINEAR_WEIGHTS = {preset: Path(__file__).with_name(f"{preset}.safetensors") for preset in KINDS}
+LINEAR_WEIGHTS = {preset: Path(__file__).with_name(f"{preset}.safetensors") for preset in PRESETS if preset != "mixed"}
 LITTLE_TRAVEL = 0.7  # in units of time; the robots' mean journey is about 1
 
 
@@ -42,10 +42,12 @@ def linear(batch: Batch[Missions]) -> IntArray:
     mission = batch.state.mission
     has_chains = (mission.tail > mission.duration).any(axis=1)
     has_one_site = ~mission.travel[:, 0].any(axis=1)
+    has_near_deadline = mission.is_at_risk.any(axis=1)
     travels_little = mission.mean_travel < LITTLE_TRAVEL * mission.time_unit
     conditions = {
         "technicians": mission.is_working_day,
-        "projects": (has_chains & travels_little) | has_one_site | mission.is_at_risk.any(axis=1),
+        "plain_projects": has_one_site & ~has_near_deadline,
+        "projects": (has_chains & travels_little) | has_near_deadline,
         "heteromrta": mission.n_skills > 1,
     }
     presets = np.select(list(conditions.values()), list(conditions), "dcmrta")
