@@ -180,7 +180,7 @@ TASKS = (
         rule="index",
         oracle="oracle_exact",
         test_sets={
-            SYNTHETIC: TestSet(5000, _FEW_SAMPLES),
+            SYNTHETIC: TestSet(8000, _FEW_SAMPLES),
             REAL: TestSet(4200, _FEW_SAMPLES, "boinf", origin="recorded answers of reasoning models"),
         },
         configs={"two_stage": "voting/objective"},

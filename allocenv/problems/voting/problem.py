@@ -195,8 +195,8 @@ class Voting(Problem[State, Questions]):
         if name == TEST and isinstance(self.instance_supply, InstanceList):
             return self.instance_supply.test_set()
         if name == TEST and self.recordings:
-            recordings = self._half_of_source(held_out=True)
-            return self._recorded_batches(recordings, SEEDS[name], _set_size(recordings))
+            halves = self._half_of_source(held_out=True)
+            return self._recorded_batches(halves, SEEDS[name], _set_size(halves))
 
         n_batches = N_SYNTHETIC_TEST_BATCHES if name == TEST else INSTANCES_PER_SET
         return sample_set(name, self.sample_instance, SEEDS[name], n_batches)
