@@ -47,11 +47,6 @@ class TestSet:
     rule: str | None = None
     variations: Sequence[Mapping[str, Any]] = ({},)
 
-    @property
-    def n_episodes(self) -> int:
-        """The number of episodes in a test."""
-        return self.size * len(self.variations)
-
     def load(self, problem_name: str) -> list[Part]:
         """Return the problem and the instances for each variation. Raises MissingData without their files."""
         return [self._load_part(problem_name, {**self.params, **variation}) for variation in self.variations]

@@ -117,8 +117,9 @@ def test_the_scale_stays_the_same_within_a_version():
 @EACH_TASK
 def test_the_anchors_hold_the_objective_of_every_instance(task):
     for track, anchors in stored_anchors()[task.name].items():
+        test_set = task.test_sets[track]
         for mean, objectives in [(anchors.naive, anchors.naive_objectives), (anchors.rule, anchors.rule_objectives)]:
-            assert len(unpack(objectives)) == task.test_sets[track].n_episodes
+            assert len(unpack(objectives)) == test_set.size * len(test_set.variations)
             assert unpack(objectives).mean() == pytest.approx(mean, rel=1e-6)
 
 

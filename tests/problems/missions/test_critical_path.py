@@ -67,6 +67,23 @@ def test_a_chain_does_not_take_the_robots_weights_from_linear():
         batch.step(actions)
 
 
+def test_plain_projects_have_chains_and_teams_but_no_other_limits():
+    rng = np.random.default_rng(0)
+    projects = [plain_project(rng, 12, 30) for _ in range(50)]
+
+    for routing in projects:
+        assert (routing.need <= routing.ability.sum(axis=0)).all()
+        assert routing.need.any(axis=1).all()
+        assert all(first < second for first, second in routing.precedences)
+        assert routing.shift.tolist() == [[0, np.inf]] * 12
+        assert np.isinf(routing.latest_end).all()
+        assert not routing.travel_times.any()
+        assert routing.objective == "makespan"
+
+    assert np.median([routing.tails.max() / routing.duration.max() for routing in projects]) > 1.5
+    assert np.median([routing.need.max() for routing in projects]) >= 3
+
+
 @pytest.mark.parametrize(("deadline", "preset"), [(np.inf, "plain_projects"), (3.0, "projects")])
 def test_linear_has_other_weights_for_a_project_with_a_near_deadline(deadline, preset):
     routing = plain_project(np.random.default_rng(0), 20, 40)
