@@ -24,6 +24,7 @@ import allocenv
 NUM_ENVS = 64
 NUM_STEPS = 32  # per environment and rollout
 LEARNING_RATE = 5e-3  # falls to zero
+LEARNING_RATE_FACTORS = {"voting": 3.0}  # by task; with the usual rate, some seeds stall there
 GAMMA = 0.95
 GAE_LAMBDA = 0.8
 UPDATE_EPOCHS = 2
@@ -116,14 +117,15 @@ def train(task: allocenv.TrainingTask, seed: int) -> allocenv.Agent:
     torch.manual_seed(seed)
     envs = task.make_vec(NUM_ENVS, autoreset_mode="SameStep")
     network = Network(envs.single_observation_space)
-    optimizer = torch.optim.Adam(network.parameters(), LEARNING_RATE, eps=1e-5)
+    learning_rate = LEARNING_RATE * LEARNING_RATE_FACTORS.get(task.name, 1.0)
+    optimizer = torch.optim.Adam(network.parameters(), learning_rate, eps=1e-5)
     scaler = RewardScaler()
 
     obs = as_tensors(envs.reset(seed=seed)[0])
     num_iterations = max(1, task.total_steps // (NUM_ENVS * NUM_STEPS))
 
     for iteration in range(num_iterations):
-        optimizer.param_groups[0]["lr"] = LEARNING_RATE * (1 - iteration / num_iterations)
+        optimizer.param_groups[0]["lr"] = learning_rate * (1 - iteration / num_iterations)
         rollout, obs = collect_rollout(network, envs, obs, scaler)
 
         for _ in range(UPDATE_EPOCHS):
