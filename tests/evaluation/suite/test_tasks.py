@@ -23,9 +23,6 @@ from allocenv.utils.hashing import checksum
 SCALE_BY_VERSION = {4: "ddddb365ed0c6862"}
 COLLAPSE = 0.25  # of the score; healthy seeds lie within 0.15 of their median
 
-#: These cells fail that check. Neither rival has a config of its own to mend, and docs/benchmark.md names both.
-KNOWN_COLLAPSES = {("linear_policy", "missions-projects"), ("single_file_ppo", "voting")}
-
 EACH_TASK = pytest.mark.parametrize("task", TASKS, ids=lambda task: task.name)
 EACH_TEST_SET = [
     pytest.param(task, track, id=f"{task.name}-{track}", marks=[pytest.mark.data] if track == REAL else [])
@@ -66,9 +63,8 @@ def test_no_linear_policy_is_clearly_above_the_anchor(task, leaderboard):
 
 @EACH_TASK
 @pytest.mark.parametrize("rival", ["maskable_ppo", "single_file_ppo", "linear_policy"])
-def test_no_published_training_of_a_rival_has_collapsed(task, rival, leaderboard, request):
+def test_no_published_training_of_a_rival_has_collapsed(task, rival, leaderboard):
     """That would flatter our own agent. Mend the rival's config, and run all its seeds again."""
-    request.applymarker(pytest.mark.xfail((rival, task.name) in KNOWN_COLLAPSES, reason="one weak seed", strict=True))
     scores = list(leaderboard.task_scores(rival, task.name).values())
 
     assert min(scores) >= np.median(scores) - COLLAPSE
