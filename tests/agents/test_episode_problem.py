@@ -68,7 +68,7 @@ def test_a_search_of_a_fixed_size_ignores_the_time(tmp_path):
     run = train(tmp_path)
 
     def objectives(size, seconds):
-        results = allocenv.evaluate(run, {}, against=[], limit=4, seconds=seconds, samples=size, beam_width=size)
+        results = allocenv.evaluate(run, {}, against=[], limit=12, seconds=seconds, samples=size, beam_width=size)
         return results.to_pandas().objective.sort_index().tolist()
 
     greedy, *searches = objectives(8, seconds=1e-6)

@@ -228,7 +228,7 @@ def test_a_damaged_record_is_run_again():
 
 @pytest.mark.slow
 @pytest.mark.posix("fork")
-def test_killed_and_resumed_in_two_processes_it_gives_the_scores_of_one(cli):
+def test_killed_and_resumed_in_two_processes_it_gives_the_scores_of_one(succeeds):
     arguments = ["benchmark", "two_stage", "random", "--tasks", "budget,voting", "--quick"]
     process = subprocess.Popen([sys.executable, "-m", "allocenv", *arguments, "--processes", "2", "--out", "killed"])
     wait_until(lambda: record_files(Path("killed/quick")) or process.poll() is not None)
@@ -236,8 +236,8 @@ def test_killed_and_resumed_in_two_processes_it_gives_the_scores_of_one(cli):
     process.wait()
     assert 0 < len(record_files(Path("killed/quick"))) < 4
 
-    assert cli(*arguments, "--out", "killed")[0] == 0
-    assert cli(*arguments, "--out", "whole")[0] == 0
+    succeeds(*arguments, "--out", "killed")
+    succeeds(*arguments, "--out", "whole")
 
     np.testing.assert_equal(dict(np.load("killed/quick/scores.npz")), dict(np.load("whole/quick/scores.npz")))
 
