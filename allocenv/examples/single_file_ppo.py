@@ -24,7 +24,7 @@ import allocenv
 NUM_ENVS = 64
 NUM_STEPS = 32  # per environment and rollout
 LEARNING_RATE = 5e-3  # falls to zero
-LEARNING_RATE_FACTORS = {"voting": 3.0}  # by task; with the usual rate, some seeds stall there
+LEARNING_RATE_FACTORS = {"voting": 3.0}  # by task; on validation, seeds differed less with it
 GAMMA = 0.95
 GAE_LAMBDA = 0.8
 UPDATE_EPOCHS = 2
