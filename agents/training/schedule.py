@@ -20,8 +20,8 @@ from allocenv.core.solving.rollout import Policy, SimulatedPolicy
 
 FIGURE_SEED = 2**31 - 1  # seed of the instance in the pictures
 
-#: Called after each evaluation with the step and the lowest objective so far. That is NaN, which pruners ignore, until
-#: an evaluation has no invalid episode.
+#: Called after each evaluation with the step, and the cost of the checkpoint that would stand for the run if it ended
+#: there. That is NaN, which pruners ignore, until an evaluation has no invalid episode.
 CostCallback: TypeAlias = Callable[[int, float], None]
 
 
@@ -128,8 +128,8 @@ class Schedule:
 
     def _report(self, step: int, metrics: MeanMetrics) -> bool:
         is_best = self.reporter.report_evaluation(step, metrics)
-        if self.cost_callback is not None and (best_rank := self.history.best_rank):
-            self.cost_callback(step, best_rank.cost if best_rank.is_valid else math.nan)
+        if self.cost_callback is not None and (rank := self.history.chosen_rank):
+            self.cost_callback(step, rank.cost if rank.is_valid else math.nan)
         return is_best
 
     def _draw_if_due(self) -> None:

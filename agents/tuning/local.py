@@ -18,7 +18,7 @@ from allocenv.agents.tuning.trials import (
     RUNNING,
     Trial,
     as_objective,
-    best_cost,
+    chosen_cost,
     grace_steps,
     trial_config,
 )
@@ -124,17 +124,17 @@ def _run_trial(
 
     if not result.finished:
         raise KeyboardInterrupt
-    study.tell(trial, best_cost(result.folder))
+    study.tell(trial, chosen_cost(result.folder))
 
 
 def _summarize(trial: FrozenTrial) -> Trial:
-    cost_by_step = trial.intermediate_values
+    last_step = trial.last_step
 
     return Trial(
         name=_trial_name(trial.number),
         state=_FINAL_STATES.get(trial.state, RUNNING),
-        objective=min(map(as_objective, cost_by_step.values()), default=trial.value),
-        step=max(cost_by_step, default=None),
+        objective=trial.value if last_step is None else as_objective(trial.intermediate_values[last_step]),
+        step=last_step,
         values=trial.params,
     )
 

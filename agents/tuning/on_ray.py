@@ -23,7 +23,7 @@ from allocenv.agents.tuning.trials import (
     PRUNED,
     Trial,
     as_objective,
-    best_cost,
+    chosen_cost,
     grace_steps,
     trial_config,
 )
@@ -120,7 +120,7 @@ def _run_trial(values: dict[str, Any], run_config: RunConfig, folder: Path, code
     validation = Validation.of(run_config)
 
     result = train(config, folder / name, progress=False, evaluate_fn=validation, cost_callback=report_cost)
-    tune.report({"step": result.step, "cost": best_cost(result.folder), "completed": True})
+    tune.report({"step": result.step, "cost": chosen_cost(result.folder), "completed": True})
 
 
 def _summarize(result: tune.Result, config: RunConfig) -> Trial:

@@ -50,7 +50,8 @@ def print_trials(config: RunConfig, trials: Sequence[Trial]) -> None:
     """Print the table in the terminal, with the best trial first."""
     keys = list(config.search)
     label = ObjectiveLabel.of(config.make_validation_problem())
-    table = Table(*_FIRST_COLUMNS, *keys, caption=str(label))
+    short_keys = [key.removeprefix("agent_params.") for key in keys]
+    table = Table(*_FIRST_COLUMNS, *short_keys, caption=str(label))
 
     for trial in rank_trials(trials):
         if trial.objective is None:

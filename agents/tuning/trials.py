@@ -8,7 +8,8 @@ from typing import Any
 
 from allocenv.agents.config import RunConfig
 from allocenv.agents.config.overrides import apply_override
-from allocenv.agents.training.run_dir import read_evaluations
+from allocenv.agents.files.checkpoint import read_header
+from allocenv.agents.training.run_dir import find_checkpoint, read_evaluations
 from allocenv.agents.training.validation import Rank
 
 # The states of a trial
@@ -24,7 +25,7 @@ class Trial:
 
     name: str  # the name of the trial's run folder
     state: str
-    objective: float | None  # the lowest cost of its evaluations; infinite if all had invalid episodes
+    objective: float | None  # the cost of its chosen checkpoint; infinite if all evaluations had invalid episodes
     step: int | None  # the step of the last evaluation
     values: Mapping[str, Any]  # hyperparameter values by dotted key
 
@@ -47,9 +48,15 @@ def grace_steps(config: RunConfig) -> int:
     return min(config.train.eval_every or math.ceil(total_steps / 5), total_steps)
 
 
-def best_cost(run_folder: Path) -> float:
-    """Return the lowest cost among the evaluations of a run; infinity if all had invalid episodes."""
-    rank = min(map(Rank.of, read_evaluations(run_folder)))
+def chosen_cost(run_folder: Path) -> float:
+    """Return the cost of the checkpoint that `load` takes from a run; infinity if it had invalid episodes.
+
+    The lowest cost of all evaluations would reward luck, even that of the untrained policy.
+    """
+    step = read_header(find_checkpoint(run_folder, "best")).step
+    evaluation_by_step = {evaluation["step"]: evaluation for evaluation in read_evaluations(run_folder)}
+
+    rank = Rank.of(evaluation_by_step[step])
     return rank.cost if rank.is_valid else math.inf
 
 

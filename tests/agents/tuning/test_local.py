@@ -8,10 +8,12 @@ import sys
 from dataclasses import replace
 from pathlib import Path
 
+import numpy as np
 import optuna
 import pytest
 
 from allocenv.agents.config import ConfigError, RunConfig, SearchRange
+from allocenv.agents.training.validation import MeanMetrics
 from allocenv.agents.tuning.local import _trial_lock, tune_locally
 from allocenv.agents.tuning.report import read_trials, write_trials
 from allocenv.agents.tuning.run import validate_same_search
@@ -59,6 +61,11 @@ def tune(config, folder, n_trials, objectives=(1.0,)):
     return tune_locally(config, folder, n_trials, lambda policy: {"objective": next(remaining)}, progress=False)
 
 
+def load_study(folder):
+    storage = optuna.storages.JournalStorage(optuna.storages.journal.JournalFileBackend(str(folder / "journal.log")))
+    return optuna.load_study(study_name="study", storage=storage)
+
+
 def states_of(trials):
     return [trial.state for trial in trials]
 
@@ -87,6 +94,25 @@ def test_each_trial_is_a_run_and_the_best_one_is_written_as_a_config(config, fol
     assert headers == ["trial", "state", "objective", "step", *SEARCH]
     assert [row[:4] for row in rows] == [["trial-0000", "complete", "3", "80"], ["trial-0001", "complete", "9", "80"]]
     assert (folder / "trials.png").read_bytes().startswith(b"\x89PNG")
+
+
+@pytest.mark.slow
+def test_a_lucky_validation_does_not_decide_the_search(config, folder):
+    untrained = [4.0, 6.0]  # the objectives of two instances
+    slightly_worse = [6.0, 5.0]
+    as_good = [6.0, 4.0]
+    remaining = iter([untrained, *[slightly_worse] * 3, untrained, *[as_good] * 3])
+
+    def evaluate(policy):
+        objectives = next(remaining)
+        return MeanMetrics({"objective": np.mean(objectives)}, objectives)
+
+    trials = tune_locally(config, folder, n_trials=2, evaluate_fn=evaluate, progress=False)
+
+    # Each trial stands for its last checkpoint, which is the one that `load` returns.
+    assert [trial.objective for trial in trials] == [5.5, 5.0]
+    assert best_trial(trials) == trials[1]
+    assert [trial.value for trial in load_study(folder).trials] == [5.5, 5.0]
 
 
 @pytest.mark.slow
@@ -152,8 +178,7 @@ def test_a_trial_that_another_process_is_running_is_left_alone(config, folder):
     tune(config, folder, n_trials=1)
 
     # Start and lock the second trial, as another process would.
-    storage = optuna.storages.JournalStorage(optuna.storages.journal.JournalFileBackend(str(folder / "journal.log")))
-    optuna.load_study(study_name="study", storage=storage).ask()
+    load_study(folder).ask()
     lock = _trial_lock(folder, 1)
     lock.acquire()
     assert states_of(tune(config, folder, n_trials=2)) == [COMPLETE, "running"]
