@@ -29,6 +29,7 @@ ALGORITHMS = {
     "two_stage": "two_stage",
     "linear_policy": "linear_policy",
     "maskable_ppo": "maskable_ppo",
+    "cma_es": "cma_es",
     "single_file_ppo": "allocenv.examples.single_file_ppo:train",
     "random": "random",
 }
