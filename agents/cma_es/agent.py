@@ -5,6 +5,7 @@ That suits an online problem, in which a decision pays only much later, and only
 Shapes: P candidates; K factors and F features, as in `policy.py`.
 """
 
+import math
 from contextlib import ExitStack
 from dataclasses import dataclass
 from functools import cached_property
@@ -41,6 +42,8 @@ N_SHOWN_TERMS = 10
 USUAL_DECISIONS = 500
 MIN_GENERATIONS = 50
 MAX_GENERATIONS = 125
+
+MAX_OVERRUN = 0.05  # the share of `total_steps` by which the last generation may exceed them
 
 
 @dataclass(frozen=True)
@@ -92,7 +95,8 @@ class CmaEsAgent(Trainable):
         attach_inputs(self._stored, self.inputs)
 
         self.strategy = self._new_strategy(np.zeros(self.terms.shape))
-        self.n_steps = 0
+        self.n_steps = 0  # of the whole generations
+        self.abandoned_at = 0  # the steps of the training that last ended in the middle of a generation
         self.episode_length = 0.0  # the mean of the latest generation
         self._last_metrics: dict[str, float] = {}
         self._resources = ExitStack()
@@ -122,19 +126,33 @@ class CmaEsAgent(Trainable):
 
     @property
     def steps_done(self) -> int:
-        return self.n_steps
+        return max(self.n_steps, self.abandoned_at)
 
     def run_iteration(self) -> None:
-        """Play one generation, and move the distribution towards its better candidates."""
+        """Play one generation, and move the distribution towards its better candidates.
+
+        An episode is cut, and counts as invalid, when it has used its share of the steps that are left. If the steps
+        run out too, the generation is abandoned. A longer training plays it again.
+        """
         rng = np.random.default_rng([self.config.seed, self.strategy.generation, 0])
         population = self.strategy.sample(rng).reshape(-1, *self.terms.shape)
 
-        episodes = self._play(np.array([self._in_own_units(candidate) for candidate in population]))
-        invalid_shares, costs, lengths = episodes.mean(axis=1).T
+        n_episodes = self._episodes_per_candidate()
+        max_steps = self._steps_left_per_episode(n_episodes)
+        episodes = self._play(np.array([*map(self._in_own_units, population)]), n_episodes, max_steps)
+        is_invalid, episode_costs, lengths = np.moveaxis(episodes, 2, 0)
+
+        is_cut = (lengths == max_steps) & (max_steps < self.problem.max_steps)
+        if is_cut.any() and self.n_steps + lengths.sum() >= self.total_steps:
+            self.abandoned_at = self.total_steps
+            return
+
+        invalid_shares = np.logical_or(is_invalid, is_cut).mean(axis=1)
+        costs = episode_costs.mean(axis=1)
         ranks = np.lexsort((costs, invalid_shares)).argsort()  # an unfinished plan may look cheap
 
         self.strategy.update(ranks.astype(np.float64))
-        self.n_steps += int(episodes[..., 2].sum())
+        self.n_steps += int(lengths.sum())
         self.episode_length = float(lengths.mean())
 
         label = ObjectiveLabel.of(self.problem)
@@ -145,19 +163,29 @@ class CmaEsAgent(Trainable):
         self.logger.record("train/objective_spread", float(costs.std()))
         self.logger.record("train/step_size", self.strategy.step_size)
 
-    def _play(self, candidates: Array) -> Array:
+    def _play(self, candidates: Array, n_episodes: int, max_steps: int) -> Array:
         """Return the fields of `Played` for each episode of the candidates [P, K, F], as [P, episodes, 3]."""
-        rng = np.random.default_rng(PROBE_SEED)
-        length = self.episode_length or self.problem.expected_steps(self.problem.sample_instance(rng))
-        n_episodes = max(round(self._decisions_per_candidate / max(length, 1)), 1)
-
         with ExitStack() as on_error:
             on_error.push(self._resources)  # the pool explains its own failures
             groups = np.array_split(candidates, min(self._pool.n_workers, len(candidates)))
-            futures = [self._pool.submit([task_for(self.strategy.generation, n_episodes, group)]) for group in groups]
+            tasks = [task_for(self.strategy.generation, n_episodes, max_steps, group) for group in groups]
+            futures = [self._pool.submit([task]) for task in tasks]
             episodes = np.concatenate([future.result().results[0] for future in futures], dtype=np.float64)
             on_error.pop_all()
         return episodes
+
+    def _episodes_per_candidate(self) -> int:
+        rng = np.random.default_rng(PROBE_SEED)
+        length = self.episode_length or self.problem.expected_steps(self.problem.sample_instance(rng))
+        return max(round(self._decisions_per_candidate / max(length, 1)), 1)
+
+    def _steps_left_per_episode(self, n_episodes: int) -> int:
+        """Return the most decisions that an episode of the next generation may take. The first is always whole."""
+        if self.strategy.generation == 0:
+            return self.problem.max_steps
+
+        steps_left = (1 + MAX_OVERRUN) * self.total_steps - self.n_steps
+        return min(math.ceil(steps_left / (self.params.population_size * n_episodes)), self.problem.max_steps)
 
     @property
     def _decisions_per_candidate(self) -> float:
@@ -254,11 +282,12 @@ class CmaEsAgent(Trainable):
         self.strategy = self._new_strategy(weights["weights"].numpy())
 
     def state_dict(self) -> dict[str, Any]:
-        counts = {"steps": self.n_steps, "episode_length": self.episode_length}
+        counts = {"steps": self.n_steps, "abandoned_at": self.abandoned_at, "episode_length": self.episode_length}
         return {"weights": self.weights(), "strategy": self.strategy.state_dict(), **counts}
 
     def load_state_dict(self, saved: dict[str, Any]) -> None:
         self.load_weights(saved["weights"])
         self.strategy.load_state_dict(saved["strategy"])
         self.n_steps = saved["steps"]
+        self.abandoned_at = saved["abandoned_at"]
         self.episode_length = saved["episode_length"]

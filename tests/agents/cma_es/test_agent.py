@@ -6,11 +6,12 @@ import numpy as np
 import pytest
 
 import allocenv
-from allocenv.agents.cma_es.generation import GenerationJob, play_episode, task_for
+from allocenv.agents.cma_es.generation import GenerationJob, Played, play_episode, task_for
 from allocenv.agents.cma_es.policy import LinearPolicy, Terms
 from allocenv.agents.config import RunConfig
 from allocenv.agents.files.weights import match_weights
 from allocenv.core.solving.rollout import rollout
+from allocenv.evaluation.suite.meter import metering
 from allocenv.examples.bin_packing import BinPacking
 from allocenv.examples.job_shop import JobShop
 from allocenv.problems.registry import make_problem
@@ -59,7 +60,8 @@ def test_the_view_and_the_graph_give_the_best_decision_by_the_formula(problem):
         policy = LinearPolicy(terms, rng.normal(size=terms.shape))
         instance = problem.sample_instance(rng)
         (episode,) = rollout(problem, [instance], policy)
-        assert play_episode(problem, instance, policy) == (not episode.valid, episode.cost, len(episode.actions))
+        played = play_episode(problem, instance, policy, problem.max_steps)
+        assert played == (not episode.valid, episode.cost, len(episode.actions))
 
         state = problem.first_state(instance)
         for action in episode.actions.tolist():
@@ -113,9 +115,9 @@ def test_a_built_in_problem_gives_a_candidate_the_same_episodes_in_any_company(n
     candidates = np.random.default_rng(0).normal(size=(3, *terms.shape))
     job = GenerationJob(problem, terms, seed=0)
 
-    together = job(task_for(0, 2, candidates))
+    together = job(task_for(0, 2, problem.max_steps, candidates))
 
-    assert together == [job(task_for(0, 2, candidate[None]))[0] for candidate in candidates]
+    assert together == [job(task_for(0, 2, problem.max_steps, candidate[None]))[0] for candidate in candidates]
 
     first_instance = problem.sample_instance(np.random.default_rng([0, 0, 1]))
     (episode,) = rollout(problem, [first_instance], LinearPolicy(terms, candidates[0]))
@@ -141,7 +143,7 @@ def test_it_learns_and_predicts_what_it_plays():
 @pytest.mark.slow
 def test_two_processes_and_a_resumed_run_give_the_weights_of_one():
     whole = train(MACHINES, 2_000, out="whole")
-    train(MACHINES, 700, out="resumed")
+    train(MACHINES, 700, out="resumed")  # which abandons a generation
 
     assert_same_weights(whole, train(MACHINES, 2_000, out="resumed"))
     assert_same_weights(whole, train(MACHINES, 2_000, out="two", processes=2))
@@ -196,3 +198,52 @@ def test_the_default_generation_follows_the_length_of_the_training(total_steps, 
     agent.close()
 
     assert agent.steps_done == generation_steps
+
+
+@pytest.mark.parametrize(("total_steps", "n_generations", "steps_done"), [(10, 1, 320), (700, 2, 700), (930, 3, 960)])
+def test_a_generation_that_would_end_far_beyond_the_training_is_abandoned(total_steps, n_generations, steps_done):
+    overrides = {"params.n_items": 20, "train.total_steps": total_steps}  # a generation takes 320 steps
+    agent = untrained_agent(RunConfig.load(f"{PACKING}/cma_es", overrides))
+
+    while not agent.is_finished:
+        agent.run_iteration()
+    agent.close()
+
+    assert (agent.strategy.generation, agent.steps_done) == (n_generations, steps_done)
+
+
+@pytest.mark.slow
+def test_an_abandoned_generation_takes_no_more_decisions_than_are_left():
+    overrides = {"params": SMALL_PARAMS["storage"], "train.total_steps": 1}
+    agent = untrained_agent(RunConfig.load("storage/cma_es", overrides))
+    agent.run_iteration()
+    total_steps = agent.steps_done + 100
+    longer = untrained_agent(RunConfig.load("storage/cma_es", overrides | {"train.total_steps": total_steps}))
+    longer.load_state_dict(agent.state_dict())
+
+    with metering(type(agent.problem)) as meter:
+        longer.run_iteration()
+        n_decisions = meter.decisions
+
+    assert longer.is_finished
+    assert 100 <= n_decisions <= 100 + 0.05 * total_steps + agent.params.population_size
+
+
+def test_a_candidate_that_never_ends_loses_and_does_not_end_the_training(monkeypatch):
+    overrides = {"params.n_items": 20, "train.total_steps": 960}
+    agent = untrained_agent(RunConfig.load(f"{PACKING}/cma_es", overrides))
+    agent.run_iteration()
+
+    def play(candidates, n_episodes, max_steps):
+        assert max_steps < agent.problem.max_steps
+        endless, usual = Played(False, 0.0, max_steps), Played(False, 9.0, 20)
+        return np.array([[endless], *[[usual]] * 15], np.float64)
+
+    ranks = []
+    monkeypatch.setattr(agent, "_play", play)
+    monkeypatch.setattr(agent.strategy, "update", ranks.extend)
+    agent.run_iteration()
+    agent.close()
+
+    assert not agent.is_finished
+    assert ranks[0] == 15
