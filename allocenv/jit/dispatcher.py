@@ -11,6 +11,7 @@ the versions that it was tested on.
 """
 
 import gc
+import secrets
 from typing import Any
 
 from numba import types
@@ -68,6 +69,18 @@ class _InlineLibrary(_Library):
         return self.serialize_using_bitcode()
 
 
+class _Compiler(compiler.Compiler):  # type: ignore[misc]
+    """A compiler that gives each function a symbol of its own.
+
+    Numba tells functions of one name apart by a counter, which starts anew in each process. Two processes could thus
+    cache two kernels of one factory under the same symbol, and a third would link only one of them.
+    """
+
+    def _compile_bytecode(self) -> Any:
+        self.state.func_id.unique_id = secrets.randbits(64)
+        return super()._compile_bytecode()
+
+
 class InnerDispatcher(CPUDispatcher):  # type: ignore[misc]
     """Dispatcher of a kernel called by other kernels, with our cache and clock."""
 
@@ -77,6 +90,7 @@ class InnerDispatcher(CPUDispatcher):  # type: ignore[misc]
         super().__init__(py_func, locals or {}, targetoptions or {})  # numba 0.61 takes no None
         self._cache = KernelCache(self)
         self._compiler._customize_flags = _Flags
+        self._compiler.pipeline_class = _Compiler
 
     def compile(self, sig: Any) -> Any:
         with global_compiler_lock, paused():

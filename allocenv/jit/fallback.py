@@ -4,6 +4,7 @@ It serves the versions of numba that `dispatcher.py` was not tested with, and an
 It keeps the dispatcher's promises: compiling does not count against time limits, and damaged entries are never run.
 """
 
+import secrets
 import stat
 import threading
 from collections.abc import Callable
@@ -31,7 +32,10 @@ def compile_plainly(function: Callable[..., Any], options: dict[str, Any]) -> An
     _listen_once()
     folder = _prepare(cache_folder())
 
-    if folder is not None:
+    # The kernels of one factory share their name, from which numba derives their symbol and their file in the cache.
+    if "<locals>" in function.__qualname__:
+        function.__qualname__ += f"_{secrets.token_hex(8)}"
+    elif folder is not None:
         previous_folder = numba.config.CACHE_DIR
         numba.config.CACHE_DIR = str(folder)
         try:

@@ -285,3 +285,54 @@ def test_environments_give_the_same_rewards_without_the_compiler(tmp_path, capsy
     exec(EPISODES, {})
     for name, rewards in json.loads(capsys.readouterr().out).items():
         assert as_python[name] == pytest.approx(rewards, rel=1e-5), name
+
+
+FACTORY_SCRIPT = """
+import sys
+from allocenv.jit import kernel
+
+@kernel
+def up(x):
+    return x + 10
+
+@kernel
+def down(x):
+    return x - 10
+
+def make(move, factor):
+    @kernel
+    def scale(x):
+        return factor * move(x)
+    return scale
+
+one, other = make(up, 2), make({other})
+
+@kernel
+def first(x):
+    return one(x)
+
+@kernel
+def second(x):
+    return other(x)
+
+@kernel
+def both(x):
+    return one(x), other(x)
+
+print(globals()[sys.argv[1]](1))
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("other", "is_plain", "expected"),
+    [("up, 3", "", "(22, 33)"), ("down, 2", "", "(22, -18)"), ("up, 3", "1", "(22, 33)")],
+)
+def test_two_processes_may_each_cache_another_kernel_of_one_factory(other, is_plain, expected, tmp_path):
+    script = tmp_path / "script.py"
+    script.write_text(FACTORY_SCRIPT.format(other=other))
+    environment = environment_with_cache(tmp_path, ALLOCENV_PLAIN_NUMBA=is_plain)
+
+    outputs = [run_python(script, name, environment=environment) for name in ("first", "second", "both")]
+
+    assert outputs[-1] == expected
