@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from allocenv.agents.engines.nodes import CodeCheck, wait_for_resources
 from allocenv.utils.cores import usable_cores
 from allocenv.utils.errors import ArgumentError, one_line
-from allocenv.utils.pickling import Parcel
+from allocenv.utils.pickling import Parcel, sendable_errors
 from allocenv.utils.pool import ChunkResult, Job, Pool, TaskName, Work, run_chunk
 
 if TYPE_CHECKING:
@@ -146,10 +146,11 @@ def _run_in_worker(handle: _JobHandle, tasks: Sequence[TaskName]) -> ChunkResult
     """Run tasks in a worker process. Prepare their job first, if it is new to this process."""
     import ray
 
-    if handle.key not in _prepared_work:
-        handle.code_check.validate_this_node()
-        _prepared_work.clear()  # frees the memory of the previous job
-        job: Job = pickle.loads(ray.get(handle.pickled_job)).open()
-        _prepared_work[handle.key] = job.prepare()
+    with sendable_errors():
+        if handle.key not in _prepared_work:
+            handle.code_check.validate_this_node()
+            _prepared_work.clear()  # frees the memory of the previous job
+            job: Job = pickle.loads(ray.get(handle.pickled_job)).open()
+            _prepared_work[handle.key] = job.prepare()
 
-    return run_chunk(_prepared_work[handle.key], tasks)
+        return run_chunk(_prepared_work[handle.key], tasks)

@@ -10,6 +10,8 @@ from allocenv.agents.config import RunConfig
 from allocenv.agents.config.code import changed_parts, code_of
 from allocenv.core import Problem
 from allocenv.utils.errors import ArgumentError
+from allocenv.utils.imported_sources import edited_modules
+from allocenv.utils.pickling import refuse_edited
 from allocenv.utils.provenance import code_fingerprint
 from allocenv.utils.source_files import LIBRARY, imported_files, top_level
 
@@ -28,6 +30,8 @@ class CodeCheck:
     """
 
     def __init__(self, config: RunConfig | None = None) -> None:
+        refuse_edited(edited_modules())
+
         named_modules = {part.partition(":")[0] for part in code_of(config) if ":" in part} if config else set()
         self.packages = set(map(top_level, [*named_modules, *_modules_of_subclasses(Problem)])) - {LIBRARY}
         self.checksums = self._read_checksums(sys.modules.keys() - {"__main__", "__mp_main__"})

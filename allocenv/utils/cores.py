@@ -12,11 +12,14 @@ CGROUP_ROOT = Path("/sys/fs/cgroup")
 
 
 def usable_cores() -> int:
-    """Return the number of cores that this process may use, by its affinity and by any CPU quota."""
+    """Return the number of cores that this process may use, by its affinity, any CPU quota, and Slurm's grant."""
     import loky
 
     n_cores: int = loky.cpu_count()
-    return n_cores
+
+    # Some sites do not bind a job to its cores, and then only this variable tells it its share.
+    grant = os.environ.get("SLURM_CPUS_PER_TASK", "")
+    return min(n_cores, int(grant)) if grant.isdecimal() and int(grant) > 0 else n_cores
 
 
 def usable_bytes() -> int:

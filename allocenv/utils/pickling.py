@@ -4,18 +4,60 @@ import dataclasses
 import io
 import pickle
 import sys
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from typing import Any, Generic, TypeVar
 
+import cloudpickle
 from cloudpickle import Pickler
 
-from allocenv.utils.errors import ArgumentError, one_line
+from allocenv.utils.errors import ArgumentError, UserError, one_line
 from allocenv.utils.imports import named_in_main
 
 T = TypeVar("T")
 
 
 class UnpicklableError(ArgumentError):
-    """An object, such as a lock or a connection, cannot be copied to another process."""
+    """Something cannot be copied to another process, such as a lock, or the code of a module that has been edited."""
+
+    def __init__(self, reason: str, remedy: str) -> None:
+        super().__init__(reason, remedy)
+        self.reason = reason
+        self.remedy = remedy
+
+    def __str__(self) -> str:
+        return f"`processes`: {self.reason}. {self.remedy}."
+
+
+def refuse_edited(modules: Sequence[str]) -> None:
+    """Raise UnpicklableError if there are any modules that a worker would import in another version."""
+    if modules:
+        reason = f"{', '.join(modules)} has been edited since it was imported, so workers would run other code"
+        raise UnpicklableError(reason, "Reload it with importlib.reload, start Python again, or use one process")
+
+
+@contextmanager
+def sendable_errors() -> Iterator[None]:
+    """In a worker, replace an error that would not arrive as itself, by one with its class's name and its text.
+
+    Pickle calls an error's class with its message, which fails or garbles it if the class takes other arguments.
+    """
+    try:
+        yield
+    except BaseException as error:
+        if _arrives_intact(error):
+            raise
+        if isinstance(error, UserError):
+            raise UserError(str(error)) from error
+        raise RuntimeError(f"{type(error).__name__}: {error}") from error
+
+
+def _arrives_intact(error: BaseException) -> bool:
+    try:
+        copy = pickle.loads(cloudpickle.dumps(error))
+        return type(copy) is type(error) and str(copy) == str(error)
+    except Exception:
+        return False
 
 
 class Parcel(Generic[T]):
@@ -55,7 +97,7 @@ def _dumps(value: object) -> bytes:
         _Pickler(file).dump((value, named_in_main()))
     except (TypeError, AttributeError, RuntimeError, pickle.PicklingError) as error:
         found = f"your code holds something that cannot be sent to another process ({one_line(str(error), 200)})"
-        raise UnpicklableError(f"`processes`: {found}. Use one process.") from error
+        raise UnpicklableError(found, "Use one process") from error
     return file.getvalue()
 
 

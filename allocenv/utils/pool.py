@@ -188,8 +188,9 @@ class _LazyPool:
     def _start_workers(self) -> None:
         try:
             self._start = self.workers.submit([])
-        except UnpicklableError as error:  # nobody has asked for them
-            _log.warning("Note: this runs in one process, since your code cannot be copied: %s", error.__cause__)
+        except UnpicklableError as error:
+            # This process can do all the work, so it goes on alone instead of failing.
+            _log.warning("Note: this runs in one process, since %s.", error.reason)
             self._seconds_until_start = float("inf")
 
     def _has_ready_worker(self) -> bool:

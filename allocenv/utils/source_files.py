@@ -103,7 +103,7 @@ def is_own_module(name: str, own_packages: Iterable[str] = ()) -> bool:
         return True
 
     locations = [spec.origin] if spec.has_location else list(spec.submodule_search_locations or ())
-    return any(location and not _is_installed(location) for location in locations)
+    return any(location and not is_installed(location) for location in locations)
 
 
 def has_source_file(name: str) -> bool:
@@ -125,7 +125,8 @@ def library_folders() -> dict[str, Path]:
 
 
 @cache
-def _is_installed(location: str) -> bool:
+def is_installed(location: str) -> bool:
+    """Return whether a file or folder belongs to Python or to an installed package."""
     return any(map(Path(location).resolve().is_relative_to, _installation_folders()))
 
 

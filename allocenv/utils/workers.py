@@ -2,16 +2,18 @@
 
 A worker is a new interpreter, and never a fork: solvers and users' libraries keep threads, for which a fork would wait
 forever. Unlike those of `multiprocessing`, loky's workers do not run the user's script again. They get its classes and
-functions by value, but see no change that it has made to an imported module.
+functions by value, but see no change that it has made to an imported module. They import the user's modules from their
+files, so they refuse to work once one of these has been edited.
 """
 
 import ctypes
 import multiprocessing
 import os
 import pickle
+import re
 import signal
 import sys
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from concurrent.futures import Future
 from concurrent.futures.process import BrokenProcessPool
 from contextlib import contextmanager, nullcontext
@@ -25,7 +27,8 @@ import psutil
 
 from allocenv.utils.cores import usable_bytes, usable_cores
 from allocenv.utils.errors import ArgumentError
-from allocenv.utils.pickling import Parcel
+from allocenv.utils.imported_sources import edited_modules, imported_checksums, modules_that_differ_from
+from allocenv.utils.pickling import Parcel, refuse_edited, sendable_errors
 from allocenv.utils.provenance import is_command_line
 from allocenv.utils.trust import is_code_trusted, trust_code
 
@@ -94,14 +97,15 @@ class Workers:
         """Have a worker call the function with the arguments as they are now.
 
         Raises:
-            UnpicklableError: the function or an argument cannot be sent to another process.
+            UnpicklableError: the function or an argument cannot be sent to another process, or a module was edited.
         """
         parcel = Parcel(arguments).sealed()
         if self._executor is None:
+            refuse_edited(edited_modules())
             self._executor = _create_executor(self.function, self.n_workers)
 
         with _stop_signals_blocked():  # the first call starts the processes
-            future: Future[Any] = self._executor.submit(_call, parcel, is_code_trusted())
+            future: Future[Any] = self._executor.submit(_call, parcel, is_code_trusted(), imported_checksums())
         return future
 
     def close(self) -> None:
@@ -116,7 +120,7 @@ class Workers:
     def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
         self.close()
         if isinstance(error, BrokenProcessPool):
-            raise ArgumentError("A worker process died (out of memory?). Try fewer `processes`.") from None
+            raise _explain_death(error)
 
 
 @contextmanager
@@ -133,6 +137,16 @@ def spare_workers(n_workers: int) -> Iterator[Workers]:
             yield workers
         finally:
             _spare_workers.reset(token)
+
+
+def _explain_death(error: BrokenProcessPool) -> Exception:
+    """Return the error for a pool that has broken down. Only a kill suggests that memory has run out."""
+    exit_codes = re.search(r"exit codes of the workers are \{(.+)\}", str(error))  # as loky lists them
+    if exit_codes is None and error.__cause__ is not None:
+        return RuntimeError("The result of a worker cannot be read in this process; see the error above.")
+    if exit_codes is None or "SIGKILL" in exit_codes[1]:
+        return ArgumentError("A worker process died (out of memory?). Try fewer `processes`.")
+    return ArgumentError(f"A worker process died with {exit_codes[1]}. To see why, set `processes` to 1.")
 
 
 def _create_executor(function: Callable[..., Any], n_workers: int) -> Any:
@@ -178,11 +192,26 @@ def _start_worker(function: Parcel[Callable[..., Any]], import_path: list[str]) 
     _worker_function = function  # it is opened by the first call, through which an error reaches the parent
     sys.path[:] = import_path  # loky has taken "" for the parent's first working folder, which it may have left
 
-    # Ctrl-C and Slurm signal all processes at once. The parent may still need a result to stop in order.
-    # The signals also stay blocked, since a user's library may put back the default handler.
-    for stop_signal in _STOP_SIGNALS:
-        signal.signal(stop_signal, signal.SIG_IGN)
+    _outlast_stop_signals()
+    if sys.platform != "win32":
+        signal.pthread_sigmask(signal.SIG_UNBLOCK, _STOP_SIGNALS)
+        os.register_at_fork(after_in_child=_restore_stop_signals)
     _end_with_parent()
+
+
+def _outlast_stop_signals() -> None:
+    """Let the worker go on after Ctrl-C or Slurm's signal, since its parent may need a result to stop in order.
+
+    A program that the worker starts would inherit an ignored or a blocked signal, but does not inherit a handler.
+    """
+    for stop_signal in _STOP_SIGNALS:
+        signal.signal(stop_signal, lambda number, frame: None)
+
+
+def _restore_stop_signals() -> None:
+    """Let a fork of the worker, as in a user's `multiprocessing.Pool`, be stopped like any other process."""
+    signal.signal(signal.SIGINT, signal.default_int_handler)
+    signal.signal(signal.SIGTERM, signal.SIG_DFL)
 
 
 def _end_with_parent() -> None:
@@ -202,11 +231,16 @@ def _exit_after(process: psutil.Process) -> None:
     os._exit(1)
 
 
-def _call(arguments: Parcel[tuple[object, ...]], is_trusted: bool) -> Any:
+def _call(arguments: Parcel[tuple[object, ...]], is_trusted: bool, parent_checksums: Mapping[str, str]) -> Any:
     assert _worker_function is not None
     try:
-        with trust_code() if is_trusted else nullcontext():
-            return _worker_function.open()(*arguments.open())
+        with sendable_errors(), trust_code() if is_trusted else nullcontext():
+            function, opened_arguments = _worker_function.open(), arguments.open()
+            _outlast_stop_signals()  # a user's library may have put back the default handlers
+            result = function(*opened_arguments)
+
+            refuse_edited(modules_that_differ_from(parent_checksums))  # a file may be edited while the worker starts
+            return result
     finally:
         sys.stdout.flush()  # the worker will be killed
 

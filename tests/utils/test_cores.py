@@ -24,3 +24,11 @@ def test_the_tightest_limit_of_a_control_group_counts(own_group, files, has_limi
 
     assert (cores.usable_bytes() < 1000) == has_limit
     assert cores.usable_bytes() <= psutil.virtual_memory().total
+
+
+@pytest.mark.parametrize(("grant", "n_cores"), [("1", 1), ("3", 3), ("64", 8), ("", 8), ("0", 8), ("2(x4)", 8)])
+def test_slurms_grant_limits_the_cores_of_a_job_that_is_not_bound_to_them(grant, n_cores, monkeypatch):
+    monkeypatch.setattr("loky.cpu_count", lambda: 8)
+    monkeypatch.setenv("SLURM_CPUS_PER_TASK", grant)
+
+    assert cores.usable_cores() == n_cores

@@ -1,6 +1,7 @@
 """Worker pools run every task once, in chunks."""
 
 import os
+import signal
 import threading
 from concurrent.futures import Future
 
@@ -53,6 +54,14 @@ def test_quick_tasks_are_submitted_in_chunks_that_shrink_towards_the_end():
 def test_a_dead_process_is_reported_in_one_line():
     with pytest.raises(ValueError, match="A worker process died"):  # noqa: SIM117
         with local_pool(lambda task: os._exit(1), 2) as pool:
+            list(run_tasks(pool, TASKS))
+
+
+@pytest.mark.posix("signals")
+@pytest.mark.parametrize(("name", "message"), [("SIGKILL", r"\(out of memory\?\)"), ("SIGUSR1", "with SIGUSR1")])
+def test_only_a_kill_is_put_down_to_memory(name, message):
+    with pytest.raises(ValueError, match=f"A worker process died {message}"):  # noqa: SIM117
+        with local_pool(lambda task: signal.raise_signal(signal.Signals[name]), 2) as pool:
             list(run_tasks(pool, TASKS))
 
 

@@ -1,5 +1,6 @@
 """Workers are new interpreters with one thread each, which get a script's classes and never outlive their parent."""
 
+import multiprocessing
 import os
 import signal
 import subprocess
@@ -68,6 +69,40 @@ def test_a_worker_gets_the_arguments_as_they_were_and_the_trust_in_code(worker):
 def test_bad_input_stays_one_error_when_it_comes_from_a_worker(worker):
     with pytest.raises(allocenv.UserError, match=r"^missing.json: there is no such file\.$"):
         worker.submit(allocenv.plan, "vm", "missing.json").result()
+
+
+def test_an_error_that_pickle_cannot_rebuild_arrives_as_its_text(worker):
+    class TwoPartError(Exception):
+        def __init__(self, code, detail):
+            super().__init__(f"code {code}: {detail}")
+
+    class PrefixedError(allocenv.UserError):
+        def __init__(self, detail):
+            super().__init__(f"tariff: {detail}")
+
+    def fail(make_error):
+        raise make_error()
+
+    with pytest.raises(RuntimeError, match=r"^TwoPartError: code 7: no such tariff$"):
+        worker.submit(fail, lambda: TwoPartError(7, "no such tariff")).result()
+    with pytest.raises(allocenv.UserError, match=r"^tariff: none$"):
+        worker.submit(fail, lambda: PrefixedError("none")).result()
+    with pytest.raises(RuntimeError, match=r"^KeyError: <unlocked _thread.lock"):
+        worker.submit(fail, lambda: KeyError(threading.Lock())).result()
+
+
+@pytest.mark.posix("signals")
+def test_a_program_or_a_fork_that_a_worker_starts_can_be_stopped(worker):
+    def stop_both():
+        program = subprocess.Popen(["sleep", str(PATIENCE_SECONDS)])
+        program.terminate()
+
+        fork = multiprocessing.get_context("fork").Process(target=signal.raise_signal, args=[signal.SIGTERM])
+        fork.start()
+        fork.join()
+        return program.wait(), fork.exitcode
+
+    assert worker.submit(stop_both).result() == (-signal.SIGTERM, -signal.SIGTERM)
 
 
 def test_what_cannot_be_sent_is_refused_in_one_line():
