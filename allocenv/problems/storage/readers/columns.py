@@ -8,7 +8,7 @@ entry, are skipped.
     op[:CODE=read][:CODE=write]  R, Read, W or Write in any case, Linux's RA, WS, ..., or codes: op:0=read:1=write
     offset[:BYTES]               the start address; `offset:512` means that it is given in 512-byte sectors
     size[:BYTES]                 the request size, with an optional unit as for the offset
-    volume                       a name or a number; volumes have separate address spaces
+    volume                       a name or a number of a device, file or object; each has its own address space
     only:VALUE                   lines with another value are skipped; `only:D` keeps the rows of issued requests
 """
 

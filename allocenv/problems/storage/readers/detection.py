@@ -56,6 +56,12 @@ def detect_format(path: str) -> str:
                 f"an unambiguous header; its names suggest --columns {command_line(guess.description)} "
                 "(check or fill in units and codes)"
             )
+        if guess.unknown_names:
+            expected += (
+                f". That skips {', '.join(guess.unknown_names)}: write volume for any that names a file or device"
+            )
+        if guess.doubt:
+            expected = f"an unambiguous header, or --columns (see --help); several columns fit {guess.doubt}"
 
     first_line = head.partition(b"\n")[0]
     raise InputError(path, "content", first_line[:MAX_QUOTED_BYTES], expected)

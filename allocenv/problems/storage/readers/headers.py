@@ -1,13 +1,18 @@
 """Guessing the columns of an unknown text format from its header."""
 
 import re
+from itertools import filterfalse
 from typing import NamedTuple
+
+import numpy as np
 
 from allocenv.problems.storage.readers.columns import KNOWN_OPERATIONS, SKIPPED, TIME_SCALES
 from allocenv.problems.storage.readers.files import read_first_lines
 from allocenv.problems.storage.readers.notation import readings
 from allocenv.problems.storage.readers.raw import SECTOR_BYTES
 from allocenv.problems.storage.readers.sampling import holds_times_of_day, read_sample, split_fields
+from allocenv.problems.storage.readers.time_order import MAX_DECREASE_FRACTION
+from allocenv.problems.storage.simulator.devices import READ, WRITE
 
 # Words that commonly appear in column names, by role
 ROLE_WORDS = {
@@ -15,13 +20,19 @@ ROLE_WORDS = {
     "op": ("opcode", "op", "operation", "type", "rw", "cmd", "action", "io", "mode", "write", "read"),
     "offset": ("offset", "lba", "lbn", "sector", "addr", "address", "block", "start"),
     "size": ("size", "len", "length", "bytes", "count", "sectors", "blocks"),
-    "volume": ("volume", "device", "disk", "lun", "dev", "host", "hostname", "vol"),
+    "volume": (
+        *("volume", "device", "disk", "lun", "dev", "host", "hostname", "vol"),
+        # Offsets count from the start of each file or object, so these have separate address spaces too.
+        *("file", "filename", "fileid", "filepath", "fname", "fid", "path", "pathname", "inode", "ino", "handle"),
+        *("object", "objectid", "obj", "oid", "key", "blob", "bucket"),
+    ),
     SKIPPED: ("response", "latency", "service", "wait", "pid", "comm", "process"),
 }
 SECTOR_WORDS = {"lba", "lbn", "sector", "sectors"}
 BLOCK_WORDS = SECTOR_WORDS | {"block", "blocks", "count"}  # ambiguous: 512 or 4096 bytes
 SIZE_UNITS = {"kb": 1 << 10, "ki": 1 << 10, "mb": 1 << 20, "mi": 1 << 20}  # `KiB` is split into two words
 UNIT_WORDS = {*SIZE_UNITS, *TIME_SCALES, "byte", "bytes", "sector", "sectors", "block", "blocks"}
+IDENTIFIER_WORDS = {"id", "name", "number", "num", "no", "nr", "index", "idx", "hash", "uuid", "major", "minor"}
 ROW_NUMBER_NAMES = ("", "id", "index", "request id")
 
 CODE_PATTERNS = {"read": "r|.*read|(0x)?[028a]8$", "write": "w|.*write|(0x)?[028a]a$"}  # words, and SCSI commands
@@ -34,6 +45,8 @@ class ColumnGuess(NamedTuple):
 
     description: str = ""  # in the syntax of `--columns`; empty unless the header names an offset and a size
     is_certain: bool = False
+    doubt: str = ""  # which columns fit the same role, if there is no description for that reason
+    unknown_names: tuple[str, ...] = ()  # of the columns that the description skips, although they may matter
 
 
 def guess_columns(path: str) -> ColumnGuess:
@@ -50,19 +63,28 @@ def guess_columns(path: str) -> ColumnGuess:
     regular_rows = [row for row in sample.rows if len(row) == n_fields]
     columns = [list(column) for column in zip(*regular_rows, strict=True)]
 
-    roles = _roles_from_names(names)
-    for index, column in enumerate(columns[: len(roles)]):
-        # Operations are also recognised by their content, since a name such as `T` says little.
-        if "op" not in roles and _holds_operations(column):
-            roles[index] = "op"
-    if not {"offset", "size"} <= set(roles):
+    has_all_columns = len(columns) == len(names)
+    columns = [*columns, *[[]] * len(names)][: len(names)]
+
+    roles = [role if role == "volume" else SKIPPED for role in map(_role_from_name, names)]
+    candidates = {role: _candidates(role, names, columns) for role in ("time", "offset", "size", "op")}
+    if not (candidates["offset"] and candidates["size"]):
         return ColumnGuess()
 
-    has_all_columns = len(columns) == len(roles) and {"time", "op"} <= set(roles)
-    is_certain = has_all_columns and all(map(_is_unambiguous, roles, names, columns))
+    doubts = []
+    for role, indices in candidates.items():
+        if len(indices) > 1:
+            doubts.append(f"{role} ({', '.join(names[index] for index in indices)})")
+        elif indices:
+            roles[indices[0]] = role
+    if doubts:
+        volumes = [name for name, role in zip(names, roles, strict=True) if role == "volume"]
+        return ColumnGuess(doubt=" and ".join(doubts) + (f"; {', '.join(volumes)} must be a volume" if volumes else ""))
 
-    columns += [[] for _ in range(len(roles) - len(columns))]
-    return ColumnGuess(",".join(map(_describe_column, roles, names, columns)), is_certain)
+    is_certain = has_all_columns and {"time", "op"} <= set(roles) and all(map(_is_unambiguous, roles, names, columns))
+    skipped_names = [name for name, role in zip(names, roles, strict=True) if role == SKIPPED]
+    unknown_names = tuple(filterfalse(is_irrelevant, skipped_names))
+    return ColumnGuess(",".join(map(_describe_column, roles, names, columns)), is_certain, unknown_names=unknown_names)
 
 
 def is_irrelevant(name: str) -> bool:
@@ -71,14 +93,16 @@ def is_irrelevant(name: str) -> bool:
     return " ".join(words) in ROW_NUMBER_NAMES or any(word in ROLE_WORDS[SKIPPED] for word in words)
 
 
-def _roles_from_names(names: list[str]) -> list[str]:
-    """Return the role of each column. Only `volume` may repeat; for other roles, the first column wins."""
-    roles: list[str] = []
-    for name in names:
-        role = _role_from_name(name)
-        is_repeated = role in roles and role != "volume"
-        roles.append(SKIPPED if is_repeated else role)
-    return roles
+def _candidates(role: str, names: list[str], columns: list[list[str]]) -> list[int]:
+    """Return the indices of the columns that may have a role. If the names allow several, their values decide."""
+    named = [index for index, name in enumerate(names) if _role_from_name(name) == role]
+    if role == "op":  # a name such as `T` says little, and one such as `io_zone` misleads
+        by_values = [index for index, column in enumerate(columns) if _holds_reads_or_writes(column)]
+        by_codes = [index for index in named if "CODE" not in _guess_codes(names[index], columns[index])]
+        return [index for index in by_values if index in named] or by_values or by_codes or named
+
+    is_plausible = _looks_like_clock if role == "time" else _holds_numbers
+    return [index for index in named if is_plausible(columns[index])] or named
 
 
 def _role_from_name(name: str) -> str:
@@ -90,6 +114,9 @@ def _role_from_name(name: str) -> str:
     for word in reversed(words_without_units):
         matches += [role for role, role_words in ROLE_WORDS.items() if word in role_words]
 
+    # `disk_id` names a volume, but `disk_util` and `file_age` only describe one.
+    if matches[:1] == ["volume"] and words_without_units[-1] not in (*ROLE_WORDS["volume"], *IDENTIFIER_WORDS):
+        return SKIPPED
     if matches:
         return SKIPPED if SKIPPED in matches else matches[0]
     ends_with_time_unit = bool(words) and words[-1] in TIME_SCALES  # such as `when_ms`
@@ -103,6 +130,23 @@ def _split_words(name: str) -> list[str]:
 
 def _holds_operations(column: list[str]) -> bool:
     return all(field.lower() in KNOWN_OPERATIONS for field in column)
+
+
+def _holds_reads_or_writes(column: list[str]) -> bool:
+    return _holds_operations(column) and any(KNOWN_OPERATIONS[field.lower()] in (READ, WRITE) for field in column)
+
+
+def _holds_numbers(column: list[str]) -> bool:
+    return all(map(readings, column))
+
+
+def _looks_like_clock(column: list[str]) -> bool:
+    """Return whether the values rise, apart from a few. A file's time of creation and a duration do not."""
+    if not _holds_numbers(column):
+        return len(set(column)) > 1  # dates, or times of day
+
+    steps = np.diff([min(readings(field).values()) for field in column])
+    return bool((steps > 0).any() and (steps < 0).mean() <= MAX_DECREASE_FRACTION)
 
 
 def _holds_whole_sectors(column: list[str]) -> bool:

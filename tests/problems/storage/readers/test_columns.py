@@ -299,3 +299,35 @@ def test_the_output_of_common_tools_is_read(header, row, columns, write_file):
 
 def test_the_columns_of_a_vendor_export_are_suggested(write_file):
     assert_refused_with_suggestion(write_file(tool_output(VENDOR_HEADER, VENDOR_ROW)), VENDOR_COLUMNS)
+
+
+# Traces of files and objects
+
+
+def test_no_columns_are_suggested_if_several_fit(write_file):
+    """The header is that of Google's Thesios traces."""
+    header = "filename,file_offset,c_time,io_zone,op_type,request_io_size_bytes,disk_io_size_bytes,start_time,disk_time"
+    lines = [f"f{index},0,1705000000,WARM,READ,4096,8192,{index}.000000,0.004" for index in range(60)]
+    doubt = "several columns fit size (request_io_size_bytes, disk_io_size_bytes); filename must be a volume."
+
+    with pytest.raises(InputError, match=re.escape(doubt)):
+        read_requests(write_file(as_text([header, *lines])))
+
+
+def test_the_values_decide_among_columns_with_similar_names(write_file):
+    header = "filename,file_offset,c_time,io_zone,op_type,size,start_time,disk_time,disk_util"
+    lines = [f"f{index},0,1705000000,WARM,READ,4096,{index}.000000,0.00{index % 3},{index}" for index in range(60)]
+    path = write_file(as_text([header, *lines]))
+
+    assert_refused_with_suggestion(path, "volume,offset,-,-,op,size,time:s,-,-")
+    with pytest.raises(InputError, match="That skips c_time, io_zone, disk_time, disk_util: write volume for"):
+        read_requests(path)
+
+
+@pytest.mark.parametrize("name", ["filename", "file_id", "FilePath", "inode", "object", "obj_id", "key", "blob name"])
+def test_files_and_objects_do_not_share_their_pages(name, write_file):
+    lines = [f"{index},{index % 20},R,0,4096" for index in range(60)]
+
+    result = read_requests(write_file(as_text([f"time_ms,{name},op,offset,size", *lines])))
+
+    assert result.trace.n_pages == 20
