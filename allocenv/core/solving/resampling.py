@@ -24,14 +24,17 @@ RESAMPLING = "resampling"  # its name in tables
 NOISE = 0.5  # the mean scale of the Gumbel noise, as a fraction of a rule's usual lead
 NOISE_WITHOUT_SCORES = 0.15  # the same for a rule that names only its choice, which then has a lead of 1
 TIE = 1e-9
+BYTES_PER_STEP = 10_000  # a plan keeps larger states only now and then, and reaches the others by its decisions
 
 
 class _Step(NamedTuple):
     """A state of a plan, and the decision that has led to it."""
 
     decision: tuple[int, int] | None
-    packed: bytes
-    view: View
+    packed: bytes | None  # None if the state is not kept
+    n_legal: int
+    missing: int
+    cost: float
 
 
 class _Guide(NamedTuple):
@@ -53,7 +56,7 @@ class Resampling(NamedTuple):
         shares = 1.0 / np.arange(1, len(guides) + 1) ** 2
 
         plan = guides[0].plan
-        while search.has_time() and (cuts := [index for index, step in enumerate(plan[:-1]) if _has_choice(step)]):
+        while search.has_time() and (cuts := [index for index, step in enumerate(plan[:-1]) if step.n_legal > 1]):
             guide = guides[options.rng.choice(len(guides), p=shares / shares.sum())]
             trial = search.resample(plan, int(options.rng.choice(cuts)), guide)
             if _rank(trial) <= _rank(plan):
@@ -79,7 +82,9 @@ class _Search:
         self.options = options
         self.start_time = clock.now()
         self.step_seconds = problem.step_seconds(instance)
-        self.first_step = self._step(None, problem.first_state(instance))
+
+        first_state = problem.first_state(instance)
+        self.first_step = self._step(None, problem.packer.pack(first_state), problem.checked_view(first_state))
 
     def has_time(self) -> bool:
         return clock.now() - self.start_time < self.options.seconds and not self.options.stop()
@@ -123,27 +128,39 @@ class _Search:
     ) -> list[_Step]:
         """Continue a plan by the index that `choose` gives for the legal decisions [n, 2] and a rule's scores [n]."""
         plan = list(start)
-        state = self.problem.packer.unpack(plan[-1].packed)
+        packer = self.problem.packer
+        state = self._last_state(plan)
+        packed = packer.pack(state)
+        view = self.problem.checked_view(state)
 
-        while plan[-1].view.legal.any() and len(plan) <= self.problem.max_steps and may_go_on():
-            decisions, scores = score_decisions(self.rules[name], name, state, plan[-1].view)
+        while plan[-1].n_legal and len(plan) <= self.problem.max_steps and may_go_on():
+            decisions, scores = score_decisions(self.rules[name], name, state, as_observed(view))
             item, place = decisions[choose(decisions, scores, len(plan) == len(start))].tolist()
 
             # The state is unpacked anew, since a rule may change the one that it gets.
-            state = self.problem.next_state(self.problem.packer.unpack(plan[-1].packed), item, place)
-            plan.append(self._step((item, place), state))
+            state = self.problem.next_state(packer.unpack(packed), item, place)
+            packed = packer.pack(state)
+            view = self.problem.checked_view(state)
+
+            is_kept = len(plan) % (1 + len(packed) // BYTES_PER_STEP) == 0
+            plan.append(self._step((item, place), packed if is_kept else None, view))
         return plan
 
-    def _step(self, decision: tuple[int, int] | None, state: Any) -> _Step:
+    def _last_state(self, plan: list[_Step]) -> Any:
+        """Return a copy of the state in which a plan ends."""
+        index, packed = next((index, step.packed) for index, step in reversed(list(enumerate(plan))) if step.packed)
+
+        state = self.problem.packer.unpack(packed)
+        for step in plan[index + 1 :]:
+            assert step.decision is not None
+            state = self.problem.next_state(state, *step.decision)
+        return state
+
+    def _step(self, decision: tuple[int, int] | None, packed: bytes | None, view: View) -> _Step:
         clock.charge(self.step_seconds)
-        return _Step(decision, self.problem.packer.pack(state), as_observed(self.problem.checked_view(state)))
-
-
-def _has_choice(step: _Step) -> bool:
-    return bool(np.count_nonzero(step.view.legal) > 1)
+        return _Step(decision, packed, int(np.count_nonzero(view.legal)), int(view.missing), float(view.cost))
 
 
 def _rank(plan: list[_Step]) -> tuple[bool, int, float]:
     """Return whether a plan is unfinished, its missing decisions, and its cost. Lower is better."""
-    view = plan[-1].view
-    return bool(view.legal.any()), int(view.missing), float(view.cost)
+    return plan[-1].n_legal > 0, plan[-1].missing, plan[-1].cost

@@ -1,12 +1,14 @@
 """The search that every fully observable problem with a rule gets."""
 
 import itertools
+import tracemalloc
 
 import numpy as np
 import pytest
 
 import allocenv
 from allocenv.core.solving import clock
+from allocenv.core.solving.clock import counted
 from allocenv.core.solving.replay import replay
 from allocenv.core.solving.resampling import Resampling
 from allocenv.core.solving.solver import SolverOptions
@@ -67,3 +69,23 @@ def test_it_is_offered_only_where_nothing_is_hidden(is_observable):
     allocenv.register(allocenv.ProblemSpec(problem_class, rules={"fastest": fastest}))
 
     assert ("resampling" in solvers_of(problem_class())) == is_observable
+
+
+def test_large_states_are_not_kept_for_every_step_and_the_plan_is_the_same(monkeypatch):
+    problem = Machines(source=[np.random.default_rng(0).uniform(0.1, 1, (200, 40))])
+    (instance,) = problem.validation_instances(1)
+
+    def solve():
+        options = SolverOptions(0.2, np.random.default_rng(0))
+        tracemalloc.start()
+        with counted():
+            solution = Resampling({"fastest": fastest})(problem, instance, options)
+        _, peak_bytes = tracemalloc.get_traced_memory()
+        tracemalloc.stop()
+        return solution.actions.tolist(), peak_bytes
+
+    plan, peak_bytes = solve()
+    monkeypatch.setattr("allocenv.core.solving.resampling.BYTES_PER_STEP", 10**9)
+
+    assert plan == solve()[0]
+    assert peak_bytes < len(plan) * instance.nbytes / 2
