@@ -2,6 +2,7 @@
 
 import subprocess
 import sys
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
 
 import numpy as np
@@ -13,7 +14,7 @@ from allocenv.agents.loading import onnx_file
 from allocenv.agents.loading.trained import TrainedAgent
 from allocenv.agents.nn.random_state import preserve_rng_state
 from allocenv.core.solving.rollout import rollout
-from tests.support.machines import Machines
+from tests.support.machines import MACHINES, Machines
 from tests.support.training import untrained_agent
 
 pytestmark = pytest.mark.slow
@@ -153,3 +154,20 @@ def test_the_workers_of_cma_es_need_no_torch():
     code = "import sys, allocenv.agents.cma_es.generation; sys.exit('torch' in sys.modules)"
 
     assert subprocess.run([sys.executable, "-c", code], check=False).returncode == 0
+
+
+@pytest.mark.slow
+def test_threads_get_the_same_decisions_as_one_does():
+    config = RunConfig.load(MACHINES, {"agent_params.network": "tree"})
+    agent = TrainedAgent(config, untrained_agent(config).weights(), "agent")
+    problem, rng = Machines(), np.random.default_rng(0)
+    views = [problem.view(problem.start(rng.uniform(0.1, 1, (60, 20)))) for _ in range(500)]
+    decisions = list(map(agent.decide, views))
+
+    usual_interval = sys.getswitchinterval()
+    sys.setswitchinterval(1e-5)  # so that a race also shows on one core
+    try:
+        with ThreadPoolExecutor(4) as threads:
+            assert list(threads.map(agent.decide, 6 * views)) == 6 * decisions
+    finally:
+        sys.setswitchinterval(usual_interval)
