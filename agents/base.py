@@ -98,6 +98,10 @@ class Trainable(ABC):
     def metrics(self) -> dict[str, float]:
         """Return recent means for the progress bar, such as `return`."""
 
+    def outline(self) -> str:
+        """Return a sentence about the coming training, which `train` prints at its start; or nothing."""
+        return ""
+
     def summary(self) -> str:
         """Return what a person can read of the policy, which `train` prints at its end; or nothing."""
         return ""

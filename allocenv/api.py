@@ -11,7 +11,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeAlias
 
 from allocenv.agents.acting import Agent
-from allocenv.agents.config import RunConfig, format_assignments, parse_assignments
+from allocenv.agents.config import RunConfig, parse_assignments
+from allocenv.agents.config.commands import train_command
 from allocenv.agents.config.overrides import PARAMS_PREFIX
 from allocenv.agents.config.run import MAX_SEED
 from allocenv.agents.config.stored_code import validate_init
@@ -32,7 +33,6 @@ from allocenv.problems.registry import built_in
 from allocenv.tools.registry import find_planner
 from allocenv.utils.console import report_console, spinner
 from allocenv.utils.errors import ArgumentError, UserError
-from allocenv.utils.shell import command_line
 from allocenv.utils.workers import default_processes
 
 if TYPE_CHECKING:
@@ -170,8 +170,7 @@ def _print_conclusion(
     if config.source_paths or has_seen_all_its_data(config):
         text += " The agent was trained on the same source, so test it on other data."
     if lacks_lead and config.base_agent == "two_stage" and not built_in(type(validation.problem)):
-        settings = [word for entry in format_assignments(config.params) for word in ("--set", entry)]
-        command = command_line("allocenv", "train", f"{config.problem}/cma_es", *settings)
+        command = train_command(config, folder, agent="cma_es")
         text += f"\nThat is no clear lead. The other learner may do better: {command}"
     console.print(text, highlight=False, markup=False, soft_wrap=True)
 
@@ -225,6 +224,7 @@ def evaluate(
     samples: int | None = None,
     beam_width: int | None = None,
     animate: bool = False,
+    show: bool = False,
     processes: int | None = None,
     engine: str = "local",
     address: str | None = None,
@@ -253,7 +253,8 @@ def evaluate(
             a list of instances, a dictionary of them by name, or anything else that the parameter `source` accepts.
         seconds: the time limit per search and instance, measured in work done rather than wall time. Agents and
             one-pass rules have none.
-        out: the output folder for results.json, rows.csv, table.md and a picture.
+        out: the output folder for results.json, rows.csv, table.md and a picture. Until the end, rows.partial.csv
+            holds the rows that are finished. Only on a built-in problem does an interrupted evaluation resume.
         limit: the number of instances to use. A generated set draws more if needed, and keeps its first ones.
         reference: the baseline for paired differences; by default the best rule.
         seed: the first seed for randomised solvers.
@@ -263,6 +264,7 @@ def evaluate(
         samples: gives the row `NAME_sampled` with this many episodes, in place of a time limit. The first is greedy.
         beam_width: gives the row `NAME_beam` with this width, in place of a time limit.
         animate: whether to also save the first instance's best plan as a GIF. Requires `out`.
+        show: whether to print the table, which then happens before anything is written.
         processes: the number of parallel processes on this machine (default: 1). Workers get the classes and functions
             of your script or notebook, but not what it has changed in imported modules.
         engine: `"local"` or `"ray"`.
@@ -316,7 +318,7 @@ def evaluate(
         searches={search: size for search, is_asked, size in searches if is_asked or size},
         own_rules=tuple(rule_groups),
     )
-    return run_evaluation(job, engine_options, reference, folder, animate)
+    return run_evaluation(job, engine_options, reference, folder, animate, show)
 
 
 def benchmark(

@@ -1,6 +1,6 @@
 """Measure the methods that the benchmark shows beside the agents, and store their scores. It needs the real data.
 
-    python -m benchmarks.anchors [TASK...] [--only handwritten]
+    python -m benchmarks.anchors [TASK...] [--only handwritten] [--new-version]
 
 The scale is measured only for a test set that has none in `anchors.json`. A better rule never moves it.
 """
@@ -14,9 +14,11 @@ from allocenv.evaluation.suite.anchors import (
     ANCHORS_FILE,
     Anchors,
     baseline_objectives,
+    probe_objectives,
     stored_anchors,
     validate_anchors_hold,
 )
+from allocenv.evaluation.suite.packing import pack
 from allocenv.evaluation.suite.task import Part, Task
 from allocenv.evaluation.suite.tasks import TASKS, choose_tasks
 from allocenv.problems.registry import spec_of
@@ -26,7 +28,7 @@ SEARCH_SECONDS = 0.5  # of the counted clock, for each instance
 ROLES = ("handwritten", "usual", "search", "oracle")
 
 
-def measure(task: Task, track: str, roles: Sequence[str]) -> Anchors:
+def measure(task: Task, track: str, roles: Sequence[str], is_new_version: bool = False) -> Anchors:
     """Return the anchors of a test set, with new scores for the methods in these roles."""
     parts = task.test_sets[track].load(task.problem)
 
@@ -36,6 +38,8 @@ def measure(task: Task, track: str, roles: Sequence[str]) -> Anchors:
         rule = baseline_objectives(parts, task.rule_on(track))
         higher_is_better = bool(parts[0].problem.maximises)
         anchors = replace(Anchors.of(naive, rule), higher_is_better=higher_is_better, sources=_sources(parts))
+    elif is_new_version:
+        anchors = replace(anchors, probes=pack(probe_objectives(task, parts)))
     else:
         validate_anchors_hold(task, track, parts)
 
@@ -61,12 +65,13 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("tasks", nargs="*", metavar="TASK", help="default: all")
     parser.add_argument("--only", nargs="+", choices=ROLES, default=ROLES, help="default: all")
+    parser.add_argument("--new-version", action="store_true", help="the environment has changed, but not its instances")
     arguments = parser.parse_args()
 
     for task in choose_tasks(arguments.tasks or "all"):
         by_track = {}
         for track in task.test_sets:
-            anchors = measure(task, track, arguments.only)
+            anchors = measure(task, track, arguments.only, arguments.new_version)
             by_track[track] = asdict(anchors.converted())
             print(f"{task.name}, {track}: {anchors.standard_errors:.0f} standard errors apart")
 

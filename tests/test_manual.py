@@ -6,6 +6,7 @@ import subprocess
 from functools import partial
 from pathlib import Path
 
+import numpy as np
 import pytest
 
 import allocenv
@@ -58,6 +59,63 @@ def test_the_guides_run(succeeds, tmp_path, monkeypatch):
     follow(DOCS / "reference" / "environments.md", succeeds)
 
     assert all(Path(name).is_file() for name in ("out/report.html", "out/tables.tex", "watch/episode.gif"))
+
+
+#: The test file that runs the Python of each page, apart from the `GUIDES` and the problems' own pages.
+RUN_ELSEWHERE = {
+    "README.md": "../.ci/installed",
+    "docs/tutorials/getting_started.md": "../.ci/run",
+    "docs/tutorials/own_problem.md": "agents/test_own_problem.py",
+    "docs/tutorials/online.md": "evaluation/test_online_problems.py",
+    "docs/tutorials/bin_packing.md": "test_bin_packing.py",
+    "docs/how_to/benchmark_files.md": "agents/test_own_problem.py",
+    "docs/how_to/fast_problems.md": "agents/test_own_problem.py",
+    "docs/how_to/deploy.md": "evaluation/test_online_problems.py",
+    "docs/how_to/change_one_thing.md": "test_change_one_thing.py",
+    "docs/reference/problems.md": "agents/test_own_problem.py",
+    "docs/reference/environments.md": "test_manual.py",
+    "docs/results/storage.md": "test_manual.py",
+    "docs/results/vm.md": "test_manual.py",
+    "docs/tools/allocator.md": "test_manual.py",
+    "docs/tools/vote.md": "tools/voting/test_vote.py",
+}
+
+
+def python_blocks(page):
+    return [code for language, code in BLOCK.findall(page.read_text("utf-8")) if language == "python"]
+
+
+def test_every_page_with_python_has_a_test_that_runs_it():
+    pages = {page for page in [ROOT / "README.md", *DOCS.rglob("*.md")] if python_blocks(page)}
+    guides = {DOCS / "how_to" / f"{name}.md" for name in GUIDES}
+
+    assert pages - guides == {ROOT / page for page in RUN_ELSEWHERE}
+    for page, test_file in RUN_ELSEWHERE.items():
+        assert Path(page).stem in (ROOT / "tests" / test_file).read_text("utf-8")
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("name", ["storage", "vm"])
+def test_the_python_on_a_page_of_results_runs(name):
+    for code in python_blocks(DOCS / "results" / f"{name}.md"):
+        exec(code.replace("n_pms=1_000, max_moves=200", "n_pms=100, max_moves=10"), {})
+
+
+@pytest.mark.slow
+def test_the_allocators_training_loop_runs(tmp_path, monkeypatch):
+    """The page's other blocks need TRL, with which a test marked `trl` trains, and verl, which needs a GPU."""
+    monkeypatch.chdir(tmp_path)
+    loop, _, _ = python_blocks(DOCS / "tools" / "allocator.md")
+    dataset = np.array([(index % 2,) for index in range(500)], dtype=[("data_source", int)])
+    trainer = {
+        "generate": lambda prompts: ["an answer"] * len(prompts),
+        "reward": lambda completions: np.arange(len(completions)) % 2,
+        "update": lambda rows, rewards: None,
+    }
+
+    exec(loop, {"dataset": dataset, "n_steps": 2, **trainer})
+
+    assert Path("allocator.npz").is_file()
 
 
 def anchors_of(page):

@@ -9,10 +9,10 @@ import pytest
 import allocenv
 from allocenv import UserError
 from allocenv.agents.config import RunConfig
+from allocenv.checker.leakage import TRAINED_ON_THESE
 from allocenv.core.instances.stored_sets import write_set
 from allocenv.core.instances.supply import InstanceFunction
 from allocenv.evaluation.inputs.from_runs import has_seen_all_its_data
-from allocenv.evaluation.running.leakage import TRAINED_ON_THESE
 from allocenv.problems.registry import REGISTRY, scale_methods
 from allocenv.problems.storage.instances.supplied import as_replay
 from allocenv.problems.vm.instances.sources import FixedSource

@@ -11,9 +11,9 @@ from allocenv import UserError
 from allocenv.agents.config import RunConfig, config_names
 from allocenv.agents.config.resolving import tree_config
 from allocenv.agents.training.run_dir import read_baselines
+from allocenv.checker.leakage import READS_THE_FUTURE
 from allocenv.core.batch import Batch
 from allocenv.evaluation import kinds
-from allocenv.evaluation.running.leakage import READS_THE_FUTURE
 from allocenv.heuristics import random_legal
 from allocenv.problems.registry import REGISTRY, scale_methods, solvers_of
 from tests.support import variants

@@ -9,6 +9,7 @@ import math
 from contextlib import ExitStack
 from dataclasses import dataclass
 from functools import cached_property
+from itertools import chain
 from typing import Annotated, Any
 
 import numpy as np
@@ -20,18 +21,19 @@ from torch import nn
 from allocenv.agents.acting import Agent
 from allocenv.agents.base import Trainable
 from allocenv.agents.cma_es.actor import LinearActor
-from allocenv.agents.cma_es.generation import GenerationJob, task_for
+from allocenv.agents.cma_es.generation import GenerationJob, Round
 from allocenv.agents.cma_es.policy import CONTEXT, LinearPolicy, Term, Terms
 from allocenv.agents.cma_es.strategy import EvolutionStrategy
 from allocenv.agents.config import ConfigError, RunConfig
 from allocenv.agents.config.bounds import Count
 from allocenv.agents.files.weights import Weights
 from allocenv.agents.nn.feature_inputs import Columns, FeatureInputs, attach_inputs
-from allocenv.agents.nn.feature_statistics import GRAPH_CONTEXT
+from allocenv.checker.feature_statistics import GRAPH_CONTEXT, ROUNDING
 from allocenv.core import Array, Problem
 from allocenv.core.instances.supply import PROBE_SEED
 from allocenv.core.problem.graph_variants import observed_schema, why_no_graph
 from allocenv.core.reporting.score import ObjectiveLabel
+from allocenv.utils.log import warn_once
 from allocenv.utils.pool import Pool, local_pool
 
 TOTAL_STEPS = 1_000_000
@@ -117,6 +119,7 @@ class CmaEsAgent(Trainable):
         if type(self.problem).shapes_reward:
             reason = f"cma_es compares objectives, so it would ignore the rewards of {self.config.problem}"
             raise ConfigError.saying(self.config.name, f"{reason}. Train two_stage or maskable_ppo")
+        self._warn_of_few_generations()
 
     def standardise_features(self) -> None:
         if self.inputs is not None:
@@ -139,7 +142,7 @@ class CmaEsAgent(Trainable):
 
         n_episodes = self._episodes_per_candidate()
         max_steps = self._steps_left_per_episode(n_episodes)
-        episodes = self._play(np.array([*map(self._in_own_units, population)]), n_episodes, max_steps)
+        episodes, deviations = self._play(np.array([*map(self._in_own_units, population)]), n_episodes, max_steps)
         is_invalid, episode_costs, lengths = np.moveaxis(episodes, 2, 0)
 
         is_cut = (lengths == max_steps) & (max_steps < self.problem.max_steps)
@@ -152,6 +155,7 @@ class CmaEsAgent(Trainable):
         ranks = np.lexsort((costs, invalid_shares)).argsort()  # an unfinished plan may look cheap
 
         self.strategy.update(ranks.astype(np.float64))
+        self._release_constants(deviations)
         self.n_steps += int(lengths.sum())
         self.episode_length = float(lengths.mean())
 
@@ -163,21 +167,69 @@ class CmaEsAgent(Trainable):
         self.logger.record("train/objective_spread", float(costs.std()))
         self.logger.record("train/step_size", self.strategy.step_size)
 
-    def _play(self, candidates: Array, n_episodes: int, max_steps: int) -> Array:
-        """Return the fields of `Played` for each episode of the candidates [P, K, F], as [P, episodes, 3]."""
+    def _play(self, candidates: Array, n_episodes: int, max_steps: int) -> tuple[Array, Array]:
+        """Play the candidates [P, K, F].
+
+        Returns:
+            The fields of `Played` for each episode, [P, episodes, 3], and the deviations of the job's `constants`.
+        """
         with ExitStack() as on_error:
             on_error.push(self._resources)  # the pool explains its own failures
             groups = np.array_split(candidates, min(self._pool.n_workers, len(candidates)))
-            tasks = [task_for(self.strategy.generation, n_episodes, max_steps, group) for group in groups]
-            futures = [self._pool.submit([task]) for task in tasks]
-            episodes = np.concatenate([future.result().results[0] for future in futures], dtype=np.float64)
+            tasks = [Round(self.strategy.generation, n_episodes, max_steps, group) for group in groups]
+            futures = [self._pool.submit([str(task)]) for task in tasks]
+            results = [future.result().results[0] for future in futures]
             on_error.pop_all()
-        return episodes
+
+        episodes = np.concatenate([result.episodes for result in results], dtype=np.float64)
+        return episodes, np.max([result.deviations for result in results], axis=0)
+
+    def _release_constants(self, deviations: Array) -> None:
+        """Let the terms that were constant and have now varied take part, in the unit of their largest deviation."""
+        for term, deviation in zip(self._job.constants, deviations, strict=True):
+            columns = self._columns_of(term)
+            (column,) = np.flatnonzero(columns.sources == term.column)
+            if columns.is_pending[column] and deviation > ROUNDING * abs(columns.constants[column]):
+                columns.is_pending[column] = False
+                columns.centres[column] = columns.constants[column]
+                columns.units[column] = deviation
 
     def _episodes_per_candidate(self) -> int:
+        return max(round(self._decisions_per_candidate / self._expected_length), 1)
+
+    @property
+    def _expected_length(self) -> float:
+        """The decisions of an episode in the next generation."""
         rng = np.random.default_rng(PROBE_SEED)
-        length = self.episode_length or self.problem.expected_steps(self.problem.sample_instance(rng))
-        return max(round(self._decisions_per_candidate / max(length, 1)), 1)
+        return max(self.episode_length or self.problem.expected_steps(self.problem.sample_instance(rng)), 1)
+
+    @property
+    def _expected_generations(self) -> int:
+        """The number of generations that are still to come."""
+        return math.ceil((self.total_steps - self.n_steps) / self._generation_steps)
+
+    @property
+    def _generation_steps(self) -> int:
+        return round(self.params.population_size * self._episodes_per_candidate() * self._expected_length)
+
+    def outline(self) -> str:
+        return (
+            f"Generations: about {self._expected_generations}. In each, {self.params.population_size} candidates play "
+            f"the same new instances, about {self._generation_steps:,} steps in all."
+        )
+
+    def _warn_of_few_generations(self) -> None:
+        """Warn if the steps allow too few generations. A number of episodes that we have rounded up is no reason."""
+        is_own_choice = self.params.decisions_per_candidate is None and self._episodes_per_candidate() > 1
+        if is_own_choice or self._expected_generations >= MIN_GENERATIONS:
+            return
+
+        generation_steps = self._generation_steps
+        warn_once(
+            f"Warning: a generation of cma_es takes about {generation_steps:,} steps, so {self.total_steps:,} allow "
+            f"only {self._expected_generations}, and it needs about {MIN_GENERATIONS} generations to learn. Train with "
+            f"--steps {MIN_GENERATIONS * generation_steps}, or on shorter episodes."
+        )
 
     def _steps_left_per_episode(self, n_episodes: int) -> int:
         """Return the most decisions that an episode of the next generation may take. The first is always whole."""
@@ -197,9 +249,17 @@ class CmaEsAgent(Trainable):
         return min(max(USUAL_DECISIONS, fewest), most)
 
     @cached_property
-    def _pool(self) -> Pool:
-        job = GenerationJob(self.problem, self._stored_terms, self.config.seed)
+    def _job(self) -> GenerationJob:
+        constants = {}
+        for term, stored_term in zip(chain(*self.terms), chain(*self._stored_terms), strict=True):
+            columns = self._columns_of(term)
+            if columns.is_pending[term.column]:
+                constants[stored_term] = float(columns.constants[term.column])
+        return GenerationJob(self.problem, self._stored_terms, self.config.seed, constants)
 
+    @cached_property
+    def _pool(self) -> Pool:
+        job = self._job
         pool = local_pool(job) if self.open_pool is None else self.open_pool(job, self.params.population_size)
         return self._resources.enter_context(pool)
 
@@ -228,9 +288,10 @@ class CmaEsAgent(Trainable):
         terms, weights = self.policy()
         centres, units = self._scaling(self.terms.factors)
         influence = np.abs(weights) * np.outer([1, *np.hypot(centres, units)], self._scaling(self.terms.features)[1])
-        largest = np.argsort(-influence, axis=None, kind="stable")[:N_SHOWN_TERMS]
+        n_terms = self._is_in_use.sum()
+        largest = np.lexsort((-influence.ravel(), ~self._is_in_use.ravel()))[: min(N_SHOWN_TERMS, n_terms)]
 
-        extent = f"Of its {weights.size} terms, these matter most" if weights.size > len(largest) else "Its terms are"
+        extent = f"Of its {n_terms} terms, these matter most" if n_terms > len(largest) else "Its terms are"
         lines = [f"The policy takes the legal decision with the highest score. {extent}:"]
         for factor, feature in zip(*np.unravel_index(largest, weights.shape), strict=True):
             product = [terms.features[feature], *([terms.factors[factor - 1]] if factor else [])]
@@ -252,10 +313,19 @@ class CmaEsAgent(Trainable):
         _, feature_units = self._scaling(self.terms.features)  # a centre would shift all scores alike
         factor_centres, factor_units = self._scaling(self.terms.factors)
 
+        weights = weights * self._is_in_use
         products = weights[1:] / factor_units[:, None]
         plain = weights[0] - (factor_centres[:, None] * products).sum(axis=0)
         own_weights: Array = np.vstack([plain, products]) / feature_units
         return own_weights
+
+    @property
+    def _is_in_use(self) -> Array:
+        """Whether each weight counts, [K, F]. Nothing has been learned about a term that has always been constant."""
+        features, factors = (
+            [not self._columns_of(term).is_pending[term.column] for term in terms] for terms in self.terms
+        )
+        return np.outer([True, *factors], features)
 
     def _scaling(self, terms: tuple[Term, ...]) -> tuple[Array, Array]:
         """Return the centre and the unit of the weights' columns at the places of these terms."""

@@ -1,18 +1,39 @@
 """Playing the candidates of a generation, as the tasks of a pool. All candidates play the same new instances."""
 
 import json
-from collections.abc import Sequence
-from dataclasses import dataclass
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
 from typing import NamedTuple
 
 import numpy as np
 
-from allocenv.agents.cma_es.policy import LinearPolicy, Terms
+from allocenv.agents.cma_es.policy import CONTEXT, LinearPolicy, Term, Terms, values_in_view
 from allocenv.core import Array, Instance, Problem
 from allocenv.core.batch import Batch
+from allocenv.core.graph.graph import Graph
 from allocenv.core.problem.episode import EpisodeProblem
+from allocenv.core.problem.view import View
 from allocenv.core.solving.rollout import graph_batch_size
 from allocenv.utils.pool import TaskName
+
+
+class Round(NamedTuple):
+    """A task of the pool: some episodes with each of some candidates."""
+
+    generation: int
+    n_episodes: int
+    max_steps: int
+    candidates: Array  # [P, K, F]
+
+    def __str__(self) -> str:
+        """Return the task's name. JSON keeps every digit."""
+        return json.dumps(self._asdict() | {"candidates": self.candidates.tolist()})
+
+    @classmethod
+    def parse(cls, name: TaskName) -> "Round":
+        """Return the task with this name."""
+        fields = json.loads(name)
+        return cls(**fields | {"candidates": np.array(fields["candidates"])})
 
 
 class Played(NamedTuple):
@@ -23,9 +44,39 @@ class Played(NamedTuple):
     n_decisions: int
 
 
-def task_for(generation: int, n_episodes: int, max_steps: int, weights: Array) -> TaskName:
-    """Return the task of playing some episodes with each of the candidates [P, K, F]. JSON keeps every digit."""
-    return json.dumps([generation, n_episodes, max_steps, weights.tolist()])
+class RoundResult(NamedTuple):
+    """The results of a `Round`."""
+
+    episodes: list[list[Played]]  # for each candidate
+    deviations: list[float]  # as in `ConstantWatch`
+
+
+class ConstantWatch:
+    """A watch on the terms that random play has never changed. A better policy may well change them.
+
+    Attributes:
+        deviations: the furthest that each has been from its constant.
+    """
+
+    def __init__(self, constants: Mapping[Term, float]) -> None:
+        self.terms = list(constants)
+        self.constants = np.array(list(constants.values()), np.float32)
+        self.deviations = np.zeros(len(constants))
+
+    def see_view(self, view: View) -> None:
+        """Look at the legal decisions of a view."""
+        if self.terms:
+            self._see(values_in_view(self.terms, view, *view.legal.nonzero()))
+
+    def see_graph(self, graph: Graph) -> None:
+        """Look at the choices of a graph."""
+        tables = [graph.context if term.group == CONTEXT else graph.choices.features for term in self.terms]
+        self._see([table[:, term.column] for table, term in zip(tables, self.terms, strict=True)])
+
+    def _see(self, values_by_term: Sequence[Array]) -> None:
+        for index, values in enumerate(values_by_term):
+            distances = np.abs(values.astype(np.float32) - self.constants[index])
+            self.deviations[index] = distances.max(initial=self.deviations[index])
 
 
 @dataclass(frozen=True)
@@ -35,37 +86,43 @@ class GenerationJob:
     problem: Problem
     terms: Terms
     seed: int
+    constants: Mapping[Term, float] = field(default_factory=dict)  # for the `ConstantWatch`
 
     def prepare(self) -> "GenerationJob":
         """Return the work, which needs no preparation."""
         return self
 
-    def __call__(self, task: TaskName) -> list[list[Played]]:
-        """Return the episodes of each of the task's candidates."""
-        generation, n_episodes, max_steps, weights = json.loads(task)
-        rng = np.random.default_rng([self.seed, generation, 1])
-        instances = [self.problem.sample_instance(rng) for _ in range(n_episodes)]
+    def __call__(self, task_name: TaskName) -> RoundResult:
+        """Play the episodes of a `Round`."""
+        task = Round.parse(task_name)
+        rng = np.random.default_rng([self.seed, task.generation, 1])
+        instances = [self.problem.sample_instance(rng) for _ in range(task.n_episodes)]
+        watch = ConstantWatch(self.constants)
 
-        if not isinstance(self.problem, EpisodeProblem):
-            return self._play_in_batches(np.array(weights), instances, max_steps)
+        if isinstance(self.problem, EpisodeProblem):
+            policies = [LinearPolicy(self.terms, candidate) for candidate in task.candidates]
+            episodes = [
+                [play_episode(self.problem, instance, policy, task.max_steps, watch) for instance in instances]
+                for policy in policies
+            ]
+        else:
+            episodes = self._play_in_batches(task, instances, watch)
+        return RoundResult(episodes, watch.deviations.tolist())
 
-        policies = [LinearPolicy(self.terms, candidate) for candidate in np.array(weights)]
-        return [
-            [play_episode(self.problem, instance, policy, max_steps) for instance in instances] for policy in policies
-        ]
-
-    def _play_in_batches(self, candidates: Array, instances: Sequence[Instance], max_steps: int) -> list[list[Played]]:
-        weights = candidates.repeat(len(instances), axis=0)
-        all_instances = list(instances) * len(candidates)
+    def _play_in_batches(self, task: Round, instances: Sequence[Instance], watch: ConstantWatch) -> list[list[Played]]:
+        weights = task.candidates.repeat(len(instances), axis=0)
+        all_instances = list(instances) * len(task.candidates)
         batch_size = graph_batch_size(self.problem)
 
         played = []
         for first in range(0, len(weights), batch_size):
             rows = slice(first, first + batch_size)
-            played += self._play_batch(weights[rows], all_instances[rows], max_steps)
+            played += self._play_batch(weights[rows], all_instances[rows], task.max_steps, watch)
         return [played[first : first + len(instances)] for first in range(0, len(played), len(instances))]
 
-    def _play_batch(self, weights: Array, instances: Sequence[Instance], max_steps: int) -> list[Played]:
+    def _play_batch(
+        self, weights: Array, instances: Sequence[Instance], max_steps: int, watch: ConstantWatch
+    ) -> list[Played]:
         """Play an episode for each of the weights [B, K, F]. Unlike `rollout`, it takes no steps after an end."""
         batch = Batch(self.problem, len(instances))
         batch.load(instances)
@@ -74,7 +131,9 @@ class GenerationJob:
 
         played = {}
         for step in range(1, max_steps + 1):
-            outcome = batch.step(LinearPolicy(self.terms, weights[running])(batch))
+            graph = batch.graph()
+            watch.see_graph(graph)
+            outcome = batch.step(LinearPolicy(self.terms, weights[running]).decisions(graph).best(batch.n))
             is_illegal[running] |= outcome.illegal
             has_ended = outcome.terminated | outcome.truncated | (step == max_steps)
 
@@ -89,7 +148,9 @@ class GenerationJob:
         return [played[index] for index in range(len(instances))]
 
 
-def play_episode(problem: EpisodeProblem, instance: Instance, policy: LinearPolicy, max_steps: int) -> Played:
+def play_episode(
+    problem: EpisodeProblem, instance: Instance, policy: LinearPolicy, max_steps: int, watch: ConstantWatch
+) -> Played:
     """Play an episode as `rollout` would. Without a batch's cost for each step, it gains from every further core."""
     state = problem.first_state(instance)
     view = problem.view(state)
@@ -104,6 +165,7 @@ def play_episode(problem: EpisodeProblem, instance: Instance, policy: LinearPoli
             problem.holding(view)  # raises the error that names the feature
             raise FloatingPointError("The training has diverged: a score is not finite.")
 
+        watch.see_view(view)
         state = problem.next_state(state, *decision)
         view = problem.checked_view(state)
         n_decisions += 1

@@ -115,9 +115,8 @@ class LinearPolicy(NamedTuple):
     def choose(self, view: View) -> tuple[int, int] | None:
         """Return the same decision directly from a view, or None if a feature is not finite. There must be one."""
         items, places = view.legal.nonzero()
-        index_by_group: dict[str, Any] = {"pairs": (items, places), "items": items, "places": places}
         feature_terms, factor_terms = self.terms
-        features = [np.asarray(getattr(view, group)[name])[index_by_group[group]] for group, name, _ in feature_terms]
+        features = values_in_view(feature_terms, view, items, places)
         factors = [view.context[name] if group == CONTEXT else view.items[name][0] for group, name, _ in factor_terms]
 
         scores = np.array([1, *factors], np.float32) @ self.weights @ np.array(features, np.float32)
@@ -142,6 +141,12 @@ class LinearPolicy(NamedTuple):
         for factor, term in enumerate(self.terms.factors[len(context_terms) :], start=context.shape[1]):
             scores += all_features[:, term.column] * np.einsum("nf,nf->n", features, weights[rows, factor])
         return scores
+
+
+def values_in_view(terms: Sequence[Term], view: View, items: Array, places: Array) -> list[Array]:
+    """Return each term's values for the decisions (items [n], places [n]); a term of the context has only one."""
+    index_by_group: dict[str, Any] = {"pairs": (items, places), "items": items, "places": places, CONTEXT: ()}
+    return [np.asarray(getattr(view, group)[name])[index_by_group[group]] for group, name, _ in terms]
 
 
 def _columns(terms: Sequence[Term]) -> Array:

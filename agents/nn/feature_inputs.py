@@ -9,25 +9,29 @@ from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
-from typing import Any, TypeAlias, TypeVar, cast
+from typing import Any, TypeVar, cast
 
 import numpy as np
 import torch
 from torch import Tensor, nn
 
 from allocenv.agents.files.weights import FEATURE_INPUTS
-from allocenv.agents.nn.feature_statistics import GRAPH_CONTEXT, MAX_SCORE, Moments, measure_random_play
+from allocenv.checker.feature_statistics import (
+    GRAPH_CONTEXT,
+    MAX_SCORE,
+    ColumnNames,
+    Moments,
+    measure_random_play,
+    named_columns,
+)
 from allocenv.core import BoolArray, FloatArray, LongArray, Problem
 from allocenv.core.graph.graph import Graph
-from allocenv.core.problem.graph_variants import column_names, observed_schema, own_schema
 from allocenv.problems.registry import built_in
 
 FeaturesT = TypeVar("FeaturesT", FloatArray, Tensor)
 
-#: For each array of an observation, or each type of node, the name of each column. None stands for a built-in feature.
-ColumnNames: TypeAlias = Mapping[str, Sequence[str | None]]
-
 _PADDED_ARRAYS = ("slots", "bins", "placements")  # networks take a row of zeros in these for padding
+_STORED = ("centres", "units", "is_pending", "constants")  # the arrays of `Columns` that are saved with the weights
 
 
 class Columns:
@@ -38,6 +42,8 @@ class Columns:
         centres: what is subtracted from it, [F].
         units: what it is then divided by, [F].
         is_pending: whether it has been constant so far, so that its centre and unit are still to be found, [F].
+        constants: the value that a pending column has had, [F]. The network gets that one whatever the problem shows,
+            since it has learned nothing about any other.
     """
 
     def __init__(self, names: Sequence[str | None]) -> None:
@@ -47,21 +53,22 @@ class Columns:
         self.centres: FloatArray = np.zeros(len(names), np.float32)
         self.units: FloatArray = np.ones(len(names), np.float32)
         self.is_pending: BoolArray = np.zeros(len(names), np.bool_)
+        self.constants: FloatArray = np.zeros(len(names), np.float32)
 
     def read(self, features: Any, is_standardised: bool) -> Any:
         """Return an array or a tensor [..., F] of the problem's columns in the network's order and units."""
-        arrays: Any = (self.sources, self.centres, self.units, self.is_named)
+        arrays: Any = (self.sources, self.centres, self.units, self.is_named, self.is_pending, self.constants)
         library: Any = np
         if isinstance(features, Tensor):
             arrays = [torch.as_tensor(array, device=features.device) for array in arrays]
             library = torch
-        sources, centres, units, is_named = arrays
+        sources, centres, units, is_named, is_pending, constants = arrays
 
         scores = features.take(sources, axis=-1) if library is np else features.index_select(-1, sources)
         if not is_standardised:
             return scores
 
-        scores = (scores - centres) / units
+        scores = (library.where(is_pending, constants, scores) - centres) / units
         if library is np and np.abs(scores).max(initial=0.0) <= MAX_SCORE:
             return scores
 
@@ -71,17 +78,18 @@ class Columns:
 
     def standardise(self, moments: Moments, which: BoolArray) -> None:
         """Set the centres and units of some columns [F] from the moments of the problem's columns."""
-        centres, units, varies = moments.scaling()
+        centres, units = moments.scaling()
         sources = self.sources[which]
         self.centres[which] = centres[sources]
         self.units[which] = units[sources]
-        self.is_pending[which] = ~varies[sources]
+        self.constants[which] = moments.mean[sources]
+        self.is_pending[which] = ~moments.varies[sources]
 
 
 class FeatureInputs(nn.Module):
     """Gives a network the problem's columns in the order and in the units in which it has learned them.
 
-    In a state dictionary, the entry `GROUP/NAME` holds a feature's column, centre, unit, and whether it is pending.
+    In a state dictionary, the entry `GROUP/NAME` holds a feature's column, and its values in `_STORED`.
 
     Args:
         names: the columns as the problem has them now.
@@ -101,7 +109,7 @@ class FeatureInputs(nn.Module):
         if built_in(type(problem)) and not problem.adds_features:
             return None
 
-        return cls(_graph_names(problem) if reads_graph else _array_names(problem), reads_graph)
+        return cls(named_columns(problem, reads_graph), reads_graph)
 
     def measure(self, problem: Problem) -> None:
         """Give each feature the mean 0 and the standard deviation 1 in the problem's random episodes."""
@@ -121,8 +129,9 @@ class FeatureInputs(nn.Module):
 
         for group, moments in watched.items():
             columns = groups[group]
-            _, _, varies = moments.scaling()
-            columns.standardise(moments, columns.is_pending & varies[columns.sources])
+            has_varied = columns.is_pending & moments.varies[columns.sources]
+            if has_varied.any():
+                columns.standardise(moments, has_varied)
 
     def forward(self, group: str, features: FeaturesT) -> FeaturesT:
         """Return the features [..., F] of one array or type of node as the network reads them."""
@@ -151,19 +160,17 @@ class FeatureInputs(nn.Module):
         for group, columns in self.groups.items():
             for key, source in _keys(group, columns.names):
                 column = columns.sources.tolist().index(source)
-                entry = [column, columns.centres[column], columns.units[column], columns.is_pending[column]]
+                entry = [column, *(getattr(columns, name)[column] for name in _STORED)]
                 destination[prefix + key] = torch.from_numpy(np.array(entry, np.float32))
 
     def _load_from_state_dict(self, state_dict: Mapping[str, Any], prefix: str, *arguments: Any) -> None:
         self.is_standardising = bool(state_dict[prefix + "is_standardising"])
         for group, columns in self.groups.items():
             for key, source in _keys(group, columns.names):
-                position, centre, unit, is_pending = state_dict[prefix + key].tolist()
-                column = int(position)
-                columns.sources[column] = source
-                columns.centres[column] = centre
-                columns.units[column] = unit
-                columns.is_pending[column] = is_pending
+                position, *values = state_dict[prefix + key].tolist()
+                columns.sources[int(position)] = source
+                for name, value in zip(_STORED, values, strict=True):
+                    getattr(columns, name)[int(position)] = value
 
 
 def attach_inputs(network: nn.Module, inputs: FeatureInputs | None) -> None:
@@ -176,34 +183,6 @@ def inputs_of(network: nn.Module) -> FeatureInputs | None:
     """Return the layer that has been attached to a network, if any."""
     inputs = network._modules.get(FEATURE_INPUTS)
     return inputs if isinstance(inputs, FeatureInputs) else None
-
-
-def _array_names(problem: Problem) -> ColumnNames:
-    names = column_names(problem)._asdict()
-    if not built_in(type(problem)):
-        return names
-
-    extra_names = problem.extra_feature_names._asdict()
-    return {group: _with_built_in(len(names[group]), extra_names[group]) for group in names}
-
-
-def _graph_names(problem: Problem) -> ColumnNames:
-    if problem.graph_schema is None:
-        slots, bins, context, placements = _array_names(problem).values()
-        return {"slot": slots, "bin": bins, "pair": (*placements, *slots, *bins), GRAPH_CONTEXT: context}
-
-    schema = observed_schema(problem)
-    names = {**schema.nodes, GRAPH_CONTEXT: schema.context}
-    if not built_in(type(problem)):
-        return names
-
-    built_in_schema = own_schema(problem)
-    built_in_names = {**built_in_schema.nodes, GRAPH_CONTEXT: built_in_schema.context}
-    return {group: _with_built_in(len(own), own[len(built_in_names[group]) :]) for group, own in names.items()}
-
-
-def _with_built_in(n_columns: int, last_names: Sequence[str]) -> list[str | None]:
-    return [*[None] * (n_columns - len(last_names)), *last_names]
 
 
 def _keys(group: str, names: Sequence[str | None]) -> Iterator[tuple[str, int]]:

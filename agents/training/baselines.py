@@ -9,6 +9,7 @@ import functools
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import wait
 from contextlib import AbstractContextManager, nullcontext
+from itertools import starmap
 from pathlib import Path
 from typing import NamedTuple, TypeAlias, TypedDict
 
@@ -16,6 +17,7 @@ import numpy as np
 from filelock import FileLock
 
 from allocenv.agents.training.validation import OBJECTIVE, SCORE, Metrics, Validation
+from allocenv.checker.leakage import describe_warning, own_rule_warnings
 from allocenv.core import Problem
 from allocenv.core.problem.interface import with_interface
 from allocenv.core.reporting.score import Scale
@@ -53,12 +55,14 @@ class Baselines(NamedTuple):
         naive: the name of the naive method; None unless it has a valid plan for every instance.
         rule: the name of the best rule, likewise.
         scale: the scale that these two make; None if one is missing or they are too close.
+        left_out: why each of the user's rules that fails the check for leakage is no baseline, in whole sentences.
     """
 
     metrics: Mapping[str, Metrics] = {}
     naive: str | None = None
     rule: str | None = None
     scale: Scale | None = None
+    left_out: Sequence[str] = ()
 
 
 def start_baselines(
@@ -113,8 +117,14 @@ def _compute_baselines(
     for register in registrations:
         register()
 
-    solvers_by_kind = _solvers_by_kind(control_of(validation.given_problem))
-    return _choose_baselines(_solve_all(validation, solvers_by_kind, cache_folder), solvers_by_kind)
+    warnings = own_rule_warnings(validation.problem, validation.instances)
+    solvers_by_kind = {
+        kind: {name: spec for name, spec in solvers.items() if name not in warnings}
+        for kind, solvers in _solvers_by_kind(control_of(validation.given_problem)).items()
+    }
+
+    baselines = _choose_baselines(_solve_all(validation, solvers_by_kind, cache_folder), solvers_by_kind)
+    return baselines._replace(left_out=tuple(starmap(describe_warning, warnings.items())))
 
 
 def _solve_all(
@@ -237,7 +247,9 @@ def _solve_instance(
                 best_solution = solution
                 best_objective = solution.objective
 
-    return _InstanceResult(objectives=objectives, unimproved=unimproved, bound=bound if np.isfinite(bound) else None)
+    return _InstanceResult(
+        objectives=objectives, unimproved=unimproved, bound=float(bound) if np.isfinite(bound) else None
+    )
 
 
 def _choose_baselines(results: Sequence[_InstanceResult], solvers_by_kind: _SolversByKind) -> Baselines:

@@ -4,8 +4,9 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from allocenv.agents.base import Trainable
+from allocenv.agents.config.commands import resume_command
 from allocenv.agents.files.checkpoint import LoadedCheckpoint, checkpoint_name, read_header
-from allocenv.agents.files.runs import CHECKPOINTS_FOLDER, CONFIG_FILE
+from allocenv.agents.files.runs import CHECKPOINTS_FOLDER
 from allocenv.agents.training import run_dir
 from allocenv.agents.training.baselines import NO_NAIVE_PLANS
 from allocenv.agents.training.history import ValidationHistory
@@ -47,6 +48,8 @@ class TrainingMessages:
 
         resume_note = f", resumed at step {agent.steps_done:,}" if checkpoint.folder is not None else ""
         self.progress.print(f"Training for {agent.total_steps:,} steps in {self.folder}{resume_note}.")
+        if outline := agent.outline():
+            self.progress.print(outline)
         self.progress.print(f"Curves: tensorboard --logdir {command_line(logdir)}")
         if is_validated:
             self.progress.print(f"Validation: {self.label}.")
@@ -64,7 +67,7 @@ class TrainingMessages:
         best_step = read_header(run_dir.find_checkpoint(self.folder, "best")).step
         weights = f"the checkpoint of step {best_step:,}" if best_step else "the initial weights"
         self.progress.print(f"Stopped at step {step:,}. For now, `load` and `evaluate` use {weights}.")
-        self.progress.print(f"To resume: allocenv train {command_line(self.folder / CONFIG_FILE)}")
+        self.progress.print(f"To resume: {resume_command(self.folder)}")
 
     def print_baselines(self) -> None:
         """Print the results of the baselines."""

@@ -16,11 +16,13 @@ from allocenv.agents.sb3.base import SB3Agent
 from allocenv.agents.sb3.model import SB3Model
 from allocenv.agents.training.run_dir import find_checkpoint
 from allocenv.agents.two_stage.policy import TwoStageActorCritic
-from allocenv.checker.check import check_problem
+from allocenv.checker.check import check_environment
+from allocenv.checker.features import feature_notes
 from allocenv.core import Problem
 from allocenv.core.problem.subclasses import changes_observation
 from allocenv.problems.registry import PROBLEMS, built_in, is_user_defined
 from allocenv.utils.errors import UserError
+from allocenv.utils.log import warn_once
 
 # The quick part of `allocenv check`
 CHECKED_EPISODES = 12
@@ -41,7 +43,11 @@ def dry_run(config: RunConfig, problem: Problem, is_resumed: bool, build_agent_f
 
     if is_user_defined(type(problem)):
         with preserve_rng_state():
-            check_problem(problem, episodes=CHECKED_EPISODES, seconds=CHECK_SECONDS)
+            notes = check_environment(problem, CHECKED_EPISODES, CHECK_SECONDS).on_future
+            if not is_resumed:
+                notes += feature_notes(problem, holds_constants=config.train.standardise_features)
+        for note in notes:
+            warn_once(f"Note: {note}")
 
     silent_logger = Logger(folder=None, output_formats=[])
     with closing(build_agent_fn(config, problem, silent_logger)) as agent:

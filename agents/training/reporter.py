@@ -124,6 +124,9 @@ class Reporter:
             self._pending_baselines.close()
 
     def _publish_baselines(self, baselines: Baselines) -> None:
+        for reason in baselines.left_out:
+            _log.warning("Warning: %s Until then, the agent is not compared with it.", reason)
+
         self.history.baselines = baselines
         self._draw_baselines()
         self.messages.print_baselines()

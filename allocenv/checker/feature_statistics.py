@@ -1,11 +1,17 @@
-"""The means and spreads of a problem's features, as random play shows them."""
+"""The centres and spreads of a user's features, as random play shows them. Agents standardise by them."""
+
+from collections.abc import Iterator, Mapping, Sequence
+from typing import NamedTuple, TypeAlias
 
 import numpy as np
 
 from allocenv.core import Array, BoolArray, FloatArray, Problem
 from allocenv.core.batch import Batch
+from allocenv.core.graph.graph import rows_of
 from allocenv.core.instances.supply import PROBE_SEED
+from allocenv.core.problem.graph_variants import column_names, observed_schema, own_schema
 from allocenv.heuristics import random_legal
+from allocenv.problems.registry import built_in
 
 GRAPH_CONTEXT = "(context)"  # the group of a graph's context; no type of node has this name
 
@@ -17,9 +23,25 @@ MAX_EPISODES = 32
 MIN_EPISODES = 2
 DECISIONS = 2_000  # at step t, no more than this many divided by t episodes go on
 
+ROWS_PER_CALL = 64  # that `Moments.add` keeps as a sample
+MAX_SAMPLES = 512  # of such calls; beyond that, every other one is dropped
+MIN_GAP = 5.0  # two clusters of values are apart if the gap between them is this many times as wide as either
+MAX_SPREAD_RATIO = 10.0  # the outliers swamp the rest if the standard deviation is so many times its robust estimate
+MAD_TO_SPREAD = 1.48  # of a normal distribution, whose median absolute deviation is 1 / 1.48 of its standard deviation
+
+#: For each array of an observation, or each type of node, the name of each column. None stands for a built-in feature.
+ColumnNames: TypeAlias = Mapping[str, Sequence[str | None]]
+
+
+class FeatureRows(NamedTuple):
+    """The rows of one array or type of node in a batch, without padding."""
+
+    episodes: Array  # [n]  the row of the batch that each belongs to, in ascending order
+    features: FloatArray  # [n, F]
+
 
 class Moments:
-    """The weighted mean and variance, and the range, of each of F columns."""
+    """The weighted mean and variance, the range, and a sample of each of F columns."""
 
     def __init__(self, n_columns: int) -> None:
         self.weight = 0.0
@@ -27,6 +49,8 @@ class Moments:
         self.squares = np.zeros(n_columns)  # the sum of the squared deviations
         self.lowest = np.full(n_columns, np.inf)
         self.highest = np.full(n_columns, -np.inf)
+        self._samples: list[Array] = []
+        self._rng = np.random.default_rng(PROBE_SEED)
 
     def add(self, features: Array, has_padding: bool = False, weight: float = 1.0) -> None:
         """Count the rows of features [..., F], each with this weight. With `has_padding`, those of zeros do not count.
@@ -52,50 +76,148 @@ class Moments:
         self.lowest = np.minimum(self.lowest, rows.min(axis=0))
         self.highest = np.maximum(self.highest, rows.max(axis=0))
 
-    def scaling(self) -> tuple[FloatArray, FloatArray, BoolArray]:
-        """Return each column's centre and unit, and whether it has varied, [F] each.
+        self._samples.append(rows if len(rows) <= ROWS_PER_CALL else self._rng.choice(rows, ROWS_PER_CALL))
+        if len(self._samples) > MAX_SAMPLES:
+            del self._samples[::2]
 
-        A constant becomes 0 or ±1, so that it still tells a row from padding. A rare event does not become huge.
+    @property
+    def variances(self) -> Array:
+        """The variance of each column, [F]."""
+        return self.squares / (self.weight or 1.0)
+
+    @property
+    def varies(self) -> BoolArray:
+        """Whether each column has taken values that differ by more than their rounding, [F]."""
+        varies: BoolArray = self._reach > ROUNDING * np.abs(self.mean)
+        return varies
+
+    def scaling(self) -> tuple[FloatArray, FloatArray]:
+        """Return each column's centre and unit, [F] each. They are usually its mean and its standard deviation.
+
+        A constant becomes 0 or ±1, so that it still tells a row from padding. A rare event does not become huge. A few
+        huge values, such as 9999 for "no due date", do not swamp the differences between the others.
         """
-        reach = np.maximum(self.highest - self.mean, self.mean - self.lowest)
-        varies = reach > ROUNDING * np.abs(self.mean)
-        spread = np.maximum(np.sqrt(self.squares / (self.weight or 1.0)), reach / MAX_SCORE)
-
+        varies = self.varies
+        spreads = np.maximum(np.sqrt(self.variances), self._reach / MAX_SCORE)
         centres = np.where(varies, self.mean, 0.0)
-        units = np.where(varies, spread, np.abs(self.mean)).astype(np.float32)
-        return centres.astype(np.float32), np.where(units > 0, units, np.float32(1)), varies
+        units = np.where(varies, spreads, np.abs(self.mean))
+
+        samples = np.vstack([*self._samples, self.lowest, self.highest])
+        for column in np.flatnonzero(varies):
+            centres[column], units[column] = _without_outliers(samples[:, column], centres[column], units[column])
+
+        units = units.astype(np.float32)
+        return centres.astype(np.float32), np.where(units > 0, units, np.float32(1))
+
+    @property
+    def _reach(self) -> Array:
+        reach: Array = np.maximum(self.highest - self.mean, self.mean - self.lowest)
+        return reach
+
+
+def _without_outliers(sample: Array, centre: float, unit: float) -> tuple[float, float]:
+    """Return the centre and the unit of a feature's ordinary values; the given ones if it has no outliers.
+
+    A stand-in for "none" may even be the majority, so a cluster that lies far from the others is left out first. The
+    median and its absolute deviation then deal with heavy tails (Rousseeuw and Croux, JASA 88, 1993).
+    """
+    values = np.sort(sample)
+    gaps = np.diff(values)
+    wider_cluster = max(np.split(values, [gaps.argmax() + 1]), key=np.ptp)
+
+    width = np.ptp(wider_cluster)
+    if MIN_GAP * width < gaps.max() and width > MAX_SCORE * ROUNDING * np.abs(wider_cluster).max():
+        values = wider_cluster
+        centre, unit = values.mean(), max(values.std(), width / MAX_SCORE)
+
+    median = np.median(values)
+    robust_unit = MAD_TO_SPREAD * np.median(np.abs(values - median))
+    if ROUNDING * abs(median) < robust_unit < unit / MAX_SPREAD_RATIO:
+        return float(median), float(robust_unit)
+    return centre, unit
 
 
 def measure_random_play(problem: Problem, reads_graph: bool) -> dict[str, Moments]:
     """Return the moments of each type of node, or else of each array of the observation, over whole random episodes."""
+    moments: dict[str, Moments] = {}
+    for batch, weight in random_play(problem):
+        for group, (_, features) in feature_rows(batch, reads_graph).items():
+            if group not in moments:
+                moments[group] = Moments(features.shape[-1])
+            moments[group].add(features, weight=weight)
+    return moments
+
+
+def random_play(problem: Problem) -> Iterator[tuple[Batch, float]]:
+    """Yield the running episodes before each step, and the number of episodes for which each of them stands."""
     batch = Batch(problem, MAX_EPISODES, PROBE_SEED)
     batch.reset()
     policy = random_legal(np.random.default_rng(PROBE_SEED))
 
-    moments: dict[str, Moments] = {}
-    weight = 1.0  # the number of episodes for which one stands
+    weight = 1.0
     for step in range(1, problem.max_steps + 1):
-        for group, features in (_graph_features if reads_graph else _array_features)(batch).items():
-            has_padding = group in ("slots", "bins") and not reads_graph
-            moments.setdefault(group, Moments(features.shape[-1])).add(features, has_padding, weight)
+        yield batch, weight
 
         outcome = batch.step(policy(batch))
         running = np.flatnonzero(~(outcome.terminated | outcome.truncated))
         kept = running[: max(DECISIONS // step, MIN_EPISODES)]
         if len(kept) == 0:
-            break
+            return
         if len(kept) < batch.n:
             weight *= len(running) / len(kept)
             batch = batch.take(kept)
-    return moments
 
 
-def _graph_features(batch: Batch) -> dict[str, FloatArray]:
-    graph = batch.graph()
-    return {name: nodes.features for name, nodes in graph.nodes.items()} | {GRAPH_CONTEXT: graph.context}
+def feature_rows(batch: Batch, reads_graph: bool) -> dict[str, FeatureRows]:
+    """Return the features of each type of node in a batch's graph, or else of each array of its observation."""
+    if reads_graph:
+        graph = batch.graph()
+        of_nodes = {name: FeatureRows(rows_of(nodes), nodes.features) for name, nodes in graph.nodes.items()}
+        return of_nodes | {GRAPH_CONTEXT: FeatureRows(np.arange(batch.n), graph.context)}
 
-
-def _array_features(batch: Batch) -> dict[str, FloatArray]:
     obs = batch.observe()
     pairs = batch.problem.legal_pairs(batch.state, obs.slot_mask)
-    return {"slots": obs.slots, "bins": obs.bins, "context": obs.context, "placements": pairs.features}
+    return {
+        "slots": _without_padding(obs.slots),
+        "bins": _without_padding(obs.bins),
+        "context": FeatureRows(np.arange(batch.n), obs.context),
+        "placements": FeatureRows(pairs.rows, pairs.features),
+    }
+
+
+def _without_padding(features: FloatArray) -> FeatureRows:
+    episodes, indices = np.nonzero(features.any(axis=2))
+    return FeatureRows(episodes, features[episodes, indices])
+
+
+def named_columns(problem: Problem, reads_graph: bool) -> ColumnNames:
+    """Return the names of the columns of `feature_rows`."""
+    return _graph_names(problem) if reads_graph else _array_names(problem)
+
+
+def _array_names(problem: Problem) -> ColumnNames:
+    names = column_names(problem)._asdict()
+    if not built_in(type(problem)):
+        return names
+
+    extra_names = problem.extra_feature_names._asdict()
+    return {group: _with_built_in(len(names[group]), extra_names[group]) for group in names}
+
+
+def _graph_names(problem: Problem) -> ColumnNames:
+    if problem.graph_schema is None:
+        slots, bins, context, placements = _array_names(problem).values()
+        return {"slot": slots, "bin": bins, "pair": (*placements, *slots, *bins), GRAPH_CONTEXT: context}
+
+    schema = observed_schema(problem)
+    names = {**schema.nodes, GRAPH_CONTEXT: schema.context}
+    if not built_in(type(problem)):
+        return names
+
+    built_in_schema = own_schema(problem)
+    built_in_names = {**built_in_schema.nodes, GRAPH_CONTEXT: built_in_schema.context}
+    return {group: _with_built_in(len(own), own[len(built_in_names[group]) :]) for group, own in names.items()}
+
+
+def _with_built_in(n_columns: int, last_names: Sequence[str]) -> list[str | None]:
+    return [*[None] * (n_columns - len(last_names)), *last_names]

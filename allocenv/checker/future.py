@@ -1,60 +1,124 @@
-"""Whether a problem's observations keep to what is known, given that `resample_future` says what is hidden."""
+"""Other futures of an episode, from the problem's `resample_future`. The checks for leakage compare them.
+
+A *cut* is a step of an episode together with a variant of its instance, which has the same past up to that step and
+another future. Whatever differs between the two before an observation does has read the future.
+"""
 
 import inspect
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import AbstractContextManager, nullcontext, suppress
+from copy import copy
+from dataclasses import fields, is_dataclass
+from typing import Any, NamedTuple
 
 import numpy as np
 
-from allocenv.checker.findings import fault
 from allocenv.core import Instance, IntArray, Problem
 from allocenv.core.batch import Batch
 from allocenv.core.problem.episode import EpisodeProblem
-from allocenv.core.problem.view import GROUPS
-from allocenv.core.solving.rollout import rollout
-from allocenv.heuristics import random_legal
+from allocenv.core.problem.view import GROUPS, View, as_observed
+from allocenv.core.solving.room import with_room_for
 
 FUTURE_SEED = 800_001  # the seed of an instance might give the same future again
-N_CHECKED_STEPS = 200  # at the start of an episode
-N_CUTS = 6  # the steps after the first at which another future begins
+N_CHECKED_INSTANCES = 2
+SCREENED_DECISIONS = 16_000  # the decisions that `screened_states` replays, over all the cuts of an episode
+MIN_CUTS = 6
+
+
+class Cut(NamedTuple):
+    """A variant of an instance whose future begins after a step."""
+
+    step: int
+    variant: Instance
+    is_declared: bool = True  # whether the problem has made the variant, or else we have spliced it
+
+    def tolerating_errors(self) -> AbstractContextManager[None]:
+        """Ignore an error on a spliced variant, which may be no valid instance: its times may be out of order."""
+        return nullcontext() if self.is_declared else suppress(Exception)
 
 
 def follows_states(problem: Problem) -> bool:
     """Return whether `resample_future` takes a state, and so can tell what is hidden at any step."""
-    return isinstance(problem, EpisodeProblem) and len(inspect.signature(problem.resample_future).parameters) > 2
+    return len(inspect.signature(problem.resample_future).parameters) > 2
 
 
-def other_future(
-    problem: Problem, instance: Instance, rng: np.random.Generator, actions: IntArray | None = None
-) -> Instance | None:
-    """Return the result of `resample_future`: at the start or, if it `follows_states`, after the actions [n, 2]."""
-    if not (isinstance(problem, EpisodeProblem) and follows_states(problem)):
+def other_future(problem: Problem, instance: Instance, rng: np.random.Generator) -> Instance | None:
+    """Return a variant of the instance that starts the same; None if the problem declares no future."""
+    _, _, *state_parameters = inspect.signature(problem.resample_future).parameters.values()
+    if all(parameter.default is not parameter.empty for parameter in state_parameters):
         return problem.resample_future(instance, rng)
 
-    state = problem.first_state(instance)
-    for item, place in [] if actions is None else actions.tolist():
-        state = problem.next_state(state, item, place)
-    return problem.resample_future(instance, rng, state)  # type: ignore[call-arg]
+    first_state = next(_states_at(problem, instance, np.zeros((0, 2), np.int32), [0]))
+    return problem.resample_future(instance, rng, first_state)  # type: ignore[call-arg]
 
 
-def later_steps(n_steps: int) -> list[int]:
-    """Return up to `N_CUTS` steps that are spread over an episode of this length, apart from its first."""
-    steps = np.linspace(0, n_steps - 1, N_CUTS + 1).round().astype(int).tolist()
-    return sorted({step for step in steps if step > 0})
+def spread_steps(n_steps: int, n_cuts: int, rng: np.random.Generator) -> list[int]:
+    """Return a random step from each of up to `n_cuts` equal parts of an episode. Even gaps could miss a cycle."""
+    parts = np.array_split(np.arange(1, n_steps), n_cuts)
+    return [int(rng.choice(part)) for part in parts if len(part)]
 
 
-def check_views(problem: Problem, instances: Sequence[Instance]) -> None:
-    """Raise ProblemError if an observation changes with the future that `resample_future` declares hidden."""
-    rng = np.random.default_rng(FUTURE_SEED)
-    for instance in instances:
-        actions = np.zeros((0, 2), np.int32)
-        if follows_states(problem):
-            (episode,) = rollout(problem.for_instances([instance]), [instance], random_legal(rng), N_CHECKED_STEPS)
-            actions = episode.actions
+def cuts_at(
+    problem: Problem, instance: Instance, plan: IntArray, steps: Sequence[int], rng: np.random.Generator
+) -> Iterator[Cut]:
+    """Yield the cuts at these ascending steps of a plan [n, 2].
 
-        for step in [0, *later_steps(len(actions))]:
-            variant = other_future(problem, instance, rng, actions[:step])
+    Unless the problem `follows_states`, each variant is spliced: it begins as the instance does, and ends as one of
+    `other_future`. Nothing then says from which step on the two may look different.
+    """
+    if follows_states(problem):
+        for step, state in zip(steps, _states_at(problem, instance, plan, steps), strict=True):
+            variant = problem.resample_future(instance, rng, state)  # type: ignore[call-arg]
             if variant is not None:
-                _compare_views(problem, instance, variant, actions[:step])
+                yield Cut(step, variant)
+        return
+
+    for step in steps:
+        ending = other_future(problem, instance, rng)
+        if ending is not None:
+            yield from (Cut(step, splice, is_declared=False) for splice in _splices(instance, ending, step))
+
+
+def screened_states(
+    problem: EpisodeProblem, instance: Instance, plan: IntArray, rng: np.random.Generator
+) -> Iterator[tuple[Cut, Any, Any]]:
+    """Yield many cuts of a plan, each with a state of the instance and the variant's state after the same decisions.
+
+    A cut comes twice, with the states at its step and at the one before. Reaching them takes no views and no rule, so
+    far more cuts are affordable than with whole episodes.
+    """
+    n_cuts = max(2 * SCREENED_DECISIONS // max(len(plan), 1), MIN_CUTS)
+    steps = spread_steps(len(plan), n_cuts, rng)
+
+    own_steps = sorted({*steps, *(step - 1 for step in steps)})
+    own_states = map(problem.packer.pack, _states_at(problem, instance, plan, own_steps))
+    packed_by_step = dict(zip(own_steps, own_states, strict=True))
+
+    for cut in cuts_at(problem, instance, plan, steps, rng):
+        last_steps = [cut.step - 1, cut.step]
+        variant_states = []
+        with cut.tolerating_errors():
+            variant_states = list(_states_at(problem, cut.variant, plan, last_steps))
+
+        for step, variant_state in zip(last_steps, variant_states, strict=False):
+            yield cut, problem.packer.unpack(packed_by_step[step]), variant_state
+
+
+def observed_view(problem: EpisodeProblem, state: Any) -> View:
+    """Return the view of a state as rules and agents get it."""
+    return as_observed(problem.checked_view(state))
+
+
+def changed_part(view: View, other_view: View) -> str:
+    """Return the name of the first part in which two observed views differ; empty if an agent sees no difference."""
+    if not np.array_equal(view.legal, other_view.legal):
+        return "`legal`"
+
+    for group in GROUPS:
+        for name, values in getattr(view, group).items():
+            if not np.array_equal(values, getattr(other_view, group)[name]):
+                return f"{group}[{name!r}]"
+    return ""
 
 
 def have_same_observation(first: Batch, second: Batch) -> bool:
@@ -69,32 +133,71 @@ def have_same_observation(first: Batch, second: Batch) -> bool:
     return all(map(np.array_equal, *pairs))
 
 
-def _compare_views(problem: Problem, instance: Instance, variant: Instance, actions: IntArray) -> None:
-    problem = problem.for_instances([instance, variant])
-    batches = Batch(problem, 1), Batch(problem, 1)
-    for batch, start in zip(batches, (instance, variant), strict=True):
-        batch.load([start])
+def count_same_steps(problem: Problem, instance: Instance, variant: Instance, actions: IntArray) -> int:
+    """Return how many states look the same on two instances, of the first and of those after each action [n, 2].
 
-    for step in range(len(actions) + 1):
-        if not have_same_observation(*batches):
-            method = "view" if isinstance(problem, EpisodeProblem) else "observe"
-            seen = f"{_changed_part(*batches)} at step {step} changes with `resample_future`, so it shows the future"
-            advice = "Leave that out or, if it is known by then, let `resample_future` keep it"
-            raise fault(problem, method, seen, advice)
+    A reward tells the instances apart only if their objectives differ too, since a shaped one may look ahead.
+    """
+    if isinstance(problem, EpisodeProblem):  # so that the padding is the same
+        problem = problem.for_instances([instance, variant])
 
-        for batch in batches if step < len(actions) else ():
-            batch.step(actions[step, None])
+    batch = start_episode(problem, instance)
+    variant_batch = start_episode(problem, variant)
+    if not have_same_observation(batch, variant_batch):
+        return 0
+
+    for n_same, action in enumerate(actions, start=1):
+        have_other_rewards = batch.step(action[None]).rewards[0] != variant_batch.step(action[None]).rewards[0]
+        have_other_feedback = have_other_rewards and batch.costs()[0] != variant_batch.costs()[0]
+        if have_other_feedback or not have_same_observation(batch, variant_batch):
+            return n_same
+    return len(actions) + 1
 
 
-def _changed_part(first: Batch, second: Batch) -> str:
-    problem = first.problem
-    if not isinstance(problem, EpisodeProblem):
-        return "the observation"
+def start_episode(problem: Problem, instance: Instance) -> Batch:
+    """Return a batch with one episode on the instance, at the sizes that a solver gets. Actions depend on them."""
+    batch = Batch(with_room_for(problem, [instance]), 1)
+    batch.load([instance])
+    return batch
 
-    view, other_view = (problem.episode_view(batch.state, 0) for batch in (first, second))
-    if np.array_equal(view.legal, other_view.legal):
-        for group in GROUPS:
-            for name, values in getattr(view, group).items():
-                if not np.array_equal(values, getattr(other_view, group)[name]):
-                    return f"{group}[{name!r}]"
-    return "`legal`"
+
+def _states_at(problem: Problem, instance: Instance, plan: IntArray, steps: Sequence[int]) -> Iterator[Any]:
+    """Yield the state after each of these ascending numbers of a plan's decisions, as `resample_future` gets it."""
+    decisions_by_part = np.split(plan, steps)[:-1]
+
+    if isinstance(problem, EpisodeProblem):
+        state = problem.first_state(instance)
+        for decisions in decisions_by_part:
+            for item, place in decisions.tolist():
+                state = problem.next_state(state, item, place)
+            yield problem.packer.unpack(problem.packer.pack(state))
+        return
+
+    batch = start_episode(problem, instance)
+    for decisions in decisions_by_part:
+        for decision in decisions:
+            batch.step(decision[None])
+        yield batch.problem.episode_state(batch.state, 0)
+
+
+def _splices(instance: Any, variant: Any, n_kept: int) -> Iterator[Instance]:
+    """Yield copies of an instance in each of which one array ends as the variant's does, along its longest axis.
+
+    Its entries need not be steps: any two instances will do that differ only in what is hidden at the start.
+    """
+    if isinstance(instance, np.ndarray):
+        if instance.ndim > 0 and instance.shape == np.shape(variant) and not np.array_equal(instance, variant):
+            axis = int(np.argmax(instance.shape))
+            yield np.concatenate([np.split(instance, [n_kept], axis)[0], np.split(variant, [n_kept], axis)[1]], axis)
+
+    elif isinstance(instance, tuple):
+        for index, members in enumerate(zip(instance, variant, strict=True)):
+            for splice in _splices(*members, n_kept):
+                yield tuple.__new__(type(instance), (*instance[:index], splice, *instance[index + 1 :]))
+
+    elif is_dataclass(instance):
+        for field in fields(instance):
+            for splice in _splices(getattr(instance, field.name), getattr(variant, field.name), n_kept):
+                spliced = copy(instance)
+                object.__setattr__(spliced, field.name, splice)
+                yield spliced

@@ -1,4 +1,4 @@
-"""Checks for leakage, in addition to the replay of every plan by the environment.
+"""The checks of methods for leakage, which `check`, `train` and `evaluate` share. `views.py` checks the observations.
 
 A method whose name does not start with `oracle_` must not know the future: if the hidden part of an instance changes,
 it must act the same until it can observe the change. And a trained policy must not be evaluated on its training data,
@@ -6,25 +6,34 @@ nor may the rewards of its training depend on data that is kept for tests.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import nullcontext, suppress
-from copy import copy
-from dataclasses import fields, is_dataclass
-from functools import partial
-from itertools import count
-from typing import Any
+from dataclasses import dataclass
+from functools import cached_property
+from itertools import chain, count, islice
 
 import numpy as np
 
-from allocenv.checker.future import N_CHECKED_STEPS, follows_states, have_same_observation, later_steps, other_future
+from allocenv.checker.future import (
+    MIN_CUTS,
+    N_CHECKED_INSTANCES,
+    Cut,
+    changed_part,
+    count_same_steps,
+    cuts_at,
+    follows_states,
+    observed_view,
+    other_future,
+    screened_states,
+    spread_steps,
+)
 from allocenv.core import FloatArray, Instance, IntArray, Problem
-from allocenv.core.batch import Batch
 from allocenv.core.problem.episode import EpisodeProblem
 from allocenv.core.solving.clock import counted
+from allocenv.core.solving.episode_rule import EpisodeRule, choose_decision
 from allocenv.core.solving.rollout import rollout
+from allocenv.core.solving.room import with_room_for
 from allocenv.core.solving.solver import ORACLE, Solution, Solver, SolverOptions
-from allocenv.evaluation.inputs.instances import with_room_for
-from allocenv.heuristics import random_legal
-from allocenv.problems.registry import built_in, spec_of
+from allocenv.heuristics import GENERAL_SOLVERS, random_legal
+from allocenv.problems.registry import built_in, is_user_defined, scale_methods, solvers_of, spec_of
 from allocenv.problems.variants import control_of
 
 # The warnings, as tables show them.
@@ -33,7 +42,9 @@ NOT_REPRODUCIBLE = "NOT REPRODUCIBLE"  # so leakage cannot be checked
 TRAINED_ON_THESE = "TRAINED ON THESE INSTANCES"
 REWARDS_READ_TEST_DATA = "ITS REWARDS READ TEST DATA"
 
-N_CHECKED_INSTANCES = 2
+SOLVED_DECISIONS = 8_000  # the length of an episode times the number of its cuts, if each needs the method's whole run
+MAX_CUTS = 40
+MAX_SUSPECTS = 6
 N_STEPS_AFTER_CUT = 10
 N_CHECKED_REWARDS = 500  # of each training instance
 
@@ -44,107 +55,164 @@ def leakage_warnings(
     solvers: Mapping[str, Solver],
     seed: int = 0,
     seconds: float = np.inf,
+    rules: Mapping[str, EpisodeRule] | None = None,
 ) -> dict[str, str]:
-    """Return a warning for each method that reads the future or cannot be checked. Oracles are exempt."""
+    """Return a warning for each method that reads the future or cannot be checked. Oracles are exempt.
+
+    Args:
+        problem: the problem that the methods play.
+        instances: the instances, of which the first `N_CHECKED_INSTANCES` are used.
+        solvers: the methods by name.
+        seed: the seed of the methods and of the other futures.
+        seconds: their time limit.
+        rules: the function behind each of the solvers that plays a rule. These are checked at many more steps.
+    """
     instances = [spec_of(problem).report.excerpt(instance) for instance in instances[:N_CHECKED_INSTANCES]]
-    if not declares_future(problem, instances[0]):
+    if other_future(problem, instances[0], np.random.default_rng(seed)) is None:
         return {}
 
     warnings = {}
     for name, solver in solvers.items():
         if name.startswith(ORACLE):
             continue
-        if not is_reproducible(problem, instances[0], solver, seed, seconds):
+
+        rule = (rules or {}).get(name)
+        runs = [
+            _Run(problem, instance, solver, rule, (seed, index), seconds) for index, instance in enumerate(instances)
+        ]
+        if not runs[0].is_reproducible():
             warnings[name] = NOT_REPRODUCIBLE
-        elif reads_the_future(problem, instances, solver, seed, seconds):
+        elif any(run.reads_the_future() for run in runs):
             warnings[name] = READS_THE_FUTURE
     return warnings
 
 
-def declares_future(problem: Problem, instance: Instance) -> bool:
-    """Return whether the problem can give an instance another future, without which no leak can be found."""
-    return other_future(problem, instance, np.random.default_rng(0)) is not None
+def own_rule_warnings(problem: Problem, instances: Sequence[Instance]) -> dict[str, str]:
+    """Return the `leakage_warnings` of those methods of a user that could set the scale of the score."""
+    problem = control_of(problem)
+    if not is_user_defined(type(problem)):
+        return {}
+
+    naive, rule_names = scale_methods(problem)
+    general_solvers = [spec.solver for spec in GENERAL_SOLVERS.values()]
+    solvers = {
+        name: spec.solver
+        for name, spec in solvers_of(problem).items()
+        if name in (naive, *rule_names) and spec.solver not in general_solvers
+    }
+    return leakage_warnings(problem, instances, solvers, rules=spec_of(problem).rules)
 
 
-def is_reproducible(
-    problem: Problem, instance: Instance, solver: Solver, seed: int = 0, seconds: float = np.inf
-) -> bool:
-    """Return whether a method gives the same plan twice on the same instance with the same seed."""
-    first = _solve(problem, instance, solver, [seed, 0], seconds)
-    second = _solve(problem, instance, solver, [seed, 0], seconds)
-    return np.array_equal(_plan(first), _plan(second)) and _have_same_past(first, second)
+def describe_warning(name: str, warning: str) -> str:
+    """Return the sentences that explain one of the `leakage_warnings`, and give the remedy."""
+    if warning == NOT_REPRODUCIBLE:
+        return (
+            f"{name} gives two plans for one instance and seed, so nothing can show that it does not read the future. "
+            "Let it keep nothing between episodes, and use no global random generator."
+        )
+    return (
+        f"{name} reads the future: it decides otherwise when only hidden data has changed. Let it read only what the "
+        f"view shows, or name it {ORACLE}{name}."
+    )
 
 
-def reads_the_future(
-    problem: Problem, instances: Sequence[Instance], solver: Solver, seed: int = 0, seconds: float = np.inf
-) -> bool:
-    """Return whether a method acts differently when only data that it cannot observe has changed.
+@dataclass(frozen=True)
+class _Run:
+    """A method on one instance, and on variants of it with other futures."""
 
-    The method solves an instance and variants with different futures. If two plans diverge before anything
-    observable differs, it has used hidden data. A `SimulatedPolicy` has no plan, so its past must stay the same.
-    """
-    for index, instance in enumerate(instances[:N_CHECKED_INSTANCES]):
-        rng = np.random.default_rng([seed, index])
-        variant = other_future(problem, instance, rng)
+    problem: Problem
+    instance: Instance
+    solver: Solver
+    rule: EpisodeRule | None
+    seed: Sequence[int]
+    seconds: float
+
+    @cached_property
+    def solution(self) -> Solution:
+        return self._solve(self.instance)
+
+    @property
+    def plan(self) -> IntArray:
+        return _plan(self.solution)
+
+    def is_reproducible(self) -> bool:
+        """Return whether the method gives the same plan again."""
+        repeated = self._solve(self.instance)
+        return np.array_equal(self.plan, _plan(repeated)) and _have_same_past(self.solution, repeated)
+
+    def reads_the_future(self) -> bool:
+        """Return whether the method acts differently when only data that it cannot observe has changed.
+
+        If its plans for the instance and for a variant diverge before anything observable differs, it has used hidden
+        data. A `SimulatedPolicy` has no plan, so its past must stay the same.
+        """
+        rng = np.random.default_rng(self.seed)
+        variant = other_future(self.problem, self.instance, rng)
         if variant is None:
             return False
 
-        solve = partial(_solve, problem, solver=solver, seed=[seed, index], seconds=seconds)
-        solution = solve(instance)
-        variant_solution = solve(variant)
-        if not _have_same_past(solution, variant_solution):
+        variant_solution = self._solve(variant, n_steps=self._n_same_steps(variant, self.plan))
+        if not _have_same_past(self.solution, variant_solution) or self._parts_too_early(variant, variant_solution):
             return True
 
-        plan = _plan(solution)
-        if _parts_too_early(problem, instance, plan, variant, _plan(variant_solution)):
-            return True
-
-        # A user's method may begin to look ahead only after that variant has shown itself.
-        for step in [] if built_in(type(problem)) else later_steps(len(plan)):
-            declared = other_future(problem, instance, rng, plan[:step]) if follows_states(problem) else None
-            for later in _splices(instance, variant, step) if declared is None else [declared]:
-                # Our splice may be no valid instance, with times out of order for example. The problem's own must be.
-                with suppress(Exception) if declared is None else nullcontext():
-                    later_plan = _plan(solve(later, n_steps=step + N_STEPS_AFTER_CUT))
-                    if _parts_too_early(problem, instance, plan, later, later_plan):
-                        return True
-    return False
-
-
-def _parts_too_early(
-    problem: Problem, instance: Instance, plan: IntArray, variant: Instance, variant_plan: IntArray
-) -> bool:
-    """Return whether the plans for two instances differ before anything that can be observed does."""
-    n_steps = min(len(plan), len(variant_plan))
-    differing_steps = np.flatnonzero((plan[:n_steps] != variant_plan[:n_steps]).any(axis=1))
-    if len(differing_steps) == 0:
+        # A method may begin to look ahead only after that variant has shown itself.
+        for cut in self._later_cuts(rng):
+            with cut.tolerating_errors():
+                if self._parts_too_early(cut.variant, self._solve(cut.variant, cut.step + N_STEPS_AFTER_CUT)):
+                    return True
         return False
 
-    # The control decides what can be observed, since an added feature may itself read the future.
-    return _are_indistinguishable(control_of(problem), instance, variant, plan[: differing_steps[0]])
+    def _later_cuts(self, rng: np.random.Generator) -> Iterator[Cut]:
+        """Yield the cuts at which the method is run again. Those on a built-in problem are few: tests cover it."""
+        n_steps = len(self.plan)
+        if is_user_defined(type(self.problem)) and self.rule is None:
+            n_cuts = int(np.clip(SOLVED_DECISIONS // max(n_steps, 1), MIN_CUTS, MAX_CUTS))
+            return cuts_at(self.problem, self.instance, self.plan, spread_steps(n_steps, n_cuts, rng), rng)
 
+        middle = [n_steps // 2] if n_steps and (self.rule or follows_states(self.problem)) else []
+        middle_cuts = cuts_at(self.problem, self.instance, self.plan, middle, rng)
+        return chain(middle_cuts, islice(self._suspect_cuts(rng), MAX_SUSPECTS))
 
-def _splices(instance: Any, variant: Any, n_kept: int) -> Iterator[Instance]:
-    """Yield copies of an instance in each of which one array ends as the variant's does, along its longest axis.
+    def _suspect_cuts(self, rng: np.random.Generator) -> Iterator[Cut]:
+        """Yield the cuts at which a rule decides otherwise on the same view. That is no proof if it has a memory."""
+        if self.rule is None or not isinstance(self.problem, EpisodeProblem):
+            return
 
-    Its entries need not be steps: any two instances will do that differ only in what is hidden at the start.
-    """
-    if isinstance(instance, np.ndarray):
-        if instance.ndim > 0 and instance.shape == np.shape(variant) and not np.array_equal(instance, variant):
-            axis = int(np.argmax(instance.shape))
-            yield np.concatenate([np.split(instance, [n_kept], axis)[0], np.split(variant, [n_kept], axis)[1]], axis)
+        for cut, state, variant_state in screened_states(self.problem, self.instance, self.plan, rng):
+            is_suspect = False
+            with cut.tolerating_errors():
+                view, variant_view = (observed_view(self.problem, each) for each in (state, variant_state))
+                if not changed_part(view, variant_view):
+                    decision = choose_decision(self.rule, "a rule", state, view)
+                    variant_decision = choose_decision(self.rule, "a rule", variant_state, variant_view)
+                    is_suspect = not np.array_equal(decision, variant_decision)
+            if is_suspect:
+                yield cut
 
-    elif isinstance(instance, tuple):
-        for index, members in enumerate(zip(instance, variant, strict=True)):
-            for splice in _splices(*members, n_kept):
-                yield tuple.__new__(type(instance), (*instance[:index], splice, *instance[index + 1 :]))
+    def _solve(self, instance: Instance, n_steps: int | None = None) -> Solution:
+        """Return the method's solution. A user's problem may have long episodes, so it can stop after `n_steps`."""
+        options = SolverOptions(self.seconds, np.random.default_rng(self.seed))
+        if n_steps is not None and not built_in(type(self.problem)):
+            steps = count()
+            options = options._replace(stop=lambda: next(steps) >= n_steps)
 
-    elif is_dataclass(instance):
-        for field in fields(instance):
-            for splice in _splices(getattr(instance, field.name), getattr(variant, field.name), n_kept):
-                spliced = copy(instance)
-                object.__setattr__(spliced, field.name, splice)
-                yield spliced
+        with counted():
+            return self.solver(with_room_for(self.problem, [instance]), instance, options)
+
+    def _parts_too_early(self, variant: Instance, variant_solution: Solution) -> bool:
+        """Return whether the plan for a variant leaves the instance's before anything that can be observed differs."""
+        variant_plan = _plan(variant_solution)
+        n_steps = min(len(self.plan), len(variant_plan))
+        differing_steps = np.flatnonzero((self.plan[:n_steps] != variant_plan[:n_steps]).any(axis=1))
+        if len(differing_steps) == 0:
+            return False
+
+        shared_plan = self.plan[: differing_steps[0]]
+        return self._n_same_steps(variant, shared_plan) > len(shared_plan)
+
+    def _n_same_steps(self, variant: Instance, actions: IntArray) -> int:
+        # The control decides what can be observed, since an added feature may itself read the future.
+        return count_same_steps(control_of(self.problem), self.instance, variant, actions)
 
 
 def rewards_read_held_out(problem: Problem, seed: int = 0) -> bool:
@@ -172,23 +240,6 @@ def _random_rewards(problem: Problem, instance: Instance, seed: Sequence[int]) -
     return episode.rewards
 
 
-def _solve(
-    problem: Problem,
-    instance: Instance,
-    solver: Solver,
-    seed: Sequence[int],
-    seconds: float,
-    n_steps: int = N_CHECKED_STEPS,
-) -> Solution:
-    options = SolverOptions(seconds, np.random.default_rng(seed))
-    if not built_in(type(problem)):  # it may have long episodes, and no `excerpt`
-        steps = count()
-        options = options._replace(stop=lambda: next(steps) >= n_steps)
-
-    with counted():
-        return solver(with_room_for(problem, [instance]), instance, options)
-
-
 def _plan(solution: Solution) -> IntArray:
     """Return a solution's actions, [n, 2]."""
     return np.asarray(solution.actions, np.int32).reshape(-1, 2)
@@ -199,27 +250,3 @@ def _have_same_past(first: Solution, second: Solution) -> bool:
     if first.measurement is None or second.measurement is None:
         return True
     return np.array_equal(first.measurement.past, second.measurement.past)
-
-
-def _are_indistinguishable(problem: Problem, instance: Instance, variant: Instance, actions: IntArray) -> bool:
-    """Return whether two instances give the same observations and rewards at the start and after each action."""
-    if isinstance(problem, EpisodeProblem):  # so that the padding is the same
-        problem = problem.for_instances([instance, variant])
-
-    batch = _start_episode(problem, instance)
-    variant_batch = _start_episode(problem, variant)
-    if not have_same_observation(batch, variant_batch):
-        return False
-
-    for action in actions:
-        reward = batch.step(action[None]).rewards[0]
-        variant_reward = variant_batch.step(action[None]).rewards[0]
-        if reward != variant_reward or not have_same_observation(batch, variant_batch):
-            return False
-    return True
-
-
-def _start_episode(problem: Problem, instance: Instance) -> Batch:
-    batch = Batch(with_room_for(problem, [instance]), 1)  # as in `_solve`, since actions depend on the sizes
-    batch.load([instance])
-    return batch

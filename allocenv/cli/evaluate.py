@@ -1,6 +1,5 @@
 """`allocenv evaluate PROBLEM` and `allocenv evaluate RUN`: agents and solvers on episodes of the environment."""
 
-import sys
 from collections.abc import Sequence
 from pathlib import Path
 
@@ -42,7 +41,6 @@ def evaluate_episodes(
     from allocenv.agents.config import parse_assignments
     from allocenv.core.problem.episode import DEAD_END
     from allocenv.evaluation.kinds import YOURS
-    from allocenv.evaluation.tables.text import print_table
     from allocenv.heuristics import HEURISTICS
 
     problem_or_run = context.info_name or ""
@@ -63,13 +61,13 @@ def evaluate_episodes(
         samples=samples,
         beam_width=beam_width,
         animate=animate,
+        show=True,
         processes=processes,
         engine=engine,
         address=address,
         params=parse_assignments(set_ or []),
     )
 
-    print_table(results, command=["allocenv", *sys.argv[1:]])
     if out is not None:
         typer.echo(f"Written: {out}. For a page with charts: allocenv compare {command_line(out)}")
 

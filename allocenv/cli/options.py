@@ -27,7 +27,10 @@ Seed = Annotated[int, typer.Option(min=0, help="First random seed.")]
 Seeds = Annotated[int, typer.Option(min=1, max=1000, help="Runs of each method on each instance, one per seed.")]
 Out = Annotated[
     Path | None,
-    typer.Option(help="Folder for results.json, rows.csv, table.md and plots. An interrupted evaluation resumes."),
+    typer.Option(
+        help="Folder for results.json, rows.csv, table.md and plots. An interrupted evaluation of a built-in problem "
+        "resumes. One of your own problem leaves its finished rows in rows.partial.csv, but never reuses them."
+    ),
 ]
 Reference = Annotated[str | None, typer.Option(help="Baseline for paired differences (default: the best rule).")]
 

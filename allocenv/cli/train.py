@@ -64,6 +64,7 @@ def train_command(
     """
     # Deferred, so that `--help` stays fast.
     from allocenv.agents.config import RunConfig
+    from allocenv.agents.config.commands import program_words
     from allocenv.agents.engines.options import EngineOptions
     from allocenv.agents.engines.seeds import engine_for_seeds, train_side_by_side
     from allocenv.evaluation.inputs.from_runs import has_seen_all_its_data
@@ -99,7 +100,7 @@ def train_command(
         typer.echo(f"Finished: {run}")
 
     agent_folder = run.parent if seeds else run  # evaluating the parent folder includes every seed
-    command = command_line("allocenv", "evaluate", agent_folder)
+    command = command_line(*program_words(), "evaluate", agent_folder)
     if has_seen_all_its_data(RunConfig.load(run / "config.toml")):
         command += f" --instances {OTHER_DATA}"
         typer.echo(

@@ -24,7 +24,7 @@ from allocenv.core.problem.subclasses import overrides, validate_fields, validat
 from allocenv.core.solving.episode_rule import EpisodeRulePolicy
 from allocenv.core.solving.resampling import RESAMPLING, Resampling
 from allocenv.core.solving.rollout import policy_spec
-from allocenv.core.solving.solver import SolverSpec
+from allocenv.core.solving.solver import ORACLE, SolverSpec
 from allocenv.core.spec import ProblemSpec
 from allocenv.heuristics import GENERAL_SOLVERS, ORACLE_GREEDY
 from allocenv.utils.errors import UserError
@@ -62,7 +62,7 @@ REGISTRY = {
     "task": BuiltInProblem(
         class_path="allocenv.problems.task.problem:TaskAllocation",
         spec_path="allocenv.problems.task.spec:SPEC",
-        env_name="TaskAllocation-v1",
+        env_name="TaskAllocation-v2",
         summary="Form teams of entities for tasks, and decide when to wait.",
     ),
     "missions": BuiltInProblem(
@@ -196,7 +196,7 @@ def scale_methods(problem: Problem) -> tuple[str, list[str]]:
         return naive, [baselines.rule]
 
     rules = [name for name, spec in solvers.items() if spec.role in ("quick", "start") and not spec.learned]
-    return naive, [name for name in rules if name != naive]
+    return naive, [name for name in rules if name != naive and not name.startswith(ORACLE)]
 
 
 def built_in(problem_class: type[Problem]) -> str | None:

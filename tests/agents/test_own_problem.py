@@ -2,6 +2,7 @@
 
 import json
 import re
+from importlib import import_module
 from pathlib import Path
 
 import numpy as np
@@ -111,12 +112,6 @@ def test_the_default_step_checks_the_mask_and_rewards_the_decrease_in_cost():
     second_step = batch.step(np.array([[0, 0], [0, 0]]))
     assert second_step.rewards.tolist() == [1, 0]  # row 0's second item needs no new bin
     assert batch.placement_mask(np.zeros(2)).tolist() == [[False] + [True] * 5, [True] * 6]
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("name", [PACKING, "batched:Packing", "knapsack:Knapsack"])
-def test_the_examples_pass_without_a_note(name):
-    assert allocenv.check_problem(name, episodes=2) == []
 
 
 @pytest.mark.slow
@@ -272,3 +267,18 @@ def test_the_graph_of_the_guide_passes_the_check_and_trains(succeeds):
 
     assert agent.weights["shortcut"].all()  # it starts at zero
     assert obs["action_mask"][agent.predict(obs)[0]]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("file_name", FILES)
+def test_every_problem_in_the_files_of_the_guides_passes_the_check_without_a_note(file_name):
+    """The files are found in the pages, so that none can be written here and then never run."""
+    module = import_module(Path(file_name).stem)
+    classes = [member for member in vars(module).values() if isinstance(member, type)]
+    (problem_class,) = (
+        cls for cls in classes if issubclass(cls, allocenv.Problem) and cls.__module__ == module.__name__
+    )
+
+    notes = allocenv.check_problem(problem_class(), episodes=2)
+
+    assert [note for note in notes if "are dead ends" not in note] == []  # a guide explains that one

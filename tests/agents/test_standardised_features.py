@@ -9,8 +9,8 @@ import torch
 import allocenv
 from allocenv.agents.config import RunConfig
 from allocenv.agents.nn.feature_inputs import FeatureInputs
-from allocenv.agents.nn.feature_statistics import MAX_SCORE, Moments
 from allocenv.agents.training.validation import Validation
+from allocenv.checker.feature_statistics import MAX_SCORE, Moments
 from tests.support.machines import MACHINES, Machines
 from tests.support.training import SHORT_TRAINING, untrained_agent
 
@@ -66,7 +66,7 @@ def test_moments_in_parts_equal_those_of_the_whole():
     moments.add(values[:30])
     moments.add(values[30:], weight=2.0)
 
-    centres, units, _ = moments.scaling()
+    centres, units = moments.scaling()
 
     weighted = np.concatenate([values, values[30:]])
     assert centres == pytest.approx(weighted.mean(axis=0), rel=1e-6)
@@ -77,7 +77,7 @@ def test_a_rare_event_does_not_become_huge():
     moments = Moments(1)
     moments.add((np.arange(100_000) == 0)[:, None])
 
-    centres, units, _ = moments.scaling()
+    centres, units = moments.scaling()
 
     assert (1 - centres) / units == pytest.approx(MAX_SCORE)
 

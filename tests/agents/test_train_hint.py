@@ -1,4 +1,4 @@
-"""`allocenv train` ends with the command that evaluates the run on the problem that it was trained for."""
+"""The commands that `allocenv train` suggests keep all that the user has set."""
 
 import shlex
 import shutil
@@ -7,10 +7,12 @@ from pathlib import Path
 import pytest
 
 from allocenv.agents.config import RunConfig
+from allocenv.agents.config.commands import resume_command, train_command
 from allocenv.evaluation.files.result_files import read_results
 from allocenv.evaluation.inputs.from_runs import evaluation_params
 from allocenv.problems.storage.instances.sources import find_trace
 from allocenv.problems.storage.readers.write import write_trace
+from tests.support.machines import MACHINES
 from tests.support.paths import DATA
 
 HINT = "Compare it with the baselines: allocenv "
@@ -83,3 +85,28 @@ def test_a_run_on_a_snapshot_is_evaluated_on_other_data(hint_for):
 
     assert arguments[2:] == ["--instances", "OTHER_DATA"]
     assert params_of(arguments[1]) == {}  # `n_pms` has no effect on a file, so `evaluate` would refuse it
+
+
+def test_the_command_for_the_other_learner_keeps_the_data_the_seed_and_the_folder(hint_for):
+    settings = {
+        "params.source": "tests.support.machines:NAMED",
+        "train_params.source": "tests.support.machines:nine_jobs",
+        "train.total_steps": 700,
+        "train.n_eval_episodes": 3,
+    }
+    config = RunConfig.load(MACHINES, settings | {"name": "mine", "train.n_envs": 8, "agent_params.gamma": 0.9}, seed=5)
+
+    _, _, *arguments = shlex.split(train_command(config, config.folder("my runs"), agent="cma_es"))
+    _, run = hint_for(*arguments)
+
+    assert run == "my runs/tests.support.machines.Machines/cma_es/mine-seed5"
+    expected = RunConfig.load(f"{MACHINES}/cma_es", settings | {"name": "mine"}, seed=5)
+    assert RunConfig.load(Path(run, "config.toml")) == expected
+
+
+@pytest.mark.parametrize("out", ["runs", "elsewhere/my runs"])
+def test_the_command_that_resumes_leads_to_the_same_folder(out, hint_for):
+    _, run = hint_for("vm", "--out", out, "--seed", 3)
+    _, _, config_file, *options = shlex.split(resume_command(Path(run)))
+
+    assert RunConfig.load(config_file).folder(*options[1:]) == Path(run)

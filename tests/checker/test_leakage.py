@@ -10,16 +10,16 @@ import allocenv
 from allocenv.agents.config import RunConfig
 from allocenv.agents.loading.trained import TrainedAgent
 from allocenv.agents.loading.training_data import trained_on
-from allocenv.core.batch import Batch
-from allocenv.core.solving.solver import Solution, SolverOptions
-from allocenv.evaluation.running.leakage import (
+from allocenv.checker.leakage import (
     NOT_REPRODUCIBLE,
     READS_THE_FUTURE,
     REWARDS_READ_TEST_DATA,
     leakage_warnings,
-    reads_the_future,
     rewards_read_held_out,
 )
+from allocenv.checker.views import check_views
+from allocenv.core.batch import Batch
+from allocenv.core.solving.solver import Solution, SolverOptions
 from allocenv.evaluation.running.runner import evaluate_method
 from allocenv.heuristics import GENERAL_SOLVERS
 from allocenv.problems.registry import PROBLEMS, make_problem, solvers_of
@@ -69,6 +69,10 @@ def plan_of(actions, objective=0.0):
 
 def peek_at_the_weather(problem, instance, options):
     return plan_of([[0, instance[WEATHER] - 1]])
+
+
+def reads_the_future(problem, instances, solver):
+    return leakage_warnings(problem, instances, {"method": solver}) == {"method": READS_THE_FUTURE}
 
 
 def instances_of(problem, set_name, limit=None):
@@ -226,3 +230,33 @@ def test_an_honest_rule_passes_on_instances_of_different_sizes():
     results = allocenv.evaluate("task", against="greedy", limit=4, n_entities=(30, 100), n_slots=(3, 8))
 
     assert results.warnings == {}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("name", "params"),
+    [
+        *((name, {}) for name in ("storage", "task", "budget", "voting")),
+        ("storage", {"mode": "migration"}),
+        *(("task", params) for params in ({"action": "entity"}, {"preset": "electric"}, {"arrivals": 0.5})),
+    ],
+)
+def test_no_built_in_observation_shows_the_future(name, params):
+    problem = make_problem(name, **params)
+
+    assert check_views(problem, instances_of(problem, "test", limit=2)) == []
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("name", "array"),
+    [("task", "task_value"), ("budget", "rates"), ("budget", "lengths"), ("voting", "success_rate")],
+)
+def test_a_feature_that_shows_only_the_mean_of_the_future_is_found(name, array):
+    class Averaging(PROBLEMS[name]):
+        def extra_context_features(self, obs, state):
+            return {"mean": state[array].mean()}
+
+    notes = allocenv.check_problem(Averaging(), episodes=1)
+
+    assert any("at step 0 changes with `resample_future`" in note for note in notes)

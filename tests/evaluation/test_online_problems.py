@@ -8,7 +8,7 @@ import pytest
 
 import allocenv
 from allocenv import EpisodeProblem, View
-from allocenv.evaluation.running.leakage import READS_THE_FUTURE
+from allocenv.checker.leakage import READS_THE_FUTURE
 from tests.support.paths import DOCS
 
 N_VISITORS = 20
@@ -42,7 +42,7 @@ class Adverts(EpisodeProblem):
 
     def view(self, state):
         visitor = min(state.visitor, N_VISITORS - 1)
-        hint = state.luck[visitor] * (visitor >= self.shows_luck_from)
+        hint = (state.luck if visitor >= self.shows_luck_from else state.chance)[visitor]
         legal = np.full((1, 3), state.visitor < N_VISITORS)
         return View(legal=legal, cost=-state.clicks, pairs={"chance": state.chance[visitor][None], "hint": hint[None]})
 

@@ -16,6 +16,12 @@ def travel_times(rules, origins, destination):
     return distances * (rules.metric != NO_TRAVEL) / rules.speed
 
 
+def value_unit(model):
+    """Return the mean value of the tasks that have been opened, or 1 if they have none."""
+    values = model.task_value[0, : model.next_task[0]]
+    return values.mean() if values.any() else 1.0
+
+
 def team_features(state):
     """Return the extra cost and the overlap of each slot's proposed team, [T, 2]."""
     model = state.model
@@ -26,7 +32,7 @@ def team_features(state):
     for slot in np.flatnonzero(is_proposed):
         distances = np.linalg.norm(model.xy[0] - model.slot_xy[0, slot], axis=1)
         costs = (model.cost[0] + (model.rate[0] + model.slot_rate[0, slot]) / 2 * distances) * teams[slot]
-        extra_cost = (costs.sum() - state.teams.cover_cost[0, slot]) / model.reward_scale[0]
+        extra_cost = (costs.sum() - state.teams.cover_cost[0, slot]) / value_unit(model)
 
         is_rival = is_proposed & (np.arange(len(teams)) != slot)
         overlap = (teams[is_rival] @ costs).sum() / max(costs.sum(), ROUNDING)
@@ -59,8 +65,8 @@ def task_features(rules, state):
         cost = state.teams.cover_cost[0, slot] if is_open else model.team_cost[0, slot]
         grace_left = (model.decay_start[0, slot] - model.now[0]) / time_unit
         features[slot, 3:] = (
-            min(model.slot_value[0, slot] / model.reward_scale[0], 4),
-            min(cost / model.reward_scale[0], 4),
+            min(model.slot_value[0, slot] / value_unit(model), 4),
+            min(cost / value_unit(model), 4),
             np.clip(grace_left, -1, 1) if rules.decay < 1 else 1,
             0 if is_open else min(time_to_finish[slot], 3),
             min(from_open_slots.mean(), 3) if len(from_open_slots) else 0,

@@ -396,9 +396,10 @@ class Problem(Immutable, ABC, Generic[StateT, InstanceT]):
     def resample_future(self, instance: InstanceT, rng: np.random.Generator) -> InstanceT | None:
         """Return an instance that starts the same but has a different hidden future, or None if that is not possible.
 
-        Evaluations use this to detect methods that read information an agent could not observe. An
-        `EpisodeProblem` may take a third argument, `state`, and then keeps all that is known by that state. Its later
-        views can then be checked too, and not only the first.
+        `check`, `train` and `evaluate` use this to detect observations and methods that read hidden data. Draw that
+        data anew: a shuffle keeps its mean, and so hides a feature that reads it. The method may take a third argument,
+        `state`, as `episode_state` gives it, and then keeps all that is known by that state. Later observations can
+        then be checked too, and not only the first.
         """
         return None
 

@@ -27,14 +27,14 @@ ADDED_FEATURES = FeatureNames(
 )
 
 # The usual types come first, since a test against an abstract class is slow.
-_NUMBER_TYPES = (float, int, np.integer, Real)
+_NUMBER_TYPES = (float, int, np.integer, np.bool_, Real)
 _INTEGER_TYPES = (int, np.integer, np.bool_)
 _MAPPING_TYPES = (dict, Mapping)
 
 
 @dataclass(frozen=True, kw_only=True)
 class View:
-    """What an agent sees of an episode with I items and P places. Features may have any unit.
+    """What an agent sees of an episode with I items and P places. Features may have any unit, and become float32.
 
     Args:
         legal: whether each item may go to each place now, [I, P]. The episode ends when nothing is legal.
@@ -80,10 +80,10 @@ def validate_view(view: Any, method: str) -> None:
     legal = view.legal
     if not isinstance(legal, np.ndarray) or legal.ndim != 2 or legal.dtype != np.bool_:
         raise UserError(f"{method}: expected `legal` to be a boolean array [items, places], got {_describe(legal)}.")
-    if not isinstance(view.cost, _NUMBER_TYPES) or not math.isfinite(view.cost):
+    if not _is_number(view.cost, _NUMBER_TYPES) or not math.isfinite(view.cost):
         advice = "For a plan that is not feasible, set `missing`"
         raise UserError(f"{method}: expected `cost` to be a finite number, got {_describe(view.cost)}. {advice}.")
-    if not isinstance(view.missing, _INTEGER_TYPES) or view.missing < 0:
+    if not _is_number(view.missing, _INTEGER_TYPES) or view.missing < 0:
         raise UserError(f"{method}: expected `missing` to be an integer from 0, got {_describe(view.missing)}.")
 
     for group in GROUPS:
@@ -149,6 +149,11 @@ def stored_view(episodes: Episodes, row: int, names: FeatureNames) -> View:
 
     legal = episodes.legal[row, :n_items, :n_places].copy()
     return View(legal=legal, cost=episodes.cost.item(row), missing=episodes.missing.item(row), **features)
+
+
+def _is_number(value: object, types: tuple[type, ...]) -> bool:
+    """Return whether a value has one of the types, or is an array of no dimension with one, as `np.where` returns."""
+    return isinstance(value, types) or (isinstance(value, np.ndarray) and isinstance(value[()], types))
 
 
 def _feature_arrays(episodes: Episodes, row: int) -> tuple[FloatArray, ...]:

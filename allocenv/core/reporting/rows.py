@@ -37,6 +37,11 @@ class Row:
     traceback: str = field(default="", compare=False)  # of a bug that has stopped the method; never saved
     packed_plan: str = field(default="", compare=False, repr=False)  # see `pack_plan`; not in results.json
 
+    def __post_init__(self) -> None:
+        # A user's `metrics` and `curves` may hold NumPy's numbers, which JSON does not take.
+        vars(self)["metrics"] = {name: float(value) for name, value in self.metrics.items()}
+        vars(self)["curves"] = {name: np.asarray(values).tolist() for name, values in self.curves.items()}
+
     @property
     def plan(self) -> IntArray | None:
         """The actions [n, 2]; None if the method takes none, or the row comes from a result file."""

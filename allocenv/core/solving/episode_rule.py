@@ -29,13 +29,16 @@ class EpisodeRulePolicy(NamedTuple):
 
         actions = np.zeros((batch.n, 2), np.int32)
         for row in np.flatnonzero(~batch.state.is_over).tolist():
-            actions[row] = self._choose(problem.episode_state(batch.state, row), problem.episode_view(batch.state, row))
+            state = problem.episode_state(batch.state, row)
+            actions[row] = choose_decision(self.rule, self.name, state, problem.episode_view(batch.state, row))
         return actions
 
-    def _choose(self, state: Any, view: View) -> Array | tuple[int, int]:
-        decisions = np.argwhere(view.legal)
-        result = self.rule(state, view)
-        return result if _is_decision(result) else decisions[_legal_scores(result, self.name, view, decisions).argmax()]
+
+def choose_decision(rule: EpisodeRule, name: str, state: Any, view: View) -> Array | tuple[int, int]:
+    """Return the item and the place that a rule chooses."""
+    decisions = np.argwhere(view.legal)
+    result = rule(state, view)
+    return result if _is_decision(result) else decisions[_legal_scores(result, name, view, decisions).argmax()]
 
 
 def score_decisions(rule: EpisodeRule, name: str, state: Any, view: View) -> tuple[Array, Array]:

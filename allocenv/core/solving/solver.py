@@ -33,8 +33,15 @@ class Solution:
     measurement: Measurement | None = None  # takes the place of a replay of `actions`; see `rollout.SimulatedPolicy`
 
     def __post_init__(self) -> None:
-        if self.bound is None:  # user-defined solvers may pass None for "unknown"
-            object.__setattr__(self, "bound", -np.inf)
+        # A user's solver may return NumPy's numbers, its plan as a list, and None for an unknown bound.
+        plain_values = {
+            "actions": np.asarray(self.actions),
+            "objective": float(self.objective),
+            "bound": -np.inf if self.bound is None else float(self.bound),
+            "seconds": float(self.seconds),
+            "optimal": bool(self.optimal),
+        }
+        vars(self).update(plain_values)
 
     @classmethod
     def without_actions(cls, objective: float, found_by: str) -> "Solution":

@@ -85,6 +85,7 @@ class GapUnit(NamedTuple):
 
 
 PERCENT = GapUnit(factor=100.0, digits=2, suffix=" %")
+USED_TIME_SHARE = 0.9  # an exact solver without a proof has been stopped by its limit if it took this much of it
 ABSOLUTE = GapUnit(factor=1.0, digits=4, suffix="")
 
 
@@ -277,8 +278,8 @@ def _summarize_method(results: ResultData, method: str, reference: str, scale: S
 
 
 def _needed_more_time(row: Row, kind: str) -> bool:
-    if kind == kinds.EXACT:
-        return not row.proven
+    if kind == kinds.EXACT:  # a user's solver keeps its own time, of which the counted clock knows nothing
+        return not row.proven and (row.out_of_time or row.wall >= USED_TIME_SHARE * row.limit)
     return row.out_of_time and not kinds.is_search(row.method, kind)
 
 

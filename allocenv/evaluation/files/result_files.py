@@ -50,12 +50,11 @@ def write_results(results: Results, folder: Path) -> list[Path]:
     records = [row.to_flat_dict() for row in results.rows]
     for record, gap in zip(records, gaps, strict=False):
         record["gap"] = gap
-    header = list(dict.fromkeys(key for record in records for key in record))
 
-    contents: dict[str, str | bytes] = {FILE: _to_json(results), "rows.csv": _to_csv(records, header)}
+    contents: dict[str, str | bytes] = {FILE: _to_json(results), "rows.csv": rows_csv(records)}
     contents[PLANS] = _to_plans(results.final().rows)
     if find_spec("pyarrow") is not None:
-        contents["rows.parquet"] = _to_parquet(records, header)
+        contents["rows.parquet"] = _to_parquet(records)
 
     write_together({folder / name: content for name, content in contents.items()})
     return [folder / name for name in contents]
@@ -119,7 +118,13 @@ def _to_json(results: Results) -> str:
     return "{\n" + ",\n".join(entries) + "\n}\n"
 
 
-def _to_csv(records: Sequence[Mapping[str, Any]], header: Sequence[str]) -> str:
+def _header(records: Sequence[Mapping[str, Any]]) -> list[str]:
+    return list(dict.fromkeys(key for record in records for key in record))
+
+
+def rows_csv(records: Sequence[Mapping[str, Any]]) -> str:
+    """Return the results of `Row.to_flat_dict` as CSV."""
+    header = _header(records)
     return spreadsheet_csv([header, *([record.get(name) for name in header] for record in records)])
 
 
@@ -131,11 +136,11 @@ def _to_plans(rows: Sequence[Row]) -> bytes:
     return buffer.getvalue()
 
 
-def _to_parquet(records: Sequence[Mapping[str, Any]], header: Sequence[str]) -> bytes:
+def _to_parquet(records: Sequence[Mapping[str, Any]]) -> bytes:
     import pyarrow
     from pyarrow import parquet
 
-    table = pyarrow.table({name: [record.get(name) for record in records] for name in header})
+    table = pyarrow.table({name: [record.get(name) for record in records] for name in _header(records)})
     buffer = io.BytesIO()
     parquet.write_table(table, buffer)
     return buffer.getvalue()

@@ -1,43 +1,18 @@
-"""Fitting a problem to the instances of an evaluation, and refusing parameters that have no effect on them."""
+"""Refusing parameters that have no effect on the instances of an evaluation."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from dataclasses import fields, replace
 from typing import Any
 
 import numpy as np
 
-from allocenv.core import Instance, Problem
-from allocenv.core.batch import Batch
+from allocenv.core import Problem
 from allocenv.core.instances.instance_sets import SAMPLED_SETS, TEST
 from allocenv.core.instances.supply import describe_source
 from allocenv.utils.errors import UserError
 from allocenv.utils.hashing import fingerprint
 
 N_PROBES = 3  # the number of instances that are sampled to see whether a parameter has an effect
-
-
-def with_room_for(problem: Problem, instances: Sequence[Instance]) -> Problem:
-    """Return the problem unchanged if it is already large enough, and otherwise `problem.for_instances(instances)`.
-
-    Keeping the problem preserves its spaces, which a fixed-size network needs.
-    """
-    resized_problem = problem.for_instances(instances)
-    needed_sizes = resized_problem.sizes
-    try:
-        current_sizes = problem.sizes
-    except UserError:  # its parameters suit only these instances, as a GPU objective does
-        return resized_problem
-
-    has_room = needed_sizes.slots <= current_sizes.slots and needed_sizes.bins <= current_sizes.bins
-    has_same_features = needed_sizes._replace(slots=current_sizes.slots, bins=current_sizes.bins) == current_sizes
-    if needed_sizes == current_sizes or not has_room or not has_same_features:
-        return resized_problem
-
-    try:
-        Batch(problem, len(instances)).load(instances)
-    except ValueError:  # an array that `sizes` does not describe is too small; a bug will recur
-        return resized_problem
-    return problem
 
 
 def validate_params_used(problem: Problem, params: Mapping[str, Any], set_name: str) -> None:

@@ -20,7 +20,8 @@ from allocenv.core.instances.supply import (
     source_names,
 )
 from allocenv.core.problem.interface import with_interface
-from allocenv.evaluation.inputs.instances import validate_params_used, with_room_for
+from allocenv.core.solving.room import with_room_for
+from allocenv.evaluation.inputs.instances import validate_params_used
 from allocenv.problems.registry import PROBLEMS, built_in, spec_of, validate_generator_params
 from allocenv.problems.variants import added_params, as_variant, control_class
 from allocenv.utils.errors import UserError, one_line

@@ -147,8 +147,8 @@ def run_comparison(comparison: Comparison, seed: int, seeds: int, processes: int
     with progress_bar(console) as show_progress:
         results = compare(comparison, seed, seeds, processes or default_processes(), show_progress, cache)
 
-    files = [] if out is None else save_results(results, partial(_draw_pictures, comparison), out)
     print_table(results, console=console)
+    files = [] if out is None else save_results(results, partial(_draw_pictures, comparison), out)
     if files:
         console.print(f"Written: {', '.join(map(str, files))}", soft_wrap=True)
 

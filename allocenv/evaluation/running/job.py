@@ -11,10 +11,10 @@ from allocenv.agents.files.runs import CheckpointInfo
 from allocenv.agents.solvers.pretrained import pretrained_solvers
 from allocenv.core.problem.interface import with_interface
 from allocenv.core.solving.clock import counted
+from allocenv.core.solving.room import with_room_for
 from allocenv.core.solving.solver import SolverOptions
 from allocenv.evaluation import kinds
 from allocenv.evaluation.inputs.baselines import available_baselines, choose_baselines, kind_of, takes_one_pass
-from allocenv.evaluation.inputs.instances import with_room_for
 from allocenv.evaluation.inputs.setting import Setting, problem_for
 from allocenv.evaluation.running.comparisons import ShowProgress, no_progress
 from allocenv.evaluation.running.runner import Method, MethodRunner, Task

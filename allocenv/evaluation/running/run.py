@@ -2,47 +2,53 @@
 
 import functools
 import logging
+import sys
+from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import ExitStack
 from dataclasses import replace
 from pathlib import Path
 
 import numpy as np
 
 from allocenv.agents.engines.options import EngineOptions
-from allocenv.checker.future import check_views
+from allocenv.checker.future import other_future
+from allocenv.checker.leakage import (
+    REWARDS_READ_TEST_DATA,
+    TRAINED_ON_THESE,
+    leakage_warnings,
+    rewards_read_held_out,
+)
+from allocenv.checker.views import check_views
 from allocenv.core import Problem
 from allocenv.core.problem.episode import EpisodeProblem
 from allocenv.core.reporting.comparison import Picture
 from allocenv.core.reporting.report import BEST_KNOWN
 from allocenv.core.reporting.rows import Row, methods_of
 from allocenv.core.reporting.score import ObjectiveLabel
+from allocenv.core.solving.episode_rule import EpisodeRule, EpisodeRulePolicy
 from allocenv.evaluation.analysis.result_data import SHOWS_EXCESS
 from allocenv.evaluation.analysis.summary import validate_reference
 from allocenv.evaluation.files.drawing import draw_plan
+from allocenv.evaluation.files.partial_rows import PartialRows
 from allocenv.evaluation.files.saving import PictureFile, save_results
-from allocenv.evaluation.inputs.setting import Setting
+from allocenv.evaluation.inputs.setting import Setting, problem_for
 from allocenv.evaluation.kinds import AGENT_SEARCHES, ORACLE, search_row
 from allocenv.evaluation.results import Results
 from allocenv.evaluation.running.comparisons import RowListener, collect_rows, progress_listener
-from allocenv.evaluation.running.job import EvaluationJob, WorkerJob
-from allocenv.evaluation.running.leakage import (
-    N_CHECKED_INSTANCES,
-    REWARDS_READ_TEST_DATA,
-    TRAINED_ON_THESE,
-    declares_future,
-    leakage_warnings,
-    rewards_read_held_out,
-)
+from allocenv.evaluation.running.job import BUILT_IN_PREFIX, EvaluationJob, WorkerJob
 from allocenv.evaluation.running.reuse import BaselineCache
 from allocenv.evaluation.running.runner import Method, MethodRunner
-from allocenv.problems.registry import built_in, spec_of
+from allocenv.evaluation.tables.text import CAUTION, print_table
+from allocenv.heuristics import GENERAL_SOLVERS
+from allocenv.problems.registry import built_in, solvers_of, spec_of
 from allocenv.problems.variants import control_of
 from allocenv.utils.console import progress_bar, report_console
 from allocenv.utils.errors import one_line
 from allocenv.utils.hashing import fingerprint
 from allocenv.utils.plotting import to_png
 from allocenv.utils.pool import local_pool
-from allocenv.utils.provenance import provenance
+from allocenv.utils.provenance import is_command_line, provenance
 from allocenv.utils.task_cache import SHARDS_FOLDER, ResultCache
 
 # A search that takes longer than this multiple of its limit, plus the slack, gets a caution.
@@ -53,97 +59,149 @@ _log = logging.getLogger(__name__)
 
 
 def run_evaluation(
-    job: EvaluationJob, engine: EngineOptions, reference: str | None, out: Path | None, animate: bool
+    job: EvaluationJob, engine: EngineOptions, reference: str | None, out: Path | None, animate: bool, show: bool
 ) -> Results:
-    """Run a job and return its results. With `out`, save them there, and resume any interrupted evaluation."""
-    report = spec_of(job.setting.problem).report
+    """Run a job and return its results. `allocenv.evaluate` describes the arguments.
+
+    If it fails or is stopped, the finished rows are shown, and left in `out`.
+    """
     objective = ObjectiveLabel.of(job.setting.problem)
     console = report_console(force_jupyter=False)
-    instance_hashes = {label: fingerprint(instance) for label, instance in job.setting.instances}
 
     cache = None
     if out is not None and (cache_key := job.cache_key) is not None:
         cache = ResultCache(out / SHARDS_FOLDER, cache_key, functools.partial(console.print, soft_wrap=True))
+    finished = PartialRows(out if cache is None else None, objective)
 
-    with progress_bar(console) as show_progress:
-        runner = job.prepare(show_progress)
-        methods = runner.rounds[-1]
-        validate_reference(reference, list(methods))
+    with ExitStack() as on_failure:
+        with progress_bar(console) as show_progress:
+            runner = job.prepare(show_progress)
+            validate_reference(reference, list(runner.rounds[-1]))
 
-        show_progress("checking for leakage", 0.0)
-        warnings = _check_leakage(job, runner)
+            show_progress("checking for leakage", 0.0)
+            cautions = _check_views(job.setting)
+            results = _results_without_rows(job, runner, reference, _check_leakage(job, runner))
 
-        show_progress("looking for earlier results", 0.0)
-        baseline_cache = BaselineCache(runner, range(job.seed, job.seed + job.seeds), instance_hashes)
-        reused_rows = baseline_cache.read()
+            show_progress("looking for earlier results", 0.0)
+            baseline_cache = BaselineCache(runner, range(job.seed, job.seed + job.seeds), results.fingerprints)
+            reused_rows = baseline_cache.read()
+            show_row = progress_listener(
+                show_progress, job.seeds * _rows_per_seed(runner) - len(reused_rows), objective
+            )
 
-        n_new_rows = job.seeds * _rows_per_seed(runner) - len(reused_rows)
-        listener = progress_listener(show_progress, n_new_rows, objective)
-        rows = _complete_rows(job, runner, engine, reused_rows, listener, cache)
-        baseline_cache.write(rows)
+            def listener(row: Row) -> None:
+                finished.add(row)
+                show_row(row)
 
+            on_failure.callback(_rescue, finished, results, runner, reused_rows)
+            rows = _complete_rows(job, runner, engine, reused_rows, listener, cache)
+            baseline_cache.write(rows)
+
+        results = replace(results, rows=rows, details={**results.details, "reused": methods_of(reused_rows)})
+        results = _with_report(results, job, cautions)
+        on_failure.pop_all()
+
+    if show:
+        print_table(results, command=["allocenv", *sys.argv[1:]] if is_command_line() else ())
+    if out is not None:
+        finished.write()
+        save_results(results, functools.partial(_draw, job, runner, animate), out)
+        finished.remove()
+    if cache is not None:
+        cache.remove()
+    return results
+
+
+def _results_without_rows(
+    job: EvaluationJob, runner: MethodRunner, reference: str | None, warnings: Mapping[str, str]
+) -> Results:
+    """Return all of the results that is known before the methods run."""
     setting = job.setting
-    notes = [*setting.notes, *job.objective_notes(methods), *_agent_notes(job, methods), *_time_notes(job, rows)]
-    best_known = {
-        label: objective.natural(float(value)) for label, value in report.best_known.items() if label in instance_hashes
-    }
-    for label, instance in setting.instances:
-        if BEST_KNOWN in report.published(instance):
-            best_known[label] = objective.natural(report.published(instance)[BEST_KNOWN])
-    if report.best_known and not best_known and "source" in setting.params:
-        notes.insert(0, f"No gaps: `best_known` has none of these names, such as {setting.instances[0][0]}.")
-
-    if note := _unchecked_note(setting):
-        notes.append(note)
-
-    if job.searches:  # first, so that a terminal has room for it
-        search_rows = " and ".join(search_row("NAME", search) for search in job.searches)
-        notes.insert(0, f"The search in {search_rows} helps an untrained agent too.")
+    methods = runner.rounds[-1]
+    objective = ObjectiveLabel.of(setting.problem)
+    source_of = spec_of(setting.problem).report.source
     naive, rules = job.scale_rows()
-    results = Results(
+
+    return Results(
         problem=setting.problem_name,
         instances=setting.set_name,
         objective=objective.name,
-        rows=rows,
+        rows=[],
         kinds={name: method.kind for name, method in methods.items()},
         warnings=warnings,
         higher_is_better=objective.higher_is_better,
         naive=naive,
         rules=rules,
         checkpoints=job.checkpoints(methods),
-        bounds=_lower_bounds(setting, rows),
-        best_known=best_known,
         problem_by_method={name: method.problem or runner.problem for name, method in methods.items()},
         instance_by_label=dict(setting.instances),
-        fingerprints=instance_hashes,
-        sources={label: source for label, instance in setting.instances if (source := report.source(instance))},
+        fingerprints={label: fingerprint(instance) for label, instance in setting.instances},
+        sources={label: source for label, instance in setting.instances if (source := source_of(instance))},
         params={key: one_line(str(value)) for key, value in setting.params.items()},
         provenance={**provenance(), "seed": job.seed},
         details={
-            "notes": notes,
+            "notes": [*setting.notes, *job.objective_notes(methods), *_agent_notes(job, methods)],
             "reference": reference,
-            "reused": methods_of(reused_rows),
-            "has_more_instances": setting.has_more,
-            **({SHOWS_EXCESS: True} if _has_own_bound(setting.problem) else {}),
         },
     )
 
-    if report.table is not None:
-        table = report.table(control_of(setting.problem), dict(setting.instances), rows)
-        details = {**results.details, "notes": [*notes, *table.notes]}
-        results = replace(results, rows=table.rows, columns=table.columns, note=table.caption, details=details)
 
-    def draw_fn(results: Results) -> list[PictureFile]:
-        if report.draw is None:
-            return _draw_best_plan(results, runner, animate)
-        charts = _draw_report(results, functools.partial(report.draw, setting.problem))
-        return charts + _draw_best_plan(results, runner, animate) if animate else charts
+def _with_report(results: Results, job: EvaluationJob, cautions: Sequence[str]) -> Results:
+    """Return the results with their notes, and with what the problem's spec adds: bounds, best values and columns."""
+    setting = job.setting
+    report = spec_of(setting.problem).report
+    natural = results.objective_label.natural
 
-    if out is not None:
-        save_results(results, draw_fn, out)
-    if cache is not None:
-        cache.remove()
-    return results
+    best_known = {
+        label: natural(float(value)) for label, value in report.best_known.items() if label in results.fingerprints
+    }
+    for label, instance in setting.instances:
+        if BEST_KNOWN in report.published(instance):
+            best_known[label] = natural(float(report.published(instance)[BEST_KNOWN]))
+
+    notes = [*results.details["notes"], *_time_notes(job, results.rows), *cautions]
+    if report.best_known and not best_known and "source" in setting.params:
+        notes.insert(0, f"No gaps: `best_known` has none of these names, such as {setting.instances[0][0]}.")
+    if job.searches:  # first, so that a terminal has room for it
+        search_rows = " and ".join(search_row("NAME", search) for search in job.searches)
+        notes.insert(0, f"The search in {search_rows} helps an untrained agent too.")
+
+    details = {**results.details, "notes": notes, "has_more_instances": setting.has_more}
+    if _has_own_bound(setting.problem):
+        details[SHOWS_EXCESS] = True
+    results = replace(results, bounds=_lower_bounds(setting, results.rows), best_known=best_known, details=details)
+    if report.table is None:
+        return results
+
+    table = report.table(control_of(setting.problem), dict(setting.instances), results.rows)
+    details = {**details, "notes": [*notes, *table.notes]}
+    return replace(results, rows=table.rows, columns=table.columns, note=table.caption, details=details)
+
+
+def _rescue(finished: PartialRows, results: Results, runner: MethodRunner, reused_rows: Sequence[Row]) -> None:
+    """Write the finished rows of an evaluation that has not ended, and show the instances that every method has."""
+    is_written = finished.write()
+    console = report_console(stderr=True, force_jupyter=False)
+
+    rows = runner.in_order([*reused_rows, *finished.rows])
+    n_rows_by_instance = Counter(row.instance for row in rows)
+    n_seeds = len({row.seed for row in rows})
+    n_needed = n_seeds * _rows_per_seed(runner) // len(runner.instances)
+    if complete_rows := [row for row in rows if n_rows_by_instance[row.instance] == n_needed]:
+        print_table(replace(results, instances=f"PARTIAL {results.instances}", rows=complete_rows), console=console)
+
+    if is_written:
+        message = f"The evaluation is partial. Its {len(finished.rows)} finished rows are in {finished.file}."
+        console.print(message, soft_wrap=True, markup=False, highlight=False)
+
+
+def _draw(job: EvaluationJob, runner: MethodRunner, animate: bool, results: Results) -> list[PictureFile]:
+    draw = spec_of(job.setting.problem).report.draw
+    if draw is None:
+        return _draw_best_plan(results, runner, animate)
+
+    charts = _draw_report(results, functools.partial(draw, job.setting.problem))
+    return charts + _draw_best_plan(results, runner, animate) if animate else charts
 
 
 def _complete_rows(
@@ -185,16 +243,17 @@ def _check_leakage(job: EvaluationJob, runner: MethodRunner) -> dict[str, str]:
     methods = runner.rounds[-1]
 
     exempt = {name for name, method in methods.items() if method.kind == ORACLE}
-    if not built_in(type(runner.problem)):
-        check_views(runner.problem, instances[:N_CHECKED_INSTANCES])
+    if not built_in(type(runner.problem)):  # the general heuristics read nothing but the masks
+        exempt |= {name for name, method in methods.items() if method.is_baseline and _is_general(runner.problem, name)}
     if isinstance(runner.problem, EpisodeProblem):
         exempt |= job.agents.keys() - _local_agents(job, EngineOptions())  # trained agents read nothing but the views
 
     warnings: dict[str, str] = {}
+    rules = _episode_rules(job)
     for name, method in methods.items():
         problem = method.problem or runner.problem
         for solver in method.solvers if name not in exempt else ():
-            warnings |= leakage_warnings(problem, instances, {name: solver}, job.seed, method.limit)
+            warnings |= leakage_warnings(problem, instances, {name: solver}, job.seed, method.limit, rules)
 
     for name, runs in job.agents.items():
         if any(agent.was_trained_on(runner.problem, instances) for agent in runs):
@@ -205,6 +264,26 @@ def _check_leakage(job: EvaluationJob, runner: MethodRunner) -> dict[str, str]:
             continue
         warnings |= dict.fromkeys(methods.keys() & {name, *job.search_rows(name)}, warning)
     return warnings
+
+
+def _is_general(problem: Problem, name: str) -> bool:
+    return name in GENERAL_SOLVERS and solvers_of(problem)[name].solver is GENERAL_SOLVERS[name].solver
+
+
+def _episode_rules(job: EvaluationJob) -> dict[str, EpisodeRule]:
+    """Return the function behind each row that plays a rule of an `EpisodeProblem`."""
+    problem = job.setting.problem
+    if not isinstance(problem, EpisodeProblem):
+        return {}
+
+    rules = {
+        BUILT_IN_PREFIX + name if name in job.agents else name: rule for name, rule in spec_of(problem).rules.items()
+    }
+    for name, runs in job.agents.items():
+        policy = runs[0].policy(problem_for(runs[0], problem))
+        if isinstance(policy, EpisodeRulePolicy) and len(runs) == 1:
+            rules[name] = policy.rule
+    return rules
 
 
 def _has_own_bound(problem: Problem) -> bool:
@@ -258,15 +337,20 @@ def _draw_best_plan(results: Results, runner: MethodRunner, animate: bool) -> li
     return [PictureFile(name, caption, content) for name, content in files.items()]
 
 
-def _unchecked_note(setting: Setting) -> str:
-    """Return a caution for a user's problem of which nobody has said what is hidden."""
+def _check_views(setting: Setting) -> list[str]:
+    """Raise UserError if a view of a user's problem shows the future. Return a caution if that cannot be checked."""
     problem = setting.problem
-    if built_in(type(problem)) or problem.fully_observable or declares_future(problem, setting.instances[0][1]):
-        return ""
-    return (
-        "Caution: nothing has checked whether a view or a rule reads the future. "
-        f"Define {type(problem).__name__}.resample_future, or set `fully_observable = True` if nothing is hidden."
-    )
+    instances = [instance for _, instance in setting.instances]
+    if built_in(type(problem)):
+        return []
+
+    notes = check_views(problem, instances)
+    if not problem.fully_observable and other_future(problem, instances[0], np.random.default_rng(0)) is None:
+        notes.append(
+            "nothing has checked whether a view or a rule reads the future. "
+            f"Define {type(problem).__name__}.resample_future, or set `fully_observable = True` if nothing is hidden."
+        )
+    return [f"{CAUTION} {note}" for note in notes]
 
 
 def _time_notes(job: EvaluationJob, rows: Sequence[Row]) -> list[str]:

@@ -48,6 +48,8 @@ class Anchors:
         oracle: the same of its `oracle`.
         sources: the recording or the instance behind each episode; empty if the episodes are independent.
         higher_is_better: whether the stored objectives are gains.
+        probes: the naive method's present objectives on the first `N_PROBES` instances of each part, as `pack` writes
+            them, if a new version of the environment has changed them. The scale stays as it is.
     """
 
     naive: float
@@ -60,6 +62,7 @@ class Anchors:
     oracle: float | None = None
     sources: tuple[str, ...] = ()
     higher_is_better: bool = False
+    probes: str = ""
 
     @classmethod
     def of(cls, naive_objectives: Array, rule_objectives: Array) -> "Anchors":
@@ -76,6 +79,7 @@ class Anchors:
             rule=label.natural(self.rule),
             naive_objectives=pack(label.natural(unpack(self.naive_objectives))),
             rule_objectives=pack(label.natural(unpack(self.rule_objectives))),
+            probes=self.probes and pack(label.natural(unpack(self.probes))),
         )
 
     @property
@@ -158,14 +162,19 @@ def _part_objectives(problem: Problem, instances: Sequence[Instance], name: str,
     return np.array([row.objective for row in rows])
 
 
+def probe_objectives(task: Task, parts: Sequence[Part]) -> Array:
+    """Return the naive method's objectives on the first instances of each part, by which a test set is recognised."""
+    return baseline_objectives([part._replace(instances=part.instances[:N_PROBES]) for part in parts], task.naive)
+
+
 def validate_anchors_hold(task: Task, track: str, parts: Sequence[Part]) -> None:
     """Raise UserError if this installation has other test instances than the anchors were measured on.
 
     NumPy does not promise the same random numbers in every version, and a data file may have been replaced.
     """
-    expected = unpack(stored_anchors()[task.name][track].naive_objectives).reshape(len(parts), -1)[:, :N_PROBES]
-    probes = [part._replace(instances=part.instances[:N_PROBES]) for part in parts]
-    actual = baseline_objectives(probes, task.naive)
+    anchors = stored_anchors()[task.name][track]
+    expected = unpack(anchors.probes or anchors.naive_objectives).reshape(len(parts), -1)[:, :N_PROBES]
+    actual = probe_objectives(task, parts)
 
     has_all_instances = all(len(part.instances) == task.test_sets[track].size for part in parts)
     if not has_all_instances or not np.allclose(actual, expected.ravel(), rtol=PROBE_TOLERANCE):

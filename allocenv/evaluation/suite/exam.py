@@ -8,7 +8,7 @@ from allocenv.core import Array, Problem
 from allocenv.core.instances.instance_sets import VALIDATION
 from allocenv.core.problem.subclasses import changes_observation
 from allocenv.core.solving.rollout import Policy, rollout
-from allocenv.evaluation.inputs.instances import with_room_for
+from allocenv.core.solving.room import with_room_for
 from allocenv.evaluation.inputs.setting import problem_for
 from allocenv.evaluation.suite.anchors import Anchors
 from allocenv.evaluation.suite.meter import Meter, instance_fingerprint

@@ -25,7 +25,16 @@ from allocenv.core.resource_state import UNPLACED, ResourceState, check_links, c
 from allocenv.jit import by_address, kernel
 from allocenv.jit.random import uniform
 from allocenv.problems.budget.beliefs import Beliefs, allocate_beliefs, estimate, record_group, reset_beliefs
-from allocenv.problems.budget.instances.pool import CORRECT, MAX_SEED, N_LENGTHS, N_STAGES, WRONG, Instance, Pool
+from allocenv.problems.budget.instances.pool import (
+    CORRECT,
+    MAX_SEED,
+    N_LENGTHS,
+    N_STAGES,
+    WRONG,
+    Instance,
+    Pool,
+    as_lengths,
+)
 from allocenv.problems.budget.value import GRPO_GROUP, MIN_GROUP, first_value, first_value_at_rates, freshness
 
 N_RECENT_REWARDS = 16  # as many as Knapsack RL remembers of each prompt
@@ -143,6 +152,16 @@ def _set_price(rules: Rules, state: State, row: int, pool: Pool) -> None:
 def seed_rollouts(state: State, row: int, seed: int) -> None:
     """Determine the outcomes and lengths of all rollouts that are still to come."""
     state.rngs[row] = np.random.default_rng(seed).integers(1, MAX_SEED, state.rngs.shape[1:], np.uint64)
+
+
+def draw_prompts_anew(state: State, row: int, prompts: LongArray, rng: np.random.Generator) -> None:
+    """Give these prompts other hidden data: that of random prompts, made easier or harder, and longer or shorter."""
+    templates = rng.integers(state.n_prompts[row], size=len(prompts))
+    exponents, factors = rng.uniform(0.5, 1.5, (2, len(prompts)))
+
+    state.rates[row, prompts] = state.rates[row, templates] ** exponents[:, None]
+    state.lengths[row, prompts] = as_lengths(state.lengths[row, templates] * factors[:, None, None])
+    state.rngs[row, prompts] = rng.integers(1, MAX_SEED, (len(prompts), 1), np.uint64)
 
 
 def copy_row(state: State, row: int) -> dict[str, Array]:

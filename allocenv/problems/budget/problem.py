@@ -13,9 +13,10 @@ from typing_extensions import Self
 from allocenv.core import BoolArray, FeatureNames, FloatArray, IntArray, Observation, Outcome, Problem, Sizes
 from allocenv.core.instances.instance_sets import INSTANCES_PER_SET, TEST, TEST_SEED, GeneratedSet, unknown_set
 from allocenv.core.instances.supply import Supply, UserSource, find_supply, source_names
+from allocenv.core.problem.transition import EpisodeState
 from allocenv.problems.budget import model, observation, render
 from allocenv.problems.budget.instances.generator import generate_pool
-from allocenv.problems.budget.instances.pool import MAX_SEED, Instance, Pool, draw_instance
+from allocenv.problems.budget.instances.pool import Instance, Pool, draw_instance
 from allocenv.problems.budget.instances.recorded import PUBLISHED_FILES, SYNTHETIC, load_pools
 from allocenv.problems.budget.instances.sets import INSTANCE_SETS, half_of
 from allocenv.problems.budget.model import Rules, State
@@ -169,16 +170,20 @@ class Budget(Problem[State, Instance]):
             self, source=tuple(instances) if self.instance_supply else self.source, **self._room_for(instances)
         )
 
-    def resample_future(self, instance: Instance, rng: np.random.Generator) -> Instance:
-        """Return the same state, but with the hidden rates and lengths shuffled among the prompts, and new rollouts."""
-        state = self.for_instances([instance]).allocate_state(1)
-        self.reset_row(state, 0, instance)
+    def resample_future(
+        self, instance: Instance, rng: np.random.Generator, state: EpisodeState | None = None
+    ) -> Instance:
+        """Return the same start and budget, with new rates, lengths and rollouts for the prompts not yet played."""
+        start = self.for_instances([instance]).allocate_state(1)
+        self.reset_row(start, 0, instance)
 
-        order = rng.permutation(instance.pool.n_prompts)
-        for hidden in (state.rates, state.lengths):
-            hidden[0, : len(order)] = hidden[0, order]
-        model.seed_rollouts(state, 0, int(rng.integers(MAX_SEED)))
-        return instance._replace(snapshot=model.copy_row(state, 0))
+        is_hidden = np.ones(instance.pool.n_prompts, np.bool_)
+        if state is not None:
+            is_hidden &= state["beliefs.n_visits"][: len(is_hidden)] == 0
+            is_hidden[state["offered"][: len(is_hidden)]] = False  # the groups of this update may have been played
+
+        model.draw_prompts_anew(start, 0, np.flatnonzero(is_hidden), rng)
+        return instance._replace(snapshot=model.copy_row(start, 0))
 
     def overlap(self, first: Instance, second: Instance) -> bool:
         """Return whether two instances have a prompt in common."""

@@ -29,6 +29,7 @@ from allocenv.core.instances.supply import (
     source_names,
 )
 from allocenv.core.problem.subclasses import changes_observation, overrides
+from allocenv.core.problem.transition import EpisodeState
 from allocenv.core.solving.compiled import CompiledNetwork, LiveObservation
 from allocenv.core.solving.rollout import Rollout
 from allocenv.core.solving.solver import Measurement
@@ -311,8 +312,10 @@ class Storage(Problem[Episode, Window]):
             return GeneratedSet(partial(self._synthetic_replays, name), size)
         return map(self._labelled, self._replays_of(name))
 
-    def resample_future(self, instance: Window, rng: np.random.Generator) -> Window:
-        return with_other_future(instance, rng)
+    def resample_future(self, instance: Window, rng: np.random.Generator, state: EpisodeState | None = None) -> Window:
+        if state is None:
+            return with_other_future(instance, rng)
+        return with_other_future(instance, rng, int(state["next_request"]) + 1)  # the next request has arrived
 
     def resample_held_out(self, instance: Window, rng: np.random.Generator) -> Window | None:
         return with_other_held_out(instance, rng)

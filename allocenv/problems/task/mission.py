@@ -3,7 +3,7 @@
 Axes: M entities, Q tasks in the order of their arrival, K abilities.
 """
 
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
 import numpy as np
 from numpy.typing import ArrayLike
@@ -140,27 +140,6 @@ def build_mission(
         owner=owners[order],
         entity_names=entity_names,
         task_names=_reorder_names(task_names, order),
-    )
-
-
-def shuffle_future_tasks(mission: Mission, rng: np.random.Generator) -> Mission:
-    """Return the mission with the second half of its task list shuffled. The arrival times stay the same.
-
-    Tasks that are open from the start are never moved.
-    """
-    n_known = max(mission.slots, mission.n_tasks // 2)
-    order = np.arange(mission.n_tasks)
-    order[n_known:] = rng.permutation(order[n_known:])
-
-    return replace(
-        mission,
-        value=mission.value[order],
-        need=mission.need[order],
-        task_xy=mission.task_xy[order],
-        work=mission.work[order],
-        task_rate=mission.task_rate[order],
-        owner=mission.owner[order],
-        task_names=_reorder_names(mission.task_names, order),
     )
 
 

@@ -88,7 +88,9 @@ class State(NamedTuple):
     elapsed: Annotated[Array, "B"]  # the duration of the last action
     net_value: Annotated[Array, "B"]  # value minus cost earned so far
     earned_value: Annotated[Array, "B"]  # value earned so far
-    reward_scale: Annotated[Array, "B"]  # the value worth a reward of 1; see `_reward_scale`
+    value_unit: Annotated[Array, "B"]  # the mean value of the tasks opened so far, in which agents see money
+    reward_scale: Annotated[Array, "B"]  # the value worth a reward of 1: the mean of all tasks, hidden ones included
+    opened_value: Annotated[Array, "B"]  # the total value of the tasks opened so far
     is_over: Annotated[BoolArray, "B"]
     steps_left: Annotated[IntArray, "B"]
     n_illegal: Annotated[IntArray, "B"]
@@ -131,7 +133,7 @@ def start_episode(rules: Rules, state: State, row: int, mission: Mission, max_st
     state.elapsed[row] = 0.0
     state.net_value[row] = 0.0
     state.earned_value[row] = 0.0
-    state.reward_scale[row] = _reward_scale(mission)
+    state.reward_scale[row] = _mean_value(_total(mission.value), mission.n_tasks)
     state.is_over[row] = False
     state.steps_left[row] = max_steps
     state.n_illegal[row] = 0
@@ -187,10 +189,14 @@ def _clear_slots(state: State, row: int, n_slots: int) -> None:
     state.fleet_cover[row] = STALE
 
 
-def _reward_scale(mission: Mission) -> float:
-    """Return the mean task value, or 1 if no task has any."""
-    total = float(mission.value.cumsum()[-1])  # a sequential sum is the same on every machine
-    return total / mission.n_tasks if total > 0.0 else 1.0
+def _total(values: Array) -> float:
+    """Return the sum of the values, added one by one, so that it is the same on every machine."""
+    return float(values.cumsum()[-1]) if len(values) else 0.0
+
+
+def _mean_value(total: float, n_tasks: int) -> float:
+    """Return the mean value of some tasks, or 1 if none has any."""
+    return total / n_tasks if total > 0.0 else 1.0
 
 
 def _open_first_tasks(rules: Rules, state: State, row: int, mission: Mission) -> None:
@@ -198,6 +204,8 @@ def _open_first_tasks(rules: Rules, state: State, row: int, mission: Mission) ->
     n_arrived = int((mission.arrival <= EPSILON).sum())
     n_open = min(mission.slots, n_arrived)
     state.next_task[row] = n_open
+    state.opened_value[row] = _total(mission.value[:n_open])
+    state.value_unit[row] = _mean_value(state.opened_value[row], n_open)
 
     state.phase[row, :n_open] = OPEN
     state.slot_task[row, :n_open] = np.arange(n_open)

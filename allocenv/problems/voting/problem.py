@@ -11,6 +11,7 @@ from typing_extensions import Self
 from allocenv.core import BoolArray, FeatureNames, FloatArray, IntArray, Observation, Outcome, Problem, Sizes
 from allocenv.core.instances.instance_sets import TEST, VALIDATION, GeneratedSet, sample_set, unknown_set
 from allocenv.core.instances.supply import InstanceList, Supply, UserSource, expand_folders, find_supply, source_names
+from allocenv.core.problem.transition import EpisodeState
 from allocenv.core.resource_state import check
 from allocenv.problems.voting import model, observation
 from allocenv.problems.voting.instances.generator import generate_recording
@@ -212,10 +213,13 @@ class Voting(Problem[State, Questions]):
         n_questions, max_samples = _largest_size(instances)
         return replace(self, questions=n_questions, max_samples=max(max_samples, self.max_samples))
 
-    def resample_future(self, instance: Questions, rng: np.random.Generator) -> Questions:
-        """Return the same questions with their samples in another order."""
-        max_samples = instance.samples.answers.shape[1]
-        return instance._replace(samples=instance.samples.shuffled(rng, max_samples))
+    def resample_future(
+        self, instance: Questions, rng: np.random.Generator, state: EpisodeState | None = None
+    ) -> Questions:
+        """Return the same questions, budget and unit of tokens, with the samples that are still to come drawn anew."""
+        n_questions = len(instance.samples.n_samples)
+        n_drawn = np.zeros(n_questions, np.int32) if state is None else state["tally.n_samples"][:n_questions]
+        return instance._replace(samples=instance.samples.drawn_anew(rng, n_kept=n_drawn))
 
     def overlap(self, first: Questions, second: Questions) -> bool:
         """Return whether two instances have a question in common, even if different models answer it."""

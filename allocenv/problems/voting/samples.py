@@ -49,6 +49,20 @@ class Samples(NamedTuple):
             n_samples=np.minimum(self.n_samples, max_samples),
         )
 
+    def drawn_anew(self, rng: np.random.Generator, n_kept: IntArray) -> "Samples":
+        """Return other samples after each question's first `n_kept` [Q]: random ones of its own, with other lengths."""
+        positions = np.arange(self.answers.shape[1])
+        is_new = (positions >= n_kept[:, None]) & (positions < self.n_samples[:, None])
+        templates = np.where(is_new, rng.integers(self.n_samples[:, None], size=is_new.shape), positions)
+
+        tokens = np.take_along_axis(self.tokens, templates, axis=1)
+        return self._replace(
+            answers=np.take_along_axis(self.answers, templates, axis=1),
+            tokens=np.where(is_new, np.ceil(tokens * rng.uniform(0.5, 1.5, is_new.shape)), tokens).astype(np.int32),
+            correct=np.take_along_axis(self.correct, templates, axis=1),
+            scores=np.take_along_axis(self.scores, templates, axis=1),
+        )
+
 
 class Recording(NamedTuple):
     """All recorded samples of one model on one data set."""

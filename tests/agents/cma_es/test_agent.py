@@ -6,7 +6,7 @@ import numpy as np
 import pytest
 
 import allocenv
-from allocenv.agents.cma_es.generation import GenerationJob, Played, play_episode, task_for
+from allocenv.agents.cma_es.generation import ConstantWatch, GenerationJob, Played, Round, play_episode
 from allocenv.agents.cma_es.policy import LinearPolicy, Terms
 from allocenv.agents.config import RunConfig
 from allocenv.agents.files.weights import match_weights
@@ -60,7 +60,7 @@ def test_the_view_and_the_graph_give_the_best_decision_by_the_formula(problem):
         policy = LinearPolicy(terms, rng.normal(size=terms.shape))
         instance = problem.sample_instance(rng)
         (episode,) = rollout(problem, [instance], policy)
-        played = play_episode(problem, instance, policy, problem.max_steps)
+        played = play_episode(problem, instance, policy, problem.max_steps, ConstantWatch({}))
         assert played == (not episode.valid, episode.cost, len(episode.actions))
 
         state = problem.first_state(instance)
@@ -115,9 +115,12 @@ def test_a_built_in_problem_gives_a_candidate_the_same_episodes_in_any_company(n
     candidates = np.random.default_rng(0).normal(size=(3, *terms.shape))
     job = GenerationJob(problem, terms, seed=0)
 
-    together = job(task_for(0, 2, problem.max_steps, candidates))
+    def play(candidates):
+        return job(str(Round(0, 2, problem.max_steps, candidates))).episodes
 
-    assert together == [job(task_for(0, 2, problem.max_steps, candidate[None]))[0] for candidate in candidates]
+    together = play(candidates)
+
+    assert together == [play(candidate[None])[0] for candidate in candidates]
 
     first_instance = problem.sample_instance(np.random.default_rng([0, 0, 1]))
     (episode,) = rollout(problem, [first_instance], LinearPolicy(terms, candidates[0]))
@@ -174,7 +177,16 @@ def test_train_ends_with_the_formula_and_two_stage_without_a_lead_suggests_it(cl
     assert "/cma_es\n" not in err
 
     _, _, err = cli("train", MACHINES, "--steps", 1, "--set", "unit=2.0")
-    assert f"allocenv train {MACHINES}/cma_es --set unit=2.0\n" in err
+    assert f"allocenv train {MACHINES}/cma_es --set params.unit=2.0 --set train.total_steps=1\n" in err
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("steps", "n_generations", "warns"), [(1_500, 3, True), (32_000, 50, False)])
+def test_it_says_how_many_generations_there_will_be_and_warns_of_too_few(steps, n_generations, warns, cli, caplog):
+    _, _, err = cli("train", "tests.support.sales_desk:Desk/cma_es", "--steps", steps, "--set", "train.figures=false")
+
+    assert f"Generations: about {n_generations}." in err
+    assert ("Train with --steps 32000" in caplog.text) == warns
 
 
 @pytest.mark.parametrize(
@@ -237,7 +249,7 @@ def test_a_candidate_that_never_ends_loses_and_does_not_end_the_training(monkeyp
     def play(candidates, n_episodes, max_steps):
         assert max_steps < agent.problem.max_steps
         endless, usual = Played(False, 0.0, max_steps), Played(False, 9.0, 20)
-        return np.array([[endless], *[[usual]] * 15], np.float64)
+        return np.array([[endless], *[[usual]] * 15], np.float64), np.zeros(0)
 
     ranks = []
     monkeypatch.setattr(agent, "_play", play)

@@ -226,7 +226,8 @@ def test_missions_are_decided_alike_alone_and_together(network):
 
 
 def check_amounts(raw, state):
-    mean_need = state.task_need.mean(axis=(1, 2), keepdims=True)
+    opened_needs = [needs[:n_opened] for needs, n_opened in zip(state.task_need, state.next_task, strict=True)]
+    mean_need = np.array([needs.mean() for needs in opened_needs])[:, None, None]
     abilities = state.alloc.demand[:, :, 0] * raw.available[..., None]
     lacking = (state.alloc.capacity - state.alloc.used).clip(0).transpose(0, 2, 1)
 

@@ -240,7 +240,7 @@ def test_what_is_doubtful_gets_a_note(members, message):
 
 
 def test_a_feature_may_have_any_unit():
-    problem = with_members(**viewing(context=lambda state: {"metres": 5e6}))
+    problem = with_members(**viewing(context=lambda state: {"metres": 5e6 * state.times.sum()}))
 
     assert check_problem(problem, episodes=2) == []
 

@@ -342,9 +342,15 @@ def test_the_mean_bound_is_printed_only_if_every_instance_has_one():
     assert footnotes(with_one_bound) == []
 
 
-def test_an_exact_solver_without_a_proof_is_marked_as_out_of_time():
-    table = markdown_table(replace(RESULTS, kinds={"exact": "exact"}))
+def test_an_exact_solver_without_a_proof_is_out_of_time_only_if_it_has_used_its_time():
+    def table_with(**fields):
+        rows = [replace(row, **fields) if row.method == "exact" else row for row in RESULTS.rows]
+        return markdown_table(replace(RESULTS, rows=rows, kinds={"exact": "exact"}))
 
+    table = table_with(limit=0.75)
+
+    assert "out of time" not in table_with(limit=1.0)
+    assert "out of time" in table_with(limit=1.0, out_of_time=True)
     assert "| exact (out of time) | exact |" in table
     assert "exact ran out of time in 1 of 2 runs" in table
     assert "| greedy | rule |" in table

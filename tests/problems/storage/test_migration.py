@@ -7,9 +7,9 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from allocenv.checker.leakage import READS_THE_FUTURE, leakage_warnings
 from allocenv.core.batch import Batch
 from allocenv.core.solving.rollout import PolicySolver, rollout
-from allocenv.evaluation.running.leakage import READS_THE_FUTURE, leakage_warnings
 from allocenv.heuristics import random_legal
 from allocenv.problems.storage.instances.sets import Window, replay_of, with_other_future
 from allocenv.problems.storage.instances.sources import find_trace

@@ -82,14 +82,14 @@ def test_observations_do_not_reveal_correctness_or_undrawn_samples():
     assert np.array_equal(first.placement_features(np.zeros(1)), second.placement_features(np.zeros(1)))
 
 
-def test_resampling_the_future_shuffles_the_samples_and_keeps_the_padding():
+def test_resampling_the_future_draws_each_questions_own_samples_anew_and_keeps_the_padding():
     instance = make_instance(["abcdefgh", "abc"], budget=100)
     answers = instance.samples.answers
-    shuffled = Voting().resample_future(instance, np.random.default_rng(0)).samples.answers
+    new_answers = Voting().resample_future(instance, np.random.default_rng(0)).samples.answers
 
-    assert shuffled[0].tolist() != answers[0].tolist()
-    assert sorted(shuffled[0]) == sorted(answers[0])
-    assert sorted(shuffled[1, :3]) == sorted(answers[1, :3])
+    assert set(new_answers[0]) < set(answers[0])
+    assert set(new_answers[1, :3]) <= set(answers[1, :3])
+    assert new_answers[1, 3:].tolist() == answers[1, 3:].tolist()
 
 
 def test_training_and_testing_share_no_question_even_across_models():

@@ -157,9 +157,10 @@ def excerpt_of(window: Window) -> Window:
     return replace(window, trace=window.trace.head(EXCERPT_REQUESTS), end=EXCERPT_REQUESTS)
 
 
-def with_other_future(window: Window, rng: np.random.Generator) -> Window:
-    """Return the window with other requests at its end."""
-    return _with_other_requests(window, slice(window.future_from, window.end), rng)
+def with_other_future(window: Window, rng: np.random.Generator, first_request: int | None = None) -> Window:
+    """Return the window with other requests from `first_request` on; by default from its `future_from`."""
+    first_request = window.future_from if first_request is None else min(first_request, window.end)
+    return _with_other_requests(window, slice(first_request, window.end), rng)
 
 
 def with_other_held_out(window: Window, rng: np.random.Generator) -> Window | None:
@@ -171,13 +172,14 @@ def with_other_held_out(window: Window, rng: np.random.Generator) -> Window | No
 
 
 def _with_other_requests(window: Window, future: slice, rng: np.random.Generator) -> Window:
-    """Return the window with some requests shuffled and moved to nearby addresses. Arrival times are unchanged.
+    """Return the window with some requests drawn anew: random ones of the trace, at nearby addresses and other times.
 
     The trace then holds other pages too, so whatever relies on which pages exist changes as well.
     """
     requests = window.trace.requests
     order = np.arange(len(window.trace))
-    order[future] = rng.permutation(order[future])
+    order[future] = rng.integers(len(order), size=future.stop - future.start)
+    time = np.cumsum(np.diff(requests.time, prepend=0)[order])
 
     n_pages = requests.n_pages[order]
     address = requests.address[requests.first_page[order]]
@@ -185,7 +187,9 @@ def _with_other_requests(window: Window, future: slice, rng: np.random.Generator
 
     trace = window.trace.with_pages(address[future], address[future] + n_pages[future])
     first_page = np.searchsorted(trace.requests.address, address).astype(np.int32)
-    changed = trace.requests._replace(first_page=first_page, n_pages=n_pages, is_write=requests.is_write[order])
+    changed = trace.requests._replace(
+        time=time, first_page=first_page, n_pages=n_pages, is_write=requests.is_write[order]
+    )
     return replace(window, trace=replace(trace, requests=changed))
 
 

@@ -1,7 +1,8 @@
 """The observation with `action="entity"`: costs, abilities, needs and positions, with nothing derived.
 
-- Costs and values are normalised by the mission's mean task value, abilities by its mean need, positions by its largest
-  task coordinate, and times by the horizon.
+- The units come from the tasks that have been opened so far, since the others are hidden. Costs and values are divided
+  by their mean value, abilities by their mean need, and positions by their largest coordinate. Times are divided by
+  the horizon.
 - Each of the K abilities has its own columns, so a network trained on this observation works for only one K.
 - An entity's cost for a task is `cost + (the entity's cost per distance + the task's) * Euclidean distance`.
 - Only open tasks and available entities have nonzero features. An entity is available if it is free, or if its team has
@@ -96,14 +97,16 @@ def observe(rules: Rules, state: State, step_limit: int, out: Observation, rows:
 
 
 def _normalisation_units(state: State, rows: slice) -> _Units:
-    total_need = state.task_need[rows].sum(axis=(1, 2))  # needs are 0 beyond the row's tasks
-    mean_need = np.maximum(total_need, 1) / (state.n_tasks[rows] * state.n_abilities[rows])
+    n_opened = state.next_task[rows]
+    is_opened = np.arange(state.task_xy.shape[1])[:, None] < n_opened[:, None, None]  # [B, Q, 1]
 
-    task_exists = np.arange(state.task_xy.shape[1]) < state.n_tasks[rows, None]
-    max_coordinate = np.abs(state.task_xy[rows]).max(axis=(1, 2), where=task_exists[..., None], initial=0.0)
+    total_need = state.task_need[rows].sum(axis=(1, 2), where=is_opened)
+    mean_need = np.maximum(total_need, 1) / np.maximum(n_opened * state.n_abilities[rows], 1)
+
+    max_coordinate = np.abs(state.task_xy[rows]).max(axis=(1, 2), where=is_opened, initial=0.0)
     length = np.where(max_coordinate > 0, max_coordinate, 1.0)
 
-    return _Units(money=state.reward_scale[rows, None], length=length[:, None], ability=mean_need[:, None, None])
+    return _Units(money=state.value_unit[rows, None], length=length[:, None], ability=mean_need[:, None, None])
 
 
 def _join_columns(columns: Sequence[Array], is_shown: BoolArray) -> Array:

@@ -1,8 +1,8 @@
 """The observation with whole teams as actions: features of the proposed teams, the task slots and the mission.
 
 In the `Observation`, `slots` describes the team proposed for each task slot, followed by one entry for waiting, and
-`bins` describes the task slots. Times are in tenths of the horizon. Costs and values are in units of the mission's mean
-task value.
+`bins` describes the task slots. Times are in tenths of the horizon. Costs and values are in units of the mean value of
+the tasks that have been opened so far.
 """
 
 import numpy as np
@@ -94,7 +94,7 @@ def _describe_team(
             if other != slot and proposals.is_legal[row, other] and scratch.team[row, other, entity]:
                 shared_cost += cost
 
-    features[EXTRA_COST] = clip(8.0 * (team_cost - scratch.cover_cost[row, slot]) / state.reward_scale[row], 0.0, 4.0)
+    features[EXTRA_COST] = clip(8.0 * (team_cost - scratch.cover_cost[row, slot]) / state.value_unit[row], 0.0, 4.0)
     features[TEAM_OVERLAP] = min(shared_cost / max(team_cost, EPSILON), 4.0)
 
 
@@ -102,17 +102,17 @@ def _describe_team(
 def _describe_task(rules: Rules, state: State, scratch: Scratch, row: int, slot: int, features: FloatArray) -> None:
     time_unit = TIME_UNIT * rules.horizon
     grace_left = (state.decay_start[row, slot] - state.now[row]) / time_unit
-    features[TASK_VALUE] = min(state.slot_value[row, slot] / state.reward_scale[row], 4.0)
+    features[TASK_VALUE] = min(state.slot_value[row, slot] / state.value_unit[row], 4.0)
     features[GRACE_LEFT] = clip(grace_left, -1.0, 1.0) if rules.decay < 1.0 else 1.0
 
     if state.phase[row, slot] == OPEN:
         features[IS_OPEN] = 1.0
-        features[TASK_COST] = min(scratch.cover_cost[row, slot] / state.reward_scale[row], 4.0)
+        features[TASK_COST] = min(scratch.cover_cost[row, slot] / state.value_unit[row], 4.0)
         if scratch.cover_cost[row, slot] < np.inf:
             features[COVER_ARRIVAL] = min(_cover_arrival(rules, state, scratch, row, slot) / time_unit, 3.0)
     else:
         features[IS_CLOSED] = 1.0
-        features[TASK_COST] = min(state.team_cost[row, slot] / state.reward_scale[row], 4.0)
+        features[TASK_COST] = min(state.team_cost[row, slot] / state.value_unit[row], 4.0)
         features[TIME_TO_FINISH] = min((state.finish_time[row, slot] - state.now[row]) / time_unit, 3.0)
 
     n_open = 0

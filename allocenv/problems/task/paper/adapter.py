@@ -32,6 +32,7 @@ def start_episode(constants: Constants, rules: Rules, state: State, paper: Paper
         state.phase[row, slot] = EMPTY
         state.slot_task[row, slot] = NO_TASK
     state.next_task[row] = 0
+    state.opened_value[row] = 0.0
     _copy_to_model(constants, rules, state, paper, row)
 
 

@@ -17,7 +17,7 @@ NO_SITUATION = -1  # marks a row that has made no decision yet
 
 
 class Rounds(NamedTuple):
-    """The decision rounds of D rows. Costs and values are in units of the mission's mean task value."""
+    """The decision rounds of D rows. Costs and values are in units of the opened tasks' mean value."""
 
     value: FloatArray  # [D, T]  an open task's value minus the cost of its team so far
     cost: FloatArray  # [D, M, T]
@@ -99,7 +99,7 @@ def observe_rounds(batch: Batch[TaskAllocation], rows: LongArray) -> Rounds:
     is_lacking = lacking_needs(state, rows) > 0  # [D, T, K]
     contributes = (has_ability[:, :, None] & is_lacking[:, None]).any(axis=3)
 
-    scale = state.reward_scale[rows][:, None]
+    scale = state.value_unit[rows][:, None]
     return Rounds(
         value=((state.slot_value[rows] - state.team_cost[rows]) / scale).astype(np.float32),
         cost=(cost / scale[..., None]).astype(np.float32),

@@ -124,8 +124,8 @@ def write_team_features(rules: Rules, state: State, scratch: Scratch, row: int, 
     features = scratch.features[row]
     features[EXCESS] = clip(cost / max(scratch.cover_cost[row, slot], EPSILON) - 1.0, 0.0, 3.0)
     features[MARGIN] = (value - cost) / value
-    features[VALUE] = clip(np.log2(value / state.reward_scale[row]), -3.0, 3.0) / 2.0
-    features[NET] = clip(np.log2((value - cost) / state.reward_scale[row]), -4.0, 4.0) / 2.0
+    features[VALUE] = clip(np.log2(value / state.value_unit[row]), -3.0, 3.0) / 2.0
+    features[NET] = clip(np.log2((value - cost) / state.value_unit[row]), -4.0, 4.0) / 2.0
     features[OPPORTUNITY_COST] = min(opportunity_cost / cost, 3.0) if cost > 0.0 else 0.0
 
     time_unit = TIME_UNIT * rules.horizon

@@ -78,6 +78,6 @@ def round_prices(rules: Rules, state: State, scratch: Scratch, coefficients: Arr
     slot_time += coefficients[SLOT_TIME_PRICE_X_LOAD] * load
     slot_time += coefficients[SLOT_TIME_PRICE_X_QUEUE] * features[QUEUE]
     has_queue = state.next_task[row] < state.n_tasks[row]
-    slot_time_price = max(slot_time, 0.0) * state.reward_scale[row] / time_unit if has_queue else 0.0
+    slot_time_price = max(slot_time, 0.0) * state.value_unit[row] / time_unit if has_queue else 0.0
 
     return Prices(travel_price, opportunity_price, slot_time_price, coefficients[SLOT_TIME_PRICE] != 0.0)

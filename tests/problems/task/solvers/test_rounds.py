@@ -17,7 +17,7 @@ def check_tasks(state, row, rounds):
 
     for slot in np.flatnonzero(rounds.is_open[row]):
         value = state.slot_value[row, slot] - state.team_cost[row, slot]
-        assert rounds.value[row, slot] * state.reward_scale[row] == pytest.approx(value, rel=1e-4, abs=1e-4)
+        assert rounds.value[row, slot] * state.value_unit[row] == pytest.approx(value, rel=1e-4, abs=1e-4)
 
 
 def check_entity(rules, state, row, entity, rounds):
@@ -31,7 +31,7 @@ def check_entity(rules, state, row, entity, rounds):
         offset = state.slot_xy[row, slot] - state.xy[row, entity]
         rate = (state.rate[row, entity] + state.slot_rate[row, slot]) / 2
         cost = state.cost[row, entity] + rate * np.hypot(*offset)
-        assert rounds.cost[row, entity, slot] * state.reward_scale[row] == pytest.approx(cost, rel=1e-5)
+        assert rounds.cost[row, entity, slot] * state.value_unit[row] == pytest.approx(cost, rel=1e-5)
 
         is_lacking = state.alloc.capacity[row, :, slot] > state.alloc.used[row, :, slot]
         helps = state.alloc.demand[row, entity, 0, is_lacking].any()
