@@ -21,12 +21,13 @@ from allocenv.checker.feature_statistics import (
     MAX_SCORE,
     ColumnNames,
     Moments,
-    measure_random_play,
     named_columns,
 )
+from allocenv.checker.features import FeatureSurvey
 from allocenv.core import BoolArray, FloatArray, LongArray, Problem
 from allocenv.core.graph.graph import Graph
 from allocenv.problems.registry import built_in
+from allocenv.utils.log import warn_once
 
 FeaturesT = TypeVar("FeaturesT", FloatArray, Tensor)
 
@@ -112,9 +113,13 @@ class FeatureInputs(nn.Module):
         return cls(named_columns(problem, reads_graph), reads_graph)
 
     def measure(self, problem: Problem) -> None:
-        """Give each feature the mean 0 and the standard deviation 1 in the problem's random episodes."""
+        """Standardise each feature by the problem's random episodes, and log a note on those that this cannot mend."""
+        survey = FeatureSurvey(problem, self.reads_graph)
+        for note in survey.notes():
+            warn_once(f"Note: {note}")
+
         self.is_standardising = True
-        for group, moments in measure_random_play(problem, self.reads_graph).items():
+        for group, moments in survey.moments.items():
             self.groups[group].standardise(moments, self.groups[group].is_named)
 
     @contextmanager

@@ -137,17 +137,6 @@ def _without_outliers(sample: Array, centre: float, unit: float) -> tuple[float,
     return centre, unit
 
 
-def measure_random_play(problem: Problem, reads_graph: bool) -> dict[str, Moments]:
-    """Return the moments of each type of node, or else of each array of the observation, over whole random episodes."""
-    moments: dict[str, Moments] = {}
-    for batch, weight in random_play(problem):
-        for group, (_, features) in feature_rows(batch, reads_graph).items():
-            if group not in moments:
-                moments[group] = Moments(features.shape[-1])
-            moments[group].add(features, weight=weight)
-    return moments
-
-
 def random_play(problem: Problem) -> Iterator[tuple[Batch, float]]:
     """Yield the running episodes before each step, and the number of episodes for which each of them stands."""
     batch = Batch(problem, MAX_EPISODES, PROBE_SEED)

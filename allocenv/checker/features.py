@@ -22,10 +22,11 @@ from allocenv.core import Array, Problem
 from allocenv.core.batch import Batch
 from allocenv.core.problem.episode import EpisodeProblem
 from allocenv.core.problem.graph_variants import why_no_graph
-from allocenv.core.problem.view import ADDED_FEATURES, GROUPS
+from allocenv.core.problem.view import ADDED_FEATURES, GROUPS, View
 from allocenv.problems.registry import built_in
 
 N_EXACT_STEPS = 50  # of one episode, in which the features are also read before they are rounded to float32
+WITHIN_EVERY = 5  # the differences within views are measured at every such step, which saves time
 MAX_ROUNDING = 0.1  # a step of float32, as a share of the usual difference between two values
 FLOAT64_NOISE = 1e-13  # relative differences below this come from rounding, and are not meant
 MAX_SPREAD_RATIO = 50.0  # of a feature's whole standard deviation to that within a view
@@ -34,82 +35,102 @@ SUBTRACT_ADVICE = "Subtract what the values have in common, such as the current 
 
 #: The field of a `View` from which each array of the observation is made.
 _VIEW_GROUPS = dict(zip(ADDED_FEATURES._fields, GROUPS, strict=True))
+#: The array from which each type of node of a derived graph is made.
+_DERIVED_NODES = {"slot": "slots", "bin": "bins", "pair": "placements"}
 
 
 def feature_notes(problem: Problem, holds_constants: bool = True) -> list[str]:
-    """Return a note, with its remedy, for each of a user's features from which an agent can learn little or nothing.
-
-    Args:
-        problem: the problem, of which random episodes are played.
-        holds_constants: whether the agent will keep a constant feature at its value, as it does by default.
-    """
+    """Return the notes of a problem's `FeatureSurvey`; none if all its features are built in."""
     if built_in(type(problem)) and not problem.adds_features:
         return []
 
-    survey = _Survey(problem)
-    for batch, weight in random_play(problem):
-        survey.add(batch, weight)
-
-    notes = {}
-    for group, column, label in survey.own_features():
-        if fault := survey.fault_of(group, column, label, holds_constants):
-            notes[label] = finding(problem, "observe", *fault)
-    return list(notes.values())
+    has_own_graph = problem.graph_schema is not None and not built_in(type(problem)) and not why_no_graph(problem)
+    return FeatureSurvey(problem, reads_graph=has_own_graph).notes(holds_constants)
 
 
-class _Survey:
-    """The statistics of the features, over all views and within each."""
+class FeatureSurvey:
+    """The statistics of a problem's features in random episodes, which the constructor plays.
 
-    def __init__(self, problem: Problem) -> None:
+    Args:
+        problem: the problem.
+        reads_graph: whether to measure the nodes of its graph, or else the arrays of its observation.
+
+    Attributes:
+        moments: those of each array or type of node.
+    """
+
+    def __init__(self, problem: Problem, reads_graph: bool) -> None:
         self.problem = problem
-        self.reads_graph = (
-            problem.graph_schema is not None and not built_in(type(problem)) and not why_no_graph(problem)
-        )
-        self.names = named_columns(problem, self.reads_graph)
+        self.reads_graph = reads_graph
+        self.names = named_columns(problem, reads_graph)
 
         self.moments = {group: Moments(len(names)) for group, names in self.names.items()}
-        self.within_views = {group: Moments(len(names)) for group, names in self.names.items()}
-        self.exact_values: dict[str, list[Array]] = defaultdict(list)  # by label, for each step
-        self.n_steps = 0
+        self._within_views = {group: Moments(len(names)) for group, names in self.names.items()}
+        self._exact_values: dict[str, list[Array]] = defaultdict(list)  # by label, for each step
 
-    def add(self, batch: Batch, weight: float) -> None:
+        for step, (batch, weight) in enumerate(random_play(problem)):
+            self._add(batch, weight, is_compared_within=step % WITHIN_EVERY == 0)
+            if isinstance(problem, EpisodeProblem) and step < N_EXACT_STEPS:
+                self._add_exact(problem.checked_view(problem.episode_state(batch.state, 0)))
+
+    def notes(self, holds_constants: bool = True) -> list[str]:
+        """Return a note, with its remedy, for each of a user's features from which an agent can learn next to nothing.
+
+        `holds_constants` says whether the agent keeps a constant feature at its value, as it does by default.
+        """
+        faults = defaultdict(list)
+        for group, column, name, label in self._own_features():
+            faults[name if built_in(type(self.problem)) else label].append(
+                self._fault_of(group, column, label, holds_constants)
+            )
+
+        # Each type of node has a variant's extra features, with zeros if they do not apply to it.
+        return [finding(self.problem, "observe", *found[0]) for found in faults.values() if found[0] and all(found)]
+
+    def _add(self, batch: Batch, weight: float, is_compared_within: bool) -> None:
         """Count the views of a batch."""
         for group, rows in feature_rows(batch, self.reads_graph).items():
             self.moments[group].add(rows.features, weight=weight)
-            self.within_views[group].add(_deviations_within_views(rows), weight=weight)
+            if is_compared_within:
+                self._within_views[group].add(_deviations_within_views(rows), weight=weight)
 
-        self.n_steps += 1
-        if isinstance(self.problem, EpisodeProblem) and self.n_steps <= N_EXACT_STEPS:
-            view = self.problem.checked_view(self.problem.episode_state(batch.state, 0))
-            for group in GROUPS:
-                for name, values in getattr(view, group).items():
-                    shown: Any = np.asarray(values)[view.legal] if group == "pairs" else values
-                    self.exact_values[f"{group}[{name!r}]"].append(np.array(shown, np.float64).ravel())
+    def _add_exact(self, view: View) -> None:
+        for group in GROUPS:
+            for name, values in getattr(view, group).items():
+                shown: Any = np.asarray(values)[view.legal] if group == "pairs" else values
+                self._exact_values[f"{group}[{name!r}]"].append(np.array(shown, np.float64).ravel())
 
-    def own_features(self) -> Iterator[tuple[str, int, str]]:
-        """Yield the group, the column and the label of each feature that the user has written."""
+    def _own_features(self) -> Iterator[tuple[str, int, str, str]]:
+        """Yield the group, the column, the name and the label of each feature that the user has written."""
+        has_own_nodes = self.reads_graph and self.problem.graph_schema is not None
+        array_names = named_columns(self.problem, reads_graph=False)
+
         for group, names in self.names.items():
             shown_group = "context" if group == GRAPH_CONTEXT else group
-            if isinstance(self.problem, EpisodeProblem) and not self.reads_graph:
-                names = names[: -len(getattr(ADDED_FEATURES, group))]
-                shown_group = _VIEW_GROUPS[group]
+            if not has_own_nodes:
+                shown_group = _DERIVED_NODES.get(group, shown_group)
+                names = array_names[shown_group]  # a pair also has its slot's and its bin's, after its own
+            if not has_own_nodes and isinstance(self.problem, EpisodeProblem):
+                names = names[: -len(getattr(ADDED_FEATURES, shown_group))]
+                shown_group = _VIEW_GROUPS[shown_group]
 
             for column, name in enumerate(names):
                 if name is not None and self.moments[group].weight > 0:
-                    yield group, column, f"{shown_group}[{name!r}]"
+                    yield group, column, name, f"{shown_group}[{name!r}]"
 
-    def fault_of(self, group: str, column: int, label: str, holds_constants: bool) -> tuple[str, str] | None:
+    def _fault_of(self, group: str, column: int, label: str, holds_constants: bool) -> tuple[str, str] | None:
         """Return what is wrong with a feature and the remedy; None if nothing is."""
         moments = self.moments[group]
         mean = moments.mean[column]
-        if _is_lost_in_float32(self.exact_values[label]):
+        if _is_lost_in_float32(self._exact_values[label]):
             return (
                 f"the differences in {label} are lost in float32, since its values are near {mean:.2g}",
                 SUBTRACT_ADVICE,
             )
 
         if not moments.varies[column]:
-            if mean in (0, 1) and not isinstance(self.problem, EpisodeProblem):  # a mark of rows that are no padding
+            is_in_arrays = not isinstance(self.problem, EpisodeProblem) and not built_in(type(self.problem))
+            if mean in (0, 1) and is_in_arrays:  # a column that is unused, or that tells rows from padding
                 return None
             seen = f"{label} is {mean:g} in all random episodes, so an agent may learn nothing about it"
             if holds_constants:
@@ -117,7 +138,7 @@ class _Survey:
             return seen, "Let it vary between the training's instances, or leave it out"
 
         spread = np.sqrt(moments.variances[column])
-        spread_within = np.sqrt(self.within_views[group].variances[column])
+        spread_within = np.sqrt(self._within_views[group].variances[column])
         if 0 < spread_within < spread / MAX_SPREAD_RATIO:
             seen = f"{label} spreads by {spread_within:.2g} within a view but by {spread:.2g} in all"
             return f"{seen}, so an agent hardly sees the differences that decide", SUBTRACT_ADVICE

@@ -21,7 +21,9 @@ from allocenv.core.solving.room import with_room_for
 
 FUTURE_SEED = 800_001  # the seed of an instance might give the same future again
 N_CHECKED_INSTANCES = 2
-SCREENED_DECISIONS = 16_000  # the decisions that `screened_states` replays, over all the cuts of an episode
+LONG_EPISODE = 250  # after an episode of so many steps, no further instance is checked
+MAX_GRAFTS = 400  # the cuts of an episode at which `screened_states` grafts another future onto a state
+REPLAYED_DECISIONS = 4_000  # and the decisions that it replays for its other cuts
 MIN_CUTS = 6
 
 
@@ -66,42 +68,54 @@ def cuts_at(
     Unless the problem `follows_states`, each variant is spliced: it begins as the instance does, and ends as one of
     `other_future`. Nothing then says from which step on the two may look different.
     """
-    if follows_states(problem):
-        for step, state in zip(steps, _states_at(problem, instance, plan, steps), strict=True):
-            variant = problem.resample_future(instance, rng, state)  # type: ignore[call-arg]
-            if variant is not None:
-                yield Cut(step, variant)
-        return
+    for step, state in zip(steps, _states_at(problem, instance, plan, steps), strict=True):
+        yield from _cuts_of_state(problem, instance, state, step, rng)
 
-    for step in steps:
-        ending = other_future(problem, instance, rng)
-        if ending is not None:
-            yield from (Cut(step, splice, is_declared=False) for splice in _splices(instance, ending, step))
+
+def _cuts_of_state(problem: Problem, instance: Instance, state: Any, step: int, rng: np.random.Generator) -> list[Cut]:
+    if follows_states(problem):
+        variant = problem.resample_future(instance, rng, state)  # type: ignore[call-arg]
+        return [] if variant is None else [Cut(step, variant)]
+
+    # The entry with the step's own index may be known by then, as an arrival is, or not yet, as a demand is.
+    ending = other_future(problem, instance, rng)
+    splices = () if ending is None else _splices(instance, ending, n_kept=step + int(rng.integers(2)))
+    return [Cut(step, splice, is_declared=False) for splice in splices]
 
 
 def screened_states(
     problem: EpisodeProblem, instance: Instance, plan: IntArray, rng: np.random.Generator
 ) -> Iterator[tuple[Cut, Any, Any]]:
-    """Yield many cuts of a plan, each with a state of the instance and the variant's state after the same decisions.
+    """Yield many cuts of a plan, each with a state of the instance and one that has the variant's future instead.
 
-    A cut comes twice, with the states at its step and at the one before. Reaching them takes no views and no rule, so
-    far more cuts are affordable than with whole episodes.
+    That takes no views and no rule on the way, so far more cuts are affordable than with whole episodes. A difference
+    between the two states is only a reason to look at that cut in earnest.
     """
-    n_cuts = max(2 * SCREENED_DECISIONS // max(len(plan), 1), MIN_CUTS)
-    steps = spread_steps(len(plan), n_cuts, rng)
+    packer = problem.packer
+    first_values = packer.values(problem.first_state(instance))
 
-    own_steps = sorted({*steps, *(step - 1 for step in steps)})
-    own_states = map(problem.packer.pack, _states_at(problem, instance, plan, own_steps))
-    packed_by_step = dict(zip(own_steps, own_states, strict=True))
+    # What `decide` has not changed comes straight from the instance, so the variant's can take its place at once.
+    steps = spread_steps(len(plan), MAX_GRAFTS, rng)
+    for step, state in zip(steps, _states_at(problem, instance, plan, steps), strict=True):
+        for cut in _cuts_of_state(problem, instance, state, step, rng):
+            grafted = None
+            with cut.tolerating_errors():
+                variant_values = packer.values(problem.first_state(cut.variant))
+                triples = zip(packer.values(state), first_values, variant_values, strict=True)
+                values = [other if np.array_equal(present, first) else present for present, first, other in triples]
+                grafted = packer.unpack(packer.pack(packer.build(values)))
+            if grafted is not None:
+                yield cut, packer.unpack(packer.pack(state)), grafted
 
-    for cut in cuts_at(problem, instance, plan, steps, rng):
-        last_steps = [cut.step - 1, cut.step]
-        variant_states = []
-        with cut.tolerating_errors():
-            variant_states = list(_states_at(problem, cut.variant, plan, last_steps))
-
-        for step, variant_state in zip(last_steps, variant_states, strict=False):
-            yield cut, problem.packer.unpack(packed_by_step[step]), variant_state
+    # Only a replay shows what `decide` has copied from the future into the state, such as a time of departure.
+    steps = spread_steps(len(plan), max(2 * REPLAYED_DECISIONS // max(len(plan), 1), MIN_CUTS), rng)
+    for step, state in zip(steps, _states_at(problem, instance, plan, steps), strict=True):
+        for cut in _cuts_of_state(problem, instance, state, step, rng):
+            replayed = None
+            with cut.tolerating_errors():
+                replayed = next(_states_at(problem, cut.variant, plan, [step]))
+            if replayed is not None:
+                yield cut, packer.unpack(packer.pack(state)), replayed
 
 
 def observed_view(problem: EpisodeProblem, state: Any) -> View:
@@ -152,6 +166,12 @@ def count_same_steps(problem: Problem, instance: Instance, variant: Instance, ac
         if have_other_feedback or not have_same_observation(batch, variant_batch):
             return n_same
     return len(actions) + 1
+
+
+def shows_other_view(problem: EpisodeProblem, instance: Instance, variant: Instance, actions: IntArray) -> bool:
+    """Return whether two instances look different after these actions [n, 2]. It is far quicker than a batch."""
+    states = (next(_states_at(problem, start, actions, [len(actions)])) for start in (instance, variant))
+    return bool(changed_part(*(observed_view(problem, state) for state in states)))
 
 
 def start_episode(problem: Problem, instance: Instance) -> Batch:

@@ -5,7 +5,9 @@ it must act the same until it can observe the change. And a trained policy must 
 nor may the rewards of its training depend on data that is kept for tests.
 """
 
+import time
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import cached_property
 from itertools import chain, count, islice
@@ -13,6 +15,7 @@ from itertools import chain, count, islice
 import numpy as np
 
 from allocenv.checker.future import (
+    LONG_EPISODE,
     MIN_CUTS,
     N_CHECKED_INSTANCES,
     Cut,
@@ -23,6 +26,7 @@ from allocenv.checker.future import (
     observed_view,
     other_future,
     screened_states,
+    shows_other_view,
     spread_steps,
 )
 from allocenv.core import FloatArray, Instance, IntArray, Problem
@@ -42,10 +46,13 @@ NOT_REPRODUCIBLE = "NOT REPRODUCIBLE"  # so leakage cannot be checked
 TRAINED_ON_THESE = "TRAINED ON THESE INSTANCES"
 REWARDS_READ_TEST_DATA = "ITS REWARDS READ TEST DATA"
 
-SOLVED_DECISIONS = 8_000  # the length of an episode times the number of its cuts, if each needs the method's whole run
-MAX_CUTS = 40
+# A method that is no rule must run again for each cut. It gets rounds of `MIN_CUTS` as long as these are quick.
+MAX_ROUNDS = 25
+ROUNDS_SECONDS = 0.5  # of CPU time, on each instance
+
 MAX_SUSPECTS = 6
 N_STEPS_AFTER_CUT = 10
+N_REPEATED_STEPS = 100  # on which a user's method shows whether it is reproducible, and a rule whether it has a memory
 N_CHECKED_REWARDS = 500  # of each training instance
 
 
@@ -82,7 +89,7 @@ def leakage_warnings(
         ]
         if not runs[0].is_reproducible():
             warnings[name] = NOT_REPRODUCIBLE
-        elif any(run.reads_the_future() for run in runs):
+        elif any(run.reads_the_future() for run in (runs[:1] if len(runs[0].plan) >= LONG_EPISODE else runs)):
             warnings[name] = READS_THE_FUTURE
     return warnings
 
@@ -137,8 +144,9 @@ class _Run:
 
     def is_reproducible(self) -> bool:
         """Return whether the method gives the same plan again."""
-        repeated = self._solve(self.instance)
-        return np.array_equal(self.plan, _plan(repeated)) and _have_same_past(self.solution, repeated)
+        repeated = self._solve(self.instance, N_REPEATED_STEPS)
+        n_steps = max(len(_plan(repeated)), N_REPEATED_STEPS)
+        return np.array_equal(self.plan[:n_steps], _plan(repeated)) and _have_same_past(self.solution, repeated)
 
     def reads_the_future(self) -> bool:
         """Return whether the method acts differently when only data that it cannot observe has changed.
@@ -152,13 +160,15 @@ class _Run:
             return False
 
         variant_solution = self._solve(variant, n_steps=self._n_same_steps(variant, self.plan))
-        if not _have_same_past(self.solution, variant_solution) or self._parts_too_early(variant, variant_solution):
+        if not _have_same_past(self.solution, variant_solution) or self._parts_too_early(
+            Cut(0, variant), variant_solution
+        ):
             return True
 
         # A method may begin to look ahead only after that variant has shown itself.
         for cut in self._later_cuts(rng):
             with cut.tolerating_errors():
-                if self._parts_too_early(cut.variant, self._solve(cut.variant, cut.step + N_STEPS_AFTER_CUT)):
+                if self._parts_too_early(cut, self._solve(cut.variant, cut.step + N_STEPS_AFTER_CUT)):
                     return True
         return False
 
@@ -166,12 +176,21 @@ class _Run:
         """Yield the cuts at which the method is run again. Those on a built-in problem are few: tests cover it."""
         n_steps = len(self.plan)
         if is_user_defined(type(self.problem)) and self.rule is None:
-            n_cuts = int(np.clip(SOLVED_DECISIONS // max(n_steps, 1), MIN_CUTS, MAX_CUTS))
-            return cuts_at(self.problem, self.instance, self.plan, spread_steps(n_steps, n_cuts, rng), rng)
+            return self._rounds_of_cuts(rng)
 
-        middle = [n_steps // 2] if n_steps and (self.rule or follows_states(self.problem)) else []
+        step = n_steps // 2 if self.rule is None else min(n_steps, N_REPEATED_STEPS) // 2
+        middle = [step] if step and (self.rule or follows_states(self.problem)) else []
         middle_cuts = cuts_at(self.problem, self.instance, self.plan, middle, rng)
         return chain(middle_cuts, islice(self._suspect_cuts(rng), MAX_SUSPECTS))
+
+    def _rounds_of_cuts(self, rng: np.random.Generator) -> Iterator[Cut]:
+        """Yield cuts all over the episode. The time decides only how rare a cheat is found, and accuses nobody."""
+        deadline = time.process_time() + ROUNDS_SECONDS
+        for _ in range(MAX_ROUNDS):
+            steps = spread_steps(len(self.plan), MIN_CUTS, rng)
+            yield from cuts_at(self.problem, self.instance, self.plan, steps, rng)
+            if time.process_time() > deadline:
+                return
 
     def _suspect_cuts(self, rng: np.random.Generator) -> Iterator[Cut]:
         """Yield the cuts at which a rule decides otherwise on the same view. That is no proof if it has a memory."""
@@ -180,7 +199,7 @@ class _Run:
 
         for cut, state, variant_state in screened_states(self.problem, self.instance, self.plan, rng):
             is_suspect = False
-            with cut.tolerating_errors():
+            with suppress(Exception):  # a grafted state may be one that no episode reaches
                 view, variant_view = (observed_view(self.problem, each) for each in (state, variant_state))
                 if not changed_part(view, variant_view):
                     decision = choose_decision(self.rule, "a rule", state, view)
@@ -199,7 +218,7 @@ class _Run:
         with counted():
             return self.solver(with_room_for(self.problem, [instance]), instance, options)
 
-    def _parts_too_early(self, variant: Instance, variant_solution: Solution) -> bool:
+    def _parts_too_early(self, cut: Cut, variant_solution: Solution) -> bool:
         """Return whether the plan for a variant leaves the instance's before anything that can be observed differs."""
         variant_plan = _plan(variant_solution)
         n_steps = min(len(self.plan), len(variant_plan))
@@ -208,7 +227,11 @@ class _Run:
             return False
 
         shared_plan = self.plan[: differing_steps[0]]
-        return self._n_same_steps(variant, shared_plan) > len(shared_plan)
+        if isinstance(self.problem, EpisodeProblem):
+            for actions in (shared_plan, shared_plan[: cut.step + 1]):  # where a variant usually shows itself
+                if shows_other_view(self.problem, self.instance, cut.variant, actions):
+                    return False
+        return self._n_same_steps(cut.variant, shared_plan) > len(shared_plan)
 
     def _n_same_steps(self, variant: Instance, actions: IntArray) -> int:
         # The control decides what can be observed, since an added feature may itself read the future.

@@ -10,6 +10,7 @@ import numpy as np
 from allocenv.checker.findings import fault, finding
 from allocenv.checker.future import (
     FUTURE_SEED,
+    LONG_EPISODE,
     MIN_CUTS,
     N_CHECKED_INSTANCES,
     Cut,
@@ -53,6 +54,8 @@ def check_views(problem: Problem, instances: Sequence[Instance]) -> list[str]:
         for cut in _cuts(problem, instance, episode.actions, rng):
             _compare_views(problem, instance, cut.variant, episode.actions[: cut.step])
         has_other_future = has_other_future or _has_other_future(problem, instance, episode.actions, rng)
+        if len(episode.actions) >= LONG_EPISODE:
+            break
 
     if has_other_future:
         return []
@@ -83,7 +86,7 @@ def _cuts(problem: Problem, instance: Instance, plan: IntArray, rng: np.random.G
 
     if isinstance(problem, EpisodeProblem):
         middle_cuts = cuts_at(problem, instance, plan, [len(plan) // 2], rng)
-        yield from chain(middle_cuts, islice(_suspect_cuts(problem, instance, plan, rng), 1))
+        yield from chain(middle_cuts, islice(_suspect_cuts(problem, instance, plan, rng), MIN_CUTS))
     else:
         yield from cuts_at(problem, instance, plan, spread_steps(len(plan), MIN_CUTS, rng), rng)
 
@@ -92,7 +95,10 @@ def _suspect_cuts(
     problem: EpisodeProblem, instance: Instance, plan: IntArray, rng: np.random.Generator
 ) -> Iterator[Cut]:
     for cut, state, variant_state in screened_states(problem, instance, plan, rng):
-        if changed_part(observed_view(problem, state), observed_view(problem, variant_state)):
+        is_suspect = False
+        with suppress(Exception):  # a grafted state may be one that no episode reaches
+            is_suspect = bool(changed_part(observed_view(problem, state), observed_view(problem, variant_state)))
+        if is_suspect:
             yield cut
 
 

@@ -43,7 +43,7 @@ def test_train_judges_by_neither_that_rule_nor_an_oracle(cli, caplog):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("n_steps", "first_step", "last_step"), [(300, 204, 300), (300, 120, 160), (1000, 700, 1000)])
+@pytest.mark.parametrize(("n_steps", "first_step", "last_step"), [(300, 204, 300), (300, 120, 160), (1000, 900, 1000)])
 def test_a_rule_that_peeks_in_a_part_of_a_long_episode_is_not_ranked(n_steps, first_step, last_step):
     problem_class = with_rules(Desk, optimal=optimal, sly=peeking_between(first_step, last_step))
 
@@ -51,7 +51,9 @@ def test_a_rule_that_peeks_in_a_part_of_a_long_episode_is_not_ranked(n_steps, fi
 
 
 @pytest.mark.slow
-def test_a_solver_that_peeks_late_is_not_ranked():
+def test_a_solver_that_peeks_late_is_not_ranked(monkeypatch):
+    monkeypatch.setattr("allocenv.checker.leakage.ROUNDS_SECONDS", np.inf)  # so that no test depends on a time
+
     def solve(problem, prices, options):
         day, plan = problem.start(prices), []
         while day.now < len(prices):
@@ -64,6 +66,18 @@ def test_a_solver_that_peeks_late_is_not_ranked():
     allocenv.register(allocenv.ProblemSpec(problem_class, solvers=lambda problem: solvers))
 
     assert allocenv.evaluate(problem_class(n_steps=300), limit=2).warnings == {"sly": READS_THE_FUTURE}
+
+
+def test_a_rule_that_reads_what_decide_has_copied_from_the_future_is_not_ranked():
+    class Copying(Desk):
+        def decide(self, day, item, sells):
+            super().decide(day, item, sells)
+            day.forecast = float(day.prices[min(day.now + 1, len(day.prices) - 1)]) if day.now > 25 else 0.0
+
+    def copier(day, view):
+        return 0, int(day.stock > 0 and day.prices[day.now] > day.forecast)
+
+    assert allocenv.evaluate(Copying(), against=[copier], limit=2).warnings == {"copier": READS_THE_FUTURE}
 
 
 def test_an_honest_rule_with_a_memory_is_not_accused():

@@ -16,6 +16,7 @@ class Day:
     now: int = 0
     stock: int = 1
     revenue: float = 0.0
+    forecast: float = 0.0  # for subclasses
 
 
 @dataclass(frozen=True)
