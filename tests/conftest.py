@@ -16,6 +16,7 @@ from hypothesis import HealthCheck, settings
 from allocenv.cli.app import main
 from allocenv.core.solving.clock import counted
 from allocenv.utils.console import WIDTH
+from allocenv.utils.imported_sources import edited_modules
 from allocenv.utils.paths import MissingData, data_folder
 
 PROBLEM_TESTS = Path(__file__).parent / "problems"
@@ -95,6 +96,19 @@ def _counted_clock(request):
 def _fixed_width(monkeypatch):
     """Print tables at one width. In a narrower terminal, a name would wrap whenever a measured time has more digits."""
     monkeypatch.setenv("COLUMNS", str(WIDTH))
+
+
+@pytest.fixture(autouse=True)
+def _edits_are_forgotten(tmp_path_factory):
+    """Forget a module that a test has written, imported and edited. Otherwise no later test could start a worker."""
+    earlier_modules = set(sys.modules)
+
+    yield
+
+    files = [getattr(sys.modules[name], "__dict__", {}).get("__file__") for name in set(sys.modules) - earlier_modules]
+    if any(str(file).startswith(str(tmp_path_factory.getbasetemp())) for file in files):
+        for name in edited_modules():
+            del sys.modules[name]
 
 
 @pytest.fixture(autouse=True)

@@ -32,7 +32,8 @@ class UnpicklableError(ArgumentError):
 def refuse_edited(modules: Sequence[str]) -> None:
     """Raise UnpicklableError if there are any modules that a worker would import in another version."""
     if modules:
-        reason = f"{', '.join(modules)} has been edited since it was imported, so workers would run other code"
+        others = f" (as has {', '.join(modules[1:])})" if modules[1:] else ""
+        reason = f"{modules[0]} has been edited since it was imported{others}, so workers would run other code"
         raise UnpicklableError(reason, "Reload it with importlib.reload, start Python again, or use one process")
 
 

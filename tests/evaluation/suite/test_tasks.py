@@ -88,7 +88,8 @@ def test_the_anchors_were_measured_on_these_instances(task, track):
 
     objectives = baseline_objectives(parts, task.naive)
 
-    expected = unpack(stored_anchors()[task.name][track].naive_objectives).reshape(len(parts), -1)[:, :N_PROBES]
+    anchors = stored_anchors()[task.name][track]
+    expected = unpack(anchors.probes or anchors.naive_objectives).reshape(len(parts), -1)[:, :N_PROBES]
     np.testing.assert_allclose(objectives, expected.ravel(), rtol=1e-6)
 
 
