@@ -16,7 +16,7 @@ unexport PYTHONDONTWRITEBYTECODE
 PYTEST_OPTIONS := -q -n $(WORKERS) --dist loadgroup
 PYTEST = PATH="$$PATH:$(CURDIR)/$(VENV)/kubernetes/bin" $(BIN)/python -m pytest $(PYTEST_OPTIONS)
 
-.PHONY: setup kubernetes server trl sphinx demo demo-two-stage demo-maskable-ppo test test-all lowest kernels check constraints bench readme notebooks docs clean
+.PHONY: setup kubernetes server trl sphinx demo test test-all lowest kernels check constraints bench readme notebooks docs clean
 .DEFAULT_GOAL := help
 
 help:  ## what there is
@@ -58,24 +58,13 @@ $(DOCS_MARK): $(MARK)
 	touch $(DOCS_MARK)
 
 SMALL_CLUSTER := --set source=calibrated --set n_pms=20 --set max_moves=10
-DEMO_TRAINING := $(SMALL_CLUSTER) --set train.n_eval_episodes=20 --processes 1 --out out/demo/runs
-DEMO_LOG := out/demo/maskable_ppo.log
 
 demo: $(LIBRARY_MARK)  ## train both agents to reschedule VMs, and compare them with the rules and a search
 	rm -rf out/demo
-	@mkdir -p out/demo
-	@$(MAKE) --no-print-directory -j2 demo-two-stage demo-maskable-ppo; status=$$?; echo; cat $(DEMO_LOG); echo; exit $$status
+	$(BIN)/allocenv train vm/two_stage,maskable_ppo --steps 18000 $(SMALL_CLUSTER) --set train.n_eval_episodes=20 --out out/demo/runs
 	$(BIN)/allocenv evaluate out/demo/runs/vm --against greedy,look_ahead,ruin_recreate --seconds 0.05 --limit 100 --out out/demo/evaluation
 	@$(BIN)/allocenv compare out/demo/evaluation out/demo/runs/vm --html out/demo/report.html >/dev/null & \
 		summary=$$($(BIN)/python docs/summarize_demo.py out/demo) && wait $$! && echo "$$summary"
-
-# The two train side by side, in one process each, so the output of the second is shown afterwards.
-demo-two-stage:
-	$(BIN)/allocenv train vm --steps 12000 $(DEMO_TRAINING)
-
-demo-maskable-ppo:
-	$(BIN)/allocenv train vm/maskable_ppo --steps 24000 --set train.eval_every=2400 --set train.figures=false \
-		$(DEMO_TRAINING) >$(DEMO_LOG) 2>&1
 
 # The tests of the commands reach these too. Their own tests compile many more kernels, and run if ARGS covers them.
 DETAILS := $(addprefix tools/,vm storage missions) $(addprefix problems/,vm/readers vm/solvers storage/readers task/solvers budget/solvers)

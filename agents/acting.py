@@ -106,6 +106,16 @@ class Agent(ABC):
         probabilities = self.batch_probabilities(self._as_batch(obs, action_masks))
         return probabilities if _is_batched(obs) else probabilities.squeeze(0)
 
+    def formula(self) -> dict[str, float]:
+        """Return the weight of each term of a `cma_es` policy by name, such as `pairs['time'] * context['load']`.
+
+        The weights are in the features' own units, with the largest scaled to ±1. The most influential term is first.
+
+        Raises:
+            UserError: the agent is no such policy.
+        """
+        raise UserError(f"{self.name}: only an agent that cma_es has trained has a formula.")
+
     def decide(self, view: View) -> tuple[int, int]:
         """Return the item and its place for a live state of an `EpisodeProblem`, as an evaluation would choose them.
 
@@ -232,6 +242,10 @@ class Agent(ABC):
     def training_problem(self, problem_class: type[Problem]) -> Problem | None:
         """Return the problem of this class on which the agent was trained; None if that is unknown."""
         return None
+
+    def count_validated_on(self, problem: Problem, instances: Sequence[Instance]) -> int:
+        """Return how many of the instances overlap with the user's data that has chosen the agent's checkpoint."""
+        return 0
 
     def was_trained_on(self, problem: Problem, instances: Sequence[Instance]) -> bool:
         """Return whether the agent is known to have been trained on any of these instances."""

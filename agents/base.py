@@ -7,10 +7,12 @@ from typing import TYPE_CHECKING, Any, ClassVar, TypeAlias
 
 from allocenv.agents.acting import Agent
 from allocenv.agents.config import RunConfig
+from allocenv.agents.config.search import SearchRange
 from allocenv.agents.files.weights import Weights
 from allocenv.agents.registry import agent_class
 from allocenv.core import Problem
 from allocenv.core.solving.rollout import Policy
+from allocenv.utils.errors import UserError
 from allocenv.utils.pool import Job, Pool
 
 if TYPE_CHECKING:
@@ -56,6 +58,11 @@ class Trainable(ABC):
         return config
 
     @classmethod
+    def default_search(cls) -> dict[str, SearchRange]:
+        """Return the ranges by dotted key that `allocenv tune` tries if a config has no [search]."""
+        return {}
+
+    @classmethod
     def decisions_per_step(cls, problem: Problem) -> float:
         """Return the most decisions, each a slot with its placement, that one of the agent's training steps takes."""
         return 1.0
@@ -97,6 +104,10 @@ class Trainable(ABC):
     @abstractmethod
     def metrics(self) -> dict[str, float]:
         """Return recent means for the progress bar, such as `return`."""
+
+    def formula(self) -> dict[str, float]:
+        """Return the weights of a linear policy by name. Raises UserError for any other policy."""
+        raise UserError(f"{self.config.name}: only cma_es has a formula, and this is {self.config.agent}.")
 
     def outline(self) -> str:
         """Return a sentence about the coming training, which `train` prints at its start; or nothing."""

@@ -5,8 +5,9 @@ Torch takes seconds to import, so modules that depend on it are imported inside 
 
 import logging
 import os
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import replace
+import time
+from collections.abc import Callable, Mapping, Sequence
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeAlias
 
@@ -15,10 +16,9 @@ from allocenv.agents.config import RunConfig, parse_assignments
 from allocenv.agents.config.commands import train_command
 from allocenv.agents.config.overrides import PARAMS_PREFIX
 from allocenv.agents.config.run import MAX_SEED
-from allocenv.agents.config.stored_code import validate_init
-from allocenv.agents.engines.builders import agent_builder
 from allocenv.agents.engines.options import EngineOptions
 from allocenv.core import Problem
+from allocenv.core.reporting.score import ObjectiveLabel
 from allocenv.core.solving.clock import validate_seconds
 from allocenv.evaluation.files.saving import EVALUATION_FILES
 from allocenv.evaluation.inputs.baselines import split_own_rules
@@ -33,13 +33,13 @@ from allocenv.problems.registry import built_in
 from allocenv.tools.registry import find_planner
 from allocenv.utils.console import report_console, spinner
 from allocenv.utils.errors import ArgumentError, UserError
-from allocenv.utils.workers import default_processes
+from allocenv.utils.shell import command_line
 
 if TYPE_CHECKING:
     from stable_baselines3.common.type_aliases import MaybeCallback
 
+    from allocenv.agents.engines.trainings import Training
     from allocenv.agents.training.baselines import Baselines
-    from allocenv.agents.training.validation import Validation
 
 PathLike: TypeAlias = str | os.PathLike[str]
 
@@ -64,10 +64,13 @@ def train(
 ) -> Path:
     """Train an agent, or resume its training exactly where it stopped.
 
+    A problem of your own without a named agent trains both `two_stage` and `cma_es`, unless a setting belongs to only
+    one of them. Several agents train side by side if there are several `processes`.
+
     Args:
         config: a problem name such as `"vm"` (which trains its two-stage agent), a built-in config such as
-            `"vm/vmr2l"`, a problem with any agent such as `"vm/stable_baselines3:DQN"`, a TOML file,
-            or the equivalent dictionary.
+            `"vm/vmr2l"`, a problem with any agent such as `"vm/stable_baselines3:DQN"`, several such as
+            `"vm/two_stage,maskable_ppo"`, a TOML file, or the equivalent dictionary.
         seed: a random seed that overrides the config's (default: 0).
         init: weights to fine-tune: a pretrained name, a run, a checkpoint, a .safetensors or an SB3 .zip file.
         overrides: changes to the config, such as `{"train.total_steps": 10_000, "agent_params.algorithm": MyPPO}`.
@@ -84,95 +87,108 @@ def train(
         learners: the number of processes that compute updates (Ray only; default: 0, meaning this process).
 
     Returns:
-        The run folder, `OUT/PROBLEM/AGENT/NAME`, which can be passed to `load` and `evaluate`.
+        The run folder, `OUT/PROBLEM/AGENT/NAME`, which can be passed to `load` and `evaluate`. Of several runs, it
+        is the one that does best on the validation instances.
 
     Raises:
         UserError: a setting is invalid or would have no effect, or the folder holds a run with a different config.
         KeyboardInterrupt: training was interrupted. A checkpoint has been saved.
     """
-    from allocenv.agents.files.checkpoint import read_header
-    from allocenv.agents.training import loop
-    from allocenv.agents.training.baselines import Baselines, start_baselines
-    from allocenv.agents.training.preflight import validate_callback
-    from allocenv.agents.training.run_dir import has_checkpoints
-    from allocenv.agents.training.shared_folder import claim_shared_folder, find_shared_folder
-    from allocenv.agents.training.validation import Validation, with_params_that_fit
+    from allocenv.agents.config.several import configs_named
+    from allocenv.agents.engines.trainings import Training, train_several
 
     _validate_counts(processes=processes)
-    n_processes = processes or default_processes()
+    options = {"out": Path(out), "resume": resume, "progress": progress, "callback": callback, "processes": processes}
+    cluster = {"engine": engine, "address": address, "env_runners": env_runners, "learners": learners}
 
-    run_config = RunConfig.load(config, overrides or (), seed)
-    if callback is not None:
-        validate_callback(callback, run_config, engine)
-    if init is not None:
-        if not isinstance(init, str | os.PathLike):
-            raise UserError(f"init: expected a name or a path, got {type(init).__name__}. Save the model first.")
-        run_config = replace(run_config, init=os.fspath(init))
+    needs_ppo = any(option is not None for option in (callback, env_runners, learners))
+    configs = configs_named(config, overrides or (), init, needs_ppo)
+    trainings = [Training.of(each, overrides or (), seed, init, **options, **cluster) for each in configs]
 
-    run_config = with_params_that_fit(run_config)
-    folder = run_config.folder(Path(out))
-    is_resumed = resume and has_checkpoints(folder)  # then `init` is not read again
-    if init is None and not is_resumed and not isinstance(config, Mapping):
-        validate_init(run_config.init, os.fspath(config), overrides or ())
+    if len(trainings) > 1:
+        if len(set(configs)) < len(configs):
+            raise UserError(f"{config}: expected each agent once.")
+        by_name = {name.partition("/")[2]: training for name, training in zip(configs, trainings, strict=True)}
+        start_time = time.perf_counter()
+        baselines = train_several(by_name)
+        return _choose_run(by_name, baselines, time.perf_counter() - start_time)
 
-    validation = Validation.of(run_config)
-    baselines_folder = find_shared_folder(run_config, folder.parents[1])
-    cache_folder = baselines_folder / "cache"
-
-    def start_baselines_fn() -> Iterator[Baselines]:
-        claim_shared_folder(run_config, baselines_folder)
-        return start_baselines(validation, cache_folder, n_processes > 1)
-
-    with agent_builder(run_config, engine, address, env_runners, learners, processes) as build_agent_fn:
-        result = loop.train(
-            run_config,
-            folder,
-            progress=progress,
-            resume=resume,
-            evaluate_fn=validation,
-            baselines=start_baselines_fn,
-            build_agent_fn=build_agent_fn,
-            baselines_folder=baselines_folder,
-            callback=callback,
-            processes=n_processes,
-        )
-
-    if not result.finished and not result.stopped_by_callback:
-        raise KeyboardInterrupt(f"Stopped: {folder}. The same command resumes it.")
-    if result.finished and result.best and read_header(result.best).step == 0:
-        _log.warning("Warning: no checkpoint beat the initial weights, so `load` and `evaluate` will use those.")
-
+    (training,) = trainings
+    result = training.run()
     if progress:
-        _print_conclusion(run_config, folder, validation, result.baselines, cache_folder)
-    return folder
+        _print_conclusion(training, result.baselines, result.seconds)
+    return training.folder
 
 
-def _print_conclusion(
-    config: RunConfig, folder: Path, validation: "Validation", baselines: "Baselines", cache_folder: Path
-) -> None:
-    """Print what a training has learned, how that does on fresh instances, and what else is worth a try."""
+def _choose_run(trainings: Mapping[str, "Training"], baselines: "Baselines", seconds: float) -> Path:
+    """Return the run that does best on the validation instances. With `progress`, show how all do on fresh ones."""
     from allocenv.agents.loading.trained import TrainedAgent
-    from allocenv.agents.training.baselines import scale_costs
-    from allocenv.agents.training.conclusion import conclude
+    from allocenv.agents.training.conclusion import NO_FRESH_INSTANCES, choose_agent, play_fresh, verdict_table
+    from allocenv.agents.training.validation import Validation
+
+    first, *_ = trainings.values()
+    validation = Validation.of(first.config).for_choosing()
+    trainables = {
+        name: TrainedAgent.from_run(each.folder).build(validation.problem) for name, each in trainings.items()
+    }
+    policies = {name: trainable.policy() for name, trainable in trainables.items()}
+    if not first.progress:
+        return trainings[choose_agent(policies, validation)].folder
 
     console = report_console(stderr=True)
-    trainable = TrainedAgent.from_run(folder).build(validation.problem)
+    with spinner(console) as set_text:
+        set_text("Comparing the agents on the validation instances, and then on fresh ones")
+        chosen = choose_agent(policies, validation)
+        fresh = play_fresh(policies, validation, baselines, seconds, first.cache_folder)
+
+    say = partial(console.print, highlight=False, markup=False, soft_wrap=True)
+    if summary := trainables[chosen].summary():
+        say(summary)
+    say(NO_FRESH_INSTANCES if fresh is None else verdict_table(fresh, baselines, ObjectiveLabel.of(validation.problem)))
+    reason = f"It did best on {len(validation.instances):,} validation instances.{_same_source_remark(first.config)}"
+    say(f"Use {command_line(trainings[chosen].folder)}. {reason}")
+    return trainings[chosen].folder
+
+
+def _print_conclusion(training: "Training", baselines: "Baselines", seconds: float) -> None:
+    """Print what a training has learned, how that does on fresh instances, and what else is worth a try."""
+    from allocenv.agents.loading.trained import TrainedAgent
+    from allocenv.agents.training.conclusion import NO_FRESH_INSTANCES, has_clear_lead, play_fresh, verdict_sentence
+    from allocenv.agents.training.validation import Validation
+
+    config = training.config
+    validation = Validation.of(config)
+    trainable = TrainedAgent.from_run(training.folder).build(validation.problem)
+
+    console = report_console(stderr=True)
+    say = partial(console.print, highlight=False, markup=False, soft_wrap=True)
     if summary := trainable.summary():
-        console.print(summary, highlight=False, markup=False, soft_wrap=True)
+        say(summary)
     if not baselines.metrics:
         return
 
     with spinner(console) as set_text:
         set_text("Scoring the agent on fresh instances")
-        fresh_costs = scale_costs(validation.fresh, cache_folder)
-        text, lacks_lead = conclude(trainable.policy(), validation, baselines, fresh_costs)
+        fresh = play_fresh({config.name: trainable.policy()}, validation, baselines, seconds, training.cache_folder)
+    if fresh is None:
+        say(NO_FRESH_INSTANCES + _same_source_remark(config))
+        return
 
-    if config.source_paths or has_seen_all_its_data(config):
-        text += " The agent was trained on the same source, so test it on other data."
-    if lacks_lead and config.base_agent == "two_stage" and not built_in(type(validation.problem)):
-        command = train_command(config, folder, agent="cma_es")
-        text += f"\nThat is no clear lead. The other learner may do better: {command}"
-    console.print(text, highlight=False, markup=False, soft_wrap=True)
+    costs = fresh.agents[config.name]
+    say(
+        verdict_sentence(costs, baselines, fresh.baselines, ObjectiveLabel.of(validation.problem))
+        + _same_source_remark(config)
+    )
+
+    has_other_learner = config.base_agent == "two_stage" and not built_in(type(validation.problem))
+    if has_other_learner and not has_clear_lead(costs, fresh.baselines):
+        command = train_command(config, training.folder, agent="cma_es")
+        say(f"That is no clear lead. The other learner may do better: {command}")
+
+
+def _same_source_remark(config: RunConfig) -> str:
+    is_same = "source" not in config.train_params and (config.source_paths or has_seen_all_its_data(config))
+    return " The agent was trained on the same source, so test it on other data." if is_same else ""
 
 
 def load(source: object) -> Agent:
@@ -203,7 +219,7 @@ def load(source: object) -> Agent:
     agent = load_agent(source)
     if agent.checkpoint is not None and agent.checkpoint.edited_code:
         edited = ", ".join(agent.checkpoint.edited_code)
-        _log.warning("Warning: the code of %s has changed since %s was trained.", edited, source)
+        _log.warning("Warning: a file behind %s has changed since %s was trained.", edited, source)
     return agent
 
 

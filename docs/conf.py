@@ -63,7 +63,7 @@ NAVIGATION = {
     ],
     "How-to guides": [
         *pages("how_to", "train", "monitor", "load", "evaluate", "deploy", "change_one_thing", "own_network"),
-        *pages("how_to", "benchmark", "benchmark_files", "fast_problems", "ray"),
+        *pages("how_to", "benchmark", "benchmark_files", "recorded_data", "fast_problems", "ray"),
     ],
     "Environments": [
         *(f"{TITLES[name]} <{page}>" for page, name in PROBLEM_OF_PAGE.items()),
@@ -74,6 +74,7 @@ NAVIGATION = {
     ],
     "Results": [
         "docs/results/leaderboard",
+        "docs/results/classical",
         *(f"{TITLES[name]} <docs/results/{name}>" for name in REGISTRY),
         "Notebook: the papers <notebooks/07_reproduce_the_papers>",
         "Scripts behind the figures <benchmarks/README>",

@@ -70,6 +70,7 @@ RUN_ELSEWHERE = {
     "docs/tutorials/bin_packing.md": "test_bin_packing.py",
     "docs/how_to/benchmark_files.md": "agents/test_own_problem.py",
     "docs/how_to/fast_problems.md": "agents/test_own_problem.py",
+    "docs/how_to/recorded_data.md": "test_own_instances.py",
     "docs/how_to/deploy.md": "evaluation/test_online_problems.py",
     "docs/how_to/change_one_thing.md": "test_change_one_thing.py",
     "docs/reference/problems.md": "agents/test_own_problem.py",

@@ -1,5 +1,6 @@
 """The parameter `source` takes a list, a function or files, in the same way for every problem."""
 
+import re
 from itertools import count, islice
 from pathlib import Path
 
@@ -18,6 +19,7 @@ from allocenv.problems.storage.instances.supplied import as_replay
 from allocenv.problems.vm.instances.sources import FixedSource
 from allocenv.utils.hashing import fingerprint
 from tests.support import variants
+from tests.support.paths import DOCS
 from tests.support.storage_traces import random_trace
 from tests.support.training import SHORT_TRAINING, SMALL_FILE, SMALL_PARAMS, assert_same_weights
 
@@ -218,3 +220,26 @@ def test_a_function_with_randomness_of_its_own_is_refused():
 
     with pytest.raises(UserError, match="two instances for the same seed"):
         allocenv.make("vm", source=lambda rng: variants.CLUSTERS[next(calls)])
+
+
+@pytest.mark.slow
+def test_the_guide_to_recorded_data_keeps_the_three_parts_apart_and_an_overlap_is_reported(cli, monkeypatch, caplog):
+    page = (DOCS / "how_to" / "recorded_data.md").read_text("utf-8")
+    code, commands = re.findall(r"```\w+\n(.*?)```", page, re.S)
+    Path("demands.py").write_text(f"{code}\nmixed = validation[:3] + training[:2]\n")
+    monkeypatch.syspath_prepend(Path.cwd())
+    export, train, evaluate = (line.split()[1:] for line in commands.splitlines())
+    briefly = ("--steps", 1, "--set", "train.figures=false")
+
+    cli(*export)
+    _, train_output, _ = cli(*train, *briefly)
+    status, table, _ = cli(*evaluate, "--limit", 2)
+
+    assert train_output.endswith("--instances OTHER_DATA\n")
+    assert status == 0
+    assert "overlap" not in table + caplog.text
+    assert "2 of these instances overlap with the validation data" in cli(*evaluate[:2], "--limit", 2)[1]
+    assert "trained on these instances" in cli(*evaluate[:3], "demands:mixed")[1]
+
+    cli("train", "inventory:Inventory/cma_es", *train[2:], "--set", "source=demands:mixed", "--out", "other", *briefly)
+    assert "2 of the 5 validation instances overlap with the training data" in caplog.text

@@ -2,7 +2,7 @@
 
 That suits an online problem, in which a decision pays only much later, and only if the later ones cooperate.
 
-Shapes: P candidates; K factors and F features, as in `policy.py`.
+Shapes: P candidates; K rows of weights and F features, as in `policy.py`.
 """
 
 import math
@@ -26,6 +26,7 @@ from allocenv.agents.cma_es.policy import CONTEXT, LinearPolicy, Term, Terms
 from allocenv.agents.cma_es.strategy import EvolutionStrategy
 from allocenv.agents.config import ConfigError, RunConfig
 from allocenv.agents.config.bounds import Count
+from allocenv.agents.config.search import SearchRange
 from allocenv.agents.files.weights import Weights
 from allocenv.agents.nn.feature_inputs import Columns, FeatureInputs, attach_inputs
 from allocenv.checker.feature_statistics import GRAPH_CONTEXT, ROUNDING
@@ -106,6 +107,15 @@ class CmaEsAgent(Trainable):
     @classmethod
     def default_settings(cls, agent_params: Any) -> dict[str, Any]:
         return {"total_steps": TOTAL_STEPS}
+
+    @classmethod
+    def default_search(cls) -> dict[str, SearchRange]:
+        return {
+            "agent_params.population_size": SearchRange(choices=(8, 16, 32, 64)),
+            "agent_params.step_size": SearchRange(0.1, 10.0, log=True),
+            "agent_params.averaged_generations": SearchRange(choices=(1, 5, 10, 20)),
+            "agent_params.products": SearchRange(choices=(True, False)),
+        }
 
     @classmethod
     def validate_problem(cls, config: RunConfig, problem: Problem) -> None:
@@ -283,20 +293,39 @@ class CmaEsAgent(Trainable):
     def actor(self) -> Agent:
         return LinearActor(self.policy(), self.config.name)
 
-    def summary(self) -> str:
-        """Return the terms of the score that vary most, as a formula in the features' own units."""
-        terms, weights = self.policy()
-        centres, units = self._scaling(self.terms.factors)
-        influence = np.abs(weights) * np.outer([1, *np.hypot(centres, units)], self._scaling(self.terms.features)[1])
-        n_terms = self._is_in_use.sum()
-        largest = np.lexsort((-influence.ravel(), ~self._is_in_use.ravel()))[: min(N_SHOWN_TERMS, n_terms)]
+    def formula(self) -> dict[str, float]:
+        """Return the weight of each term by name, in the features' own units, with the most influential term first.
 
-        extent = f"Of its {n_terms} terms, these matter most" if n_terms > len(largest) else "Its terms are"
-        lines = [f"The policy takes the legal decision with the highest score. {extent}:"]
-        for factor, feature in zip(*np.unravel_index(largest, weights.shape), strict=True):
-            product = [terms.features[feature], *([terms.factors[factor - 1]] if factor else [])]
-            lines.append(f"{weights[factor, feature]:+12.4g} * {' * '.join(map(str, product))}")
-        return "\n".join(lines)
+        Only their ratios matter, so the largest is scaled to ±1. Terms of a constant feature are left out.
+        """
+        terms, weights = self.policy()
+        factor_centres, factor_units = self._scaling(self.terms.factors)
+        _, units = self._scaling(self.terms.features)
+        spreads = np.vstack([np.outer([1, *np.hypot(factor_centres, factor_units)], units), units**2])
+
+        names = terms.names()
+        scaled_weights = (weights / (np.abs(weights).max() or 1.0)).ravel().tolist()
+        order = np.argsort(-np.abs(weights) * spreads, axis=None, kind="stable")
+        return {names[index]: scaled_weights[index] for index in order if self._is_in_use.flat[index]}
+
+    def summary(self) -> str:
+        """Return the most influential terms of the `formula`. The one with the largest weight is among them."""
+        formula = self.formula()
+        if not formula:
+            return ""
+
+        largest = max(formula, key=lambda name: abs(formula[name]))
+        shown = list(formula)[:N_SHOWN_TERMS]
+        if largest not in shown:
+            shown[-1] = largest
+
+        heading = "The policy takes the legal decision with the highest score. Its terms are:"
+        if len(shown) < len(formula):
+            heading = (
+                f"The policy takes the legal decision with the highest score. Of its {len(formula)} terms, these "
+                "matter most;\n`allocenv.load(RUN).formula()` returns all of them:"
+            )
+        return "\n".join([heading, *(f"{formula[name]:+12.4g} * {name}" for name in shown)])
 
     @property
     def _stored_terms(self) -> Terms:
@@ -310,13 +339,15 @@ class CmaEsAgent(Trainable):
 
     def _in_own_units(self, weights: Array) -> Array:
         """Return the weights [K, F] that choose on the plain features as these do on the standardised ones."""
-        _, feature_units = self._scaling(self.terms.features)  # a centre would shift all scores alike
+        feature_centres, feature_units = self._scaling(self.terms.features)
         factor_centres, factor_units = self._scaling(self.terms.factors)
 
+        # Multiplying out leaves terms without any feature too, but these shift all scores alike.
         weights = weights * self._is_in_use
-        products = weights[1:] / factor_units[:, None]
-        plain = weights[0] - (factor_centres[:, None] * products).sum(axis=0)
-        own_weights: Array = np.vstack([plain, products]) / feature_units
+        products = weights[1:-1] / factor_units[:, None]
+        squares = weights[-1] / feature_units
+        plain = weights[0] - (factor_centres[:, None] * products).sum(axis=0) - 2 * feature_centres * squares
+        own_weights: Array = np.vstack([plain, products, squares]) / feature_units
         return own_weights
 
     @property
@@ -325,7 +356,7 @@ class CmaEsAgent(Trainable):
         features, factors = (
             [not self._columns_of(term).is_pending[term.column] for term in terms] for terms in self.terms
         )
-        return np.outer([True, *factors], features)
+        return np.outer([True, *factors, True], features)
 
     def _scaling(self, terms: tuple[Term, ...]) -> tuple[Array, Array]:
         """Return the centre and the unit of the weights' columns at the places of these terms."""

@@ -2,9 +2,10 @@
 
 The weights themselves depend on the situation: each feature of a decision is also multiplied by some *factors*, which
 are the features of the context, and those of the item if there is only one. Such features are the same for all
-decisions, so they could make no difference on their own.
+decisions, so they could make no difference on their own. Each feature's square has a weight too, since a linear score
+would always be highest at the smallest or the largest amount.
 
-Shapes: B episodes, n decisions, F features, K factors of which the first is the constant 1.
+Shapes: B episodes, n decisions, F features, K rows of weights: the plain ones, one for each factor, and the squares.
 """
 
 from collections.abc import Sequence
@@ -38,7 +39,7 @@ class Terms(NamedTuple):
     """What a policy reads."""
 
     features: tuple[Term, ...]  # [F]
-    factors: tuple[Term, ...]  # [K - 1]
+    factors: tuple[Term, ...]  # [K - 2]
 
     @classmethod
     def of(cls, problem: Problem, has_products: bool) -> "Terms":
@@ -60,7 +61,12 @@ class Terms(NamedTuple):
     @property
     def shape(self) -> tuple[int, int]:
         """K and F."""
-        return len(self.factors) + 1, len(self.features)
+        return len(self.factors) + 2, len(self.features)
+
+    def names(self) -> list[str]:
+        """Return the name of each weight, in the order of [K, F], such as `pairs['time'] * context['load']`."""
+        endings = ["", *(f" * {factor}" for factor in self.factors), " ** 2"]
+        return [f"{feature}{ending}" for ending in endings for feature in self.features]
 
 
 class Decisions(NamedTuple):
@@ -119,7 +125,8 @@ class LinearPolicy(NamedTuple):
         features = values_in_view(feature_terms, view, items, places)
         factors = [view.context[name] if group == CONTEXT else view.items[name][0] for group, name, _ in factor_terms]
 
-        scores = np.array([1, *factors], np.float32) @ self.weights @ np.array(features, np.float32)
+        values = np.array(features, np.float32).astype(np.float64)
+        scores = np.array([1, *factors], np.float32) @ self.weights[:-1] @ values + self.weights[-1] @ values**2
         if not np.isfinite(scores).all():
             return None
 
@@ -136,7 +143,7 @@ class LinearPolicy(NamedTuple):
         context_terms = [term for term in self.terms.factors if term.group == CONTEXT]
         context = np.column_stack([np.ones(graph.n_rows), graph.context[:, _columns(context_terms)]])
         row_weights = np.einsum("bk,bkf->bf", context, weights[:, : context.shape[1]])
-        scores: Array = np.einsum("nf,nf->n", features, row_weights[rows])
+        scores: Array = np.einsum("nf,nf->n", features, row_weights[rows] + weights[rows, -1] * features)
 
         for factor, term in enumerate(self.terms.factors[len(context_terms) :], start=context.shape[1]):
             scores += all_features[:, term.column] * np.einsum("nf,nf->n", features, weights[rows, factor])

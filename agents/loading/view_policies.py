@@ -140,7 +140,8 @@ class LinearViewPolicy(ViewPolicy):
 
         features = torch.stack([values_of(term) for term in self.terms.features], dim=1).double()
         factors = torch.stack([ones, *map(values_of, self.terms.factors)], dim=1).double()
-        scores = view.as_table(items, places, (factors @ self.weights * features).sum(dim=1))
+        slopes = factors @ self.weights[:-1] + self.weights[-1] * features
+        scores = view.as_table(items, places, (slopes * features).sum(dim=1))
 
         is_best = (scores.max() - scores <= linear.TIE).float()  # the exporter would drop so small a subtrahend
         item = _first_best(is_best.amax(dim=1), 0.0)

@@ -18,7 +18,7 @@ from filelock import FileLock
 
 from allocenv.agents.training.validation import OBJECTIVE, SCORE, Metrics, Validation
 from allocenv.checker.leakage import describe_warning, own_rule_warnings
-from allocenv.core import Problem
+from allocenv.core import Array, Problem
 from allocenv.core.problem.interface import with_interface
 from allocenv.core.reporting.score import Scale
 from allocenv.core.solving.clock import counted
@@ -94,13 +94,15 @@ def start_baselines(
     yield baselines
 
 
-def scale_costs(validation: Validation, cache_folder: Path | None = None) -> dict[str, list[float]]:
-    """Return the costs of the naive method and of the rules on each instance, by name; inf for an invalid plan."""
-    solvers_by_kind = _solvers_by_kind(control_of(validation.given_problem))
-    scale_solvers = {kind: solvers_by_kind[kind] for kind in ("naive", "rule")}
+def scale_costs(validation: Validation, cache_folder: Path | None, names: Sequence[str]) -> dict[str, Array]:
+    """Return the costs of the naive method or of rules on each instance, by name; inf for an invalid plan."""
+    if not names:
+        return {}
 
-    results = _solve_all(validation, scale_solvers, cache_folder)
-    return {name: _costs(results, name) for solvers in scale_solvers.values() for name in solvers}
+    solvers_by_kind = _solvers_by_kind(control_of(validation.given_problem))
+    candidates = {**solvers_by_kind["naive"], **solvers_by_kind["rule"]}
+    results = _solve_all(validation, {"rule": {name: candidates[name] for name in names}}, cache_folder)
+    return {name: np.array(_costs(results, name)) for name in names}
 
 
 class _InstanceResult(TypedDict):
@@ -134,7 +136,11 @@ def _solve_all(
     cache = None
     lock: AbstractContextManager[object] = nullcontext()
     if cache_folder is not None and cache_bytes() and (problem_key := reuse_key(validation.given_problem)):
-        settings = (list(solvers_by_kind), validation.instances, problem_key)
+        settings = (
+            {kind: list(solvers) for kind, solvers in solvers_by_kind.items()},
+            validation.instances,
+            problem_key,
+        )
         cache = ResultCache(cache_folder, fingerprint(settings), lambda message: None)
 
         # Of the seeds that train side by side, one computes the results, and the others then read them.

@@ -1,81 +1,184 @@
-"""The last word of a training: how its chosen checkpoint compares with the best rule.
+"""The last word of a training: which of its runs to use, and how that compares with the best rule.
 
-That checkpoint may have been lucky on the instances that chose it, so it is judged on others.
+A run may have been lucky on the instances that chose it and its checkpoint, so it is judged on fresh ones.
 """
 
-from collections.abc import Mapping, Sequence
-from typing import NamedTuple
+import time
+from collections.abc import Mapping
+from pathlib import Path
+from typing import NamedTuple, TypeAlias
 
 import numpy as np
+from rich.table import Table
 
 from allocenv.agents.sb3.inference import without_torch
-from allocenv.agents.training.baselines import NO_NAIVE_PLANS, Baselines
-from allocenv.agents.training.validation import Validation
+from allocenv.agents.training.baselines import NO_NAIVE_PLANS, Baselines, scale_costs
+from allocenv.agents.training.validation import Rank, Validation
 from allocenv.core import Array
-from allocenv.core.reporting.score import ObjectiveLabel, Scale, verdict
-from allocenv.core.reporting.statistics import difference_interval
-from allocenv.core.solving.rollout import Policy, rollout
+from allocenv.core.reporting.score import ObjectiveLabel, Scale, Verdict, verdict
+from allocenv.core.reporting.statistics import Interval, difference_interval
+from allocenv.core.solving.rollout import BATCH_INSTANCES, Policy, rollout
+from allocenv.utils.console import summary_table
 
 VERDICT_PHRASES = {"better": "better than", "worse": "worse than", "undecided": "undecided against"}
+NO_FRESH_INSTANCES = "No verdict: the problem has no validation instances besides those of the curve."
+
+TIME_SHARE = 0.1  # of the training's time, for the fresh instances
+MAX_FRESH_INSTANCES = 5_000
+
+#: The cost of each method on each instance, by name; inf for an invalid plan.
+Costs: TypeAlias = Mapping[str, Array]
 
 
-class Conclusion(NamedTuple):
-    """How a training has ended."""
+class FreshCosts(NamedTuple):
+    """The results on the fresh instances."""
 
-    text: str
-    lacks_lead: bool  # whether it was compared on fresh instances, and is not clearly ahead of the rule there
+    agents: Costs
+    baselines: Costs  # the naive method's may cover only the first instances, which suffice for the scale
 
 
-def conclude(
-    policy: Policy, validation: Validation, baselines: Baselines, fresh_costs: Mapping[str, Sequence[float]]
-) -> Conclusion:
-    """Return the objective of the chosen checkpoint's policy on fresh instances, with its score and the verdict.
+class Comparison(NamedTuple):
+    """An agent beside the best rule, or beside the naive method if that is better than every rule."""
 
-    `fresh_costs` are the `scale_costs` of `validation.fresh`.
+    opponent: str
+    verdict: Verdict
+    percent: Interval | None  # of the opponent's mean objective, in its natural sign; None if that is zero
+    score: Interval | None
+    why_no_score: str = ""
+
+
+def choose_agent(policies: Mapping[str, Policy], validation: Validation) -> str:
+    """Return the name of the policy that does best on the validation instances."""
+    return min(policies, key=lambda name: Rank.of(validation(without_torch(policies[name], validation.problem.sizes))))
+
+
+def play_fresh(
+    policies: Mapping[str, Policy],
+    validation: Validation,
+    baselines: Baselines,
+    training_seconds: float,
+    cache_folder: Path | None = None,
+) -> FreshCosts | None:
+    """Play the policies and the baselines on instances that the validation does not have; None if there are none.
+
+    Unless their number is fixed, there are as many as take `TIME_SHARE` of the training's time.
     """
     fresh = validation.fresh
     if not fresh.instances:
-        return Conclusion("No verdict: the problem has no validation instances besides those of the curve.", False)
+        return None
 
-    episodes = rollout(fresh.problem, fresh.instances, without_torch(policy, fresh.problem.sizes))
-    heading = f"On {len(episodes)} fresh {'instance' if len(episodes) == 1 else 'instances'}"
-    n_invalid = sum(not episode.valid for episode in episodes)
-    if n_invalid:
-        reason = f"{n_invalid} of its episodes are unfinished or have an illegal action"
-        return Conclusion(f"{heading}: no verdict, since {reason}.", lacks_lead=True)
+    start_time = time.perf_counter()
+    naive_costs = scale_costs(fresh, cache_folder, [baselines.naive] if baselines.naive else [])
 
-    costs = np.array([episode.cost for episode in episodes])
-    label = ObjectiveLabel.of(fresh.problem)
-    comparison = _compare(costs, baselines, fresh_costs, label)
-    text = f"{heading}: {label.name} {label.natural(costs.mean()):.5g}, {comparison}."
+    def play(instances: Validation) -> FreshCosts:
+        agent_costs = {name: _costs_of(policy, instances) for name, policy in policies.items()}
+        return FreshCosts(agent_costs, scale_costs(instances, cache_folder, [baselines.rule] if baselines.rule else []))
 
-    opponents = [fresh_costs[name] for name in (baselines.naive, baselines.rule) if name]
-    verdicts = [verdict(difference_interval(costs - other)) for other in opponents if np.isfinite(other).all()]
-    return Conclusion(text, lacks_lead=any(outcome != "better" for outcome in verdicts))
+    round_start = time.perf_counter()
+    costs = play(fresh)
+    now = time.perf_counter()
+
+    seconds_left = TIME_SHARE * training_seconds - (now - start_time)
+    n_more = min(int(seconds_left / (now - round_start) * len(fresh.instances)), MAX_FRESH_INSTANCES)
+    if validation.may_grow and n_more > 0 and (further := fresh.further(n_more)).instances:
+        costs = FreshCosts(*map(_joined, costs, play(further)))
+    return costs._replace(baselines={**naive_costs, **costs.baselines})
 
 
-def _compare(
-    costs: Array, baselines: Baselines, fresh_costs: Mapping[str, Sequence[float]], label: ObjectiveLabel
-) -> str:
-    """Return the score of these costs with its 95 % interval, and the verdict against the best rule."""
-    if baselines.rule is None or not np.isfinite(fresh_costs[baselines.rule]).all():
-        return "and no rule with a valid plan for each of them to compare it with"
+def compare(costs: Array, baselines: Baselines, baseline_costs: Costs, label: ObjectiveLabel) -> Comparison | None:
+    """Return how valid costs compare with the baselines'; None if no rule has a valid plan for each instance."""
+    if baselines.rule is None or not np.isfinite(baseline_costs[baselines.rule]).all():
+        return None
 
-    rule_costs = fresh_costs[baselines.rule]
-    if baselines.naive and np.mean(fresh_costs[baselines.naive]) < np.mean(rule_costs):
-        phrase = VERDICT_PHRASES[verdict(difference_interval(costs - fresh_costs[baselines.naive]))]
-        return f"{phrase} {baselines.naive}; no score, since every rule is worse than that"
+    def against(opponent: str, scale: Scale | None, why_no_score: str = "") -> Comparison:
+        opponent_costs = baseline_costs[opponent]
+        difference = difference_interval(costs[: len(opponent_costs)] - opponent_costs)
+        size = abs(float(np.mean(opponent_costs)))
+        mean, *ends = (label.natural(100 * value / (size or 1)) for value in difference)
+        percent = Interval(mean, *sorted(ends)) if size else None
+        return Comparison(
+            opponent, verdict(difference), percent, scale and scale.score_interval(difference), why_no_score
+        )
 
-    difference = difference_interval(costs - rule_costs)
-    outcome = f"{VERDICT_PHRASES[verdict(difference)]} {baselines.rule}"
+    rule_costs = baseline_costs[baselines.rule]
+    if baselines.naive is None or not np.isfinite(baseline_costs[baselines.naive]).all():
+        return against(baselines.rule, None, NO_NAIVE_PLANS)
 
-    if baselines.naive is None or not np.isfinite(fresh_costs[baselines.naive]).all():
-        rule_objective = label.natural(float(np.mean(rule_costs)))
-        return f"{outcome} with {rule_objective:.5g}; no score, since {NO_NAIVE_PLANS}"
+    naive_costs = baseline_costs[baselines.naive]
+    paired_rule_costs = rule_costs[: len(naive_costs)]
+    if np.mean(naive_costs) < np.mean(paired_rule_costs):
+        return against(baselines.naive, None, "every rule is worse than that")
 
-    scale = Scale.between(fresh_costs[baselines.naive], rule_costs)
-    if scale is None:
-        return f"{outcome}; no score, since that rule is not clearly better than the naive method"
+    scale = Scale.between(naive_costs, paired_rule_costs)
+    return against(baselines.rule, scale, "" if scale else "that rule is not clearly better than the naive method")
 
-    score = scale.score_interval(difference)
-    return f"score {score.mean:.3f} [{score.low:.3f}, {score.high:.3f}], {outcome}"
+
+def has_clear_lead(costs: Array, baseline_costs: Costs) -> bool:
+    """Return whether an agent's costs are valid, and significantly lower than those of each valid baseline."""
+    opponents = [other for other in baseline_costs.values() if np.isfinite(other).all()]
+    verdicts = [verdict(difference_interval(costs[: len(other)] - other)) for other in opponents]
+    return bool(np.isfinite(costs).all()) and all(outcome == "better" for outcome in verdicts)
+
+
+def verdict_sentence(costs: Array, baselines: Baselines, baseline_costs: Costs, label: ObjectiveLabel) -> str:
+    """Return one agent's objective on the fresh instances, with its score and the verdict."""
+    heading = _heading(costs)
+    if n_invalid := np.sum(~np.isfinite(costs)):
+        return f"{heading}: no verdict, since {n_invalid} of its episodes are unfinished or have an illegal action."
+
+    result = f"{heading}: {label.name} {label.natural(costs.mean()):.5g}"
+    comparison = compare(costs, baselines, baseline_costs, label)
+    if comparison is None:
+        return f"{result}, and no rule with a valid plan for each of them to compare it with."
+
+    outcome = f"{VERDICT_PHRASES[comparison.verdict]} {comparison.opponent}"
+    if comparison.percent is not None:
+        outcome += f" ({_format_percent(comparison.percent)})"
+    if comparison.score is None:
+        return f"{result}, {outcome}; no score, since {comparison.why_no_score}."
+
+    score = comparison.score
+    return f"{result}, score {score.mean:.3f} [{score.low:.3f}, {score.high:.3f}], {outcome}."
+
+
+def verdict_table(fresh: FreshCosts, baselines: Baselines, label: ObjectiveLabel) -> Table:
+    """Return a row for each agent, and one for the baseline that they are compared with."""
+    rows = []
+    opponent = None
+    for name, costs in fresh.agents.items():
+        is_valid = np.isfinite(costs).all()
+        row = [name, f"{label.natural(costs.mean()):.5g}" if is_valid else "invalid plans", "", "", ""]
+        if is_valid and (comparison := compare(costs, baselines, fresh.baselines, label)):
+            opponent = comparison.opponent
+            percent = _format_percent(comparison.percent) if comparison.percent else ""
+            row[2:] = [f"{comparison.score.mean:.2f}" if comparison.score else "", percent, comparison.verdict]
+        rows.append(row)
+
+    if opponent is not None:
+        kind = "best rule" if opponent == baselines.rule else "naive"
+        rows.append([f"{opponent} ({kind})", f"{label.natural(fresh.baselines[opponent].mean()):.5g}", "", "", ""])
+
+    title = f"{_heading(next(iter(fresh.agents.values())))}: {label}"
+    headers = ["method", "objective", "score", f"difference to {opponent}", "verdict"]
+    n_columns = len(headers) if opponent else 2
+    caption = "±: half the 95 % interval." if opponent else None
+    return summary_table(title, headers[:n_columns], [row[:n_columns] for row in rows], caption)
+
+
+def _costs_of(policy: Policy, fresh: Validation) -> Array:
+    problem, instances = fresh.problem, fresh.instances
+    parts = (instances[first : first + BATCH_INSTANCES] for first in range(0, len(instances), BATCH_INSTANCES))
+    episodes = [episode for part in parts for episode in rollout(problem, part, without_torch(policy, problem.sizes))]
+    return np.array([episode.cost if episode.valid else np.inf for episode in episodes])
+
+
+def _joined(first: Costs, second: Costs) -> Costs:
+    return {name: np.append(costs, second[name]) for name, costs in first.items()}
+
+
+def _heading(costs: Array) -> str:
+    return f"On {len(costs):,} fresh {'instance' if len(costs) == 1 else 'instances'}"
+
+
+def _format_percent(percent: Interval) -> str:
+    return f"{percent.mean:+.2f} %" + (f" ± {percent.margin:.2f}" if np.isfinite(percent.margin) else "")

@@ -70,6 +70,7 @@ def train(
     iteration_callback: IterationCallback | None = None,
     callback: MaybeCallback = None,
     processes: int = 1,
+    are_baselines_known: bool = False,
 ) -> RunResult:
     """Train the config's agent, or resume its training.
 
@@ -91,6 +92,7 @@ def train(
         iteration_callback: a function called with the agent after each iteration.
         callback: Stable-Baselines3's callbacks, for an agent that `validate_callback` accepts.
         processes: with more than one, a slow `Validation` runs in a worker while the training goes on.
+        are_baselines_known: whether the function `baselines` returns at once, so that no wait is announced.
 
     Raises:
         ConfigError: a setting is invalid, or the folder holds a run of another config or of more steps.
@@ -135,7 +137,7 @@ def train(
         messages.print_start(agent, saver.resumed, baselines_folder.parent, is_validated=evaluate_fn is not None)
         saver.begin_session()
         if baselines is not None and not (agent.is_finished and run_dir.read_baselines(folder)):
-            if callable(baselines) and processes == 1:
+            if callable(baselines) and processes == 1 and not are_baselines_known:
                 messages.print_baselines_start()
             reporter.start_baselines(baselines() if callable(baselines) else iter([Baselines(baselines)]))
 

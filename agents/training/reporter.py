@@ -15,6 +15,7 @@ from allocenv.agents.training.messages import TrainingMessages
 from allocenv.agents.training.tensorboard import TensorBoardWriter
 from allocenv.agents.training.validation import MeanMetrics
 from allocenv.utils.errors import WriteError, is_bug, one_line
+from allocenv.utils.log import warn_once
 
 _log = logging.getLogger(__name__)
 
@@ -125,7 +126,7 @@ class Reporter:
 
     def _publish_baselines(self, baselines: Baselines) -> None:
         for reason in baselines.left_out:
-            _log.warning("Warning: %s Until then, the agent is not compared with it.", reason)
+            warn_once(f"Warning: {reason} Until then, the agent is not compared with it.")
 
         self.history.baselines = baselines
         self._draw_baselines()

@@ -15,6 +15,7 @@ from allocenv.agents.config.train import N_EVALUATIONS
 from allocenv.agents.registry import agent_class
 from allocenv.core import Instance, Problem
 from allocenv.core.instances.instance_sets import INSTANCES_PER_SET
+from allocenv.core.instances.supply import InstanceList
 from allocenv.core.solving.rollout import Policy, rollout
 from allocenv.problems.registry import built_in, spec_of
 from allocenv.utils.hashing import fingerprint
@@ -29,6 +30,8 @@ FREE_DECISIONS = 5_000  # these take a moment, however short the training is
 MIN_EVALUATIONS = 3
 MAX_DECISIONS = 10_000  # of one validation
 MIN_INSTANCES = 4
+CHOICE_DECISIONS = 15_000  # of each run, to choose among several
+MAX_CHOICE_INSTANCES = 500
 
 #: Metric values by name. Evaluation metrics always include `OBJECTIVE`.
 Metrics: TypeAlias = Mapping[str, float]
@@ -51,15 +54,20 @@ class Validation:
         problem: the problem as it is evaluated.
         n_instances: how many instances to take, here and in `fresh`; by default the numbers in the problem's spec.
         excluded: instances to leave out of those. Duplicates are left out too.
+
+    Attributes:
+        may_grow: whether nobody has fixed the number of instances, so that more may be taken where time allows.
     """
 
     def __init__(self, problem: Problem, n_instances: int | None = None, excluded: Sequence[Instance] = ()) -> None:
         spec = spec_of(problem)
         self.given_problem = problem
         self.n_requested = n_instances or self._default_size()
+        self.may_grow = n_instances is None and not built_in(type(problem)) and spec.n_fresh_instances is None
         self.n_fresh_requested = n_instances or spec.n_fresh_instances or self.n_requested
 
         candidates = {fingerprint(instance): instance for instance in problem.validation_instances(self.n_requested)}
+        self._excluded = list(excluded)
         excluded_keys = {fingerprint(instance) for instance in excluded}
         self.instances = [instance for key, instance in candidates.items() if key not in excluded_keys]
 
@@ -81,7 +89,22 @@ class Validation:
     @cached_property
     def fresh(self) -> "Validation":
         """Further instances, which have no part in choosing a checkpoint. A source may not have any."""
-        return Validation(self.given_problem, self.n_requested + self.n_fresh_requested, excluded=self.instances)
+        return self.further(self.n_fresh_requested)
+
+    def further(self, n_instances: int) -> "Validation":
+        """Return about this many instances that are neither among these nor among the excluded ones."""
+        return Validation(self.given_problem, self.n_requested + n_instances, [*self._excluded, *self.instances])
+
+    def for_choosing(self) -> "Validation":
+        """Return the validation that chooses among several runs. It has more instances, if the problem draws them."""
+        if not self.may_grow or isinstance(self.given_problem.instance_supply, InstanceList):
+            return self
+
+        n_instances = min(CHOICE_DECISIONS // self._episode_length, MAX_CHOICE_INSTANCES)
+        larger = Validation(self.given_problem, max(n_instances, self.n_requested))
+        larger.may_grow = True
+        larger.n_fresh_requested = self.n_fresh_requested
+        return larger
 
     def n_affordable(self, n_decisions: float) -> int:
         """Return how often to validate a training of this many decisions."""

@@ -1,12 +1,13 @@
 """Hyperparameter search: run the trials on an engine, then print and save the results."""
 
 import json
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from pathlib import Path
 
 from allocenv.agents.config import ConfigError, RunConfig
 from allocenv.agents.config.code import changed_parts, code_of, named_code
 from allocenv.agents.engines.options import EngineOptions
+from allocenv.agents.registry import agent_class
 from allocenv.agents.training.validation import Validation, with_params_that_fit
 from allocenv.agents.tuning.local import tune_locally
 from allocenv.agents.tuning.report import BEST_CONFIG, TRIALS_TABLE, print_trials, write_trials
@@ -22,7 +23,7 @@ def run_tuning(
     """Run a search, or resume it, and return the best completed trial, if there is one.
 
     Args:
-        config: a config with a [search] table.
+        config: a config. Without a [search] table, it gets its agent's `default_search`.
         source: the config's file name, shown in error messages.
         folder: the output folder for the trials' runs and the results.
         n_trials: the total number of trials, including those that the folder already holds.
@@ -30,8 +31,9 @@ def run_tuning(
         progress: whether to show the progress of the trials.
 
     Raises:
-        ConfigError: the config has no [search], or the folder holds another search.
+        ConfigError: there are no ranges, or the folder holds another search.
     """
+    config = replace(config, search=config.search or agent_class(config.agent).default_search())
     if not config.search:
         raise ConfigError(source, "search", None, 'a table [search], such as "train.learning_rate" = { low, high }')
     config = with_params_that_fit(config)

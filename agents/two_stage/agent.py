@@ -13,27 +13,37 @@ from typing import Annotated, Any
 import numpy as np
 from msgspec import Meta
 from stable_baselines3.common.logger import Logger
+from stable_baselines3.common.on_policy_algorithm import OnPolicyAlgorithm
 
 from allocenv.agents.acting import Agent
 from allocenv.agents.base import is_due
 from allocenv.agents.config import ConfigError, RunConfig
 from allocenv.agents.config.bounds import Coefficient, Size, UnitInterval
 from allocenv.agents.config.resolving import tree_config
+from allocenv.agents.config.search import SearchRange
 from allocenv.agents.nn.feature_inputs import FeatureInputs, attach_inputs, inputs_of
 from allocenv.agents.nn.initialisation import build_orthogonal
 from allocenv.agents.nn.optimizers import find_optimizer
+from allocenv.agents.sb3.algorithm_choice import choose_algorithm
 from allocenv.agents.sb3.on_policy import OnPolicyAgent
 from allocenv.agents.sb3.params import PPOParams, is_from_sb3
 from allocenv.agents.sb3.ppo import PPO
 from allocenv.agents.two_stage.base_network import Widths
 from allocenv.agents.two_stage.decoding import TwoStageActor, TwoStagePolicy
-from allocenv.agents.two_stage.episode_groups import GroupBuffer, GroupVecEnv, collect_groups
+from allocenv.agents.two_stage.episode_groups import (
+    ArrayGroupBuffer,
+    GraphGroupBuffer,
+    GraphGroupVecEnv,
+    GroupBuffer,
+    GroupVecEnv,
+    collect_groups,
+)
 from allocenv.agents.two_stage.graph.network import GraphNetwork
 from allocenv.agents.two_stage.graph.rollouts import GraphActorCritic, GraphBuffer, GraphVecEnv
 from allocenv.agents.two_stage.network import DEFAULT_N_QUERIES, TwoStageNetwork
 from allocenv.agents.two_stage.networks import TREE, Network, find_network, reads_graph
 from allocenv.agents.two_stage.policy import StepInputs, TwoStageActorCritic, TwoStageBuffer
-from allocenv.agents.two_stage.recipe import with_recipe
+from allocenv.agents.two_stage.recipe import SEARCH, with_recipe
 from allocenv.checker.definition import check_definition
 from allocenv.core import Problem
 from allocenv.core.graph.graph import Graph, GraphSchema
@@ -50,7 +60,7 @@ _METHODS = {
     TwoStageNetwork: ("encode", "slot_logits", "placement_logits", "value"),
     GraphNetwork: ("encode", "scores", "values"),
 }
-_SETTINGS_FOR_ARRAYS = ("group_size", "macro_credit", "sequence_length")
+_SETTINGS_FOR_ARRAYS = ("macro_credit", "sequence_length")
 
 #: Up to this many slots times placements, the derived graph is the default; see docs/how_to/fast_problems.md.
 MAX_DERIVED_PAIRS = 1_000
@@ -73,7 +83,7 @@ class TwoStageParams(PPOParams):
         output_gain: with `ortho_init`, the initial norm of the output layers. With Adam, a large one lets the logits
             move fast at a low learning rate, where a high rate would saturate the hidden units.
         group_size: how many of the `train.n_envs` environments play the same instance, as each other's baseline; see
-            `episode_groups.py`. With groups, a rollout ends early once all its episodes have ended.
+            `episode_groups.py`.
         critic: whether to learn a value function. Without one, `group_size` must be above 1 and `n_steps` should cover
             a whole episode. `gae_lambda` is then 1 and `vf_coef` is 0, whatever the config says.
         macro_credit: whether to share a reward among the moves that led to it; see `TwoStageBuffer`.
@@ -199,7 +209,13 @@ class TwoStageAgent(OnPolicyAgent):
 
         if "agent_params.network" not in given and config.agent_params.network == TREE:
             config = replace(config, agent_params=replace(config.agent_params, network=cls._default_network(config)))
-        return with_recipe(config, given)
+        algorithm = choose_algorithm(cls, config.agent_params)
+        may_use_groups = issubclass(algorithm, OnPolicyAlgorithm) and is_from_sb3(algorithm.collect_rollouts)
+        return with_recipe(config, given, may_use_groups)
+
+    @classmethod
+    def default_search(cls) -> dict[str, SearchRange]:
+        return SEARCH
 
     @staticmethod
     def _default_network(config: RunConfig) -> str:
@@ -255,11 +271,12 @@ class TwoStageAgent(OnPolicyAgent):
     def make_env(self) -> AllocVecEnv:
         train = self.config.train
         group_size = self.config.agent_params.group_size
+        if group_size > 1:
+            env_class = GraphGroupVecEnv if self.reads_graph else GroupVecEnv
+            return env_class(self.problem, train.n_envs, group_size, self.config.seed, train.env_threads)
         if self.reads_graph:
             return GraphVecEnv(self.problem, train.n_envs, self.config.seed, train.env_threads)
-        if group_size == 1:
-            return super().make_env()
-        return GroupVecEnv(self.problem, train.n_envs, group_size, self.config.seed, train.env_threads)
+        return super().make_env()
 
     def choose_policy(self) -> tuple[Any, dict[str, Any]]:
         params = self.config.agent_params
@@ -282,7 +299,7 @@ class TwoStageAgent(OnPolicyAgent):
             buffer_class = TwoStageBuffer
             buffer_kwargs |= {"macro_credit": params.macro_credit, "sequence_length": params.sequence_length}
         if isinstance(self.env, GroupVecEnv):
-            buffer_class = GroupBuffer
+            buffer_class = GraphGroupBuffer if self.reads_graph else ArrayGroupBuffer
             buffer_kwargs |= {"group_size": params.group_size, "critic": params.critic}
 
         buffer = {"rollout_buffer_class": buffer_class, "rollout_buffer_kwargs": buffer_kwargs}

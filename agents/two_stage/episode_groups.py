@@ -1,23 +1,27 @@
 """Training on groups of episodes that share an instance, and serve as each other's baseline.
 
 Where instances differ much more than policies do, a return says little about the actions. Comparing it with other
-returns on the same instance removes that noise, and makes a critic optional.
+returns on the same instance removes that noise, and makes a critic optional. It also allows a high lambda, which is
+needed where an observation suffices for a policy, but not for a critic to predict the cost.
 
 Shapes: B rows, T steps. Consecutive rows form a group.
 
 Sources: Kwon et al., "POMO", NeurIPS 2020, section 4.2; Kool et al., "Buy 4 REINFORCE samples, get a baseline for
-free!", ICLR workshop 2019.
+free!", ICLR workshop 2019; Mao et al., "Variance reduction for reinforcement learning in input-driven environments",
+ICLR 2019.
 """
 
 from typing import Any
 
 import numpy as np
 import torch
+from stable_baselines3.common.buffers import DictRolloutBuffer
 from stable_baselines3.common.callbacks import BaseCallback
 from stable_baselines3.common.on_policy_algorithm import OnPolicyAlgorithm
 from stable_baselines3.common.utils import obs_as_tensor
 from torch import Tensor
 
+from allocenv.agents.two_stage.graph.rollouts import GraphBuffer, GraphVecEnv
 from allocenv.agents.two_stage.policy import TwoStageBuffer
 from allocenv.core import Array, BoolArray, Outcome, Problem
 from allocenv.wrappers.conversion import ObsDict, as_pairs
@@ -78,12 +82,23 @@ class GroupVecEnv(AllocVecEnv):
         return self.batch.step_rows(pairs, np.flatnonzero(self.is_running))
 
 
-class GroupBuffer(TwoStageBuffer):
+class GraphGroupVecEnv(GraphVecEnv, GroupVecEnv):
+    """The groups of an agent that reads the graph."""
+
+    def _restart(self, rows: list[int]) -> None:
+        GroupVecEnv._restart(self, rows)
+
+
+class GroupBuffer(DictRolloutBuffer):
     """A rollout buffer that measures each advantage against those of the group's other episodes at the same step.
 
     It is filled by `collect_groups`. Without a critic, all values count as zero, so with a `gae_lambda` of 1 an
     episode's reward-to-go is compared with the others' mean reward-to-go.
+
+    It is the first base of a network's own buffer, which learns only from the entries that are `is_played`.
     """
+
+    is_played: BoolArray
 
     def __init__(self, *args: Any, group_size: int, critic: bool, **kwargs: Any) -> None:
         self.group_size = group_size
@@ -96,11 +111,19 @@ class GroupBuffer(TwoStageBuffer):
 
     def compute_returns_and_advantage(self, last_values: Tensor, dones: Array) -> None:
         # Each step after the end of an episode counts as an episode of its own, which is worth nothing.
-        self.episode_starts[:] = ~self.is_played
+        self.episode_starts[~self.is_played] = True
         self.values *= self.is_played & self.critic
         super().compute_returns_and_advantage(last_values * self.critic, dones)
 
         self.advantages -= mean_of_others(self.advantages, self.group_size)
+
+
+class ArrayGroupBuffer(GroupBuffer, TwoStageBuffer):
+    """The buffer of groups for a network that reads the arrays."""
+
+
+class GraphGroupBuffer(GroupBuffer, GraphBuffer):
+    """The buffer of groups for a network that reads the graph."""
 
 
 def mean_of_others(values: Array, group_size: int) -> Array:
@@ -111,9 +134,12 @@ def mean_of_others(values: Array, group_size: int) -> Array:
 
 
 def collect_groups(model: OnPolicyAlgorithm, env: GroupVecEnv, buffer: GroupBuffer, callback: BaseCallback) -> bool:
-    """Play until every episode has ended or the buffer is full. This takes the place of SB3's `collect_rollouts`.
+    """Play the groups until the buffer is full. This takes the place of SB3's `collect_rollouts`.
 
-    Groups that are cut off continue in the next rollout. Only the steps that were played count as training steps.
+    A group starts again as soon as all its episodes have ended, and one that is cut off continues in the next rollout.
+    But if the buffer holds any whole episode, or no critic could value the rest of one, the rollout ends once every
+    episode has. Only the steps that were played count as training steps.
+
     The callback sees SB3's local variables, and `is_played`, [B]: False for the rows that wait for their group.
 
     Returns:
@@ -125,7 +151,12 @@ def collect_groups(model: OnPolicyAlgorithm, env: GroupVecEnv, buffer: GroupBuff
     obs = env.restart_ended_groups()
     callback.on_rollout_start()
 
-    while env.is_running.any() and not buffer.full:
+    restarts_groups = buffer.critic and buffer.buffer_size < env.problem.max_steps
+    while (restarts_groups or env.is_running.any()) and not buffer.full:
+        was_running = env.is_running.copy()
+        if restarts_groups and not was_running.reshape(-1, env.group_size).any(axis=1).all():
+            obs = env.restart_ended_groups()
+
         is_played = env.is_running.copy()
         buffer.is_played[buffer.pos] = is_played
         model.num_timesteps += int(is_played.sum())
@@ -144,15 +175,15 @@ def collect_groups(model: OnPolicyAlgorithm, env: GroupVecEnv, buffer: GroupBuff
             return False
         model._update_info_buffer(infos, dones)
 
+        buffer.add(obs, actions, rewards, is_played & ~was_running, values, log_probs)
+        obs = new_obs
+
         # A truncated episode would have gone on. Its row still shows the last observation.
         is_truncated = np.array([info.get("TimeLimit.truncated", False) for info in infos])
         if buffer.critic and is_truncated.any():
             with torch.no_grad():
-                final_values = policy.predict_values(obs_as_tensor(new_obs, model.device))
-            rewards += model.gamma * is_truncated * final_values.cpu().numpy()
-
-        buffer.add(obs, actions, rewards, np.zeros_like(dones), values, log_probs)
-        obs = new_obs
+                final_values = policy.predict_values(obs_as_tensor(obs, model.device))
+            buffer.rewards[buffer.pos - 1] += model.gamma * is_truncated * final_values.cpu().numpy()
 
     with torch.no_grad():
         last_values = policy.predict_values(obs_as_tensor(obs, model.device))

@@ -1,7 +1,8 @@
 """The default settings of the two-stage agent on a user's problem. The built-in problems have their configs.
 
-They were chosen on the job shop and on admission with departures, with standardised features. Wider and shorter
-rollouts save a sixth of the time and do as well on the job shop, but worse on admission.
+Groups of episodes and a high lambda belong together. With a low lambda, a critic that cannot tell how late a job is
+spoils the tardiness. With a high one but no groups, the noise of the demand spoils the inventory. Judge any change on
+all the problems in `allocenv/examples`.
 """
 
 from collections.abc import Collection
@@ -9,12 +10,13 @@ from dataclasses import replace
 from typing import Any
 
 from allocenv.agents.config import RunConfig
+from allocenv.agents.config.search import SearchRange
 
 TRAIN = {"n_envs": 48, "learning_rate": 6e-3}
 AGENT_PARAMS = {
     "n_steps": 50,
     "batch_size": 240,
-    "gae_lambda": 0.85,
+    "gae_lambda": 0.95,
     "clip_range": 0.25,
     "target_kl": 1.0,
     "ent_coef": 0.015,
@@ -23,10 +25,20 @@ AGENT_PARAMS = {
     "ortho_init": False,
     "optimizer_kwargs": {"weight_decay": 0.2, "renew_every": 30},
 }
+GROUP_SIZE = 8
+LAMBDA_WITHOUT_GROUPS = 0.85
+
+#: The ranges of `allocenv tune`, for a config that has none.
+SEARCH = {
+    "train.learning_rate": SearchRange(1e-3, 2e-2, log=True),
+    "agent_params.gae_lambda": SearchRange(choices=(0.8, 0.9, 0.95, 0.98, 1.0)),
+    "agent_params.gamma": SearchRange(choices=(0.98, 0.995, 1.0)),
+    "agent_params.ent_coef": SearchRange(3e-3, 5e-2, log=True),
+}
 FOR_SOAP = ("train.learning_rate", "agent_params.optimizer_kwargs")  # another optimiser keeps its own defaults
 
 
-def with_recipe(config: RunConfig, given: Collection[str]) -> RunConfig:
+def with_recipe(config: RunConfig, given: Collection[str], may_use_groups: bool) -> RunConfig:
     """Return the config with the recipe's value for each dotted key that the user has not `given`."""
     kept = {*given, *(FOR_SOAP if config.agent_params.optimizer != "soap" else ())}
     if "agent_params.output_gain" in given:  # it would have no effect
@@ -36,5 +48,13 @@ def with_recipe(config: RunConfig, given: Collection[str]) -> RunConfig:
         return {name: value for name, value in values.items() if f"{table}.{name}" not in kept}
 
     train = replace(config.train, **changes("train", TRAIN))
-    agent_params = replace(config.agent_params, **changes("agent_params", AGENT_PARAMS))
+
+    group_size = config.agent_params.group_size
+    if "agent_params.group_size" not in given and may_use_groups:
+        group_size = max(size for size in range(1, GROUP_SIZE + 1) if train.n_envs % size == 0)
+
+    values = AGENT_PARAMS | {"group_size": group_size}
+    if group_size == 1:
+        values["gae_lambda"] = LAMBDA_WITHOUT_GROUPS
+    agent_params = replace(config.agent_params, **changes("agent_params", values))
     return replace(config, train=train, agent_params=agent_params)

@@ -20,6 +20,16 @@ class Example(NamedTuple):
     command: str  # tries the copy, whose name stands for {module}
 
 
+#: The class of each classical problem, by the name of its module in `allocenv.examples`.
+EXAMPLE_PROBLEMS = {
+    "tardiness": "Tardiness",
+    "job_shop": "JobShop",
+    "admission": "Admission",
+    "lot_sizing": "LotSizing",
+    "inventory": "Inventory",
+    "bin_packing": "BinPacking",
+}
+
 EXAMPLES = {
     "ppo": Example(
         "allocenv.examples", "single_file_ppo.py", "single_file_ppo.py", "allocenv benchmark {module}:train --quick"
@@ -36,10 +46,10 @@ EXAMPLES = {
         "my_graph_network.py",
         "allocenv train vm --set name={module} --set agent_params.network={module}:GraphNetwork",
     ),
-    "bin_packing": Example(
-        "allocenv.examples", "bin_packing.py", "bin_packing.py", "allocenv train {module}:BinPacking/cma_es"
-    ),
-    "job_shop": Example("allocenv.examples", "job_shop.py", "job_shop.py", "allocenv train {module}:JobShop"),
+    **{
+        name: Example("allocenv.examples", f"{name}.py", f"{name}.py", f"allocenv train {{module}}:{class_name}")
+        for name, class_name in EXAMPLE_PROBLEMS.items()
+    },
 }
 
 
@@ -90,14 +100,14 @@ def export_example(
         str,
         typer.Argument(
             help="ppo: PPO in a single file. network, graph_network: the tree or graph network. "
-            "job_shop, bin_packing: an offline or an online problem."
+            "tardiness, job_shop: an offline problem. admission, lot_sizing, inventory, bin_packing: an online one."
         ),
     ] = "ppo",
     out: Annotated[Path | None, typer.Option(help="The file to write.")] = None,
 ) -> None:
     """Write a file to edit, as a start for an algorithm, a network or a problem of your own."""
     if name not in EXAMPLES:
-        raise UserError(f"Expected the example {' or '.join(EXAMPLES)}, got {name!r}.")
+        raise UserError(f"Expected an example among {', '.join(EXAMPLES)}; got {name!r}.")
 
     example = EXAMPLES[name]
     out = out or Path(example.default_out)

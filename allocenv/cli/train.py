@@ -20,7 +20,8 @@ def train_command(
         str,
         typer.Argument(
             help="A problem such as vm, for its two-stage agent; a config such as vm/vmr2l; a problem with any "
-            "agent, such as vm/ppo or vm/stable_baselines3:DQN; or a TOML file."
+            "agent, such as vm/ppo or vm/stable_baselines3:DQN; several, such as vm/two_stage,maskable_ppo; "
+            "or a TOML file. Your own module:Class trains both two_stage and cma_es, and names the better."
         ),
     ],
     overrides: Overrides = None,
@@ -65,8 +66,10 @@ def train_command(
     # Deferred, so that `--help` stays fast.
     from allocenv.agents.config import RunConfig
     from allocenv.agents.config.commands import program_words
+    from allocenv.agents.config.several import configs_named
     from allocenv.agents.engines.options import EngineOptions
-    from allocenv.agents.engines.seeds import engine_for_seeds, train_side_by_side
+    from allocenv.agents.engines.side_by_side import engine_for_runs, train_side_by_side
+    from allocenv.agents.loading.training_data import listed_validation_instances
     from allocenv.evaluation.inputs.from_runs import has_seen_all_its_data
 
     if steps is not None:
@@ -74,11 +77,14 @@ def train_command(
 
     run_seeds: list[int] = []
     pool_engine = None
+    has_several_agents = False
     if seeds is not None:
-        first_config = RunConfig.load(config, overrides or [], seed)
+        first_name, *other_names = configs_named(config, overrides or [], init, needs_ppo=False)
+        has_several_agents = bool(other_names)
+        first_config = RunConfig.load(first_name, overrides or [], seed)
         run_seeds = list(range(first_config.seed, first_config.seed + seeds))
         if env_runners is None and learners is None:
-            pool_engine = engine_for_seeds(EngineOptions(engine, address, processes), first_config.train, seeds)
+            pool_engine = engine_for_runs(EngineOptions(engine, address, processes), seeds * [first_config.train])
 
     if pool_engine is None and seeds not in (None, 1) and processes not in (None, 1):
         raise ArgumentError("`processes`: `seeds` train side by side only on the CPU, and without RLlib.")
@@ -90,7 +96,8 @@ def train_command(
             train = partial(train, processes=processes, **cluster)
             runs = [train(seed=run_seed) for run_seed in run_seeds] if run_seeds else [train(seed=seed)]
         else:
-            runs = train_side_by_side(train, first_config, run_seeds, pool_engine, out)
+            train_fns = {f"seed {run_seed}": partial(train, seed=run_seed) for run_seed in run_seeds}
+            runs = train_side_by_side(train_fns, first_config, pool_engine, out)
     except KeyboardInterrupt as interrupt:
         if seeds or not progress:  # a single run's progress has said how to resume
             typer.echo(str(interrupt))
@@ -100,11 +107,17 @@ def train_command(
         typer.echo(f"Finished: {run}")
 
     agent_folder = run.parent if seeds else run  # evaluating the parent folder includes every seed
+    if has_several_agents:
+        agent_folder = agent_folder.parent
     command = command_line(*program_words(), "evaluate", agent_folder)
-    if has_seen_all_its_data(RunConfig.load(run / "config.toml")):
+    run_config = RunConfig.load(run / "config.toml")
+    if has_seen_all_its_data(run_config):
         command += f" --instances {OTHER_DATA}"
         typer.echo(
             f"The agent has seen all of its source. For {OTHER_DATA}, name another file or folder, or make one with "
             "`allocenv data generate` and another --seed."
         )
+    elif listed_validation_instances(run_config):
+        command += f" --instances {OTHER_DATA}"
+        typer.echo(f"Its `source` has chosen the checkpoint. For {OTHER_DATA}, name your test data.")
     typer.echo(f"Compare it with the baselines: {command}")

@@ -11,7 +11,10 @@ from allocenv.utils.imports import require
 
 
 def tune_command(
-    config: Annotated[Path, typer.Argument(help="Config with a [search] table, such as vm/two_stage.")],
+    config: Annotated[
+        Path,
+        typer.Argument(help="A config or a problem. Without a [search] table, default ranges are tried."),
+    ],
     trials: Annotated[int, typer.Option(min=1, help="Total number of configs to try, including earlier trials.")] = 20,
     overrides: Overrides = None,
     out: Annotated[Path, typer.Option(help="Parent folder of the run folders.")] = Path("runs"),

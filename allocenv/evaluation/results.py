@@ -47,8 +47,8 @@ class Results(ResultData):
           over the instances otherwise.
         - `difference` to the reference method, paired by instance, with `difference_low` and `difference_high`.
         - `verdict` against that method: `better`, `worse` or `undecided`.
-        - `gap`, the mean of each instance's gap to its best known objective, as a fraction of that. If one of those
-          is zero, all gaps are differences instead.
+        - `gap`, the mean of each instance's gap to its best known objective, as a fraction of that. Instances
+          whose best objective is zero are left out.
         - `excess`, only with a `lower_bound` of yours: the mean's distance to the mean bound, as a fraction of that.
         - `seconds`, the mean wall time per instance, and `out_of_time`, whether a time limit has cut the method off.
         - `valid`, which is false after an illegal action or leakage.

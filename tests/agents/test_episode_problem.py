@@ -5,11 +5,7 @@ import pytest
 
 import allocenv
 from allocenv.agents.config import RunConfig
-from allocenv.agents.training.baselines import Baselines
-from allocenv.agents.training.conclusion import conclude
-from allocenv.agents.training.validation import Validation
 from allocenv.agents.two_stage.beam import Beam
-from allocenv.heuristics import first_fit
 from tests.support.machines import MACHINES, Machines, nine_jobs
 from tests.support.training import assert_same_weights, untrained_agent
 
@@ -85,11 +81,3 @@ def test_the_beam_keeps_one_plan_for_each_state():
     beam.advance(100)
 
     assert beam.batch.n == 3 * 2 * 2  # two of the three jobs, on either machine each, in any order
-
-
-def test_training_does_not_praise_a_win_over_a_rule_that_is_worse_than_random():
-    costs = {"random": [0.0] * 20, "bad": [99.0] * 20}
-
-    conclusion = conclude(first_fit, Validation(Machines()), Baselines(naive="random", rule="bad"), costs)
-
-    assert "worse than random" in conclusion.text

@@ -84,7 +84,7 @@ def test_an_edit_refuses_a_resume_and_renews_the_baselines(succeeds, cli):
     assert status == 2
     assert "the code of knap:Knap has changed" in error
     assert "--no-resume" in error
-    assert "has been edited since its run began" in succeeds("evaluate", run, "--limit", 1, "--against", "first_fit")
+    assert "has changed since its run began" in succeeds("evaluate", run, "--limit", 1, "--against", "first_fit")
 
     succeeds(*TRAIN, "knap:Knap/two_stage", "--no-resume")
     succeeds(*TRAIN, "knap:Knap/two_stage", "--out", "fresh")

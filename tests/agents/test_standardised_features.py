@@ -137,7 +137,7 @@ def test_a_built_in_problem_is_left_alone():
 def test_the_recipe_yields_to_the_users_settings():
     config = RunConfig.load(MACHINES, {"train.n_envs": 8, "agent_params.optimizer": "adam"})
 
-    assert (config.train.n_envs, config.agent_params.gae_lambda) == (8, 0.85)
+    assert (config.train.n_envs, config.agent_params.gae_lambda) == (8, 0.95)
     assert (config.train.learning_rate, config.agent_params.optimizer_kwargs) == (0.001, {})
 
 

@@ -21,7 +21,7 @@ from torch import Tensor
 from allocenv.agents.sb3.ppo import ERROR_SCALES, ITEM_RETURNS
 from allocenv.agents.two_stage.graph.base_network import GraphPass
 from allocenv.agents.two_stage.policy import TwoStageActorCritic, choose, entropy_of, log_prob_of, split_actions
-from allocenv.core import Array, FloatArray, Outcome
+from allocenv.core import Array, BoolArray, FloatArray, Outcome
 from allocenv.core.graph.graph import GRAPH, Graph
 from allocenv.wrappers.conversion import ObsDict
 from allocenv.wrappers.info import Info
@@ -130,6 +130,9 @@ class GraphBuffer(DictRolloutBuffer):
 
     The advantages are those of the whole reward. The critic's targets look twice as far ahead: their lambda is halfway
     from `gae_lambda` to 1. A low one suits the policy, but would leave the critic slow to learn of distant rewards.
+
+    Attributes:
+        is_played: the entries that hold a step to learn from, [T, B]. Here all do, but see `GroupBuffer`.
     """
 
     def __init__(self, *args: Any, inputs: GraphVecEnv, **kwargs: Any) -> None:
@@ -138,6 +141,7 @@ class GraphBuffer(DictRolloutBuffer):
 
     def reset(self) -> None:
         super().reset()
+        self.is_played: BoolArray = np.ones((self.buffer_size, self.n_envs), np.bool_)
         self._graphs: list[Graph] = []
         self._item_values: list[FloatArray] = []
         self._item_rewards: list[FloatArray] = []
@@ -152,23 +156,28 @@ class GraphBuffer(DictRolloutBuffer):
         super().compute_returns_and_advantage(last_values, dones)
         self._graph = Graph.concatenate(self._graphs)
 
+        n_steps = self.pos  # a rollout of groups may end early
+        is_played = self.is_played[:n_steps]
+
         # Whatever SB3 or a callback has added to a reward belongs to no item.
-        rewards = np.dstack([self._item_rewards, self.rewards - np.sum(self._item_rewards, axis=2)])
+        rewards = np.dstack([self._item_rewards, self.rewards[:n_steps] - np.sum(self._item_rewards, axis=2)])
         values = np.array([*self._item_values, self.env.predicted])
-        discounts = self.gamma * (1 - np.vstack([self.episode_starts[1:], dones]))[..., None]
+        discounts = self.gamma * (1 - np.vstack([self.episode_starts[1:n_steps], dones]))[..., None]
 
         errors = rewards + discounts * values[1:] - values[:-1]  # [T, B, P]
         for step in reversed(range(len(errors) - 1)):
             errors[step] += (1 + self.gae_lambda) / 2 * discounts[step] * errors[step + 1]
 
         self._item_returns = values[:-1] + errors
-        self.returns = self._item_returns.sum(axis=2)
+        self.returns[:n_steps] = self._item_returns.sum(axis=2) * is_played
 
-        mean_squares = [np.square(errors).sum(axis=2).mean(), np.square(errors.sum(axis=2)).mean()]
+        errors = errors[is_played]
+        mean_squares = [np.square(errors).sum(axis=1).mean(), np.square(errors.sum(axis=1)).mean()]
         self._error_scales = np.full((*self.returns.shape, 2), np.maximum(mean_squares, MIN_ERROR_SCALE), np.float32)
 
     def get(self, batch_size: int | None = None) -> Generator[DictRolloutBufferSamples, None, None]:  # type: ignore[override]
-        order = torch.randperm(self.buffer_size * self.n_envs).numpy()
+        played = np.flatnonzero(self.is_played)
+        order = played[torch.randperm(len(played)).numpy()]
         n_minibatches = math.ceil(len(order) / batch_size) if batch_size else 1
 
         for samples in np.array_split(order, n_minibatches):

@@ -128,7 +128,10 @@ class InstanceFunction(Generic[T]):
                 return instance
 
             if not self._has_warned:
-                _log.warning("Note: instances of %s that are larger than its first %d are left out.", name, N_PROBES)
+                remedy = "To keep them, let it give the largest size more often, or pass a list of instances"
+                _log.warning(
+                    "Note: instances of %s that are larger than its first %d are left out. %s.", name, N_PROBES, remedy
+                )
                 self._has_warned = True
         raise UserError(f"source: {name} keeps giving larger instances than at first. Let it depend only on `rng`.")
 

@@ -200,7 +200,7 @@ def gaps(results: ResultData, method: str) -> Array:
     """Return how far a method's objectives lie above the best known ones, [instances, seeds].
 
     Each gap is a fraction of its own instance's best known objective, or else a difference; see `gap_unit`. They are
-    NaN for an invalid method.
+    NaN for an invalid method, and where there is no fraction since the best objective is zero.
     """
     if not is_valid(results, method):
         return np.full((len(results.labels), len(results.seeds)), np.nan)
@@ -208,7 +208,7 @@ def gaps(results: ResultData, method: str) -> Array:
 
 
 def row_gaps(results: ResultData, rows: Sequence[Row]) -> Array:
-    """Return the gap of each of these rows of the results; NaN for an illegal plan."""
+    """Return the gap of each of these rows of the results; NaN for an illegal plan, and as in `gaps`."""
     best = dict(zip(results.labels, best_known(results), strict=True))
     costs = np.array([row.objective if row.legal else np.nan for row in rows])
     return _gaps_to(np.array([best[row.instance] for row in rows]), costs, gap_unit(results))
@@ -216,13 +216,29 @@ def row_gaps(results: ResultData, rows: Sequence[Row]) -> Array:
 
 def _gaps_to(best: Array, costs: Array, unit: GapUnit) -> Array:
     differences: Array = costs - best
-    return differences / np.abs(best) if unit == PERCENT else differences
+    if unit == ABSOLUTE:
+        return differences
+    return differences / np.where(np.abs(best) > GAP_TOLERANCE, np.abs(best), np.nan)
+
+
+def mean_gap(values: Array) -> float:
+    """Return the mean of those gaps that exist; NaN if none does."""
+    existing = values[~np.isnan(values)]
+    return float(existing.mean()) if len(existing) else math.nan
+
+
+def count_zero_best(results: ResultData) -> int:
+    """Return the number of instances whose best known objective is zero."""
+    return int(np.sum(np.abs(best_known(results)) <= GAP_TOLERANCE))
 
 
 def gap_unit(results: ResultData) -> GapUnit:
-    """Return the unit of the gaps: percent, unless a best known objective is too near zero to divide by."""
+    """Return the unit of the gaps: percent, unless the best known objectives are too near zero to divide by.
+
+    With given best values, it is percent as long as one is not zero, since that is what papers report.
+    """
     sizes = np.abs(best_known(results))
-    if not np.isfinite(sizes).any() or np.nanmin(sizes) <= GAP_TOLERANCE:
+    if not np.isfinite(sizes).any() or (np.nanmax if results.best_known else np.nanmin)(sizes) <= GAP_TOLERANCE:
         return ABSOLUTE
 
     initial_objective = abs(float(np.mean([row.start for row in results.rows])))
@@ -240,6 +256,8 @@ def _summarize_method(results: ResultData, method: str, reference: str, scale: S
     kind = results.kinds.get(method, kinds.RULE)
     valid = is_valid(results, method)
     method_gaps = gaps(results, method)
+    existing_gaps = method_gaps[~np.isnan(method_gaps)]
+    is_best = values_by_instance(results, method) <= best_known(results)[:, None] + GAP_TOLERANCE
 
     objective = mean_interval(_independent_values(results, values_by_instance(results, method)))
     if results.n_runs(method) > 1:
@@ -263,9 +281,9 @@ def _summarize_method(results: ResultData, method: str, reference: str, scale: S
         difference=difference,
         verdict=verdict(difference) if has_verdict else None,
         win_rate=win_rate(_paired_differences(results, method, reference)),
-        gap=float(method_gaps.mean()),
-        gap_iqm=float(interquartile_mean(method_gaps.reshape(-1), axis=0)),
-        best_fraction=float(np.mean(method_gaps <= GAP_TOLERANCE)),
+        gap=mean_gap(method_gaps),
+        gap_iqm=float(interquartile_mean(existing_gaps, axis=0)) if len(existing_gaps) else math.nan,
+        best_fraction=float(np.mean(valid & (is_best | (method_gaps <= GAP_TOLERANCE)))),
         n_proven=sum(row.proven for row in rows),
         n_out_of_time=sum(_needed_more_time(row, kind) for row in rows),
         n_plans=len(rows),

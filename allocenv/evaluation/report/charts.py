@@ -20,7 +20,7 @@ import numpy as np
 from allocenv.core import Array
 from allocenv.core.reporting.score import LOWEST_DRAWN_SCORE, ObjectiveLabel, Scale
 from allocenv.core.reporting.statistics import Interval, margin_of_error, performance_profile
-from allocenv.evaluation.analysis.summary import PERCENT, MethodSummary, gap_unit, gaps, row_gaps
+from allocenv.evaluation.analysis.summary import PERCENT, MethodSummary, gap_unit, gaps, mean_gap, row_gaps
 from allocenv.evaluation.results import Results
 from allocenv.utils.escaping import chart_text
 
@@ -260,9 +260,9 @@ def _cost_limits(group: CurveGroup) -> tuple[float, float]:
 
 
 def _instance_gaps(results: Results, method: str) -> Array:
-    """Return a method's gap on each instance at its longest time limit, in axis units, [instances]."""
+    """Return a method's gap on each instance at its longest time limit, in axis units, where it has one."""
     instance_gaps: Array = gap_unit(results).factor * gaps(results.final(), method).mean(axis=1)
-    return instance_gaps
+    return instance_gaps[~np.isnan(instance_gaps)]
 
 
 def _time_and_gap_by_limit(results: Results, method: str) -> tuple[list[float], list[float]]:
@@ -275,7 +275,7 @@ def _time_and_gap_by_limit(results: Results, method: str) -> tuple[list[float], 
     for limit in sorted({row.limit for row in method_rows}):
         rows = [row for row in method_rows if row.limit == limit]
         seconds.append(float(np.mean([row.wall for row in rows])))
-        mean_gaps.append(factor * float(row_gaps(results, rows).mean()))
+        mean_gaps.append(factor * mean_gap(row_gaps(results, rows)))
     return seconds, mean_gaps
 
 

@@ -377,11 +377,19 @@ def _time_notes(job: EvaluationJob, rows: Sequence[Row]) -> list[str]:
 
 
 def _agent_notes(job: EvaluationJob, methods: Mapping[str, Method]) -> list[str]:
-    """Return the notes that explain the agents' searches, and the times of agents that play in batches."""
+    """Return the notes that explain the agents' searches, their validation data, and their times in batches."""
     notes = [f"{search_row('NAME', search)} {AGENT_SEARCHES[search]}." for search in job.searches]
     for search, size in job.searches.items():
         if size is not None:
             notes.append(f"The {search} search has {size} plans, and no time limit.")
+
+    instances = [instance for _, instance in job.setting.instances]
+    for name, runs in job.agents.items():
+        if n_shared := runs[0].count_validated_on(job.setting.problem, instances):
+            found = (
+                f"{n_shared} of these instances overlap with the validation data of {name}, which chose its checkpoint"
+            )
+            notes.append(f"{CAUTION} {found}. Name your test data with --instances.")
 
     batched_names = [name for name, method in methods.items() if method.batch_solvers]
     if batched_names and len(job.setting.instances) > 1:

@@ -11,7 +11,7 @@ import numpy as np
 
 from allocenv.core.reporting.statistics import Interval
 from allocenv.evaluation.analysis.result_data import ResultData
-from allocenv.evaluation.analysis.summary import MethodSummary, gap_unit, row_gaps
+from allocenv.evaluation.analysis.summary import MethodSummary, gap_unit, mean_gap, row_gaps
 
 NO_VALUE = "–"
 SIGNIFICANT_DIGITS = 4  # of a typical objective
@@ -43,7 +43,7 @@ def name_cell(summary: MethodSummary, results: ResultData, warning: str | None, 
     if n_untrained := sum(checkpoint.step == 0 for checkpoint in checkpoints):
         remarks.append("UNTRAINED" if n_untrained == len(checkpoints) else f"{n_untrained} UNTRAINED")
     if any(checkpoint.edited_code for checkpoint in checkpoints):
-        remarks.append("code edited")
+        remarks.append("file changed")
     if any(checkpoint.last_step < checkpoint.total_steps for checkpoint in checkpoints):
         remarks.append("unfinished")
     if summary.n_out_of_time:
@@ -83,7 +83,7 @@ def gap_cell(summary: MethodSummary, results: ResultData) -> Cell:
         return Cell("gap to best", unit.text(summary.gap) if summary.valid else NO_VALUE, summary.gap)
 
     legal_rows = [row for row in results.final().rows if row.method == summary.method and row.legal]
-    text = unit.text(row_gaps(results, legal_rows).mean()) if legal_rows else NO_VALUE
+    text = unit.text(mean_gap(row_gaps(results, legal_rows))) if legal_rows else NO_VALUE
     return Cell("gap to best", text, math.nan, interval=f"({len(legal_rows)}/{summary.n_plans})")
 
 

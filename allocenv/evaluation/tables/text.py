@@ -22,6 +22,7 @@ from allocenv.evaluation.analysis.summary import (
     MethodSummary,
     best_rule,
     choose_reference,
+    count_zero_best,
     gap_unit,
     has_scale_methods,
     is_valid,
@@ -237,7 +238,10 @@ def _gap_notes(results: ResultData) -> list[str]:
             break
 
     if gap_unit(results) == ABSOLUTE:
-        sentences.append(f"{CAUTION} a best known value is zero, so all gaps are differences, and not percentages.")
+        sentences.append(f"{CAUTION} all best known values are zero, so the gaps are differences, and not percentages.")
+    elif n_zero := count_zero_best(results):
+        subject = f"{n_zero} of the {len(results.labels)} instances"
+        sentences.append(f"{CAUTION} the gaps leave out {subject}, whose best known value is zero.")
     if unknown := [label for label in results.labels if label not in results.best_known]:
         subject = f"{len(unknown)} of the instances, such as {unknown[0]}"
         sentences.append(f"{CAUTION} no best value is given for {subject}. The best of this table stands in.")
@@ -278,8 +282,8 @@ def _checkpoint_warnings(results: ResultData) -> list[str]:
         edited_parts = sorted({part for checkpoint in checkpoints for part in checkpoint.edited_code})
         if edited_parts:
             sentences.append(
-                f"{method}: the code of {', '.join(edited_parts)} has been edited since {run} began. "
-                "These are the old weights in the new code."
+                f"{method}: a file behind {', '.join(edited_parts)} has changed since {run} began. "
+                "That matters only if the change concerns the problem or the agent."
             )
 
         earliest = min(checkpoints, key=lambda checkpoint: checkpoint.step)

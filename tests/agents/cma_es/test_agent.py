@@ -48,7 +48,8 @@ def score_by_the_formula(policy, view, item, place):
 
     factors = [1, *map(value, policy.terms.factors)]
     features = [*map(value, policy.terms.features)]
-    return sum(weight * factors[row] * features[column] for (row, column), weight in np.ndenumerate(policy.weights))
+    terms = [[factor * feature for feature in features] for factor in factors] + [[feature**2 for feature in features]]
+    return np.sum(policy.weights * terms)
 
 
 @pytest.mark.parametrize("problem", [BinPacking(n_items=40), JobShop(4, 3), Machines(deadline=0.9)], ids=str)
@@ -75,7 +76,7 @@ def test_a_single_items_features_are_factors_and_those_of_several_are_features()
     packing, shop = (Terms.of(problem, has_products=True) for problem in (BinPacking(), JobShop()))
 
     assert [term.name for term in packing.factors] == ["share waiting", "room for the rest", "size"]
-    assert (packing.shape, shop.shape) == ((4, 8), (4, 11))
+    assert (packing.shape, shop.shape) == ((5, 8), (5, 11))
 
 
 def test_standardised_weights_choose_as_the_policy_in_own_units():
@@ -93,6 +94,33 @@ def test_standardised_weights_choose_as_the_policy_in_own_units():
 
     assert len(own_scores) > 1
     assert own_scores - own_scores[0] == pytest.approx(standardised_scores - standardised_scores[0], abs=1e-4)
+
+
+def test_the_formula_names_every_weight_and_chooses_as_the_policy():
+    agent = untrained_agent(RunConfig.load(f"{PACKING}/cma_es", {"n_items": 40}))
+    agent.standardise_features()
+    agent.strategy.average = 1000 * np.random.default_rng(0).normal(size=agent.strategy.average.shape)
+    formula = agent.formula()
+    shelf = agent.problem.start(agent.problem.sample_instance(np.random.default_rng(0)))
+
+    while (view := agent.problem.view(shelf)).legal.any():
+        scores = sum(weight * eval(term, dict(vars(view))) for term, weight in formula.items())
+        assert agent.policy().choose(view) == (0, scores.argmax())
+        agent.problem.decide(shelf, 0, scores.argmax())
+
+    printed_weights = [float(line.split()[0]) for line in agent.summary().splitlines() if " * " in line]
+    assert len(formula) == agent.strategy.average.size
+    assert max(map(abs, formula.values())) == max(map(abs, printed_weights)) == 1
+
+
+@pytest.mark.long
+def test_it_chooses_an_amount_between_the_extremes():
+    problem = "allocenv.examples.inventory:Inventory"
+    run = allocenv.train(f"{problem}/cma_es", overrides={"train.total_steps": 120_000}, progress=False)
+
+    table = allocenv.evaluate(problem, {"agent": run}, against="base_stock", limit=100).to_pandas()
+
+    assert table.verdict["agent"] == "better"
 
 
 def test_reordered_features_give_the_same_formula():
@@ -176,7 +204,7 @@ def test_train_ends_with_the_formula_and_two_stage_without_a_lead_suggests_it(cl
     assert "* pairs['time']" in err
     assert "/cma_es\n" not in err
 
-    _, _, err = cli("train", MACHINES, "--steps", 1, "--set", "unit=2.0")
+    _, _, err = cli("train", f"{MACHINES}/two_stage", "--steps", 1, "--set", "unit=2.0")
     assert f"allocenv train {MACHINES}/cma_es --set params.unit=2.0 --set train.total_steps=1\n" in err
 
 

@@ -59,7 +59,7 @@ def name(request):
 @pytest.fixture
 def train(name, tiny, tmp_path, monkeypatch):
     """A function that trains one of the agents with a callback."""
-    monkeypatch.setattr("allocenv.agents.training.baselines.start_baselines", lambda *args: iter([]))
+    monkeypatch.setattr("allocenv.agents.engines.trainings.start_baselines", lambda *args: iter([]))
     agent, overrides = AGENTS[name]
     config = RunConfig.load(tiny(agent, total_steps=32, n_eval_episodes=1).to_dict(), overrides).to_dict()
     return lambda callback, out="runs", **options: allocenv.train(
@@ -127,7 +127,7 @@ class Tracker(KVWriter):
 @pytest.mark.parametrize("sets_logger", [False, True])
 def test_an_output_that_a_callback_adds_gets_the_curves_of_tensorboard(sets_logger, tmp_path, monkeypatch):
     late_baselines = iter([Baselines(), Baselines({"greedy": {"objective": -100.0}}, scale=Scale(100.0, -100.0))])
-    monkeypatch.setattr("allocenv.agents.training.baselines.start_baselines", lambda *args: late_baselines)
+    monkeypatch.setattr("allocenv.agents.engines.trainings.start_baselines", lambda *args: late_baselines)
     tracker = Tracker()
     table = CSVOutputFormat(str(tmp_path / "progress.csv"))  # it refuses pictures
 

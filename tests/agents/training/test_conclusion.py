@@ -6,56 +6,80 @@ import numpy as np
 import pytest
 
 import allocenv
-from allocenv.agents.training.baselines import Baselines, scale_costs
-from allocenv.agents.training.conclusion import conclude
+from allocenv.agents.training.baselines import Baselines
+from allocenv.agents.training.conclusion import has_clear_lead, play_fresh, verdict_sentence
 from allocenv.agents.training.validation import Validation
+from allocenv.core.reporting.score import ObjectiveLabel
 from allocenv.core.solving.rollout import rollout
 from allocenv.heuristics import first_fit
+from tests.support.machines import Machines
 from tests.support.training import SMALL_PARAMS
 
 N_INSTANCES = 6
 NOISE = np.array([0.01, -0.01] * 3)
 
 
-@pytest.fixture(scope="module")
-def validation():
-    return Validation(allocenv.make_problem("budget", **SMALL_PARAMS["budget"]), N_INSTANCES)
+COSTS = np.full(N_INSTANCES, 10.0)
 
 
-def conclusion_for(validation, naive_excess, rule_excess):
-    """Return the conclusion about a policy, given how much more the naive method and the rule cost than it does."""
-    episodes = rollout(validation.fresh.problem, validation.fresh.instances, first_fit)
-    costs = np.array([episode.cost for episode in episodes])
-
-    fresh_costs = {"naive": costs + naive_excess, "rule": costs + rule_excess + NOISE}
-    return conclude(first_fit, validation, Baselines(naive="naive", rule="rule"), fresh_costs)
+def conclusion_for(naive_excess, rule_excess, label=ObjectiveLabel("delay")):  # noqa: B008 (a tuple)
+    """Return an agent's sentence and whether it leads, given how much more the naive method and the rule cost."""
+    baseline_costs = {"naive": COSTS + naive_excess, "rule": COSTS + rule_excess + NOISE}
+    sentence = verdict_sentence(COSTS, Baselines(naive="naive", rule="rule"), baseline_costs, label)
+    return sentence, has_clear_lead(COSTS, baseline_costs)
 
 
 @pytest.mark.parametrize(
     ("rule_excess", "ending"),
     [
-        (0.5, "score 2.000 [1.970, 2.030], better than rule."),
-        (0.005, "score 1.005 [0.990, 1.020], undecided against rule."),
-        (-1.0, "score 0.500 [0.493, 0.507], worse than rule."),
+        (0.5, "score 2.000 [1.970, 2.030], better than rule (-4.76 % ± 0.14)."),
+        (0.005, "score 1.005 [0.990, 1.020], undecided against rule (-0.05 % ± 0.15)."),
+        (-1.0, "score 0.500 [0.493, 0.507], worse than rule (+11.11 % ± 0.16)."),
     ],
 )
-def test_the_verdict_follows_the_interval(validation, rule_excess, ending):
-    text, lacks_lead = conclusion_for(validation, naive_excess=1.0, rule_excess=rule_excess)
+def test_the_verdict_follows_the_interval_and_gives_the_difference_in_per_cent(rule_excess, ending):
+    sentence, has_lead = conclusion_for(naive_excess=1.0, rule_excess=rule_excess)
 
-    assert re.match(r"On 6 fresh instances: value per 100 rollouts \d", text)
-    assert text.endswith(ending)
-    assert lacks_lead == ("better" not in ending)
+    assert sentence == f"On 6 fresh instances: delay 10, {ending}"
+    assert has_lead == ("better" in ending)
 
 
-def test_there_is_no_score_if_the_rule_is_no_better_than_the_naive_method(validation):
-    assert "better than rule; no score" in conclusion_for(validation, naive_excess=1.0, rule_excess=1.0).text
+def test_the_difference_has_the_sign_of_the_objective():
+    sentence, _ = conclusion_for(naive_excess=1.0, rule_excess=0.5, label=ObjectiveLabel("gain", higher_is_better=True))
+
+    assert sentence.endswith("better than rule (+4.76 % ± 0.14).")
+
+
+def test_there_is_no_score_if_the_rule_is_no_better_than_the_naive_method():
+    assert re.search(r"better than rule \(.*\); no score", conclusion_for(naive_excess=1.0, rule_excess=1.0)[0])
+
+
+def test_a_win_over_a_rule_that_is_worse_than_the_naive_method_is_not_praised():
+    sentence, has_lead = conclusion_for(naive_excess=-1.0, rule_excess=9.0)
+
+    assert "worse than naive" in sentence
+    assert not has_lead
+
+
+@pytest.mark.parametrize(("n_instances", "seconds", "n_fresh"), [(None, 0.0, 20), (None, 1e9, 50), (7, 1e9, 7)])
+def test_a_longer_training_gets_more_fresh_instances_unless_their_number_is_set(
+    n_instances, seconds, n_fresh, monkeypatch
+):
+    monkeypatch.setattr("allocenv.agents.training.conclusion.MAX_FRESH_INSTANCES", 30)
+    validation = Validation(Machines(), n_instances)
+
+    fresh = play_fresh({"agent": first_fit}, validation, Baselines(naive="random", rule="first_fit"), seconds)
+
+    later_instances = Machines().validation_instances(len(validation.instances) + n_fresh)[-n_fresh:]
+    expected = [episode.cost for episode in rollout(Machines(), later_instances, first_fit)]
+    assert fresh.agents["agent"].tolist() == fresh.baselines["first_fit"].tolist() == expected
 
 
 def test_there_is_no_verdict_on_the_instances_that_chose_the_checkpoint():
     cluster = allocenv.make_problem("vm", n_pms=3).sample_instance(np.random.default_rng(0))
     validation = Validation(allocenv.PROBLEMS["vm"].on(cluster))
 
-    assert conclude(first_fit, validation, Baselines(), scale_costs(validation.fresh)).text.startswith("No verdict")
+    assert play_fresh({"agent": first_fit}, validation, Baselines(), training_seconds=1.0) is None
 
 
 @pytest.mark.slow

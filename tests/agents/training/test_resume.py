@@ -90,7 +90,7 @@ def test_a_run_resumes_exactly_after_sigkill(tiny_file, tmp_path, agent, moment,
     ["two_stage", "graph", "stable_baselines3:A2C", "maskable_ppo", "stable_baselines3:DQN", "sb3_contrib:QRDQN"],
 )
 def test_a_run_resumes_exactly_after_an_error_in_a_rollout(tiny, tmp_path, monkeypatch, agent):
-    monkeypatch.setattr("allocenv.agents.training.baselines.start_baselines", lambda *args: iter([]))
+    monkeypatch.setattr("allocenv.agents.engines.trainings.start_baselines", lambda *args: iter([]))
     config = tiny(agent)
     train(config, tmp_path / "uninterrupted", progress=False)
 

@@ -15,7 +15,7 @@ from allocenv.agents.engines.builders import ray_builder
 from allocenv.agents.loading.trained import TrainedAgent
 from allocenv.agents.training.loop import train
 from allocenv.agents.training.validation import Validation
-from allocenv.agents.two_stage.episode_groups import GroupVecEnv
+from allocenv.agents.two_stage.episode_groups import GroupVecEnv, mean_of_others
 from allocenv.core.arrays import named_arrays
 from allocenv.problems.registry import REGISTRY
 
@@ -250,3 +250,64 @@ def test_a_run_with_groups_trains_on_a_cluster(tmp_path):
     last = TrainedAgent.from_run(run.folder, "last").weights
     assert not first["slot_out.weight"].equal(last["slot_out.weight"])
     assert first["value_out.2.bias"].equal(last["value_out.2.bias"])
+
+
+# A user's problem, whose episodes are not bounded by the length of a rollout
+
+
+def lot_sizing_agent(network):
+    """Return an agent after one rollout. The episodes of a group differ in length, and are shorter than the rollout."""
+    agent_params = {"network": network, "group_size": GROUP_SIZE, "n_steps": 30, "batch_size": 60, "gamma": GAMMA}
+    overrides = {"n_periods": 3, "train.n_envs": N_ENVS, "agent_params": agent_params | {"gae_lambda": GAE_LAMBDA}}
+    return agent_after_a_rollout(RunConfig.load("allocenv.examples.lot_sizing:LotSizing", overrides))
+
+
+@pytest.mark.parametrize("network", ["graph", "tree"])
+def test_groups_start_again_within_a_rollout_and_each_episode_has_its_own_advantages(network):
+    agent = lot_sizing_agent(network)
+    buffer = agent.model.rollout_buffer
+    final_values = current_values(agent) * agent.env.is_running
+    starts = buffer.episode_starts.astype(bool) & buffer.is_played
+
+    own_advantages = np.zeros(starts.shape)
+    for row in range(N_ENVS):
+        played_steps = np.flatnonzero(buffer.is_played[:, row])
+        episodes = np.split(played_steps, np.flatnonzero(starts[played_steps, row]))
+        for steps in episodes:
+            final_value = final_values[row] * (steps is episodes[-1])
+            rewards, values = buffer.rewards[steps, row], buffer.values[steps, row]
+            own_advantages[steps, row] = advantages_of_one_episode(rewards, values, final_value, GAE_LAMBDA)
+
+    assert buffer.full
+    assert starts.sum(axis=0).min() >= 2
+    assert not buffer.is_played.all()
+    assert (starts[:, :GROUP_SIZE] == starts[:, :1]).all()
+    assert len(agent.recent_episodes) == starts.sum() + np.sum(~agent.env.is_running)
+    np.testing.assert_allclose(
+        buffer.advantages, own_advantages - mean_of_others(own_advantages, GROUP_SIZE), atol=1e-3
+    )
+
+
+def test_the_graph_network_learns_only_from_the_steps_that_were_played():
+    agent = lot_sizing_agent("graph")
+
+    samples = next(agent.model.rollout_buffer.get())
+    _, log_prob, _ = agent.model.policy.evaluate_actions(samples.observations, samples.actions)
+
+    assert len(log_prob) == agent.model.num_timesteps < 30 * N_ENVS
+    torch.testing.assert_close(log_prob, samples.old_log_prob, rtol=1e-4, atol=1e-4)
+
+
+@pytest.mark.parametrize(
+    ("overrides", "group_size", "gae_lambda"),
+    [
+        ({}, 8, 0.95),
+        ({"train.n_envs": 12}, 6, 0.95),
+        ({"train.n_envs": 11}, 1, 0.85),
+        ({"agent_params.group_size": 1}, 1, 0.85),
+    ],
+)
+def test_groups_and_a_high_lambda_are_the_default_together(overrides, group_size, gae_lambda):
+    params = RunConfig.load("allocenv.examples.lot_sizing:LotSizing", overrides).agent_params
+
+    assert (params.network, params.group_size, params.gae_lambda) == ("graph", group_size, gae_lambda)

@@ -88,7 +88,7 @@ def test_a_subclass_or_a_spec_of_the_users_is_evaluated_again(monkeypatch):
 def test_a_training_is_judged_against_todays_baselines():
     def random_costs(price):
         Path("price.txt").write_text(price)
-        return scale_costs(Validation(Priced(), 2), Path("baselines"))["random"]
+        return scale_costs(Validation(Priced(), 2), Path("baselines"), ["random"])["random"].tolist()
 
     assert random_costs("2") == [2 * cost for cost in random_costs("1")]
 
@@ -97,7 +97,7 @@ def test_a_training_is_judged_against_todays_baselines():
 def test_the_same_switch_turns_off_the_cache_of_a_training(megabytes, is_stored, monkeypatch):
     monkeypatch.setenv(SIZE_VARIABLE, megabytes)
 
-    scale_costs(Validation(Voting(), 2), Path("baselines"))
+    scale_costs(Validation(Voting(), 2), Path("baselines"), ["index"])
 
     assert Path("baselines").exists() == is_stored
 

@@ -251,7 +251,7 @@ def test_equal_methods_rarely_get_a_verdict(n_instances, n_seeds, n_runs):
             ["unfinished, at step 2,000 of 4,000"],
         ),
         (CheckpointInfo(True, 0, 4000, 4000), "mine (UNTRAINED)", "best at step 0", ["the weights of step 0"]),
-        (CheckpointInfo(True, 9, 9, 9, edited_code=("my:Net",)), "mine (code edited)", "best at step 9", ["my:Net"]),
+        (CheckpointInfo(True, 9, 9, 9, edited_code=("my:Net",)), "mine (file changed)", "best at step 9", ["my:Net"]),
     ],
 )
 def test_a_note_names_an_agents_checkpoint(checkpoint, name, note, warnings):

@@ -4,13 +4,14 @@ import os
 import signal
 import subprocess
 import sys
+from functools import partial
 from pathlib import Path
 
 import pytest
 import torch
 
 from allocenv.agents.config import TrainConfig
-from allocenv.agents.engines import seeds
+from allocenv.agents.engines import side_by_side
 from allocenv.agents.engines.options import EngineOptions
 from allocenv.agents.files.checkpoint import Checkpoints, read_header
 from allocenv.agents.loading.trained import TrainedAgent
@@ -34,10 +35,10 @@ def assert_same_weights(out, other_out, n_runs):
     [({}, 9, 4), ({}, 3, 3), ({}, 1, None), ({"num_threads": 2}, 9, 2), ({"device": "cuda"}, 9, None)],
 )
 def test_seeds_share_the_cores_but_not_a_gpu(monkeypatch, settings, n_seeds, processes):
-    monkeypatch.setattr(seeds, "usable_cores", lambda: 4)
-    monkeypatch.setattr(seeds, "default_processes", lambda n_tasks: 4)
+    monkeypatch.setattr(side_by_side, "usable_cores", lambda: 4)
+    monkeypatch.setattr(side_by_side, "default_processes", lambda n_tasks: 4)
 
-    engine = seeds.engine_for_seeds(EngineOptions(), TrainConfig(**settings), n_seeds)
+    engine = side_by_side.engine_for_runs(EngineOptions(), n_seeds * [TrainConfig(**settings)])
 
     assert (engine and engine.processes) == processes
 
@@ -50,7 +51,7 @@ def test_processes_that_would_have_no_work_are_refused(tiny_file, fails):
 
 def test_a_node_without_the_output_folder_is_refused(tmp_path):
     with pytest.raises(UserError, match=r"does not share .*elsewhere"):
-        seeds.SeedsJob(print, tmp_path / "elsewhere/messages", code_check=None).prepare()
+        side_by_side.RunsJob({}, tmp_path / "elsewhere/messages", code_check=None).prepare()
 
 
 @pytest.mark.slow
@@ -66,8 +67,9 @@ def test_an_error_of_one_seed_lets_the_others_save(tiny, tmp_path):
         (tmp_path / "saved").touch()
         raise KeyboardInterrupt
 
+    train_fns = {f"seed {seed}": partial(train, seed) for seed in (0, 1)}
     with pytest.raises(UserError, match="bad seed"):
-        seeds.train_side_by_side(train, tiny(), [0, 1], EngineOptions(processes=2), tmp_path)
+        side_by_side.train_side_by_side(train_fns, tiny(), EngineOptions(processes=2), tmp_path)
 
     assert sorted(path.name for path in tmp_path.iterdir()) == ["saved", "started"]
 
