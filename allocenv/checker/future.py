@@ -46,10 +46,10 @@ def follows_states(problem: Problem) -> bool:
 
 def other_future(problem: Problem, instance: Instance, rng: np.random.Generator) -> Instance | None:
     """Return a variant of the instance that starts the same; None if the problem declares no future."""
-    if not follows_states(problem):
+    _, _, *state_parameters = inspect.signature(problem.resample_future).parameters.values()
+    if all(parameter.default is not parameter.empty for parameter in state_parameters):
         return problem.resample_future(instance, rng)
 
-    # Time may pass before the first decision, as before storage's first migration.
     first_state = next(_states_at(problem, instance, np.zeros((0, 2), np.int32), [0]))
     return problem.resample_future(instance, rng, first_state)  # type: ignore[call-arg]
 

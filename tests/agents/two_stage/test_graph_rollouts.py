@@ -37,7 +37,8 @@ class GraphToy(Toy):
             out.finish_row(row)
 
 
-def toy_agent(steps=ITEMS, **agent_params):
+def toy_agent(steps=ITEMS, group_size=1, **agent_params):
+    agent_params["group_size"] = group_size
     tables = {
         "problem": f"{__name__}:GraphToy",
         "agent": "two_stage",
@@ -69,15 +70,23 @@ def test_each_sample_has_its_own_graph_and_the_return_of_each_item():
     torch.testing.assert_close(batch.log_prob, batch.old_log_prob)
 
 
-def test_a_truncated_episode_is_credited_with_the_value_of_its_last_graph():
-    agent = toy_agent(steps=1)
+def test_groups_leave_the_return_of_each_item_as_it_is():
+    batch = collect(toy_agent(group_size=4))
+
+    torch.testing.assert_close(batch.observations[ITEM_RETURNS], true_returns(batch.observations[GRAPH]))
+
+
+@pytest.mark.parametrize(("group_size", "n_samples"), [(1, 48), (4, 8)])  # groups play one whole episode each
+def test_a_truncated_episode_is_credited_with_the_value_of_its_last_graph(group_size, n_samples):
+    agent = toy_agent(steps=1, group_size=group_size)
     agent.network.values = lambda graph, encoding, n_items: true_returns(graph)
 
-    assert collect(agent).returns.tolist() == [1 + 2 + 3] * 48
+    assert collect(agent).returns.tolist() == [1 + 2 + 3] * n_samples
 
 
-def test_a_rollout_that_ends_within_an_episode_is_completed_item_by_item():
-    agent = toy_agent(n_steps=2, gae_lambda=0.5)
+@pytest.mark.parametrize("group_size", [1, 4])
+def test_a_rollout_that_ends_within_an_episode_is_completed_item_by_item(group_size):
+    agent = toy_agent(n_steps=2, gae_lambda=0.5, group_size=group_size)
     agent.network.values = lambda graph, encoding, n_items: true_returns(graph)
 
     batch = collect(agent)
@@ -97,9 +106,7 @@ def test_the_critic_learns_the_parts_and_the_entropy_bonus_fades():
     assert agent.model.ent_coef == pytest.approx(0.2 * 48 / 960)
 
 
-@pytest.mark.parametrize(
-    "setting", [{"group_size": 2}, {"macro_credit": True}, {"n_queries": 2}, {"optimizer_kwargs": {"momentum": 1}}]
-)
+@pytest.mark.parametrize("setting", [{"macro_credit": True}, {"n_queries": 2}, {"optimizer_kwargs": {"momentum": 1}}])
 def test_a_setting_without_effect_is_refused(setting):
     with pytest.raises(ConfigError, match=next(iter(setting))):
         toy_agent(**setting).validate_settings()
