@@ -29,8 +29,8 @@ def test_the_graph_is_the_default_unless_it_is_large_or_a_setting_needs_the_tree
     def network(*overrides):
         return RunConfig.load(MACHINES, overrides).agent_params.network
 
-    assert network() == "graph"
-    assert network("agent_params.network=tree") == network("agent_params.group_size=2") == "tree"
+    assert network() == network("agent_params.group_size=2") == "graph"
+    assert network("agent_params.network=tree") == network("agent_params.n_queries=3") == "tree"
 
     monkeypatch.setattr("allocenv.agents.two_stage.agent.MAX_DERIVED_PAIRS", 14)
     assert network() == "tree"

@@ -97,8 +97,9 @@ def test_the_command_for_the_other_learner_keeps_the_data_the_seed_and_the_folde
     config = RunConfig.load(MACHINES, settings | {"name": "mine", "train.n_envs": 8, "agent_params.gamma": 0.9}, seed=5)
 
     _, _, *arguments = shlex.split(train_command(config, config.folder("my runs"), agent="cma_es"))
-    _, run = hint_for(*arguments)
+    _, run, *options = hint_for(*arguments)
 
+    assert options == ["--instances", "OTHER_DATA"]  # the listed instances have chosen the checkpoint
     assert run == "my runs/tests.support.machines.Machines/cma_es/mine-seed5"
     expected = RunConfig.load(f"{MACHINES}/cma_es", settings | {"name": "mine"}, seed=5)
     assert RunConfig.load(Path(run, "config.toml")) == expected
