@@ -11,7 +11,6 @@ import json
 import re
 import subprocess
 import sys
-import time
 from pathlib import Path
 from typing import Any
 
@@ -45,9 +44,7 @@ def train_and_test(name: str, seed: int, folder: Path) -> dict[str, Any]:
     problem = f"allocenv.examples.{name}:{EXAMPLE_PROBLEMS[name]}"
     command = [sys.executable, "-m", "allocenv", "train", problem, "--seed", str(seed), "--out", str(folder)]
 
-    start_time = time.perf_counter()
     output = subprocess.run(command, check=True, stdout=subprocess.PIPE, text=True).stdout
-    seconds = time.perf_counter() - start_time
     (named_run,) = map(Path, re.findall(r"Finished: (.*)", output))
 
     rule, n_instances = TESTS[name]
@@ -59,7 +56,7 @@ def train_and_test(name: str, seed: int, folder: Path) -> dict[str, Any]:
     to_percent = 100 / results.objective_label.natural(abs(table.objective[rule]))  # so that negative is better
     margins = (table.difference_high - table.difference_low) / 2 * abs(to_percent)
     differences = {method: [table.difference[method] * to_percent, margins[method]] for method in table.index}
-    return {"named": named_run.parent.name, "seconds": round(seconds), "differences": differences}
+    return {"named": named_run.parent.name, "differences": differences}
 
 
 def table() -> str:
@@ -68,13 +65,12 @@ def table() -> str:
     stored = read_json_object(RESULTS_FILE)
     for name, (rule, _) in TESTS.items():
         for seed, result in stored.get(name, {}).items():
-            cells = {method: "{:+.1f} ± {:.1f}".format(*pair) for method, pair in result["differences"].items()}
-            cells[result["named"]] = f"**{cells[result['named']]}**"
+            cells = {method: "{:+.2f} ± {:.2f}".format(*pair) for method, pair in result["differences"].items()}
             figures = [cells.get(method, "–") for method in (*LEARNERS, OPTIMUM)]
-            rows.append([name, rule, seed, *figures, str(result["seconds"])])
+            rows.append([name, rule, seed, *figures, result["named"]])
 
     machines = sorted({result["machine"] for results in stored.values() for result in results.values()})
-    headers = ["problem", "best rule", "seed", *LEARNERS, OPTIMUM, "seconds"]
+    headers = ["problem", "best rule", "seed", *LEARNERS, OPTIMUM, "named run"]
     return f"{markdown_grid(headers, rows)}\n\nWritten by `python -m benchmarks.classical`; {' and '.join(machines)}.\n"
 
 
@@ -91,7 +87,7 @@ def main() -> None:
             result = train_and_test(name, seed, arguments.folder) | {"commit": commit, "machine": machine()}
 
             stored = read_json_object(RESULTS_FILE) if RESULTS_FILE.exists() else {}
-            stored.setdefault(name, {}).setdefault(str(seed), result)  # a resumed command has no time of its own
+            stored.setdefault(name, {})[str(seed)] = result
             write_atomically(RESULTS_FILE, json.dumps(stored, indent=1) + "\n")
 
     replace_table(PAGE, "classical", table())
