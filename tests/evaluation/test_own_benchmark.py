@@ -61,7 +61,11 @@ def test_best_known_gains_keep_their_sign_in_files(files, tmp_path):
 
 @pytest.mark.parametrize(
     ("best_known", "gap", "note"),
-    [({"small": 0, "tall": 890}, 6, "is zero"), ({"small": 1}, 0.5, "such as tall"), ({"Small": 1}, 0, "No gaps")],
+    [
+        ({"small": 0, "tall": 890}, 10 / 890, "is zero"),
+        ({"small": 1}, 0.5, "such as tall"),
+        ({"Small": 1}, 0, "No gaps"),
+    ],
 )
 def test_a_best_value_that_is_zero_or_missing_is_noted(files, best_known, gap, note):
     results = allocenv.evaluate(registered(best_known), instances=files, against="rule")
