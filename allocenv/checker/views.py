@@ -78,13 +78,12 @@ def _declares_future(problem: Problem, instance: Instance, rng: np.random.Genera
 
 def _cuts(problem: Problem, instance: Instance, plan: IntArray, rng: np.random.Generator) -> Iterator[Cut]:
     """Yield the cuts up to which all observations are compared."""
+    variant = other_future(problem, instance, rng)
+    if variant is not None:
+        yield Cut(0, variant)
     if not follows_states(problem):
-        variant = other_future(problem, instance, rng)
-        yield from [] if variant is None else [Cut(0, variant)]
         return
 
-    # Even the first cut needs the state, since time may pass before the first decision, as in storage's migration.
-    yield from cuts_at(problem, instance, plan, [0], rng)
     if isinstance(problem, EpisodeProblem):
         middle_cuts = cuts_at(problem, instance, plan, [len(plan) // 2], rng)
         yield from chain(middle_cuts, islice(_suspect_cuts(problem, instance, plan, rng), MIN_CUTS))

@@ -313,9 +313,16 @@ class Storage(Problem[Episode, Window]):
         return map(self._labelled, self._replays_of(name))
 
     def resample_future(self, instance: Window, rng: np.random.Generator, state: EpisodeState | None = None) -> Window:
-        if state is None:
+        if state is not None:
+            return with_other_future(instance, rng, int(state["next_request"]) + 1)  # the next request has arrived
+        if self.mode == "placement":
             return with_other_future(instance, rng)
-        return with_other_future(instance, rng, int(state["next_request"]) + 1)  # the next request has arrived
+
+        # In a short window, the first migration comes after `future_from`, and the variant must still start the same.
+        problem = self.for_instances([instance])
+        start = problem.allocate_state(1)
+        problem.reset_row(start, 0, instance)
+        return with_other_future(instance, rng, max(instance.future_from, start.model.next_request.item() + 1))
 
     def resample_held_out(self, instance: Window, rng: np.random.Generator) -> Window | None:
         return with_other_held_out(instance, rng)
