@@ -35,7 +35,7 @@ class Trainable(ABC):
     unused_settings: ClassVar[tuple[str, ...]] = ()
     #: Whether the agent computes its own rewards and features. It then refuses a variant that changes either.
     bypasses_environment: ClassVar[bool] = False
-    #: Whether the agent shares out its own work through `open_pool`. It then needs no RLlib to train on Ray.
+    #: Whether the agent shares out its own work through `open_pool`.
     uses_pool: ClassVar[bool] = False
     #: Opens a pool for a job and its number of tasks. With None, the agent works in this process.
     open_pool: Callable[[Job, int], AbstractContextManager[Pool]] | None = None

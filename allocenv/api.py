@@ -52,6 +52,7 @@ def train(
     seed: int | None = None,
     init: PathLike | None = None,
     overrides: Mapping[str, Any] | Sequence[str] | None = None,
+    widen: int = 1,
     out: PathLike = "runs",
     resume: bool = True,
     progress: bool = True,
@@ -59,8 +60,6 @@ def train(
     processes: int | None = None,
     engine: str = "local",
     address: str | None = None,
-    env_runners: int | None = None,
-    learners: int | None = None,
 ) -> Path:
     """Train an agent, or resume its training exactly where it stopped.
 
@@ -74,17 +73,19 @@ def train(
         seed: a random seed that overrides the config's (default: 0).
         init: weights to fine-tune: a pretrained name, a run, a checkpoint, a .safetensors or an SB3 .zip file.
         overrides: changes to the config, such as `{"train.total_steps": 10_000, "agent_params.algorithm": MyPPO}`.
+        widen: lets PPO learn from this many times the data, in about the same time if it has as many `processes`. It
+            multiplies the shards, the environments, the minibatch and the steps, and raises the learning rate. That
+            includes the values in `overrides`.
         out: the parent folder for runs. View their curves with `tensorboard --logdir OUT`.
         resume: whether to continue an existing run with the same name. If False, that run is deleted.
         progress: whether to show a progress bar, the validation results and the verdict against the best rule.
         callback: a Stable-Baselines3 callback or a list of them, as for `learn`. If one returns False, the run is saved
-            and returned unfinished. Only `two_stage` and SB3's algorithms take callbacks, and not on Ray.
+            and returned unfinished. Only `two_stage` and SB3's algorithms take callbacks, and not with shards.
         processes: the most processes to use on this machine (default: 1). With more, the baselines and slow
-            validations run beside the training, and `cma_es` shares out each generation. The weights are the same.
-        engine: `"local"`, or `"ray"` to run PPO or `cma_es` on a Ray cluster.
+            validations run beside the training, and so do the shards of PPO and the candidates of `cma_es`. The weights
+            are the same.
+        engine: `"local"`, or `"ray"` to run those shards or candidates on a Ray cluster.
         address: the Ray cluster's address; by default one is started on this machine.
-        env_runners: the number of processes that step the environments (Ray only; default: 1).
-        learners: the number of processes that compute updates (Ray only; default: 0, meaning this process).
 
     Returns:
         The run folder, `OUT/PROBLEM/AGENT/NAME`, which can be passed to `load` and `evaluate`. Of several runs, it
@@ -97,13 +98,12 @@ def train(
     from allocenv.agents.config.several import configs_named
     from allocenv.agents.engines.trainings import Training, train_several
 
-    _validate_counts(processes=processes)
+    _validate_counts(processes=processes, widen=widen)
     options = {"out": Path(out), "resume": resume, "progress": progress, "callback": callback, "processes": processes}
-    cluster = {"engine": engine, "address": address, "env_runners": env_runners, "learners": learners}
+    cluster = {"engine": engine, "address": address}
 
-    needs_ppo = any(option is not None for option in (callback, env_runners, learners))
-    configs = configs_named(config, overrides or (), init, needs_ppo)
-    trainings = [Training.of(each, overrides or (), seed, init, **options, **cluster) for each in configs]
+    configs = configs_named(config, overrides or (), init, needs_ppo=callback is not None or widen > 1)
+    trainings = [Training.of(each, overrides or (), seed, init, widen, **options, **cluster) for each in configs]
 
     if len(trainings) > 1:
         if len(set(configs)) < len(configs):

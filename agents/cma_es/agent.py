@@ -81,7 +81,7 @@ class CmaEsAgent(Trainable):
     Params = CmaEsParams
     unused_settings = (
         *("n_envs", "learning_rate", "learning_rate_decay", "reward_scale"),
-        *("device", "num_threads", "env_threads"),
+        *("shards", "shard_timeout", "device", "num_threads", "env_threads"),
     )
     uses_pool = True
 

@@ -28,6 +28,9 @@ class TrainConfig:
     Args:
         total_steps: environment steps to train for.
         n_envs: the number of parallel environments.
+        shards: the parts into which PPO divides the environments and each minibatch. Each can have a process of its
+            own, and the weights do not depend on whether it does.
+        shard_timeout: the seconds after which a shard's process is taken to hang, if it has not finished its iteration.
         learning_rate: the optimiser's learning rate.
         learning_rate_decay: whether the rate decreases linearly, to zero at `total_steps`.
         reward_scale: the number by which `two_stage` and SB3's algorithms divide the rewards. None means 1 for a
@@ -48,6 +51,8 @@ class TrainConfig:
 
     total_steps: Count = 1_000_000
     n_envs: _EnvCount = 16
+    shards: Annotated[int, Meta(ge=1, le=2**10)] = 1
+    shard_timeout: Annotated[float, Meta(gt=0, le=1e6)] = 600.0
     learning_rate: LearningRate = 3e-4
     learning_rate_decay: bool = False
     reward_scale: Annotated[float, Meta(gt=0, le=1e30)] | None = None
@@ -66,9 +71,9 @@ class TrainConfig:
             raise FieldError("device", "a device such as cpu, cuda, cuda:0 or auto")
 
     @property
-    def uses_cuda(self) -> bool:
-        """Whether `device` asks for an NVIDIA GPU."""
-        return self.device.startswith("cuda")
+    def cores_per_process(self) -> int:
+        """The number of cores that the threads of one training process can keep busy."""
+        return max(self.num_threads, self.env_threads)
 
     def eval_interval(self, total_steps: int, n_evaluations: int = N_EVALUATIONS) -> int:
         """Return the steps between two evaluations in a training of this length. The first one is at step 0."""

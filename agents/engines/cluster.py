@@ -15,7 +15,7 @@ from hashlib import blake2b
 from types import ModuleType
 from typing import TYPE_CHECKING, NamedTuple
 
-from allocenv.agents.engines.nodes import CodeCheck, wait_for_resources
+from allocenv.agents.engines.nodes import CodeCheck, reserve_cpus
 from allocenv.utils.cores import usable_cores
 from allocenv.utils.errors import ArgumentError, one_line
 from allocenv.utils.pickling import Parcel, sendable_errors
@@ -42,15 +42,28 @@ def ray_connection(address: str | None = None, cpus: int | None = None) -> Itera
         cpus: the number of CPUs, if a local cluster is started.
 
     Raises:
-        UserError: no cluster answers at the address.
+        UserError: no cluster answers at the address, or Ray fails. A worker's error is raised as itself.
     """
     os.environ.setdefault("RAY_ACCEL_ENV_VAR_OVERRIDE_ON_ZERO", "0")  # so that Ray leaves CUDA_VISIBLE_DEVICES alone
     import ray
 
-    if ray.is_initialized():
-        yield ray
-        return
+    was_connected = ray.is_initialized()
+    if not was_connected:
+        _connect(ray, address, cpus)
 
+    try:
+        yield ray
+    except ray.exceptions.RayTaskError as error:
+        raise error.cause from RemoteTracebackError(str(error))
+    except ray.exceptions.RayError as error:
+        first_line = str(error).strip().splitlines()[0]
+        raise ArgumentError(f"`engine='ray'`: {one_line(first_line)}") from None
+    finally:
+        if not was_connected:
+            ray.shutdown()
+
+
+def _connect(ray: ModuleType, address: str | None, cpus: int | None) -> None:
     if address:
         _validate_reachable(address)
         local_options = {}
@@ -67,11 +80,6 @@ def ray_connection(address: str | None = None, cpus: int | None = None) -> Itera
         hint = "one that asks for a token needs RAY_AUTH_MODE=token"
         raise ArgumentError(f"`address`: no Ray cluster answers at {address} ({hint}): {error}") from None
 
-    try:
-        yield ray
-    finally:
-        ray.shutdown()
-
 
 @contextmanager
 def ray_pool(job: Job, address: str | None = None, cpus: int | None = None) -> Iterator[Pool]:
@@ -82,14 +90,8 @@ def ray_pool(job: Job, address: str | None = None, cpus: int | None = None) -> I
             Exceptions raised by the tasks are propagated.
     """
     with ray_connection(address, cpus) as ray:
-        try:
-            wait_for_resources([{"CPU": 1}], "a worker")
-            yield _RayPool(ray, job)
-        except ray.exceptions.RayTaskError as error:
-            raise error.cause from RemoteTracebackError(str(error))
-        except ray.exceptions.RayError as error:
-            first_line = str(error).strip().splitlines()[0]
-            raise ArgumentError(f"`engine='ray'`: {one_line(first_line)}") from None
+        ray.util.remove_placement_group(reserve_cpus(1, "a worker"))  # this only waits for one
+        yield _RayPool(ray, job)
 
 
 def _validate_reachable(address: str) -> None:

@@ -1,23 +1,21 @@
 """Checks of a Ray cluster's nodes: they must have the driver's code, and enough free resources."""
 
-import logging
 import socket
 import sys
-from collections import Counter
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
+from typing import Any
 
 from allocenv.agents.config import RunConfig
 from allocenv.agents.config.code import changed_parts, code_of
 from allocenv.core import Problem
 from allocenv.utils.errors import ArgumentError
 from allocenv.utils.imported_sources import edited_modules
+from allocenv.utils.log import warn_once
 from allocenv.utils.pickling import refuse_edited
 from allocenv.utils.provenance import code_fingerprint
 from allocenv.utils.source_files import LIBRARY, imported_files, top_level
 
 QUIET_SECONDS = 3.0  # a shorter wait for resources is not announced
-
-_log = logging.getLogger(__name__)
 
 
 class CodeCheck:
@@ -37,7 +35,6 @@ class CodeCheck:
         self.checksums = self._read_checksums(sys.modules.keys() - {"__main__", "__mp_main__"})
         self.required_modules = named_modules & self.checksums.keys()
         self.library = code_fingerprint()
-        self._valid_nodes: set[str] = set()
 
     def validate_this_node(self) -> None:
         """In a worker, raise UserError if its code is not that of the driver."""
@@ -55,45 +52,48 @@ class CodeCheck:
             return
         raise ArgumentError(f"`engine='ray'`: expected the same code on all nodes; {socket.gethostname()} has {fault}.")
 
-    def validate_new_nodes(self) -> None:
-        """In the driver, run `validate_this_node` on each node that can take work and has not passed it yet."""
+    def validate_all_nodes(self) -> None:
+        """In the driver, run `validate_this_node` on each node that can take work."""
         import ray  # which is optional
         from ray.util.scheduling_strategies import NodeAffinitySchedulingStrategy
 
-        nodes = {node["NodeID"] for node in ray.nodes() if node["Alive"] and node["Resources"].keys() & {"CPU", "GPU"}}
+        nodes = {node["NodeID"] for node in ray.nodes() if node["Alive"] and "CPU" in node["Resources"]}
         replies = []
-        for node in nodes - self._valid_nodes:
+        for node in nodes:
             on_node = ray.remote(num_cpus=0, scheduling_strategy=NodeAffinitySchedulingStrategy(node, soft=True))
             replies.append(on_node(lambda: self.validate_this_node()).remote())
 
-        try:
-            ray.get(replies)
-        except ray.exceptions.RayTaskError as error:
-            if isinstance(error.cause, ArgumentError):
-                raise error.cause from None
-            raise
-        self._valid_nodes |= nodes
+        ray.get(replies)
 
     def _read_checksums(self, modules: Iterable[str]) -> dict[str, str]:
         return {name: file.checksum for name, file in imported_files(modules, self.packages).items()}
 
 
-def wait_for_resources(bundles: list[dict[str, float]], purpose: str) -> None:
-    """Return once the cluster has room for processes that each need a bundle, such as `{"CPU": 1}`. Announce a wait."""
+def reserve_cpus(n_cpus: int, purpose: str, count_fn: Callable[[int], int] = lambda room: 1) -> Any:
+    """Wait until the cluster has room for a process, and return a placement group of Ray. Announce a long wait.
+
+    Args:
+        n_cpus: what each process needs.
+        purpose: what a process is for, such as "a trial".
+        count_fn: the number of processes to reserve, given the number for which there is room.
+    """
     import ray
 
-    group = ray.util.placement_group(bundles)  # unlike polling, this makes an autoscaler add nodes
-    try:
-        if not group.wait(QUIET_SECONDS):
-            needed = sum(map(Counter, bundles), Counter[str]())
-            free = ray.available_resources()
-            amounts = [f"{amount:g} {name} ({free.get(name, 0):g} free)" for name, amount in needed.items()]
-            _log.warning("Waiting for %s for %s. Add a node, or stop with Ctrl-C.", " and ".join(amounts), purpose)
+    room = int(ray.cluster_resources().get("CPU", 0)) // n_cpus
+    while True:
+        group = ray.util.placement_group(count_fn(room) * [{"CPU": n_cpus}])  # this makes an autoscaler add nodes
+        try:
+            while not (is_ready := group.wait(QUIET_SECONDS)) and group.bundle_count == 1:
+                warn_once(f"Waiting for {n_cpus} free CPU for {purpose}. Add a node, or stop with Ctrl-C.")
+        except KeyboardInterrupt:
+            ray.util.remove_placement_group(group)
+            raise
+        if is_ready:
+            return group
 
-        while not group.wait(timeout_seconds=1):  # signals are handled between these calls
-            pass
-    finally:
+        # Other jobs hold some of the CPUs, or a node has just died.
         ray.util.remove_placement_group(group)
+        room = min(int(ray.available_resources().get("CPU", 0)) // n_cpus, group.bundle_count - 1)
 
 
 def _modules_of_subclasses(base: type[object]) -> Iterator[str]:

@@ -33,13 +33,14 @@ SHARED_REMARKS = ("Note: ", "Curves: ", "Validation: ", "For comparison")  # all
 
 def engine_for_runs(engine: EngineOptions, all_settings: Sequence[TrainConfig]) -> EngineOptions | None:
     """Return the engine on which runs with these settings train side by side, or None if they must take turns."""
-    if any(get_device(settings.device).type != "cpu" or settings.uses_cuda for settings in all_settings):
+    if any(get_device(settings.device).type != "cpu" or "cuda" in settings.device for settings in all_settings):
         return None
-    if engine.engine == "ray":
-        return engine
 
     n_runs = len(all_settings)
-    n_threads = max(max(settings.num_threads, settings.env_threads) for settings in all_settings)
+    if engine.engine == "ray":  # a run in a worker has one CPU, so the shards of one run may use more than all the runs
+        return engine if all(settings.shards <= n_runs for settings in all_settings) else None
+
+    n_threads = max(settings.cores_per_process for settings in all_settings)
     processes = min(engine.processes or min(default_processes(n_runs), usable_cores() // n_threads), n_runs)
     return EngineOptions(processes=processes) if processes > 1 else None
 

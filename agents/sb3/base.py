@@ -98,7 +98,7 @@ class SB3Agent(Trainable, Generic[AlgorithmT]):
         self._callback.on_training_end()
 
     @contextmanager
-    def _updating(self) -> Iterator[None]:
+    def updating(self) -> Iterator[None]:
         """Surround an update. The first of a session names the weights that get no gradient."""
         inputs = self.feature_inputs
         with (

@@ -60,7 +60,7 @@ class OffPolicyAgent(SB3Agent[OffPolicyAlgorithm]):
 
             n_updates = model.gradient_steps if model.gradient_steps >= 0 else rollout.episode_timesteps
             if model.num_timesteps > model.learning_starts and n_updates > 0:
-                with self._updating():
+                with self.updating():
                     model.train(batch_size=model.batch_size, gradient_steps=n_updates)
 
         self.log_episodes()

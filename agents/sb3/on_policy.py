@@ -1,5 +1,8 @@
 """The agent for on-policy algorithms, such as PPO."""
 
+from collections.abc import Iterator
+from contextlib import contextmanager
+
 from stable_baselines3.common.on_policy_algorithm import OnPolicyAlgorithm
 
 from allocenv.agents.sb3.base import SB3Agent
@@ -17,12 +20,17 @@ class OnPolicyAgent(SB3Agent[OnPolicyAlgorithm]):
         if self.is_stopped:
             return
 
-        if not self._has_updated:
-            compare_acting_and_learning(self.model)
-        with self._updating():
+        with self.updating():
             self.model.train()
 
         self.log_episodes()
+
+    @contextmanager
+    def updating(self) -> Iterator[None]:
+        if not self._has_updated:
+            compare_acting_and_learning(self.model)
+        with super().updating():
+            yield
 
     def set_progress(self, n_steps: int, total_steps: int) -> None:
         """Set everything that decays over the training, such as the learning rate, for the next update."""

@@ -7,7 +7,8 @@ Source: Schulman et al., "Proximal Policy Optimization Algorithms", 2017, sectio
 """
 
 from collections import defaultdict
-from typing import Any, NamedTuple
+from collections.abc import Callable
+from typing import Any, NamedTuple, TypeAlias
 
 import numpy as np
 import sb3_contrib
@@ -27,6 +28,9 @@ ITEM_RETURNS = "item_returns"  # [B, P]
 ERROR_SCALES = "error_scales"  # [B, 2]  the rollout's mean squared errors: summed over the parts, and of the whole
 
 WHOLE_RETURN_SHARE = 0.15  # of the critic's loss. The parts say more, but their errors must not all point one way.
+
+#: The metrics of each minibatch of an update, under SB3's names.
+History: TypeAlias = dict[str, list[float]]
 
 
 class Minibatch(NamedTuple):
@@ -135,12 +139,16 @@ class PPOUpdate(OnPolicyAlgorithm):
 
     def train(self) -> None:
         """Update the policy on the rollout in the buffer."""
+        self.train_epochs(self._train_epoch)
+
+    def train_epochs(self, train_epoch: Callable[[History], bool]) -> None:
+        """Call a function such as `_train_epoch` for each epoch, and log the metrics. Shards pass their own."""
         self.policy.set_training_mode(True)
         self._update_learning_rate(self.policy.optimizer)
 
-        history: dict[str, list[float]] = defaultdict(list)
+        history: History = defaultdict(list)
         for _ in range(self.n_epochs):
-            is_complete = self._train_epoch(history)
+            is_complete = train_epoch(history)
             self._n_updates += 1
             if not is_complete:
                 break
@@ -155,8 +163,8 @@ class PPOUpdate(OnPolicyAlgorithm):
         self.logger.record("train/n_updates", self._n_updates, exclude="tensorboard")
         self.logger.record("train/clip_range", self.clip_range(self._current_progress_remaining))
 
-    def loss_and_metrics(self, batch: Minibatch) -> tuple[Tensor, dict[str, Tensor]]:
-        """Normalise the advantages, and return the loss with the scalars to log, under SB3's names."""
+    def recorded_loss(self, batch: Minibatch, history: History) -> tuple[Tensor, float]:
+        """Normalise the advantages, append the metrics to `history`, and return the loss and the KL divergence."""
         advantages = batch.advantages
         if self.normalize_advantage and len(advantages) > 1:
             batch = batch._replace(advantages=(advantages - advantages.mean()) / (advantages.std() + 1e-8))
@@ -168,26 +176,31 @@ class PPOUpdate(OnPolicyAlgorithm):
             change = batch.ratio - 1
             approx_kl = (change - (batch.log_prob - batch.old_log_prob)).mean()
             is_clipped = change.abs() > self.clip_range(self._current_progress_remaining)
-        return loss, {**terms, "loss": loss, "approx_kl": approx_kl, "clip_fraction": is_clipped.float().mean()}
 
-    def has_moved_too_far(self, approx_kl: Tensor) -> bool:
+        metrics = {**terms, "loss": loss, "approx_kl": approx_kl, "clip_fraction": is_clipped.float().mean()}
+        for name, value in metrics.items():
+            history[name].append(value.item())
+        return loss, approx_kl.item()
+
+    def has_moved_too_far(self, approx_kl: float) -> bool:
         """Return whether an update must stop at this KL divergence from the policy of the rollout."""
-        return self.target_kl is not None and bool(approx_kl > KL_MARGIN * self.target_kl)
+        return self.target_kl is not None and approx_kl > KL_MARGIN * self.target_kl
 
-    def _train_epoch(self, history: dict[str, list[float]]) -> bool:
+    def step_optimizer(self) -> None:
+        """Clip the gradient, and change the weights by it."""
+        torch.nn.utils.clip_grad_norm_(self.policy.parameters(), self.max_grad_norm)
+        self.policy.optimizer.step()
+
+    def _train_epoch(self, history: History) -> bool:
         """Take a gradient step on each minibatch, and append its metrics. Return False after an early stop."""
         for samples in self.rollout_buffer.get(self.batch_size):
-            loss, metrics = self.loss_and_metrics(evaluate_samples(self, samples))
-            for name, value in metrics.items():
-                history[name].append(value.item())
-
-            if self.has_moved_too_far(metrics["approx_kl"]):
+            loss, approx_kl = self.recorded_loss(evaluate_samples(self, samples), history)
+            if self.has_moved_too_far(approx_kl):
                 return False
 
             self.policy.optimizer.zero_grad()
             loss.backward()  # type: ignore[no-untyped-call]
-            torch.nn.utils.clip_grad_norm_(self.policy.parameters(), self.max_grad_norm)
-            self.policy.optimizer.step()
+            self.step_optimizer()
         return True
 
 

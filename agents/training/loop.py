@@ -1,7 +1,6 @@
 """The training loop: from a config to a trained agent in a run folder. It can be killed and resumed at any point.
 
-After a resume, the weights are bit-identical to those of an uninterrupted run on the same machine and versions. On a
-cluster, a resumed run keeps its weights, optimiser state and step counts, but starts new episodes.
+After a resume, the weights are bit-identical to those of an uninterrupted run on the same machine and versions.
 """
 
 import threading
@@ -15,10 +14,11 @@ from typing import TypeAlias
 import torch
 from stable_baselines3.common.type_aliases import MaybeCallback
 
-from allocenv.agents.base import AgentBuilder, Trainable, build_agent
+from allocenv.agents.base import AgentBuilder, Trainable
 from allocenv.agents.config import RunConfig
 from allocenv.agents.files.runs import BASELINES_FOLDER
 from allocenv.agents.sb3.base import SB3Agent
+from allocenv.agents.shards.agent import build_for_training
 from allocenv.agents.training import run_dir
 from allocenv.agents.training.baselines import Baselines
 from allocenv.agents.training.messages import TrainingMessages
@@ -63,7 +63,7 @@ def train(
     resume: bool = True,
     evaluate_fn: PolicyEvaluator | None = None,
     baselines: Mapping[str, Metrics] | Callable[[], Iterator[Baselines]] | None = None,
-    build_agent_fn: AgentBuilder = build_agent,
+    build_agent_fn: AgentBuilder = build_for_training,
     cost_callback: CostCallback | None = None,
     baselines_folder: Path | None = None,
     weights_only: bool = False,

@@ -65,7 +65,7 @@ def dry_run(config: RunConfig, problem: Problem, is_resumed: bool, build_agent_f
             raise ConfigError(config.name, "init", config.init, expected) from None
 
 
-def validate_callback(callback: object, config: RunConfig, engine: str) -> None:
+def validate_callback(callback: object, config: RunConfig) -> None:
     """Raise UserError unless this is a callback as SB3's `learn` takes it, and the training would call it."""
     callbacks = callback if isinstance(callback, list) else [callback]
     is_function = callable(callback) and not isinstance(callback, type)
@@ -74,8 +74,8 @@ def validate_callback(callback: object, config: RunConfig, engine: str) -> None:
 
     if not issubclass(agent_class(config.agent), SB3Agent):
         raise UserError(f"callback: the agent {config.agent} takes none, since it is not one Stable-Baselines3 model.")
-    if engine == "ray":
-        raise UserError("callback: expected engine='local'. On Ray, other processes take the steps.")
+    if config.train.shards > 1:
+        raise UserError("callback: shards do not work with one. Leave out `widen` and train.shards.")
 
 
 def _reject_unused_settings(config: RunConfig) -> None:

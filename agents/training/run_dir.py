@@ -38,6 +38,7 @@ _CHANGEABLE_KEYS = {
     "train.keep_checkpoints",
     "train.eval_every",
     "train.figures",
+    "train.shard_timeout",
     "train.device",
     "train.num_threads",
     "train.env_threads",

@@ -14,7 +14,7 @@ from ray.tune.search.optuna import OptunaSearch
 
 from allocenv.agents.config import RunConfig, SearchRange
 from allocenv.agents.engines.cluster import ray_connection
-from allocenv.agents.engines.nodes import CodeCheck, wait_for_resources
+from allocenv.agents.engines.nodes import CodeCheck, reserve_cpus
 from allocenv.agents.training.loop import train
 from allocenv.agents.training.validation import Validation
 from allocenv.agents.tuning.trials import (
@@ -52,10 +52,10 @@ def tune_on_cluster(config: RunConfig, folder: Path, n_trials: int, address: str
     folder = folder.resolve()
     state_path = str(folder / EXPERIMENT_NAME)
 
-    with ray_connection(address):
-        wait_for_resources([{"CPU": config.train.num_threads}], "a trial")
+    with ray_connection(address) as ray:
+        ray.util.remove_placement_group(reserve_cpus(config.train.num_threads, "a trial"))
         code_check = CodeCheck(config)
-        code_check.validate_new_nodes()
+        code_check.validate_all_nodes()
 
         trainable = tune.with_parameters(_run_trial, run_config=config, folder=folder, code_check=code_check)
         trainable = tune.with_resources(trainable, {"cpu": config.train.num_threads})

@@ -28,8 +28,8 @@ GROUP_EPILOG = "For the details and options of a command, add --help after its n
 
 #: A keyword argument in the message of an `ArgumentError`, such as `out` or `engine='ray'`.
 _KEYWORD_ARGUMENT = re.compile(
-    r"`(?P<name>address|against|agents|animate|beam|budget|compare|engine|env_runners|export|leaderboard|learners|"
-    r"limit|out|processes|quick|real|reference|resume|rule|sampled|seconds|seed|seeds|tasks|validation)"
+    r"`(?P<name>address|against|agents|animate|beam|budget|compare|engine|export|leaderboard|"
+    r"limit|out|processes|quick|real|reference|resume|rule|sampled|seconds|seed|seeds|tasks|validation|widen)"
     r"(?:='(?P<value>\w+)'|(?P<is_off>=False))?`"
 )
 

@@ -32,6 +32,15 @@ def train_command(
     seeds: Annotated[
         int | None, typer.Option(min=1, max=1000, help="Train this many consecutive seeds, side by side.")
     ] = None,
+    widen: Annotated[
+        int,
+        typer.Option(
+            min=1,
+            max=1024,
+            help="Let PPO learn from N times the data, on up to N cores. This multiplies the environments, the "
+            "minibatch and the steps, also those that you set, and raises the learning rate.",
+        ),
+    ] = 1,
     processes: Processes = None,
     init: Annotated[
         str | None,
@@ -47,21 +56,11 @@ def train_command(
     progress: Annotated[bool, typer.Option(help="Show a progress bar and the validation results.")] = True,
     engine: Engine = "local",
     address: Address = None,
-    env_runners: Annotated[
-        int | None,
-        typer.Option(min=1, help="Ray only: processes that share the train.n_envs environments (default: 1)."),
-    ] = None,
-    learners: Annotated[
-        int | None,
-        typer.Option(min=0, help="Ray only: processes that share the update (default: 0, the main process)."),
-    ] = None,
 ) -> None:
     """Train an agent. A run that was stopped or killed resumes from its last checkpoint.
 
-    `--engine ray` trains two_stage, ppo and maskable_ppo with RLlib's PPO on a cluster. It writes the same files, and a
-    run can switch engines. A run resumed on a cluster keeps its weights and optimiser state but starts fresh episodes.
-    cma_es plays each generation on all cores, or on all CPUs of the cluster, and gets the same weights on any of them.
-    With --seeds, and without --env-runners and --learners, each CPU of the cluster trains a whole seed of any agent.
+    Several seeds, a PPO with --widen, and cma_es use the cores of this machine, or with `--engine ray` those of a
+    cluster. The weights do not depend on where they run, and a run may resume elsewhere.
     """
     # Deferred, so that `--help` stays fast.
     from allocenv.agents.config import RunConfig
@@ -70,7 +69,9 @@ def train_command(
     from allocenv.agents.engines.options import EngineOptions
     from allocenv.agents.engines.side_by_side import engine_for_runs, train_side_by_side
     from allocenv.agents.loading.training_data import listed_validation_instances
+    from allocenv.agents.shards.settings import widened
     from allocenv.evaluation.inputs.from_runs import has_seen_all_its_data
+    from allocenv.utils.workers import default_processes
 
     if steps is not None:
         overrides = [*(overrides or []), f"train.total_steps={steps}"]
@@ -79,23 +80,25 @@ def train_command(
     pool_engine = None
     has_several_agents = False
     if seeds is not None:
-        first_name, *other_names = configs_named(config, overrides or [], init, needs_ppo=False)
+        first_name, *other_names = configs_named(config, overrides or [], init, needs_ppo=widen > 1)
         has_several_agents = bool(other_names)
-        first_config = RunConfig.load(first_name, overrides or [], seed)
+        first_config = widened(RunConfig.load(first_name, overrides or [], seed), widen)
         run_seeds = list(range(first_config.seed, first_config.seed + seeds))
-        if env_runners is None and learners is None:
-            pool_engine = engine_for_runs(EngineOptions(engine, address, processes), seeds * [first_config.train])
+        pool_engine = engine_for_runs(EngineOptions(engine, address, processes), seeds * [first_config.train])
 
-    if pool_engine is None and seeds not in (None, 1) and processes not in (None, 1):
-        raise ArgumentError("`processes`: `seeds` train side by side only on the CPU, and without RLlib.")
+    if pool_engine is None and engine == "local" and seeds not in (None, 1) and processes not in (None, 1):
+        raise ArgumentError("`processes`: `seeds` train side by side only on the CPU.")
 
-    train = partial(allocenv.train, config, init=init, overrides=overrides, out=out, resume=resume, progress=progress)
+    train = partial(
+        allocenv.train, config, init=init, overrides=overrides, widen=widen, out=out, resume=resume, progress=progress
+    )
     try:
         if pool_engine is None:
-            cluster = {"engine": engine, "address": address, "env_runners": env_runners, "learners": learners}
-            train = partial(train, processes=processes, **cluster)
+            train = partial(train, processes=processes, engine=engine, address=address)
             runs = [train(seed=run_seed) for run_seed in run_seeds] if run_seeds else [train(seed=seed)]
         else:
+            if engine == "local" and first_config.train.shards > 1:
+                train = partial(train, processes=max((processes or default_processes()) // len(run_seeds), 1))
             train_fns = {f"seed {run_seed}": partial(train, seed=run_seed) for run_seed in run_seeds}
             runs = train_side_by_side(train_fns, first_config, pool_engine, out)
     except KeyboardInterrupt as interrupt:

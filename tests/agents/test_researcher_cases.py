@@ -111,7 +111,7 @@ def test_a_missing_gpu_is_an_error(fails, monkeypatch):
 @pytest.mark.parametrize(
     ("command", "message"),
     [
-        ("train tiny.toml --env-runners 2", "--env-runners: requires --engine ray"),
+        ("train tiny.toml --address there:1", "--address: requires --engine ray"),
         ("train tiny.toml --set agent_params.policy=MultiInputPolicy", "takes no width"),
         ("train tiny.toml --set agent=own_rule:rule", "expected a subclass of OnPolicyAlgorithm"),
         ("train tiny.toml --set agent=own_algoritm:Cooling", "No module named 'own_algoritm'"),

@@ -221,7 +221,7 @@ def test_it_says_how_many_generations_there_will_be_and_warns_of_too_few(steps, 
     ("options", "message"),
     [
         ({"overrides": {"train.learning_rate": 0.1}}, "the agent cma_es does not use it"),
-        ({"env_runners": 2}, "only PPO has these"),
+        ({"widen": 2}, "shards do not work with the agent cma_es"),
     ],
 )
 def test_a_setting_without_effect_is_refused(options, message):

@@ -11,24 +11,12 @@ def test_an_address_requires_ray(tiny_file, fails):
     assert "--address: requires --engine ray" in fails("train", tiny_file(), "--address", "there:6379")
 
 
-@pytest.mark.parametrize(
-    ("agent", "options", "message"),
-    [
-        (
-            "stable_baselines3:DQN",
-            (),
-            "two_stage, ppo, maskable_ppo, got 'stable_baselines3:DQN', which trains with --engine local",
-        ),
-        ("ppo", ("--env-runners", 3), "--env-runners: expected a divisor of train.n_envs, 2, got 3"),
-        ("ppo", ("--learners", 3), "--learners: expected a divisor of n_steps * n_envs, 16, got 3"),
-    ],
-)
-def test_work_that_a_cluster_cannot_share_is_refused(tiny_file, fails, agent, options, message):
+def test_a_training_that_a_cluster_cannot_share_is_refused(tiny_file, fails):
     pytest.importorskip("ray")
-    assert message in fails("train", tiny_file(agent), "--engine", "ray", *options)
+    assert "give a PPO several shards with --widen" in fails("train", tiny_file(), "--engine", "ray")
 
 
 def test_an_address_without_a_cluster_is_refused(tiny_file, fails):
     pytest.importorskip("ray")
-    message = fails("train", tiny_file(), "--engine", "ray", "--address", "127.0.0.1:1")
+    message = fails("train", tiny_file(shards=2), "--engine", "ray", "--address", "127.0.0.1:1")
     assert "--address: no Ray cluster answers at 127.0.0.1:1" in message

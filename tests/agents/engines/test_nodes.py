@@ -54,7 +54,7 @@ def cluster(tmp_path_factory):
 @pytest.mark.parametrize(
     "command",
     [
-        "train mine.toml",
+        "train mine.toml --widen 2",
         "train mine.toml --seeds 2",
         "tune mine.toml --trials 1",
         "evaluate copied:Mine --limit 1 --against random",

@@ -137,7 +137,8 @@ def test_an_algorithm_in_place_of_the_default_agent_gets_a_warning(log):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("overrides", [{"agent": PositiveAgent}, {"agent_params.algorithm": Positive}])
-def test_ray_refuses_what_its_learners_would_ignore(overrides, tmp_path):
-    pytest.importorskip("ray")
-    with pytest.raises(allocenv.UserError, match="local"):
-        train_briefly(overrides, engine="ray", out=tmp_path)
+def test_shards_use_a_subclass_too(overrides, tmp_path):
+    runs = [train_briefly(each, widen=2, out=tmp_path / str(len(each))) for each in ({}, overrides)]
+
+    with pytest.raises(AssertionError):
+        assert_same_weights(*runs)

@@ -152,7 +152,7 @@ def test_an_output_that_a_callback_adds_gets_the_curves_of_tensorboard(sets_logg
     ("config", "options", "message"),
     [
         ("task/preassign", {"callback": Recorder()}, "takes none"),
-        ("vm", {"callback": Recorder(), "engine": "ray"}, "local"),
+        ("vm", {"callback": Recorder(), "widen": 2}, "shards"),
         ("vm", {"callback": Recorder}, "an instance"),
     ],
 )

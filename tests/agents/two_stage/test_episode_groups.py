@@ -11,7 +11,8 @@ from tensorboard.backend.event_processing.event_accumulator import EventAccumula
 import allocenv
 from allocenv.agents.base import build_agent
 from allocenv.agents.config import ConfigError, RunConfig
-from allocenv.agents.engines.builders import ray_builder
+from allocenv.agents.engines.builders import agent_builder
+from allocenv.agents.engines.options import EngineOptions
 from allocenv.agents.loading.trained import TrainedAgent
 from allocenv.agents.training.loop import train
 from allocenv.agents.training.validation import Validation
@@ -221,15 +222,6 @@ def test_an_episode_needs_a_critic_or_a_group():
         group_config(group_size=1, critic=False)
 
 
-def test_a_cluster_does_not_split_a_group(fails, tmp_path):
-    pytest.importorskip("ray")
-    file = tmp_path / "groups.toml"
-    file.write_text(group_config().to_toml())
-
-    message = fails("train", file, "--engine", "ray", "--env-runners", 3)
-    assert "--env-runners: expected a divisor of the number of groups" in message
-
-
 @pytest.mark.slow
 @pytest.mark.xdist_group("ray")
 @pytest.mark.filterwarnings("default")
@@ -237,7 +229,8 @@ def test_a_run_with_groups_trains_on_a_cluster(tmp_path):
     """This test is not marked `ray`, so that `.ci/run` has one short training on a cluster."""
     pytest.importorskip("ray")
     config = group_config(total_steps=100, critic=False)
-    with ray_builder(config, n_runners=2) as build_on_cluster:
+    config = replace(config, train=replace(config.train, shards=2))
+    with agent_builder(config, EngineOptions("ray")) as build_on_cluster:
         run = train(config, tmp_path, progress=False, build_agent_fn=build_on_cluster)
 
     events = EventAccumulator(str(run.folder)).Reload()

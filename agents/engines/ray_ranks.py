@@ -1,0 +1,62 @@
+"""The ranks of a training as actors of a Ray cluster."""
+
+import signal
+from collections.abc import Iterator
+from contextlib import contextmanager
+from functools import partial
+from typing import Any
+
+import torch
+
+from allocenv.agents.config import RunConfig
+from allocenv.agents.engines.nodes import CodeCheck, reserve_cpus
+from allocenv.agents.shards.rank import Rank, rank_count
+from allocenv.agents.shards.ranks import Ranks, RankWork, call_workers
+from allocenv.agents.training.signals import handle_stop_signals
+from allocenv.core import Problem
+from allocenv.utils.pickling import Parcel, sendable_errors
+
+
+@contextmanager
+def ray_ranks(config: RunConfig, problem: Problem) -> Iterator[Ranks]:
+    """Start a rank for each shard on the connected cluster, or as many as it has room for."""
+    import ray  # which is optional
+
+    n_cpus = config.train.cores_per_process
+    with handle_stop_signals(signal.default_int_handler):  # the wait may be endless, and there is nothing to save yet
+        group = reserve_cpus(n_cpus, "a shard", partial(rank_count, config.train.shards))
+
+    try:
+        in_group = ray.util.scheduling_strategies.PlacementGroupSchedulingStrategy(group)
+        actor_class = ray.remote(num_cpus=n_cpus, scheduling_strategy=in_group)(RankActor)
+        code_check = CodeCheck(config)
+        works = [RankWork(config, problem, index, group.bundle_count) for index in range(group.bundle_count)]
+        submit_fns = [partial(_submit, actor_class.remote(Parcel(work).sealed(), code_check)) for work in works]
+        ranks = partial(call_workers, submit_fns, config.train.shard_timeout, ray.exceptions.RayActorError)
+
+        host = ray.util.get_node_ip_address()
+        store = torch.distributed.TCPStore(host, port=0, is_master=True, wait_for_workers=False)
+        ranks(Rank.connect, partial(torch.distributed.TCPStore, host, store.port), ray.util.get_node_ip_address)
+        yield ranks
+    finally:
+        ray.util.remove_placement_group(group)  # this kills its actors
+
+
+class RankActor:
+    """A worker that checks its node's code before it unpickles any of the user's."""
+
+    def __init__(self, work: Parcel[RankWork], code_check: CodeCheck) -> None:
+        self.work = work
+        self.pending_check: CodeCheck | None = code_check
+
+    def run(self, call: Parcel[tuple[Any, ...]]) -> Any:
+        """Pass a call to the `RankWork`. Outside a parcel, Ray would make its arrays read-only."""
+        with sendable_errors():
+            if self.pending_check is not None:
+                self.pending_check.validate_this_node()
+                self.pending_check = None
+            return self.work.open()(*call.open())
+
+
+def _submit(actor: Any, *call: Any) -> Any:
+    return actor.run.remote(Parcel(call)).future()

@@ -1,0 +1,1 @@
+"""One PPO training on many cores. Start reading at `agent.py`."""

@@ -1,0 +1,126 @@
+"""What shards compute, in one process."""
+
+from collections import defaultdict
+
+import pytest
+import torch
+from stable_baselines3.common.logger import Logger
+
+import allocenv
+from allocenv.agents.config import RunConfig
+from allocenv.agents.sb3.ppo import evaluate_samples
+from allocenv.agents.shards.agent import ShardedAgent
+from allocenv.agents.shards.rank import Rank, rank_count
+from allocenv.agents.training.loop import train
+from tests.support.sharded import sharded_config
+from tests.support.training import assert_same_weights
+
+AGENTS = ["two_stage", "graph", "ppo", "maskable_ppo"]
+
+
+class ConstantLoss(allocenv.PPO):
+    def loss(self, batch):
+        return 0 * batch.values.sum()
+
+
+def with_params(config, **agent_params):
+    return RunConfig.load(config.to_dict(), {"agent_params": agent_params})
+
+
+def after_an_iteration(config):
+    """Return an agent, and whether its weights have changed."""
+    agent = ShardedAgent(config, config.make_problem(), Logger(None, []))
+    before = [weight.clone() for weight in agent.weights().values()]
+    agent.run_iteration()
+    return agent, not all(map(torch.equal, before, agent.weights().values()))
+
+
+@pytest.mark.slow
+def test_an_update_is_that_of_one_network_on_the_samples_of_all_shards():
+    plain_descent = {"optimizer": "torch.optim:SGD", "optimizer_kwargs": {}, "max_grad_norm": 1e9}
+    config = with_params(sharded_config(), batch_size=1_000, n_epochs=3, **plain_descent)
+    rank, twin = (Rank(config, config.make_problem()) for _ in range(2))
+
+    iteration = rank.iterate(0, twin.shards[0].agent.weights())
+
+    lengths = [shard.collect_rollout(0) for shard in twin.shards]
+    model = twin.shards[0].model
+    for _ in range(3):
+        model.policy.optimizer.zero_grad()
+        for shard, length in zip(twin.shards, lengths, strict=True):
+            (samples,) = shard.model.rollout_buffer.get()
+            loss, _ = model.recorded_loss(evaluate_samples(model, samples), defaultdict(list))
+            (loss * length / sum(lengths)).backward()
+        model.policy.optimizer.step()
+
+    assert len(set(lengths)) > 1
+    assert iteration.step == sum(lengths)
+    torch.testing.assert_close(iteration.weights, twin.shards[0].agent.weights(), rtol=0, atol=1e-6)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("batch_size", [6, 40])
+def test_an_epoch_uses_every_step_once_although_the_rollouts_differ_in_length(batch_size, monkeypatch):
+    sizes = []
+
+    def count_samples(model, samples):
+        sizes.append(len(samples.actions))
+        return evaluate_samples(model, samples)
+
+    monkeypatch.setattr("allocenv.agents.shards.shard.evaluate_samples", count_samples)
+    agent, _ = after_an_iteration(with_params(sharded_config(), batch_size=batch_size, n_epochs=1, target_kl=1e3))
+
+    assert sum(sizes) == agent.steps_done
+
+
+def test_no_two_shards_play_the_same_instances_even_in_runs_of_consecutive_seeds(tiny):
+    configs = [RunConfig.load(tiny(shards=2).to_dict(), seed=seed) for seed in (0, 1)]
+    shards = [shard for config in configs for shard in Rank(config, config.make_problem()).shards]
+
+    assert len({shard.model._last_obs["slots"].tobytes() for shard in shards}) == 4
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("agent", AGENTS)
+def test_a_resumed_run_has_the_weights_of_an_unbroken_one(tiny, tmp_path, agent):
+    def stop_halfway(trainable):
+        assert isinstance(trainable, ShardedAgent)
+        trainable.is_stopped = trainable.steps_done == 32
+
+    config = tiny(agent, shards=2)
+    train(config, tmp_path / "whole", progress=False)
+    assert not train(config, tmp_path / "broken", progress=False, iteration_callback=stop_halfway).finished
+    train(config, tmp_path / "broken", progress=False)
+
+    assert_same_weights(tmp_path / "whole", tmp_path / "broken")
+
+
+@pytest.mark.parametrize("name", AGENTS)
+def test_shards_log_what_a_plain_training_does(tiny, tiny_agent, name):
+    plain = tiny_agent(name)
+    plain.run_iteration()
+
+    sharded, has_learned = after_an_iteration(tiny(name, shards=2))
+
+    assert has_learned
+    assert sharded.decisions_done == plain.decisions_done
+    assert len(sharded.agent.recent_episodes) >= 2
+    assert sharded.logger.name_to_excluded == plain.logger.name_to_excluded
+
+
+def test_a_users_loss_is_used_and_its_idle_weights_are_named(tiny, log):
+    _, has_learned = after_an_iteration(with_params(tiny("two_stage", shards=2), algorithm=ConstantLoss))
+
+    assert not has_learned
+    assert log.text.count("get no gradient") == 1
+
+
+def test_an_update_stops_at_the_target_kl(tiny):
+    agent, _ = after_an_iteration(with_params(tiny(shards=2), target_kl=1e-8, n_epochs=9))
+
+    assert agent.logger.name_to_value["train/n_updates"] == 2
+
+
+@pytest.mark.parametrize(("n_shards", "n_processes", "n_ranks"), [(4, 0, 1), (4, 3, 2), (4, 32, 4), (5, 4, 3)])
+def test_no_rank_is_started_that_would_save_no_time(n_shards, n_processes, n_ranks):
+    assert rank_count(n_shards, n_processes) == n_ranks
