@@ -19,6 +19,7 @@ from allocenv.problems.registry import PROBLEMS, REGISTRY, built_in
 from allocenv.problems.variants import changed_defaults
 from allocenv.utils.imports import import_object, is_import_path
 from allocenv.utils.log import warn_once
+from allocenv.utils.spelling import did_you_mean
 
 DEFAULT_AGENT = "two_stage"
 LENDING_AGENT = "maskable_ppo"  # every built-in problem has a config for it
@@ -49,6 +50,9 @@ def resolve_config(name: str, agent: str | None = None) -> ConfigTables:
         inherited = resolve_config(parent + name.removeprefix(problem), agent)
         return inherited._replace(tables=with_problem(inherited.tables, problem))
 
+    if not is_stored and problem in PROBLEMS and problem not in REGISTRY and named_agent and not is_agent(named_agent):
+        expected = f"one of {', '.join(sorted(AGENTS))}, or module:Class{did_you_mean(named_agent, AGENTS)}"
+        raise ConfigError(name, "agent", named_agent, expected)
     if is_stored or problem not in PROBLEMS or (named_agent and not is_agent(named_agent)):
         return with_agent(_read(name), agent)
 
