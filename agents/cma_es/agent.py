@@ -98,7 +98,7 @@ class CmaEsAgent(Trainable):
         attach_inputs(self._stored, self.inputs)
 
         self.strategy = self._new_strategy(np.zeros(self.terms.shape))
-        self.n_steps = 0  # of the whole generations
+        self.n_steps = 0  # the steps of all completed generations
         self.abandoned_at = 0  # the steps of the training that last ended in the middle of a generation
         self.episode_length = 0.0  # the mean of the latest generation
         self._last_metrics: dict[str, float] = {}

@@ -21,7 +21,7 @@ from allocenv.core.problem.graph_variants import column_names, observed_schema
 from allocenv.core.problem.view import ADDED_FEATURES, View
 
 CONTEXT = "context"
-TIE = 1e-9  # of scores this close, the first counts as the highest, whatever has rounded them
+TIE = 1e-9  # scores this close count as equal, so that rounding cannot change the choice
 
 
 class Term(NamedTuple):

@@ -31,7 +31,7 @@ class ConfigTables(NamedTuple):
 
     tables: dict[str, Any]
     source: str  # for error messages
-    short_name: str  # for its runs
+    short_name: str  # the name that the config's runs get
 
 
 def resolve_config(name: str, agent: str | None = None) -> ConfigTables:
@@ -106,7 +106,7 @@ def with_agent(config: ConfigTables, agent: str | None) -> ConfigTables:
     if isinstance(hyperparameters, Mapping) and not known_names.issuperset([*hyperparameters, PPO_PARAMETER]):
         del tables["agent_params"]
         tables.pop("search", None)
-        dropped_settings.add("learning_rate")  # it was chosen for another optimiser
+        dropped_settings.add("learning_rate")  # the rate was chosen for another optimiser
 
     settings = tables.get("train")
     if isinstance(settings, Mapping):

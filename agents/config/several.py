@@ -62,7 +62,7 @@ def _suits_problem(name: str, settings: Mapping[str, Any]) -> bool:
     """Return whether the second learner can train on the problem. If not, say so."""
     config = RunConfig.load(name, settings)
     problem = config.make_problem()
-    if problem.shapes_reward:  # it would ignore the reward
+    if problem.shapes_reward:  # cma_es would ignore the reward
         return False
 
     try:

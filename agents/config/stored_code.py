@@ -69,7 +69,7 @@ def _untrusted_file(module_name: str, stored_file: Path) -> Path | None:
     folder = stored_file.parent
     is_within = is_run(folder) and any(_lies_in(code_file, folder) for code_file in code_files)
     is_around = any(_lies_in(stored_file, package) for package in package_folders(module_name))
-    is_ours = module_name.partition(".")[0] == "allocenv"  # which lies around its own configs
+    is_ours = module_name.partition(".")[0] == "allocenv"  # the built-in configs lie inside our own package
     is_program = any(code_file.stem == "__main__" for code_file in code_files)
     return code_files[-1] if is_within or (is_around and not is_ours) or is_program else None
 

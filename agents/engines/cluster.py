@@ -90,7 +90,7 @@ def ray_pool(job: Job, address: str | None = None, cpus: int | None = None) -> I
             Exceptions raised by the tasks are propagated.
     """
     with ray_connection(address, cpus) as ray:
-        ray.util.remove_placement_group(reserve_cpus(1, "a worker"))  # this only waits for one
+        ray.util.remove_placement_group(reserve_cpus(1, "a worker"))  # return once a CPU is free
         yield _RayPool(ray, job)
 
 

@@ -54,7 +54,7 @@ class CodeCheck:
 
     def validate_all_nodes(self) -> None:
         """In the driver, run `validate_this_node` on each node that can take work."""
-        import ray  # which is optional
+        import ray  # Ray is optional
         from ray.util.scheduling_strategies import NodeAffinitySchedulingStrategy
 
         nodes = {node["NodeID"] for node in ray.nodes() if node["Alive"] and "CPU" in node["Resources"]}
@@ -81,7 +81,8 @@ def reserve_cpus(n_cpus: int, purpose: str, count_fn: Callable[[int], int] = lam
 
     room = int(ray.cluster_resources().get("CPU", 0)) // n_cpus
     while True:
-        group = ray.util.placement_group(count_fn(room) * [{"CPU": n_cpus}])  # this makes an autoscaler add nodes
+        # A pending placement group makes an autoscaler add nodes.
+        group = ray.util.placement_group(count_fn(room) * [{"CPU": n_cpus}])
         try:
             while not (is_ready := group.wait(QUIET_SECONDS)) and group.bundle_count == 1:
                 warn_once(f"Waiting for {n_cpus} free CPU for {purpose}. Add a node, or stop with Ctrl-C.")

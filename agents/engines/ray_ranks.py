@@ -20,7 +20,7 @@ from allocenv.utils.pickling import Parcel, sendable_errors
 @contextmanager
 def ray_ranks(config: RunConfig, problem: Problem) -> Iterator[Ranks]:
     """Start a rank for each shard on the connected cluster, or as many as it has room for."""
-    import ray  # which is optional
+    import ray  # Ray is optional
 
     n_cpus = config.train.cores_per_process
     with handle_stop_signals(signal.default_int_handler):  # the wait may be endless, and there is nothing to save yet
@@ -39,7 +39,7 @@ def ray_ranks(config: RunConfig, problem: Problem) -> Iterator[Ranks]:
         ranks(Rank.connect, partial(torch.distributed.TCPStore, host, store.port), ray.util.get_node_ip_address)
         yield ranks
     finally:
-        ray.util.remove_placement_group(group)  # this kills its actors
+        ray.util.remove_placement_group(group)  # removing the group kills the actors in it
 
 
 class RankActor:

@@ -107,7 +107,7 @@ class RunsJob:
 
     def __call__(self, name: str) -> str | None:
         """Train a run. Return its folder, or None if it was stopped."""
-        os.environ.pop("FORCE_COLOR", None)  # which would draw a progress bar into the log
+        os.environ.pop("FORCE_COLOR", None)  # with this variable, rich would draw a progress bar into the log
 
         with (
             self.log_file(name).open("a", buffering=1, encoding="utf-8") as log,

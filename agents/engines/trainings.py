@@ -34,7 +34,7 @@ from allocenv.utils.errors import ArgumentError, UserError, WriteError
 from allocenv.utils.log import warn_once
 from allocenv.utils.workers import default_processes
 
-MAX_RESTARTS = 3  # from one checkpoint
+MAX_RESTARTS = 3  # the most restarts from one checkpoint
 
 _log = logging.getLogger(__name__)
 
@@ -72,7 +72,7 @@ class Training:
         run_config = training.config if init is None else replace(training.config, init=os.fspath(init))
         training = replace(training, config=with_params_that_fit(run_config))
 
-        is_resumed = training.resume and has_checkpoints(training.folder)  # then `init` is not read again
+        is_resumed = training.resume and has_checkpoints(training.folder)  # a resumed run does not read `init` again
         if init is None and not is_resumed and not isinstance(config, Mapping):
             validate_init(run_config.init, os.fspath(config), overrides)
         return training

@@ -37,7 +37,8 @@ WEIGHTS = "weights"  # the part of the state that an agent needs to act
 COMPRESSION_LEVEL = 1  # a simulator's arrays are mostly empty, so the fastest level is enough
 
 _FOLDER_NAME = re.compile(r"step-[0-9]{10,}")
-_HIDDEN_NAME = re.compile(r"\.step-[0-9]{10,}\.[0-9a-f]+")  # while it is written or removed
+# A checkpoint has such a name while it is written or removed.
+_HIDDEN_NAME = re.compile(r"\.step-[0-9]{10,}\.[0-9a-f]+")
 
 
 class CheckpointError(InputError):

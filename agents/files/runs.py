@@ -30,10 +30,10 @@ _SEED_SUFFIX = re.compile(r"-seed[0-9]+")
 class CheckpointInfo:
     """Where in its training run an agent's weights were saved."""
 
-    is_best: bool  # it was chosen as the run's best on the validation instances
+    is_best: bool  # whether validation chose this checkpoint as the run's best
     step: int
     last_step: int  # how far the run has come
-    total_steps: int  # how far it is meant to go
+    total_steps: int  # the steps that the run is meant to take
     place: str = ""  # the `place_of` its run
     training: str = ""  # a hash of the recipe and of the code that have trained it
     edited_code: tuple[str, ...] = ()  # the names of the parts of that code that have changed since

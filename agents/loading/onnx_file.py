@@ -38,7 +38,7 @@ OUTPUTS = ("item", "place")
 PRODUCER = "allocenv export onnx"
 
 N_CHECKED_EPISODES = 20
-N_CHECKED_DECISIONS = 2_000  # after which no further episode is begun
+N_CHECKED_DECISIONS = 2_000  # the check begins no further episode after this many decisions
 TRACED_SIZES = {"items": 7, "places": 3}  # any will do, apart from 0 and 1, which the tracer would take for fixed
 
 

@@ -52,7 +52,8 @@ def _find_change(layer: nn.Module | None, original: nn.Module | None, path: str)
     elif type(layer) is not type(original) or "forward" in vars(layer):
         return f"{path} is another kind of layer"
 
-    inner_layers = {name: inner for name, inner in layer._modules.items() if name != FEATURE_INPUTS}  # it comes before
+    # The layer of the inputs is applied before the network, and so is no change to it.
+    inner_layers = {name: inner for name, inner in layer._modules.items() if name != FEATURE_INPUTS}
     if list(inner_layers) != list(original._modules) or _shapes(layer) != _shapes(original) or layer._buffers:
         return f"{path} has other layers or weights"
 

@@ -101,7 +101,7 @@ class PreassignAgent(Trainable):
 
     @classmethod
     def decisions_per_step(cls, problem: Problem) -> float:
-        return problem.max_steps  # its steps are episodes
+        return problem.max_steps  # a step of this agent is a whole episode
 
     @property
     def steps_done(self) -> int:
@@ -143,7 +143,7 @@ class PreassignAgent(Trainable):
     def _decide(self, rounds: Rounds) -> LongArray:
         """Sample the task of each entity [B, M], and store the rounds and draws for replay."""
         greedy = torch.zeros(len(rounds.entities), dtype=torch.bool)
-        generator = torch.default_generator  # checkpoints hold its state
+        generator = torch.default_generator  # checkpoints hold the state of this generator
         choice = assign_candidates(self.network, rounds, greedy, generator)
         teams = select_teams(self.network, rounds, choice, greedy, generator)
 

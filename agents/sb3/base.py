@@ -291,5 +291,5 @@ def _is_refusal(error: Exception) -> bool:
     """Return whether an error of an algorithm's constructor is SB3's check of its spaces and arguments, and no bug."""
     packages = packages_passed(error)
     if not {"allocenv", "torch", *_SB3_PACKAGES}.issuperset(packages):
-        return False  # it comes from the user's own algorithm or policy
+        return False  # the error comes from the user's own algorithm or policy
     return not isinstance(error, ValueError) or packages[-1] in _SB3_PACKAGES

@@ -19,14 +19,14 @@ from allocenv.agents.nn.random_state import preserve_rng_state
 from allocenv.agents.sb3.ppo import evaluate_samples
 
 N_CHECKED_STEPS = 64
-TOLERANCE = 3e-4  # of a log-probability; rounding accounts for about 1e-5
+TOLERANCE = 3e-4  # the largest harmless difference of a log-probability; rounding accounts for about 1e-5
 
 _log = logging.getLogger(__name__)
 
 
 def compare_acting_and_learning(model: OnPolicyAlgorithm) -> None:
     """Warn if the update would see other log-probabilities than the rollout in the buffer, with the same weights."""
-    if isinstance(model, RecurrentPPO):  # its samples are padded sequences
+    if isinstance(model, RecurrentPPO):  # RecurrentPPO's samples are padded sequences
         return
 
     # SB3's `get` replaces the arrays of its buffer by flat ones.

@@ -34,7 +34,7 @@ def choose_policy(algorithm: type[BaseAlgorithm], params: PolicyParams) -> tuple
     Raises:
         UserError: the policy or the optimiser is unknown, or `width` is given for a policy that has none.
     """
-    if "optimizer_class" in params.policy_kwargs:  # it would get the learning rate of another one
+    if "optimizer_class" in params.policy_kwargs:  # that class would get the learning rate of another optimiser
         raise UserError("agent_params.policy_kwargs.optimizer_class: name it as agent_params.optimizer instead.")
 
     policy_class = _find_policy_class(algorithm, params.policy)

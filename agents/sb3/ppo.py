@@ -27,7 +27,8 @@ LOSS_METHODS = ("loss", "policy_loss", "value_loss", "entropy_loss")
 ITEM_RETURNS = "item_returns"  # [B, P]
 ERROR_SCALES = "error_scales"  # [B, 2]  the rollout's mean squared errors: summed over the parts, and of the whole
 
-WHOLE_RETURN_SHARE = 0.15  # of the critic's loss. The parts say more, but their errors must not all point one way.
+# The whole return's share of the critic's loss. It keeps the items' errors from all pointing one way.
+WHOLE_RETURN_SHARE = 0.15
 
 #: The metrics of each minibatch of an update, under SB3's names.
 History: TypeAlias = dict[str, list[float]]

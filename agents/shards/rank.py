@@ -33,8 +33,8 @@ class RankLostError(ArgumentError):
 class Iteration(NamedTuple):
     """A rank's results of one rollout and the update on it."""
 
-    step: int  # of the whole training, afterwards
-    episodes: list[EpisodeInfo]  # those that have ended in the rank's shards
+    step: int  # the steps of the whole training so far
+    episodes: list[EpisodeInfo]  # the episodes that have ended in the rank's shards
     logged: dict[str, Any]  # the values for TensorBoard
     weights: Weights  # empty, except from the first rank
 

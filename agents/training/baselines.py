@@ -38,7 +38,8 @@ from allocenv.utils.workers import Workers
 KINDS = ("naive", "rule", "learned", "ceiling", "search", "exact")
 #: These kinds start from the best plan of the earlier kinds, so that they never end up worse.
 WARM_STARTED_KINDS = ("search", "exact")
-SEARCH_SECONDS = 1.0  # of each warm-started solver, for all instances together; the others finish their episodes
+# The time of each warm-started solver for all instances together. Other solvers finish their episodes.
+SEARCH_SECONDS = 1.0
 
 NO_NAIVE_PLANS = "the naive method, by default random play, has invalid plans"
 BOUND = "bound"  # the baseline that is not a solver

@@ -23,7 +23,7 @@ from allocenv.utils.console import summary_table
 VERDICT_PHRASES = {"better": "better than", "worse": "worse than", "undecided": "undecided against"}
 NO_FRESH_INSTANCES = "No verdict: the problem has no validation instances besides those of the curve."
 
-TIME_SHARE = 0.1  # of the training's time, for the fresh instances
+TIME_SHARE = 0.1  # the share of the training's time that the fresh instances may take
 MAX_FRESH_INSTANCES = 5_000
 
 #: The cost of each method on each instance, by name; inf for an invalid plan.
@@ -42,7 +42,8 @@ class Comparison(NamedTuple):
 
     opponent: str
     verdict: Verdict
-    percent: Interval | None  # of the opponent's mean objective, in its natural sign; None if that is zero
+    # The difference in per cent of the opponent's mean objective, in its natural sign; None if that mean is zero.
+    percent: Interval | None
     score: Interval | None
     why_no_score: str = ""
 

@@ -47,7 +47,7 @@ class RunResult:
 
     folder: Path
     step: int
-    finished: bool  # False if it was interrupted; the same call resumes it
+    finished: bool  # False if the training was interrupted; the same call resumes it
     seconds: float  # duration of this session
     last: Path  # the last checkpoint
     best: Path | None  # the last checkpoint, or an earlier one that is clearly better; None if there was no evaluation

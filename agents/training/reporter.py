@@ -39,9 +39,9 @@ class Reporter:
         self.history = messages.history
         self.baselines_folder = baselines_folder
 
-        self._pending_baselines: Iterator[Baselines] | None = None  # set only while they are being computed
+        self._pending_baselines: Iterator[Baselines] | None = None  # set only while the baselines are computed
         self._decisions_by_step = {agent.steps_done: agent.decisions_done}  # a validation may be reported later
-        self._end_of_lines = 0  # of the baselines, in decisions
+        self._end_of_lines = 0  # the decision up to which the baselines' lines are drawn
 
     def report_config(self) -> None:
         """Show the config of a new run in TensorBoard."""

@@ -16,7 +16,7 @@ from allocenv.heuristics import random_legal
 from allocenv.problems.registry import built_in
 
 N_EPISODES = 32
-MAX_STEPS = 1_000  # of each
+MAX_STEPS = 1_000  # the most steps of each episode
 ROUNDING = 1e-5  # returns that differ by less than this share of their rewards are equal
 
 

@@ -38,7 +38,7 @@ class Saver:
 
         self.checkpoints = Checkpoints(folder / CHECKPOINTS_FOLDER, config.train.keep_checkpoints)
         self.resumed = self.checkpoints.load_newest()
-        self.saved_step: int | None = None  # of the last checkpoint
+        self.saved_step: int | None = None  # the step of the last checkpoint
         self.code = code_of(config)  # now, since the files may be edited before the session is recorded
         self._is_recorded = False  # whether the config and the manifest describe this session
 
@@ -64,7 +64,7 @@ class Saver:
         agent.load_state_dict({"weights": state["weights"], **state["agent"]})
         set_rng_state(state["random"])
 
-        self.resumed = self.resumed._replace(state=None)  # it can be as large as a replay buffer
+        self.resumed = self.resumed._replace(state=None)  # the state can be as large as a replay buffer
         prefer_last = read_header(checkpoint).prefer_last
         return ValidationHistory(state["history"], state["best_objectives"], prefer_last)
 

@@ -25,12 +25,12 @@ SCORE = "score"  # the objective on the scale from the naive method to the best 
 INVALID = "invalid"  # the fraction of episodes that are unfinished or contain an illegal action
 
 # The budget on a user's problem
-DECISION_SHARE = 0.1  # of the training's decisions, for all validations together
-FREE_DECISIONS = 5_000  # these take a moment, however short the training is
+DECISION_SHARE = 0.1  # all validations together get this share of the training's decisions
+FREE_DECISIONS = 5_000  # so many decisions take only a moment, and even a short training gets them
 MIN_EVALUATIONS = 3
-MAX_DECISIONS = 10_000  # of one validation
+MAX_DECISIONS = 10_000  # the most decisions of one validation
 MIN_INSTANCES = 4
-CHOICE_DECISIONS = 15_000  # of each run, to choose among several
+CHOICE_DECISIONS = 15_000  # the decisions that each run plays when one of several is chosen
 MAX_CHOICE_INSTANCES = 500
 
 #: Metric values by name. Evaluation metrics always include `OBJECTIVE`.
@@ -108,7 +108,7 @@ class Validation:
 
     def n_affordable(self, n_decisions: float) -> int:
         """Return how often to validate a training of this many decisions."""
-        if built_in(type(self.given_problem)):  # their numbers of instances were chosen for all validations
+        if built_in(type(self.given_problem)):  # a built-in problem has few enough instances for all validations
             return N_EVALUATIONS
 
         budget = max(DECISION_SHARE * n_decisions, FREE_DECISIONS)

@@ -17,8 +17,9 @@ from allocenv.problems.registry import registrations
 from allocenv.utils.pickling import UnpicklableError
 from allocenv.utils.workers import Workers
 
-SLOW_SHARE = 0.05  # of the time between two validations; a quicker one does not repay the copy of the agent's state
-PATIENCE_SECONDS = 1.0  # of slow validations, after which a worker is started
+# A validation is slow if it takes this share of the time between two. Only then does a worker save time.
+SLOW_SHARE = 0.05
+PATIENCE_SECONDS = 1.0  # a worker is started once slow validations have taken this long
 
 
 class Validator:
@@ -41,7 +42,7 @@ class Validator:
         may_move = type(evaluate_fn) is Validation and settings.device == "cpu" and settings.num_threads == 1
         self._worker = Workers(_ValidationWork(agent, evaluate_fn), int(may_move and processes > 1))
 
-        self._start: Future[None] | None = None  # it is done once the worker has built its agent
+        self._start: Future[None] | None = None  # this future is done once the worker has built its agent
         self._running: Future[MeanMetrics] | None = None
         self._seconds_until_start = PATIENCE_SECONDS
         self._last_start_time: float | None = None
@@ -68,7 +69,7 @@ class Validator:
         if self._is_slow and self._start is None and self._worker.n_workers:
             self._seconds_until_start -= seconds
             if self._seconds_until_start <= 0:
-                with suppress(UnpicklableError):  # then all validations stay here
+                with suppress(UnpicklableError):  # without a worker, all validations stay in this process
                     self._start = self._worker.submit()
         return metrics
 

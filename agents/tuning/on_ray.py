@@ -109,7 +109,7 @@ def _suggest_values(search: Mapping[str, SearchRange], trial: optuna.Trial) -> N
 
 def _run_trial(values: dict[str, Any], run_config: RunConfig, folder: Path, code_check: CodeCheck) -> None:
     """Run one trial on a worker. Its run folder outlives the worker, so that another worker can resume it."""
-    code_check.validate_this_node()  # it may have joined since the search began
+    code_check.validate_this_node()  # the node may have joined since the search began
 
     def report_cost(step: int, cost: float) -> None:
         if step > 0:  # the cost at step 0 does not depend on the hyperparameters

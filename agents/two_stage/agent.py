@@ -136,7 +136,7 @@ class TwoStageAgent(OnPolicyAgent):
 
     algorithm = PPO
     Params = TwoStageParams
-    two_step = False  # its policy makes both choices in one step
+    two_step = False  # this agent's policy makes both choices in one step
 
     def __init__(self, config: RunConfig, problem: Problem, logger: Logger, network: Network | None = None) -> None:
         if network is not None:

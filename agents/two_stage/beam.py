@@ -27,15 +27,15 @@ from allocenv.jit import kernel
 from allocenv.jit.random import GOLDEN_GAMMA, scramble
 
 N_SLOTS = 4  # tried in each state
-N_PLACEMENTS = 2  # tried for each of these
+N_PLACEMENTS = 2  # the placements that are tried for each chosen slot
 TIE = 1e-5  # actions whose logits are this close are taken to be symmetric, and only one of them is tried
 
 GAP_COST = 0.1  # the reward that a child is taken to lose for each nat of its gap
-GAP_MEMORY = 0.3  # the share of its parent's gap that it inherits, in case the critic has missed the damage
+GAP_MEMORY = 0.3  # a child inherits this share of its parent's gap, in case the critic has missed the damage
 RETURN_TOLERANCE = 1e-4
 
 MAX_WIDTH = 512
-MAX_STATE_BYTES = 100e6  # of the whole beam
+MAX_STATE_BYTES = 100e6  # the memory for the states of the whole beam
 SPARE_STEPS = 0.5  # the time that is held back, since the width can only follow the time of the step before
 RESERVE = 0.1  # the share of a wall-time limit that is held back too, if an unfinished plan is worth nothing
 

@@ -59,7 +59,7 @@ class Scores(NamedTuple):
     slot_logits: FloatArray  # [B, S]
     placement_logits: Callable[[IntArray], FloatArray]  # [B, L], for the chosen slots [B]
     values: Callable[[], FloatArray]  # the predicted returns, [B]
-    return_bounds: FloatArray | float = np.inf  # those of a graph, [B]
+    return_bounds: FloatArray | float = np.inf  # a graph's bounds on the returns, [B]
 
 
 class GraphDecodable(ABC):
@@ -218,7 +218,8 @@ class TwoStageActor(Agent):
             return scores.slot_logits, lambda slots, mask: np.where(mask, scores.placement_logits(slots), FORBIDDEN)
 
         obs = {**obs, **{key: np.ascontiguousarray(obs[key], np.float32) for key in FEATURE_KEYS}}
-        observation = Observation._make(array.copy() for array in from_dict(obs))  # the scorer keeps it
+        # The scorer keeps the observation, so it needs a copy.
+        observation = Observation._make(array.copy() for array in from_dict(obs))
         if self._scorer is None or not self._scorer.fits(observation):
             self._scorer = self.network.scorer(observation)
 

@@ -48,7 +48,7 @@ class TwoStageNetwork(BaseTwoStageNetwork):
     Source: Ding et al., "VMR2L", EuroSys 2025, section 4.
     """
 
-    has_fast_forms = True  # they are disabled if the network is modified
+    has_fast_forms = True  # the fast forms are disabled if the network is modified
 
     def __init__(self, widths: Widths, width: int = DEFAULT_WIDTH, n_queries: int = DEFAULT_N_QUERIES) -> None:
         super().__init__(widths)

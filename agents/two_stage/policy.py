@@ -94,7 +94,7 @@ class TwoStageActorCritic(ActorCriticPolicy):
         self._scorer = None  # SB3 switches modes before every rollout, so each one uses the latest weights
 
     def load_state_dict(self, *args: Any, **kwargs: Any) -> Any:
-        self._scorer = None  # it holds a copy of the old weights
+        self._scorer = None  # the scorer holds a copy of the old weights
         return super().load_state_dict(*args, **kwargs)
 
     def forward(self, obs: PyTorchObs, deterministic: bool = False) -> tuple[Tensor, Tensor, Tensor]:

@@ -41,7 +41,7 @@ FOR_SOAP = ("train.learning_rate", "agent_params.optimizer_kwargs")  # another o
 def with_recipe(config: RunConfig, given: Collection[str], may_use_groups: bool) -> RunConfig:
     """Return the config with the recipe's value for each dotted key that the user has not `given`."""
     kept = {*given, *(FOR_SOAP if config.agent_params.optimizer != "soap" else ())}
-    if "agent_params.output_gain" in given:  # it would have no effect
+    if "agent_params.output_gain" in given:  # the gain would have no effect without `ortho_init`
         kept.add("agent_params.ortho_init")
 
     def changes(table: str, values: dict[str, Any]) -> dict[str, Any]:

@@ -102,7 +102,7 @@ class Batch(Generic[ProblemT]):
                 hint = "problem.for_instances([instance]) has room for one of another size"
                 if type(self.problem).for_instances is Problem.for_instances:
                     hint = f"for one of another size, define {type(self.problem).__name__}.for_instances"
-                error_class = UserError if isinstance(error, UserError) else ValueError  # which may be a bug
+                error_class = UserError if isinstance(error, UserError) else ValueError  # any other error may be a bug
                 raise error_class(f"Expected an instance of this problem: {hint} ({error}).") from error
 
     def load_copies(self, instance: Instance) -> None:

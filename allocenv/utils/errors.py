@@ -55,7 +55,7 @@ class InputError(UserError):
         return error
 
     def __reduce__(self) -> tuple[type, tuple[object, ...], dict[str, object]]:
-        return type(self), self._arguments, {"args": self.args}  # so that it can be raised in a worker process
+        return type(self), self._arguments, {"args": self.args}  # pickling lets a worker raise this error
 
 
 class FieldError(UserError):

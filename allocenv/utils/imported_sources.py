@@ -17,7 +17,7 @@ from allocenv.utils.source_code import scan
 from allocenv.utils.source_files import LIBRARY, is_installed, top_level
 
 _OUTDATED = b"the text of an earlier version"
-_TIMESTAMP_HEADER = struct.Struct("<4xIII")  # of a .pyc file: its flags, and its source's time and size (PEP 552)
+_TIMESTAMP_HEADER = struct.Struct("<4xIII")  # a .pyc file's flags, and its source's time and size (PEP 552)
 
 
 class _Source(NamedTuple):

@@ -26,7 +26,7 @@ PARTIAL_NAME = re.compile(r"\.[0-9]+\.[0-9a-f]{8}\.partial")
 _GZIP_MAGIC = b"\x1f\x8b"
 _XZ_MAGIC = b"\xfd7zXZ\x00"
 _ZIP_MAGIC = b"PK"
-_CONTROL_CHARACTERS = re.compile(rb"[\x00-\x08\x0e-\x1f]")  # these indicate binary data
+_CONTROL_CHARACTERS = re.compile(rb"[\x00-\x08\x0e-\x1f]")  # such characters indicate binary data
 
 
 def read_content(path: str | os.PathLike[str]) -> bytes:
@@ -161,7 +161,7 @@ def write_together(contents: Mapping[Path, str | bytes], mode: int | None = None
                 rename(temporary, path)
     except BaseException:
         for temporary in temporaries.values():
-            with suppress(OSError):  # it was never created, or has been renamed
+            with suppress(OSError):  # the temporary file was never created, or has been renamed
                 temporary.unlink()
         raise
 

@@ -12,8 +12,8 @@ from allocenv.utils.log import warn_once as warn_once
 from allocenv.utils.paths import APP_NAME
 from allocenv.utils.pause import paused
 
-FOLDER_MODE = 0o755  # others may read it: in a container image, root compiles for them
-QUIET_SECONDS = 2.0  # of compiling, before a message explains the delay
+FOLDER_MODE = 0o755  # all users may read the folder, since root compiles for them in a container image
+QUIET_SECONDS = 2.0  # a message explains the delay once compiling has taken this long
 
 
 def cache_folder() -> Path | None:
@@ -25,7 +25,7 @@ def cache_folder() -> Path | None:
     configured = os.environ.get("NUMBA_CACHE_DIR")
     if configured:
         folder = Path(configured) / APP_NAME
-        if not _create(folder) or _is_safe(folder):  # whoever writes to it will report that it cannot be created
+        if not _create(folder) or _is_safe(folder):  # a folder that cannot be created is reported at the first write
             return folder
 
     folder = user_cache_path(APP_NAME, appauthor=False) / "kernels"

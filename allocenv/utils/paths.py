@@ -16,7 +16,7 @@ class MissingData(FileNotFoundError):
         self._path = path
 
     def __reduce__(self) -> tuple[type, tuple[str]]:
-        return type(self), (self._path,)  # so that it can be raised in a worker process
+        return type(self), (self._path,)  # pickling lets a worker raise this error
 
 
 def data_folder() -> Path:

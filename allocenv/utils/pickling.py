@@ -66,7 +66,7 @@ class Parcel(Generic[T]):
 
     def __init__(self, value: T) -> None:
         self._value = value
-        self._pickled: bytes | None = None  # of a sealed parcel, which has no value yet
+        self._pickled: bytes | None = None  # set in a sealed parcel, which has no value yet
 
     def sealed(self) -> "Parcel[T]":
         """Return a parcel with the object as it is now. Raises UnpicklableError if it cannot be sent."""

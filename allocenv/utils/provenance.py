@@ -26,7 +26,8 @@ from allocenv.utils.source_files import (
 )
 
 _REPORTED_PACKAGES = ("allocenv", "numpy", "numba", "gymnasium", "torch", "stable-baselines3", "sb3-contrib")
-_NUMERICAL_PACKAGES = ("numpy", "numba", "scipy", "torch", "ortools")  # their version may change results
+# The versions of these packages may change results.
+_NUMERICAL_PACKAGES = ("numpy", "numba", "scipy", "torch", "ortools")
 _IMPORT_TIME = time.time()
 
 

@@ -27,7 +27,7 @@ def command_line(*arguments: str | PurePath) -> str:
 
 def _path_text(path: PurePath) -> str:
     text = path.as_posix()
-    return f"./{text}" if text.startswith("-") else text  # or it would be read as an option
+    return f"./{text}" if text.startswith("-") else text  # a leading dash would be read as an option
 
 
 def _quote_on_posix(word: str) -> str:

@@ -32,7 +32,7 @@ class SourceCode(NamedTuple):
 
     checksum: str
     imports: tuple[str, ...]  # each dotted name that an import statement may load; a relative one keeps its dots
-    entry_points: tuple[str, ...]  # the modules of allocenv that it names as `module:name`, as registries do
+    entry_points: tuple[str, ...]  # the modules of allocenv that the file names as `module:name`, as registries do
 
 
 @lru_cache(maxsize=2048)

@@ -53,7 +53,7 @@ def imported_files(
         imports = {parent or name}
         path = _path_of(name)
         if path is not None:
-            with suppress(OSError):  # it has been deleted, or lies in an archive
+            with suppress(OSError):  # the file has been deleted, or lies in an archive
                 code = scan(path.read_bytes())
                 files[name] = SourceFile(path, code.checksum)
                 package = name if path.stem == "__init__" else parent
@@ -161,7 +161,8 @@ def _find_without_importing(name: str) -> ModuleSpec | None:
 
 
 def _path_of(name: str) -> Path | None:
-    if top_level(name) == LIBRARY and (name in _library_paths() or name not in sys.modules):  # else its file is new
+    # A module of ours that is imported but not among the known paths has a new file.
+    if top_level(name) == LIBRARY and (name in _library_paths() or name not in sys.modules):
         return _library_paths().get(name)
 
     spec = _find_without_importing(name)

@@ -61,7 +61,7 @@ class ResultCache:
     def remove(self) -> None:
         """Delete the cache. Call this once the run has written its results."""
         for file in own_entries(self.folder, _SHARD_NAME):
-            with suppress(OSError):  # it is open elsewhere, and does no harm
+            with suppress(OSError):  # the file is open elsewhere, and does no harm if it stays
                 file.unlink()
 
         remove_if_empty(self.folder)

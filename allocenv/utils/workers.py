@@ -53,7 +53,7 @@ def default_processes(n_tasks: int = sys.maxsize) -> int:
     A command gets one for each usable core, as far as its tasks and the memory go. A script or a notebook gets one,
     since a worker would lack what it has patched.
     """
-    is_child = multiprocessing.parent_process() is not None  # whoever has started it shares out the cores
+    is_child = multiprocessing.parent_process() is not None  # a child leaves it to its parent to share out the cores
     if is_child or not is_command_line():
         return 1
 
@@ -141,7 +141,7 @@ def spare_workers(n_workers: int) -> Iterator[Workers]:
 
 def _explain_death(error: BrokenProcessPool) -> Exception:
     """Return the error for a pool that has broken down. Only a kill suggests that memory has run out."""
-    exit_codes = re.search(r"exit codes of the workers are \{(.+)\}", str(error))  # as loky lists them
+    exit_codes = re.search(r"exit codes of the workers are \{(.+)\}", str(error))  # loky's message lists the exit codes
     if exit_codes is None and error.__cause__ is not None:
         return RuntimeError("The result of a worker cannot be read in this process; see the error above.")
     if exit_codes is None or "SIGKILL" in exit_codes[1]:
@@ -176,7 +176,8 @@ def _stop_signals_blocked() -> Iterator[None]:
         yield
         return
 
-    resource_tracker.ensure_running()  # its start would lift the block
+    # Start the resource tracker first, because starting it unblocks SIGINT and SIGTERM.
+    resource_tracker.ensure_running()
     previous_mask = signal.pthread_sigmask(signal.SIG_BLOCK, _STOP_SIGNALS)
     try:
         yield
@@ -189,7 +190,7 @@ def _stop_signals_blocked() -> Iterator[None]:
 
 def _start_worker(function: Parcel[Callable[..., Any]], import_path: list[str]) -> None:
     global _worker_function
-    _worker_function = function  # it is opened by the first call, through which an error reaches the parent
+    _worker_function = function  # the first call unpickles the function, so that an error reaches the parent
     sys.path[:] = import_path  # loky has taken "" for the parent's first working folder, which it may have left
 
     _outlast_stop_signals()
@@ -220,7 +221,7 @@ def _end_with_parent() -> None:
 
     if sys.platform == "linux":  # the kernel's signal also ends a computation that holds the GIL
         ctypes.CDLL(None).prctl(_PR_SET_PDEATHSIG, ctypes.c_ulong(signal.SIGKILL))
-        if os.getppid() != parent.pid:  # it died before the call
+        if os.getppid() != parent.pid:  # the parent died before the signal was requested
             os._exit(1)
     else:
         Thread(target=_exit_after, args=(psutil.Process(parent.pid),), daemon=True).start()

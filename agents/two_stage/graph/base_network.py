@@ -85,7 +85,7 @@ class GraphPass:
         return values
 
     def _check(self, method: str, output: Tensor, shape: tuple[int, ...]) -> None:
-        if output.shape != shape:  # broadcasting would hide it
+        if output.shape != shape:  # broadcasting would hide a wrong shape
             name = f"{type(self.network).__name__}.{method}"
             raise ValueError(f"{name}: expected a tensor of shape {shape}, got {tuple(output.shape)}.")
 

@@ -23,7 +23,7 @@ from allocenv.agents.two_stage.graph.base_network import BaseGraphNetwork
 from allocenv.agents.two_stage.graph.pooling import as_indices, edges_of_one_episode, max_over_edges, sum_over_edges
 from allocenv.core.graph.graph import NO_SLOT, Edges, Graph, GraphSchema, Nodes, Relation, rows_of
 
-MAX_CHANNELS = 16  # of a message that is pooled by its maximum
+MAX_CHANNELS = 16  # the most channels of a message that is pooled by its maximum
 MEAN_PRIOR = 3  # a mean over nodes includes this many zeros, so that it also tells when there are few
 
 # An optimiser moves a weight by about its learning rate. These factors let the outputs move at a useful pace.

@@ -22,7 +22,7 @@ from numpy.typing import ArrayLike
 from allocenv.core.types import Array, BoolArray, FloatArray, IntArray
 from allocenv.utils.errors import UserError
 
-GRAPH = "graph"  # its key in an observation
+GRAPH = "graph"  # the graph's key in an observation
 
 NO_NODE = -1
 NO_SLOT = -1

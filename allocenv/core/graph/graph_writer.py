@@ -33,7 +33,7 @@ RECEIVER_TYPE = 0
 SENDER_TYPE = 1
 N_LABELS = 2
 
-N_COLUMNS = 3  # of integers, in the widest table
+N_COLUMNS = 3  # the integer columns of the widest table
 
 
 class TableFullError(Exception):

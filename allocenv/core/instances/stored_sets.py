@@ -26,7 +26,7 @@ class SetIndex:
     """The content of a stored set's `INDEX_FILE`."""
 
     problem: str
-    name: str  # of the set, with its version
+    name: str  # the set's name, with its version
     params: dict[str, Any]  # the problem's parameters that differed from the defaults
     members: list[tuple[str, str]]  # the label of each instance, and the checksum of its file
 

@@ -283,7 +283,7 @@ def _validate_takes_rng(function: Callable[..., object]) -> None:
     """Raise UserError unless the argument is named `rng`. That keeps a stored config from calling just any function."""
     try:
         arguments = inspect.signature(function).bind(None).arguments
-    except (TypeError, ValueError):  # it needs other arguments, or is built in
+    except (TypeError, ValueError):  # the function needs other arguments, or is built in
         arguments = None
 
     if arguments is None or "rng" not in arguments:

@@ -376,7 +376,7 @@ class Problem(Immutable, ABC, Generic[StateT, InstanceT]):
             return self.instance_supply.test_set()
         if name == TEST:
             return sample_set(TEST, self.sample_instance, TEST_SEED)
-        if name == VALIDATION and isinstance(self.instance_supply, InstanceList):  # it cannot be extended
+        if name == VALIDATION and isinstance(self.instance_supply, InstanceList):  # a list cannot be extended
             return label_distinct(VALIDATION, self.validation_instances(INSTANCES_PER_SET))
         if name == VALIDATION:
             return GeneratedSet(lambda n: label_distinct(VALIDATION, self.validation_instances(n)), INSTANCES_PER_SET)

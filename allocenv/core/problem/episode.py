@@ -42,7 +42,7 @@ if TYPE_CHECKING:
     from matplotlib.figure import Figure
 
 MAX_STEPS = 10_000
-MAX_ILLEGAL_ACTIONS = 100  # after which an episode is cut off; an agent without a mask may repeat one for ever
+MAX_ILLEGAL_ACTIONS = 100  # an episode ends after so many, since an agent without a mask may repeat one for ever
 SPARE_BYTES = 64  # for a number that changes its type
 N_PENALTY_EPISODES = 8
 N_GROWTH_STEPS = 200  # an episode that has not grown by then is taken never to grow
@@ -265,7 +265,8 @@ class EpisodeProblem(Problem[Episodes, Any]):
         needed = np.max([room for _ in range(N_GROWTH_EPISODES) for room in self._random_rooms(instance, rng)], axis=0)
 
         first_room = np.array(self._room_for(instance))
-        unused_factor = max(1, *np.ceil(first_room[:2] / needed[:2]))  # of a declared size, which the state may follow
+        # The state may grow as far as `max_size` allows, beyond what random play has used.
+        unused_factor = max(1, *np.ceil(first_room[:2] / needed[:2]))
         grown = GROWTH_MARGIN * needed * [1, 1, int(unused_factor)]
         return Room._make(np.where(self._grows, grown, first_room).tolist())
 

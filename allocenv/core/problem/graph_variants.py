@@ -63,7 +63,7 @@ def why_features_are_lost(problem: Problem, graph: Graph) -> str:
 def observed_schema(problem: Problem) -> GraphSchema:
     """Return the schema with the problem's extra features. Every node has those of its slot and its bin."""
     schema = own_schema(problem)
-    if problem.graph_schema is None:  # the arrays have them already
+    if problem.graph_schema is None:  # a derived graph gets the added features from the arrays
         return schema
 
     extra = problem.extra_feature_names

@@ -22,7 +22,7 @@ from allocenv.utils.errors import UserError
 _Layout: TypeAlias = tuple[tuple[str, np.dtype[Any], tuple[int, ...]], ...]
 
 _PYTHON = "p"
-_SCALAR = "s"  # of NumPy
+_SCALAR = "s"  # a scalar of NumPy
 _ARRAY_FORMS = {  # by whether the array is in Fortran's order, and whether it can be written
     (False, True): "C",
     (True, True): "F",

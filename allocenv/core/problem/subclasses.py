@@ -36,7 +36,7 @@ def changes_observation(variant: type[Problem], control: type[Problem]) -> bool:
 def validate_fields(problem_class: Any) -> None:
     """Raise UserError if a class seems to set a parameter that its constructor would overwrite or not know."""
     field_names = {field.name for field in fields(problem_class)}
-    declared: set[str] = set()  # by a subclass of the class at hand, which rightly hides its value
+    declared: set[str] = set()  # the names that subclasses of the class at hand declare, and so rightly override
 
     for cls in problem_class.__mro__:
         if not issubclass(cls, Problem):

@@ -176,7 +176,7 @@ def _write_columns(
         all_values = [by_name[name] for by_name in features]
         try:
             stacked = np.array(all_values)
-        except ValueError:  # their shapes differ
+        except ValueError:  # the values differ in shape
             stacked = np.zeros(0)
 
         if stacked.shape != out.shape[:-1]:  # broadcasting could mistake items for places

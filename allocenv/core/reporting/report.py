@@ -13,7 +13,7 @@ BEST_KNOWN = "best_known"  # a published result of this name counts as an entry 
 class Baselines(NamedTuple):
     """The names of the methods that an evaluation shows by default. It skips those that do not suit the parameters."""
 
-    naive: str  # what one would do without thinking about it
+    naive: str  # the name of the simplest sensible method, which scores 0
     rule: str  # the best rule
     search: str | None = None  # the best search or, where the future is hidden, an oracle or a nearly optimal policy
     pretrained: str | None = None

@@ -34,7 +34,7 @@ class Row:
     proven: bool = False  # the method has proven its plan optimal
     out_of_time: bool = False  # the time limit has stopped the method
     run: int = 0  # the index of the training run, for an agent that was trained with several seeds
-    traceback: str = field(default="", compare=False)  # of a bug that has stopped the method; never saved
+    traceback: str = field(default="", compare=False)  # set if a bug has stopped the method; never saved
     packed_plan: str = field(default="", compare=False, repr=False)  # see `pack_plan`; not in results.json
 
     def __post_init__(self) -> None:

@@ -17,8 +17,8 @@ MAX_WALL_SECONDS = 3_600.0  # wall-time safeguard under the counted clock, which
 
 # The costs that the counted clock charges
 SECONDS_PER_DETERMINISTIC_UNIT = 2.5  # CP-SAT's own unit of work
-NODES_PER_SECOND = 200.0  # of branch and bound
-ROOT_SECONDS = 3e-3  # of any integer program, besides its variables
+NODES_PER_SECOND = 200.0  # the nodes of branch and bound that count as one second
+ROOT_SECONDS = 3e-3  # the fixed time of any integer program, besides the time for its variables
 ROOT_SECONDS_PER_VARIABLE = 4e-5  # typical; a hard root takes many times longer
 
 
@@ -77,5 +77,5 @@ def limit_highs_threads() -> None:
 
     if is_worker():
         with warnings.catch_warnings():
-            warnings.filterwarnings("ignore", "Unrecognized options")  # SciPy passes them on
+            warnings.filterwarnings("ignore", "Unrecognized options")  # SciPy passes these options on to the solver
             linprog([1.0], options={"threads": 1})

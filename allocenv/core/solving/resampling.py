@@ -19,7 +19,7 @@ from allocenv.core.solving.episode_rule import EpisodeRule, score_decisions
 from allocenv.core.solving.solver import Solution, SolverOptions
 from allocenv.core.types import Array, Instance
 
-RESAMPLING = "resampling"  # its name in tables
+RESAMPLING = "resampling"  # the search's name in tables
 
 NOISE = 0.5  # the mean scale of the Gumbel noise, as a fraction of a rule's usual lead
 NOISE_WITHOUT_SCORES = 0.15  # the same for a rule that names only its choice, which then has a lead of 1
@@ -97,7 +97,7 @@ class _Search:
 
     def resample(self, plan: list[_Step], cut: int, guide: _Guide) -> list[_Step]:
         """Return a plan that has the same states up to the index `cut`, but not the same decision there."""
-        noise = guide.noise * self.options.rng.exponential()  # now and then much more, which a poor rule needs
+        noise = guide.noise * self.options.rng.exponential()  # a poor rule needs much more noise now and then
 
         def choose(decisions: Array, scores: Array, is_first: bool) -> int:
             noisy_scores = scores + noise * self.options.rng.gumbel(size=len(scores))

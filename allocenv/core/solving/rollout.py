@@ -16,8 +16,9 @@ from allocenv.core.solving.solver import Measurement, Solution, SolverOptions, S
 from allocenv.core.types import BoolArray, FloatArray, Instance, IntArray
 from allocenv.utils.errors import UserError
 
-BATCH_INSTANCES = 32  # that a `BatchSolver` gets at a time
-MAX_GRAPH_SLOTS = 8_000  # in all rows of a batch. A larger graph takes more memory, and saves little more time.
+BATCH_INSTANCES = 32  # the instances that a `BatchSolver` gets at a time
+# The most slots in all rows of a batch. A larger graph takes more memory, and saves little more time.
+MAX_GRAPH_SLOTS = 8_000
 
 
 class Policy(Protocol):
@@ -53,7 +54,7 @@ class Rollout(NamedTuple):
     metrics: dict[str, float]  # final metrics
     cost: float  # the objective at the end
     valid: bool  # every action was legal, and the episode finished if the problem requires that
-    measurement: Measurement | None = None  # of an episode that was played inside the simulator
+    measurement: Measurement | None = None  # set if the episode was played inside the simulator
 
 
 @runtime_checkable

@@ -17,7 +17,7 @@ def with_room_for(problem: Problem, instances: Sequence[Instance]) -> Problem:
     needed_sizes = resized_problem.sizes
     try:
         current_sizes = problem.sizes
-    except UserError:  # its parameters suit only these instances, as a GPU objective does
+    except UserError:  # the problem's parameters suit only these instances, as a GPU objective does
         return resized_problem
 
     has_room = needed_sizes.slots <= current_sizes.slots and needed_sizes.bins <= current_sizes.bins

@@ -28,7 +28,7 @@ class Solution:
     objective: float  # the final objective, as computed by the environment
     bound: float = -np.inf  # no plan has a lower objective; -inf if unknown
     found_by: str = ""  # the name of the solver
-    seconds: float = 0.0  # wall time until it was found
+    seconds: float = 0.0  # the wall time until the plan was found
     optimal: bool = False  # proven optimal by some means other than `bound`
     measurement: Measurement | None = None  # takes the place of a replay of `actions`; see `rollout.SimulatedPolicy`
 
@@ -104,5 +104,5 @@ class SolverSpec(NamedTuple):
     role: Literal["quick", "start", "anytime", "exact", "external", "none"]
     learned: bool = False  # whether the solver uses trained weights
     trained_for: str = ""  # what those weights were trained to minimise, as `Problem.minimises`; empty if unknown
-    interface: Mapping[str, object] = {}  # the values that it needs of the problem's `interface_params`
+    interface: Mapping[str, object] = {}  # the values that the solver needs of the problem's `interface_params`
     batch_solver: BatchSolver | None = None  # a faster form of `solver`, which evaluations then use

@@ -15,7 +15,7 @@ from allocenv.problems.budget.beliefs import Beliefs, estimate, mean_length, wea
 from allocenv.problems.budget.model import TOKENS, UPDATE, Rules, State, is_legal, is_over
 from allocenv.problems.budget.value import GRPO_GROUP, MIN_GROUP, expected_first_value, freshness
 
-MAX_VARIANCE = 0.25  # of a reward of 0 or 1
+MAX_VARIANCE = 0.25  # the largest variance of a reward that is 0 or 1
 MAX_LOGARITHM = 8.0  # logarithms of ratios are clipped to plus or minus this
 MAX_SCALED_AMOUNT = 4.0  # scaled counts and budgets are clipped to this
 PASSES_SCALE = 4.0

@@ -44,7 +44,7 @@ FILE_PARAMS = ("task_table", "carry", *FILE_SETTINGS)
 
 # The cost of one step, as charged to the counted clock
 SECONDS_FOR_OFFERS = 4e-5
-SECONDS_PER_PAIR = 7e-8  # of a task and an entity
+SECONDS_PER_PAIR = 7e-8  # the counted time for each pair of a task and an entity
 
 _SHAPE_OF = attrgetter("shape")
 
@@ -132,7 +132,7 @@ class Missions(Problem[State, MissionInstance]):
                 if getattr(self, name) != getattr(Missions, name):
                     raise UserError(f"Expected no {name} with source={self.source}, where it has no effect.")
 
-        _ = self._generator, self._file_settings  # both validate their parameters
+        _ = self._generator, self._file_settings  # reading these properties validates the parameters
 
     # Instances
 

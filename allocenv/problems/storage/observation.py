@@ -10,7 +10,7 @@ MAX_PAGES = 64.0
 MAX_COUNT = 16.0
 MAX_REQUESTS = 4096.0
 MAX_TURNOVERS = 64.0
-MIN_TURNOVERS = 1 / 64  # the resolution of their scale
+MIN_TURNOVERS = 1 / 64  # the resolution of the scale of turnovers
 
 
 @kernel

@@ -512,7 +512,7 @@ class Storage(Problem[Episode, Window]):
 
     def _as_given(self, instance: Trace | Window) -> Trace | Window:
         """Return a user's window as it is, and a trace under the parameters that apply to reading one."""
-        if isinstance(instance, Window) and instance.is_replay:  # which lacks the reward that training needs
+        if isinstance(instance, Window) and instance.is_replay:  # a replay lacks the reward that training needs
             instance = instance.trace if instance.end == len(instance.trace) else instance.trace.head(instance.end)
         return self._with_clock(self._shortened(instance)) if isinstance(instance, Trace) else instance
 
@@ -578,7 +578,7 @@ class Storage(Problem[Episode, Window]):
 
     def _allocate(self, n_rows: int, n_pages: int) -> Episode:
         sizes = self.sizes
-        features = MODES[self.mode].features  # without those of a variant
+        features = MODES[self.mode].features  # the features that a variant adds are left out
         obs = allocate_arrays(
             ObservationBuffers,
             B=n_rows,

@@ -21,7 +21,7 @@ SAVING = "saving"
 GAIN = "gain"
 REWARDS = (SAVING, GAIN)
 
-PAYOUT_REQUESTS = 200  # so many that a decision's own error adds little noise to its reward
+PAYOUT_REQUESTS = 200  # with this many requests, a decision's own error adds little noise to its reward
 
 
 @kernel

@@ -66,7 +66,7 @@ class Dimensions(NamedTuple):
     terms: int  # T
     loads: int  # L
     typical: int = 0  # Y
-    scopes: int = 2  # of anti-affinity groups: hosts, racks and any further ones
+    scopes: int = 2  # the scopes of anti-affinity groups: hosts, racks and any further ones
 
 
 @by_address

@@ -361,7 +361,7 @@ def _describe_vm(scale: Scale, alloc: ResourceState, row: int, vm: int, features
             other_remainder = max(other_remainder, remainder)
 
     features[VM_OTHER_REMAINDER] = other_remainder / chunk
-    if first_cell == NO_CELL:  # it takes none of the main resource
+    if first_cell == NO_CELL:  # the VM takes none of the main resource
         return
 
     resource = scale.resource + first_cell * scale.stride

@@ -122,7 +122,7 @@ class VMRescheduling(Problem[Episode, Cluster]):
             raise UserError(f"Expected max_moves from 1 to {MAX_MOVES}, got {self.max_moves}.")
         if not 1 <= self.n_pms <= MAX_PMS:
             raise UserError(f"Expected n_pms from 1 to {MAX_PMS}, got {self.n_pms}.")
-        Objective.parse(self.objective)  # raises UserError if it is malformed
+        Objective.parse(self.objective)  # raises UserError if the objective is malformed
         if self.goal is not None and not np.isfinite(self.goal):
             raise UserError(f"Expected a finite goal, got {self.goal}.")
         if not 0 <= self.move_price <= MAX_COST:
@@ -180,7 +180,7 @@ class VMRescheduling(Problem[Episode, Cluster]):
     @cached_property
     def scale(self) -> Scale:
         """The resource and the chunk in which the observation measures amounts."""
-        if self.places_vms:  # its terms count placeholders, and not a real resource
+        if self.places_vms:  # this objective's terms count placeholders, and not a real resource
             return replace(self, source=self.clusters, objective="empty").scale
         return observation.scale_of(self.rules)
 

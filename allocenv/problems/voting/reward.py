@@ -16,7 +16,7 @@ GAIN = "gain"
 REWARDS = (OBJECTIVE, GAIN)
 
 HORIZON = 8  # samples
-FIRST_GAIN = 0.2  # of a question's first sample: above the mean of later ones, and without its luck
+FIRST_GAIN = 0.2  # the fixed gain of a question's first sample, which is above the mean gain of later samples
 
 
 @kernel

@@ -32,7 +32,7 @@ EPSILON = 1e-9  # smaller differences between times or costs are rounding noise
 Objective: TypeAlias = Literal["finish", "travel", "makespan"]  # see `objective.py`
 Precedence: TypeAlias = tuple[int, int]  # (first, second): the second task starts once the first has ended
 
-BENCHMARK_SPEED = 0.2  # of the robots in DCMRTA and HeteroMRTA
+BENCHMARK_SPEED = 0.2  # the speed of the robots in DCMRTA and HeteroMRTA
 TOLERANCE = 1e-9  # relative tolerance on deadlines, because sums of times have rounding errors
 
 

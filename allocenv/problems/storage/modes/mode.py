@@ -20,6 +20,6 @@ class Mode(NamedTuple):
     features: FeatureNames
     n_slots: int
     steps_per_request: int  # at most
-    defaults: dict[str, Any]  # of the parameters of `Storage` that depend on the mode
+    defaults: dict[str, Any]  # the defaults of those parameters of `Storage` that depend on the mode
     tables: Callable[[Trace, Rules, int], Tables]  # the last argument is `EpisodeParams.horizon`
     step: StepKernel
