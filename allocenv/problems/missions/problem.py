@@ -25,8 +25,6 @@ from allocenv.problems.missions.loading import load_mission
 from allocenv.problems.missions.objective import end_of_day
 from allocenv.problems.missions.observation import arrays, graph
 from allocenv.problems.missions.observation.columns import FEATURE_NAMES
-from allocenv.problems.missions.readers.folders import read_missions
-from allocenv.problems.missions.readers.values import parse_number, parse_time
 from allocenv.problems.missions.render import render_figure
 from allocenv.problems.missions.routing.model import Objective, Schedule
 from allocenv.problems.missions.state import N_TEAMS, READY, State, empty_state, to_schedule
@@ -143,6 +141,8 @@ class Missions(Problem[State, MissionInstance]):
     @cached_property
     def missions(self) -> tuple[MissionInstance, ...]:
         """The missions of the source; empty if they are generated. Raises InputError if a file is invalid."""
+        from allocenv.problems.missions.readers.folders import read_missions
+
         if isinstance(self.instance_supply, InstanceList):
             return self.instance_supply.examples
         if self.instance_supply is not None or self.source == GENERATED:
@@ -163,6 +163,8 @@ class Missions(Problem[State, MissionInstance]):
 
     @cached_property
     def _file_settings(self) -> dict[str, object]:
+        from allocenv.problems.missions.readers.values import parse_number, parse_time
+
         settings = {name: getattr(self, name) for name in FILE_SETTINGS if getattr(self, name) is not None}
         for name, parse in (("horizon", parse_time), ("speed", parse_number)):
             if name in settings:

@@ -23,10 +23,9 @@ from allocenv.problems.voting.instances.sets import (
     split_questions,
 )
 from allocenv.problems.voting.model import SAMPLES, TOKENS, State
-from allocenv.problems.voting.readers.recordings import PUBLISHED_FILES, SYNTHETIC, load_recordings
 from allocenv.problems.voting.render import render_figure
 from allocenv.problems.voting.reward import GAIN, OBJECTIVE, REWARDS
-from allocenv.problems.voting.samples import Questions, Recording, draw_questions
+from allocenv.problems.voting.samples import PUBLISHED_FILES, SYNTHETIC, Questions, Recording, draw_questions
 from allocenv.problems.voting.selection import DEFAULT_MIN_FREQUENCY, METHODS_WITH_SCORES, SELECTION_METHODS, Selection
 from allocenv.problems.voting.tally import MAX_SAMPLES
 from allocenv.utils.errors import UserError
@@ -129,6 +128,8 @@ class Voting(Problem[State, Questions]):
     @cached_property
     def recordings(self) -> tuple[Recording, ...]:
         """All recordings of the source; none for the generator or an `instance_supply`."""
+        from allocenv.problems.voting.readers.recordings import load_recordings
+
         if self.instance_supply is not None or self.source == SYNTHETIC:
             return ()
         if names := source_names(self.source):
@@ -187,6 +188,8 @@ class Voting(Problem[State, Questions]):
         return self._draw(candidates[rng.integers(len(candidates))], rng)
 
     def instance_set(self, name: str) -> Iterator[tuple[str, Questions]]:
+        from allocenv.problems.voting.readers.recordings import load_recordings
+
         if name not in SEEDS:
             raise unknown_set(name, SEEDS)
 

@@ -13,6 +13,10 @@ from allocenv.core.arrays import copy_padded
 from allocenv.jit import by_address
 
 NO_ANSWER = -1  # the answer of a sample that was cut off, or from which no answer could be extracted
+SYNTHETIC = "synthetic"  # the name of the generator as a source of samples
+
+#: Published samples, by their names in `allocenv data get`.
+PUBLISHED_FILES = {"boinf": "test_time/samples.csv.xz", "math": "reasoning/math100_best_of_8.csv.xz"}
 
 
 @by_address

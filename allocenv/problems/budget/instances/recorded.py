@@ -4,17 +4,20 @@ import os
 from collections.abc import Iterable
 from functools import cache
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 import numpy as np
 
 from allocenv.core import Array, LongArray
 from allocenv.problems.budget.instances.pool import CORRECT, N_LENGTHS, N_STAGES, WRONG, Pool, as_lengths
-from allocenv.problems.budget.readers.history import History, read_history
-from allocenv.problems.budget.readers.published import ModelSamples, read_grpo_run, read_samples
 from allocenv.utils.errors import InputError
 from allocenv.utils.hashing import checksum
 from allocenv.utils.paths import data_file
 from allocenv.utils.spelling import did_you_mean
+
+if TYPE_CHECKING:  # a reader is imported only when a file is read
+    from allocenv.problems.budget.readers.history import History
+    from allocenv.problems.budget.readers.published import ModelSamples
 
 SYNTHETIC = "synthetic"
 
@@ -40,6 +43,8 @@ def load_pools(source: str | os.PathLike[str]) -> dict[str, Pool]:
         MissingData: the published data set has not been downloaded.
         InputError: the log is missing or invalid.
     """
+    from allocenv.problems.budget.readers.history import read_history
+
     name = os.fspath(source)
     if name in PUBLISHED_FILES:
         return _published_pools(name, data_file(PUBLISHED_FILES[name]))
@@ -50,7 +55,7 @@ def load_pools(source: str | os.PathLike[str]) -> dict[str, Pool]:
     return {"log": pool_from_history(read_history(name))}
 
 
-def pool_from_history(history: History) -> Pool:
+def pool_from_history(history: "History") -> Pool:
     """Return the pool whose rates are a log's, smoothed over each prompt's visits. The stages span the whole log.
 
     Without the lengths of all visits, every rollout costs one token.
@@ -71,7 +76,7 @@ def pool_from_history(history: History) -> Pool:
     return Pool(rates, as_lengths(lengths), source.astype(np.int32), _keys(history.ids))
 
 
-def pool_from_samples(samples: ModelSamples) -> Pool:
+def pool_from_samples(samples: "ModelSamples") -> Pool:
     """Return the pool of a fixed model, with its data sets as sources. Its rates are the shares of correct samples."""
     n_prompts = len(samples.ids)
     rates = np.zeros((n_prompts, N_STAGES))
@@ -90,6 +95,8 @@ def pool_from_samples(samples: ModelSamples) -> Pool:
 
 @cache
 def _published_pools(name: str, path: Path) -> dict[str, Pool]:
+    from allocenv.problems.budget.readers.published import read_grpo_run, read_samples
+
     if name == "grpo":
         return {name: pool_from_history(read_grpo_run(path))}
 

@@ -11,7 +11,6 @@ import numpy as np
 
 from allocenv.core import Array
 from allocenv.problems.missions.instance import MissionInstance
-from allocenv.problems.missions.readers.mission import read_json
 from allocenv.problems.missions.routing.model import Routing
 from allocenv.utils.errors import InputError, UserError
 from allocenv.utils.paths import data_file
@@ -28,6 +27,8 @@ MAKESPAN_KEYS = {"dcmrta": "makespan", "heteromrta": "reference_makespan"}
 
 def benchmark_missions(benchmark: str) -> list[MissionInstance]:
     """Return the instances of `dcmrta` or `heteromrta`. Raises InputError if the data is missing or damaged."""
+    from allocenv.problems.missions.readers.mission import read_json
+
     source = os.fspath(data_file(BENCHMARK_FILES[benchmark]))
     records = read_json(source)
     if not isinstance(records, list):

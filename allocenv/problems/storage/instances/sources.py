@@ -4,6 +4,7 @@ import logging
 from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 import numpy as np
 
@@ -12,10 +13,12 @@ from allocenv.problems.storage.instances.generator import generate
 from allocenv.problems.storage.instances.phased import generate_phased
 from allocenv.problems.storage.instances.workloads import PRESETS
 from allocenv.problems.storage.instances.workstation import generate_workstation
-from allocenv.problems.storage.readers.registry import ReadResult, read_requests, read_trace
 from allocenv.problems.storage.simulator.trace import Trace
 from allocenv.utils.errors import UserError, one_line
 from allocenv.utils.paths import data_file
+
+if TYPE_CHECKING:  # a reader is imported only when a file is read
+    from allocenv.problems.storage.readers.registry import ReadResult
 
 # The description of each real trace, by name
 REAL_TRACES = {name: dataset.description for name, dataset in DATASETS.items() if dataset.problem == "storage"}
@@ -51,6 +54,8 @@ def find_trace(name: str, seed: int = 0) -> Trace:
         MissingData: the real trace has not been downloaded.
         InputError: the file is invalid.
     """
+    from allocenv.problems.storage.readers.registry import read_trace
+
     if name in known_traces():
         return _load_known_trace(name, seed)
     if Path(name).exists():
@@ -60,6 +65,8 @@ def find_trace(name: str, seed: int = 0) -> Trace:
 
 @cache
 def _load_known_trace(name: str, seed: int) -> Trace:
+    from allocenv.problems.storage.readers.registry import read_trace
+
     if name in REAL_TRACES:
         return read_trace(data_file(DATASETS[name].files[0]))
     if name in GROUP_GENERATORS:
@@ -88,13 +95,15 @@ class TraceOptions:
             _log.warning("%s", _describe_skipped(result))
         return (result.trace,)
 
-    def read(self) -> ReadResult:
+    def read(self) -> "ReadResult":
         """Read the trace. `reading_notes` describes the result.
 
         Raises:
             UserError: the name is neither a file nor a known trace.
             InputError: the file is invalid.
         """
+        from allocenv.problems.storage.readers.registry import read_requests
+
         if not Path(self.name).exists():
             return self._read_known_trace()
 
@@ -107,7 +116,9 @@ class TraceOptions:
             columns=self.columns,
         )
 
-    def _read_known_trace(self, seed: int = 0) -> ReadResult:
+    def _read_known_trace(self, seed: int = 0) -> "ReadResult":
+        from allocenv.problems.storage.readers.registry import ReadResult
+
         trace = find_trace(self.name, seed)
         for option, value in (("--format", self.format), ("--columns", self.columns)):
             if value is not None:
@@ -118,7 +129,7 @@ class TraceOptions:
         return ReadResult(trace, format=NAMED)
 
 
-def reading_notes(result: ReadResult) -> list[str]:
+def reading_notes(result: "ReadResult") -> list[str]:
     """Return lines that name a file's format and what was skipped; none for a built-in trace."""
     if result.format == NAMED:
         return []
@@ -137,6 +148,6 @@ def reading_notes(result: ReadResult) -> list[str]:
     return lines
 
 
-def _describe_skipped(result: ReadResult) -> str:
+def _describe_skipped(result: "ReadResult") -> str:
     noun = "line or record" if result.n_skipped == 1 else "lines or records"
     return f"Skipped {result.n_skipped} invalid {noun}; first error: {result.first_error}"

@@ -1,11 +1,13 @@
 """Reads and writes mission files for the environment `task`, which follows the rules of published benchmarks."""
 
 import json
+from typing import TYPE_CHECKING
 
-from allocenv.problems.missions.readers.mission import read_mission_file
-from allocenv.problems.missions.readers.records import MissionFile
 from allocenv.problems.task.mission import NO_OWNER, Mission, build_mission
 from allocenv.utils.errors import InputError
+
+if TYPE_CHECKING:  # a reader is imported only when a file is read
+    from allocenv.problems.missions.readers.records import MissionFile
 
 DEFAULT_SLOTS = 5
 
@@ -16,6 +18,8 @@ SUPPORTED_FIELDS = {"id", "abilities", "needs", "x", "y", "cost", "rate", "value
 
 def read_mission(path: str) -> Mission:
     """Return the mission in a JSON file. Raises InputError if it is invalid, or if it needs the problem `missions`."""
+    from allocenv.problems.missions.readers.mission import read_mission_file
+
     file = read_mission_file(path)
     _validate_supported(file)
     entities = file.entities
@@ -86,7 +90,7 @@ def _task_fields(mission: Mission, task: int) -> dict[str, object]:
     return fields
 
 
-def _validate_supported(file: MissionFile) -> None:
+def _validate_supported(file: "MissionFile") -> None:
     expected = "only fields that the benchmark rules support; use the problem `missions` for this file"
     for name, value in file.settings.items():
         if name not in SUPPORTED_SETTINGS:

@@ -16,8 +16,6 @@ from allocenv.problems.vm.instances.mixed import MixedSource
 from allocenv.problems.vm.instances.overfull import OverfullSource
 from allocenv.problems.vm.instances.scheduled import ScheduledSource
 from allocenv.problems.vm.model import Dimensions, dimensions_of
-from allocenv.problems.vm.readers.detection import detect_format
-from allocenv.problems.vm.readers.registry import read_cluster
 from allocenv.utils.errors import InputError, UserError
 from allocenv.utils.io import FileVersion, visible_entries
 from allocenv.utils.paths import data_file
@@ -191,6 +189,8 @@ def _describe_resources(cluster: Cluster) -> str:
 
 def _holds_snapshots(path: Path) -> bool:
     """Return whether the path is a folder of snapshots. In some formats, a folder is itself one snapshot."""
+    from allocenv.problems.vm.readers.detection import detect_format
+
     if not path.is_dir() or not visible_entries(path):
         return False
 
@@ -212,4 +212,6 @@ def _read_cached(path: Path) -> Cluster:
 
 @cache
 def _read_version(version: FileVersion) -> Cluster:
+    from allocenv.problems.vm.readers.registry import read_cluster
+
     return read_cluster(version.path)

@@ -21,8 +21,8 @@ from allocenv.problems.voting.evaluation.curves import (
     shuffled_replay,
 )
 from allocenv.problems.voting.instances.generator import generate_recording
-from allocenv.problems.voting.readers.recordings import SYNTHETIC, load_recordings
-from allocenv.problems.voting.samples import Recording
+from allocenv.problems.voting.readers.recordings import load_recordings
+from allocenv.problems.voting.samples import SYNTHETIC, Recording
 from allocenv.problems.voting.selection import METHODS_WITH_SCORES, Selection
 from allocenv.utils.errors import UserError
 from allocenv.utils.escaping import chart_text

@@ -9,7 +9,15 @@ from pathlib import Path
 import numpy as np
 
 from allocenv.problems.voting.readers.records import SampleRecord, parse_record, read_fields
-from allocenv.problems.voting.samples import NO_ANSWER, Recording, Samples, from_lists, stack_padded
+from allocenv.problems.voting.samples import (
+    NO_ANSWER,
+    PUBLISHED_FILES,
+    SYNTHETIC,
+    Recording,
+    Samples,
+    from_lists,
+    stack_padded,
+)
 from allocenv.utils.errors import InputError
 from allocenv.utils.graders import GraderCheck
 from allocenv.utils.hashing import checksum
@@ -17,10 +25,6 @@ from allocenv.utils.io import FileVersion, read_text
 from allocenv.utils.paths import data_file, has_data
 from allocenv.utils.spelling import did_you_mean
 
-SYNTHETIC = "synthetic"
-
-#: Published samples, by their names in `allocenv data get`.
-PUBLISHED_FILES = {"boinf": "test_time/samples.csv.xz", "math": "reasoning/math100_best_of_8.csv.xz"}
 #: The columns of `boinf`. It numbers the answers, and -1 means that a sample has none.
 BOINF_COLUMNS = ("dataset", "model", "question", "answer", "correct", "tokens", "cut")
 #: Our field -> its column in `math`. That file has no token counts, so words take their place.
