@@ -53,11 +53,6 @@ class Mission:
     def n_abilities(self) -> int:
         return int(self.need.shape[1])
 
-    @property
-    def impossible_tasks(self) -> LongArray:
-        """The indices of the tasks that even the whole fleet cannot cover."""
-        return find_impossible_tasks(self.ability, self.need, self.owner)
-
     def task_name(self, task: int) -> str:
         return self.task_names[task] if self.task_names else f"task {task}"
 
@@ -96,7 +91,7 @@ def build_mission(
     """Return a validated mission, with its tasks sorted by arrival.
 
     The arguments are the fields of `Mission`. Scalars are broadcast, and positions default to the origin. Tasks that
-    the fleet cannot cover are allowed: see `Mission.impossible_tasks`.
+    the fleet cannot cover are allowed: see `find_impossible_tasks`.
 
     Raises:
         InputError: a number is not finite, negative or out of range, shapes do not match, a task needs nothing, or

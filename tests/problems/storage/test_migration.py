@@ -19,11 +19,12 @@ from allocenv.problems.storage.simulator.heat import tuned_settings
 from allocenv.problems.storage.simulator.prefetch import with_room_to_prefetch
 from allocenv.problems.storage.simulator.prefetch_gain import ROOM_WEIGHT
 from allocenv.problems.storage.simulator.simulation import Simulation
-from allocenv.problems.storage.solvers.heat import PREFETCH_SETTINGS, HeatReplayer, heat_policy
+from allocenv.problems.storage.solvers.heat import PREFETCH_SETTINGS, HeatReplayer
 from allocenv.problems.storage.solvers.registry import POLICIES, replay_policy
 from allocenv.problems.storage.solvers.replay import ReplayPolicy
 from tests.reference.storage_heat_reference import SlowHeat
 from tests.reference.storage_prefetch_reference import SlowMigration
+from tests.support.storage_heat import heat_policy
 from tests.support.storage_traces import assert_same_devices, random_trace, slow_twin, trace_of
 
 any_devices = st.sampled_from(("H,M", "H,L_SSD", "H,M,L_SSD", "H,M,M,L_SSD"))

@@ -12,8 +12,9 @@ from allocenv.problems.storage.instances.sets import FixedWindows, Window, repla
 from allocenv.problems.storage.instances.sources import find_trace
 from allocenv.problems.storage.problem import MODES, Storage
 from allocenv.problems.storage.simulator.simulation import Simulation
-from allocenv.problems.storage.solvers.heat import HeatReplayer, heat_policy
+from allocenv.problems.storage.solvers.heat import HeatReplayer
 from allocenv.problems.storage.solvers.registry import replay_policy
+from tests.support.storage_heat import heat_policy
 from tests.support.storage_traces import random_trace, trace_of
 
 FAST = 0

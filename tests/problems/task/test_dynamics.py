@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from allocenv.core.batch import Batch
 from allocenv.problems.task.bounds import upper_bound
-from allocenv.problems.task.mission import build_mission
+from allocenv.problems.task.mission import build_mission, find_impossible_tasks
 from allocenv.problems.task.problem import TaskAllocation
 from allocenv.problems.task.rules import PRESET_RULES
 from allocenv.problems.task.state import CLOSED, OPEN
@@ -205,7 +205,7 @@ def test_a_task_that_the_fleet_cannot_cover_is_reported_and_keeps_its_slot():
     mission = build_mission(cost=[1], ability=[[3]], value=[10], need=[[6]], slots=1)
     batch = start(mission)
 
-    assert mission.impossible_tasks.tolist() == [0]
+    assert find_impossible_tasks(mission.ability, mission.need, mission.owner).tolist() == [0]
     assert batch.problem.metrics(batch.state, 0)["impossible"] == 1.0
     assert re.search("needs? more", batch.problem.render_text(batch.state, 0))
 

@@ -9,16 +9,11 @@ has repeated.
 import math
 from typing import NamedTuple
 
-import numpy as np
-
-from allocenv.core import Array, IntArray
+from allocenv.core import Array
 from allocenv.core.arrays import allocate_arrays
-from allocenv.core.batch import Batch
 from allocenv.jit import kernel
 from allocenv.jit.random import KernelRng, next_bits
-from allocenv.problems.storage.episode import REQUEST_SLOT
 from allocenv.problems.storage.modes.migration_features import STOP_SLOT
-from allocenv.problems.storage.problem import Storage
 from allocenv.problems.storage.simulator.costs import access_us, page_saving_us, wear_us
 from allocenv.problems.storage.simulator.devices import READ
 from allocenv.problems.storage.simulator.guard import Guard, allocate_guard, follow_simulation
@@ -32,7 +27,6 @@ from allocenv.problems.storage.simulator.heat import (
     tuned_settings,
 )
 from allocenv.problems.storage.simulator.history import TIME_CONSTANTS, History, heat_at, history_of
-from allocenv.problems.storage.simulator.model import STAY
 from allocenv.problems.storage.simulator.prefetch import (
     BEHIND,
     FIRST_SUCCESSOR,
@@ -135,27 +129,6 @@ class HeatReplayer:
             simulation.rng,
             simulation.next_latencies(n_requests),
         )
-
-
-def heat_policy(batch: Batch[Storage]) -> IntArray:
-    """Return the rule's actions in the problem's mode, [B, 2]."""
-    problem = batch.problem
-    state = batch.state
-    actions = np.empty((batch.n, 2), np.int32)
-
-    for row in range(batch.n):
-        trace, _, rules, _, tables = problem.setup_of(state, row)
-        knowledge = (trace.requests, rules, tables.history, tables.settings)
-
-        if problem.steps_left(state, row) <= 0:
-            actions[row] = problem.noop_action
-        elif problem.mode == "migration":
-            prefetching = (PREFETCH_SETTINGS, state.model, state.prices, state.candidates)
-            actions[row] = _choose_by_rule(*knowledge, *prefetching, row)
-        else:
-            target = choose_target(*knowledge, state.model, state.guard, state.prices, row)
-            actions[row] = problem.noop_action if target == STAY else (REQUEST_SLOT, target)
-    return actions
 
 
 @kernel

@@ -7,7 +7,7 @@ import pytest
 
 from allocenv.problems.missions.instances.example import example_mission
 from allocenv.problems.task.instances.files import read_mission
-from allocenv.problems.task.mission import build_mission
+from allocenv.problems.task.mission import build_mission, find_impossible_tasks
 from allocenv.problems.task.problem import TaskAllocation
 from allocenv.utils.errors import InputError
 
@@ -52,7 +52,7 @@ def test_fractions_are_read_in_thousandths_and_tasks_are_sorted_by_arrival(write
     assert mission.ability.tolist() == [[3000, 500], [4000, 1000]]
     assert mission.task_names == ("second", "first")
     assert mission.need.tolist() == [[9000, 9000], [5000, 1000]]
-    assert mission.impossible_tasks.tolist() == [0]
+    assert find_impossible_tasks(mission.ability, mission.need, mission.owner).tolist() == [0]
     assert mission.work.tolist() == [2.0, 1.0]
 
 
