@@ -21,7 +21,7 @@ from torch import nn
 from allocenv.agents.acting import Agent
 from allocenv.agents.base import Trainable
 from allocenv.agents.cma_es.actor import LinearActor
-from allocenv.agents.cma_es.generation import GenerationJob, Round
+from allocenv.agents.cma_es.generation import GenerationJob, Outcomes, Round
 from allocenv.agents.cma_es.policy import CONTEXT, LinearPolicy, Term, Terms
 from allocenv.agents.cma_es.strategy import EvolutionStrategy
 from allocenv.agents.config import ConfigError, RunConfig
@@ -152,20 +152,20 @@ class CmaEsAgent(Trainable):
 
         n_episodes = self._episodes_per_candidate()
         max_steps = self._steps_left_per_episode(n_episodes)
-        episodes, deviations = self._play(np.array([*map(self._in_own_units, population)]), n_episodes, max_steps)
-        is_invalid, episode_costs, lengths = np.moveaxis(episodes, 2, 0)
+        outcomes = self._play(np.array([*map(self._in_own_units, population)]), n_episodes, max_steps)
+        lengths = outcomes.lengths
 
         is_cut = (lengths == max_steps) & (max_steps < self.problem.max_steps)
         if is_cut.any() and self.n_steps + lengths.sum() >= self.total_steps:
             self.abandoned_at = self.total_steps
             return
 
-        invalid_shares = np.logical_or(is_invalid, is_cut).mean(axis=1)
-        costs = episode_costs.mean(axis=1)
+        invalid_shares = (outcomes.is_invalid | is_cut).mean(axis=1)
+        costs = outcomes.costs.mean(axis=1)
         ranks = np.lexsort((costs, invalid_shares)).argsort()  # an unfinished plan may look cheap
 
         self.strategy.update(ranks.astype(np.float64))
-        self._release_constants(deviations)
+        self._release_constants(outcomes.deviations)
         self.n_steps += int(lengths.sum())
         self.episode_length = float(lengths.mean())
 
@@ -177,22 +177,16 @@ class CmaEsAgent(Trainable):
         self.logger.record("train/objective_spread", float(costs.std()))
         self.logger.record("train/step_size", self.strategy.step_size)
 
-    def _play(self, candidates: Array, n_episodes: int, max_steps: int) -> tuple[Array, Array]:
-        """Play the candidates [P, K, F].
-
-        Returns:
-            The fields of `Played` for each episode, [P, episodes, 3], and the deviations of the job's `constants`.
-        """
+    def _play(self, candidates: Array, n_episodes: int, max_steps: int) -> Outcomes:
+        """Play the candidates [P, K, F]."""
         with ExitStack() as on_error:
             on_error.push(self._resources)  # the pool explains its own failures
             groups = np.array_split(candidates, min(self._pool.n_workers, len(candidates)))
             tasks = [Round(self.strategy.generation, n_episodes, max_steps, group) for group in groups]
-            futures = [self._pool.submit([str(task)]) for task in tasks]
+            futures = [self._pool.submit([task]) for task in tasks]
             results = [future.result().results[0] for future in futures]
             on_error.pop_all()
-
-        episodes = np.concatenate([result.episodes for result in results], dtype=np.float64)
-        return episodes, np.max([result.deviations for result in results], axis=0)
+        return Outcomes.of(results)
 
     def _release_constants(self, deviations: Array) -> None:
         """Let the terms that were constant and have now varied take part, in the unit of their largest deviation."""

@@ -1,6 +1,5 @@
 """Playing the candidates of a generation, as the tasks of a pool. All candidates play the same new instances."""
 
-import json
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple
@@ -14,7 +13,6 @@ from allocenv.core.graph.graph import Graph
 from allocenv.core.problem.episode import EpisodeProblem
 from allocenv.core.problem.view import View
 from allocenv.core.solving.rollout import graph_batch_size
-from allocenv.utils.pool import TaskName
 
 
 class Round(NamedTuple):
@@ -24,16 +22,6 @@ class Round(NamedTuple):
     n_episodes: int
     max_steps: int
     candidates: Array  # [P, K, F]
-
-    def __str__(self) -> str:
-        """Return the task's name. JSON keeps every digit."""
-        return json.dumps(self._asdict() | {"candidates": self.candidates.tolist()})
-
-    @classmethod
-    def parse(cls, name: TaskName) -> "Round":
-        """Return the task with this name."""
-        fields = json.loads(name)
-        return cls(**fields | {"candidates": np.array(fields["candidates"])})
 
 
 class Played(NamedTuple):
@@ -48,7 +36,27 @@ class RoundResult(NamedTuple):
     """The results of a `Round`."""
 
     episodes: list[list[Played]]  # for each candidate
-    deviations: list[float]  # as in `ConstantWatch`
+    deviations: Array  # as in `ConstantWatch`
+
+
+class Outcomes(NamedTuple):
+    """The results of all rounds of a generation."""
+
+    is_invalid: Array  # [P, episodes]
+    costs: Array  # [P, episodes]
+    lengths: Array  # [P, episodes]
+    deviations: Array  # as in `ConstantWatch`
+
+    @classmethod
+    def of(cls, rounds: Sequence[RoundResult]) -> "Outcomes":
+        """Join the rounds, in the order of their candidates."""
+        by_candidate = [episodes for result in rounds for episodes in result.episodes]
+        return cls(
+            is_invalid=np.array([[played.is_invalid for played in episodes] for episodes in by_candidate]),
+            costs=np.array([[played.cost for played in episodes] for episodes in by_candidate]),
+            lengths=np.array([[played.n_decisions for played in episodes] for episodes in by_candidate]),
+            deviations=np.max([result.deviations for result in rounds], axis=0),
+        )
 
 
 class ConstantWatch:
@@ -92,9 +100,8 @@ class GenerationJob:
         """Return the work, which needs no preparation."""
         return self
 
-    def __call__(self, task_name: TaskName) -> RoundResult:
+    def __call__(self, task: Round) -> RoundResult:
         """Play the episodes of a `Round`."""
-        task = Round.parse(task_name)
         rng = np.random.default_rng([self.seed, task.generation, 1])
         instances = [self.problem.sample_instance(rng) for _ in range(task.n_episodes)]
         watch = ConstantWatch(self.constants)
@@ -107,7 +114,7 @@ class GenerationJob:
             ]
         else:
             episodes = self._play_in_batches(task, instances, watch)
-        return RoundResult(episodes, watch.deviations.tolist())
+        return RoundResult(episodes, watch.deviations)
 
     def _play_in_batches(self, task: Round, instances: Sequence[Instance], watch: ConstantWatch) -> list[list[Played]]:
         weights = task.candidates.repeat(len(instances), axis=0)

@@ -6,12 +6,14 @@ CMA-ES Achieving Linear Time and Space Complexity", PPSN 2008, for many weights.
 
 from collections.abc import Mapping
 from copy import deepcopy
+from importlib.metadata import version
 from typing import Any
 
 import numpy as np
 from cmaes import CMA, SepCMA
 
 from allocenv.core import Array
+from allocenv.utils.errors import UserError
 
 MAX_CORRELATED_WEIGHTS = 100  # a larger covariance matrix would take thousands of generations to learn
 
@@ -76,9 +78,13 @@ class EvolutionStrategy:
     def state_dict(self) -> dict[str, Any]:
         """Return the state between two generations, as arrays and numbers."""
         attributes = {name: value for name, value in vars(self._cma).items() if name != "_rng"}  # `sample` seeds it
-        return deepcopy({"average": self.average, "cma": attributes})
+        return deepcopy({"average": self.average, "cma": attributes, "version": version("cmaes")})
 
     def load_state_dict(self, saved: Mapping[str, Any]) -> None:
-        """Resume exactly where `state_dict` was taken."""
+        """Resume exactly where `state_dict` was taken. Raises UserError if `cmaes` now keeps another state."""
+        if saved["cma"].keys() != vars(self._cma).keys() - {"_rng"}:
+            advice = "Install that version, or pass the run as --init to a new one"
+            raise UserError(f"This run was saved with cmaes {saved['version']}, which keeps another state. {advice}.")
+
         self.average = np.array(saved["average"])
         vars(self._cma).update(deepcopy(saved["cma"]))

@@ -1,7 +1,7 @@
 """Connecting to a Ray cluster (or starting one on this machine), and a worker pool that runs on it.
 
-A job is sent once, and prepared once per worker process; its tasks are short strings. A task whose worker or machine
-dies is repeated elsewhere, which is safe because its result depends only on its name.
+A job is sent once, and prepared once per worker process; its tasks are small. A task whose worker or machine
+dies is repeated elsewhere, which is safe because its result depends on nothing else.
 """
 
 import logging
@@ -19,7 +19,7 @@ from allocenv.agents.engines.nodes import CodeCheck, reserve_cpus
 from allocenv.utils.cores import usable_cores
 from allocenv.utils.errors import ArgumentError, one_line
 from allocenv.utils.pickling import Parcel, sendable_errors
-from allocenv.utils.pool import ChunkResult, Job, Pool, TaskName, Work, run_chunk
+from allocenv.utils.pool import ChunkResult, Job, Pool, Task, Work, run_chunk
 
 if TYPE_CHECKING:
     from ray import ObjectRef
@@ -136,7 +136,7 @@ class _RayPool:
     def n_workers(self) -> int:
         return max(1, int(self.ray.cluster_resources().get("CPU", 1)))
 
-    def submit(self, tasks: Sequence[TaskName]) -> Future[ChunkResult]:
+    def submit(self, tasks: Sequence[Task]) -> Future[ChunkResult]:
         future: Future[ChunkResult] = self.run_remotely.remote(self.handle, list(tasks)).future()
         return future
 
@@ -144,7 +144,7 @@ class _RayPool:
 _prepared_work: dict[str, Work] = {}  # per-worker cache: job key -> the prepared current job
 
 
-def _run_in_worker(handle: _JobHandle, tasks: Sequence[TaskName]) -> ChunkResult:
+def _run_in_worker(handle: _JobHandle, tasks: Sequence[Task]) -> ChunkResult:
     """Run tasks in a worker process. Prepare their job first, if it is new to this process."""
     import ray
 

@@ -1,8 +1,8 @@
 """Worker pools that run tasks in chunks, and return the results as they finish.
 
-A task's name is a string and its result is a JSON value, so that both can be stored in a `ResultCache`. A pool runs in
-this process, in local workers, or on a Ray cluster (`agents/engines/cluster.py`). The results depend neither on the
-pool nor on the chunks.
+A task and its result can be anything that pickles. `run_tasks` needs strings as tasks, and a `ResultCache` JSON values
+as results. A pool runs in this process, in local workers, or on a Ray cluster (`agents/engines/cluster.py`). The results
+depend neither on the pool nor on the chunks.
 """
 
 import logging
@@ -18,9 +18,10 @@ from typing import Any, NamedTuple, Protocol, TypeAlias
 from allocenv.utils.pickling import UnpicklableError
 from allocenv.utils.workers import Workers
 
+Task: TypeAlias = Any
 TaskName: TypeAlias = str
-TaskResult: TypeAlias = Any  # a JSON value
-Work: TypeAlias = Callable[[TaskName], TaskResult]
+TaskResult: TypeAlias = Any
+Work: TypeAlias = Callable[[Task], TaskResult]
 
 TARGET_CHUNK_SECONDS = 1.0  # far more than the overhead of a chunk, but little to lose if the run is killed
 MAX_CHUNKS_PER_SECOND = 200  # total over all workers; one process can easily submit and store this many
@@ -53,11 +54,11 @@ class Pool(Protocol):
     def n_workers(self) -> int:
         """The number of chunks that run in parallel. On a cluster, it may change."""
 
-    def submit(self, tasks: Sequence[TaskName]) -> Future[ChunkResult]:
+    def submit(self, tasks: Sequence[Task]) -> Future[ChunkResult]:
         """Have one worker run these tasks in order."""
 
 
-def run_chunk(work: Work, tasks: Sequence[TaskName]) -> ChunkResult:
+def run_chunk(work: Work, tasks: Sequence[Task]) -> ChunkResult:
     """Run the tasks in order, in this process."""
     start_time = time.perf_counter()
     results = [work(task) for task in tasks]
@@ -118,7 +119,7 @@ class PreparedJob:
         self.job = job
         self.work = work
 
-    def __call__(self, task: TaskName) -> TaskResult:
+    def __call__(self, task: Task) -> TaskResult:
         if self.work is None:
             self.work = self.job.prepare()
         return self.work(task)
@@ -155,7 +156,7 @@ class _ThisProcess:
     def __init__(self, work: Work) -> None:
         self.work = work
 
-    def submit(self, tasks: Sequence[TaskName]) -> Future[ChunkResult]:
+    def submit(self, tasks: Sequence[Task]) -> Future[ChunkResult]:
         future: Future[ChunkResult] = Future()
         future.set_result(run_chunk(self.work, tasks))
         return future
@@ -173,7 +174,7 @@ class _LazyPool:
         self._start: Future[ChunkResult] | None = None  # an empty chunk, which is done once a worker has started
         self._running: list[Future[ChunkResult]] = []
 
-    def submit(self, tasks: Sequence[TaskName]) -> Future[ChunkResult]:
+    def submit(self, tasks: Sequence[Task]) -> Future[ChunkResult]:
         if self._start is None and self._seconds_until_start <= 0:
             self._start_workers()
 

@@ -144,7 +144,7 @@ def test_a_built_in_problem_gives_a_candidate_the_same_episodes_in_any_company(n
     job = GenerationJob(problem, terms, seed=0)
 
     def play(candidates):
-        return job(str(Round(0, 2, problem.max_steps, candidates))).episodes
+        return job(Round(0, 2, problem.max_steps, candidates)).episodes
 
     together = play(candidates)
 

@@ -46,3 +46,12 @@ def test_a_restored_strategy_goes_on_exactly(n_weights):
 
     assert np.array_equal(first.average, second.average)
     assert ((first.average - 1) ** 2).sum() < n_weights
+
+
+def test_the_state_of_another_version_of_cmaes_is_refused():
+    strategy = EvolutionStrategy(np.zeros(3), 1.0, population_size=8, min_step_size=0.0, averaged_generations=1)
+    saved = strategy.state_dict() | {"version": "0.1"}
+    saved["cma"]["_old_sigma"] = saved["cma"].pop("_sigma")
+
+    with pytest.raises(ValueError, match=r"saved with cmaes 0\.1"):
+        strategy.load_state_dict(saved)
