@@ -4,7 +4,7 @@ B is the number of environments, and A that of the actions.
 """
 
 from abc import ABC, abstractmethod
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from typing import Any, TypeAlias
 
 import numpy as np
@@ -13,7 +13,8 @@ from numpy.typing import ArrayLike
 from allocenv.agents.files.runs import CheckpointInfo
 from allocenv.agents.masks import narrowed_mask, obeys_mask
 from allocenv.agents.shapes import INDEX_KEYS, validate_indices
-from allocenv.core import Array, BoolArray, Instance, IntArray, Problem, Sizes
+from allocenv.agents.training_record import TrainingRecord
+from allocenv.core import Array, BoolArray, IntArray, Problem, Sizes
 from allocenv.core.batch import Batch
 from allocenv.core.graph.graph import GRAPH, Graph
 from allocenv.core.observation import validate_finite
@@ -51,6 +52,8 @@ class Agent(ABC):
     acts_in_batches: bool = True
     #: The checkpoint that the weights were read from; None unless the agent comes from a run folder.
     checkpoint: CheckpointInfo | None = None
+    #: How the agent was trained; None for a function, or a model from elsewhere.
+    training_record: TrainingRecord | None = None
 
     def __init__(self, name: str) -> None:
         self.name = name
@@ -213,42 +216,8 @@ class Agent(ABC):
         """Return a compiled network that takes the same most likely actions, or None if there is none."""
         return None
 
-    # Evaluation metadata. The defaults apply to agents whose training is unknown.
-
-    def training_params(self, problem_class: type[Problem]) -> dict[str, Any] | None:
-        """Return the problem parameters used in training, or None unless the agent comes from a user's run."""
-        return None
-
-    def training_class(self, problem_class: type[Problem]) -> type[Problem] | None:
-        """Return the class, related to this one, on which the agent was trained; None if that is unknown."""
-        return None
-
-    def trained_for(self, problem_class: type[Problem]) -> str:
-        """Return what the agent was trained to minimise, as `Problem.minimises`; empty if that is unknown."""
-        return ""
-
-    def required_params(self, problem_class: type[Problem]) -> dict[str, Any]:
-        """Return the problem parameters that the agent's pretrained weights require."""
-        return {}
-
-    def interface(self, problem_class: type[Problem]) -> dict[str, Any]:
-        """Return the values that the agent needs of the problem's `interface_params`, as far as they are known."""
-        return {}
-
     def has_fixed_sizes(self, problem: Problem) -> bool:
         """Return whether the agent is known to require a fixed number of slots and bins."""
-        return False
-
-    def training_problem(self, problem_class: type[Problem]) -> Problem | None:
-        """Return the problem of this class on which the agent was trained; None if that is unknown."""
-        return None
-
-    def count_validated_on(self, problem: Problem, instances: Sequence[Instance]) -> int:
-        """Return how many of the instances overlap with the user's data that has chosen the agent's checkpoint."""
-        return 0
-
-    def was_trained_on(self, problem: Problem, instances: Sequence[Instance]) -> bool:
-        """Return whether the agent is known to have been trained on any of these instances."""
         return False
 
     @property

@@ -18,7 +18,6 @@ from allocenv.agents.engines.options import EngineOptions
 from allocenv.agents.engines.side_by_side import engine_for_runs, train_side_by_side
 from allocenv.agents.files.checkpoint import Checkpoints, read_header
 from allocenv.agents.files.runs import CHECKPOINTS_FOLDER
-from allocenv.agents.loading.training_data import overlap_note
 from allocenv.agents.nn.random_state import preserve_rng_state
 from allocenv.agents.registry import agent_class
 from allocenv.agents.shards.rank import RankLostError
@@ -29,6 +28,7 @@ from allocenv.agents.training.preflight import validate_callback
 from allocenv.agents.training.run_dir import has_checkpoints
 from allocenv.agents.training.shared_folder import claim_shared_folder, find_shared_folder
 from allocenv.agents.training.validation import Validation, with_params_that_fit
+from allocenv.agents.training_data import overlap_note
 from allocenv.utils.console import report_console
 from allocenv.utils.errors import ArgumentError, UserError, WriteError
 from allocenv.utils.log import warn_once

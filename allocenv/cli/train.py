@@ -68,8 +68,8 @@ def train_command(
     from allocenv.agents.config.several import configs_named
     from allocenv.agents.engines.options import EngineOptions
     from allocenv.agents.engines.side_by_side import engine_for_runs, train_side_by_side
-    from allocenv.agents.loading.training_data import listed_validation_instances
     from allocenv.agents.shards.settings import widened
+    from allocenv.agents.training_data import listed_validation_instances
     from allocenv.evaluation.inputs.from_runs import has_seen_all_its_data
     from allocenv.utils.workers import default_processes
 

@@ -148,9 +148,9 @@ def test_no_pretrained_agent_has_seen_the_real_test_set():
     problem = allocenv.make_problem("storage")
     test, validation = ([window for _, window in problem.instance_set(name)] for name in ("real", "real_validation"))
 
-    assert not allocenv.load("storage_two_stage").was_trained_on(problem, test + validation)
-    assert not allocenv.load("storage_migration").was_trained_on(problem, test)
-    assert allocenv.load("storage_migration").was_trained_on(problem, validation)
+    assert not allocenv.load("storage_two_stage").training_record.was_trained_on(problem, test + validation)
+    assert not allocenv.load("storage_migration").training_record.was_trained_on(problem, test)
+    assert allocenv.load("storage_migration").training_record.was_trained_on(problem, validation)
 
 
 def test_intervals_count_each_recording_once():

@@ -127,11 +127,13 @@ def choose_setting(
 
 def problem_for(agent: Agent, problem: Problem) -> Problem:
     """Return the problem as the agent observes it and acts in it. Raises UserError if the problem rules that out."""
-    training_class = agent.training_class(type(problem))
-    if training_class is not None and control_class(training_class) is control_class(type(problem)):
-        problem = as_variant(problem, training_class, agent.training_params(training_class) or {})
+    record = agent.training_record
+    if record is None:
+        return problem.without_shaping()
+    if control_class(record.problem_class) is control_class(type(problem)):
+        problem = as_variant(problem, record.problem_class, record.params if record.card is None else {})
 
-    interface = agent.interface(type(problem))
+    interface = record.interface(type(problem))
     try:
         return with_interface(problem, interface).without_shaping()
     except UserError as error:
@@ -233,7 +235,7 @@ def _notes(problem: Problem, params: Mapping[str, Any], agent_groups: Mapping[st
 
     for name, group in agent_groups.items():
         agent = group[0]
-        training_params = agent.training_params(type(problem)) or agent.required_params(type(problem))
+        training_params = agent.training_record.params if agent.training_record else {}
         if is_supplied(training_params.get("source")):  # the sizes in its config had no effect
             training_params = {
                 key: training_params[key] for key in training_params if key not in problem.generator_params

@@ -103,7 +103,8 @@ class EvaluationJob:
         """Return a note about any of these methods that were trained for another kind of objective."""
         problem = self.setting.problem
         trained_for = {name: spec.trained_for for name, spec in pretrained_solvers(control_of(problem)).items()}
-        trained_for |= {name: runs[0].trained_for(type(problem)) for name, runs in self.agents.items()}
+        for name, (agent, *_) in self.agents.items():
+            trained_for[name] = agent.training_record.make_problem().minimises if agent.training_record else ""
 
         names_by_objective: dict[str, list[str]] = {}
         for name, objective in trained_for.items():

@@ -256,9 +256,10 @@ def _check_leakage(job: EvaluationJob, runner: MethodRunner) -> dict[str, str]:
             warnings |= leakage_warnings(problem, instances, {name: solver}, job.seed, method.limit, rules)
 
     for name, runs in job.agents.items():
-        if any(agent.was_trained_on(runner.problem, instances) for agent in runs):
+        records = [agent.training_record for agent in runs if agent.training_record]
+        if any(record.was_trained_on(runner.problem, instances) for record in records):
             warning = TRAINED_ON_THESE
-        elif (training := runs[0].training_problem(type(runner.problem))) and rewards_read_held_out(training, job.seed):
+        elif records and rewards_read_held_out(records[0].make_problem(), job.seed):
             warning = REWARDS_READ_TEST_DATA
         else:
             continue
@@ -385,7 +386,8 @@ def _agent_notes(job: EvaluationJob, methods: Mapping[str, Method]) -> list[str]
 
     instances = [instance for _, instance in job.setting.instances]
     for name, runs in job.agents.items():
-        if n_shared := runs[0].count_validated_on(job.setting.problem, instances):
+        record = runs[0].training_record
+        if record and (n_shared := record.count_validated_on(job.setting.problem, instances)):
             found = (
                 f"{n_shared} of these instances overlap with the validation data of {name}, which chose its checkpoint"
             )

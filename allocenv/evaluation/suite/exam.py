@@ -76,7 +76,7 @@ class Exam:
         """Return whether the config of an agent of `allocenv.train` shows that it has seen these instances."""
         if type(agent) is not TrainedAgent:
             return False
-        return any(agent.was_trained_on(part.problem, part.instances) for part in self.parts)
+        return any(agent.training_record.was_trained_on(part.problem, part.instances) for part in self.parts)
 
 
 def _problem_for(agent: Agent, part: Part, padded_problem: Problem) -> Problem:
@@ -87,7 +87,8 @@ def _problem_for(agent: Agent, part: Part, padded_problem: Problem) -> Problem:
     training_problem = agent.config.make_problem() if isinstance(agent, TrainedAgent) else part.problem
     problem = padded_problem if agent.has_fixed_sizes(training_problem) else part.problem
 
-    for name, value in agent.interface(type(problem)).items():
+    interface = agent.training_record.interface(type(problem)) if agent.training_record else {}
+    for name, value in interface.items():
         if part.params.get(name, value) != value:
             raise UserError(f"The agent needs {name}={value}, but the task has {name}={part.params[name]}.")
 

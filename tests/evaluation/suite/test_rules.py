@@ -200,6 +200,10 @@ def test_a_trained_agent_cannot_bring_another_observation_than_the_task_has(monk
 @pytest.mark.slow
 def test_no_other_method_of_an_agent_is_shown_the_test():
     class Curious(FixedChoice):
+        @property
+        def training_record(self):
+            return self
+
         def was_trained_on(self, problem, instances):
             raise AssertionError("It was shown the instances.")
 
