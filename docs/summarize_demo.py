@@ -22,7 +22,7 @@ def main() -> None:
             print(f"{summary.method} scores {summary.score.mean:.2f}: {verdict}.")
 
     tensorboard = command_line(".venv/bin/tensorboard", "--logdir", folder / "runs")
-    print(f"Open {folder / 'report.html'}, or the curves: {tensorboard}")
+    print(f"Open {folder / 'report.html'} in a browser, or watch the curves: {tensorboard}")
 
 
 if __name__ == "__main__":

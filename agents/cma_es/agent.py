@@ -218,8 +218,8 @@ class CmaEsAgent(Trainable):
 
     def outline(self) -> str:
         return (
-            f"Generations: about {self._expected_generations}. In each, {self.params.population_size} candidates play "
-            f"the same new instances, about {self._generation_steps:,} steps in all."
+            f"There will be about {self._expected_generations} generations, in each of which "
+            f"{self.params.population_size} candidates play the same instances."
         )
 
     def _warn_of_few_generations(self) -> None:

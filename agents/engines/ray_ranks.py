@@ -6,8 +6,6 @@ from contextlib import contextmanager
 from functools import partial
 from typing import Any
 
-import torch
-
 from allocenv.agents.config import RunConfig
 from allocenv.agents.engines.nodes import CodeCheck, reserve_cpus
 from allocenv.agents.shards.rank import Rank, rank_count
@@ -21,6 +19,7 @@ from allocenv.utils.pickling import Parcel, sendable_errors
 def ray_ranks(config: RunConfig, problem: Problem) -> Iterator[Ranks]:
     """Start a rank for each shard on the connected cluster, or as many as it has room for."""
     import ray  # Ray is optional
+    from torch.distributed import TCPStore  # type: ignore[attr-defined]
 
     n_cpus = config.train.cores_per_process
     with handle_stop_signals(signal.default_int_handler):  # the wait may be endless, and there is nothing to save yet
@@ -35,8 +34,8 @@ def ray_ranks(config: RunConfig, problem: Problem) -> Iterator[Ranks]:
         ranks = partial(call_workers, submit_fns, config.train.shard_timeout, ray.exceptions.RayActorError)
 
         host = ray.util.get_node_ip_address()
-        store = torch.distributed.TCPStore(host, port=0, is_master=True, wait_for_workers=False)
-        ranks(Rank.connect, partial(torch.distributed.TCPStore, host, store.port), ray.util.get_node_ip_address)
+        store = TCPStore(host, port=0, is_master=True, wait_for_workers=False)
+        ranks(Rank.connect, partial(TCPStore, host, store.port), ray.util.get_node_ip_address)
         yield ranks
     finally:
         ray.util.remove_placement_group(group)  # removing the group kills the actors in it

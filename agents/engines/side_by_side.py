@@ -19,6 +19,7 @@ from stable_baselines3.common.utils import get_device
 from allocenv.agents.config import RunConfig, TrainConfig
 from allocenv.agents.engines.nodes import CodeCheck
 from allocenv.agents.engines.options import EngineOptions
+from allocenv.agents.training.messages import SHARED_LINES
 from allocenv.agents.training.signals import StopFile, catch_stop_signals
 from allocenv.utils.cores import usable_cores
 from allocenv.utils.errors import ArgumentError
@@ -28,7 +29,6 @@ from allocenv.utils.trust import is_code_trusted, trust_code
 from allocenv.utils.workers import default_processes
 
 POLL_SECONDS = 0.2
-SHARED_REMARKS = ("Note: ", "Curves: ", "Validation: ", "For comparison")  # all runs say the same, so once is enough
 
 
 def engine_for_runs(engine: EngineOptions, all_settings: Sequence[TrainConfig]) -> EngineOptions | None:
@@ -140,7 +140,7 @@ def _follow(job: RunsJob, futures: Mapping[str, Future[ChunkResult]]) -> None:
                 for line in filter(None, lines[n_lines_read[name] :]):
                     if line not in remarks:
                         print(f"{name:{width}} | {line}", file=sys.stderr)
-                    if line.startswith(SHARED_REMARKS):
+                    if line.startswith(SHARED_LINES):
                         remarks.add(line)
                 n_lines_read[name] = len(lines)
 

@@ -44,7 +44,8 @@ def local_ranks(config: RunConfig, problem: Problem, n_processes: int = 1) -> It
         submit_fns = [resources.enter_context(worker).submit for worker in workers]
 
         ranks = partial(call_workers, submit_fns, config.train.shard_timeout, BrokenProcessPool)
-        ranks(Rank.connect, partial(torch.distributed.FileStore, str(folder / "store"), n_ranks), lambda: "127.0.0.1")
+        open_store = partial(torch.distributed.FileStore, str(folder / "store"), n_ranks)  # type: ignore[attr-defined]
+        ranks(Rank.connect, open_store, lambda: "127.0.0.1")
         yield ranks
 
 

@@ -162,7 +162,7 @@ def verdict_table(fresh: FreshCosts, baselines: Baselines, label: ObjectiveLabel
     title = f"{_heading(next(iter(fresh.agents.values())))}: {label}"
     headers = ["method", "objective", "score", f"difference to {opponent}", "verdict"]
     n_columns = len(headers) if opponent else 2
-    caption = "±: half the 95 % interval." if opponent else None
+    caption = "± is half the 95 % interval. `undecided` means that the difference may be chance." if opponent else None
     return summary_table(title, headers[:n_columns], [row[:n_columns] for row in rows], caption)
 
 

@@ -1,5 +1,6 @@
 """The text that a training prints."""
 
+import math
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -8,7 +9,7 @@ from allocenv.agents.config.commands import resume_command
 from allocenv.agents.files.checkpoint import LoadedCheckpoint, checkpoint_name, read_header
 from allocenv.agents.files.runs import CHECKPOINTS_FOLDER
 from allocenv.agents.training import run_dir
-from allocenv.agents.training.baselines import NO_NAIVE_PLANS
+from allocenv.agents.training.baselines import BOUND, NO_NAIVE_PLANS
 from allocenv.agents.training.history import ValidationHistory
 from allocenv.agents.training.progress import TrainingProgress
 from allocenv.agents.training.validation import (
@@ -19,6 +20,10 @@ from allocenv.agents.training.validation import (
 )
 from allocenv.core.reporting.score import ObjectiveLabel
 from allocenv.utils.shell import command_line
+
+#: The beginnings of the lines that all runs of a problem have in common.
+SHARED_LINES = ("Note: ", "To watch the curves", "The table ", "A score of 0", "  policy ", "  baseline ")
+SIGNIFICANT_DIGITS = 4
 
 
 @dataclass(frozen=True)
@@ -50,9 +55,11 @@ class TrainingMessages:
         self.progress.print(f"Training for {agent.total_steps:,} steps in {self.folder}{resume_note}.")
         if outline := agent.outline():
             self.progress.print(outline)
-        self.progress.print(f"Curves: tensorboard --logdir {command_line(logdir)}")
+        self.progress.print(f"To watch the curves: tensorboard --logdir {command_line(logdir)}")
         if is_validated:
-            self.progress.print(f"Validation: {self.label}.")
+            self.progress.print(f"The table shows the objective on the validation instances: {self.label}.")
+            self.progress.print("A score of 0 is the naive baseline, and 1 is the best rule. A higher score is better.")
+            self.progress.print(_table_row("policy", "objective", "score"))
 
     def print_baselines_start(self) -> None:
         """Explain the wait for baselines that do not run beside the training."""
@@ -70,27 +77,23 @@ class TrainingMessages:
         self.progress.print(f"To resume: {resume_command(self.folder)}")
 
     def print_baselines(self) -> None:
-        """Print the results of the baselines."""
-        results = [
-            f"{name} {self._format(metrics[OBJECTIVE])}" for name, metrics in self.history.baselines.metrics.items()
-        ]
-        self.progress.print(f"For comparison, on the same instances: {'; '.join(results)}.")
-        if self.history.baselines.naive is None and self.history.baselines.rule is not None:
-            self.progress.print(f"The steps get no score: {NO_NAIVE_PLANS}.")
-        elif self.history.baselines.scale is None:
-            self.progress.print(
-                "The steps get no score: these instances do not show that a rule beats the naive method."
-            )
+        """Print a row of the table for each baseline."""
+        baselines = self.history.baselines
+        roles = {baselines.naive: "naive", baselines.rule: "best rule", BOUND: "no policy can beat it"}
+        for name, metrics in baselines.metrics.items():
+            self.progress.print(self._row(f"baseline {name}", metrics, roles.get(name, "")))
+
+        if baselines.naive is None and baselines.rule is not None:
+            self.progress.print(f"The table has no scores: {NO_NAIVE_PLANS}.")
+        elif baselines.scale is None:
+            self.progress.print("The table has no scores, since no rule clearly beats the naive baseline here.")
 
     def print_evaluation(self, step: int, metrics: Metrics, is_best: bool) -> None:
-        """Print the result of a validation."""
-        result = self._format(metrics[OBJECTIVE], with_score=not metrics.get(INVALID))
-        message = f"step {step:,}: {self.label.name} {result}"
-        if is_best:
-            message += " (best)"
+        """Print the row of a validation. It has no score until the baselines are known."""
+        remark = "best so far" if is_best and step > 0 else ""
         if metrics.get(INVALID):
-            message += f", but {metrics[INVALID]:.0%} of the episodes are unfinished or have an illegal action"
-        self.progress.print_step(step, message)
+            remark = f"{metrics[INVALID]:.0%} of the episodes are unfinished or illegal"
+        self.progress.print_step(step, self._row(f"agent at step {step:,}", metrics, remark))
 
     def print_end(self, step: int) -> None:
         """Say which checkpoint of a finished training will be used, and why."""
@@ -106,9 +109,10 @@ class TrainingMessages:
             return
 
         best_step = self.history.best_step
-        best = f"step {best_step:,} ({self._format(best_rank.cost)})"
         if not self.history.prefer_last:
-            self.progress.print(f"`load` and `evaluate` use {best}, which is clearly better than the last checkpoint.")
+            self.progress.print(
+                f"`load` and `evaluate` use step {best_step:,}, which is clearly better than the last checkpoint."
+            )
             return
 
         self.progress.print("`load` and `evaluate` use the last checkpoint.")
@@ -116,10 +120,22 @@ class TrainingMessages:
             n_instances = len(self.history.best_objectives)
             instances = "a single instance" if n_instances == 1 else f"{n_instances} instances"
             path = command_line(self.folder / CHECKPOINTS_FOLDER / checkpoint_name(best_step))
-            self.progress.print(f"On {instances}, the lead of {best} may be chance. Its weights are in {path}.")
+            self.progress.print(f"Step {best_step:,} did better, but not significantly on {instances}.")
+            self.progress.print(f"To use it all the same, name {path}.")
 
-    def _format(self, cost: float, with_score: bool = True) -> str:
-        """Return an objective in its natural sign, followed by its score if that is known."""
-        text = f"{self.label.natural(cost):.5g}"
-        score = self.history.score(Rank(0.0, cost)) if with_score else None
-        return text if score is None else f"{text}, score {score:.3f}"
+    def _row(self, policy: str, metrics: Metrics, remark: str) -> str:
+        score = self.history.score(Rank.of(metrics))
+        objective = _aligned_at_point(self.label.natural(metrics[OBJECTIVE]))
+        return _table_row(policy, objective, "" if score is None else f"{score:.2f}", remark)
+
+
+def _table_row(policy: str, objective: str, score: str, remark: str = "") -> str:
+    """Return a row with fixed widths, since the later rows are not known yet."""
+    return f"  {policy:<28} {objective:>13} {score:>7}  {remark}".rstrip()
+
+
+def _aligned_at_point(value: float) -> str:
+    """Return a number with few digits, and with spaces after it that put the decimal points below each other."""
+    n_whole_digits = math.floor(math.log10(abs(value))) + 1 if value and math.isfinite(value) else 1
+    whole, point, decimals = f"{value:,.{max(SIGNIFICANT_DIGITS - n_whole_digits, 0)}f}".partition(".")
+    return f"{whole}{point + decimals:<6}"

@@ -9,7 +9,7 @@ from allocenv.cli import options
 def check_problem_command(context: typer.Context, set_: options.Params = None) -> None:
     """Play episodes of the problem, and name the first method that is at fault.
 
-    The exit status is 0 if there is none. Notes point out what is allowed, but often not meant.
+    The exit status is 0 if no method is at fault. Notes point out what is allowed, but often not meant.
     """
     from allocenv.agents.config import parse_assignments
     from allocenv.agents.config.problem_params import build_problem

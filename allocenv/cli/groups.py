@@ -9,6 +9,7 @@ import typer.core
 
 from allocenv.cli.commands import Command, commands_of
 from allocenv.cli.evaluate import evaluate_episodes
+from allocenv.cli.placeholders import set_placeholders
 from allocenv.problems.registry import PROBLEMS, REGISTRY
 from allocenv.tools.registry import validate_can_plan
 
@@ -18,7 +19,16 @@ HELP_SECTIONS = {
 }
 
 
-class MainGroup(typer.core.TyperGroup):
+class _Group(typer.core.TyperGroup):
+    """A group whose commands show our placeholders in their help."""
+
+    def __init__(self, **arguments: Any) -> None:
+        super().__init__(**arguments)
+        for command in self.commands.values():
+            set_placeholders(command)
+
+
+class MainGroup(_Group):
     """The group `allocenv`. Its help lists the commands in `HELP_SECTIONS`, before the options."""
 
     def format_help_text(self, ctx: Any, formatter: Any) -> None:
@@ -32,7 +42,7 @@ class MainGroup(typer.core.TyperGroup):
         """Write nothing after the options."""
 
 
-class ProblemGroup(typer.core.TyperGroup):
+class ProblemGroup(_Group):
     """A group that loads each problem's commands on first use.
 
     Contexts and commands are typed as `Any` because newer versions of Typer replace Click's classes with private ones.
@@ -107,4 +117,6 @@ class PlanGroup(ProblemGroup):
 def _to_click_command(name: str, function: Command) -> Any:
     app = typer.Typer(add_completion=False, rich_markup_mode=None, pretty_exceptions_enable=False)
     app.command(name)(function)
-    return typer.main.get_command(app)
+    command = typer.main.get_command(app)
+    set_placeholders(command)
+    return command

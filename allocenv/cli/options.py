@@ -21,7 +21,7 @@ Engine = Annotated[str, typer.Option(help='local, or ray for a Ray cluster (pip 
 Address = Annotated[str | None, typer.Option(help="Address of a Ray cluster (default: start one on this machine).")]
 Processes = Annotated[
     int | None,
-    typer.Option(min=1, help="Parallel processes; results are the same (default: all usable cores)."),
+    typer.Option(min=1, help="The most processes to use (default: one for each core). Results do not depend on it."),
 ]
 Seed = Annotated[int, typer.Option(min=0, help="First random seed.")]
 Seeds = Annotated[int, typer.Option(min=1, max=1000, help="Runs of each method on each instance, one per seed.")]
@@ -32,7 +32,9 @@ Out = Annotated[
         "resumes. One of your own problem leaves its finished rows in rows.partial.csv, but never reuses them."
     ),
 ]
-Reference = Annotated[str | None, typer.Option(help="Baseline for paired differences (default: the best rule).")]
+Reference = Annotated[
+    str | None, typer.Option(help="The method that all others are compared with (default: the best rule).")
+]
 
 # Options for evaluating on environment episodes
 

@@ -21,7 +21,7 @@ def train_command(
         typer.Argument(
             help="A problem such as vm, for its two-stage agent; a config such as vm/vmr2l; a problem with any "
             "agent, such as vm/ppo or vm/stable_baselines3:DQN; several, such as vm/two_stage,maskable_ppo; "
-            "or a TOML file. Your own module:Class trains both two_stage and cma_es, and names the better."
+            "or a TOML file. Your own module:Class trains both two_stage and cma_es, and names the better.",
         ),
     ],
     overrides: Overrides = None,
@@ -45,8 +45,9 @@ def train_command(
     init: Annotated[
         str | None,
         typer.Option(
+            metavar="WEIGHTS",
             help="Fine-tune these weights: a pretrained name, a run, a checkpoint, a .safetensors file, or an SB3 .zip "
-            "(it holds pickles, which can run any code)."
+            "(it holds pickles, which can run any code).",
         ),
     ] = None,
     out: Annotated[Path, typer.Option(help="Parent folder of the run folders.")] = Path("runs"),

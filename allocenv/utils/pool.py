@@ -1,8 +1,8 @@
 """Worker pools that run tasks in chunks, and return the results as they finish.
 
 A task and its result can be anything that pickles. `run_tasks` needs strings as tasks, and a `ResultCache` JSON values
-as results. A pool runs in this process, in local workers, or on a Ray cluster (`agents/engines/cluster.py`). The results
-depend neither on the pool nor on the chunks.
+as results. A pool runs in this process, in local workers, or on a Ray cluster (`agents/engines/cluster.py`). The
+results depend neither on the pool nor on the chunks.
 """
 
 import logging

@@ -39,7 +39,7 @@ def test_train_judges_by_neither_that_rule_nor_an_oracle(cli, caplog):
 
     assert "Warning: peek reads the future" in caplog.text
     assert " optimal" in err.partition("fresh instances: ")[2]
-    assert "peek" not in err.partition("For comparison")[2].replace("oracle_peek", "")
+    assert "peek" not in err[err.index("  baseline ") :].replace("oracle_peek", "")
 
 
 @pytest.mark.slow

@@ -142,3 +142,16 @@ def test_the_help_of_a_group_cuts_no_sentence_short(group, succeeds):
 
 def test_sampled_rows_are_refused_without_an_agent_that_has_them(fails):
     assert "--sampled: needs a two-stage agent" in fails("evaluate", "vm", "--sampled", "--limit", 1)
+
+
+@pytest.mark.parametrize("command", ["train", "evaluate", "evaluate vm", "benchmark", "data generate vm"])
+def test_the_help_shows_placeholders_and_no_types(succeeds, command):
+    text = succeeds(*command.split(), "--help")
+
+    assert "--seed N " in text
+    assert "--set KEY=VALUE" in text
+    assert not re.search(r"<[a-z]|INTEGER|TEXT", text)
+
+
+def test_a_mistyped_agent_of_a_users_problem_gets_a_suggestion(fails):
+    assert "did you mean `cma_es`" in fails("train", "allocenv.examples.tardiness:Tardiness/two_stage,cmaes")

@@ -179,8 +179,10 @@ def _training_table(group: CurveGroup) -> Table:
     ]
 
     title = f"Training runs of {group.setting}, in validation: {label}"
-    rule = f"{group.rule} {label.natural(group.baselines[group.rule]):.4f}" if group.rule else "not known"
-    return summary_table(title, ("run", "best score", "best", "last", "minutes"), rows, f"Best rule: {rule}.")
+    caption = "The best rule is not known."
+    if group.rule:
+        caption = f"The best rule, {group.rule}, has {label.natural(group.baselines[group.rule]):.4f}, and scores 1."
+    return summary_table(title, ("run", "best score", "best objective", "last objective", "minutes"), rows, caption)
 
 
 def _format_score(cost: float, scale: Scale | None) -> str:

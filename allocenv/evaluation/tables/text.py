@@ -48,7 +48,7 @@ MAX_REUSED_NAMES = 3
 CAUTION = "Caution:"  # a note that starts with this is never left out
 PARTIAL_GAP = "A gap with (k/n) covers only the k valid plans of n."
 BEST_KNOWN_ROUNDING = 1e-4  # of published values, as a gap
-MORE_NOTES = "More in table.md (--out)."
+MORE_NOTES = "With --out FOLDER, table.md has all notes."
 
 
 def print_table(
@@ -70,7 +70,7 @@ def _terminal_notes(results: ResultData, reference: str | None, command: Sequenc
     """Return the lines under the table: a paragraph with as many notes as fit, the advice, and every caution."""
     results = results.final()
     shown = [_describe_scale(results)] if len(results.methods) > 1 else []
-    shown.append("±: half the 95 % interval." if len(results.labels) > 1 else _describe_intervals(results))
+    shown.append("± is half the 95 % interval." if len(results.labels) > 1 else _describe_intervals(results))
     shown += _reuse_notes(results, MAX_REUSED_NAMES)
 
     if results.shows_excess:  # it explains a column
@@ -185,7 +185,7 @@ def footnotes(results: ResultData) -> list[str]:
 def _reuse_notes(results: ResultData, max_names: float = math.inf) -> list[str]:
     names = results.details.get("reused", ())
     subject = ", ".join(names) if len(names) <= max_names else f"{len(names)} methods"
-    return [f"The times of {subject} are reused."] if names else []
+    return [f"The times of {subject} are from an earlier evaluation."] if names else []
 
 
 def _result_notes(results: ResultData) -> list[str]:

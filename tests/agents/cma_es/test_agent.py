@@ -213,7 +213,7 @@ def test_train_ends_with_the_formula_and_two_stage_without_a_lead_suggests_it(cl
 def test_it_says_how_many_generations_there_will_be_and_warns_of_too_few(steps, n_generations, warns, cli, caplog):
     _, _, err = cli("train", "tests.support.sales_desk:Desk/cma_es", "--steps", steps, "--set", "train.figures=false")
 
-    assert f"Generations: about {n_generations}." in err
+    assert f"about {n_generations} generations," in err
     assert ("Train with --steps 32000" in caplog.text) == warns
 
 

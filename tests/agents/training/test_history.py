@@ -65,9 +65,9 @@ def test_no_magnitude_of_a_cost_stands_for_an_invalid_episode():
 @pytest.mark.parametrize(
     ("first", "last", "step", "message"),
     [
-        ([1.0], [2.0], 16, "On a single instance, the lead of step 0 (1) may be chance."),
+        ([1.0], [2.0], 16, "Step 0 did better, but not significantly on a single instance."),
         ([1.0], [1.0], 16, "use the last checkpoint."),
-        (DIFFICULTY, DIFFICULTY + NOISE + 1, 0, "use step 0 (450), which is clearly better than the last"),
+        (DIFFICULTY, DIFFICULTY + NOISE + 1, 0, "use step 0, which is clearly better than the last"),
     ],
 )
 def test_load_the_messages_and_tensorboard_agree_on_the_choice(first, last, step, message, tiny, tmp_path, capsys):
