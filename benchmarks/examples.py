@@ -1,4 +1,4 @@
-"""Evaluate the agents of the worked examples on their public test sets, and store the figures for the README.
+"""Evaluate the agents of the worked examples on their public test sets, and store the figures for the results.
 
     python -m benchmarks.examples SHOP_RUNS UNIFORM_RUNS WEIBULL_RUNS
 

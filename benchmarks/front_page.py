@@ -1,10 +1,11 @@
-"""Write the README's tables from the leaderboard and from the stored evaluations. It measures nothing.
+"""Write the tables of the README and of the first page of results, from stored results. It measures nothing.
 
 python -m benchmarks.front_page
 """
 
 import json
 from dataclasses import replace
+from pathlib import Path
 from typing import NamedTuple
 
 import numpy as np
@@ -21,7 +22,18 @@ from allocenv.problems.registry import make_problem
 from benchmarks.pages import ROOT, STORED, replace_table
 
 PAGE = ROOT / "README.md"
+RESULTS_PAGE = ROOT / "docs" / "results" / "README.md"
 EXAMPLES_FILE = STORED / "examples.json"  # written by `benchmarks.examples`
+
+#: The README shows the first task of each environment, under these words for its objective.
+SUMMARY_TASKS = {
+    "vm-chunks": "VMs: unusable share of free cores ↓",
+    "storage-placement": "storage placement: relative latency ↓",
+    "task": "tasks: value earned ↑",
+    "missions-robots": "missions: time to finish ↓",
+    "budget": "budget: value per 100 rollouts ↑",
+    "voting": "voting: errors plus token cost ↓",
+}
 
 
 class OutsideData(NamedTuple):
@@ -48,8 +60,8 @@ OUTSIDE_DATA = (
 )
 
 
-def tables() -> dict[str, str]:
-    """Return each table by the name of its marks."""
+def tables() -> dict[tuple[Path, str], str]:
+    """Return each table by its page and the name of its marks."""
     results = BenchmarkResults(TASKS, leaderboard_records(TASKS))
     baselines = ["objective", "usual practice", "handwritten"]
 
@@ -65,7 +77,19 @@ def tables() -> dict[str, str]:
         "ranking": (["algorithm", "synthetic data", "public data"], _ranking_rows(results)),
         "examples": _examples_grid(),
     }
-    return {name: markdown_grid(*grid) + "\n" for name, grid in grids.items()}
+    all_tables = {(RESULTS_PAGE, name): markdown_grid(*grid) + "\n" for name, grid in grids.items()}
+    return all_tables | {(PAGE, "summary"): _summary_table(results)}
+
+
+def _summary_table(results: BenchmarkResults) -> str:
+    rows = []
+    for task in TASKS:
+        name, _, usual, handwritten, _, agent, search = _task_row(results, task)
+        if name in SUMMARY_TASKS:
+            rows.append([SUMMARY_TASKS[name], usual, handwritten, agent, search])
+
+    table = markdown_grid(["objective (↓: lower is better)", "naive", "best heuristic", "our agent", "search"], rows)
+    return f"{table}\n\n{STALE} From an earlier version.\n" if STALE in table else f"{table}\n"
 
 
 def _task_row(results: BenchmarkResults, task: Task) -> list[str]:
@@ -118,8 +142,8 @@ def _number(objective: float) -> str:
 
 
 def main() -> None:
-    for name, table in tables().items():
-        replace_table(PAGE, name, table)
+    for (page, name), table in tables().items():
+        replace_table(page, name, table)
 
 
 if __name__ == "__main__":

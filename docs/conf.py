@@ -55,7 +55,7 @@ def pages(folder, *names):
 
 
 NAVIGATION = {
-    "Start here": ["Overview <self>", "docs/README", "docs/tutorials/getting_started", "docs/concepts"],
+    "Start here": ["Overview <self>", "docs/README", "docs/tutorials/getting_started", "docs/concepts", "docs/tour"],
     "Tutorials": [
         *pages("tutorials", "own_problem", "job_shop", "online", "bin_packing"),
         "Notebook: quickstart <notebooks/01_quickstart>",
@@ -63,7 +63,7 @@ NAVIGATION = {
     ],
     "How-to guides": [
         *pages("how_to", "train", "monitor", "load", "evaluate", "deploy", "change_one_thing", "own_network"),
-        *pages("how_to", "benchmark", "benchmark_files", "recorded_data", "fast_problems", "ray"),
+        *pages("how_to", "benchmark", "benchmark_files", "recorded_data", "fast_problems", "ray", "compile"),
     ],
     "Environments": [
         *(f"{TITLES[name]} <{page}>" for page, name in PROBLEM_OF_PAGE.items()),
@@ -73,6 +73,7 @@ NAVIGATION = {
         "Notebook: budgets <notebooks/05_reasoning_budget>",
     ],
     "Results": [
+        "docs/results/README",
         "docs/results/leaderboard",
         "docs/results/classical",
         *(f"{TITLES[name]} <docs/results/{name}>" for name in REGISTRY),

@@ -144,3 +144,11 @@ def test_the_manual_lists_every_tutorial_and_guide():
     pages = [*DOCS.glob("tutorials/*.md"), *DOCS.glob("how_to/*.md")]
 
     assert [page.name for page in pages if f"({page.parent.name}/{page.name})" not in index] == []
+
+
+def test_the_tour_names_files_that_exist():
+    rows = [re.findall(r"`(.+?)`", row) for row in re.findall(r"^\| `.*", (DOCS / "tour.md").read_text("utf-8"), re.M)]
+    paths = [ROOT / "allocenv" / "problems" / problem / name for problem, *names in rows for name in names]
+
+    assert paths
+    assert [path for path in paths if not path.exists()] == []

@@ -121,8 +121,8 @@ def test_the_tables_of_the_benchmark_are_what_the_leaderboard_gives():
 
 @pytest.mark.slow
 def test_the_tables_of_the_front_page_are_what_the_stored_results_give():
-    for name, table in front_page.tables().items():
-        assert f"<!-- {name}:start -->\n{table}<!-- {name}:end -->" in front_page.PAGE.read_text("utf-8")
+    for (page, name), table in front_page.tables().items():
+        assert f"<!-- {name}:start -->\n{table}<!-- {name}:end -->" in page.read_text("utf-8")
 
 
 def test_the_leaderboard_has_every_seed_of_every_algorithm():
