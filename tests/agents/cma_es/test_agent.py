@@ -6,7 +6,15 @@ import numpy as np
 import pytest
 
 import allocenv
-from allocenv.agents.cma_es.generation import ConstantWatch, GenerationJob, Played, Round, play_episode
+from allocenv.agents.cma_es.generation import (
+    ConstantWatch,
+    GenerationJob,
+    Outcomes,
+    Played,
+    Round,
+    RoundResult,
+    play_episode,
+)
 from allocenv.agents.cma_es.policy import LinearPolicy, Terms
 from allocenv.agents.config import RunConfig
 from allocenv.agents.files.weights import match_weights
@@ -277,7 +285,7 @@ def test_a_candidate_that_never_ends_loses_and_does_not_end_the_training(monkeyp
     def play(candidates, n_episodes, max_steps):
         assert max_steps < agent.problem.max_steps
         endless, usual = Played(False, 0.0, max_steps), Played(False, 9.0, 20)
-        return np.array([[endless], *[[usual]] * 15], np.float64), np.zeros(0)
+        return Outcomes.of([RoundResult([[endless], *[[usual]] * 15], np.zeros(0))])
 
     ranks = []
     monkeypatch.setattr(agent, "_play", play)
