@@ -28,7 +28,8 @@ EXAMPLES_FILE = STORED / "examples.json"  # written by `benchmarks.examples`
 #: The README shows the first task of each environment, under these words for its objective.
 SUMMARY_TASKS = {
     "vm-chunks": "VMs: unusable share of free cores ↓",
-    "storage-placement": "storage placement: relative latency ↓",
+    "storage-placement": "storage placement: latency over a fast device's ↓",
+    "storage-migration": "storage migration: the same, plus wear ↓",
     "task": "tasks: value earned ↑",
     "missions-robots": "missions: time to finish ↓",
     "budget": "budget: value per 100 rollouts ↑",
@@ -89,7 +90,11 @@ def _summary_table(results: BenchmarkResults) -> str:
             rows.append([SUMMARY_TASKS[name], usual, handwritten, agent, search])
 
     table = markdown_grid(["objective (↓: lower is better)", "naive", "best heuristic", "our agent", "search"], rows)
-    return f"{table}\n\n{STALE} From an earlier version.\n" if STALE in table else f"{table}\n"
+    return (
+        f"{table}\n\n{STALE} Measured on the previous version of this environment.\n"
+        if STALE in table
+        else f"{table}\n"
+    )
 
 
 def _task_row(results: BenchmarkResults, task: Task) -> list[str]:

@@ -25,8 +25,8 @@ class RankLostError(ArgumentError):
 
     def __str__(self) -> str:
         return (
-            "A worker process of the training has died, perhaps for lack of memory. The same command resumes from the "
-            "last checkpoint, also with fewer `processes`."
+            "A worker process of the training has died. To go on from the last checkpoint, repeat the command without "
+            "`resume=False`. With `processes` set to 1, it needs less memory, and shows why it crashes."
         )
 
 
@@ -118,7 +118,8 @@ class Rank:
                 return False
 
             if self.index == 0:
-                first.model.step_optimizer()
+                with first.own_generators():  # a user's optimiser may draw random numbers
+                    first.model.step_optimizer()
             self._share_parameters()
         return True
 

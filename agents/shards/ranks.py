@@ -18,7 +18,7 @@ from allocenv.agents.config import RunConfig
 from allocenv.agents.shards.rank import Rank, RankLostError, rank_count
 from allocenv.core import Problem
 from allocenv.problems.registry import registrations
-from allocenv.utils.errors import UserError
+from allocenv.utils.errors import ArgumentError
 from allocenv.utils.log import warn_once
 from allocenv.utils.workers import Workers
 
@@ -68,9 +68,9 @@ def call_workers(
         raise RankLostError from error
 
     if unfinished:
-        raise UserError(
-            f"A worker process of the training has not answered for {timeout:g} seconds. The same command resumes from "
-            "the last checkpoint. If an iteration does take that long, raise train.shard_timeout."
+        raise ArgumentError(
+            f"A worker process of the training has not answered for {timeout:g} seconds. If an iteration does take "
+            "that long, raise train.shard_timeout. To go on, repeat the command without `resume=False`."
         )
 
     for _, warnings in replies:

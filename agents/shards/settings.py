@@ -9,6 +9,8 @@ from allocenv.agents.sb3.algorithm_choice import choose_algorithm
 from allocenv.agents.sb3.ppo import PPOUpdate
 
 AGENTS_WITH_SHARDS = ("two_stage", "ppo", "maskable_ppo")
+#: The methods of the algorithm that not every shard calls. A change to one would be ignored, or depend on the ranks.
+UPDATE_METHODS = ("train", "train_epochs", "_train_epoch", "has_moved_too_far", "step_optimizer")
 
 
 def widened(config: RunConfig, factor: int) -> RunConfig:
@@ -56,8 +58,8 @@ def _validate_agent(config: RunConfig) -> None:
         obstacle = f"the agent {config.agent}, but only with {', '.join(AGENTS_WITH_SHARDS)}"
     elif trainable_class.run_iteration is not agent_class(config.base_agent).run_iteration:
         obstacle = f"{config.agent}, since they would not call its run_iteration()"
-    elif getattr(algorithm := choose_algorithm(trainable_class, config.agent_params), "train", None) != PPOUpdate.train:
-        obstacle = f"the algorithm {algorithm.__name__}, since they would not call its train()"
+    elif method := _changed_update_method(choose_algorithm(trainable_class, config.agent_params)):
+        obstacle = f"this algorithm, since they would not call its {method}()"
     elif getattr(config.agent_params, "ppo_variants", ()):
         obstacle = "agent_params.ppo_variants"
     elif config.train.device != "cpu":
@@ -65,3 +67,7 @@ def _validate_agent(config: RunConfig) -> None:
     else:
         return
     raise ConfigError.saying(config.name, f"shards do not work with {obstacle}. Leave out --widen and train.shards")
+
+
+def _changed_update_method(algorithm: type) -> str | None:
+    return next((name for name in UPDATE_METHODS if getattr(algorithm, name, None) != getattr(PPOUpdate, name)), None)

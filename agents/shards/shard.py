@@ -19,7 +19,7 @@ FIRST_SEED = 3 * 2**30  # above the seeds of all runs and of all evaluation inst
 
 
 class Shard:
-    """An agent that collects rollouts and computes their gradients. No other shard in its process affects them.
+    """An agent that collects rollouts and computes their gradients.
 
     Args:
         config: the result of `shard_config`.
@@ -47,7 +47,7 @@ class Shard:
         self.agent.set_progress(step, self.agent.total_steps)
         self.agent.recent_episodes.clear()
 
-        with self._own_generators():
+        with self.own_generators():
             self.agent.collect_rollout()
         return self.model.num_timesteps - step
 
@@ -57,7 +57,7 @@ class Shard:
         The vector holds a 1, the KL divergence, whether each parameter has a gradient, and the gradients. All are
         multiplied by the number of samples, which is 0 if the minibatches have run out.
         """
-        with self._own_generators():
+        with self.own_generators():
             samples = next(minibatches, None)
             if samples is None:
                 return torch.zeros(sum(self._layout))
@@ -90,7 +90,7 @@ class Shard:
         self._rng_state = saved["random"]
 
     @contextmanager
-    def _own_generators(self) -> Iterator[None]:
+    def own_generators(self) -> Iterator[None]:
         """Put the shard's state into the global generators, from which Stable-Baselines3 draws."""
         with preserve_rng_state():
             set_rng_state(self._rng_state)

@@ -79,7 +79,7 @@ class TrainingMessages:
     def print_baselines(self) -> None:
         """Print a row of the table for each baseline."""
         baselines = self.history.baselines
-        roles = {baselines.naive: "naive", baselines.rule: "best rule", BOUND: "no policy can beat it"}
+        roles = {baselines.naive: "naive", baselines.rule: "best rule", BOUND: "a limit that no policy can pass"}
         for name, metrics in baselines.metrics.items():
             self.progress.print(self._row(f"baseline {name}", metrics, roles.get(name, "")))
 
@@ -90,7 +90,7 @@ class TrainingMessages:
 
     def print_evaluation(self, step: int, metrics: Metrics, is_best: bool) -> None:
         """Print the row of a validation. It has no score until the baselines are known."""
-        remark = "best so far" if is_best and step > 0 else ""
+        remark = "best so far" if is_best and step > 0 and self.progress.shows_every_step else ""
         if metrics.get(INVALID):
             remark = f"{metrics[INVALID]:.0%} of the episodes are unfinished or illegal"
         self.progress.print_step(step, self._row(f"agent at step {step:,}", metrics, remark))
@@ -121,7 +121,7 @@ class TrainingMessages:
             instances = "a single instance" if n_instances == 1 else f"{n_instances} instances"
             path = command_line(self.folder / CHECKPOINTS_FOLDER / checkpoint_name(best_step))
             self.progress.print(f"Step {best_step:,} did better, but not significantly on {instances}.")
-            self.progress.print(f"To use it all the same, name {path}.")
+            self.progress.print(f"To try that checkpoint: allocenv evaluate {path}")
 
     def _row(self, policy: str, metrics: Metrics, remark: str) -> str:
         score = self.history.score(Rank.of(metrics))

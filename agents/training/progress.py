@@ -53,11 +53,16 @@ class TrainingProgress:
 
         self._bar.update(self._task, description=label, completed=step, status="  ".join(status))
 
+    @property
+    def shows_every_step(self) -> bool:
+        """Whether `print_step` leaves nothing out."""
+        return self._console.is_terminal
+
     def print_step(self, step: int, message: str) -> None:
         """Print a line about a step. Without a terminal, that is the first, the last, and one in each tenth."""
         interval = math.ceil(self._total_steps / LINES_IN_A_LOG)
         is_new_part = self._printed_step is None or is_due(self._printed_step, step, interval)
-        if self._console.is_terminal or is_new_part or step >= self._total_steps:
+        if self.shows_every_step or is_new_part or step >= self._total_steps:
             self._printed_step = step
             self.print(message)
 

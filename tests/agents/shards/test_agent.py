@@ -23,6 +23,12 @@ class ConstantLoss(allocenv.PPO):
         return 0 * batch.values.sum()
 
 
+class NoisyDescent(torch.optim.SGD):
+    def step(self):
+        for parameter in self.param_groups[0]["params"]:
+            parameter.data += 0.01 * torch.randn_like(parameter)
+
+
 def with_params(config, **agent_params):
     return RunConfig.load(config.to_dict(), {"agent_params": agent_params})
 
@@ -113,6 +119,17 @@ def test_a_users_loss_is_used_and_its_idle_weights_are_named(tiny, log):
 
     assert not has_learned
     assert log.text.count("get no gradient") == 1
+
+
+def test_a_random_optimiser_does_not_depend_on_the_generators_of_its_process(tiny):
+    config = with_params(tiny(shards=2), optimizer=NoisyDescent)
+
+    def weights_with(process_seed):
+        rank = Rank(config, config.make_problem())
+        torch.manual_seed(process_seed)
+        return rank.iterate(0, rank.shards[0].agent.weights()).weights
+
+    torch.testing.assert_close(weights_with(1), weights_with(2), rtol=0, atol=0)
 
 
 def test_an_update_stops_at_the_target_kl(tiny):

@@ -14,6 +14,11 @@ class OwnUpdate(allocenv.PPO):
         super().train()
 
 
+class OwnEpoch(allocenv.PPO):
+    def _train_epoch(self, history):
+        return super()._train_epoch(history)
+
+
 class OwnIteration(allocenv.TwoStageAgent):
     def run_iteration(self):
         super().run_iteration()
@@ -56,7 +61,12 @@ def test_what_shards_cannot_do_is_refused(fails, arguments, message):
 
 
 @pytest.mark.parametrize(
-    ("overrides", "method"), [({"agent_params.algorithm": OwnUpdate}, "train"), ({"agent": OwnIteration}, "run_iter")]
+    ("overrides", "method"),
+    [
+        ({"agent_params.algorithm": OwnUpdate}, "train"),
+        ({"agent_params.algorithm": OwnEpoch}, "_train_epoch"),
+        ({"agent": OwnIteration}, "run_iter"),
+    ],
 )
 def test_a_method_that_shards_would_not_call_is_refused(overrides, method, tmp_path):
     with pytest.raises(allocenv.UserError, match=f"would not call its {method}"):
