@@ -181,8 +181,8 @@ def _training_table(group: CurveGroup) -> Table:
     title = f"Training runs of {group.setting}, in validation: {label}"
     caption = "The best rule is not known."
     if group.rule:
-        caption = f"The best rule, {group.rule}, has {label.natural(group.baselines[group.rule]):.4f}, and scores 1."
-    return summary_table(title, ("run", "best score", "best objective", "last objective", "minutes"), rows, caption)
+        caption = f"The best rule, {group.rule}, has {label.natural(group.baselines[group.rule]):.4f}."
+    return summary_table(title, ("run", "best score", "best", "last", "minutes"), rows, caption)
 
 
 def _format_score(cost: float, scale: Scale | None) -> str:

@@ -185,7 +185,7 @@ def footnotes(results: ResultData) -> list[str]:
 def _reuse_notes(results: ResultData, max_names: float = math.inf) -> list[str]:
     names = results.details.get("reused", ())
     subject = ", ".join(names) if len(names) <= max_names else f"{len(names)} methods"
-    return [f"The times of {subject} are from an earlier evaluation."] if names else []
+    return [f"The times of {subject} are reused."] if names else []
 
 
 def _result_notes(results: ResultData) -> list[str]:

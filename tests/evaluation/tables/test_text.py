@@ -375,12 +375,12 @@ def test_the_terminal_has_four_lines_of_notes_and_the_markdown_has_all():
     for text in (
         notes[0],
         "Caution: the last.",
-        "The times of greedy, rule are from an earlier evaluation.",
+        "The times of greedy, rule are reused.",
         "--limit 15",
         "table.md",
     ):
         assert text in words_of(results)
-    assert all(note in markdown_table(results) for note in [*notes, "are from an earlier evaluation"])
+    assert all(note in markdown_table(results) for note in [*notes, "are reused"])
 
 
 def test_no_caution_and_no_warning_gives_way_to_the_limit_on_notes():
