@@ -48,7 +48,7 @@ MAX_REUSED_NAMES = 3
 CAUTION = "Caution:"  # a note that starts with this is never left out
 PARTIAL_GAP = "A gap with (k/n) covers only the k valid plans of n."
 BEST_KNOWN_ROUNDING = 1e-4  # of published values, as a gap
-MORE_NOTES = "With --out FOLDER, table.md has all notes."
+MORE_NOTES = "--out saves all in table.md."
 
 
 def print_table(
