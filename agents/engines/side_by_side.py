@@ -70,7 +70,8 @@ def train_side_by_side(
         results = [future.result().results[0] for future in futures.values() if future.done()]
         runs = [Path(run) for run in results if run is not None]
         if len(runs) < len(futures):
-            raise KeyboardInterrupt(f"Stopped: {len(runs)} of {len(futures)} runs are done. The same command resumes.")
+            advice = "The same command resumes, unless it has --no-resume"
+            raise KeyboardInterrupt(f"Stopped: {len(runs)} of {len(futures)} runs are done. {advice}.")
     return runs
 
 

@@ -12,6 +12,7 @@ from typing import Any
 from stable_baselines3.common.type_aliases import MaybeCallback
 
 from allocenv.agents.config import RunConfig
+from allocenv.agents.config.commands import resume_command
 from allocenv.agents.config.stored_code import validate_init
 from allocenv.agents.engines.builders import agent_builder
 from allocenv.agents.engines.options import EngineOptions
@@ -106,7 +107,7 @@ class Training:
         result = self._run_with_restarts(baselines) if self.engine == "ray" else self._run_session(baselines)
 
         if not result.finished and not result.stopped_by_callback:
-            raise KeyboardInterrupt(f"Stopped: {self.folder}. The same command resumes it.")
+            raise KeyboardInterrupt(f"Stopped: {self.folder}. To resume: {resume_command(self.folder)}")
         if result.finished and result.best and read_header(result.best).step == 0:
             _log.warning("Warning: no checkpoint beat the initial weights, so `load` and `evaluate` will use those.")
         return result
