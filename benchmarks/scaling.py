@@ -2,8 +2,9 @@
 
     python -m benchmarks.scaling time [CONFIG...]           # on as many idle cores as --factor
     python -m benchmarks.scaling wider TASK --out FOLDER    # or `longer`; it stores the scores, and draws the picture
+    python -m benchmarks.scaling rates TASK --out FOLDER    # the validation scores of other learning rates
 
-Trainings get fresh seeds from the present commit. A factor of 1 is the leaderboard's.
+`wider` and `longer` get fresh seeds from the present commit. Their factor of 1 is the leaderboard's.
 """
 
 import argparse
@@ -38,6 +39,8 @@ RESULTS_FILE = STORED / "scaling.json"
 TIMED_CONFIGS = ("missions", "vm", "allocenv.examples.job_shop:JobShop")
 N_TIMED_ITERATIONS = 8
 WIDENED_KEYS = ("train.shards", "train.n_envs", "train.learning_rate", "agent_params.batch_size")
+RATE_MULTIPLES = (1, 2, 4)
+TUNING_SEED = 0
 LABELS = {"longer": "longer, on one core", "wider": "wider, with --widen"}
 
 
@@ -69,13 +72,33 @@ def _iteration_seconds(agent: Trainable) -> float:
     return time.perf_counter() - start_time
 
 
+def wide_overrides(task: str, factor: int) -> dict[str, float]:
+    """Return the settings that `--widen` changes in a task's config. The budget sets its length."""
+    settings = flatten_tables(widened(_config_of(task), factor).to_dict())
+    return {key: settings[key] for key in WIDENED_KEYS}
+
+
+def _config_of(task: str) -> RunConfig:
+    return ConfigAlgorithm(AGENT, {}).config(TASKS_BY_NAME[task], seed=0)
+
+
+def print_rate_scores(task: str, factor: int, budget: int, out: Path) -> None:
+    """Print the validation score of a wide training at several multiples of the plain learning rate.
+
+    One shard holds the whole batch here. That is cheaper on one core, and differs only in how advantages are scaled.
+    """
+    for multiple in RATE_MULTIPLES:
+        rate = multiple * _config_of(task).train.learning_rate
+        overrides = wide_overrides(task, factor) | {"train.shards": 1, "train.learning_rate": rate}
+        folder = out / f"widen{factor}-rate{multiple}"
+
+        (record,) = run_cell(AGENT, task, [TUNING_SEED], overrides=overrides, budget=budget, validation=True, out=folder)
+        print(f"{task}, --widen {factor}, {multiple} times the rate: {record.scores[SYNTHETIC]:.3f}", flush=True)
+
+
 def store_scores(task: str, way: str, factor: int, n_seeds: int, out: Path, processes: int | None) -> None:
     """Train with `factor` times the benchmark's decisions, and store the test scores."""
-    overrides = {}
-    if way == "wider":
-        config = widened(ConfigAlgorithm(AGENT, {}).config(TASKS_BY_NAME[task], seed=0), factor)
-        overrides = {key: flatten_tables(config.to_dict())[key] for key in WIDENED_KEYS}
-
+    overrides = wide_overrides(task, factor) if way == "wider" else {}
     commit = provenance()["commit"]
     seeds = fresh_seeds(commit, n_seeds)
     records = run_cell(AGENT, task, seeds, overrides=overrides, budget=factor, out=out / way, processes=processes)
@@ -114,9 +137,10 @@ def figure() -> Figure:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("what", choices=["time", *LABELS])
+    parser.add_argument("what", choices=["time", "rates", *LABELS])
     parser.add_argument("names", nargs="*", help="configs to time, or tasks to train")
     parser.add_argument("--factor", type=int, help="default: 2 for the time, and otherwise 4")
+    parser.add_argument("--budget", type=int, help="for `rates`, a shorter training than --factor budgets")
     parser.add_argument("--seeds", type=int, default=3)
     parser.add_argument("--processes", type=int, help="the runs at once")
     parser.add_argument("--out", type=Path, default=Path("out/scaling"), help="the folder of the runs")
@@ -127,8 +151,14 @@ def main() -> None:
             print_iteration_times(name, arguments.factor or 2)
         return
 
+    factor = arguments.factor or 4
+    if arguments.what == "rates":
+        for task in arguments.names:
+            print_rate_scores(task, factor, arguments.budget or factor, arguments.out)
+        return
+
     for task in arguments.names:
-        store_scores(task, arguments.what, arguments.factor or 4, arguments.seeds, arguments.out, arguments.processes)
+        store_scores(task, arguments.what, factor, arguments.seeds, arguments.out, arguments.processes)
     write_atomically(PICTURES / "scaling.png", to_png(figure()))
 
 
