@@ -113,24 +113,33 @@ def untrained_twin(run: Path) -> TrainedAgent:
 
 
 def write_page() -> None:
-    """Write a table with a row for each problem, and one with a row for each training."""
+    """Write a table with a row for each problem, and one with the figures of each seed."""
     stored = read_json_object(RESULTS_FILE)
     problem_rows, seed_rows = [], []
     for name in filter(stored.__contains__, CASES):
         figures = stored[name]["figures"]
-        cells = {method: "{:+.2f} ± {:.2f}".format(*pair) for method, pair in figures.items()}
+        named = "{:+.2f} ± {:.2f}".format(*figures["named"])
         controls = [f"{figures[method][0]:+.0f}" for method in CONTROLS]
         means = [f"{figures[method][0]:+.2f}" if method in figures else "–" for method in (*LEARNERS, OPTIMUM)]
-        problem_rows.append([name, CASES[name].rule, cells["named"], *means, *controls])
+        problem_rows.append([name, CASES[name].rule, named, *means, *controls])
 
-        for seed, learner in stored[name]["named"].items():
-            seed_rows.append([name, seed, *(cells[f"{each}-seed{seed}"] for each in LEARNERS), learner])
+        first_seed = min(map(int, stored[name]["named"]))
+        seed_rows.append([name, str(first_seed), *(_by_seed(stored[name], learner) for learner in LEARNERS)])
 
     origins = sorted({f"commit {result['commit'][:8]}, {result['machine']}" for result in stored.values()})
     footer = f"Written by `python -m benchmarks.classical`; {' and '.join(origins)}."
     headers = ["problem", "best rule", "named run", *LEARNERS, OPTIMUM, *CONTROLS]
     replace_table(PAGE, "classical", f"{markdown_grid(headers, problem_rows)}\n\n{footer}\n")
-    replace_table(PAGE, "seeds", markdown_grid(["problem", "seed", *LEARNERS, "named run"], seed_rows) + "\n")
+    replace_table(PAGE, "seeds", markdown_grid(["problem", "first seed", *LEARNERS], seed_rows) + "\n")
+
+
+def _by_seed(result: dict[str, Any], learner: str) -> str:
+    """Return a learner's figure for each seed, with a star if `train` has named that run."""
+    cells = []
+    for seed, named_learner in result["named"].items():
+        mean, _ = result["figures"][f"{learner}-seed{seed}"]
+        cells.append(f"{mean:+.2f}" + ("★" if learner == named_learner else ""))
+    return ", ".join(cells)
 
 
 def main() -> None:
