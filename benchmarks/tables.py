@@ -15,7 +15,8 @@ import sys
 from dataclasses import replace
 
 from allocenv.evaluation.files.result_files import read_results
-from allocenv.evaluation.tables.text import markdown_table
+from allocenv.evaluation.tables.text import interval_units, legend, markdown_table
+from allocenv.utils.escaping import markdown_text
 from benchmarks import front_page
 from benchmarks.pages import ROOT, STORED, page_of, replace_table
 
@@ -31,8 +32,17 @@ def stored_arguments(name: str) -> list[str]:
 
 
 def table_of(name: str) -> str:
-    """Return the table of a stored evaluation, without the problem's own columns, which would make it too wide."""
-    return markdown_table(replace(read_results(STORED / name), columns=()))
+    """Return the table of a stored evaluation, without the problem's own columns, which would make it too wide.
+
+    The pages of further results link to an explanation of the columns, so their tables leave out the usual legend.
+    """
+    results = replace(read_results(STORED / name), columns=())
+    table = markdown_table(results)
+
+    if page_of(name).name != "README.md" and interval_units(results) == ["instances"]:
+        for sentence in legend(results):
+            table = table.replace(f" {markdown_text(sentence)}", "")
+    return table
 
 
 def main() -> None:
