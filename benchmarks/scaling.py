@@ -92,7 +92,9 @@ def print_rate_scores(task: str, factor: int, budget: int, out: Path) -> None:
         overrides = wide_overrides(task, factor) | {"train.shards": 1, "train.learning_rate": rate}
         folder = out / f"widen{factor}-rate{multiple}"
 
-        (record,) = run_cell(AGENT, task, [TUNING_SEED], overrides=overrides, budget=budget, validation=True, out=folder)
+        (record,) = run_cell(
+            AGENT, task, [TUNING_SEED], overrides=overrides, budget=budget, validation=True, out=folder
+        )
         print(f"{task}, --widen {factor}, {multiple} times the rate: {record.scores[SYNTHETIC]:.3f}", flush=True)
 
 

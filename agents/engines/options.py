@@ -13,16 +13,6 @@ from allocenv.utils.workers import default_processes
 ENGINES = ("local", "ray")
 
 
-def validate_engine(engine: str, address: str | None = None) -> None:
-    """Raise UserError if the engine is unknown or not installed, or if an address is given without Ray."""
-    if engine not in ENGINES:
-        raise ArgumentError(f"`engine`: expected {' or '.join(ENGINES)}, got {engine!r}.")
-    if engine == "ray":
-        require("ray", extra="ray", purpose="The engine `ray`")
-    if address is not None and engine != "ray":
-        raise ArgumentError("`address`: requires `engine='ray'`.")
-
-
 @dataclass(frozen=True)
 class EngineOptions:
     """An engine and its resources.
@@ -41,7 +31,13 @@ class EngineOptions:
     processes: int | None = None
 
     def __post_init__(self) -> None:
-        validate_engine(self.engine, self.address)
+        if self.engine not in ENGINES:
+            raise ArgumentError(f"`engine`: expected {' or '.join(ENGINES)}, got {self.engine!r}.")
+        if self.engine == "ray":
+            require("ray", extra="ray", purpose="The engine `ray`")
+
+        if self.address is not None and self.engine != "ray":
+            raise ArgumentError("`address`: requires `engine='ray'`.")
         if self.address is not None and self.processes is not None:
             raise ArgumentError("`processes`: cannot be combined with `address`; the cluster sets the worker count.")
 
