@@ -197,6 +197,11 @@ def validate_same_run(folder: Path, config: RunConfig) -> None:
     stored_settings = _fixed_settings(RunConfig.load(config_file).to_dict())
     settings = _fixed_settings(config.to_dict())
 
+    # --widen changes several settings that the user has never heard of, so the message names the option instead.
+    if config.train.shards != (stored_shards := stored_settings["train.shards"]):
+        expected = f"{stored_shards} as in the run to be resumed ({RESTART_ADVICE})"
+        raise ConfigError(str(config_file), "train.shards, which --widen sets", config.train.shards, expected)
+
     key = _first_difference(settings, stored_settings)
     if key is not None:
         expected = f"{stored_settings.get(key)!r} as in the run to be resumed ({RESTART_ADVICE})"

@@ -34,7 +34,7 @@ def test_a_wider_config_has_more_data_and_a_higher_rate(factor, rate):
 
 
 @pytest.mark.slow
-def test_a_users_problem_widens_only_ppo_and_its_stored_config_is_the_same_run(cli, succeeds):
+def test_a_users_problem_widens_only_ppo_and_its_stored_config_is_the_same_run(cli, succeeds, fails):
     small = ("--steps", 100, "--set", "n_periods=5", "--set", "train.figures=false", "--no-progress")
     succeeds("train", "allocenv.examples.inventory:Inventory", "--widen", 2, *small)
 
@@ -42,6 +42,7 @@ def test_a_users_problem_widens_only_ppo_and_its_stored_config_is_the_same_run(c
     config = RunConfig.load(file)
     assert (config.train.shards, config.train.n_envs, config.train.total_steps) == (2, 96, 200)
     assert "Nothing to train" in cli("train", file)[2]
+    assert "which --widen sets" in fails("train", "allocenv.examples.inventory:Inventory", "--widen", 3, *small)
 
 
 @pytest.mark.parametrize(
