@@ -183,7 +183,7 @@ def _print_conclusion(training: "Training", baselines: "Baselines", seconds: flo
     has_other_learner = config.base_agent == "two_stage" and not built_in(type(validation.problem))
     if has_other_learner and not has_clear_lead(costs, fresh.baselines):
         command = train_command(config, training.folder, agent="cma_es")
-        say(f"That is no clear lead. The other learner may do better: {command}")
+        say(f"The agent has not clearly beaten the baselines. The other learner may do so: {command}")
 
 
 def _same_source_remark(config: RunConfig) -> str:

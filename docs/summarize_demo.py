@@ -1,4 +1,4 @@
-"""Say in three lines what `make demo` has found, and what to open: python docs/summarize_demo.py FOLDER"""
+"""Say what `make demo` has found, and what to open: python docs/summarize_demo.py FOLDER"""
 
 import sys
 from pathlib import Path
@@ -15,11 +15,11 @@ def main() -> None:
     results = read_results(folder / "evaluation")
     rule = best_rule(results)
 
-    print()
+    print(f"\nThe result of the demo is the last table, on {len(results.labels)} test instances:")
     for summary in summarize(results):
         if results.kinds[summary.method] == kinds.YOURS:
             verdict = f"{VERDICT_PHRASES[summary.verdict]} the best rule, {rule}, which scores 1"
-            print(f"{summary.method} scores {summary.score.mean:.2f}: {verdict}.")
+            print(f"  {summary.method} scores {summary.score.mean:.2f}: {verdict}.")
 
     tensorboard = command_line(".venv/bin/tensorboard", "--logdir", folder / "runs")
     print(f"Open {folder / 'report.html'} in a browser, or watch the curves: {tensorboard}")

@@ -57,6 +57,7 @@ class Baselines(NamedTuple):
         rule: the name of the best rule, likewise.
         scale: the scale that these two make; None if one is missing or they are too close.
         left_out: why each of the user's rules that fails the check for leakage is no baseline, in whole sentences.
+        kinds: which of `KINDS` each baseline is, by name. The bound has none.
     """
 
     metrics: Mapping[str, Metrics] = {}
@@ -64,6 +65,7 @@ class Baselines(NamedTuple):
     rule: str | None = None
     scale: Scale | None = None
     left_out: Sequence[str] = ()
+    kinds: Mapping[str, str] = {}
 
 
 def start_baselines(
@@ -282,7 +284,7 @@ def _choose_baselines(results: Sequence[_InstanceResult], solvers_by_kind: _Solv
     if scale is not None:
         for name, objective in objectives.items():
             metrics[name][SCORE] = scale.score(objective)
-    return Baselines(metrics, naive, rule, scale)
+    return Baselines(metrics, naive, rule, scale, kinds={name: kind for kind, name in name_by_kind.items()})
 
 
 def _costs(results: Sequence[_InstanceResult], solver_name: str) -> list[float]:

@@ -22,6 +22,8 @@ from allocenv.utils.console import summary_table
 
 VERDICT_PHRASES = {"better": "better than", "worse": "worse than", "undecided": "undecided against"}
 NO_FRESH_INSTANCES = "No verdict: the problem has no validation instances besides those of the curve."
+ABOUT_FRESH_INSTANCES = "These are not the validation instances above, so the figures differ."
+ABOUT_VERDICTS = "± is half the 95 % interval. `undecided` means that the difference may be chance."
 
 TIME_SHARE = 0.1  # the share of the training's time that the fresh instances may take
 MAX_FRESH_INSTANCES = 5_000
@@ -162,7 +164,7 @@ def verdict_table(fresh: FreshCosts, baselines: Baselines, label: ObjectiveLabel
     title = f"{_heading(next(iter(fresh.agents.values())))}: {label}"
     headers = ["method", "objective", "score", f"difference to {opponent}", "verdict"]
     n_columns = len(headers) if opponent else 2
-    caption = "± is half the 95 % interval. `undecided` means that the difference may be chance." if opponent else None
+    caption = f"{ABOUT_FRESH_INSTANCES}\n{ABOUT_VERDICTS}" if opponent else ABOUT_FRESH_INSTANCES
     return summary_table(title, headers[:n_columns], [row[:n_columns] for row in rows], caption)
 
 

@@ -6,8 +6,7 @@ from pathlib import Path
 
 from allocenv.agents.base import Trainable
 from allocenv.agents.config.commands import resume_command
-from allocenv.agents.files.checkpoint import LoadedCheckpoint, checkpoint_name, read_header
-from allocenv.agents.files.runs import CHECKPOINTS_FOLDER
+from allocenv.agents.files.checkpoint import LoadedCheckpoint, read_header
 from allocenv.agents.training import run_dir
 from allocenv.agents.training.baselines import BOUND, NO_NAIVE_PLANS
 from allocenv.agents.training.history import ValidationHistory
@@ -24,6 +23,17 @@ from allocenv.utils.shell import command_line
 #: The beginnings of the lines that all runs of a problem have in common.
 SHARED_LINES = ("Note: ", "To watch the curves", "The table ", "A score of 0", "  policy ", "  baseline ")
 SIGNIFICANT_DIGITS = 4
+
+#: The remark in the row of each kind of baseline, and of the bound.
+BASELINE_REMARKS = {
+    "naive": "naive",
+    "rule": "best rule",
+    "learned": "a policy that was trained earlier",
+    "ceiling": "shows how much there is to gain",
+    "search": "a very short search",
+    "exact": "the proven optimum",
+    BOUND: "a limit that no policy can pass",
+}
 
 
 @dataclass(frozen=True)
@@ -79,9 +89,9 @@ class TrainingMessages:
     def print_baselines(self) -> None:
         """Print a row of the table for each baseline."""
         baselines = self.history.baselines
-        roles = {baselines.naive: "naive", baselines.rule: "best rule", BOUND: "a limit that no policy can pass"}
         for name, metrics in baselines.metrics.items():
-            self.progress.print(self._row(f"baseline {name}", metrics, roles.get(name, "")))
+            remark = BASELINE_REMARKS.get(baselines.kinds.get(name, name), "")
+            self.progress.print(self._row(f"baseline {name}", metrics, remark))
 
         if baselines.naive is None and baselines.rule is not None:
             self.progress.print(f"The table has no scores: {NO_NAIVE_PLANS}.")
@@ -95,9 +105,11 @@ class TrainingMessages:
             remark = f"{metrics[INVALID]:.0%} of the episodes are unfinished or illegal"
         self.progress.print_step(step, self._row(f"agent at step {step:,}", metrics, remark))
 
-    def print_end(self, step: int) -> None:
+    def print_end(self, step: int, total_steps: int) -> None:
         """Say which checkpoint of a finished training will be used, and why."""
-        self.progress.print(f"Trained for {step:,} steps.")
+        reason = ", since the last iteration is always completed" if step > total_steps else ""
+        self.progress.print(f"Trained for {step:,} steps{reason}.")
+
         best_rank = self.history.best_rank
         if best_rank is None:
             return
@@ -119,9 +131,7 @@ class TrainingMessages:
         if self.history.chosen_rank != best_rank:
             n_instances = len(self.history.best_objectives)
             instances = "a single instance" if n_instances == 1 else f"{n_instances} instances"
-            path = command_line(self.folder / CHECKPOINTS_FOLDER / checkpoint_name(best_step))
             self.progress.print(f"Step {best_step:,} did better, but not significantly on {instances}.")
-            self.progress.print(f"To try that checkpoint: allocenv evaluate {path}")
 
     def _row(self, policy: str, metrics: Metrics, remark: str) -> str:
         score = self.history.score(Rank.of(metrics))

@@ -47,7 +47,7 @@ class TrainingProgress:
 
     def update(self, label: str, step: int, steps_per_second: float, metrics: Metrics) -> None:
         """Redraw the bar."""
-        status = [f"{steps_per_second:,.0f}/s"]
+        status = [f"{steps_per_second:,.0f} steps/s"]
         for name, value in islice(metrics.items(), MAX_METRICS_SHOWN):
             status.append(f"{name} {value:.4g}")
 

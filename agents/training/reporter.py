@@ -86,7 +86,7 @@ class Reporter:
             self._draw_baselines()
 
         self.writer.flush(self.agent.decisions_done)
-        self.messages.print_end(self.agent.steps_done)
+        self.messages.print_end(self.agent.steps_done, self.agent.total_steps)
 
     def start_baselines(self, baselines: Iterator[Baselines]) -> None:
         """Begin to compute the baselines. The iterator yields empty ones until they are known."""

@@ -4,6 +4,7 @@ import typer
 
 import allocenv
 from allocenv.cli import options
+from allocenv.utils.shell import command_line
 
 
 def check_problem_command(context: typer.Context, set_: options.Params = None) -> None:
@@ -12,6 +13,7 @@ def check_problem_command(context: typer.Context, set_: options.Params = None) -
     The exit status is 0 if no method is at fault. Notes point out what is allowed, but often not meant.
     """
     from allocenv.agents.config import parse_assignments
+    from allocenv.agents.config.commands import program_words
     from allocenv.agents.config.problem_params import build_problem
 
     name = context.info_name or ""
@@ -20,3 +22,6 @@ def check_problem_command(context: typer.Context, set_: options.Params = None) -
     for note in allocenv.check_problem(build_problem(name, params, source=name)):
         typer.echo(f"Note: {note}")
     typer.echo(f"{name}: no errors found.")
+
+    settings = [word for assignment in set_ or [] for word in ("--set", assignment)]
+    typer.echo(f"To train on it: {command_line(*program_words(), 'train', name, *settings)}")

@@ -132,6 +132,6 @@ def _progress_lines() -> Callable[[str, float], None]:
         nonlocal last_time
         if time.monotonic() - last_time >= LINE_SECONDS:
             last_time = time.monotonic()
-            print(f"{fraction:4.0%}  {text}", file=sys.stderr, flush=True)
+            print(f"{fraction:4.0%} done: {text}", file=sys.stderr, flush=True)
 
     return show

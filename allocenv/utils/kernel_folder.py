@@ -55,8 +55,8 @@ def announce_compiling(remark: str = "") -> None:
     """Say once that kernels are being compiled, as soon as that has taken long enough to be noticed."""
     if paused.seconds() > QUIET_SECONDS:
         folder = cache_folder()
-        storage = "" if folder is None else f"; later starts find it in {folder}"
-        warn_once(f"Compiling for this machine{storage}. {remark}".strip())
+        storage = "" if folder is None else f"Later commands reuse the compiled code from {folder}. "
+        warn_once(f"Compiling for this machine, which can take a minute. {storage}{remark}".strip())
 
 
 def _create(folder: Path, mode: int = FOLDER_MODE) -> bool:

@@ -63,9 +63,9 @@ def test_the_table_of_training_runs_names_the_problem_and_the_best_rule(tiny, tm
     out = succeeds("compare", run)
 
     assert "Training runs of vm" in out
-    assert re.search(r"run +score +best +last +minutes", out)
+    assert re.search(r"run +score +objective +objective +minutes", out)
     assert re.search(r"mine +2\.00 +0\.2500 +0\.2500", out)
-    assert "The best rule, look_ahead, has 0.3750" in out
+    assert "The best rule, look_ahead, has the objective 0.3750" in out
 
 
 @pytest.mark.slow

@@ -69,4 +69,4 @@ def test_without_a_terminal_progress_is_an_occasional_line_on_stderr(monkeypatch
 
     assert captured.out == ""
     assert 2 <= len(captured.err.splitlines()) < 8
-    assert re.match(r" *\d+%  policy \d", captured.err)
+    assert re.match(r" *\d+% done: policy \d", captured.err)

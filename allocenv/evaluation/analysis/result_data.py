@@ -62,7 +62,7 @@ class ResultData:
     @property
     def subject(self) -> str:
         """The instance set and, if it was drawn from a source such as the user's file, that source."""
-        return f"{self.instances} of {self.params['source']}" if "source" in self.params else self.instances
+        return f"{self.instances} (source: {self.params['source']})" if "source" in self.params else self.instances
 
     @property
     def command(self) -> str:

@@ -85,9 +85,11 @@ def compare_folders(
         print_table(evaluation.results, evaluation.applicable_reference(reference), console)
     for group in curves:
         console.print(_training_table(group))
+        console.print(_training_notes(group), soft_wrap=True)
     for error in contents.errors:
         console.print(f"Skipped: {error}", soft_wrap=True)
     console.print(f"Written: {', '.join(map(str, files))}", soft_wrap=True)
+    console.print(f"For the tables and charts, open {html} in a browser.", soft_wrap=True)
 
 
 def _validate_is_current(evaluation: SavedEvaluation, runs: Sequence[TrainingRun]) -> None:
@@ -178,11 +180,16 @@ def _training_table(group: CurveGroup) -> Table:
         for curve in group.curves
     ]
 
-    title = f"Training runs of {group.setting}, in validation: {label}"
-    caption = "The best rule is not known."
+    title = f"Training runs of {group.setting}, on their validation instances: {label}"
+    return summary_table(title, ("run", "best score", "best objective", "last objective", "minutes"), rows)
+
+
+def _training_notes(group: CurveGroup) -> str:
+    about_rule = "These runs have no rule to compare with."
     if group.rule:
-        caption = f"The best rule, {group.rule}, has {label.natural(group.baselines[group.rule]):.4f}."
-    return summary_table(title, ("run", "best score", "best", "last", "minutes"), rows, caption)
+        objective = group.objective.natural(group.baselines[group.rule])
+        about_rule = f"The best rule, {group.rule}, has the objective {objective:.4f}."
+    return f"{about_rule}\nA run's best validation may be luck. `allocenv evaluate RUN` tests it on other instances."
 
 
 def _format_score(cost: float, scale: Scale | None) -> str:

@@ -39,8 +39,8 @@ def progress_listener(show_progress: ShowProgress, n_rows: int, label: Objective
     counter = itertools.count(1)
 
     def show_row(row: Row) -> None:
-        outcome = f"{label.natural(row.objective):.4f}" if row.legal else "has no valid plan"
-        show_progress(f"{row.instance}: {row.method} {outcome} in {row.wall:.2f} s", next(counter) / n_rows)
+        outcome = f"reached {label.natural(row.objective):.4f}" if row.legal else "found no valid plan"
+        show_progress(f"{row.method} {outcome} on {row.instance} in {row.wall:.2f} s", next(counter) / n_rows)
 
     return show_row
 

@@ -395,5 +395,5 @@ def _agent_notes(job: EvaluationJob, methods: Mapping[str, Method]) -> list[str]
 
     batched_names = [name for name, method in methods.items() if method.batch_solvers]
     if batched_names and len(job.setting.instances) > 1:
-        notes.append(f"The time of {', '.join(batched_names)} is one instance's share of a batch.")
+        notes.append(f"{', '.join(batched_names)} played many instances at once, which lowers the time for each.")
     return notes

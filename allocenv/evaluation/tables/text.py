@@ -43,12 +43,12 @@ from allocenv.utils.console import WIDTH, print_lines, report_console, summary_t
 from allocenv.utils.escaping import markdown_code, markdown_text
 from allocenv.utils.provenance import machine
 
-MAX_NOTE_LINES = 4  # under a table in the terminal
+MAX_NOTE_LINES = 5  # under a table in the terminal
 MAX_REUSED_NAMES = 3
 CAUTION = "Caution:"  # a note that starts with this is never left out
 PARTIAL_GAP = "A gap with (k/n) covers only the k valid plans of n."
 BEST_KNOWN_ROUNDING = 1e-4  # of published values, as a gap
-MORE_NOTES = "--out saves all in table.md."
+MORE_NOTES = "There are more notes in table.md, which the option --out writes."
 
 
 def print_table(
@@ -83,9 +83,14 @@ def _terminal_notes(results: ResultData, reference: str | None, command: Sequenc
     n_free_lines = max(0, MAX_NOTE_LINES - len(_wrap([*shown, MORE_NOTES], width)) - len(cautions))
     last_lines = [*advice_on_undecided(results, reference, command)[:n_free_lines], *cautions]
 
-    for note in notes:
-        n_lines = len(_wrap([*shown, note, MORE_NOTES], width)) + len(last_lines)
-        if note not in cautions and n_lines <= MAX_NOTE_LINES:
+    optional_notes = [note for note in notes if note not in cautions]
+    n_paragraph_lines = MAX_NOTE_LINES - len(last_lines)
+    paragraph = _wrap([*shown, *optional_notes], width)
+    if len(paragraph) <= n_paragraph_lines or not optional_notes:
+        return [*paragraph, *last_lines]
+
+    for note in optional_notes:
+        if len(_wrap([*shown, note, MORE_NOTES], width)) <= n_paragraph_lines:
             shown.append(note)
     return [*_wrap([*shown, MORE_NOTES], width), *last_lines]
 
@@ -185,7 +190,7 @@ def footnotes(results: ResultData) -> list[str]:
 def _reuse_notes(results: ResultData, max_names: float = math.inf) -> list[str]:
     names = results.details.get("reused", ())
     subject = ", ".join(names) if len(names) <= max_names else f"{len(names)} methods"
-    return [f"The times of {subject} are reused."] if names else []
+    return [f"The times of {subject} are reused from an earlier run."] if names else []
 
 
 def _result_notes(results: ResultData) -> list[str]:

@@ -366,21 +366,28 @@ def test_a_rule_that_its_limit_has_stopped_is_marked_but_a_search_is_not():
 
 
 @pytest.mark.slow
-def test_the_terminal_has_four_lines_of_notes_and_the_markdown_has_all():
+def test_the_terminal_has_five_lines_of_notes_and_the_markdown_has_all():
     notes = [f"This is note {number} of too many." for number in range(20)]
     details = {"notes": [*notes, "Caution: the last."], "reused": ["greedy", "rule"], "has_more_instances": True}
     results = replace(SCORED, details=details)
 
-    assert len(str(results).rpartition("\n\n")[2].splitlines()) == 4
+    assert len(str(results).rpartition("\n\n")[2].splitlines()) == 5
     for text in (
         notes[0],
         "Caution: the last.",
-        "The times of greedy, rule are reused.",
+        "The times of greedy, rule are reused from an earlier run.",
         "--limit 15",
         "table.md",
     ):
         assert text in words_of(results)
     assert all(note in markdown_table(results) for note in [*notes, "are reused"])
+
+
+def test_the_terminal_points_to_more_notes_only_if_it_has_left_one_out():
+    words = words_of(replace(SCORED, details={"notes": ["This is the only note."]}))
+
+    assert "This is the only note." in words
+    assert "table.md" not in words
 
 
 def test_no_caution_and_no_warning_gives_way_to_the_limit_on_notes():
