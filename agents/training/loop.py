@@ -134,11 +134,16 @@ def train(
         schedule = Schedule(agent, validator, saver, reporter, cost_callback)
 
         stop_requested = resources.enter_context(catch_stop_signals())
-        messages.print_start(agent, saver.resumed, baselines_folder.parent, is_validated=evaluate_fn is not None)
+        messages.print_start(agent, saver.resumed, baselines_folder.parent)
         saver.begin_session()
-        if baselines is not None and not (agent.is_finished and run_dir.read_baselines(folder)):
-            if callable(baselines) and processes == 1 and not are_baselines_known:
-                messages.print_baselines_start()
+
+        if agent.is_finished and run_dir.read_baselines(folder):
+            baselines = None
+        if callable(baselines) and processes == 1 and not are_baselines_known:
+            messages.print_baselines_start()
+        if evaluate_fn is not None and not agent.is_finished:
+            messages.print_table_header()
+        if baselines is not None:
             reporter.start_baselines(baselines() if callable(baselines) else iter([Baselines(baselines)]))
 
         if callback is not None:

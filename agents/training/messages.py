@@ -52,7 +52,7 @@ class TrainingMessages:
             metrics[OBJECTIVE] = self.label.natural(metrics[OBJECTIVE])
         self.progress.update(agent.config.agent_name, agent.steps_done, steps_per_second, metrics)
 
-    def print_start(self, agent: Trainable, checkpoint: LoadedCheckpoint, logdir: Path, is_validated: bool) -> None:
+    def print_start(self, agent: Trainable, checkpoint: LoadedCheckpoint, logdir: Path) -> None:
         """Say what is left to train from this checkpoint, and where the curves are."""
         for error in checkpoint.skipped:
             self.progress.print(f"Skipped a damaged checkpoint: {error}")
@@ -66,10 +66,12 @@ class TrainingMessages:
         if outline := agent.outline():
             self.progress.print(outline)
         self.progress.print(f"To watch the curves: tensorboard --logdir {command_line(logdir)}")
-        if is_validated:
-            self.progress.print(f"The table shows the objective on the validation instances: {self.label}.")
-            self.progress.print("A score of 0 is the naive baseline, and 1 is the best rule. A higher score is better.")
-            self.progress.print(_table_row("policy", "objective", "score"))
+
+    def print_table_header(self) -> None:
+        """Explain the table of baselines and validations, whose rows follow as they become known."""
+        self.progress.print(f"The table shows the objective on the validation instances: {self.label}.")
+        self.progress.print("A score of 0 is the naive baseline, and 1 is the best rule. A higher score is better.")
+        self.progress.print(_table_row("policy", "objective", "score"))
 
     def print_baselines_start(self) -> None:
         """Explain the wait for baselines that do not run beside the training."""
