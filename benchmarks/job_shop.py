@@ -1,6 +1,6 @@
 """Tune the weights of the job shop's rule `may_wait` by CMA-ES, on generated shops: `python -m benchmarks.job_shop`.
 
-It takes 15 million decisions, 150 times as many as our agent, so it plays all shops side by side in NumPy.
+It takes 15 million decisions, 75 times as many as our agent, so it plays all shops side by side in NumPy.
 """
 
 import numpy as np
