@@ -328,7 +328,7 @@ def test_evaluate_plays_the_main_baselines_on_a_generated_file(name, generated_f
     problem = allocenv.make_problem(name)
     baselines = spec_of(problem).report.baselines(problem)
     assert set(read_results(tmp_path / "results").methods) == set(baselines) - {None}
-    assert f"of {generated_file}:" in " ".join(out.split())
+    assert f"(source: {generated_file}):" in " ".join(out.split())
     assert max(len(line) for line in out.splitlines() if "─" in line) <= 100
 
 
