@@ -123,7 +123,13 @@ def train(
 def _choose_run(trainings: Mapping[str, "Training"], baselines: "Baselines", seconds: float) -> Path:
     """Return the run that does best on the validation instances. With `progress`, show how all do on fresh ones."""
     from allocenv.agents.loading.trained import TrainedAgent
-    from allocenv.agents.training.conclusion import NO_FRESH_INSTANCES, choose_agent, play_fresh, verdict_table
+    from allocenv.agents.training.conclusion import (
+        NO_FRESH_INSTANCES,
+        advice_against,
+        choose_agent,
+        play_fresh,
+        verdict_table,
+    )
     from allocenv.agents.training.validation import Validation
 
     first, *_ = trainings.values()
@@ -144,9 +150,13 @@ def _choose_run(trainings: Mapping[str, "Training"], baselines: "Baselines", sec
     say = partial(console.print, highlight=False, markup=False, soft_wrap=True)
     if summary := trainables[chosen].summary():
         say(summary)
-    say(NO_FRESH_INSTANCES if fresh is None else verdict_table(fresh, baselines, ObjectiveLabel.of(validation.problem)))
+    label = ObjectiveLabel.of(validation.problem)
+    say(NO_FRESH_INSTANCES if fresh is None else verdict_table(fresh, baselines, label))
+
+    run = command_line(trainings[chosen].folder)
     reason = f"It did best on {len(validation.instances):,} validation instances.{_same_source_remark(first.config)}"
-    say(f"Use {command_line(trainings[chosen].folder)}. {reason}")
+    advice = None if fresh is None else advice_against(fresh.agents[chosen], baselines, fresh.baselines, label)
+    say(f"{advice}\nThe best agent is {run}. {reason}" if advice else f"Use {run}. {reason}")
     return trainings[chosen].folder
 
 

@@ -168,6 +168,17 @@ def verdict_table(fresh: FreshCosts, baselines: Baselines, label: ObjectiveLabel
     return summary_table(title, headers[:n_columns], [row[:n_columns] for row in rows], caption)
 
 
+def advice_against(costs: Array, baselines: Baselines, baseline_costs: Costs, label: ObjectiveLabel) -> str | None:
+    """Return why even the best agent should not be used, given its costs on the fresh instances; None if it may be."""
+    if not np.isfinite(costs).all():
+        return "Do not use an agent yet, since even the best one has invalid plans. More --steps may help."
+
+    comparison = compare(costs, baselines, baseline_costs, label)
+    if comparison is not None and comparison.verdict == "worse":
+        return f"Use {comparison.opponent} for now, since it beats the best agent. More --steps may change that."
+    return None
+
+
 def _costs_of(policy: Policy, fresh: Validation) -> Array:
     problem, instances = fresh.problem, fresh.instances
     parts = (instances[first : first + BATCH_INSTANCES] for first in range(0, len(instances), BATCH_INSTANCES))

@@ -10,6 +10,7 @@ from rich.table import Table
 from allocenv.agents.files.runs import CONFIG_FILE, place_of
 from allocenv.agents.tuning.report import TRIALS_PLOT, TRIALS_TABLE, read_trials
 from allocenv.core import Array
+from allocenv.core.reporting.decimals import decimals_for
 from allocenv.core.reporting.score import ObjectiveLabel, Scale
 from allocenv.core.reporting.statistics import margin_of_error
 from allocenv.evaluation.analysis.summary import validate_reference
@@ -169,12 +170,13 @@ def _curve_files(groups: Sequence[CurveGroup], html: Path) -> dict[Path, str | b
 def _training_table(group: CurveGroup) -> Table:
     """Return a table of each config's best and last validation objective, as means over its seeds."""
     label = group.objective
+    decimals = _decimals_of(group)
     rows = [
         (
             curve.title,
             _format_score(curve.best.mean(), group.scale),
-            _format_mean(curve.best, label, show_margin=curve.n_seeds > 1),
-            _format_mean(curve.last, label, show_margin=False),
+            _format_mean(curve.best, label, decimals, show_margin=curve.n_seeds > 1),
+            _format_mean(curve.last, label, decimals, show_margin=False),
             f"{curve.minutes[-1]:.1f}",
         )
         for curve in group.curves
@@ -188,19 +190,23 @@ def _training_notes(group: CurveGroup) -> str:
     about_rule = "These runs have no rule to compare with."
     if group.rule:
         objective = group.objective.natural(group.baselines[group.rule])
-        about_rule = f"The best rule, {group.rule}, has the objective {objective:.4f}."
+        about_rule = f"The best rule, {group.rule}, has the objective {objective:.{_decimals_of(group)}f}."
     return f"{about_rule}\nA run's best validation may be luck. `allocenv evaluate RUN` tests it on other instances."
+
+
+def _decimals_of(group: CurveGroup) -> int:
+    return decimals_for(curve.best.mean() for curve in group.curves)
 
 
 def _format_score(cost: float, scale: Scale | None) -> str:
     return "none" if scale is None or np.isnan(cost) else f"{scale.score(cost):.2f}"
 
 
-def _format_mean(costs: Array, label: ObjectiveLabel, show_margin: bool) -> str:
+def _format_mean(costs: Array, label: ObjectiveLabel, decimals: int, show_margin: bool) -> str:
     if np.isnan(costs).any():
         return "no valid plan"
 
-    text = f"{label.natural(costs.mean()):.4f}"
+    text = f"{label.natural(costs.mean()):.{decimals}f}"
     if show_margin:
-        text += f" ± {margin_of_error(costs):.4f}"
+        text += f" ± {margin_of_error(costs):.{decimals}f}"
     return text

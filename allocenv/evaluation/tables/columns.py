@@ -7,15 +7,12 @@ import math
 from collections.abc import Sequence
 from typing import NamedTuple
 
-import numpy as np
-
+from allocenv.core.reporting.decimals import MAX_DECIMALS, decimals_for
 from allocenv.core.reporting.statistics import Interval
 from allocenv.evaluation.analysis.result_data import ResultData
 from allocenv.evaluation.analysis.summary import MethodSummary, gap_unit, mean_gap, row_gaps
 
 NO_VALUE = "–"
-SIGNIFICANT_DIGITS = 4  # of a typical objective
-MAX_DECIMALS = 8
 
 
 class Cell(NamedTuple):
@@ -180,11 +177,7 @@ def without_constant_columns(rows: Sequence[Sequence[Cell]]) -> list[list[Cell]]
 
 def objective_decimals(results: ResultData) -> int:
     """Return the number of decimals with which all objectives of a table are shown."""
-    sizes = [abs(row.objective) for row in results.rows if math.isfinite(row.objective) and row.objective != 0]
-    n_whole_digits = math.floor(math.log10(np.median(sizes))) + 1 if sizes else 0
-    if n_whole_digits == -1:  # rates on either side of 0.1 should look alike
-        n_whole_digits = 0
-    return min(max(SIGNIFICANT_DIGITS - n_whole_digits, 0), MAX_DECIMALS)
+    return decimals_for(row.objective for row in results.rows)
 
 
 def _margin_text(interval: Interval, decimals: int) -> str:

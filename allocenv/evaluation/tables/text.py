@@ -214,8 +214,8 @@ def _result_notes(results: ResultData) -> list[str]:
         sentences.append(f"Searches get {seconds} s of counted work per instance. The times shown are measured.")
 
     if results.checkpoints:
-        steps = [f"{method}, {_describe_checkpoints(infos)}" for method, infos in results.checkpoints.items()]
-        sentences.append(f"Checkpoints: {'; '.join(steps)}.")
+        checkpoints = [_describe_checkpoints(method, infos) for method, infos in results.checkpoints.items()]
+        sentences.append(f"The table shows {' and '.join(checkpoints)}.")
     return sentences
 
 
@@ -328,16 +328,16 @@ def _describe_intervals(results: ResultData) -> str:
     return sentence
 
 
-def _describe_checkpoints(checkpoints: Sequence[CheckpointInfo]) -> str:
+def _describe_checkpoints(method: str, checkpoints: Sequence[CheckpointInfo]) -> str:
     first = min(checkpoint.step for checkpoint in checkpoints)
     last = max(checkpoint.step for checkpoint in checkpoints)
     steps = f"step {first:,}" if first == last else f"steps {first:,} to {last:,}"
 
     if all(checkpoint.is_best for checkpoint in checkpoints):
-        return f"best at {steps}"
+        return f"the best checkpoint of {method} ({steps})"
     if all(checkpoint.step == checkpoint.last_step for checkpoint in checkpoints):
-        return f"last at {steps}"
-    return steps
+        return f"the last checkpoint of {method} ({steps})"
+    return f"a checkpoint of {method} ({steps})"
 
 
 def _terminal_row(summary: MethodSummary, results: ResultData, reference: str) -> list[Cell]:

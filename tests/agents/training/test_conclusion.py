@@ -7,7 +7,7 @@ import pytest
 
 import allocenv
 from allocenv.agents.training.baselines import Baselines
-from allocenv.agents.training.conclusion import has_clear_lead, play_fresh, verdict_sentence
+from allocenv.agents.training.conclusion import advice_against, has_clear_lead, play_fresh, verdict_sentence
 from allocenv.agents.training.validation import Validation
 from allocenv.core.reporting.score import ObjectiveLabel
 from allocenv.core.solving.rollout import rollout
@@ -42,6 +42,23 @@ def test_the_verdict_follows_the_interval_and_gives_the_difference_in_per_cent(r
 
     assert sentence == f"On 6 fresh instances: delay 10, {ending}"
     assert has_lead == ("better" in ending)
+
+
+@pytest.mark.parametrize(
+    ("costs", "beginning"),
+    [
+        (COSTS - 1, None),
+        (COSTS + 0.005, None),
+        (COSTS + 1, "Use rule for now"),
+        (np.append(COSTS[1:] - 1, np.inf), "Do not use an agent yet"),
+    ],
+)
+def test_an_agent_is_not_recommended_if_it_is_invalid_or_significantly_behind(costs, beginning):
+    baseline_costs = {"naive": COSTS + 5, "rule": COSTS + NOISE}
+
+    advice = advice_against(costs, Baselines(naive="naive", rule="rule"), baseline_costs, ObjectiveLabel("delay"))
+
+    assert (advice and advice.partition(",")[0]) == beginning
 
 
 def test_the_difference_has_the_sign_of_the_objective():

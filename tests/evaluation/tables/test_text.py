@@ -242,22 +242,32 @@ def test_equal_methods_rarely_get_a_verdict(n_instances, n_seeds, n_runs):
 @pytest.mark.parametrize(
     ("checkpoint", "name", "note", "warnings"),
     [
-        (CheckpointInfo(True, 2000, 4096, 4000), "mine", "best at step 2,000", []),
-        (CheckpointInfo(False, 4096, 4096, 4000), "mine", "last at step 4,096", []),
+        (CheckpointInfo(True, 2000, 4096, 4000), "mine", "the best checkpoint of mine (step 2,000)", []),
+        (CheckpointInfo(False, 4096, 4096, 4000), "mine", "the last checkpoint of mine (step 4,096)", []),
         (
             CheckpointInfo(False, 1000, 2000, 4000),
             "mine (unfinished)",
-            "step 1,000",
+            "a checkpoint of mine (step 1,000)",
             ["unfinished, at step 2,000 of 4,000"],
         ),
-        (CheckpointInfo(True, 0, 4000, 4000), "mine (UNTRAINED)", "best at step 0", ["the weights of step 0"]),
-        (CheckpointInfo(True, 9, 9, 9, edited_code=("my:Net",)), "mine (file changed)", "best at step 9", ["my:Net"]),
+        (
+            CheckpointInfo(True, 0, 4000, 4000),
+            "mine (UNTRAINED)",
+            "the best checkpoint of mine (step 0)",
+            ["the weights of step 0"],
+        ),
+        (
+            CheckpointInfo(True, 9, 9, 9, edited_code=("my:Net",)),
+            "mine (file changed)",
+            "the best checkpoint of mine (step 9)",
+            ["my:Net"],
+        ),
     ],
 )
 def test_a_note_names_an_agents_checkpoint(checkpoint, name, note, warnings):
     results = replace(SCORED, checkpoints={"mine": (checkpoint,)})
 
-    assert f"Checkpoints: mine, {note}." in words_of(results)
+    assert f"The table shows {note}." in words_of(results)
     assert f"\n{name} & " in latex_table(results)
     assert f"| {name} | yours | 1.12" in markdown_table(results)
     assert words_of(results).count("Warning: mine") == len(warnings)

@@ -1,0 +1,18 @@
+"""How many decimals an objective is shown with, whether it is a rate or a sum of thousands."""
+
+import math
+from collections.abc import Iterable
+
+import numpy as np
+
+SIGNIFICANT_DIGITS = 4  # of a typical value
+MAX_DECIMALS = 8
+
+
+def decimals_for(values: Iterable[float]) -> int:
+    """Return the number of decimals with which all these values are shown in one table."""
+    sizes = [abs(value) for value in values if math.isfinite(value) and value != 0]
+    n_whole_digits = math.floor(math.log10(np.median(sizes))) + 1 if sizes else 0
+    if n_whole_digits == -1:  # rates on either side of 0.1 should look alike
+        n_whole_digits = 0
+    return min(max(SIGNIFICANT_DIGITS - n_whole_digits, 0), MAX_DECIMALS)
