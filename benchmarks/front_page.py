@@ -28,11 +28,11 @@ EXAMPLES_FILE = STORED / "examples.json"  # written by `benchmarks.examples`
 #: The README shows the first task of each environment, under these words for its objective.
 SUMMARY_TASKS = {
     "vm-chunks": "VMs: unusable share of free cores ↓",
-    "storage-placement": "storage placement: latency over a fast device's ↓",
+    "storage-placement": "storage placement: latency, where all-fast is 1 ↓",
     "storage-migration": "storage migration: the same, plus wear ↓",
     "task": "tasks: value earned ↑",
     "missions-robots": "missions: time to finish ↓",
-    "budget": "budget: value per 100 rollouts ↑",
+    "budget": "budget: learning signal per 100 rollouts ↑",
     "voting": "voting: errors plus token cost ↓",
 }
 

@@ -139,9 +139,10 @@ def _follow(job: RunsJob, futures: Mapping[str, Future[ChunkResult]]) -> None:
             for name in started:
                 *lines, _ = job.log_file(name).read_text(encoding="utf-8", errors="replace").split("\n")
                 for line in filter(None, lines[n_lines_read[name] :]):
+                    is_shared = line.startswith(SHARED_LINES)
                     if line not in remarks:
-                        print(f"{name:{width}} | {line}", file=sys.stderr)
-                    if line.startswith(SHARED_LINES):
+                        print(f"{'all' if is_shared else name:{width}} | {line}", file=sys.stderr)
+                    if is_shared:
                         remarks.add(line)
                 n_lines_read[name] = len(lines)
 

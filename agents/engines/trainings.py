@@ -109,7 +109,7 @@ class Training:
         if not result.finished and not result.stopped_by_callback:
             raise KeyboardInterrupt(f"Stopped: {self.folder}. To resume: {resume_command(self.folder)}")
         if result.finished and result.best and read_header(result.best).step == 0:
-            _log.warning("Warning: no checkpoint beat the initial weights, so `load` and `evaluate` will use those.")
+            _log.warning("Warning: no checkpoint beat the initial weights, so the run's agent has those.")
         return result
 
     def _run_with_restarts(self, baselines: Baselines | None) -> loop.RunResult:

@@ -15,6 +15,7 @@ from allocenv.agents.sb3.inference import without_torch
 from allocenv.agents.training.baselines import NO_NAIVE_PLANS, Baselines, scale_costs
 from allocenv.agents.training.validation import Rank, Validation
 from allocenv.core import Array
+from allocenv.core.reporting.decimals import decimals_for
 from allocenv.core.reporting.score import ObjectiveLabel, Scale, Verdict, verdict
 from allocenv.core.reporting.statistics import Interval, difference_interval
 from allocenv.core.solving.rollout import BATCH_INSTANCES, Policy, rollout
@@ -22,7 +23,9 @@ from allocenv.utils.console import summary_table
 
 VERDICT_PHRASES = {"better": "better than", "worse": "worse than", "undecided": "undecided against"}
 NO_FRESH_INSTANCES = "No verdict: the problem has no validation instances besides those of the curve."
-ABOUT_FRESH_INSTANCES = "These are not the validation instances above, so the figures differ."
+ABOUT_FRESH_INSTANCES = (
+    "Fresh instances had no part in training or choosing an agent, so they show whether it was lucky."
+)
 ABOUT_VERDICTS = "± is half the 95 % interval. `undecided` means that the difference may be chance."
 
 TIME_SHARE = 0.1  # the share of the training's time that the fresh instances may take
@@ -146,11 +149,16 @@ def verdict_sentence(costs: Array, baselines: Baselines, baseline_costs: Costs, 
 
 def verdict_table(fresh: FreshCosts, baselines: Baselines, label: ObjectiveLabel) -> Table:
     """Return a row for each agent, and one for the baseline that they are compared with."""
+    decimals = decimals_for(costs.mean() for costs in fresh.agents.values())
+
+    def format_mean(costs: Array) -> str:
+        return f"{label.natural(costs.mean()):.{decimals}f}"
+
     rows = []
     opponent = None
     for name, costs in fresh.agents.items():
         is_valid = np.isfinite(costs).all()
-        row = [name, f"{label.natural(costs.mean()):.5g}" if is_valid else "invalid plans", "", "", ""]
+        row = [name, format_mean(costs) if is_valid else "invalid plans", "", "", ""]
         if is_valid and (comparison := compare(costs, baselines, fresh.baselines, label)):
             opponent = comparison.opponent
             percent = _format_percent(comparison.percent) if comparison.percent else ""
@@ -159,7 +167,7 @@ def verdict_table(fresh: FreshCosts, baselines: Baselines, label: ObjectiveLabel
 
     if opponent is not None:
         kind = "best rule" if opponent == baselines.rule else "naive"
-        rows.append([f"{opponent} ({kind})", f"{label.natural(fresh.baselines[opponent].mean()):.5g}", "", "", ""])
+        rows.append([f"{opponent} ({kind})", format_mean(fresh.baselines[opponent]), "", "", ""])
 
     title = f"{_heading(next(iter(fresh.agents.values())))}: {label}"
     headers = ["method", "objective", "score", f"difference to {opponent}", "verdict"]

@@ -32,7 +32,7 @@ BASELINE_REMARKS = {
     "ceiling": "shows how much there is to gain",
     "search": "a very short search",
     "exact": "the proven optimum",
-    BOUND: "a limit that no policy can pass",
+    BOUND: "no policy can do better",
 }
 
 
@@ -84,8 +84,8 @@ class TrainingMessages:
     def print_stop(self, step: int) -> None:
         """Say where an interrupted training has stopped, and how to resume it."""
         best_step = read_header(run_dir.find_checkpoint(self.folder, "best")).step
-        weights = f"the checkpoint of step {best_step:,}" if best_step else "the initial weights"
-        self.progress.print(f"Stopped at step {step:,}. For now, `load` and `evaluate` use {weights}.")
+        weights = f"the weights of step {best_step:,}" if best_step else "the initial weights"
+        self.progress.print(f"Stopped at step {step:,}. For now, the run's agent has {weights}.")
         self.progress.print(f"To resume: {resume_command(self.folder)}")
 
     def print_baselines(self) -> None:
@@ -109,8 +109,8 @@ class TrainingMessages:
 
     def print_end(self, step: int, total_steps: int) -> None:
         """Say which checkpoint of a finished training will be used, and why."""
-        reason = ", since the last iteration is always completed" if step > total_steps else ""
-        self.progress.print(f"Trained for {step:,} steps{reason}.")
+        rounding = ", which is the budget rounded up to whole updates" if step > total_steps else ""
+        self.progress.print(f"Trained for {step:,} steps{rounding}.")
 
         best_rank = self.history.best_rank
         if best_rank is None:
@@ -125,11 +125,11 @@ class TrainingMessages:
         best_step = self.history.best_step
         if not self.history.prefer_last:
             self.progress.print(
-                f"`load` and `evaluate` use step {best_step:,}, which is clearly better than the last checkpoint."
+                f"The run's agent is the checkpoint of step {best_step:,}, which is clearly better than the last."
             )
             return
 
-        self.progress.print("`load` and `evaluate` use the last checkpoint.")
+        self.progress.print("The run's agent is its last checkpoint.")
         if self.history.chosen_rank != best_rank:
             n_instances = len(self.history.best_objectives)
             instances = "a single instance" if n_instances == 1 else f"{n_instances} instances"

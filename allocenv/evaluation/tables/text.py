@@ -48,7 +48,7 @@ MAX_REUSED_NAMES = 3
 CAUTION = "Caution:"  # a note that starts with this is never left out
 PARTIAL_GAP = "A gap with (k/n) covers only the k valid plans of n."
 BEST_KNOWN_ROUNDING = 1e-4  # of published values, as a gap
-MORE_NOTES = "There are more notes in table.md, which the option --out writes."
+MORE_NOTES = "The file table.md, in the folder given by --out, has more notes."
 
 
 def print_table(
@@ -211,7 +211,7 @@ def _result_notes(results: ResultData) -> list[str]:
     limits = {row.limit for row in results.final().rows if row.method in searches and math.isfinite(row.limit)}
     if limits:
         seconds = " or ".join(f"{limit:g}" for limit in sorted(limits))
-        sentences.append(f"Searches get {seconds} s of counted work per instance. The times shown are measured.")
+        sentences.append(f"Searches get the work that our reference machine does in {seconds} s per instance.")
 
     if results.checkpoints:
         checkpoints = [_describe_checkpoints(method, infos) for method, infos in results.checkpoints.items()]

@@ -83,6 +83,7 @@ def test_seeds_get_the_weights_of_one_process_and_share_their_baselines(tiny_fil
     status, out, err = cli(*command, "--processes", 2, "--out", "two")
 
     assert (status, out.count("Finished: ")) == (0, 3)
+    assert err.count("all    | To watch the curves") == 1
     assert [err.count(f"seed {seed} | Trained for 80 steps.\n") for seed in range(3)] == [1, 1, 1]
     assert len(list(Path("two").rglob("cache/*/*.json"))) == len(list(Path("one").rglob("cache/*/*.json"))) > 0
     assert_same_weights("one", "two", n_runs=3)

@@ -66,8 +66,8 @@ def test_no_magnitude_of_a_cost_stands_for_an_invalid_episode():
     ("first", "last", "step", "message"),
     [
         ([1.0], [2.0], 16, "Step 0 did better, but not significantly on a single instance."),
-        ([1.0], [1.0], 16, "use the last checkpoint."),
-        (DIFFICULTY, DIFFICULTY + NOISE + 1, 0, "use step 0, which is clearly better than the last"),
+        ([1.0], [1.0], 16, "agent is its last checkpoint."),
+        (DIFFICULTY, DIFFICULTY + NOISE + 1, 0, "of step 0, which is clearly better than the last"),
     ],
 )
 def test_load_the_messages_and_tensorboard_agree_on_the_choice(first, last, step, message, tiny, tmp_path, capsys):

@@ -269,4 +269,4 @@ def test_a_run_that_stops_before_it_is_validated_again_is_not_loaded_with_its_in
 
     best, last = (TrainedAgent.from_run(tmp_path, which).weights for which in ("best", "last"))
     torch.testing.assert_close(best, last, rtol=0, atol=0)
-    assert "`evaluate` use the checkpoint of step 16." in capsys.readouterr().err
+    assert "the run's agent has the weights of step 16." in capsys.readouterr().err
