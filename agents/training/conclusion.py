@@ -15,7 +15,7 @@ from allocenv.agents.sb3.inference import without_torch
 from allocenv.agents.training.baselines import NO_NAIVE_PLANS, Baselines, scale_costs
 from allocenv.agents.training.validation import Rank, Validation
 from allocenv.core import Array
-from allocenv.core.reporting.decimals import decimals_for
+from allocenv.core.reporting.decimals import decimals_beside
 from allocenv.core.reporting.score import ObjectiveLabel, Scale, Verdict, verdict
 from allocenv.core.reporting.statistics import Interval, difference_interval
 from allocenv.core.solving.rollout import BATCH_INSTANCES, Policy, rollout
@@ -149,7 +149,8 @@ def verdict_sentence(costs: Array, baselines: Baselines, baseline_costs: Costs, 
 
 def verdict_table(fresh: FreshCosts, baselines: Baselines, label: ObjectiveLabel) -> Table:
     """Return a row for each agent, and one for the baseline that they are compared with."""
-    decimals = decimals_for(costs.mean() for costs in fresh.agents.values())
+    rule_cost = fresh.baselines[baselines.rule].mean() if baselines.rule else 0.0
+    decimals = decimals_beside((costs.mean() for costs in fresh.agents.values()), rule_cost)
 
     def format_mean(costs: Array) -> str:
         return f"{label.natural(costs.mean()):.{decimals}f}"

@@ -1,6 +1,5 @@
 """The text that a training prints."""
 
-import math
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -17,12 +16,12 @@ from allocenv.agents.training.validation import (
     Metrics,
     Rank,
 )
+from allocenv.core.reporting.decimals import decimals_for
 from allocenv.core.reporting.score import ObjectiveLabel
 from allocenv.utils.shell import command_line
 
 #: The beginnings of the lines that all runs of a problem have in common.
 SHARED_LINES = ("Note: ", "To watch the curves", "The table ", "A score of 0", "  policy ", "  baseline ")
-SIGNIFICANT_DIGITS = 4
 
 #: The remark in the row of each kind of baseline, and of the bound.
 BASELINE_REMARKS = {
@@ -148,6 +147,5 @@ def _table_row(policy: str, objective: str, score: str, remark: str = "") -> str
 
 def _aligned_at_point(value: float) -> str:
     """Return a number with few digits, and with spaces after it that put the decimal points below each other."""
-    n_whole_digits = math.floor(math.log10(abs(value))) + 1 if value and math.isfinite(value) else 1
-    whole, point, decimals = f"{value:,.{max(SIGNIFICANT_DIGITS - n_whole_digits, 0)}f}".partition(".")
+    whole, point, decimals = f"{value:,.{decimals_for([value])}f}".partition(".")
     return f"{whole}{point + decimals:<6}"

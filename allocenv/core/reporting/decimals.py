@@ -16,3 +16,9 @@ def decimals_for(values: Iterable[float]) -> int:
     if n_whole_digits == -1:  # rates on either side of 0.1 should look alike
         n_whole_digits = 0
     return min(max(SIGNIFICANT_DIGITS - n_whole_digits, 0), MAX_DECIMALS)
+
+
+def decimals_beside(values: Iterable[float], baseline: float) -> int:
+    """Return the decimals for these values and a baseline, which keeps its digits even if they are far larger."""
+    has_digits = math.isfinite(baseline) and baseline != 0
+    return max(decimals_for(values), decimals_for([baseline]) if has_digits else 0)

@@ -10,7 +10,7 @@ from rich.table import Table
 from allocenv.agents.files.runs import CONFIG_FILE, place_of
 from allocenv.agents.tuning.report import TRIALS_PLOT, TRIALS_TABLE, read_trials
 from allocenv.core import Array
-from allocenv.core.reporting.decimals import decimals_for
+from allocenv.core.reporting.decimals import decimals_beside
 from allocenv.core.reporting.score import ObjectiveLabel, Scale
 from allocenv.core.reporting.statistics import margin_of_error
 from allocenv.evaluation.analysis.summary import validate_reference
@@ -195,7 +195,8 @@ def _training_notes(group: CurveGroup) -> str:
 
 
 def _decimals_of(group: CurveGroup) -> int:
-    return decimals_for(curve.best.mean() for curve in group.curves)
+    rule_cost = group.baselines[group.rule] if group.rule else 0.0
+    return decimals_beside((curve.best.mean() for curve in group.curves), rule_cost)
 
 
 def _format_score(cost: float, scale: Scale | None) -> str:

@@ -7,7 +7,14 @@ import pytest
 
 import allocenv
 from allocenv.agents.training.baselines import Baselines
-from allocenv.agents.training.conclusion import advice_against, has_clear_lead, play_fresh, verdict_sentence
+from allocenv.agents.training.conclusion import (
+    FreshCosts,
+    advice_against,
+    has_clear_lead,
+    play_fresh,
+    verdict_sentence,
+    verdict_table,
+)
 from allocenv.agents.training.validation import Validation
 from allocenv.core.reporting.score import ObjectiveLabel
 from allocenv.core.solving.rollout import rollout
@@ -59,6 +66,22 @@ def test_an_agent_is_not_recommended_if_it_is_invalid_or_significantly_behind(co
     advice = advice_against(costs, Baselines(naive="naive", rule="rule"), baseline_costs, ObjectiveLabel("delay"))
 
     assert (advice and advice.partition(",")[0]) == beginning
+
+
+@pytest.mark.parametrize(
+    ("agent_cost", "rule_cost", "objectives"),
+    [
+        (12_345.678, 1.25, ["12345.678", "1.250"]),
+        (1.25, 12_345.678, ["1.250", "12345.678"]),
+        (250, 0, ["250.0", "0.0"]),
+    ],
+)
+def test_neither_the_agent_nor_the_rule_loses_its_digits_beside_the_other(agent_cost, rule_cost, objectives):
+    fresh = FreshCosts({"agent": agent_cost + NOISE}, {"rule": np.full(N_INSTANCES, rule_cost)})
+
+    table = verdict_table(fresh, Baselines(rule="rule"), ObjectiveLabel("delay"))
+
+    assert list(table.columns[1].cells) == objectives
 
 
 def test_the_difference_has_the_sign_of_the_objective():
