@@ -61,12 +61,18 @@ SMALL_CLUSTER := --set source=calibrated --set n_pms=20 --set max_moves=10
 
 demo: $(LIBRARY_MARK)  ## train both agents to reschedule VMs, and compare them with the rules and a search
 	@rm -rf out/demo
-	@echo 'The task is to move 10 virtual machines (max_moves) among 20 physical ones (n_pms), so that the'
-	@echo 'fragment rate falls: the share of free cores that no large virtual machine can use.'
-	@echo 'The clusters are synthetic, with the sizes of a real one at ByteDance (source=calibrated).'
+	@echo 'An instance is a cluster of 20 physical machines (n_pms). It is synthetic, but its machines have the'
+	@echo 'sizes of those at ByteDance (source=calibrated). The task is to move 10 virtual machines (max_moves)'
+	@echo 'so that the fragment rate falls: the share of free cores that no large virtual machine can use.'
+	@echo
 	@echo 'Two agents learn side by side: our two_stage, and maskable_ppo of Stable-Baselines3.'
-	@echo 'The rules greedy and look_ahead and the local search ruin_recreate are their baselines.'
-	@echo 'The training reports on small sets of 20 clusters. A test on 100 others then gives the result.'
+	@echo 'A move is one step of the first, and two steps of the second. They have three baselines:'
+	@echo '  greedy         is the naive method: it makes the move with the best immediate gain.'
+	@echo '  look_ahead     is our best heuristic, or rule: it also counts the gain of moves that could follow.'
+	@echo '  ruin_recreate  is a search: it undoes and redoes parts of a plan until its time is up.'
+	@echo
+	@echo 'The training shows two tables of 20 instances each, which are too few for steady figures.'
+	@echo 'The third table is the result. It has 100 other instances, from the fixed test set test-v1.'
 	@echo
 	$(BIN)/allocenv train vm/two_stage,maskable_ppo --steps 18000 $(SMALL_CLUSTER) --set train.n_eval_episodes=20 --out out/demo/runs
 	$(BIN)/allocenv evaluate out/demo/runs/vm --against greedy,look_ahead,ruin_recreate --seconds 0.05 --limit 100 --out out/demo/evaluation

@@ -28,8 +28,8 @@ EXAMPLES_FILE = STORED / "examples.json"  # written by `benchmarks.examples`
 #: The README shows the first task of each environment, under these words for its objective.
 SUMMARY_TASKS = {
     "vm-chunks": "VMs: unusable share of free cores ↓",
-    "storage-placement": "storage placement: latency, where all-fast is 1 ↓",
-    "storage-migration": "storage migration: the same, plus wear ↓",
+    "storage-placement": "storage placement: latency, relative to the fast device ↓",
+    "storage-migration": "storage migration: the same, plus device wear ↓",
     "task": "tasks: value earned ↑",
     "missions-robots": "missions: time to finish ↓",
     "budget": "budget: learning signal per 100 rollouts ↑",

@@ -15,14 +15,16 @@ def main() -> None:
     results = read_results(folder / "evaluation")
     rule = best_rule(results)
 
-    print(f"\nThe result of the demo is the last table, on {len(results.labels)} test instances:")
+    print(f"\nThe result, on {len(results.labels)} test instances and with one training of each agent:")
     for summary in summarize(results):
-        if results.kinds[summary.method] == kinds.YOURS:
+        if summary.kind in (kinds.YOURS, kinds.SEARCH):
             verdict = f"{VERDICT_PHRASES[summary.verdict]} the best rule, {rule}, which scores 1"
             print(f"  {summary.method} scores {summary.score.mean:.2f}: {verdict}.")
+    print("The search had little time here. In the table of README.md, it has more and beats our agent.")
 
     tensorboard = command_line(".venv/bin/tensorboard", "--logdir", folder / "runs")
-    print(f"Open {folder / 'report.html'} in a browser, or watch the curves: {tensorboard}")
+    print(f"The demo has already written the page with charts: open {folder / 'report.html'} in a browser.")
+    print(f"To watch the curves: {tensorboard}")
 
 
 if __name__ == "__main__":

@@ -26,7 +26,10 @@ NO_FRESH_INSTANCES = "No verdict: the problem has no validation instances beside
 ABOUT_FRESH_INSTANCES = (
     "Fresh instances had no part in training or choosing an agent, so they show whether it was lucky."
 )
-ABOUT_VERDICTS = "± is half the 95 % interval. `undecided` means that the difference may be chance."
+ABOUT_VERDICTS = (
+    "The difference is in per cent of the last row's objective, and ± is half its 95 % interval.\n"
+    "`undecided` means that the difference may be chance."
+)
 
 TIME_SHARE = 0.1  # the share of the training's time that the fresh instances may take
 MAX_FRESH_INSTANCES = 5_000

@@ -31,7 +31,7 @@ BASELINE_REMARKS = {
     "ceiling": "shows how much there is to gain",
     "search": "a very short search",
     "exact": "the proven optimum",
-    BOUND: "no policy can do better",
+    BOUND: "a limit, which may be out of reach",
 }
 
 

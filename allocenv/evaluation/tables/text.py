@@ -211,7 +211,8 @@ def _result_notes(results: ResultData) -> list[str]:
     limits = {row.limit for row in results.final().rows if row.method in searches and math.isfinite(row.limit)}
     if limits:
         seconds = " or ".join(f"{limit:g}" for limit in sorted(limits))
-        sentences.append(f"Searches get the work that our reference machine does in {seconds} s per instance.")
+        work = f"Searches get fixed work, which takes our reference machine {seconds} s."
+        sentences.append(f"Times are per instance. {work}")
 
     if results.checkpoints:
         checkpoints = [_describe_checkpoints(method, infos) for method, infos in results.checkpoints.items()]

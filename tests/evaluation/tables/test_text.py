@@ -372,7 +372,7 @@ def test_a_rule_that_its_limit_has_stopped_is_marked_but_a_search_is_not():
 
     assert results.to_pandas().out_of_time.to_dict() == {"pop": True, "annealing": False, "mine_sampled": False}
     assert "pop (out of time)" in words_of(results)
-    assert "Searches get the work that our reference machine does in 0.5 s per instance." in words_of(results)
+    assert "Searches get fixed work, which takes our reference machine 0.5 s." in words_of(results)
 
 
 @pytest.mark.slow
