@@ -66,13 +66,14 @@ demo: $(LIBRARY_MARK)  ## train both agents to reschedule VMs, and compare them 
 	@echo 'so that the fragment rate falls: the share of free cores that no large virtual machine can use.'
 	@echo
 	@echo 'Two agents learn side by side: our two_stage, and maskable_ppo of Stable-Baselines3.'
-	@echo 'A move is one step of the first, and two steps of the second. They have three baselines:'
+	@echo 'A move is one step of two_stage, and two steps of maskable_ppo. The baselines are:'
 	@echo '  greedy         is the naive method: it makes the move with the best immediate gain.'
 	@echo '  look_ahead     is our best heuristic, or rule: it also counts the gain of moves that could follow.'
-	@echo '  ruin_recreate  is a search: it undoes and redoes parts of a plan until its time is up.'
+	@echo '  ruin_recreate  is a search: it undoes and redoes parts of a plan, for a fixed amount of work.'
+	@echo '  bound          is no method, but a fragment rate below which no plan can get.'
 	@echo
-	@echo 'The training shows two tables of 20 instances each, which are too few for steady figures.'
-	@echo 'The third table is the result. It has 100 other instances, from the fixed test set test-v1.'
+	@echo 'Three tables follow, each on its own instances, so compare figures only within a table.'
+	@echo 'The first two watch the training. The third is the result, on the fixed test set test-v1.'
 	@echo
 	$(BIN)/allocenv train vm/two_stage,maskable_ppo --steps 18000 $(SMALL_CLUSTER) --set train.n_eval_episodes=20 --out out/demo/runs
 	$(BIN)/allocenv evaluate out/demo/runs/vm --against greedy,look_ahead,ruin_recreate --seconds 0.05 --limit 100 --out out/demo/evaluation
