@@ -163,7 +163,7 @@ def _choose_run(trainings: Mapping[str, "Training"], baselines: "Baselines", sec
 def _print_conclusion(training: "Training", baselines: "Baselines", seconds: float) -> None:
     """Print what a training has learned, how that does on fresh instances, and what else is worth a try."""
     from allocenv.agents.loading.trained import TrainedAgent
-    from allocenv.agents.training.conclusion import NO_FRESH_INSTANCES, has_clear_lead, play_fresh, verdict_sentence
+    from allocenv.agents.training.conclusion import NO_FRESH_INSTANCES, has_clear_lead, play_fresh, verdict_text
     from allocenv.agents.training.validation import Validation
 
     config = training.config
@@ -186,7 +186,7 @@ def _print_conclusion(training: "Training", baselines: "Baselines", seconds: flo
 
     costs = fresh.agents[config.name]
     say(
-        verdict_sentence(costs, baselines, fresh.baselines, ObjectiveLabel.of(validation.problem))
+        verdict_text(costs, baselines, fresh.baselines, ObjectiveLabel.of(validation.problem))
         + _same_source_remark(config)
     )
 

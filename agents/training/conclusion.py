@@ -15,13 +15,13 @@ from allocenv.agents.sb3.inference import without_torch
 from allocenv.agents.training.baselines import NO_NAIVE_PLANS, Baselines, scale_costs
 from allocenv.agents.training.validation import Rank, Validation
 from allocenv.core import Array
-from allocenv.core.reporting.decimals import decimals_beside
+from allocenv.core.reporting.decimals import decimals_beside, decimals_for, format_number
 from allocenv.core.reporting.score import ObjectiveLabel, Scale, Verdict, verdict
 from allocenv.core.reporting.statistics import Interval, difference_interval
 from allocenv.core.solving.rollout import BATCH_INSTANCES, Policy, rollout
 from allocenv.utils.console import summary_table
 
-VERDICT_PHRASES = {"better": "better than", "worse": "worse than", "undecided": "undecided against"}
+VERDICT_PHRASES = {"better": "better than", "worse": "worse than", "undecided": "not clearly different from"}
 NO_FRESH_INSTANCES = "No verdict: the problem has no validation instances besides those of the curve."
 ABOUT_FRESH_INSTANCES = (
     "Fresh instances had no part in training or choosing an agent, so they show whether it was lucky."
@@ -129,25 +129,39 @@ def has_clear_lead(costs: Array, baseline_costs: Costs) -> bool:
     return bool(np.isfinite(costs).all()) and all(outcome == "better" for outcome in verdicts)
 
 
-def verdict_sentence(costs: Array, baselines: Baselines, baseline_costs: Costs, label: ObjectiveLabel) -> str:
-    """Return one agent's objective on the fresh instances, with its score and the verdict."""
-    heading = _heading(costs)
-    if n_invalid := np.sum(~np.isfinite(costs)):
-        return f"{heading}: no verdict, since {n_invalid} of its episodes are unfinished or have an illegal action."
+def verdict_text(costs: Array, baselines: Baselines, baseline_costs: Costs, label: ObjectiveLabel) -> str:
+    """Return the verdict on one agent, its objective and its score on the fresh instances, each on a line."""
 
-    result = f"{heading}: {label.name} {label.natural(costs.mean()):.5g}"
+    def opening(of_costs: Array) -> str:
+        return f"{_heading(of_costs)}, which validation did not use, the agent"
+
+    def format_mean(of_costs: Array) -> str:
+        return format_number(label.natural(of_costs.mean()), decimals_for([of_costs.mean()]))
+
+    if n_invalid := np.sum(~np.isfinite(costs)):
+        return f"{opening(costs)} gets no verdict:\n{n_invalid} of its episodes are unfinished or illegal."
+
     comparison = compare(costs, baselines, baseline_costs, label)
     if comparison is None:
-        return f"{result}, and no rule with a valid plan for each of them to compare it with."
+        reason = "no rule has a valid plan for each instance"
+        return f"{opening(costs)} gets no verdict.\nIts objective is {format_mean(costs)}, but {reason}."
 
-    outcome = f"{VERDICT_PHRASES[comparison.verdict]} {comparison.opponent}"
+    # The naive method may have played only the first instances.
+    opponent_costs = baseline_costs[comparison.opponent]
+    paired_costs = costs[: len(opponent_costs)]
+
+    outcome = f"{opening(paired_costs)} is {VERDICT_PHRASES[comparison.verdict]} {comparison.opponent}."
+    objective = f"Its objective there is {format_mean(paired_costs)}, against {format_mean(opponent_costs)}"
     if comparison.percent is not None:
-        outcome += f" ({_format_percent(comparison.percent)})"
-    if comparison.score is None:
-        return f"{result}, {outcome}; no score, since {comparison.why_no_score}."
+        objective += f": a difference of {_format_percent(comparison.percent)}"
 
-    score = comparison.score
-    return f"{result}, score {score.mean:.3f} [{score.low:.3f}, {score.high:.3f}], {outcome}."
+    if comparison.score is None:
+        score = f"The agent has no score, since {comparison.why_no_score}."
+    else:
+        score = f"Its score is {comparison.score.mean:.2f}{_format_margin(comparison.score)}."
+
+    text = f"{outcome}\n{objective}.\n{score}"
+    return f"{text} ± is half the 95 % interval." if "±" in text else text
 
 
 def verdict_table(fresh: FreshCosts, baselines: Baselines, label: ObjectiveLabel) -> Table:
@@ -156,7 +170,7 @@ def verdict_table(fresh: FreshCosts, baselines: Baselines, label: ObjectiveLabel
     decimals = decimals_beside((costs.mean() for costs in fresh.agents.values()), rule_cost)
 
     def format_mean(costs: Array) -> str:
-        return f"{label.natural(costs.mean()):.{decimals}f}"
+        return format_number(label.natural(costs.mean()), decimals)
 
     rows = []
     opponent = None
@@ -207,4 +221,8 @@ def _heading(costs: Array) -> str:
 
 
 def _format_percent(percent: Interval) -> str:
-    return f"{percent.mean:+.2f} %" + (f" ± {percent.margin:.2f}" if np.isfinite(percent.margin) else "")
+    return f"{percent.mean:+.2f} %{_format_margin(percent)}"
+
+
+def _format_margin(interval: Interval) -> str:
+    return f" ± {interval.margin:.2f}" if np.isfinite(interval.margin) else ""

@@ -16,12 +16,12 @@ from allocenv.agents.training.validation import (
     Metrics,
     Rank,
 )
-from allocenv.core.reporting.decimals import decimals_for
+from allocenv.core.reporting.decimals import decimals_for, format_number
 from allocenv.core.reporting.score import ObjectiveLabel
 from allocenv.utils.shell import command_line
 
 #: The beginnings of the lines that all runs of a problem have in common.
-SHARED_LINES = ("Note: ", "To watch the curves", "The table ", "A score of 0", "  policy ", "  baseline ")
+SHARED_LINES = ("Note: ", "Compiling ", "To watch the curves", "The table ", "A score of 0", "  policy ", "  baseline ")
 
 #: The remark in the row of each kind of baseline, and of the bound.
 BASELINE_REMARKS = {
@@ -31,7 +31,7 @@ BASELINE_REMARKS = {
     "ceiling": "shows how much there is to gain",
     "search": "a very short search",
     "exact": "the proven optimum",
-    BOUND: "a limit, which may be out of reach",
+    BOUND: "no policy can be better than this",
 }
 
 
@@ -147,5 +147,5 @@ def _table_row(policy: str, objective: str, score: str, remark: str = "") -> str
 
 def _aligned_at_point(value: float) -> str:
     """Return a number with few digits, and with spaces after it that put the decimal points below each other."""
-    whole, point, decimals = f"{value:,.{decimals_for([value])}f}".partition(".")
+    whole, point, decimals = format_number(value, decimals_for([value]), ",").partition(".")
     return f"{whole}{point + decimals:<6}"

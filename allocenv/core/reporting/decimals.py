@@ -6,19 +6,28 @@ from collections.abc import Iterable
 import numpy as np
 
 SIGNIFICANT_DIGITS = 4  # of a typical value
-MAX_DECIMALS = 8
+MAX_DECIMALS = 8  # a number that needs more gets an exponent
 
 
 def decimals_for(values: Iterable[float]) -> int:
-    """Return the number of decimals with which all these values are shown in one table."""
+    """Return the number of decimals that these values need in one table, for `format_number`."""
     sizes = [abs(value) for value in values if math.isfinite(value) and value != 0]
     n_whole_digits = math.floor(math.log10(np.median(sizes))) + 1 if sizes else 0
     if n_whole_digits == -1:  # rates on either side of 0.1 should look alike
         n_whole_digits = 0
-    return min(max(SIGNIFICANT_DIGITS - n_whole_digits, 0), MAX_DECIMALS)
+    return max(SIGNIFICANT_DIGITS - n_whole_digits, 0)
 
 
 def decimals_beside(values: Iterable[float], baseline: float) -> int:
     """Return the decimals for these values and a baseline, which keeps its digits even if they are far larger."""
     has_digits = math.isfinite(baseline) and baseline != 0
     return max(decimals_for(values), decimals_for([baseline]) if has_digits else 0)
+
+
+def format_number(value: float, decimals: int, options: str = "") -> str:
+    """Return a number with these decimals, or with an exponent if they are too many to read.
+
+    The options are those of Python's `format`, such as "+" for a sign and "," to separate thousands.
+    """
+    notation = f".{decimals}f" if decimals <= MAX_DECIMALS else f".{SIGNIFICANT_DIGITS - 1}e"
+    return format(value, options + notation)

@@ -10,7 +10,7 @@ from rich.table import Table
 from allocenv.agents.files.runs import CONFIG_FILE, place_of
 from allocenv.agents.tuning.report import TRIALS_PLOT, TRIALS_TABLE, read_trials
 from allocenv.core import Array
-from allocenv.core.reporting.decimals import decimals_beside
+from allocenv.core.reporting.decimals import decimals_beside, format_number
 from allocenv.core.reporting.score import ObjectiveLabel, Scale
 from allocenv.core.reporting.statistics import margin_of_error
 from allocenv.evaluation.analysis.summary import validate_reference
@@ -189,8 +189,8 @@ def _training_table(group: CurveGroup) -> Table:
 def _training_notes(group: CurveGroup) -> str:
     about_rule = "These runs have no rule to compare with."
     if group.rule:
-        objective = group.objective.natural(group.baselines[group.rule])
-        about_rule = f"The best rule, {group.rule}, has the objective {objective:.{_decimals_of(group)}f}."
+        objective = format_number(group.objective.natural(group.baselines[group.rule]), _decimals_of(group))
+        about_rule = f"The best rule, {group.rule}, has the objective {objective}."
     return f"{about_rule}\nA run's best validation may be luck. `allocenv evaluate RUN` tests it on other instances."
 
 
@@ -207,7 +207,7 @@ def _format_mean(costs: Array, label: ObjectiveLabel, decimals: int, show_margin
     if np.isnan(costs).any():
         return "no valid plan"
 
-    text = f"{label.natural(costs.mean()):.{decimals}f}"
+    text = format_number(label.natural(costs.mean()), decimals)
     if show_margin:
-        text += f" ± {margin_of_error(costs):.{decimals}f}"
+        text += f" ± {format_number(margin_of_error(costs), decimals)}"
     return text

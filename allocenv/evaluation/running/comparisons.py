@@ -39,7 +39,7 @@ def progress_listener(show_progress: ShowProgress, n_rows: int, label: Objective
     counter = itertools.count(1)
 
     def show_row(row: Row) -> None:
-        outcome = f"reached {label.natural(row.objective):.4f}" if row.legal else "found no valid plan"
+        outcome = f"reached the objective {label.natural(row.objective):.5g}" if row.legal else "found no valid plan"
         show_progress(f"{row.method} {outcome} on {row.instance} in {row.wall:.2f} s", next(counter) / n_rows)
 
     return show_row

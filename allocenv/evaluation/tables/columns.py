@@ -7,7 +7,7 @@ import math
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from allocenv.core.reporting.decimals import MAX_DECIMALS, decimals_for
+from allocenv.core.reporting.decimals import MAX_DECIMALS, decimals_for, format_number
 from allocenv.core.reporting.statistics import Interval
 from allocenv.evaluation.analysis.result_data import ResultData
 from allocenv.evaluation.analysis.summary import MethodSummary, gap_unit, mean_gap, row_gaps
@@ -70,7 +70,7 @@ def objective_cell(summary: MethodSummary, results: ResultData) -> Cell:
 
     mean = results.objective_label.natural(summary.objective.mean)
     decimals = objective_decimals(results)
-    return Cell("objective", f"{mean:.{decimals}f}", mean, _margin_text(summary.objective, decimals))
+    return Cell("objective", format_number(mean, decimals), mean, _margin_text(summary.objective, decimals))
 
 
 def gap_cell(summary: MethodSummary, results: ResultData) -> Cell:
@@ -108,7 +108,7 @@ def comparison_cells(summary: MethodSummary, results: ResultData, reference: str
     while 10**-MAX_DECIMALS < size < 10 ** (1 - decimals) and decimals < MAX_DECIMALS:
         decimals += 1
 
-    difference_cell = Cell(header, f"{mean:+.{decimals}f}", mean, _margin_text(difference, decimals))
+    difference_cell = Cell(header, format_number(mean, decimals, "+"), mean, _margin_text(difference, decimals))
     return [difference_cell, Cell("verdict", summary.verdict)]
 
 
@@ -182,7 +182,7 @@ def objective_decimals(results: ResultData) -> int:
 
 def _margin_text(interval: Interval, decimals: int) -> str:
     """Return half the width of an interval; nothing if it has no width, or no ends."""
-    return f"± {interval.margin:.{decimals}f}" if 0 < interval.margin < math.inf else ""
+    return f"± {format_number(interval.margin, decimals)}" if 0 < interval.margin < math.inf else ""
 
 
 def _seconds_text(seconds: float) -> str:

@@ -13,6 +13,7 @@ from rich.table import Table
 
 from allocenv.agents.files.runs import CheckpointInfo
 from allocenv.core.problem.episode import DEAD_END
+from allocenv.core.reporting.decimals import format_number
 from allocenv.core.solving.replay import NO_PLAN
 from allocenv.evaluation import kinds
 from allocenv.evaluation.analysis.advice import advice_on_undecided
@@ -224,9 +225,9 @@ def _bound_notes(results: ResultData) -> list[str]:
     if results.mean_bound is None:
         return []
 
-    bound = results.objective_label.natural(results.mean_bound)
+    bound = format_number(results.objective_label.natural(results.mean_bound), objective_decimals(results))
     side = "above" if results.higher_is_better else "below"
-    sentence = f"Bound: no method can have a mean objective {side} {bound:.{objective_decimals(results)}f}."
+    sentence = f"Bound: no method can have a mean objective {side} {bound}."
     return [f"{sentence} Excess: the mean's distance to that." if results.shows_excess else sentence]
 
 

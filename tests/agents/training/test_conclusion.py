@@ -1,7 +1,5 @@
 """The last word of a training is a verdict on fresh instances, and agrees with an evaluation on them."""
 
-import re
-
 import numpy as np
 import pytest
 
@@ -12,8 +10,8 @@ from allocenv.agents.training.conclusion import (
     advice_against,
     has_clear_lead,
     play_fresh,
-    verdict_sentence,
     verdict_table,
+    verdict_text,
 )
 from allocenv.agents.training.validation import Validation
 from allocenv.core.reporting.score import ObjectiveLabel
@@ -30,25 +28,39 @@ COSTS = np.full(N_INSTANCES, 10.0)
 
 
 def conclusion_for(naive_excess, rule_excess, label=ObjectiveLabel("delay")):  # noqa: B008 (a tuple)
-    """Return an agent's sentence and whether it leads, given how much more the naive method and the rule cost."""
+    """Return an agent's text and whether it leads, given how much more the naive method and the rule cost."""
     baseline_costs = {"naive": COSTS + naive_excess, "rule": COSTS + rule_excess + NOISE}
-    sentence = verdict_sentence(COSTS, Baselines(naive="naive", rule="rule"), baseline_costs, label)
-    return sentence, has_clear_lead(COSTS, baseline_costs)
+    text = verdict_text(COSTS, Baselines(naive="naive", rule="rule"), baseline_costs, label)
+    return text, has_clear_lead(COSTS, baseline_costs)
 
 
 @pytest.mark.parametrize(
-    ("rule_excess", "ending"),
+    ("rule_excess", "verdict", "difference", "score"),
     [
-        (0.5, "score 2.000 [1.970, 2.030], better than rule (-4.76 % ± 0.14)."),
-        (0.005, "score 1.005 [0.990, 1.020], undecided against rule (-0.05 % ± 0.15)."),
-        (-1.0, "score 0.500 [0.493, 0.507], worse than rule (+11.11 % ± 0.16)."),
+        (0.5, "better than", "10.50: a difference of -4.76 % ± 0.14", "2.00 ± 0.03"),
+        (0.008, "not clearly different from", "10.01: a difference of -0.08 % ± 0.15", "1.01 ± 0.01"),
+        (-1.0, "worse than", "9.000: a difference of +11.11 % ± 0.16", "0.50 ± 0.01"),
     ],
 )
-def test_the_verdict_follows_the_interval_and_gives_the_difference_in_per_cent(rule_excess, ending):
-    sentence, has_lead = conclusion_for(naive_excess=1.0, rule_excess=rule_excess)
+def test_the_verdict_follows_the_interval_and_gives_the_difference_in_per_cent(rule_excess, verdict, difference, score):
+    text, has_lead = conclusion_for(naive_excess=1.0, rule_excess=rule_excess)
 
-    assert sentence == f"On 6 fresh instances: delay 10, {ending}"
-    assert has_lead == ("better" in ending)
+    assert text.splitlines() == [
+        f"On 6 fresh instances, which validation did not use, the agent is {verdict} rule.",
+        f"Its objective there is 10.00, against {difference}.",
+        f"Its score is {score}. ± is half the 95 % interval.",
+    ]
+    assert has_lead == (verdict == "better than")
+
+
+def test_a_verdict_shows_only_the_instances_that_the_opponent_has_played_too():
+    baseline_costs = {"naive": COSTS - 1 + NOISE, "rule": np.tile(COSTS + 9, 2)}
+    costs = np.append(COSTS, COSTS - 8)
+
+    text = verdict_text(costs, Baselines(naive="naive", rule="rule"), baseline_costs, ObjectiveLabel("delay"))
+
+    assert text.startswith("On 6 fresh instances")
+    assert "worse than naive.\nIts objective there is 10.00, against 9.000" in text
 
 
 @pytest.mark.parametrize(
@@ -85,19 +97,22 @@ def test_neither_the_agent_nor_the_rule_loses_its_digits_beside_the_other(agent_
 
 
 def test_the_difference_has_the_sign_of_the_objective():
-    sentence, _ = conclusion_for(naive_excess=1.0, rule_excess=0.5, label=ObjectiveLabel("gain", higher_is_better=True))
+    text, _ = conclusion_for(naive_excess=1.0, rule_excess=0.5, label=ObjectiveLabel("gain", higher_is_better=True))
 
-    assert sentence.endswith("better than rule (+4.76 % ± 0.14).")
+    assert "better than rule.\nIts objective there is -10.00, against -10.50: a difference of +4.76 % ± 0.14." in text
 
 
 def test_there_is_no_score_if_the_rule_is_no_better_than_the_naive_method():
-    assert re.search(r"better than rule \(.*\); no score", conclusion_for(naive_excess=1.0, rule_excess=1.0)[0])
+    text, _ = conclusion_for(naive_excess=1.0, rule_excess=1.0)
+
+    assert "better than rule." in text
+    assert "The agent has no score" in text
 
 
 def test_a_win_over_a_rule_that_is_worse_than_the_naive_method_is_not_praised():
-    sentence, has_lead = conclusion_for(naive_excess=-1.0, rule_excess=9.0)
+    text, has_lead = conclusion_for(naive_excess=-1.0, rule_excess=9.0)
 
-    assert "worse than naive" in sentence
+    assert "worse than naive" in text
     assert not has_lead
 
 
@@ -128,10 +143,11 @@ def test_a_training_ends_with_the_objective_that_evaluate_finds_on_the_fresh_ins
     train = {"total_steps": 1, "n_envs": 8, "n_eval_episodes": N_INSTANCES, "figures": False}
     overrides = {"params": params, "train_params.offered": 4, "train": train, "agent_params.batch_size": 256}
     run = allocenv.train("budget", overrides=overrides, out=tmp_path)
-    last_line = capsys.readouterr().err.splitlines()[-1]
+    verdict_line, objective_line, _ = capsys.readouterr().err.splitlines()[-3:]
 
     fresh_instances = allocenv.make_problem("budget", **params).validation_instances(2 * N_INSTANCES)[N_INSTANCES:]
     results = allocenv.evaluate("budget", {"mine": run}, against=[], instances=fresh_instances, **params)
 
     value = 0.0 - np.mean([row.objective for row in results.rows])
-    assert last_line.startswith(f"On 6 fresh instances: value per 100 rollouts {value:.5g}, ")
+    assert verdict_line.startswith("On 6 fresh instances")
+    assert objective_line.startswith(f"Its objective there is {value:#.4g}, ")

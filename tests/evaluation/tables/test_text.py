@@ -60,6 +60,12 @@ def test_methods_are_listed_best_first():
     assert [summary.method for summary in summarize(RESULTS)] == ["exact", "greedy"]
 
 
+def test_a_table_keeps_the_digits_of_tiny_objectives():
+    words = words_of(results_by_instance(greedy=[8e-10, 8e-10], rule=[5e-10, 5e-10], mine=[2e-10, 2e-10]))
+
+    assert "2.000e-10 -3.000e-10" in words
+
+
 def test_a_summary_covers_all_instances():
     exact, greedy = summarize(RESULTS)
 
