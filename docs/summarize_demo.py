@@ -18,9 +18,10 @@ def main() -> None:
     print(f"\nThe result, on {len(results.labels)} test instances and with one training of each agent:")
     for summary in summarize(results):
         if summary.kind in (kinds.YOURS, kinds.SEARCH):
-            verdict = f"{VERDICT_PHRASES[summary.verdict]} the best rule, {rule}, which scores 1"
+            verdict = f"{VERDICT_PHRASES[summary.verdict]} the best rule, {rule}"
             print(f"  {summary.method} scores {summary.score.mean:.2f}: {verdict}.")
-    print("The search had little time here. In the table of README.md, it has more and beats our agent.")
+    print("One training each is too little to rank the two agents; `train --seeds 5` would give five.")
+    print("The search had little time here. README.md compares our agent with a longer one.")
 
     tensorboard = command_line(".venv/bin/tensorboard", "--logdir", folder / "runs")
     print(f"The demo has already written the page with charts: open {folder / 'report.html'} in a browser.")
