@@ -75,6 +75,7 @@ demo: $(LIBRARY_MARK)  ## train both agents to reschedule VMs, and compare them 
 	@echo '=== Part 1 of 2: training ==='
 	@echo 'Our agent, two_stage, learns by PPO which virtual machine to move, and where. One step is one move.'
 	@echo 'MaskablePPO of Stable-Baselines3 (maskable_ppo) trains in the background, and joins in part 2.'
+	@echo 'It gets as many steps, but needs two for a move, so it learns from about half as many moves.'
 	@echo
 	@$(MAKE) --no-print-directory --jobs 2 demo-two-stage demo-maskable-ppo
 	@echo
