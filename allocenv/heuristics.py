@@ -1,13 +1,17 @@
 """Heuristic policies that work on any problem. Faster, problem-specific ones are in each problem's `solvers`."""
 
 from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Any
 
 import numpy as np
 
 from allocenv.core import BoolArray, FloatArray, IntArray, Outcome, State
 from allocenv.core.arrays import named_arrays
 from allocenv.core.batch import Batch
-from allocenv.core.solving.rollout import Policy, PolicySolver
+from allocenv.core.problem.episode import EpisodeProblem
+from allocenv.core.problem.view import View
+from allocenv.core.solving.rollout import EpisodePolicy, Policy, PolicySolver
 from allocenv.core.solving.solver import ORACLE, SolverSpec
 
 ORACLE_GREEDY = f"{ORACLE}greedy"  # the name of `greedy` on a problem that hides anything
@@ -16,13 +20,26 @@ SCRATCH_ROWS = 64  # actions that `greedy` simulates at once, each on its own co
 
 def random_legal(rng: np.random.Generator) -> Policy:
     """Return a policy that chooses a random slot, then a random legal placement for it."""
+    return _RandomPolicy(rng)
 
-    def policy(batch: Batch) -> IntArray:
-        slots = _sample_masked(rng, batch.observe().slot_mask)
-        placements = _sample_masked(rng, batch.placement_mask(slots))
+
+@dataclass(frozen=True)
+class _RandomPolicy(EpisodePolicy):
+    rng: np.random.Generator
+
+    def __call__(self, batch: Batch) -> IntArray:
+        slots = _sample_masked(self.rng, batch.observe().slot_mask)
+        placements = _sample_masked(self.rng, batch.placement_mask(slots))
         return np.stack([slots, placements], axis=1)
 
-    return policy
+    def decide(self, problem: EpisodeProblem, state: Any, view: View) -> tuple[int, int]:
+        item = self._sample(view.legal.any(axis=1), problem.sizes.slots)
+        return item, self._sample(view.legal[item], problem.sizes.bins)
+
+    def _sample(self, mask: BoolArray, padded_size: int) -> int:
+        """Return the index of a random True entry. Like a batch, it draws numbers for the padding too."""
+        scores = self.rng.random(max(padded_size, len(mask)))[: len(mask)]
+        return int(np.where(mask, scores, -1.0).argmax())
 
 
 def first_fit(batch: Batch) -> IntArray:

@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 import numpy as np
 
@@ -107,11 +107,11 @@ class GenerationJob:
         watch = ConstantWatch(self.constants)
 
         if isinstance(self.problem, EpisodeProblem):
-            policies = [LinearPolicy(self.terms, candidate) for candidate in task.candidates]
-            episodes = [
-                [play_episode(self.problem, instance, policy, task.max_steps, watch) for instance in instances]
-                for policy in policies
+            policy = LinearPolicy(self.terms, task.candidates)
+            by_instance = [
+                play_episodes(self.problem, instance, policy, task.max_steps, watch) for instance in instances
             ]
+            episodes = [list(of_candidate) for of_candidate in zip(*by_instance, strict=True)]
         else:
             episodes = self._play_in_batches(task, instances, watch)
         return RoundResult(episodes, watch.deviations)
@@ -155,27 +155,54 @@ class GenerationJob:
         return [played[index] for index in range(len(instances))]
 
 
-def play_episode(
+class _Branch(NamedTuple):
+    """An episode in which some candidates have taken the same decisions so far."""
+
+    state: Any
+    candidates: list[int]
+    n_decisions: int
+
+
+def play_episodes(
     problem: EpisodeProblem, instance: Instance, policy: LinearPolicy, max_steps: int, watch: ConstantWatch
-) -> Played:
-    """Play an episode as `rollout` would. Without a batch's cost for each step, it gains from every further core."""
-    state = problem.first_state(instance)
-    view = problem.view(state)
+) -> list[Played]:
+    """Play an episode with each of a policy's weights [P, K, F], as `rollout` would, but without a batch.
 
-    n_decisions = 0
-    while view.legal.any():
-        if n_decisions == max_steps:
-            return Played(True, float(view.cost), n_decisions)
+    The candidates of a generation are similar, so they share their steps until they decide differently.
+    """
+    all_candidates = list(range(len(policy.weights)))
+    branches = [_Branch(problem.first_state(instance), all_candidates, n_decisions=0)]
+    results: dict[int, Played] = {}
 
-        decision = policy.choose(view)
-        if decision is None:
-            problem.holding(view)  # raises the error that names the feature
-            raise FloatingPointError("The training has diverged: a score is not finite.")
-
-        watch.see_view(view)
-        state = problem.next_state(state, *decision)
+    while branches:
+        state, candidates, n_decisions = branches.pop()
         view = problem.checked_view(state)
-        n_decisions += 1
 
-    penalty = problem.dead_end_penalty(int(view.missing)) if view.missing else 0.0
-    return Played(bool(view.missing), float(view.cost + penalty), n_decisions)
+        if not np.count_nonzero(view.legal):
+            results |= dict.fromkeys(candidates, Played(bool(view.missing), problem.final_cost(view), n_decisions))
+        elif n_decisions == max_steps:
+            results |= dict.fromkeys(candidates, Played(True, float(view.cost), n_decisions))
+        else:
+            groups = _group_by_decision(problem, policy, candidates, view)
+            watch.see_view(view)
+
+            while groups:
+                decision, group = groups.popitem()
+                own_state = problem.packer.copy(state) if groups else state
+                branches.append(_Branch(problem.next_state(own_state, *decision), group, n_decisions + 1))
+
+    return [results[candidate] for candidate in all_candidates]
+
+
+def _group_by_decision(
+    problem: EpisodeProblem, policy: LinearPolicy, candidates: list[int], view: View
+) -> dict[tuple[int, int], list[int]]:
+    decisions = LinearPolicy(policy.terms, policy.weights.take(candidates, axis=0)).choose(view)
+    if decisions is None:
+        problem.observed(view)  # raises the error that names the feature
+        raise FloatingPointError("The training has diverged: a score is not finite.")
+
+    groups: dict[tuple[int, int], list[int]] = {}
+    for candidate, decision in zip(candidates, decisions, strict=True):
+        groups.setdefault(decision, []).append(candidate)
+    return groups

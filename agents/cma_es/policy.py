@@ -8,17 +8,19 @@ would always be highest at the smallest or the largest amount.
 Shapes: B episodes, n decisions, F features, K rows of weights: the plain ones, one for each factor, and the squares.
 """
 
+import math
 from collections.abc import Sequence
 from typing import Any, NamedTuple
 
 import numpy as np
 
-from allocenv.core import Array, IntArray, Problem
+from allocenv.core import Array, FloatArray, IntArray, LongArray, Problem
 from allocenv.core.batch import Batch
 from allocenv.core.graph.graph import NO_NODE, Graph, rows_of
 from allocenv.core.problem.episode import EpisodeProblem
 from allocenv.core.problem.graph_variants import column_names, observed_schema
 from allocenv.core.problem.view import ADDED_FEATURES, View
+from allocenv.jit import kernel
 
 CONTEXT = "context"
 TIE = 1e-9  # scores this close count as equal, so that rounding cannot change the choice
@@ -118,20 +120,30 @@ class LinearPolicy(NamedTuple):
         sums = scores[graph.picks.nodes[picks]] + scores[graph.options.nodes[options]]
         return Decisions(rows_of(graph.picks)[picks], actions, sums)
 
-    def choose(self, view: View) -> tuple[int, int] | None:
-        """Return the same decision directly from a view, or None if a feature is not finite. There must be one."""
-        items, places = view.legal.nonzero()
+    def choose(self, view: View) -> list[tuple[int, int]] | None:
+        """Return the decision of each of the weights [B, K, F] in one view; None if a score is not finite.
+
+        They are the decisions that the view's graph would give. The view must have a legal one.
+        """
         feature_terms, factor_terms = self.terms
-        features = values_in_view(feature_terms, view, items, places)
         factors = [view.context[name] if group == CONTEXT else view.items[name][0] for group, name, _ in factor_terms]
 
-        values = np.array(features, np.float32).astype(np.float64)
-        scores = np.array([1, *factors], np.float32) @ self.weights[:-1] @ values + self.weights[-1] @ values**2
-        if not np.isfinite(scores).all():
-            return None
+        features = np.empty((len(feature_terms), *view.legal.shape), np.float32)
+        for index, (group, name, _) in enumerate(feature_terms):
+            table = features[index].T if group == "items" else features[index]
+            table[:] = getattr(view, group)[name]
 
-        best = (scores >= scores.max() - TIE).argmax()
-        return items.item(best), places.item(best)
+        (pairs,) = view.legal.ravel().nonzero()
+        best_pairs = np.empty(len(self.weights), np.int64)
+        are_finite = _find_best_pairs(
+            features.reshape(len(features), -1),
+            np.array(factors, np.float32),
+            pairs,
+            self.weights,
+            np.empty(len(pairs)),
+            best_pairs,
+        )
+        return [divmod(pair, view.legal.shape[1]) for pair in best_pairs.tolist()] if are_finite else None
 
     def _choice_scores(self, graph: Graph) -> Array:
         """Return the score of each of the graph's choices. Unlike `@`, `einsum` rounds alike in any batch."""
@@ -148,6 +160,45 @@ class LinearPolicy(NamedTuple):
         for factor, term in enumerate(self.terms.factors[len(context_terms) :], start=context.shape[1]):
             scores += all_features[:, term.column] * np.einsum("nf,nf->n", features, weights[rows, factor])
         return scores
+
+
+@kernel
+def _find_best_pairs(
+    features: FloatArray, factors: FloatArray, pairs: LongArray, weights: Array, scores: Array, out: LongArray
+) -> bool:
+    """Write the first best of the legal `pairs` [n] for each of the weights [B, K, F] into `out` [B].
+
+    The features are [F, all pairs], and `scores` [n] is scratch space. Returns whether all scores are finite.
+    """
+    for row in range(len(weights)):
+        _score_pairs(features, factors, pairs, weights[row], scores)
+
+        best_score = -np.inf
+        for score in scores:
+            if not math.isfinite(score):
+                return False
+            best_score = max(best_score, score)
+
+        first_best = 0
+        while scores[first_best] < best_score - TIE:
+            first_best += 1
+        out[row] = pairs[first_best]
+    return True
+
+
+@kernel
+def _score_pairs(features: FloatArray, factors: FloatArray, pairs: LongArray, weights: Array, out: Array) -> None:
+    for index in range(len(pairs)):
+        out[index] = 0.0
+
+    for feature in range(len(features)):
+        slope = weights[0, feature]
+        for factor in range(len(factors)):
+            slope += factors[factor] * weights[1 + factor, feature]
+
+        for index in range(len(pairs)):
+            value = features[feature, pairs[index]]
+            out[index] += value * (slope + weights[-1, feature] * value)
 
 
 def values_in_view(terms: Sequence[Term], view: View, items: Array, places: Array) -> list[Array]:

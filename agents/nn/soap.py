@@ -14,6 +14,7 @@ Source: Vyas et al., "SOAP: Improving and Stabilizing Shampoo using Adam", ICLR 
 """
 
 from collections.abc import Iterable
+from inspect import unwrap
 from typing import Any
 
 import torch
@@ -44,6 +45,12 @@ class SOAP(torch.optim.Optimizer):
         renew_every: the number of steps between two renewals of the bases.
         weight_decay: as in AdamW, for the matrices of hidden layers.
     """
+
+    # Torch wraps these methods to hide them from its compiler. The wrappers import that compiler, which takes seconds.
+    add_param_group = unwrap(torch.optim.Optimizer.add_param_group)
+    zero_grad = unwrap(torch.optim.Optimizer.zero_grad)
+    state_dict = unwrap(torch.optim.Optimizer.state_dict)
+    load_state_dict = unwrap(torch.optim.Optimizer.load_state_dict)
 
     def __init__(
         self,

@@ -1,5 +1,7 @@
 """The `allocenv` entry point. Commands defer slow imports until they run, which keeps `--help` fast."""
 
+import atexit
+import gc
 import io
 import re
 import sys
@@ -137,6 +139,9 @@ def main() -> None:
     # Windows encodes redirected output in a code page, which lacks the letters of most languages.
     if isinstance(sys.stdout, io.TextIOWrapper):
         sys.stdout.reconfigure(errors="backslashreplace")
+
+    # At its exit, Python would search all the objects of torch and numba for garbage, which takes seconds.
+    atexit.register(gc.freeze)
 
     try:
         app(prog_name="allocenv")

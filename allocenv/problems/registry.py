@@ -21,9 +21,8 @@ from typing import Any, NamedTuple
 from allocenv.core import Problem
 from allocenv.core.instances.supply import describe_source, is_supplied, source_names
 from allocenv.core.problem.subclasses import overrides, validate_fields, validate_hook_names, validate_variant
-from allocenv.core.solving.episode_rule import EpisodeRulePolicy
+from allocenv.core.solving.episode_rule import rule_spec
 from allocenv.core.solving.resampling import RESAMPLING, Resampling
-from allocenv.core.solving.rollout import policy_spec
 from allocenv.core.solving.solver import ORACLE, SolverSpec
 from allocenv.core.spec import ProblemSpec
 from allocenv.heuristics import GENERAL_SOLVERS, ORACLE_GREEDY
@@ -177,7 +176,7 @@ def solvers_of(problem: Problem) -> dict[str, SolverSpec]:
     if not problem.fully_observable:  # to try a decision is then to see its outcome
         general[ORACLE_GREEDY] = general.pop("greedy")._replace(role="none")
 
-    rules = {name: policy_spec(EpisodeRulePolicy(rule, name), name) for name, rule in spec.rules.items()}
+    rules = {name: rule_spec(rule, name) for name, rule in spec.rules.items()}
     search = {RESAMPLING: SolverSpec(Resampling(spec.rules), "anytime")} if rules and problem.fully_observable else {}
     return {**general, **search, **rules, **own_solvers}
 

@@ -6,7 +6,7 @@ import sys
 import sysconfig
 from collections.abc import Collection, Iterable, Mapping
 from contextlib import suppress
-from functools import cache
+from functools import cache, partial
 from importlib import import_module
 from importlib.machinery import ModuleSpec, PathFinder
 from importlib.util import find_spec, resolve_name
@@ -104,6 +104,15 @@ def is_own_module(name: str, own_packages: Iterable[str] = ()) -> bool:
 
     locations = [spec.origin] if spec.has_location else list(spec.submodule_search_locations or ())
     return any(location and not is_installed(location) for location in locations)
+
+
+def is_library_code(value: object) -> bool:
+    """Return whether allocenv defines a function, or the very class of an object. A user's subclass does not count."""
+    definition = value.func if isinstance(value, partial) else value
+    module = (
+        definition.__globals__.get("__name__", "") if inspect.isfunction(definition) else type(definition).__module__
+    )
+    return top_level(module) == LIBRARY
 
 
 def has_source_file(name: str) -> bool:

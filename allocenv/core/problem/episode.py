@@ -33,7 +33,18 @@ from allocenv.core.observation import FeatureNames, LegalPairs, Observation, Siz
 from allocenv.core.problem.base import ILLEGAL_REWARD, Outcome, Problem
 from allocenv.core.problem.hooks import FEATURE_HOOKS
 from allocenv.core.problem.packed_state import StatePacker
-from allocenv.core.problem.view import ADDED_FEATURES, GROUPS, Episodes, View, store_views, stored_view, validate_view
+from allocenv.core.problem.view import (
+    ADDED_FEATURES,
+    GROUPS,
+    Episodes,
+    View,
+    as_observed,
+    has_features,
+    is_finite,
+    store_views,
+    stored_view,
+    validate_view,
+)
 from allocenv.core.types import Array, BoolArray, FloatArray, Instance, IntArray
 from allocenv.utils.errors import UserError
 
@@ -160,6 +171,21 @@ class EpisodeProblem(Problem[Episodes, Any]):
         view = self.view(state)
         validate_view(view, f"{type(self).__name__}.view")
         return view
+
+    def observed(self, view: View) -> View:
+        """Return a copy of a running episode's view, as rules and agents get it.
+
+        Raises:
+            UserError: a feature has another name or shape, or is not finite.
+        """
+        if not has_features(view, self._own_names) or not is_finite(observed_view := as_observed(view)):
+            problem, state = self.holding(view, f"{type(self).__name__}.view")  # this names the faulty feature
+            return problem.episode_view(state, 0)
+        return observed_view
+
+    def final_cost(self, view: View) -> float:
+        """Return the cost of an episode that ends with this view, including the penalty of a dead end."""
+        return float(view.cost) + (self.dead_end_penalty(int(view.missing)) if view.missing else 0.0)
 
     def _random_episode(self, instance: Instance, rng: np.random.Generator) -> Iterator[tuple[Any, View]]:
         """Yield each state of an episode of random decisions with its view. The next step may change both."""
@@ -303,7 +329,7 @@ class EpisodeProblem(Problem[Episodes, Any]):
         return allocate_arrays(Episodes, B=n_rows, S=n_items, N=n_places, bytes=n_bytes, **self.sizes._asdict())
 
     def reset_row(self, state: Episodes, row: int, instance: Instance, /) -> None:
-        self._store({row: self.first_state(instance)}, state)
+        self.store_states({row: self.first_state(instance)}, state)
         state.steps[row] = state.n_illegal[row] = 0
 
         if state.is_over[row]:
@@ -323,7 +349,7 @@ class EpisodeProblem(Problem[Episodes, Any]):
 
         rows = np.array(list(next_states), np.intp)
         costs_before = state.cost[rows]
-        self._store(next_states, state)
+        self.store_states(next_states, state)
 
         is_dead_end = state.is_over[rows] & (state.missing[rows] > 0)
         costs = state.cost[rows]
@@ -336,13 +362,12 @@ class EpisodeProblem(Problem[Episodes, Any]):
         out.terminated[lo:hi] = state.is_over[lo:hi]
         out.truncated[lo:hi] = is_too_long & ~state.is_over[lo:hi]
 
-    def _store(self, own_states: Mapping[int, Any], state: Episodes) -> None:
+    def store_states(self, own_states: Mapping[int, Any], state: Episodes) -> None:
         """Write the subclass's states, by row, and their views into the batch."""
         name = type(self).__name__
         views_by_shape: dict[tuple[int, ...], dict[int, View]] = defaultdict(dict)
         n_bytes = self._room.state_bytes
 
-        all_packed = []
         for row, own_state in own_states.items():
             packed = self.packer.pack(own_state)
             view = self.checked_view(own_state)
@@ -352,10 +377,10 @@ class EpisodeProblem(Problem[Episodes, Any]):
                 n_items, n_places = view.legal.shape
                 self._validate_room(Room(n_items, n_places, len(packed)))
 
-            all_packed.append(packed.ljust(n_bytes, b"\0"))
+            state.packed[row, : len(packed)] = np.frombuffer(packed, np.uint8)
+            state.packed[row, len(packed) :] = 0
             views_by_shape[view.legal.shape][row] = view
 
-        state.packed[list(own_states)] = np.frombuffer(b"".join(all_packed), np.uint8).reshape(-1, n_bytes)
         for views in views_by_shape.values():
             store_views(list(views.values()), self._own_names, state, list(views), f"{name}.view")
 
@@ -368,13 +393,13 @@ class EpisodeProblem(Problem[Episodes, Any]):
                     advice = "Give the state's arrays their full size from the start"
                 raise UserError(f"{type(self).__name__}: {found}. {advice}.")
 
-    def holding(self, view: View) -> tuple[Self, Episodes]:
+    def holding(self, view: View, source: str = "view") -> tuple[Self, Episodes]:
         """Return a copy of the problem with room for a view, and a state of one row that holds only that view.
 
         Raises:
-            UserError: a feature has another name or shape, or is not finite.
+            UserError: a feature has another name or shape, or is not finite. The message begins with `source`.
         """
-        validate_view(view, "view")
+        validate_view(view, source)
         n_items, n_places = np.maximum(view.legal.shape, self._room[:2]).tolist()
 
         problem = copy(self)
@@ -382,7 +407,7 @@ class EpisodeProblem(Problem[Episodes, Any]):
         vars(problem).update(vars(self), _room=Room(n_items, n_places, 0), sizes=sizes)
 
         state = problem.allocate_state(1)
-        store_views([view], self._own_names, state, [0], "view")
+        store_views([view], self._own_names, state, [0], source)
         return problem, state
 
     # Reading a batch

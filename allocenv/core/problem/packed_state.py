@@ -6,7 +6,7 @@ its own size, and a checkpoint needs no pickle. What would not come back exactly
 
 import json
 import math
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import fields, is_dataclass
 from functools import lru_cache
 from itertools import combinations
@@ -90,8 +90,15 @@ class StatePacker:
                     values[-1].flags.writeable = False
         return self.build(values)
 
+    def copy(self, state: Any) -> Any:
+        """Return a state that shares no array with this one, apart from those that cannot be written."""
+        self._validate_records(state)
+        return self.build([value.copy("K") if _is_writeable(value) else value for value in self.values(state)])
+
     def build(self, values: list[Any]) -> Any:
         """Return a state with these values, in the order of `names`."""
+        if not self._inner_classes:
+            return _record_like(self.example, self.names, values)
         return _build_like(self.example, iter(values))
 
     def _as_array(self, name: str, value: Any) -> tuple[str, Array]:
@@ -151,6 +158,10 @@ class StatePacker:
         return UserError(f"{self.owner}: {found}. Copy one of them, or keep only one and derive the other from it.")
 
 
+def _is_writeable(value: object) -> bool:
+    return type(value) is np.ndarray and value.flags.writeable
+
+
 def _owns_data(base: object) -> bool:
     return isinstance(base, np.ndarray) and base.flags.owndata
 
@@ -159,8 +170,10 @@ def _build_like(example: Any, values: Iterator[Any]) -> Any:
     names = _field_names(example.__class__)
     if not names:
         return next(values)
+    return _record_like(example, names, [_build_like(getattr(example, name), values) for name in names])
 
-    members = [_build_like(getattr(example, name), values) for name in names]
+
+def _record_like(example: Any, names: Sequence[str], members: Sequence[Any]) -> Any:
     if isinstance(example, tuple):
         return tuple.__new__(type(example), members)
 

@@ -139,6 +139,24 @@ def as_observed(view: View) -> View:
     return View(legal=legal, cost=float(view.cost), missing=int(view.missing), **features)
 
 
+def has_features(view: View, names: FeatureNames) -> bool:
+    """Return whether a view has exactly these features, in this order, and each in the shape that `legal` implies."""
+    n_items, n_places = view.legal.shape
+    shapes = ((n_items,), (n_places,), (), (n_items, n_places))
+
+    for group, group_names, shape in zip(GROUPS, names, shapes, strict=True):
+        features = getattr(view, group)
+        if tuple(features) != group_names or any(np.shape(values) != shape for values in features.values()):
+            return False
+    return True
+
+
+def is_finite(view: View) -> bool:
+    """Return whether all features of a view are finite."""
+    features = [values for group in GROUPS for values in getattr(view, group).values()]
+    return not features or bool(np.isfinite(np.concatenate(features, axis=None)).all())
+
+
 def stored_view(episodes: Episodes, row: int, names: FeatureNames) -> View:
     """Return a copy of a row's view, with the features as an agent gets them."""
     n_items, n_places = episodes.shape[row].tolist()

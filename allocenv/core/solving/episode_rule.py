@@ -1,13 +1,16 @@
-"""Rules of an `EpisodeProblem`, which are functions of one episode, as policies for a batch."""
+"""Rules of an `EpisodeProblem`, which are functions of one episode, as policies."""
 
 from collections.abc import Callable
-from typing import Any, NamedTuple, TypeAlias
+from dataclasses import dataclass
+from typing import Any, TypeAlias
 
 import numpy as np
 
 from allocenv.core.batch import Batch
 from allocenv.core.problem.episode import EpisodeProblem
 from allocenv.core.problem.view import View
+from allocenv.core.solving.rollout import EpisodePolicy, PolicySolver
+from allocenv.core.solving.solver import SolverSpec
 from allocenv.core.types import Array, IntArray
 from allocenv.utils.errors import UserError
 
@@ -15,8 +18,9 @@ from allocenv.utils.errors import UserError
 EpisodeRule: TypeAlias = Callable[[Any, View], Array | tuple[int, int]]
 
 
-class EpisodeRulePolicy(NamedTuple):
-    """A policy that asks a rule about each running episode. Ties go to the first item, and then to its first place."""
+@dataclass(frozen=True)
+class EpisodeRulePolicy(EpisodePolicy):
+    """A policy that asks a rule, which may have a memory. Ties go to the first item, and then to its first place."""
 
     rule: EpisodeRule
     name: str
@@ -33,21 +37,34 @@ class EpisodeRulePolicy(NamedTuple):
             actions[row] = choose_decision(self.rule, self.name, state, problem.episode_view(batch.state, row))
         return actions
 
+    def decide(self, problem: EpisodeProblem, state: Any, view: View) -> tuple[int, int]:
+        item, place = choose_decision(self.rule, self.name, state, problem.observed(view))
+        return int(item), int(place)
+
+
+def rule_spec(rule: EpisodeRule, name: str) -> SolverSpec:
+    """Return the spec of the solver that plays one episode with a rule."""
+    return SolverSpec(PolicySolver(lambda problem, rng: EpisodeRulePolicy(rule, name), name), "quick")
+
 
 def choose_decision(rule: EpisodeRule, name: str, state: Any, view: View) -> Array | tuple[int, int]:
     """Return the item and the place that a rule chooses."""
-    decisions = np.argwhere(view.legal)
+    decisions = _legal_decisions(view)
     result = rule(state, view)
     return result if _is_decision(result) else decisions[_legal_scores(result, name, view, decisions).argmax()]
 
 
 def score_decisions(rule: EpisodeRule, name: str, state: Any, view: View) -> tuple[Array, Array]:
     """Return the legal decisions [n, 2], and a rule's scores [n]. If it names its choice, that has 1 and the rest 0."""
-    decisions = np.argwhere(view.legal)
+    decisions = _legal_decisions(view)
     result = rule(state, view)
     if _is_decision(result):
         return decisions, (decisions == result).all(axis=1).astype(np.float64)
     return decisions, _legal_scores(result, name, view, decisions).astype(np.float64)
+
+
+def _legal_decisions(view: View) -> Array:
+    return np.array(view.legal.nonzero()).T  # several times faster than `np.argwhere`
 
 
 def _is_decision(result: Any) -> bool:
@@ -57,7 +74,8 @@ def _is_decision(result: Any) -> bool:
 def _legal_scores(scores: Any, name: str, view: View, decisions: Array) -> Array:
     n_items, n_places = shape = view.legal.shape
     if np.shape(scores) not in (shape, (n_items, 1), (1, n_places)):
-        expected = f"(item, place), or scores of the shape {shape}, as from `item_scores[:, None]`"
+        remedies = "`item_scores[:, None]` or `place_scores[None]`"
+        expected = f"(item, place), or scores of the shape {shape}, as from {remedies}"
         raise UserError(f"{name}: expected it to return {expected}; got the shape {np.shape(scores)}.")
 
     all_scores = np.asarray(scores) if np.shape(scores) == shape else np.broadcast_to(scores, shape)

@@ -1,31 +1,17 @@
 """Replaying a plan in the environment, which is the sole authority on its legality and its objective."""
 
-from collections.abc import Sequence
-from typing import NamedTuple
-
 import numpy as np
 
-from allocenv.core.arrays import take_rows
 from allocenv.core.batch import Batch
 from allocenv.core.problem.base import Problem
+from allocenv.core.problem.episode import EpisodeProblem
 from allocenv.core.solving import clock
-from allocenv.core.solving.solver import Solution
-from allocenv.core.types import Array, BoolArray, FloatArray, Instance, IntArray, State
+from allocenv.core.solving.plain_episode import PlainEpisode
+from allocenv.core.solving.solver import Replay, Solution
+from allocenv.core.types import Instance, IntArray
 from allocenv.utils.errors import UserError
 
 NO_PLAN = "it has found no valid plan"
-
-
-class Replay(NamedTuple):
-    """The objective values and rewards along a sequence of n actions."""
-
-    costs: Array  # [n + 1]  starting with the cost before any action
-    rewards: FloatArray  # [n]
-    illegal: BoolArray  # [n]
-    metrics: dict[str, float]  # final metrics
-    refused: str = ""  # why the plan is invalid; empty if it is valid
-    cut_off: bool = False  # `max_steps` ended an episode that had to be finished
-    state: State = None  # the final state, with one row
 
 
 def replay(problem: Problem, instance: Instance, actions: IntArray) -> Replay:
@@ -34,9 +20,15 @@ def replay(problem: Problem, instance: Instance, actions: IntArray) -> Replay:
     Raises:
         UserError: the problem's `cost` is NaN at some point.
     """
+    actions = np.asarray(actions, np.int32).reshape(-1, 2)
+    if isinstance(problem, EpisodeProblem) and not problem.shapes_reward:
+        return _replay_plainly(problem, instance, actions) or _replay_in_batch(problem, instance, actions)
+    return _replay_in_batch(problem, instance, actions)
+
+
+def _replay_in_batch(problem: Problem, instance: Instance, actions: IntArray) -> Replay:
     batch = Batch(problem, 1)
     batch.load([instance])
-    actions = np.asarray(actions, np.int32).reshape(-1, 2)
 
     costs = np.empty(len(actions) + 1)
     rewards = np.empty(len(actions), np.float32)
@@ -72,34 +64,18 @@ def replay(problem: Problem, instance: Instance, actions: IntArray) -> Replay:
     return Replay(costs, rewards, illegal, metrics, refused, cut_off=truncated and not complete, state=batch.state)
 
 
-def replay_together(problem: Problem, instances: Sequence[Instance], plans: Sequence[IntArray]) -> list[Replay]:
-    """Replay one plan [n, 2] on each instance, side by side. A valid plan's `costs` are only the first and the last."""
-    batch = Batch(problem, len(instances))
-    batch.load(instances)
-    start_costs = batch.costs()
+def _replay_plainly(problem: EpisodeProblem, instance: Instance, actions: IntArray) -> Replay | None:
+    """Return the replay of a valid plan. For any other, return None, since only a batch can say what is wrong."""
+    episode = PlainEpisode(problem, instance)
+    for item, place in actions.tolist():
+        if not episode.is_running:
+            return None
+        episode.step(item, place)
 
-    lengths = np.array([len(plan) for plan in plans])
-    actions = np.tile(np.array(problem.noop_action, np.int32), (lengths.max(), batch.n, 1))
-    for row, plan in enumerate(plans):
-        actions[: len(plan), row] = plan
-
-    rewards = np.zeros((batch.n, len(actions)), np.float32)
-    illegal = np.zeros(rewards.shape, np.bool_)
-    replays = {}
-    for step, step_actions in enumerate(actions):
-        outcome = batch.step(step_actions)
-        rewards[:, step] = outcome.rewards
-        illegal[:, step] = outcome.illegal
-
-        for row in np.flatnonzero((lengths == step + 1) & (outcome.terminated | problem.may_stop)).tolist():
-            costs = np.array([start_costs[row], problem.cost(batch.state, row)])
-            if not illegal[row].any() and not np.isnan(costs).any():
-                state = take_rows(batch.state, np.array([row]))
-                metrics = problem.metrics(batch.state, row)
-                replays[row] = Replay(costs, rewards[row, : step + 1], illegal[row, : step + 1], metrics, state=state)
-
-    # On its own, a replay also says what is wrong with a plan.
-    return [replays.get(row) or replay(problem, instances[row], plans[row]) for row in range(batch.n)]
+    if not episode.is_valid:
+        return None
+    state = episode.batch_state()
+    return Replay.of_valid_plan(episode.costs, episode.rewards, problem.metrics(state, 0), state)
 
 
 def best_solution(

@@ -8,13 +8,18 @@ from typing import Any, Literal, NamedTuple, Protocol, runtime_checkable
 
 import numpy as np
 
+from allocenv.core.arrays import take_rows
 from allocenv.core.batch import Batch
 from allocenv.core.problem.base import Problem
+from allocenv.core.problem.episode import EpisodeProblem
+from allocenv.core.problem.view import View
 from allocenv.core.solving import clock
 from allocenv.core.solving.compiled import CompilablePolicy, CompiledNetwork
-from allocenv.core.solving.solver import Measurement, Solution, SolverOptions, SolverSpec, never
-from allocenv.core.types import BoolArray, FloatArray, Instance, IntArray
+from allocenv.core.solving.plain_episode import PlainEpisode
+from allocenv.core.solving.solver import Measurement, Replay, Solution, SolverOptions, SolverSpec, never
+from allocenv.core.types import BoolArray, FloatArray, Instance, IntArray, State
 from allocenv.utils.errors import UserError
+from allocenv.utils.source_files import is_library_code
 
 BATCH_INSTANCES = 32  # the instances that a `BatchSolver` gets at a time
 # The most slots in all rows of a batch. A larger graph takes more memory, and saves little more time.
@@ -46,6 +51,18 @@ class SimulatedPolicy(ABC):
         raise UserError("This policy runs inside the simulator and takes no actions. Pass it to allocenv.evaluate.")
 
 
+class EpisodePolicy(ABC):
+    """A policy that needs no batch on an `EpisodeProblem`. It plays one episode after another, as in a user's loop."""
+
+    @abstractmethod
+    def decide(self, problem: EpisodeProblem, state: Any, view: View) -> tuple[int, int]:
+        """Return the item and its place, given a copy of the episode's state and its view."""
+
+    @abstractmethod
+    def __call__(self, batch: Batch[Any], /) -> IntArray:
+        """Return the actions, [B, 2]. In a batch of one row, they are those of `decide`."""
+
+
 class Rollout(NamedTuple):
     """One episode of a policy."""
 
@@ -55,6 +72,9 @@ class Rollout(NamedTuple):
     cost: float  # the objective at the end
     valid: bool  # every action was legal, and the episode finished if the problem requires that
     measurement: Measurement | None = None  # set if the episode was played inside the simulator
+    # What a replay would give, with only the first and the last cost. It is set for a valid episode, unless a user's
+    # code could have written into its state.
+    played: Replay | None = None
 
 
 @runtime_checkable
@@ -76,7 +96,7 @@ def rollout(
     steps: int | None = None,
     stop: Callable[[], bool] = never,
 ) -> list[Rollout]:
-    """Run a policy for one episode on each instance, side by side in a batch.
+    """Run a policy for one episode on each instance: side by side in a batch, unless it is an `EpisodePolicy`.
 
     If the policy sets `reads_graph`, a copy of it plays each `graph_batch_size` instances, to limit the memory.
 
@@ -90,6 +110,9 @@ def rollout(
     play_episode = episode_player(problem, policy, steps)
     if play_episode is not None:
         return [play_episode(instance) for instance in instances]
+
+    if isinstance(policy, EpisodePolicy) and isinstance(problem, EpisodeProblem):
+        return [_play_alone(problem, instance, policy, steps, stop) for instance in instances]
 
     if not getattr(policy, "reads_graph", False):
         return _play_batch(problem, instances, policy, steps, stop)
@@ -112,12 +135,32 @@ def episode_player(problem: Problem, policy: Policy, steps: int | None = None) -
     return lambda instance: problem.play_compiled(instance, network)
 
 
+def _play_alone(
+    problem: EpisodeProblem, instance: Instance, policy: EpisodePolicy, steps: int | None, stop: Callable[[], bool]
+) -> Rollout:
+    if problem.shapes_reward:  # that hook reads the arrays of a batch
+        return _play_batch(problem, [instance], policy, steps, stop)[0]
+
+    episode = PlainEpisode(problem, instance)
+    while episode.is_running and len(episode.actions) != steps and not stop():
+        episode.step(*policy.decide(problem, episode.shown_state, episode.view))
+
+    state = episode.batch_state()
+    actions = np.array(episode.actions, np.int32).reshape(-1, 2)
+    result = Rollout(actions, episode.rewards, problem.metrics(state, 0), episode.costs[-1], episode.is_valid)
+    return _with_played(result, episode.costs[0], state)
+
+
 def _play_batch(
     problem: Problem, instances: Sequence[Instance], policy: Policy, steps: int | None, stop: Callable[[], bool]
 ) -> list[Rollout]:
     batch = Batch(problem, len(instances))
     batch.load(instances)
     max_steps = problem.max_steps if steps is None else steps
+
+    # An `EpisodeProblem` gives its user's methods only copies of a row.
+    is_protected = is_library_code(policy) and (is_library_code(problem) or isinstance(problem, EpisodeProblem))
+    start_costs = batch.costs()
 
     running = np.ones(batch.n, np.bool_)
     all_legal = np.ones(batch.n, np.bool_)
@@ -135,6 +178,8 @@ def _play_batch(
                 cost=float(problem.cost(batch.state, row)),
                 valid=bool(all_legal[row] and complete[row]),
             )
+            if is_protected:
+                episodes[row] = _with_played(episodes[row], start_costs[row], take_rows(batch.state, np.array([row])))
 
     while running.any() and len(action_history) < max_steps and not stop():
         actions = np.array(policy(batch), np.int32)
@@ -156,6 +201,13 @@ def _play_batch(
     return [episodes[row] for row in range(batch.n)]
 
 
+def _with_played(episode: Rollout, start_cost: float, state: State) -> Rollout:
+    costs = (start_cost, episode.cost)
+    if not episode.valid or np.isnan(costs).any():  # only a replay can say what is wrong
+        return episode
+    return episode._replace(played=Replay.of_valid_plan(costs, episode.rewards, episode.metrics, state))
+
+
 def graph_batch_size(problem: Problem) -> int:
     """Return the number of episodes that a policy on the graph plays at once."""
     return max(MAX_GRAPH_SLOTS // problem.sizes.slots, 1)
@@ -165,7 +217,10 @@ def solve_together(policy: Policy, name: str, problem: Problem, instances: Seque
     """Return the solutions of a `PolicySolver`, from episodes that are played side by side."""
     parts = _split(problem, instances)  # large instances gain nothing, and would take much memory
     episodes = [episode for part in parts for episode in rollout(problem, part, copy.copy(policy))]
-    return [Solution(episode.actions, episode.cost if episode.valid else np.inf, found_by=name) for episode in episodes]
+    return [
+        Solution(episode.actions, episode.cost if episode.valid else np.inf, found_by=name, played=episode.played)
+        for episode in episodes
+    ]
 
 
 def policy_spec(
@@ -227,5 +282,10 @@ class PolicySolver:
 
         seconds = clock.now() - start_time
         return Solution(
-            episode.actions, objective, found_by=self.name, seconds=seconds, measurement=episode.measurement
+            episode.actions,
+            objective,
+            found_by=self.name,
+            seconds=seconds,
+            measurement=episode.measurement,
+            played=episode.played,
         )

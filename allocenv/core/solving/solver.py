@@ -1,12 +1,12 @@
 """The interface of solvers, which plan for one instance within a time limit."""
 
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any, Literal, NamedTuple, Protocol, TypeAlias
 
 import numpy as np
 
-from allocenv.core.types import Array, Instance, IntArray
+from allocenv.core.types import Array, BoolArray, FloatArray, Instance, IntArray, State
 
 ORACLE = "oracle_"  # name prefix for policies and solvers that see the future
 BOUND_TOLERANCE = 1e-9  # an objective this close to a lower bound is optimal
@@ -20,6 +20,25 @@ class Measurement(NamedTuple):
     past: Array  # what happened before the part of the instance that `Problem.resample_future` changes
 
 
+class Replay(NamedTuple):
+    """The objective values and rewards along a sequence of n actions."""
+
+    costs: Array  # [n + 1]  starting with the cost before any action
+    rewards: FloatArray  # [n]
+    illegal: BoolArray  # [n]
+    metrics: dict[str, float]  # final metrics
+    refused: str = ""  # why the plan is invalid; empty if it is valid
+    cut_off: bool = False  # `max_steps` ended an episode that had to be finished
+    state: State = None  # the final state, with one row
+
+    @classmethod
+    def of_valid_plan(
+        cls, costs: Sequence[float], rewards: FloatArray, metrics: dict[str, float], state: State
+    ) -> "Replay":
+        """Return the result of a whole episode without an illegal action."""
+        return cls(np.array(costs), rewards, np.zeros(len(rewards), np.bool_), metrics, state=state)
+
+
 @dataclass(frozen=True)
 class Solution:
     """A plan of legal actions, with its objective and a lower bound."""
@@ -31,6 +50,7 @@ class Solution:
     seconds: float = 0.0  # the wall time until the plan was found
     optimal: bool = False  # proven optimal by some means other than `bound`
     measurement: Measurement | None = None  # takes the place of a replay of `actions`; see `rollout.SimulatedPolicy`
+    played: Replay | None = field(default=None, compare=False, repr=False)  # see `Rollout.played`
 
     def __post_init__(self) -> None:
         # A user's solver may return NumPy's numbers, its plan as a list, and None for an unknown bound.

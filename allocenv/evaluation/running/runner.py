@@ -19,15 +19,16 @@ import numpy as np
 from allocenv.core import Instance, IntArray, Problem
 from allocenv.core.reporting.rows import Row, pack_plan
 from allocenv.core.solving.clock import counted, ran_out_of
-from allocenv.core.solving.replay import Replay, replay, replay_together
-from allocenv.core.solving.rollout import BATCH_INSTANCES, graph_batch_size
-from allocenv.core.solving.solver import BatchSolver, Solution, Solver, SolverOptions
+from allocenv.core.solving.replay import replay
+from allocenv.core.solving.rollout import BATCH_INSTANCES, PolicySolver, graph_batch_size
+from allocenv.core.solving.solver import BatchSolver, Replay, Solution, Solver, SolverOptions
 from allocenv.evaluation import kinds
 from allocenv.evaluation.running.comparisons import RowListener, collect_rows
 from allocenv.problems.registry import spec_of
 from allocenv.utils.errors import is_bug, one_line
 from allocenv.utils.pool import TaskName, local_pool
 from allocenv.utils.profiling import Usage
+from allocenv.utils.source_files import is_library_code
 
 MAX_ERROR_LENGTH = 600  # the longest exception message stored in a row, in characters
 
@@ -187,13 +188,10 @@ def _evaluate_batch(
     except Exception:  # one by one, the error recurs on the instances that cause it, and spares the others
         return [evaluate_method(problem, label, instance, name, solver, options) for label, instance in instances]
 
-    replays = replay_together(
-        problem, [instance for _, instance in instances], [_plan(solution) for solution in solutions]
-    )
-
     rows = []
-    for (label, _), solution, replay_result in zip(instances, solutions, replays, strict=True):
-        row = _row(problem, label, name, solution, replay_result, usage)
+    for (label, instance), solution in zip(instances, solutions, strict=True):
+        played = solution.played if is_library_code(solve_batch) else None
+        row = _row(problem, label, name, solution, played or replay(problem, instance, _plan(solution)), usage)
         rows.append(replace(row, wall=row.wall / len(instances), cpu=row.cpu / len(instances)))
     return rows
 
@@ -201,7 +199,7 @@ def _evaluate_batch(
 def evaluate_method(
     problem: Problem, label: str, instance: Instance, name: str, solver: Solver, options: SolverOptions
 ) -> Row:
-    """Run one method on one instance, and replay its plan in the environment. Only the method's own time is measured.
+    """Run one method on one instance, and let the environment judge its plan. Only the method's time is measured.
 
     If the method raises an exception, its row is illegal and holds the message, so that the evaluation can go on.
     For a bug it also holds the traceback, which thus reaches the main process from any worker.
@@ -218,7 +216,9 @@ def evaluate_method(
             solution = Solution(np.zeros((0, 2), np.int32), np.inf)
         out_of_time = math.isfinite(options.seconds) and ran_out_of(options.seconds) and not solution.proven
 
-    row = _row(problem, label, name, solution, replay(problem, instance, _plan(solution)), usage)
+    # Any other solver may have changed the plan since it was played, or may have played it on another instance.
+    played = solution.played if type(solver) is PolicySolver else None
+    row = _row(problem, label, name, solution, played or replay(problem, instance, _plan(solution)), usage)
     if failure:
         row = replace(row, legal=False, refused=failure, traceback=bug_traceback)
     return replace(row, out_of_time=out_of_time)

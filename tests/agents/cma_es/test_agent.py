@@ -13,7 +13,7 @@ from allocenv.agents.cma_es.generation import (
     Played,
     Round,
     RoundResult,
-    play_episode,
+    play_episodes,
 )
 from allocenv.agents.cma_es.policy import LinearPolicy, Terms
 from allocenv.agents.config import RunConfig
@@ -23,6 +23,7 @@ from allocenv.evaluation.suite.meter import metering
 from allocenv.examples.bin_packing import BinPacking
 from allocenv.examples.job_shop import JobShop
 from allocenv.problems.registry import make_problem
+from tests.reference.formula_reference import score_by_the_formula
 from tests.support.machines import MACHINES, Machines
 from tests.support.training import SMALL_PARAMS, assert_same_weights, untrained_agent
 
@@ -48,28 +49,21 @@ def train(problem, steps, **options):
     return allocenv.train(f"{problem}/cma_es", overrides=overrides, progress=False, **options)
 
 
-def score_by_the_formula(policy, view, item, place):
-    def value(term):
-        values = getattr(view, term.group)[term.name]
-        index = {"pairs": (item, place), "items": item, "places": place, "context": ()}[term.group]
-        return float(np.float32(np.asarray(values)[index]))
-
-    factors = [1, *map(value, policy.terms.factors)]
-    features = [*map(value, policy.terms.features)]
-    terms = [[factor * feature for feature in features] for factor in factors] + [[feature**2 for feature in features]]
-    return np.sum(policy.weights * terms)
-
-
 @pytest.mark.parametrize("problem", [BinPacking(n_items=40), JobShop(4, 3), Machines(deadline=0.9)], ids=str)
 def test_the_view_and_the_graph_give_the_best_decision_by_the_formula(problem):
     rng = np.random.default_rng(0)
     terms = Terms.of(problem, has_products=True)
 
-    for _ in range(5):
-        policy = LinearPolicy(terms, rng.normal(size=terms.shape))
-        instance = problem.sample_instance(rng)
+    instance = problem.sample_instance(rng)
+    spreads = np.array([0, 0, 0.01, 0.1, 0.3, 1, 10])[:, None, None]  # some candidates part early, and some never
+    candidates = rng.normal(size=terms.shape) + spreads * rng.normal(size=(len(spreads), *terms.shape))
+
+    results = play_episodes(problem, instance, LinearPolicy(terms, candidates), problem.max_steps, ConstantWatch({}))
+
+    assert len(set(results)) > 1
+    for candidate, played in zip(candidates, results, strict=True):
+        policy = LinearPolicy(terms, candidate)
         (episode,) = rollout(problem, [instance], policy)
-        played = play_episode(problem, instance, policy, problem.max_steps, ConstantWatch({}))
         assert played == (not episode.valid, episode.cost, len(episode.actions))
 
         state = problem.first_state(instance)
@@ -113,7 +107,7 @@ def test_the_formula_names_every_weight_and_chooses_as_the_policy():
 
     while (view := agent.problem.view(shelf)).legal.any():
         scores = sum(weight * eval(term, dict(vars(view))) for term, weight in formula.items())
-        assert agent.policy().choose(view) == (0, scores.argmax())
+        assert agent.policy()(allocenv.Batch.of(*agent.problem.holding(view))).tolist() == [[0, scores.argmax()]]
         agent.problem.decide(shelf, 0, scores.argmax())
 
     printed_weights = [float(line.split()[0]) for line in agent.summary().splitlines() if " * " in line]

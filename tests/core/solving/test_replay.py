@@ -4,7 +4,7 @@ import numpy as np
 import pytest
 
 import allocenv
-from allocenv.core.solving.replay import replay, replay_together
+from allocenv.core.solving.replay import replay
 from allocenv.core.solving.rollout import rollout
 from allocenv.core.solving.solver import SolverOptions
 from allocenv.heuristics import random_legal
@@ -22,15 +22,13 @@ def outcome_of(result):
 
 
 @pytest.mark.parametrize("name", allocenv.PROBLEMS)
-def test_whole_unfinished_empty_and_illegal_plans_are_judged_as_on_their_own(name):
+def test_a_played_episode_has_the_outcome_of_its_replay(name):
     problem, instances = problem_and_instances(name)
-    plans = [episode.actions for episode in rollout(problem, instances, random_legal(np.random.default_rng(0)))]
-    plans[1] = plans[1][:2]
-    plans[2] = plans[2][:0]
-    plans[3][0] = problem.sizes.slots, problem.sizes.placements
 
-    for instance, plan, result in zip(instances, plans, replay_together(problem, instances, plans), strict=True):
-        np.testing.assert_equal(outcome_of(result), outcome_of(replay(problem, instance, plan)))
+    episodes = rollout(problem, instances, random_legal(np.random.default_rng(0)))
+
+    for instance, episode in zip(instances, episodes, strict=True):
+        np.testing.assert_equal(outcome_of(episode.played), outcome_of(replay(problem, instance, episode.actions)))
 
 
 @pytest.mark.parametrize("name", ["task", "missions", "budget", "voting"])
