@@ -16,7 +16,6 @@ from hypothesis import HealthCheck, settings
 from allocenv.cli.app import main
 from allocenv.core.solving.clock import counted
 from allocenv.utils.console import WIDTH
-from allocenv.utils.imported_sources import edited_modules
 from allocenv.utils.paths import MissingData, data_folder
 
 PROBLEM_TESTS = Path(__file__).parent / "problems"
@@ -99,16 +98,9 @@ def _fixed_width(monkeypatch):
 
 
 @pytest.fixture(autouse=True)
-def _edits_are_forgotten(tmp_path_factory):
-    """Forget a module that a test has written, imported and edited. Otherwise no later test could start a worker."""
-    earlier_modules = set(sys.modules)
-
-    yield
-
-    files = [getattr(sys.modules[name], "__dict__", {}).get("__file__") for name in set(sys.modules) - earlier_modules]
-    if any(str(file).startswith(str(tmp_path_factory.getbasetemp())) for file in files):
-        for name in edited_modules():
-            del sys.modules[name]
+def _modules_count_as_unedited(monkeypatch):
+    """Let workers start although tests have written the modules that they import. A user would do that beforehand."""
+    monkeypatch.setattr("allocenv.utils.edited_modules.process_start_time", lambda: math.inf)
 
 
 @pytest.fixture(autouse=True)

@@ -8,8 +8,8 @@ from typing import Any
 from allocenv.agents.config import RunConfig
 from allocenv.agents.config.code import changed_parts, code_of
 from allocenv.core import Problem
+from allocenv.utils.edited_modules import edited_modules
 from allocenv.utils.errors import ArgumentError
-from allocenv.utils.imported_sources import edited_modules
 from allocenv.utils.log import warn_once
 from allocenv.utils.pickling import refuse_edited
 from allocenv.utils.provenance import code_fingerprint

@@ -20,7 +20,7 @@ from allocenv.core import Problem
 from allocenv.problems.registry import registrations
 from allocenv.utils.errors import ArgumentError
 from allocenv.utils.log import warn_once
-from allocenv.utils.workers import Workers
+from allocenv.utils.workers import Workers, allowed_processes
 
 #: `ranks(function, *arguments)` calls `function(rank, *arguments)` on each `Rank` at once, and returns the results.
 Ranks: TypeAlias = Callable[..., list[Any]]
@@ -29,7 +29,7 @@ Ranks: TypeAlias = Callable[..., list[Any]]
 @contextmanager
 def local_ranks(config: RunConfig, problem: Problem, n_processes: int = 1) -> Iterator[Ranks]:
     """Start ranks on this machine. A single one stays in this process. Several meet in a file and use the loopback."""
-    n_ranks = rank_count(config.train.shards, n_processes)
+    n_ranks = allowed_processes(rank_count(config.train.shards, n_processes))
 
     with ExitStack() as resources:
         if n_ranks == 1:

@@ -33,8 +33,8 @@ def refuse_edited(modules: Sequence[str]) -> None:
     """Raise UnpicklableError if there are any modules that a worker would import in another version."""
     if modules:
         others = f" (as has {', '.join(modules[1:])})" if modules[1:] else ""
-        reason = f"{modules[0]} has been edited since it was imported{others}, so workers would run other code"
-        raise UnpicklableError(reason, "Reload it with importlib.reload, start Python again, or use one process")
+        reason = f"{modules[0]} has been saved while Python was running{others}, so workers might run other code"
+        raise UnpicklableError(reason, "A restart of Python brings the workers back")
 
 
 @contextmanager
@@ -75,10 +75,13 @@ class Parcel(Generic[T]):
     def open(self) -> T:
         """Return the object."""
         if self._pickled is not None:
-            self._value, definitions = pickle.loads(self._pickled)
-            self._pickled = None
-            for name, definition in definitions.items():
+            unpickler = pickle.Unpickler(io.BytesIO(self._pickled))
+
+            # The definitions come first, since unpickling a config looks them up by name.
+            for name, definition in unpickler.load().items():
                 vars(sys.modules["__main__"]).setdefault(name, definition)
+            self._value = unpickler.load()
+            self._pickled = None
         return self._value
 
     def __reduce__(self) -> tuple[Any, ...]:
@@ -94,8 +97,10 @@ def _sealed_parcel(pickled: bytes) -> Parcel[Any]:
 def _dumps(value: object) -> bytes:
     """Pickle a value, and what configs have named as `__main__:name`, which the receiver could not import."""
     file = io.BytesIO()
+    pickler = _Pickler(file)
     try:
-        _Pickler(file).dump((value, named_in_main()))
+        pickler.dump(named_in_main())
+        pickler.dump(value)
     except (TypeError, AttributeError, RuntimeError, pickle.PicklingError) as error:
         found = f"your code holds something that cannot be sent to another process ({one_line(str(error), 200)})"
         raise UnpicklableError(found, "Use one process") from error

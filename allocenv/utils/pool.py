@@ -16,7 +16,7 @@ from functools import partial
 from typing import Any, NamedTuple, Protocol, TypeAlias
 
 from allocenv.utils.pickling import UnpicklableError
-from allocenv.utils.workers import Workers
+from allocenv.utils.workers import Workers, allowed_processes
 
 Task: TypeAlias = Any
 TaskName: TypeAlias = str
@@ -140,7 +140,7 @@ def local_pool(work: Work, processes: int = 1, is_lazy: bool = False) -> Iterato
     Raises:
         UserError: several processes where this one may start none, or one of them died.
     """
-    if processes == 1:
+    if allowed_processes(processes) == 1:
         yield _ThisProcess(work)
         return
 

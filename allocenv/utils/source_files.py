@@ -121,6 +121,15 @@ def has_source_file(name: str) -> bool:
     return spec is not None and spec.has_location
 
 
+def spec_of_imported(module: object) -> ModuleSpec | None:
+    """Return the spec of an entry of `sys.modules`. Unlike `module.__spec__`, this does not run a lazy module."""
+    try:
+        spec = object.__getattribute__(module, "__spec__")
+    except AttributeError:
+        return None
+    return spec if isinstance(spec, ModuleSpec) else None
+
+
 def top_level(name: str) -> str:
     """Return the first part of a module's dotted name."""
     return name.partition(".")[0]
@@ -148,8 +157,7 @@ def _installation_folders() -> list[Path]:
 
 def _find_without_importing(name: str) -> ModuleSpec | None:
     if name in sys.modules:
-        spec: ModuleSpec | None = getattr(sys.modules[name], "__spec__", None)
-        return spec
+        return spec_of_imported(sys.modules[name])
 
     parent_name, _, _ = name.rpartition(".")
     if not parent_name:

@@ -3,7 +3,7 @@
 A worker is a new interpreter, and never a fork: solvers and users' libraries keep threads, for which a fork would wait
 forever. Unlike those of `multiprocessing`, loky's workers do not run the user's script again. They get its classes and
 functions by value, but see no change that it has made to an imported module. They import the user's modules from their
-files, so they refuse to work once one of these has been edited.
+files, so none starts once one of these has been edited.
 """
 
 import ctypes
@@ -13,7 +13,8 @@ import pickle
 import re
 import signal
 import sys
-from collections.abc import Callable, Iterator, Mapping
+import time
+from collections.abc import Callable, Collection, Iterator
 from concurrent.futures import Future
 from concurrent.futures.process import BrokenProcessPool
 from contextlib import contextmanager, nullcontext
@@ -26,9 +27,10 @@ from typing import Any
 import psutil
 
 from allocenv.utils.cores import usable_bytes, usable_cores
+from allocenv.utils.edited_modules import edited_modules, own_module_files
 from allocenv.utils.errors import ArgumentError
-from allocenv.utils.imported_sources import edited_modules, imported_checksums, modules_that_differ_from
-from allocenv.utils.pickling import Parcel, refuse_edited, sendable_errors
+from allocenv.utils.log import warn_once
+from allocenv.utils.pickling import Parcel, UnpicklableError, refuse_edited, sendable_errors
 from allocenv.utils.provenance import is_command_line
 from allocenv.utils.trust import is_code_trusted, trust_code
 
@@ -61,6 +63,17 @@ def default_processes(n_tasks: int = sys.maxsize) -> int:
     return max(1, min(n_tasks, usable_cores(), usable_bytes() // worker_bytes))
 
 
+def allowed_processes(n_processes: int) -> int:
+    """Return this number of processes; or 1, with a note, if workers might run other code than this process."""
+    try:
+        if n_processes > 1:
+            refuse_edited(edited_modules())
+    except UnpicklableError as error:
+        warn_once(f"Note: this runs in one process. The module {error.reason}. {error.remedy}.")
+        return 1
+    return n_processes
+
+
 def is_worker() -> bool:
     """Return whether this process is one of some `Workers`."""
     return _worker_function is not None
@@ -87,6 +100,7 @@ class Workers:
         self.function = function
         self.n_workers = n_workers
         self._executor: Any = None
+        self._modules: _ParentModules | None = None
 
     @property
     def has_started(self) -> bool:
@@ -101,11 +115,12 @@ class Workers:
         """
         parcel = Parcel(arguments).sealed()
         if self._executor is None:
+            self._modules = _ParentModules(set(own_module_files()), time.time())
             refuse_edited(edited_modules())
             self._executor = _create_executor(self.function, self.n_workers)
 
         with _stop_signals_blocked():  # the first call starts the processes
-            future: Future[Any] = self._executor.submit(_call, parcel, is_code_trusted(), imported_checksums())
+            future: Future[Any] = self._executor.submit(_call, parcel, is_code_trusted(), self._modules)
         return future
 
     def close(self) -> None:
@@ -137,6 +152,22 @@ def spare_workers(n_workers: int) -> Iterator[Workers]:
             yield workers
         finally:
             _spare_workers.reset(token)
+
+
+@dataclass(frozen=True)
+class _ParentModules:
+    """The user's modules that a worker's parent has imported, and a time at which their files were unchanged."""
+
+    names: Collection[str]
+    unchanged_at: float
+
+    @contextmanager
+    def refusing_other_versions(self) -> Iterator[None]:
+        """In a worker, raise UnpicklableError if the block imports one of the modules, and that has changed."""
+        missing = [name for name in self.names if name not in sys.modules]
+        yield
+        if imported := [name for name in missing if name in sys.modules]:
+            refuse_edited(edited_modules(self.unchanged_at, among=imported))
 
 
 def _explain_death(error: BrokenProcessPool) -> Exception:
@@ -232,16 +263,17 @@ def _exit_after(process: psutil.Process) -> None:
     os._exit(1)
 
 
-def _call(arguments: Parcel[tuple[object, ...]], is_trusted: bool, parent_checksums: Mapping[str, str]) -> Any:
+def _call(arguments: Parcel[tuple[object, ...]], is_trusted: bool, modules: _ParentModules) -> Any:
     assert _worker_function is not None
     try:
         with sendable_errors(), trust_code() if is_trusted else nullcontext():
-            function, opened_arguments = _worker_function.open(), arguments.open()
-            _outlast_stop_signals()  # a user's library may have put back the default handlers
-            result = function(*opened_arguments)
+            # The two blocks are checked apart, so that a file which is imported at once may be edited during the call.
+            with modules.refusing_other_versions():
+                function, opened_arguments = _worker_function.open(), arguments.open()
 
-            refuse_edited(modules_that_differ_from(parent_checksums))  # a file may be edited while the worker starts
-            return result
+            _outlast_stop_signals()  # a user's library may have put back the default handlers
+            with modules.refusing_other_versions():
+                return function(*opened_arguments)
     finally:
         sys.stdout.flush()  # the worker will be killed
 
