@@ -43,7 +43,7 @@ def dry_run(config: RunConfig, problem: Problem, is_resumed: bool, build_agent_f
 
     if is_user_defined(type(problem)):
         with preserve_rng_state():
-            notes = check_environment(problem, CHECKED_EPISODES, CHECK_SECONDS).on_future
+            notes = check_environment(problem, CHECKED_EPISODES, CHECK_SECONDS)
             # Measuring the features gives the same notes.
             is_measured_later = config.train.standardise_features and config.init is None
             if not is_resumed and not is_measured_later:

@@ -2,35 +2,36 @@
 
 import math
 import time
-from typing import NamedTuple
+from contextlib import AbstractContextManager
 
 import numpy as np
 
 from allocenv.checker.definition import check_definition
 from allocenv.checker.features import feature_notes
-from allocenv.checker.findings import ProblemError, fault
+from allocenv.checker.findings import ProblemError, fault, finding
 from allocenv.checker.future import N_CHECKED_INSTANCES
 from allocenv.checker.global_rng import temporary_global_rngs
 from allocenv.checker.leakage import describe_warning, own_rule_warnings
 from allocenv.checker.notes import MIN_EPISODES, notes_on
 from allocenv.checker.one_episode import check_methods
 from allocenv.checker.play import Play
+from allocenv.checker.time_limit import CHECK_SECONDS, TimeLimit, time_limit
 from allocenv.checker.views import check_views
 from allocenv.core import Instance, Problem
 from allocenv.core.problem.episode import EpisodeProblem
 from allocenv.problems.registry import built_in, is_user_defined, make_problem, validate_subclass
+from allocenv.utils.console import report_console
 
 EPISODES_PER_DIRECT_CHECK = 50  # for every so many, the methods of an `EpisodeProblem` are checked on one instance
 
 
-class Notes(NamedTuple):
-    """The notes of `check_environment`."""
-
-    minor: list[str]  # only `check` shows these, since a training's quick check has too few episodes for them
-    on_future: list[str]
+#: The share of the time that each stage may take. Unless a problem is slow, only the episodes use theirs up.
+TIME_SHARES = {"methods": 0.15, "episodes": 0.3, "views": 0.2, "rules": 0.25, "features": 0.1}
 
 
-def check_problem(problem: str | Problem, *, episodes: int = 200, seconds: float = 10.0) -> list[str]:
+def check_problem(
+    problem: str | Problem, *, episodes: int = 200, seconds: float = CHECK_SECONDS, progress: bool = False
+) -> list[str]:
     """Play episodes of a problem, and raise an error at the first method that breaks the contract of `Problem`.
 
     It also checks that no view and no registered rule reads the future, and examines the features. An exception in
@@ -40,8 +41,9 @@ def check_problem(problem: str | Problem, *, episodes: int = 200, seconds: float
     Args:
         problem: a problem, or its name, such as `module:Class`.
         episodes: the number of episodes to play.
-        seconds: the CPU time after which it plays no more of them. If none has ended by then, it takes half as long
-            again to hurry through one, of which it checks only the last state and the reset.
+        seconds: about the most CPU time that it takes, although some stages finish the episode that they have begun.
+            A note says if that was too little for the checks of the future.
+        progress: whether to name each stage as it begins.
 
     Returns:
         Notes on what is allowed but often not meant, such as rewards that do not follow the cost.
@@ -52,37 +54,67 @@ def check_problem(problem: str | Problem, *, episodes: int = 200, seconds: float
     if isinstance(problem, str):
         problem = make_problem(problem)
 
-    notes = check_environment(problem, episodes, seconds)
-    with temporary_global_rngs():
-        for name, warning in own_rule_warnings(problem, _sample_instances(problem)).items():
-            raise ProblemError(describe_warning(name, warning))
-        return [*notes.minor, *notes.on_future, *feature_notes(problem)]
+    console = report_console(stderr=True, quiet=not progress)
 
-
-def check_environment(problem: Problem, episodes: int, seconds: float) -> Notes:
-    """Do the part of `check_problem` without which a training makes no sense: all but the rules and the features."""
-    minor_notes = validate_subclass(type(problem))
+    def stage(name: str) -> AbstractContextManager[TimeLimit]:
+        console.print(f"Checking the {name}.")
+        return time_limit(TIME_SHARES[name] * seconds)
 
     with temporary_global_rngs():
-        check_definition(problem)
-        if isinstance(problem, EpisodeProblem):
-            minor_notes += check_methods(problem, n_instances=math.ceil(episodes / EPISODES_PER_DIRECT_CHECK))
+        with stage("methods"):
+            notes = _check_class(problem, episodes)
+        with stage("episodes"):
+            notes += _check_episodes(problem, episodes, TIME_SHARES["episodes"] * seconds)
+        with stage("views") as views_limit:
+            notes += _check_future(problem)
+        with stage("rules") as rules_limit:
+            for name, warning in own_rule_warnings(problem, _sample_instances(problem)).items():
+                raise ProblemError(describe_warning(name, warning))
+        with stage("features"):
+            notes += feature_notes(problem)
 
-        play = Play(problem)
-        play.step()  # before the clock starts, since it may compile kernels
+    if views_limit.has_cut_work or rules_limit.has_cut_work:
+        seen = f"{seconds:g} seconds were too few to finish checking whether a view or a rule reads the future"
+        notes.append(finding(problem, "resample_future", seen, "Raise --seconds, or check shorter episodes"))
+    return notes
 
-        deadline = time.process_time() + seconds
-        while len(play.ended) < episodes and time.process_time() < deadline:
-            play.step()
 
-        if not play.ended:
-            play.check_last_state(deadline + seconds / 2)
+def check_environment(problem: Problem, episodes: int, seconds: float) -> list[str]:
+    """Do the part of `check_problem` without which a training makes no sense: all but the rules and the features.
 
-        if len(play.ended) >= MIN_EPISODES and all(episode.is_stuck for episode in play.ended):
-            seen = "every episode reaches a state without a legal placement, and goes on"
-            advice = "End the episode as soon as no action is left, or mend `placement_mask`"
-            raise fault(problem, "is_over", seen, advice)
-        return Notes([*minor_notes, *notes_on(play)], _check_future(problem))
+    The `seconds` limit only the episodes. These are too few for notes, so only those on the future are returned.
+    """
+    with temporary_global_rngs():
+        _check_class(problem, episodes)
+        _check_episodes(problem, episodes, seconds)
+        return _check_future(problem)
+
+
+def _check_class(problem: Problem, episodes: int) -> list[str]:
+    notes = validate_subclass(type(problem))
+    check_definition(problem)
+    if isinstance(problem, EpisodeProblem):
+        notes += check_methods(problem, n_instances=math.ceil(episodes / EPISODES_PER_DIRECT_CHECK))
+    return notes
+
+
+def _check_episodes(problem: Problem, episodes: int, seconds: float) -> list[str]:
+    """Play episodes in a batch. If none ends in time, take half as long again to hurry to the last state of one."""
+    play = Play(problem)
+    play.step()  # before the clock starts, since it may compile kernels
+
+    deadline = time.process_time() + seconds
+    while len(play.ended) < episodes and time.process_time() < deadline:
+        play.step()
+
+    if not play.ended:
+        play.check_last_state(deadline + seconds / 2)
+
+    if len(play.ended) >= MIN_EPISODES and all(episode.is_stuck for episode in play.ended):
+        seen = "every episode reaches a state without a legal placement, and goes on"
+        advice = "End the episode as soon as no action is left, or mend `placement_mask`"
+        raise fault(problem, "is_over", seen, advice)
+    return list(notes_on(play))
 
 
 def _check_future(problem: Problem) -> list[str]:

@@ -5,6 +5,7 @@ from typing import NamedTuple, TypeAlias
 
 import numpy as np
 
+from allocenv.checker.time_limit import has_time
 from allocenv.core import Array, BoolArray, FloatArray, Problem
 from allocenv.core.batch import Batch
 from allocenv.core.graph.graph import rows_of
@@ -25,7 +26,7 @@ DECISIONS = 2_000  # at step t, no more than this many divided by t episodes go 
 
 ROWS_PER_CALL = 64  # that `Moments.add` keeps as a sample
 MAX_SAMPLES = 512  # of such calls; beyond that, every other one is dropped
-MIN_GAP = 5.0  # two clusters of values are apart if the gap between them is this many times as wide as either
+MIN_GAP = 5.0  # values are distant if their gap to the ordinary ones is this many times as wide as those
 MAX_SPREAD_RATIO = 10.0  # the outliers swamp the rest if the standard deviation is so many times its robust estimate
 MAD_TO_SPREAD = 1.48  # of a normal distribution, whose median absolute deviation is 1 / 1.48 of its standard deviation
 
@@ -38,6 +39,13 @@ class FeatureRows(NamedTuple):
 
     episodes: Array  # [n]  the row of the batch that each belongs to, in ascending order
     features: FloatArray  # [n, F]
+
+
+class Clusters(NamedTuple):
+    """The sampled values of a feature, in ascending order."""
+
+    ordinary: Array  # those by which it is scaled
+    distant: Array  # those that lie far from them; usually none
 
 
 class Moments:
@@ -102,12 +110,19 @@ class Moments:
         centres = np.where(varies, self.mean, 0.0)
         units = np.where(varies, spreads, np.abs(self.mean))
 
-        samples = np.vstack([*self._samples, self.lowest, self.highest])
+        samples = self._sample()
         for column in np.flatnonzero(varies):
             centres[column], units[column] = _without_outliers(samples[:, column], centres[column], units[column])
 
         units = units.astype(np.float32)
         return centres.astype(np.float32), np.where(units > 0, units, np.float32(1))
+
+    def clusters(self, column: int) -> Clusters:
+        """Return the values of a column as `scaling` divides them."""
+        return _split_clusters(self._sample()[:, column])
+
+    def _sample(self) -> Array:
+        return np.vstack([*self._samples, self.lowest, self.highest])
 
     @property
     def _reach(self) -> Array:
@@ -121,20 +136,31 @@ def _without_outliers(sample: Array, centre: float, unit: float) -> tuple[float,
     A stand-in for "none" may even be the majority, so a cluster that lies far from the others is left out first. The
     median and its absolute deviation then deal with heavy tails (Rousseeuw and Croux, JASA 88, 1993).
     """
-    values = np.sort(sample)
-    gaps = np.diff(values)
-    wider_cluster = max(np.split(values, [gaps.argmax() + 1]), key=np.ptp)
-
-    width = np.ptp(wider_cluster)
-    if MIN_GAP * width < gaps.max() and width > MAX_SCORE * ROUNDING * np.abs(wider_cluster).max():
-        values = wider_cluster
-        centre, unit = values.mean(), max(values.std(), width / MAX_SCORE)
+    values, distant = _split_clusters(sample)
+    if len(distant):
+        centre, unit = values.mean(), max(values.std(), np.ptp(values) / MAX_SCORE)
 
     median = np.median(values)
     robust_unit = MAD_TO_SPREAD * np.median(np.abs(values - median))
     if ROUNDING * abs(median) < robust_unit < unit / MAX_SPREAD_RATIO:
         return float(median), float(robust_unit)
     return centre, unit
+
+
+def _split_clusters(sample: Array) -> Clusters:
+    """Split values at their widest gap. The ordinary ones are those that differ more, relative to their size."""
+    values = np.sort(sample)
+    gaps = np.diff(values)
+    parts = np.split(values, [gaps.argmax() + 1])
+    ordinary, distant = sorted(parts, key=_relative_width, reverse=True)
+
+    if MIN_GAP * np.ptp(ordinary) < gaps.max() and _relative_width(ordinary) > MAX_SCORE * ROUNDING:
+        return Clusters(ordinary, distant)
+    return Clusters(values, values[:0])
+
+
+def _relative_width(values: Array) -> float:
+    return float(np.ptp(values) / (np.abs(values).max() or 1.0))
 
 
 def random_play(problem: Problem) -> Iterator[tuple[Batch, float]]:
@@ -149,7 +175,7 @@ def random_play(problem: Problem) -> Iterator[tuple[Batch, float]]:
 
         outcome = batch.step(policy(batch))
         running = np.flatnonzero(~(outcome.terminated | outcome.truncated))
-        kept = running[: max(DECISIONS // step, MIN_EPISODES)]
+        kept = running[: max(DECISIONS // step, MIN_EPISODES) if has_time() else 1]
         if len(kept) == 0:
             return
         if len(kept) < batch.n:

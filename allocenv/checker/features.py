@@ -30,6 +30,7 @@ WITHIN_EVERY = 5  # the differences within views are measured at every such step
 MAX_ROUNDING = 0.1  # a step of float32, as a share of the usual difference between two values
 FLOAT64_NOISE = 1e-13  # relative differences below this come from rounding, and are not meant
 MAX_SPREAD_RATIO = 50.0  # of a feature's whole standard deviation to that within a view
+MIN_DISTANT_SHARE = 0.05  # fewer distant values, for each ordinary one, are only outliers
 
 SUBTRACT_ADVICE = "Subtract what the values have in common, such as the current time"
 
@@ -142,6 +143,14 @@ class FeatureSurvey:
         if 0 < spread_within < spread / MAX_SPREAD_RATIO:
             seen = f"{label} spreads by {spread_within:.2g} within a view but by {spread:.2g} in all"
             return f"{seen}, so an agent hardly sees the differences that decide", SUBTRACT_ADVICE
+
+        ordinary, distant = moments.clusters(column)
+        if len(distant) > MIN_DISTANT_SHARE * len(ordinary) and distant[0] < distant[-1]:
+            seen = (
+                f"{label} is scaled for its values from {ordinary[0]:.4g} to {ordinary[-1]:.4g}, so an agent hardly "
+                f"sees the differences among those from {distant[0]:.4g} to {distant[-1]:.4g}"
+            )
+            return seen, "If these matter, give them a feature of their own"
         return None
 
 

@@ -6,13 +6,11 @@ another future. Whatever differs between the two before an observation does has 
 
 import inspect
 from collections.abc import Iterator, Sequence
-from contextlib import AbstractContextManager, nullcontext, suppress
-from copy import copy
-from dataclasses import fields, is_dataclass
 from typing import Any, NamedTuple
 
 import numpy as np
 
+from allocenv.checker.time_limit import has_time
 from allocenv.core import Instance, IntArray, Problem
 from allocenv.core.batch import Batch
 from allocenv.core.problem.episode import EpisodeProblem
@@ -32,11 +30,6 @@ class Cut(NamedTuple):
 
     step: int
     variant: Instance
-    is_declared: bool = True  # whether the problem has made the variant, or else we have spliced it
-
-    def tolerating_errors(self) -> AbstractContextManager[None]:
-        """Ignore an error on a spliced variant, which may be no valid instance: its times may be out of order."""
-        return nullcontext() if self.is_declared else suppress(Exception)
 
 
 def follows_states(problem: Problem) -> bool:
@@ -63,24 +56,22 @@ def spread_steps(n_steps: int, n_cuts: int, rng: np.random.Generator) -> list[in
 def cuts_at(
     problem: Problem, instance: Instance, plan: IntArray, steps: Sequence[int], rng: np.random.Generator
 ) -> Iterator[Cut]:
-    """Yield the cuts at these ascending steps of a plan [n, 2].
+    """Yield the cuts at these ascending steps of a plan [n, 2]; none unless the problem `follows_states`."""
+    return (cut for cut, _ in _cuts_with_states(problem, instance, plan, steps, rng))
 
-    Unless the problem `follows_states`, each variant is spliced: it begins as the instance does, and ends as one of
-    `other_future`. Nothing then says from which step on the two may look different.
-    """
+
+def _cuts_with_states(
+    problem: Problem, instance: Instance, plan: IntArray, steps: Sequence[int], rng: np.random.Generator
+) -> Iterator[tuple[Cut, Any]]:
+    if not follows_states(problem):
+        return
+
     for step, state in zip(steps, _states_at(problem, instance, plan, steps), strict=True):
-        yield from _cuts_of_state(problem, instance, state, step, rng)
-
-
-def _cuts_of_state(problem: Problem, instance: Instance, state: Any, step: int, rng: np.random.Generator) -> list[Cut]:
-    if follows_states(problem):
+        if not has_time():
+            return
         variant = problem.resample_future(instance, rng, state)  # type: ignore[call-arg]
-        return [] if variant is None else [Cut(step, variant)]
-
-    # The entry with the step's own index may be known by then, as an arrival is, or not yet, as a demand is.
-    ending = other_future(problem, instance, rng)
-    splices = () if ending is None else _splices(instance, ending, n_kept=step + int(rng.integers(2)))
-    return [Cut(step, splice, is_declared=False) for splice in splices]
+        if variant is not None:
+            yield Cut(step, variant), state
 
 
 def screened_states(
@@ -96,26 +87,16 @@ def screened_states(
 
     # What `decide` has not changed comes straight from the instance, so the variant's can take its place at once.
     steps = spread_steps(len(plan), MAX_GRAFTS, rng)
-    for step, state in zip(steps, _states_at(problem, instance, plan, steps), strict=True):
-        for cut in _cuts_of_state(problem, instance, state, step, rng):
-            grafted = None
-            with cut.tolerating_errors():
-                variant_values = packer.values(problem.first_state(cut.variant))
-                triples = zip(packer.values(state), first_values, variant_values, strict=True)
-                values = [other if np.array_equal(present, first) else present for present, first, other in triples]
-                grafted = packer.unpack(packer.pack(packer.build(values)))
-            if grafted is not None:
-                yield cut, packer.unpack(packer.pack(state)), grafted
+    for cut, state in _cuts_with_states(problem, instance, plan, steps, rng):
+        variant_values = packer.values(problem.first_state(cut.variant))
+        triples = zip(packer.values(state), first_values, variant_values, strict=True)
+        values = [other if np.array_equal(present, first) else present for present, first, other in triples]
+        yield cut, packer.copy(state), packer.copy(packer.build(values))
 
     # Only a replay shows what `decide` has copied from the future into the state, such as a time of departure.
     steps = spread_steps(len(plan), max(2 * REPLAYED_DECISIONS // max(len(plan), 1), MIN_CUTS), rng)
-    for step, state in zip(steps, _states_at(problem, instance, plan, steps), strict=True):
-        for cut in _cuts_of_state(problem, instance, state, step, rng):
-            replayed = None
-            with cut.tolerating_errors():
-                replayed = next(_states_at(problem, cut.variant, plan, [step]))
-            if replayed is not None:
-                yield cut, packer.unpack(packer.pack(state)), replayed
+    for cut, state in _cuts_with_states(problem, instance, plan, steps, rng):
+        yield cut, packer.copy(state), next(_states_at(problem, cut.variant, plan, [cut.step]))
 
 
 def observed_view(problem: EpisodeProblem, state: Any) -> View:
@@ -190,7 +171,7 @@ def _states_at(problem: Problem, instance: Instance, plan: IntArray, steps: Sequ
         for decisions in decisions_by_part:
             for item, place in decisions.tolist():
                 state = problem.next_state(state, item, place)
-            yield problem.packer.unpack(problem.packer.pack(state))
+            yield problem.packer.copy(state)
         return
 
     batch = start_episode(problem, instance)
@@ -198,26 +179,3 @@ def _states_at(problem: Problem, instance: Instance, plan: IntArray, steps: Sequ
         for decision in decisions:
             batch.step(decision[None])
         yield batch.problem.episode_state(batch.state, 0)
-
-
-def _splices(instance: Any, variant: Any, n_kept: int) -> Iterator[Instance]:
-    """Yield copies of an instance in each of which one array ends as the variant's does, along its longest axis.
-
-    Its entries need not be steps: any two instances will do that differ only in what is hidden at the start.
-    """
-    if isinstance(instance, np.ndarray):
-        if instance.ndim > 0 and instance.shape == np.shape(variant) and not np.array_equal(instance, variant):
-            axis = int(np.argmax(instance.shape))
-            yield np.concatenate([np.split(instance, [n_kept], axis)[0], np.split(variant, [n_kept], axis)[1]], axis)
-
-    elif isinstance(instance, tuple):
-        for index, members in enumerate(zip(instance, variant, strict=True)):
-            for splice in _splices(*members, n_kept):
-                yield tuple.__new__(type(instance), (*instance[:index], splice, *instance[index + 1 :]))
-
-    elif is_dataclass(instance):
-        for field in fields(instance):
-            for splice in _splices(getattr(instance, field.name), getattr(variant, field.name), n_kept):
-                spliced = copy(instance)
-                object.__setattr__(spliced, field.name, splice)
-                yield spliced

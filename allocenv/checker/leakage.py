@@ -22,13 +22,13 @@ from allocenv.checker.future import (
     changed_part,
     count_same_steps,
     cuts_at,
-    follows_states,
     observed_view,
     other_future,
     screened_states,
     shows_other_view,
     spread_steps,
 )
+from allocenv.checker.time_limit import has_time
 from allocenv.core import FloatArray, Instance, IntArray, Problem
 from allocenv.core.problem.episode import EpisodeProblem
 from allocenv.core.solving.clock import counted
@@ -80,7 +80,7 @@ def leakage_warnings(
 
     warnings = {}
     for name, solver in solvers.items():
-        if name.startswith(ORACLE):
+        if name.startswith(ORACLE) or not has_time():
             continue
 
         rule = (rules or {}).get(name)
@@ -156,7 +156,7 @@ class _Run:
         """
         rng = np.random.default_rng(self.seed)
         variant = other_future(self.problem, self.instance, rng)
-        if variant is None:
+        if variant is None or not has_time():
             return False
 
         variant_solution = self._solve(variant, n_steps=self._n_same_steps(variant, self.plan))
@@ -166,11 +166,10 @@ class _Run:
             return True
 
         # A method may begin to look ahead only after that variant has shown itself.
-        for cut in self._later_cuts(rng):
-            with cut.tolerating_errors():
-                if self._parts_too_early(cut, self._solve(cut.variant, cut.step + N_STEPS_AFTER_CUT)):
-                    return True
-        return False
+        return any(
+            self._parts_too_early(cut, self._solve(cut.variant, cut.step + N_STEPS_AFTER_CUT))
+            for cut in self._later_cuts(rng)
+        )
 
     def _later_cuts(self, rng: np.random.Generator) -> Iterator[Cut]:
         """Yield the cuts at which the method is run again. Those on a built-in problem are few: tests cover it."""
@@ -179,7 +178,7 @@ class _Run:
             return self._rounds_of_cuts(rng)
 
         step = n_steps // 2 if self.rule is None else min(n_steps, N_REPEATED_STEPS) // 2
-        middle = [step] if step and (self.rule or follows_states(self.problem)) else []
+        middle = [step] if step else []
         middle_cuts = cuts_at(self.problem, self.instance, self.plan, middle, rng)
         return chain(middle_cuts, islice(self._suspect_cuts(rng), MAX_SUSPECTS))
 

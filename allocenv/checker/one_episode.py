@@ -1,6 +1,5 @@
 """Checks of the methods of an `EpisodeProblem`, called directly so that a fault is blamed on the right one."""
 
-from collections import deque
 from collections.abc import Callable, Iterator
 from typing import Any
 
@@ -9,6 +8,7 @@ import numpy as np
 from allocenv.checker.findings import ProblemError, fault, finding, quoted
 from allocenv.checker.global_rng import RANDOMNESS_ADVICE, call_without_global_rng
 from allocenv.checker.rows import are_close
+from allocenv.checker.time_limit import has_time
 from allocenv.checker.truncation import watched
 from allocenv.core import Instance
 from allocenv.core.problem.episode import DEAD_END, EpisodeProblem
@@ -33,16 +33,19 @@ def check_methods(problem: EpisodeProblem, n_instances: int) -> list[str]:
 
         endings = []
         for _ in range(EPISODES_PER_INSTANCE):
-            ((last_index, last_view),) = deque(enumerate(_play(problem, instance, rng)), maxlen=1)
-            endings.append((last_index, last_view))
+            for step, view in enumerate(_play(problem, instance, rng)):
+                if not has_time():
+                    return list(notes.values())
+                if not view.legal.any():
+                    endings.append((step, view))
         notes |= _notes_on_endings(problem, endings)
     return list(notes.values())
 
 
 def _check_rules(problem: EpisodeProblem, instance: Instance) -> None:
     for name, rule in spec_of(problem).rules.items():
-        (episode,) = rollout(problem, [instance], EpisodeRulePolicy(rule, name))
-        replayed = replay(problem, instance, episode.actions)
+        (episode,) = rollout(problem, [instance], EpisodeRulePolicy(rule, name), stop=lambda: not has_time())
+        replayed = episode.played or replay(problem, instance, episode.actions)
         if replayed.illegal.any() and DEAD_END not in replayed.refused:
             raise ProblemError(f"{name}: {replayed.refused}. Return a legal (item, place), in this order.")
 

@@ -24,6 +24,7 @@ from allocenv.checker.future import (
     screened_states,
     spread_steps,
 )
+from allocenv.checker.time_limit import has_time
 from allocenv.core import Instance, IntArray, Problem
 from allocenv.core.batch import Batch
 from allocenv.core.problem.episode import EpisodeProblem
@@ -41,7 +42,7 @@ def check_views(problem: Problem, instances: Sequence[Instance]) -> list[str]:
     """Raise ProblemError if an observation changes with the future that `resample_future` declares hidden.
 
     Returns:
-        A note if that method changes nothing, so that the checks for leakage prove nothing; otherwise none.
+        A note on what is left unchecked, if that method changes nothing or takes no state; otherwise none.
     """
     rng = np.random.default_rng(FUTURE_SEED)
     instances = [spec_of(problem).report.excerpt(instance) for instance in instances[:N_CHECKED_INSTANCES]]
@@ -54,13 +55,19 @@ def check_views(problem: Problem, instances: Sequence[Instance]) -> list[str]:
         for cut in _cuts(problem, instance, episode.actions, rng):
             _compare_views(problem, instance, cut.variant, episode.actions[: cut.step])
         has_other_future = has_other_future or _has_other_future(problem, instance, episode.actions, rng)
-        if len(episode.actions) >= LONG_EPISODE:
+        if len(episode.actions) >= LONG_EPISODE or not has_time():
             break
 
-    if has_other_future:
-        return []
-    seen = "it changes nothing that an episode shows, so nothing has checked whether a view or a rule reads the future"
-    return [finding(problem, "resample_future", seen, "Draw all that is still hidden anew, from `rng`")]
+    unchecked = "nothing has checked whether a view or a rule reads the future"
+    if not has_other_future:
+        seen = f"it changes nothing that an episode shows, so {unchecked}"
+        return [finding(problem, "resample_future", seen, "Draw all that is still hidden anew, from `rng`")]
+    if not follows_states(problem):
+        seen = f"it takes no state, so after the start of an episode, {unchecked}"
+        return [
+            finding(problem, "resample_future", seen, "Add the argument `state`, and keep all that is known by then")
+        ]
+    return []
 
 
 def _declares_future(problem: Problem, instance: Instance, rng: np.random.Generator) -> bool:
@@ -81,8 +88,6 @@ def _cuts(problem: Problem, instance: Instance, plan: IntArray, rng: np.random.G
     variant = other_future(problem, instance, rng)
     if variant is not None:
         yield Cut(0, variant)
-    if not follows_states(problem):
-        return
 
     if isinstance(problem, EpisodeProblem):
         middle_cuts = cuts_at(problem, instance, plan, [len(plan) // 2], rng)

@@ -1,13 +1,20 @@
 """`allocenv check PROBLEM`: the usual errors in a problem's class."""
 
+from typing import Annotated
+
 import typer
 
 import allocenv
+from allocenv.checker.time_limit import CHECK_SECONDS
 from allocenv.cli import options
 from allocenv.utils.shell import command_line
 
 
-def check_problem_command(context: typer.Context, set_: options.Params = None) -> None:
+def check_problem_command(
+    context: typer.Context,
+    set_: options.Params = None,
+    seconds: Annotated[float, typer.Option(min=1, help="About the most time that the checks take.")] = CHECK_SECONDS,
+) -> None:
     """Play episodes of the problem, and name the first method that is at fault.
 
     The exit status is 0 if no method is at fault. Notes point out what is allowed, but often not meant.
@@ -19,7 +26,7 @@ def check_problem_command(context: typer.Context, set_: options.Params = None) -
     name = context.info_name or ""
     params = {key.removeprefix("params."): value for key, value in parse_assignments(set_ or []).items()}
 
-    for note in allocenv.check_problem(build_problem(name, params, source=name)):
+    for note in allocenv.check_problem(build_problem(name, params, source=name), seconds=seconds, progress=True):
         typer.echo(f"Note: {note}")
     typer.echo(f"{name}: no errors found.")
 

@@ -6,11 +6,13 @@ from typing import NamedTuple
 import numpy as np
 import pytest
 
+import allocenv
 from allocenv import Problem, Sizes, UserError, check_problem
 from allocenv.agents.nn.random_state import preserve_rng_state
 from allocenv.checker.global_rng import temporary_global_rngs
 from allocenv.checker.play import Play
 from tests.data.cases.rl.knap import Knap
+from tests.support.machines import Machines
 from tests.support.toy_problem import Toy
 
 MODULE_RNG = np.random.default_rng(0)
@@ -283,3 +285,18 @@ def test_the_global_generators_are_left_as_they_were():
         check_problem(running("cost", "random.random(), np.random.rand()"))
 
     assert draws() == expected
+
+
+class Recorded(allocenv.EpisodeProblem):
+    start = Machines.start
+    decide = Machines.decide
+
+    def view(self, state):
+        return Machines().view(state)
+
+
+def test_a_class_with_recorded_data_needs_no_generator():
+    allocenv.check_problem(Recorded(source=Machines().validation_instances(3)), episodes=2)
+
+    with pytest.raises(allocenv.UserError, match=r"does not define sample_instance.*recorded data as the source"):
+        allocenv.check_problem(Recorded())

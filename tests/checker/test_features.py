@@ -7,7 +7,7 @@ import pytest
 
 import allocenv
 from allocenv.checker.feature_statistics import Moments
-from allocenv.checker.features import feature_notes
+from allocenv.checker.features import FeatureSurvey, feature_notes
 from allocenv.examples.bin_packing import BinPacking
 from allocenv.examples.job_shop import JobShop
 from tests.support.due_dates import DUE_DATES, DueDates
@@ -91,3 +91,19 @@ def test_a_flag_and_a_mostly_zero_amount_keep_the_mean_and_the_standard_deviatio
 
     for values in (flags, flags * rng.exponential(5, 20_000).clip(0, 20)):
         assert scaling_of(values) == pytest.approx((values.mean(), values.std()))
+
+
+class FarDates(DueDates):
+    def sample_instance(self, rng):
+        times, due, epoch = super().sample_instance(rng)
+        return times, np.where(rng.random(len(due)) < 0.2, rng.uniform(9_000, 10_000, len(due)), due), epoch
+
+
+@pytest.mark.parametrize("sign", [1.0, -1.0])
+def test_a_wide_cluster_of_far_dates_does_not_set_the_scale_and_is_named(sign):
+    survey = FeatureSurvey(FarDates(unit=sign), reads_graph=False)
+
+    centres, units = survey.moments["slots"].scaling()
+
+    assert (sign * centres[1], units[1]) == pytest.approx((27.5, 13), rel=0.2)
+    assert "items['due'] is scaled for its values from" in survey.notes()[0]

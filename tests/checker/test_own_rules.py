@@ -120,3 +120,19 @@ def test_a_future_that_overwrites_the_instance_is_refused():
 
     with pytest.raises(allocenv.UserError, match="resample_future: it changes the instance"):
         allocenv.evaluate(Overwriting(), limit=2)
+
+
+def test_check_keeps_its_time_on_a_slow_problem_and_says_what_it_has_left_out(monkeypatch, capsys):
+    decisions = []
+    monkeypatch.setattr("time.process_time", lambda: 0.02 * len(decisions))
+
+    class Slow(Desk):
+        def decide(self, day, item, sells):
+            decisions.append(sells)
+            super().decide(day, item, sells)
+
+    notes = allocenv.check_problem(with_rules(Slow, optimal=optimal)(n_steps=100), progress=True)
+
+    assert len(decisions) < 2_500  # the limit stands for 1,500, and the whole check takes over 20,000
+    assert "too few to finish checking" in notes[-1]
+    assert "Checking the rules." in capsys.readouterr().err

@@ -94,8 +94,41 @@ def test_a_users_search_is_an_oracle():
     assert (results.kinds["search"], results.warnings) == ("oracle", {})
 
 
-@pytest.mark.parametrize("problem", [HiddenAtTheStart(), HiddenAtEachStep()], ids=str)
-def test_only_the_rule_that_looks_ahead_is_accused_however_late_it_begins(problem):
+def test_without_a_state_only_the_start_is_checked_and_a_caution_says_so():
+    def peeks_at_once(state, view):
+        return -state.luck[state.visitor][None]
+
+    results = allocenv.evaluate(HiddenAtTheStart(), against=[likeliest, peeks_at_once, peeks_late], limit=2)
+
+    (note,) = allocenv.check_problem(HiddenAtTheStart(), episodes=4)
+    assert results.warnings == {"peeks_at_once": READS_THE_FUTURE}
+    assert "after the start of an episode, nothing has checked" in note
+    assert f"Caution: {note}" in results.details["notes"]
+
+
+def test_the_checks_play_no_instance_that_the_problem_has_not_made():
+    made = set()
+
+    class Strict(Adverts):
+        def sample_instance(self, rng):
+            return self.resample_future(super().sample_instance(rng), rng)
+
+        def resample_future(self, instance, rng):
+            luck = rng.random((N_VISITORS, 3))
+            made.add(luck.tobytes())
+            return instance[0], luck
+
+        def start(self, instance):
+            played.add(instance[1].tobytes())
+            return super().start(instance)
+
+    played = set()
+    assert allocenv.evaluate(Strict(), against=[likeliest], limit=2).warnings == {}
+    assert played <= made
+
+
+def test_only_the_rule_that_looks_ahead_is_accused_however_late_it_begins():
+    problem = HiddenAtEachStep()
     results = allocenv.evaluate(problem, against=["random", likeliest, peeks_late], limit=2)
 
     assert results.warnings == {"peeks_late": READS_THE_FUTURE}

@@ -7,6 +7,7 @@ import numpy as np
 import pytest
 
 import allocenv
+from allocenv.checker.check import check_environment
 from allocenv.core import Problem
 from allocenv.core.batch import Batch
 from allocenv.heuristics import random_legal
@@ -72,7 +73,7 @@ def test_a_registered_name_has_a_problem_and_a_gymnasium_id(name):
 @pytest.mark.slow
 def test_the_checker_finds_no_fault(problem):
     """It compares the masks with each other and with `step`, and a reused row of a batch with a new state."""
-    allocenv.check_problem(problem, seconds=0.1)
+    check_environment(problem, episodes=200, seconds=0.1)
 
 
 @pytest.mark.slow

@@ -4,6 +4,7 @@ An item is a slot, and a place is a bin with one variant. A step unpacks a row's
 stores both results. All other methods only read what is stored.
 """
 
+import os
 from abc import abstractmethod
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -20,6 +21,7 @@ import numpy as np
 from typing_extensions import Self
 
 from allocenv.core.arrays import allocate_arrays
+from allocenv.core.instances.stored_sets import is_stored_set
 from allocenv.core.instances.supply import (
     PROBE_SEED,
     InstanceFunction,
@@ -109,6 +111,11 @@ class EpisodeProblem(Problem[Episodes, Any]):
         cls.sample_instance = _from_supply(unwrap(cls.sample_instance))  # type: ignore[method-assign]
 
     # What a subclass defines
+
+    def sample_instance(self, rng: np.random.Generator) -> Any:
+        """Return a random instance. A class that always gets recorded ones as its `source` need not define this."""
+        advice = "Define it, or name recorded data as the source, as in --set source=my_file:my_list"
+        raise UserError(f"{type(self).__name__} does not define sample_instance(self, rng). {advice}.")
 
     @abstractmethod
     def start(self, instance: Any, /) -> Any:
@@ -216,7 +223,8 @@ class EpisodeProblem(Problem[Episodes, Any]):
         if self.source is None:
             return None
 
-        supply = find_supply(self.source, (), self._room_for, stored_class=self.instance_class)
+        is_stored = isinstance(self.source, str | os.PathLike) and is_stored_set(self.source)
+        supply = find_supply(self.source, (), self._room_for, stored_class=self.instance_class if is_stored else None)
         if supply is not None:
             return supply
 
