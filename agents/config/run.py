@@ -39,7 +39,7 @@ from allocenv.agents.config.resolving import (
     with_problem,
 )
 from allocenv.agents.config.search import SearchRange, read_search
-from allocenv.agents.config.tables import get_table, read_table, read_value, validate_keys
+from allocenv.agents.config.tables import get_table, read_table, read_value, validate_keys, validate_no_lost_none
 from allocenv.agents.config.toml import format_toml
 from allocenv.agents.config.train import TrainConfig
 from allocenv.agents.files.runs import without_seed
@@ -197,6 +197,11 @@ class RunConfig:
             "agent_params": params_class,
         }
         search = read_search(tables, table_classes, source)
+
+        for name, table_class in table_classes.items():
+            defaults = {entry.name: entry.default for entry in dataclasses.fields(table_class)}
+            inherited = params if name == "train_params" else {}
+            validate_no_lost_none(get_table(tables, name, source), defaults | inherited, source, name)
 
         return cls(
             problem=problem,

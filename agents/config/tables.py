@@ -52,3 +52,15 @@ def validate_keys(table: Mapping[str, Any], table_class: type[Any], source: str,
         if table_name:
             raise ConfigError(source, f"{table_name}.{key}", value, f"a key in [{table_name}] among {choices}")
         raise ConfigError(source, key, value, f"a key among {choices}")
+
+
+def validate_no_lost_none(table: Mapping[str, Any], defaults: Mapping[str, Any], source: str, table_name: str) -> None:
+    """Raise ConfigError if an entry is None although its default is not. TOML has no null, so a run would lose it."""
+    for key, value in table.items():
+        if isinstance(value, Mapping):
+            validate_no_lost_none(value, {}, source, f"{table_name}.{key}")
+        elif value is None and (key not in defaults or defaults[key] is not None):
+            expected = (
+                "another value, since a run cannot store None; leave it out, or make it the default in a subclass"
+            )
+            raise ConfigError(source, f"{table_name}.{key}", None, expected)

@@ -9,7 +9,6 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any
 
-import numpy as np
 import torch
 from stable_baselines3.common.logger import Logger
 from stable_baselines3.common.utils import set_random_seed
@@ -26,6 +25,7 @@ from allocenv.agents.preassign.replay import ReplayBuffer
 from allocenv.agents.preassign.teams import assign_candidates, select_teams
 from allocenv.core import LongArray, Problem
 from allocenv.core.batch import Batch
+from allocenv.core.reporting.statistics import means_by_name
 from allocenv.core.solving.rollout import Policy
 from allocenv.utils.errors import FieldError
 from allocenv.wrappers.conversion import as_dict
@@ -132,10 +132,10 @@ class PreassignAgent(Trainable):
             obs = RawObservation(as_dict(batch.observe()))
         self.iterations += 1
 
-        episode_metrics = _means([self.problem.metrics(batch.state, row) for row in range(batch.n)])
+        episode_metrics = means_by_name([self.problem.metrics(batch.state, row) for row in range(batch.n)])
         for name, value in episode_metrics.items():
             self.logger.record(f"rollout/{name}", value)
-        for name, value in _means(losses).items():
+        for name, value in means_by_name(losses).items():
             self.logger.record(f"loss/{name}", value)
         self._last_metrics = {"objective": episode_metrics["objective"]}
 
@@ -205,10 +205,3 @@ class PreassignAgent(Trainable):
     def close(self) -> None:
         """Stop the worker threads."""
         self.batch.close()
-
-
-def _means(records: list[dict[str, float]]) -> dict[str, float]:
-    """Return the mean of each key over records with the same keys."""
-    if not records:
-        return {}
-    return {name: float(np.mean([record[name] for record in records])) for name in records[0]}

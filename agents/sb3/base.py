@@ -29,6 +29,7 @@ from allocenv.agents.sb3.params import algorithm_parameters
 from allocenv.agents.sb3.policy_choice import choose_policy
 from allocenv.core import Problem
 from allocenv.core.reporting.score import ObjectiveLabel
+from allocenv.core.reporting.statistics import means_by_name
 from allocenv.core.solving.rollout import Policy
 from allocenv.utils.errors import packages_passed
 from allocenv.wrappers.sb3 import AllocVecEnv, make_sb3
@@ -262,14 +263,8 @@ class SB3Agent(Trainable, Generic[AlgorithmT]):
         return {name: value for name, value in vars(self.model).items() if isinstance(value, int | float | np.number)}
 
     def _episode_means(self) -> dict[str, float]:
-        episodes = self.recent_episodes
-        if not episodes:
-            return {}
-
-        means = {}
-        for key in episodes[0]:
-            if key != _WALL_TIME:
-                means[key] = float(np.mean([episode[key] for episode in episodes]))
+        means = means_by_name(self.recent_episodes)
+        means.pop(_WALL_TIME, None)
         return ObjectiveLabel.of(self.problem).convert(means)  # from the sign of `info` to a cost
 
 

@@ -60,6 +60,7 @@ class PPOParams:
     """PPO's hyperparameters under SB3's names, the `width` of the network's hidden layers, and the `optimizer`.
 
     Args:
+        target_kl: the divergence at which an update ends early. A run cannot store None, so 1000 stands for no limit.
         algorithm: a subclass of the agent's algorithm as `module:Class`, to train with in its place; see `ppo.py`.
         algorithm_kwargs: further arguments of its constructor.
     """
@@ -74,7 +75,7 @@ class PPOParams:
     ent_coef: Coefficient = 0.01
     vf_coef: Coefficient = 0.5
     max_grad_norm: _GradientNorm = 1.0
-    target_kl: Threshold | None = 0.1
+    target_kl: Threshold = 0.1
     width: Width = DEFAULT_WIDTH
     optimizer: str = "soap"
     algorithm: str | None = None

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from tensorboard.compat.proto.event_pb2 import Event, SessionLog
+from tensorboard.plugins.hparams.metadata import EXPERIMENT_TAG
 from tensorboard.summary.writer.record_writer import RecordWriter
 from torch.utils.tensorboard import FileWriter, SummaryWriter
 
@@ -70,9 +71,14 @@ class _EventFile(FileWriter):
         self._header = [Event(wall_time=seconds, file_version=FILE_VERSION)]
 
     def purge_from(self, step: int) -> None:
-        self._header.append(Event(wall_time=time.time(), step=step, session_log={"status": SessionLog.START}))
+        # TensorBoard's Python loader ignores the first start of a run, so there are two.
+        self._header += 2 * [Event(wall_time=time.time(), step=step, session_log={"status": SessionLog.START})]
 
     def add_event(self, event: Event, step: int | None = None, walltime: float | None = None) -> None:
+        # This record would fix the columns of HParams to one run's. Without it, TensorBoard joins those of all runs.
+        if any(value.tag == EXPERIMENT_TAG for value in event.summary.value):
+            return
+
         event.wall_time = time.time() if walltime is None else walltime
         if step is not None:
             event.step = int(step)

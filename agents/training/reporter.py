@@ -78,9 +78,8 @@ class Reporter:
     def report_end(self) -> None:
         """Write the last curves, and print a summary."""
         if not self.history.evaluations:  # fall back to training episode metrics in the hyperparameter table
-            metrics = self.agent.metrics()
-            self.writer.record("final", metrics)
-            self.writer.record_hparams(self.agent.config.to_dict(), [f"final/{name}" for name in metrics])
+            self.writer.record("final", self.agent.metrics())
+            self.writer.record_hparams(self.agent.config.to_dict())
 
         if self.history.baselines.metrics and self._end_of_lines < self.agent.decisions_done:
             self._draw_baselines()

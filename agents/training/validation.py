@@ -16,6 +16,7 @@ from allocenv.agents.registry import agent_class
 from allocenv.core import Instance, Problem
 from allocenv.core.instances.instance_sets import INSTANCES_PER_SET
 from allocenv.core.instances.supply import InstanceList
+from allocenv.core.reporting.statistics import means_by_name
 from allocenv.core.solving.rollout import Policy, rollout
 from allocenv.problems.registry import built_in, spec_of
 from allocenv.utils.hashing import fingerprint
@@ -129,10 +130,7 @@ class Validation:
         """Play one episode on each instance; return the means of their final metrics, `return` and `INVALID`."""
         episodes = rollout(self.problem, self.instances, policy)
 
-        means = {}
-        for name in episodes[0].metrics:
-            means[name] = float(np.mean([episode.metrics[name] for episode in episodes]))
-
+        means = means_by_name(episode.metrics for episode in episodes)
         means["return"] = float(np.mean([episode.rewards.sum(dtype=np.float64) for episode in episodes]))
         means[INVALID] = float(np.mean([not episode.valid for episode in episodes]))
         return MeanMetrics(means, [episode.cost for episode in episodes])

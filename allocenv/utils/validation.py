@@ -20,7 +20,6 @@ _TYPES_IN_WORDS = {
     "bool": "true or false",
     "array": "a list",
     "object": "a table of keys and values",
-    "null": "null",
 }
 
 
@@ -66,7 +65,8 @@ def _explain(error: msgspec.ValidationError, data: Any, prefix: str) -> tuple[st
 
 
 def _type_in_words(match: re.Match[str]) -> str:
-    return " or ".join(_TYPES_IN_WORDS.get(name, name) for name in match[1].split(" | "))
+    names = [name for name in match[1].split(" | ") if name != "null"]  # neither TOML nor an option can say null
+    return " or ".join(_TYPES_IN_WORDS.get(name, name) for name in names)
 
 
 def _value_at(data: Any, path: str) -> Any:

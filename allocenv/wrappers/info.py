@@ -33,9 +33,8 @@ def vector_metric_infos(batch: Batch, row_mask: BoolArray) -> dict[str, Array]:
         metrics = batch.problem.metrics(batch.state, row)
         for key, value in metric_infos(metrics, ObjectiveLabel.of(batch.problem)).items():
             infos.setdefault(key, np.zeros(batch.n))[row] = value
-
-    masks = {f"_{key}": row_mask.copy() for key in infos}
-    return infos | masks
+            infos.setdefault(f"_{key}", np.zeros(batch.n, np.bool_))[row] = True
+    return infos
 
 
 @cache  # called for every metric in every step

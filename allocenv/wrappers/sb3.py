@@ -30,6 +30,7 @@ from allocenv.wrappers.conversion import (
 from allocenv.wrappers.env_spec import env_spec
 from allocenv.wrappers.info import Info, metric_infos
 from allocenv.wrappers.rendering import RENDER_FPS, RENDER_MODES, render_image, render_row, validate_render_mode
+from allocenv.wrappers.single import instance_option
 from allocenv.wrappers.spaces import action_space, n_choices, observation_space, two_step_space
 from allocenv.wrappers.two_step import TwoStepBatch, is_two_step
 
@@ -84,8 +85,17 @@ class AllocVecEnv(VecEnv):
         return [seed] * self.num_envs
 
     def reset(self) -> ObsDict:
-        """Start a new episode in every row."""
+        """Start a new episode in every row. After `set_options({"instance": x})`, it does so once on that instance."""
+        instances = [instance_option(options or {}) for options in self._options]
+        if len(instances) != self.num_envs:
+            raise UserError(f"Expected reset options for each of {self.num_envs} environments, got {len(instances)}.")
+
         self._reset_batch(self._next_seed)
+        for row, instance in enumerate(instances):
+            if instance is not None:
+                self.problem.reset_row(self.batch.state, row, instance)
+
+        self._reset_options()
         self._next_seed = None
         self._episode_returns[:] = 0
         self._episode_lengths[:] = 0

@@ -82,7 +82,7 @@ class AllocEnv(gymnasium.Env[ObsDict, Any]):
     def reset(self, *, seed: int | None = None, options: dict[str, Any] | None = None) -> tuple[ObsDict, Info]:
         """Start an episode on a random instance, or with `options={"instance": x}` on the given one."""
         super().reset(seed=None if seed is None else validate_seed(seed))
-        instance = _instance_option(options or {})
+        instance = instance_option(options or {})
 
         if seed is not None or not self._is_seeded:
             self.batch.seed(self.np_random_seed)
@@ -275,7 +275,7 @@ def make(
     return env_class(problem, render_mode, graph=graph)
 
 
-def _instance_option(options: dict[str, Any]) -> Instance | None:
+def instance_option(options: dict[str, Any]) -> Instance | None:
     """Return the `instance` reset option, if given. Raises UserError for any other option."""
     unknown_options = sorted(options.keys() - {"instance"})
     if unknown_options:

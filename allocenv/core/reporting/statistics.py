@@ -1,7 +1,8 @@
 """Estimates with 95 % confidence intervals, by Student's t. Unlike a bootstrap, it keeps its level on small samples."""
 
 import math
-from collections.abc import Sequence
+from collections import defaultdict
+from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple, TypeAlias
 
 import numpy as np
@@ -45,6 +46,15 @@ def mean_interval(values: Values) -> Interval:
     mean = float(np.mean(values))
     margin = margin_of_error(values) if math.isfinite(mean) else 0.0
     return Interval(mean, mean - margin, mean + margin)
+
+
+def means_by_name(records: Iterable[Mapping[str, float]]) -> dict[str, float]:
+    """Return the mean of each metric over those records that have it. One such as a delay may exist only in some."""
+    values_by_name = defaultdict(list)
+    for record in records:
+        for name, value in record.items():
+            values_by_name[name].append(value)
+    return {name: float(np.mean(values)) for name, values in values_by_name.items()}
 
 
 def difference_interval(differences: Values, tail: float = TAIL) -> Interval:

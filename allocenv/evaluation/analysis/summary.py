@@ -2,7 +2,7 @@
 
 import itertools
 import math
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Literal, NamedTuple
 
@@ -17,6 +17,7 @@ from allocenv.core.reporting.statistics import (
     interquartile_mean,
     margin_of_error,
     mean_interval,
+    means_by_name,
     one_per_source,
     win_rate,
 )
@@ -335,11 +336,12 @@ def _summarize_metric(column: Column, rows: Sequence[Row]) -> MetricSummary:
     """Return a metric's mean over the instances, and its margin of error over the training runs or else the seeds."""
     has_several_runs = any(row.run > 0 for row in rows)
 
-    repetitions: dict[int, list[float]] = {}
+    repetitions: dict[int, list[Mapping[str, float]]] = {}
     for row in rows:
         repetition = row.run if has_several_runs else row.seed
-        repetitions.setdefault(repetition, []).append(row.metrics.get(column.metric, np.nan))
+        repetitions.setdefault(repetition, []).append(row.metrics)
 
-    values = column.scale * np.array([np.mean(repetition) for repetition in repetitions.values()])
+    means = [means_by_name(metrics).get(column.metric, np.nan) for metrics in repetitions.values()]
+    values = column.scale * np.array(means)
     margin = margin_of_error(values) if column.interval else 0.0
     return MetricSummary(float(values.mean()), margin)

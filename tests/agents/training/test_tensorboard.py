@@ -47,8 +47,7 @@ def hparams_row(events):
     """Return the run's hyperparameters, and the tags of the metrics that the HParams tab shows beside them."""
     content = {tag: metadata.plugin_data.content for tag, metadata in events.summary_metadata.items()}
     session = HParamsPluginData.FromString(content["_hparams_/session_start_info"]).session_start_info
-    experiment = HParamsPluginData.FromString(content["_hparams_/experiment"]).experiment
-    return session.hparams, {metric.name.tag for metric in experiment.metric_infos}
+    return session.hparams, set(events.Tags()["scalars"])
 
 
 def constant_objective(policy):
@@ -97,7 +96,7 @@ def test_a_finished_run_shows_its_hyperparameters_beside_its_score(tiny, tmp_pat
     assert hparams["train.learning_rate"].number_value == 0.5
     assert hparams["train.figures"].string_value == "false"
     assert hparams["agent"].string_value == "ppo"
-    assert metric_tags == {"summary/best_score", "summary/best_objective"}
+    assert metric_tags >= {"summary/best_score", "summary/best_objective"}
     assert points(events, "summary/best_score") == [(8, 0.5)]
 
 
@@ -107,7 +106,7 @@ def test_a_run_without_evaluations_shows_the_metrics_of_its_training_episodes(ti
     events = read_events(tmp_path)
     _, metric_tags = hparams_row(events)
 
-    assert {"final/vm/return", "final/vm/fragment rate, lower is better"} <= metric_tags & set(events.Tags()["scalars"])
+    assert {"final/vm/return", "final/vm/fragment rate, lower is better"} <= metric_tags
 
 
 @pytest.mark.slow

@@ -20,9 +20,10 @@ class Question(NamedTuple):
     details: Details
 
 
-def question_details(cells: Mapping[str, object]) -> Details:
-    """Return a line's non-empty DETAIL_COLUMNS."""
-    return tuple((column, repr(cells[column])) for column in DETAIL_COLUMNS if cells.get(column) not in (None, ""))
+def question_details(cells: Mapping[str, object], source_column: str | None) -> Details:
+    """Return a line's non-empty DETAIL_COLUMNS, and its source, since each data set may count its ids from 0."""
+    columns = DETAIL_COLUMNS if source_column is None else dict.fromkeys([*DETAIL_COLUMNS, source_column])
+    return tuple((column, repr(cells[column])) for column in columns if cells.get(column) not in (None, ""))
 
 
 def name_questions(questions: Sequence[Question]) -> tuple[list[str], list[str]]:

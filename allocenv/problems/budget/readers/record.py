@@ -27,7 +27,7 @@ class Record:
         self.source = source
         self.line = line
         self.fields = {field: cells.get(column) for field, column in header.column_of.items()}
-        self.details = question_details(cells)
+        self.details = question_details(cells, header.column_of.get("source"))
         self.cells = cells
         self._header = header
 

@@ -1,14 +1,15 @@
 """Reader for blktrace's binary files.
 
 A file is a sequence of events in either byte order, each 48 bytes long plus a payload. Requests are the Q (queued)
-events that read or write data. Each CPU writes its own buffer, so events are out of order; like blkparse, this reader
-sorts them by time.
+events that read or write data; in a file without any, they are later events. Each CPU writes its own buffer, so events
+are out of order; like blkparse, this reader sorts them by time.
 
 Source: linux/blktrace_api.h.
 """
 
 import struct
-from collections.abc import Iterator
+from collections import defaultdict
+from collections.abc import Container, Iterator
 from typing import NamedTuple
 
 import numpy as np
@@ -24,10 +25,17 @@ MAGIC_BYTES = 4
 
 # The low half of `action` is the type of the event, and the high half holds the flags BLK_TC_*.
 EVENT_TYPE_MASK = 0xFFFF
-QUEUE_EVENT = 1  # __BLK_TA_QUEUE
+EVENT_LETTERS = {1: b"Q", 7: b"D", 8: b"C"}  # __BLK_TA_QUEUE, __BLK_TA_ISSUE and __BLK_TA_COMPLETE
 WRITE_FLAG = 1 << 17
 NOTIFY_FLAG = 1 << 26
 DISCARD_FLAG = 1 << 29
+
+#: The events of a request in their order, each with the note for a file in which it is the earliest.
+REQUEST_EVENTS = {
+    b"Q": "",
+    b"D": "The file has no queued requests (Q), so those issued to the device (D) are read.",
+    b"C": "The file has only completed requests (C), so their times stand for those of their arrivals.",
+}
 
 EVENT_LAYOUT = "IIQQIIIIIHH"  # the `struct` format of `Event`
 
@@ -48,9 +56,15 @@ class Event(NamedTuple):
     payload_bytes: int
 
     @property
-    def is_request(self) -> bool:
-        is_queued = self.action & EVENT_TYPE_MASK == QUEUE_EVENT
-        return is_queued and not self.action & (DISCARD_FLAG | NOTIFY_FLAG) and self.n_bytes > 0
+    def letter(self) -> bytes | None:
+        """Which of the `REQUEST_EVENTS` this is; None unless it reads or writes data."""
+        moves_data = not self.action & (DISCARD_FLAG | NOTIFY_FLAG) and self.n_bytes > 0
+        return EVENT_LETTERS.get(self.action & EVENT_TYPE_MASK) if moves_data else None
+
+
+def earliest_event(letters: Container[bytes]) -> bytes:
+    """Return the one of the `REQUEST_EVENTS` that stands for the requests of a file with these events."""
+    return next((letter for letter in REQUEST_EVENTS if letter in letters), b"Q")
 
 
 def detect_byte_order(head: bytes) -> str | None:
@@ -63,20 +77,22 @@ def detect_byte_order(head: bytes) -> str | None:
 
 
 def read_blktrace(path: str, limit: int | None, errors: ErrorLog) -> FileContent:
-    """Read the earliest `limit` queued reads and writes."""
-    rows = []
-    n_non_requests = 0
-    for position, event in enumerate(_read_events(path, errors), 1):
-        if event.is_request:
+    """Read the earliest `limit` reads and writes."""
+    rows_by_letter: defaultdict[bytes, list[tuple[int, ...]]] = defaultdict(list)
+    n_events = 0
+    for n_events, event in enumerate(_read_events(path, errors), 1):
+        letter = event.letter
+        if letter == b"Q" or (letter and b"Q" not in rows_by_letter):  # later events would triple the memory
             is_write = bool(event.action & WRITE_FLAG)
-            rows.append((position, event.time, event.sector, event.n_bytes, is_write, event.device))
-        else:
-            n_non_requests += 1
+            rows_by_letter[letter].append((n_events, event.time, event.sector, event.n_bytes, is_write, event.device))
+
+    letter = earliest_event(rows_by_letter)
+    rows = rows_by_letter[letter]
 
     table = np.array(rows, np.uint64).reshape(-1, len(RawRequests._fields))
     by_time = np.argsort(table[:, RawRequests._fields.index("time")], kind="stable")
     requests = RawRequests._make(table[by_time[:limit]].T.astype(np.int64))
-    return FileContent(requests, UNITS, n_non_requests)
+    return FileContent(requests, UNITS, n_events - len(rows), REQUEST_EVENTS[letter])
 
 
 def _next_possible_event(data: bytes, start: int, magic: bytes) -> int:

@@ -10,6 +10,7 @@ from typing import NamedTuple
 
 import numpy as np
 
+from allocenv.problems.storage.readers.blktrace import REQUEST_EVENTS, earliest_event
 from allocenv.problems.storage.readers.files import read_line_blocks
 from allocenv.problems.storage.readers.raw import SECTOR_BYTES, ErrorLog, FileContent, RawRequests, Units
 from allocenv.utils.errors import InputError
@@ -41,7 +42,6 @@ BLKPARSE_UNITS = Units(
 )
 
 QUEUED = b"Q"  # the request as it was made, before merges
-ISSUED = b"D"  # the request as it was sent to the device
 REMAPPED = b"A"  # forwarded by a stacked device: `A  W 8 + 8 <- (253,0) 0`
 
 _BLKPARSE_PREFIX = (
@@ -49,12 +49,13 @@ _BLKPARSE_PREFIX = (
     rb"\s+\S+\s+\S+"  # CPU and sequence number
     rb"\s+(\d{1,9})\.(\d{9})"  # seconds and nanoseconds
     rb"\s+\S+"  # process id
-    rb"\s+([QDA])"  # action
+    rb"\s+([QDCA])"  # action
     rb"\s+((?!\w*D)\w*[RW]\w*)\s+"  # the flags of a read or a write, but not of a discard
 )
 BLKPARSE_LINE = LinePattern(
     valid=re.compile(_BLKPARSE_PREFIX + rb"(\d{1,16}) \+ (\d{1,9})(?: <- \((\d+,\d+)\)|\s|$)"),
-    prefix=re.compile(_BLKPARSE_PREFIX + rb"[^\s\[]"),
+    # The completion of a flush has a sector but no length, and is no fault.
+    prefix=re.compile(_BLKPARSE_PREFIX.replace(b"[QDCA]", b"[QDA]") + rb"[^\s\[]"),
     expected="sector + sectors",
 )
 
@@ -68,7 +69,7 @@ class BlkparseEvent(NamedTuple):
 
 
 def read_blkparse(path: str, limit: int | None, errors: ErrorLog) -> FileContent:
-    """Read up to `limit` queued (Q) requests. If there are none, read the issued (D) requests instead."""
+    """Read up to `limit` queued (Q) requests. If there are none, read the issued (D) or completed (C) ones."""
     matches, n_other_lines = _match_lines(path, BLKPARSE_LINE, errors)
 
     events = []
@@ -76,16 +77,15 @@ def read_blkparse(path: str, limit: int | None, errors: ErrorLog) -> FileContent
         request = Request(line, int(seconds + nanoseconds), int(sector), int(n_sectors), b"W" in flags, device)
         events.append(BlkparseEvent(action, request, origin))
 
-    note = ""
-    n_queued = sum(event.action == QUEUED for event in events)
-    requests = _unique_queued_requests(events)
-    if n_queued == 0:
-        note = "The file has no queued requests (Q), so those issued to the device (D) are read."
-    elif len(requests) < n_queued:
-        note = f"{n_queued - len(requests):,} requests forwarded by a stacked device are read once, not twice."
+    action = earliest_event({event.action for event in events if event.request.size > 0})
+    note = REQUEST_EVENTS[action]
+    requests = [event.request for event in events if event.action == action]
 
-    if not requests:
-        requests = [event.request for event in events if event.action == ISSUED]
+    if action == QUEUED:
+        n_queued = len(requests)
+        requests = _unique_queued_requests(events)
+        if len(requests) < n_queued:
+            note = f"{n_queued - len(requests):,} requests forwarded by a stacked device are read once, not twice."
     requests = [request for request in requests if request.size > 0]  # flushes have no length
 
     n_non_requests = n_other_lines + len(events) - len(requests)

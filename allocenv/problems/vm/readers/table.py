@@ -41,7 +41,7 @@ from os.path import exists, isdir
 from pathlib import Path
 from typing import NamedTuple
 
-from allocenv.problems.vm.cluster import MAX_VARIANTS, PM, VM, Cluster, Group, Waiting
+from allocenv.problems.vm.cluster import INT_MAX, MAX_VARIANTS, PM, VM, Cluster, Group, Waiting
 from allocenv.problems.vm.pending import build_with_waiting
 from allocenv.problems.vm.placement_rules import PlacementRule, only_on
 from allocenv.problems.vm.readers.fields import Row
@@ -69,6 +69,7 @@ REQUIRED_COLUMNS = ("id", "cpu", "memory_gib")  # in both files
 MAX_NUMA_NODES = 64
 MAX_PRICE = 10**6
 MAX_COST = 10**9
+MAX_ROUNDING = 0.005  # the share by which rounding may change the total of a resource
 
 _MOVABLE_VALUES = {"": True, "true": True, "yes": True, "1": True, "false": False, "no": False, "0": False}
 _SCOPE_BY_COLUMN = {"group": "host", "rack_group": "rack"}
@@ -103,6 +104,12 @@ def read_table(path: str | Path, overcommit: float | None = None) -> Cluster:
     pm_rows, extended_resources = _read_pm_rows(_table_path(folder, "pms"))
     pms = {row["id"]: _parse_pm(row, extended_resources, overcommit or 1.0) for row in pm_rows}
     vm_rows = _read_vm_rows(_table_path(folder, "vms"), extended_resources)
+
+    units = {"cpu": UNITS["cpu"], "memory_gib": UNITS["memory"]}
+    units |= {resource: UNITS.get(resource, 1) for resource in extended_resources}
+    for column, unit in units.items():
+        _validate_rounding(vm_rows, column, unit, round_up=True)
+        _validate_rounding(pm_rows, column, unit, round_up=False)
 
     vms = _parse_running_vms([row for row in vm_rows if row["pm"]], extended_resources, pms)
     vms = _pin_on_down_machines(vms, pm_rows)
@@ -159,6 +166,19 @@ def _read_vm_rows(path: Path, extended_resources: Sequence[str]) -> list[Row]:
         if column not in known_columns:
             raise InputError(str(path), "header", column, f"one of {', '.join(known_columns)}")
     return rows
+
+
+def _validate_rounding(rows: Sequence[Row], column: str, unit: int, *, round_up: bool) -> None:
+    """Raise InputError if rounding changes a column's total noticeably. Machines would then seem overloaded."""
+    cells = [row.require(column) for row in rows if row[column]]
+    stored = [cell.scaled(unit, round_up=round_up) for cell in cells]
+    exact = [unit * cell.real(0, INT_MAX) for cell in cells]
+
+    errors = [abs(rounded - amount) for rounded, amount in zip(stored, exact, strict=True)]
+    if sum(errors) > MAX_ROUNDING * sum(exact):
+        step = "whole numbers" if unit == 1 else f"steps of 1/{unit}"
+        change = f"rounding to {step} changes this column's total by {sum(errors) / sum(exact):.1%}"
+        raise cells[errors.index(max(errors))].error(f"larger amounts, since {change}: multiply it in both files")
 
 
 def _parse_size(row: Row, *, round_up: bool) -> _Size:

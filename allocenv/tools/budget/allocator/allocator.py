@@ -45,7 +45,7 @@ DEFAULT_GROUP_SIZE = 3  # the most value per rollout, for nearly any success rat
 DEFAULT_MIN_SHARE = 0.5
 
 ROW = 0  # the allocator's beliefs have a single row
-STATE_FORMAT = "5"
+STATE_FORMAT = "6"
 MALFORMED_STATE_ERRORS = (KeyError, TypeError, AttributeError, IndexError, json.JSONDecodeError)
 
 
@@ -59,8 +59,9 @@ class Allocator:
     Args:
         n_prompts: the size of the data set.
         sources: each row's data set or kind of question, as strings or integers, [n_prompts].
-        ids: each row's question, as strings or integers, [n_prompts]. Rows with the same id share what is learned about
-            them, and a batch avoids taking two of them. A saved state fits only the same ids in the same order.
+        ids: each row's question, as strings or integers, [n_prompts]. Rows with the same source and id share what is
+            learned about them, and a batch avoids taking two of them. A saved state fits only the same ids in the same
+            order.
         group_size: the rollouts per chosen prompt.
         rule: `value_per_token` chooses prompts for equal groups. `knapsack_rl` (arXiv 2509.25849) takes all prompts in
             turn and gives them unequal groups, whose mean is `group_size`.
@@ -102,7 +103,7 @@ class Allocator:
         reset_beliefs(self._beliefs, ROW, source, guessed_length=1.0)
 
         # A question's beliefs are kept under the first of its rows.
-        self._first_row = validation.first_rows(ids, self.n_prompts)
+        self._first_row = validation.first_rows(ids, source)
         self._n_questions = int(np.count_nonzero(self._first_row == np.arange(self.n_prompts)))
         self._digests = {"ids": validation.label_digest(ids), "sources": validation.label_digest(sources)}
 

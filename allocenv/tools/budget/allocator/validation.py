@@ -32,8 +32,9 @@ def source_numbers(sources: ArrayLike | None, n_prompts: int) -> IntArray:
     return _label_numbers("sources", sources, n_prompts)
 
 
-def first_rows(ids: ArrayLike | None, n_prompts: int) -> LongArray:
-    """Return the first row that has the same id as each row, [n_prompts]."""
+def first_rows(ids: ArrayLike | None, sources: IntArray) -> LongArray:
+    """Return the first row that has the same id and the same one of the `source_numbers` as each row, [n_prompts]."""
+    n_prompts = len(sources)
     if ids is None:
         return np.arange(n_prompts)
 
@@ -41,8 +42,10 @@ def first_rows(ids: ArrayLike | None, n_prompts: int) -> LongArray:
     if None in _as_list(ids):
         raise UserError(f"Expected ids: one for every row, got None at index {_as_list(ids).index(None)}.")
 
-    _, first_row_of_id = np.unique(numbers, return_index=True)
-    return first_row_of_id[numbers]
+    # Most data sets count their questions from 0, so an id means nothing outside its source.
+    keys = sources.astype(np.int64) * n_prompts + numbers
+    _, first_row_of_question, questions = np.unique(keys, return_index=True, return_inverse=True)
+    return first_row_of_question[questions]
 
 
 def label_digest(labels: ArrayLike | None) -> str:

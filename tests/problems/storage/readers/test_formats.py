@@ -144,6 +144,26 @@ def test_issue_events_are_used_if_there_are_no_queue_events(write_file):
     assert "issued to the device" in result.note
 
 
+def test_completions_are_used_if_there_is_nothing_else(write_file):
+    completed_flush = "  8,16   0   9   2.000000000   0  C  WS 0 [0]\n"
+
+    result = read_requests(write_file(blkparse_line("C", "R", 1) + completed_flush + blkparse_line("C", "WS", 3)))
+
+    assert result.trace.requests.is_write.tolist() == [False, True]
+    assert "only completed requests" in result.note
+
+
+@pytest.mark.parametrize(("actions", "note"), [([ISSUE_READ, ISSUE_READ + 1], "(D)"), ([ISSUE_READ + 1], "(C)")])
+def test_a_binary_trace_falls_back_to_later_events_too(actions, note, tmp_path):
+    path = tmp_path / "trace"
+    path.write_bytes(b"".join(blktrace_record(time, 8, 8192, action) for time in (1, 2) for action in actions))
+
+    result = read_requests(path)
+
+    assert len(result.trace) == 2
+    assert note in result.note
+
+
 # A read that the device 253,0 passes on to a disk, and a write straight to that disk
 STACKED_DEVICE_EVENTS = blkparse_line("Q", "R", 1, device="253,0")
 DISK_EVENTS = blkparse_line("A", "R", 1, end="<- (253,0) 0") + blkparse_line("Q", "R", 1) + blkparse_line("Q", "W", 2)
