@@ -34,6 +34,20 @@ def count_shared(problem: Problem, instances: Iterable[Instance], others: Sequen
     return sum(fingerprint(instance) in other_fingerprints for instance in instances)
 
 
+def has_seen_all_its_data(config: RunConfig) -> bool:
+    """Return whether a run's problem is defined by files or a list, of which training holds out no part."""
+    if "source" in config.train_params:
+        return False
+
+    problem = config.make_validation_problem()
+    if not isinstance(problem.instance_supply, InstanceList):
+        return bool(config.source_paths) and not problem.instances_share_data
+
+    # Of a list of traces, episodes start on parts.
+    instance = problem.sample_instance(np.random.default_rng(0))
+    return any(instance is example for example in problem.instance_supply.examples)
+
+
 def listed_validation_instances(config: RunConfig) -> Sequence[Instance]:
     """Return the data that a run on a user's problem validates on, if that is a list or files of its own."""
     if "source" not in config.train_params:

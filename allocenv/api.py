@@ -5,51 +5,46 @@ Torch takes seconds to import, so modules that depend on it are imported inside 
 
 import logging
 import os
-import time
 from collections.abc import Callable, Mapping, Sequence
-from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeAlias
 
 from allocenv.agents.acting import Agent
-from allocenv.agents.config import RunConfig, parse_assignments
-from allocenv.agents.config.commands import train_command
+from allocenv.agents.config import parse_assignments
 from allocenv.agents.config.overrides import PARAMS_PREFIX
 from allocenv.agents.config.run import MAX_SEED
 from allocenv.agents.engines.options import EngineOptions
 from allocenv.core import Problem
-from allocenv.core.reporting.score import ObjectiveLabel
 from allocenv.core.solving.clock import validate_seconds
 from allocenv.evaluation.files.saving import EVALUATION_FILES
 from allocenv.evaluation.inputs.baselines import split_own_rules
-from allocenv.evaluation.inputs.from_runs import has_seen_all_its_data, names_runs, setting_of_runs
+from allocenv.evaluation.inputs.from_runs import names_runs, setting_of_runs
 from allocenv.evaluation.inputs.setting import Instances, choose_setting
 from allocenv.evaluation.kinds import BEAM, SAMPLED
 from allocenv.evaluation.results import Results
 from allocenv.evaluation.running.job import EvaluationJob
 from allocenv.evaluation.running.run import run_evaluation
 from allocenv.evaluation.suite.results import BenchmarkResults
-from allocenv.problems.registry import built_in
 from allocenv.tools.registry import find_planner
-from allocenv.utils.console import report_console, spinner
-from allocenv.utils.errors import ArgumentError, UserError
-from allocenv.utils.shell import command_line
+from allocenv.utils.console import report_console
+from allocenv.utils.errors import ArgumentError
 
 if TYPE_CHECKING:
     from stable_baselines3.common.type_aliases import MaybeCallback
 
-    from allocenv.agents.engines.trainings import Training
-    from allocenv.agents.training.baselines import Baselines
+    from allocenv.agents.verdict.result import TrainResult
 
 PathLike: TypeAlias = str | os.PathLike[str]
+Config: TypeAlias = PathLike | Mapping[str, Any]
 
 _log = logging.getLogger(__name__)
 
 
 def train(
-    config: PathLike | Mapping[str, Any],
+    config: Config | Sequence[Config],
     *,
     seed: int | None = None,
+    seeds: int | None = None,
     init: PathLike | None = None,
     overrides: Mapping[str, Any] | Sequence[str] | None = None,
     widen: int = 1,
@@ -60,17 +55,19 @@ def train(
     processes: int | None = None,
     engine: str = "local",
     address: str | None = None,
-) -> Path:
-    """Train an agent, or resume its training exactly where it stopped.
+) -> "TrainResult":
+    """Train agents, or resume their training exactly where it stopped, and compare them with the best rule.
 
     A problem of your own without a named agent trains both `two_stage` and `cma_es`, unless a setting belongs to only
-    one of them. Several agents train side by side if there are several `processes`.
+    one of them. Several problems, agents and seeds train side by side if there are several `processes`. If one of
+    them fails, the others are finished before its error is raised.
 
     Args:
         config: a problem name such as `"vm"` (which trains its two-stage agent), a built-in config such as
             `"vm/vmr2l"`, a problem with any agent such as `"vm/stable_baselines3:DQN"`, several such as
-            `"vm/two_stage,maskable_ppo"`, a TOML file, or the equivalent dictionary.
+            `"vm/two_stage,maskable_ppo"`, a TOML file, or the equivalent dictionary. Or a list of any of these.
         seed: a random seed that overrides the config's (default: 0).
+        seeds: the number of consecutive seeds to train, from that one on.
         init: weights to fine-tune: a pretrained name, a run, a checkpoint, a .safetensors or an SB3 .zip file.
         overrides: changes to the config, such as `{"train.total_steps": 10_000, "agent_params.algorithm": MyPPO}`.
         widen: lets PPO learn from this many times the data, in about the same time if it has as many `processes`. It
@@ -84,121 +81,45 @@ def train(
         processes: the most processes to use on this machine (default: 1). With more, the baselines and slow
             validations run beside the training, and so do the shards of PPO and the candidates of `cma_es`. The weights
             are the same.
-        engine: `"local"`, or `"ray"` to run those shards or candidates on a Ray cluster.
+        engine: `"local"`, or `"ray"` to run several trainings, or the shards or candidates of one, on a Ray cluster.
         address: the Ray cluster's address; by default one is started on this machine.
 
     Returns:
-        The run folder, `OUT/PROBLEM/AGENT/NAME`, which can be passed to `load` and `evaluate`. Of several runs, it
-        is the one that does best on the validation instances.
+        The runs, each in a folder `OUT/PROBLEM/AGENT/NAME`, with their verdicts. For one problem, the result serves as
+        the path of its best run, and can be passed to `load` and `evaluate`.
 
     Raises:
-        UserError: a setting is invalid or would have no effect, or the folder holds a run with a different config.
-        KeyboardInterrupt: training was interrupted. A checkpoint has been saved.
+        UserError: a setting is invalid or would have no effect, or a folder holds a run with a different config.
+            Nothing has been written then.
+        KeyboardInterrupt: training was interrupted. The same call resumes it.
     """
-    from allocenv.agents.config.several import configs_named
-    from allocenv.agents.engines.trainings import Training, train_several
+    from allocenv.agents.engines.planning import TrainOptions, plan_trainings
+    from allocenv.agents.engines.scheduler import run_trainings
+    from allocenv.agents.verdict.result import TrainResult
 
-    _validate_counts(processes=processes, widen=widen)
-    options = {"out": Path(out), "resume": resume, "progress": progress, "callback": callback, "processes": processes}
-    cluster = {"engine": engine, "address": address}
-
-    configs = configs_named(config, overrides or (), init, needs_ppo=callback is not None or widen > 1)
-    trainings = [Training.of(each, overrides or (), seed, init, widen, **options, **cluster) for each in configs]
-
-    if len(trainings) > 1:
-        if len(set(configs)) < len(configs):
-            raise UserError(f"{config}: expected each agent once.")
-        by_name = {name.partition("/")[2]: training for name, training in zip(configs, trainings, strict=True)}
-        start_time = time.perf_counter()
-        baselines = train_several(by_name)
-        return _choose_run(by_name, baselines, time.perf_counter() - start_time)
-
-    (training,) = trainings
-    result = training.run()
-    if progress:
-        _print_conclusion(training, result.baselines, result.seconds)
-    return training.folder
-
-
-def _choose_run(trainings: Mapping[str, "Training"], baselines: "Baselines", seconds: float) -> Path:
-    """Return the run that does best on the validation instances. With `progress`, show how all do on fresh ones."""
-    from allocenv.agents.loading.trained import TrainedAgent
-    from allocenv.agents.training.conclusion import (
-        NO_FRESH_INSTANCES,
-        advice_against,
-        choose_agent,
-        play_fresh,
-        verdict_table,
-    )
-    from allocenv.agents.training.validation import Validation
-
-    first, *_ = trainings.values()
-    validation = Validation.of(first.config).for_choosing()
-    trainables = {
-        name: TrainedAgent.from_run(each.folder).build(validation.problem) for name, each in trainings.items()
-    }
-    policies = {name: trainable.policy() for name, trainable in trainables.items()}
-    if not first.progress:
-        return trainings[choose_agent(policies, validation)].folder
-
-    console = report_console(stderr=True)
-    with spinner(console) as set_text:
-        set_text("Comparing the agents on the validation instances, and then on fresh ones")
-        chosen = choose_agent(policies, validation)
-        fresh = play_fresh(policies, validation, baselines, seconds, first.cache_folder)
-
-    say = partial(console.print, highlight=False, markup=False, soft_wrap=True)
-    if summary := trainables[chosen].summary():
-        say(summary)
-    label = ObjectiveLabel.of(validation.problem)
-    say(NO_FRESH_INSTANCES if fresh is None else verdict_table(fresh, baselines, label))
-
-    run = command_line(trainings[chosen].folder)
-    reason = f"It did best on {len(validation.instances):,} validation instances.{_same_source_remark(first.config)}"
-    advice = None if fresh is None else advice_against(fresh.agents[chosen], baselines, fresh.baselines, label)
-    say(f"{advice}\nThe best agent is {run}. {reason}" if advice else f"Use {run}. {reason}")
-    return trainings[chosen].folder
-
-
-def _print_conclusion(training: "Training", baselines: "Baselines", seconds: float) -> None:
-    """Print what a training has learned, how that does on fresh instances, and what else is worth a try."""
-    from allocenv.agents.loading.trained import TrainedAgent
-    from allocenv.agents.training.conclusion import NO_FRESH_INSTANCES, has_clear_lead, play_fresh, verdict_text
-    from allocenv.agents.training.validation import Validation
-
-    config = training.config
-    validation = Validation.of(config)
-    trainable = TrainedAgent.from_run(training.folder).build(validation.problem)
-
-    console = report_console(stderr=True)
-    say = partial(console.print, highlight=False, markup=False, soft_wrap=True)
-    if summary := trainable.summary():
-        say(summary)
-    if not baselines.metrics:
-        return
-
-    with spinner(console) as set_text:
-        set_text("Scoring the agent on fresh instances")
-        fresh = play_fresh({config.name: trainable.policy()}, validation, baselines, seconds, training.cache_folder)
-    if fresh is None:
-        say(NO_FRESH_INSTANCES + _same_source_remark(config))
-        return
-
-    costs = fresh.agents[config.name]
-    say(
-        verdict_text(costs, baselines, fresh.baselines, ObjectiveLabel.of(validation.problem))
-        + _same_source_remark(config)
+    _validate_counts(seeds=seeds, processes=processes, widen=widen)
+    engine_options = EngineOptions(engine, address, processes)
+    options = TrainOptions(
+        overrides=overrides or (),
+        seed=seed,
+        seeds=seeds,
+        init=init,
+        widen=widen,
+        out=Path(out),
+        resume=resume,
+        progress=progress,
+        callback=callback,
     )
 
-    has_other_learner = config.base_agent == "two_stage" and not built_in(type(validation.problem))
-    if has_other_learner and not has_clear_lead(costs, fresh.baselines):
-        command = train_command(config, training.folder, agent="cma_es")
-        say(f"The agent has not clearly beaten the baselines. The other learner may do so: {command}")
+    trainings = plan_trainings(config, options)
+    assessments, error = run_trainings(trainings, engine_options)
+    result = TrainResult(tuple(assessments))
 
-
-def _same_source_remark(config: RunConfig) -> str:
-    is_same = "source" not in config.train_params and (config.source_paths or has_seen_all_its_data(config))
-    return " The agent was trained on the same source, so test it on other data." if is_same else ""
+    if progress and assessments:
+        result.print_to(report_console(stderr=True))
+    if error is not None:
+        raise error
+    return result
 
 
 def load(source: object) -> Agent:

@@ -3,7 +3,7 @@
 import sys
 from pathlib import Path
 
-from allocenv.agents.training.conclusion import VERDICT_PHRASES
+from allocenv.agents.verdict.text import VERDICT_PHRASES
 from allocenv.evaluation import kinds
 from allocenv.evaluation.analysis.summary import best_rule, summarize
 from allocenv.evaluation.files.result_files import read_results

@@ -1,150 +1,189 @@
-"""Training several seeds or agents side by side, each in one worker of a pool.
+"""Several trainings side by side, each in a worker.
 
-A pool returns only results, and no signal reaches another machine. So the workers' messages and the request to stop
-are files in a temporary folder.
+A worker returns only its result, and no signal reaches another machine. So the workers' messages, their progress and
+the request to stop are files in a temporary folder.
 """
 
 import os
 import socket
-import sys
-from collections.abc import Callable, Mapping, Sequence
-from concurrent.futures import Future, wait
-from contextlib import nullcontext, redirect_stderr, suppress
-from dataclasses import dataclass, field
+from collections import deque
+from collections.abc import Generator, Iterator, Sequence
+from concurrent.futures import FIRST_COMPLETED, Future, wait
+from contextlib import ExitStack, contextmanager, nullcontext, redirect_stderr, suppress
+from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
+from typing import TypeAlias
 
-from stable_baselines3.common.utils import get_device
-
-from allocenv.agents.config import RunConfig, TrainConfig
+from allocenv.agents.base import Trainable
+from allocenv.agents.engines.cluster import ray_connection
 from allocenv.agents.engines.nodes import CodeCheck
 from allocenv.agents.engines.options import EngineOptions
-from allocenv.agents.training.messages import SHARED_LINES
+from allocenv.agents.engines.relay import Relay, RunFiles
+from allocenv.agents.engines.trainings import Training
 from allocenv.agents.training.signals import StopFile, catch_stop_signals
-from allocenv.utils.cores import usable_cores
+from allocenv.agents.verdict.assessment import Assessment
+from allocenv.problems.registry import PROBLEMS, registrations
 from allocenv.utils.errors import ArgumentError
 from allocenv.utils.io import writing
-from allocenv.utils.pool import ChunkResult
+from allocenv.utils.pickling import Parcel
+from allocenv.utils.pool import ChunkResult, Pool, PreparedJob, run_chunk
 from allocenv.utils.trust import is_code_trusted, trust_code
-from allocenv.utils.workers import default_processes
+from allocenv.utils.workers import Workers
 
 POLL_SECONDS = 0.2
 
-
-def engine_for_runs(engine: EngineOptions, all_settings: Sequence[TrainConfig]) -> EngineOptions | None:
-    """Return the engine on which runs with these settings train side by side, or None if they must take turns."""
-    if any(get_device(settings.device).type != "cpu" or "cuda" in settings.device for settings in all_settings):
-        return None
-
-    n_runs = len(all_settings)
-    if engine.engine == "ray":  # a run in a worker has one CPU, so the shards of one run may use more than all the runs
-        return engine if all(settings.shards <= n_runs for settings in all_settings) else None
-
-    n_threads = max(settings.cores_per_process for settings in all_settings)
-    processes = min(engine.processes or min(default_processes(n_runs), usable_cores() // n_threads), n_runs)
-    return EngineOptions(processes=processes) if processes > 1 else None
+#: A training that has ended, with its assessment or its error.
+Ending: TypeAlias = tuple[Training, Assessment | Exception]
 
 
 def train_side_by_side(
-    train_fns: Mapping[str, Callable[[], Path]], config: RunConfig, engine: EngineOptions, out: Path
-) -> list[Path]:
-    """Call functions that each train a run, by name, in an engine's workers. Return the run folders, below `out`.
-
-    After Ctrl-C, SIGTERM or an error of one run, all that are training write a checkpoint, and no further one starts.
-    `config` is that of any of them, and names the code that the nodes of a cluster must have.
+    trainings: Sequence[Training], shares: Sequence[EngineOptions], engine: EngineOptions
+) -> Generator[Ending, None, None]:
+    """Run the trainings in an engine's workers, each with its share of processes, and yield each as it ends.
 
     Raises:
-        KeyboardInterrupt: the training was stopped.
-        UserError: a node has other code, or does not share `out`. The errors of the functions are propagated.
+        KeyboardInterrupt: after Ctrl-C or SIGTERM, all that were training have written a checkpoint.
     """
-    code_check = CodeCheck(config) if engine.engine == "ray" else None
+    out = trainings[0].out
     with writing(out):
-        out.mkdir(parents=True, exist_ok=True)
         temporary_folder = TemporaryDirectory(prefix=".runs-", dir=out, ignore_cleanup_errors=True)
 
-    job = RunsJob(train_fns, out / Path(temporary_folder.name).name, code_check)
-    with temporary_folder, engine.pool(job) as pool:
-        futures = {name: pool.submit([name]) for name in train_fns}
-        _follow(job, futures)
+    with temporary_folder, ExitStack() as resources:
+        job = RunsJob(trainings, shares, out / Path(temporary_folder.name).name, is_remote=engine.engine == "ray")
+        slots = _Slots(job, engine, resources)
+        relay = resources.enter_context(Relay(trainings, job.message_folder))
+        stop_requested = resources.enter_context(catch_stop_signals())
 
-        results = [future.result().results[0] for future in futures.values() if future.done()]
-        runs = [Path(run) for run in results if run is not None]
-        if len(runs) < len(futures):
-            advice = "The same command resumes, unless it has --no-resume"
-            raise KeyboardInterrupt(f"Stopped: {len(runs)} of {len(futures)} runs are done. {advice}.")
-    return runs
+        waiting = deque(range(len(trainings)))
+        while waiting or slots.running:
+            while waiting and slots.has_room:
+                slots.start(waiting.popleft())
+
+            ended = slots.wait()
+            relay.update(ended)
+            yield from ((trainings[index], outcome) for index, outcome in ended.items() if outcome is not None)
+
+            if stop_requested.is_set():
+                job.stop_file.set()
+                waiting.clear()
+                if not any(job.files(index).log.exists() for index in slots.running):  # those have no worker yet
+                    raise KeyboardInterrupt
 
 
-@dataclass(frozen=True)
 class RunsJob:
-    """All that a worker needs to train a run. It is both the `Job` and the `Work` of a pool."""
+    """All that a worker needs to run any of the trainings. It is both the `Job` and the `Work` of a pool."""
 
-    train_fns: Mapping[str, Callable[[], Path]]
-    message_folder: Path
-    code_check: CodeCheck | None  # None for local workers
-    working_folder: Path = field(default_factory=Path.cwd)
-    is_trusted: bool = field(default_factory=is_code_trusted)
+    def __init__(
+        self, trainings: Sequence[Training], shares: Sequence[EngineOptions], message_folder: Path, is_remote: bool
+    ) -> None:
+        self.trainings = Parcel(trainings)  # unpickling them needs the working folder and the registrations
+        self.shares = shares
+        self.message_folder = message_folder
+        self.working_folder = Path.cwd()
+        self.is_trusted = is_code_trusted()
+
+        configs = {training.config.recipe: training.config for training in trainings}.values()
+        self.code_checks = [CodeCheck(config) for config in configs if is_remote]
+        self.registrations = Parcel([call for config in configs for call in registrations(PROBLEMS[config.problem])])
 
     @property
     def stop_file(self) -> StopFile:
         """The request to all runs to stop."""
         return StopFile(self.message_folder / "stop")
 
-    def log_file(self, name: str) -> Path:
-        """Return the file with a run's messages. It exists once the run has started."""
-        return self.message_folder / f"{list(self.train_fns).index(name)}.log"
+    def files(self, index: int) -> RunFiles:
+        """Return the files in which a training reports."""
+        return RunFiles.of(self.message_folder, index)
 
     def prepare(self) -> "RunsJob":
-        """Enter the user's working folder, and check that this node has the same code and the output folder."""
+        """Enter the user's working folder, check this node, and load the user's classes, rules and solvers."""
         with suppress(OSError):  # absolute paths work without it
             os.chdir(self.working_folder)
 
-        if self.code_check is not None:
-            self.code_check.validate_this_node()
+        for code_check in self.code_checks:
+            code_check.validate_this_node()
         if not self.message_folder.is_dir():
             out = self.working_folder / self.message_folder.parent
             raise ArgumentError(f"`out`: expected a folder on all nodes; {socket.gethostname()} does not share {out}.")
+
+        for register in self.registrations.open():
+            register()
+        self.trainings.open()
         return self
 
-    def __call__(self, name: str) -> str | None:
-        """Train a run. Return its folder, or None if it was stopped."""
+    def __call__(self, index: int | None) -> Assessment | None:
+        """Run a training, and return its assessment; None if it was stopped. The task None only starts the worker."""
+        if index is None:
+            return None
+
         os.environ.pop("FORCE_COLOR", None)  # with this variable, rich would draw a progress bar into the log
+        files = self.files(index)
+
+        def report_steps(agent: Trainable) -> None:
+            files.write_progress(agent.steps_done, agent.total_steps)
 
         with (
-            self.log_file(name).open("a", buffering=1, encoding="utf-8") as log,
+            files.log.open("a", buffering=1, encoding="utf-8") as log,
             redirect_stderr(log),
             trust_code() if self.is_trusted else nullcontext(),
             self.stop_file.replacing_signals(),
             suppress(KeyboardInterrupt),
         ):
             if not self.stop_file.is_set():
-                return str(self.train_fns[name]())
+                return self.trainings.open()[index].run(self.shares[index], report_steps)
         return None
 
 
-def _follow(job: RunsJob, futures: Mapping[str, Future[ChunkResult]]) -> None:
-    """Print the runs' messages until all have ended. After a stop, do not wait for those that have no worker yet."""
-    pending = dict(futures)
-    n_lines_read = dict.fromkeys(futures, 0)
-    width = max(map(len, futures))
-    remarks = set()
+class _Slots:
+    """The places in which trainings run. Each local worker is a pool of its own, so that its death ends no other."""
 
-    with catch_stop_signals() as stop_requested:
-        while pending:
-            finished = wait(pending.values(), POLL_SECONDS).done
-            if stop_requested.is_set() or any(future.exception() for future in finished):
-                job.stop_file.set()
+    def __init__(self, job: RunsJob, engine: EngineOptions, resources: ExitStack) -> None:
+        self.running: dict[int, tuple[Pool, Future[ChunkResult], Future[ChunkResult]]] = {}
+        self._free: list[Pool]
 
-            started = [name for name in pending if job.log_file(name).exists()]
-            for name in started:
-                *lines, _ = job.log_file(name).read_text(encoding="utf-8", errors="replace").split("\n")
-                for line in filter(None, lines[n_lines_read[name] :]):
-                    is_shared = line.startswith(SHARED_LINES)
-                    if line not in remarks:
-                        print(f"{'all' if is_shared else name:{width}} | {line}", file=sys.stderr)
-                    if is_shared:
-                        remarks.add(line)
-                n_lines_read[name] = len(lines)
+        if engine.engine == "ray":  # Ray queues the tasks itself, and repeats those of a lost worker
+            self._free = len(job.shares) * [resources.enter_context(engine.pool(job))]
+        else:
+            work = partial(run_chunk, PreparedJob(job))
+            self._free = [resources.enter_context(Workers(work, 1)) for _ in range(engine.processes or 1)]
 
-            awaited = started if job.stop_file.is_set() else list(pending)
-            pending = {name: futures[name] for name in awaited if futures[name] not in finished}
+    @property
+    def has_room(self) -> bool:
+        """Whether a further training can start."""
+        return bool(self._free)
+
+    def start(self, index: int) -> None:
+        """Start a training. Its worker imports the user's files in a task of its own, so a later edit does no harm."""
+        pool = self._free.pop()
+        self.running[index] = pool, pool.submit([None]), pool.submit([index])
+
+    def wait(self) -> dict[int, Assessment | Exception | None]:
+        """Wait for a moment, and return the outcome of each training that has ended; None if it was stopped."""
+        wait([training for _, _, training in self.running.values()], POLL_SECONDS, FIRST_COMPLETED)
+
+        outcomes: dict[int, Assessment | Exception | None] = {}
+        for index, (pool, imports, training) in list(self.running.items()):
+            if not (training.done() or (imports.done() and imports.exception())):
+                continue
+
+            try:
+                with _closing_after_errors(pool):
+                    imports.result()
+                    outcomes[index] = training.result().results[0]
+            except Exception as error:
+                outcomes[index] = error
+
+            del self.running[index]
+            self._free.append(pool)
+        return outcomes
+
+
+@contextmanager
+def _closing_after_errors(pool: Pool) -> Iterator[None]:
+    """Let a pool explain an error in its own words. A local one also replaces its worker, which may be dead."""
+    try:
+        yield
+    except Exception:
+        with pool if isinstance(pool, Workers) else ray_connection():
+            raise

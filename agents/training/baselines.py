@@ -40,6 +40,7 @@ KINDS = ("naive", "rule", "learned", "ceiling", "search", "exact")
 WARM_STARTED_KINDS = ("search", "exact")
 # The time of each warm-started solver for all instances together. Other solvers finish their episodes.
 SEARCH_SECONDS = 1.0
+LITTLE_ROOM = 0.01
 
 NO_NAIVE_PLANS = "the naive method, by default random play, has invalid plans"
 BOUND = "bound"  # the baseline that is not a solver
@@ -58,6 +59,7 @@ class Baselines(NamedTuple):
         scale: the scale that these two make; None if one is missing or they are too close.
         left_out: why each of the user's rules that fails the check for leakage is no baseline, in whole sentences.
         kinds: which of `KINDS` each baseline is, by name. The bound has none.
+        room: by how much of its cost the best rule can be beaten at most, if that is proven.
     """
 
     metrics: Mapping[str, Metrics] = {}
@@ -66,6 +68,12 @@ class Baselines(NamedTuple):
     scale: Scale | None = None
     left_out: Sequence[str] = ()
     kinds: Mapping[str, str] = {}
+    room: float = np.inf
+
+    @property
+    def is_rule_nearly_optimal(self) -> bool:
+        """Whether no training can gain more than a fraction of a per cent on the best rule."""
+        return self.room < LITTLE_ROOM
 
 
 def start_baselines(
@@ -284,7 +292,19 @@ def _choose_baselines(results: Sequence[_InstanceResult], solvers_by_kind: _Solv
     if scale is not None:
         for name, objective in objectives.items():
             metrics[name][SCORE] = scale.score(objective)
-    return Baselines(metrics, naive, rule, scale, kinds={name: kind for kind, name in name_by_kind.items()})
+
+    kinds = {name: kind for kind, name in name_by_kind.items()}
+    optimum = objectives[name_by_kind["exact"]] if "exact" in name_by_kind else mean_bound
+    return Baselines(metrics, naive, rule, scale, kinds=kinds, room=_room(objectives, rule, optimum))
+
+
+def _room(objectives: Mapping[str, float], rule: str | None, optimum: float | None) -> float:
+    """Return the rule's distance to the optimum or to a bound on it, as a share of its cost; inf if it is unknown."""
+    if rule is None or optimum is None or optimum > min(objectives.values()) + BOUND_TOLERANCE:
+        return np.inf
+
+    distance = objectives[rule] - optimum
+    return distance / max(abs(objectives[rule]), distance) if distance > 0 else 0.0
 
 
 def _costs(results: Sequence[_InstanceResult], solver_name: str) -> list[float]:

@@ -7,22 +7,23 @@ import threading
 import time
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import ExitStack, closing
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TypeAlias
 
-import torch
 from stable_baselines3.common.type_aliases import MaybeCallback
 
 from allocenv.agents.base import AgentBuilder, Trainable
 from allocenv.agents.config import RunConfig
 from allocenv.agents.files.runs import BASELINES_FOLDER
+from allocenv.agents.nn.random_state import preserve_rng_state
+from allocenv.agents.nn.threads import torch_threads
 from allocenv.agents.sb3.base import SB3Agent
 from allocenv.agents.shards.agent import build_for_training
 from allocenv.agents.training import run_dir
 from allocenv.agents.training.baselines import Baselines
 from allocenv.agents.training.messages import TrainingMessages
-from allocenv.agents.training.preflight import dry_run
+from allocenv.agents.training.preflight import Checked, dry_run
 from allocenv.agents.training.progress import TrainingProgress
 from allocenv.agents.training.reporter import Reporter
 from allocenv.agents.training.reward_scale import with_reward_scale
@@ -48,11 +49,10 @@ class RunResult:
     folder: Path
     step: int
     finished: bool  # False if the training was interrupted; the same call resumes it
-    seconds: float  # duration of this session
     last: Path  # the last checkpoint
     best: Path | None  # the last checkpoint, or an earlier one that is clearly better; None if there was no evaluation
     metrics: dict[str, float]  # metrics from the last evaluation
-    baselines: Baselines  # empty unless this session has computed them
+    baselines: Baselines | None  # empty if they have failed; None if this session had no need of them
     stopped_by_callback: bool = False
 
 
@@ -62,7 +62,7 @@ def train(
     progress: bool = True,
     resume: bool = True,
     evaluate_fn: PolicyEvaluator | None = None,
-    baselines: Mapping[str, Metrics] | Callable[[], Iterator[Baselines]] | None = None,
+    baselines: Baselines | Mapping[str, Metrics] | Callable[[], Iterator[Baselines]] | None = None,
     build_agent_fn: AgentBuilder = build_for_training,
     cost_callback: CostCallback | None = None,
     baselines_folder: Path | None = None,
@@ -70,7 +70,7 @@ def train(
     iteration_callback: IterationCallback | None = None,
     callback: MaybeCallback = None,
     processes: int = 1,
-    are_baselines_known: bool = False,
+    checked: Checked | None = None,
 ) -> RunResult:
     """Train the config's agent, or resume its training.
 
@@ -92,7 +92,7 @@ def train(
         iteration_callback: a function called with the agent after each iteration.
         callback: Stable-Baselines3's callbacks, for an agent that `validate_callback` accepts.
         processes: with more than one, a slow `Validation` runs in a worker while the training goes on.
-        are_baselines_known: whether the function `baselines` returns at once, so that no wait is announced.
+        checked: the result of the config's `dry_run`, if the caller has done that.
 
     Raises:
         ConfigError: a setting is invalid, or the folder holds a run of another config or of more steps.
@@ -101,30 +101,30 @@ def train(
         WriteError: a file cannot be written. The same call resumes from the last checkpoint.
     """
     folder = config.folder() if run_folder is None else Path(run_folder)
-    torch.set_num_threads(config.train.num_threads)
-
     problem = config.make_problem()
     is_resumed = resume and run_dir.has_checkpoints(folder)
-    initial_weights = dry_run(config, problem, is_resumed, build_agent_fn)
-    config = with_reward_scale(config, problem, folder if is_resumed else None)
 
     label = ObjectiveLabel.of(problem)
     baselines_folder = baselines_folder or folder / BASELINES_FOLDER
     setting = setting_name(config.problem, baselines_folder)
 
-    with run_dir.lock_folder(folder), ExitStack() as resources:
+    with torch_threads(config.train.num_threads), preserve_rng_state(), ExitStack() as resources:
+        checked = checked or dry_run(config, problem, is_resumed, build_agent_fn)
+        config = with_reward_scale(config, problem, folder if is_resumed else None)
+
+        resources.enter_context(run_dir.lock_folder(folder))
         run_dir.prepare_folder(folder, config, resume)
         saver = Saver(config, problem, folder, weights_only)
         writer = resources.enter_context(closing(TensorBoardWriter(folder, setting, label)))
 
         agent = resources.enter_context(closing(build_agent_fn(config, problem, writer.logger)))
         history = saver.restore(agent)
+        run_dir.validate_total_steps(folder, config, agent.steps_done)
         if saver.saved_step is not None:
             writer.resume_at(agent.decisions_done)
-        run_dir.validate_total_steps(folder, config, agent.steps_done)
-        if initial_weights is not None:
-            agent.load_weights(initial_weights)
-        elif saver.saved_step is None and config.train.standardise_features:
+        elif checked.initial_weights is not None:
+            agent.load_weights(checked.initial_weights)
+        elif config.train.standardise_features:
             agent.standardise_features()
 
         progress_bar = TrainingProgress(agent.total_steps, agent.steps_done, enabled=progress)
@@ -134,24 +134,27 @@ def train(
         schedule = Schedule(agent, validator, saver, reporter, cost_callback)
 
         stop_requested = resources.enter_context(catch_stop_signals())
-        messages.print_start(agent, saver.resumed, baselines_folder.parent)
+        messages.print_start(agent, saver.resumed)
         saver.begin_session()
 
         if agent.is_finished and run_dir.read_baselines(folder):
             baselines = None
-        if callable(baselines) and processes == 1 and not are_baselines_known:
+        if callable(baselines) and processes == 1:
             messages.print_baselines_start()
         if evaluate_fn is not None and not agent.is_finished:
             messages.print_table_header()
+        if isinstance(baselines, Mapping):
+            baselines = Baselines(baselines)
         if baselines is not None:
-            reporter.start_baselines(baselines() if callable(baselines) else iter([Baselines(baselines)]))
+            reporter.start_baselines(baselines() if callable(baselines) else iter([baselines]))
 
         if callback is not None:
             assert isinstance(agent, SB3Agent)
             resources.enter_context(agent.calling(callback))
 
         with progress_bar:
-            return Trainer(agent, saver, schedule, reporter, iteration_callback).run(stop_requested)
+            result = Trainer(agent, saver, schedule, reporter, iteration_callback).run(stop_requested)
+        return replace(result, baselines=None) if baselines is None else result
 
 
 @dataclass(frozen=True)
@@ -166,7 +169,6 @@ class Trainer:
 
     def run(self, stop_requested: threading.Event) -> RunResult:
         """Train until the agent has done all its steps or a stop is requested."""
-        start_time = time.perf_counter()
         had_steps_left = not self.agent.is_finished
 
         if self.saver.saved_step is None:
@@ -189,7 +191,6 @@ class Trainer:
             folder=self.saver.folder,
             step=self.agent.steps_done,
             finished=self.agent.is_finished,
-            seconds=time.perf_counter() - start_time,
             last=run_dir.find_checkpoint(self.saver.folder, "last"),
             best=self.saver.checkpoints.find("best"),
             metrics=self.reporter.history.last_metrics,

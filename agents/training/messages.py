@@ -4,7 +4,6 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from allocenv.agents.base import Trainable
-from allocenv.agents.config.commands import resume_command
 from allocenv.agents.files.checkpoint import LoadedCheckpoint, read_header
 from allocenv.agents.training import run_dir
 from allocenv.agents.training.baselines import BOUND, NO_NAIVE_PLANS
@@ -18,10 +17,6 @@ from allocenv.agents.training.validation import (
 )
 from allocenv.core.reporting.decimals import decimals_for, format_number
 from allocenv.core.reporting.score import ObjectiveLabel
-from allocenv.utils.shell import command_line
-
-#: The beginnings of the lines that all runs of a problem have in common.
-SHARED_LINES = ("Note: ", "Compiling ", "To watch the curves", "The table ", "A score of 0", "  policy ", "  baseline ")
 
 #: The remark in the row of each kind of baseline, and of the bound.
 BASELINE_REMARKS = {
@@ -51,8 +46,8 @@ class TrainingMessages:
             metrics[OBJECTIVE] = self.label.natural(metrics[OBJECTIVE])
         self.progress.update(agent.config.agent_name, agent.steps_done, steps_per_second, metrics)
 
-    def print_start(self, agent: Trainable, checkpoint: LoadedCheckpoint, logdir: Path) -> None:
-        """Say what is left to train from this checkpoint, and where the curves are."""
+    def print_start(self, agent: Trainable, checkpoint: LoadedCheckpoint) -> None:
+        """Say what is left to train from this checkpoint."""
         for error in checkpoint.skipped:
             self.progress.print(f"Skipped a damaged checkpoint: {error}")
 
@@ -64,13 +59,11 @@ class TrainingMessages:
         self.progress.print(f"Training for {agent.total_steps:,} steps in {self.folder}{resume_note}.")
         if outline := agent.outline():
             self.progress.print(outline)
-        self.progress.print(f"To watch the curves: tensorboard --logdir {command_line(logdir)}")
 
     def print_table_header(self) -> None:
         """Explain the table of baselines and validations, whose rows follow as they become known."""
         self.progress.print(f"The table shows the objective on the validation instances: {self.label}.")
-        self.progress.print("A score of 0 is the naive baseline, and 1 is the best rule. A higher score is better.")
-        self.progress.print(_table_row("policy", "objective", "score"))
+        self.progress.print(_table_row("policy", "objective", "score", "vs. rule"))
 
     def print_baselines_start(self) -> None:
         """Explain the wait for baselines that do not run beside the training."""
@@ -81,11 +74,10 @@ class TrainingMessages:
         self.progress.print("The training goes on without scores. The same command will try the baselines again.")
 
     def print_stop(self, step: int) -> None:
-        """Say where an interrupted training has stopped, and how to resume it."""
+        """Say where an interrupted training has stopped."""
         best_step = read_header(run_dir.find_checkpoint(self.folder, "best")).step
         weights = f"the weights of step {best_step:,}" if best_step else "the initial weights"
         self.progress.print(f"Stopped at step {step:,}. For now, the run's agent has {weights}.")
-        self.progress.print(f"To resume: {resume_command(self.folder)}")
 
     def print_baselines(self) -> None:
         """Print a row of the table for each baseline."""
@@ -99,11 +91,15 @@ class TrainingMessages:
         elif baselines.scale is None:
             self.progress.print("The table has no scores, since no rule clearly beats the naive baseline here.")
 
+        if baselines.is_rule_nearly_optimal:
+            distance = f"within {100 * baselines.room:.2g} % of the optimum" if baselines.room else "optimal"
+            self.progress.print(f"Note: {baselines.rule} is proven to be {distance} here, so expect a tie at best.")
+
     def print_evaluation(self, step: int, metrics: Metrics, is_best: bool) -> None:
         """Print the row of a validation. It has no score until the baselines are known."""
         remark = "best so far" if is_best and step > 0 and self.progress.shows_every_step else ""
         if metrics.get(INVALID):
-            remark = f"{metrics[INVALID]:.0%} of the episodes are unfinished or illegal"
+            remark = f"{metrics[INVALID]:.0%} are unfinished or illegal"
         self.progress.print_step(step, self._row(f"agent at step {step:,}", metrics, remark))
 
     def print_end(self, step: int, total_steps: int) -> None:
@@ -137,12 +133,20 @@ class TrainingMessages:
     def _row(self, policy: str, metrics: Metrics, remark: str) -> str:
         score = self.history.score(Rank.of(metrics))
         objective = _aligned_at_point(self.label.natural(metrics[OBJECTIVE]))
-        return _table_row(policy, objective, "" if score is None else f"{score:.2f}", remark)
+        return _table_row(policy, objective, "" if score is None else f"{score:.2f}", self._difference(metrics), remark)
+
+    def _difference(self, metrics: Metrics) -> str:
+        """Return the difference to the best rule in per cent. Beside a very poor naive method, the score hides it."""
+        baselines = self.history.baselines
+        rule_cost = baselines.metrics[baselines.rule][OBJECTIVE] if baselines.rule else 0.0
+        if rule_cost in (0.0, metrics[OBJECTIVE]) or not Rank.of(metrics).is_valid:
+            return ""
+        return f"{self.label.natural(100 * (metrics[OBJECTIVE] - rule_cost) / abs(rule_cost)):+,.1f} %"
 
 
-def _table_row(policy: str, objective: str, score: str, remark: str = "") -> str:
+def _table_row(policy: str, objective: str, score: str, difference: str, remark: str = "") -> str:
     """Return a row with fixed widths, since the later rows are not known yet."""
-    return f"  {policy:<28} {objective:>13} {score:>7}  {remark}".rstrip()
+    return f"  {policy:<28} {objective:>13} {score:>7} {difference:>10}  {remark}".rstrip()
 
 
 def _aligned_at_point(value: float) -> str:

@@ -1,6 +1,7 @@
 """Checks that run before training writes or deletes anything: every setting must be either used or rejected."""
 
 from contextlib import closing
+from typing import NamedTuple
 
 from stable_baselines3.common.callbacks import BaseCallback
 from stable_baselines3.common.logger import Logger
@@ -29,11 +30,14 @@ CHECKED_EPISODES = 12
 CHECK_SECONDS = 0.4
 
 
-def dry_run(config: RunConfig, problem: Problem, is_resumed: bool, build_agent_fn: AgentBuilder) -> Weights | None:
-    """Check a user's problem briefly, and build the config's agent once, to find invalid settings.
+class Checked(NamedTuple):
+    """The result of a `dry_run` that has found no fault."""
 
-    Returns:
-        The initial weights given by `config.init`; None if it is unset or the run resumes from a checkpoint.
+    initial_weights: Weights | None  # those of `config.init`; None if it is unset, or the run resumes
+
+
+def dry_run(config: RunConfig, problem: Problem, is_resumed: bool, build_agent_fn: AgentBuilder) -> Checked:
+    """Check a user's problem briefly, and build the config's agent once, to find invalid settings.
 
     Raises:
         UserError: the problem is faulty, a setting is invalid or has no effect, or the weights do not fit the agent.
@@ -56,11 +60,11 @@ def dry_run(config: RunConfig, problem: Problem, is_resumed: bool, build_agent_f
         agent.validate_settings()
 
         if config.init is None or is_resumed:
-            return None
+            return Checked(None)
 
         weights = _read_weights(config.init)
         try:
-            return match_weights(weights, agent.weights())
+            return Checked(match_weights(weights, agent.weights()))
         except UserError as error:
             expected = f"weights of the same agent, network and features as in this config ({error})"
             raise ConfigError(config.name, "init", config.init, expected) from None

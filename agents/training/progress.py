@@ -1,16 +1,19 @@
 """Terminal output during training."""
 
 import math
+import time
 from itertools import islice
 
 from rich.progress import BarColumn, Progress, TextColumn, TimeRemainingColumn
 
 from allocenv.agents.base import is_due
 from allocenv.agents.training.validation import Metrics
-from allocenv.utils.console import report_console
+from allocenv.utils.console import LINE_SECONDS, report_console
 
 MAX_METRICS_SHOWN = 2  # more would not fit beside the bar
 LINES_IN_A_LOG = 10
+SECONDS_BETWEEN_ESTIMATES = 120.0
+TIME_LEFT = "Time left:"
 
 
 class TrainingProgress:
@@ -37,6 +40,8 @@ class TrainingProgress:
         self._task = self._bar.add_task("", total=total_steps, completed=steps_done, status="")
         self._total_steps = total_steps
         self._printed_step: int | None = None
+        self._first_update: tuple[float, int] | None = None  # its time and step; the work before it may have compiled
+        self._estimate_time: float | None = None
 
     def __enter__(self) -> "TrainingProgress":
         self._bar.start()
@@ -46,12 +51,29 @@ class TrainingProgress:
         self._bar.stop()
 
     def update(self, label: str, step: int, steps_per_second: float, metrics: Metrics) -> None:
-        """Redraw the bar."""
+        """Redraw the bar. A log gets an estimate of the time instead, early and then now and then."""
         status = [f"{steps_per_second:,.0f} steps/s"]
         for name, value in islice(metrics.items(), MAX_METRICS_SHOWN):
             status.append(f"{name} {value:.4g}")
 
         self._bar.update(self._task, description=label, completed=step, status="  ".join(status))
+        if not self._console.is_terminal:
+            self._estimate_if_due(step)
+
+    def _estimate_if_due(self, step: int) -> None:
+        now = time.monotonic()
+        self._first_update = first_time, first_step = self._first_update or (now, step)
+
+        if self._estimate_time is None:
+            is_estimate_due = now - first_time > LINE_SECONDS or step - first_step > self._total_steps / LINES_IN_A_LOG
+        else:
+            is_estimate_due = now - self._estimate_time > SECONDS_BETWEEN_ESTIMATES
+
+        if is_estimate_due and first_step < step < self._total_steps:
+            self._estimate_time = now
+            seconds = (now - first_time) * (self._total_steps - step) / (step - first_step)
+            duration = f"{seconds / 60:,.0f} minutes" if seconds > 90 else f"{10 * math.ceil(seconds / 10)} seconds"
+            self.print(f"{TIME_LEFT} about {duration}, at step {step:,} of {self._total_steps:,}.")
 
     @property
     def shows_every_step(self) -> bool:

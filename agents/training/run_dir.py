@@ -67,14 +67,27 @@ def lock_folder(folder: Path) -> Iterator[None]:
         lock.release()
 
 
+def validate_not_in_use(folder: Path) -> None:
+    """Raise InputError if another training is running in the folder."""
+    if (folder / LOCK_FILE).exists():
+        with lock_folder(folder):
+            pass
+
+
+def validate_folder(folder: Path, config: RunConfig, resume: bool) -> None:
+    """Raise UserError unless the config can resume the folder's run, or may clear the folder. Nothing is written."""
+    if not has_checkpoints(folder):
+        if resume:
+            validate_nothing_to_lose(folder)
+        _RUN_FILES.validate_folder(folder)
+    elif resume:
+        validate_same_run(folder, config)
+
+
 def prepare_folder(folder: Path, config: RunConfig, resume: bool) -> None:
     """Check that the config can resume the folder's run, or clear the folder for a new one."""
-    if not resume:
-        remove_run(folder)
-    elif has_checkpoints(folder):
-        validate_same_run(folder, config)
-    else:
-        validate_nothing_to_lose(folder)
+    validate_folder(folder, config, resume)
+    if not (resume and has_checkpoints(folder)):
         remove_run(folder)
 
 

@@ -7,7 +7,14 @@ from typing import Any
 from allocenv.agents.base import Trainable
 from allocenv.agents.config import ConfigError, RunConfig
 from allocenv.agents.config.code import code_of
-from allocenv.agents.files.checkpoint import Checkpoints, Header, read_header, validate_header, validate_shapes
+from allocenv.agents.files.checkpoint import (
+    Checkpoints,
+    Header,
+    LoadedCheckpoint,
+    read_header,
+    validate_header,
+    validate_shapes,
+)
 from allocenv.agents.files.runs import CHECKPOINTS_FOLDER
 from allocenv.agents.nn.random_state import get_rng_state, set_rng_state
 from allocenv.agents.training import run_dir
@@ -15,6 +22,15 @@ from allocenv.agents.training.history import ValidationHistory
 from allocenv.core import Problem
 
 _log = logging.getLogger(__name__)
+
+
+def load_resumable(checkpoints: Checkpoints) -> LoadedCheckpoint:
+    """Read the newest intact checkpoint, if there is one. Raises InputError if no training can resume from any."""
+    loaded = checkpoints.load_newest()
+    if loaded.state is not None and "agent" not in loaded.state:
+        statement = "this run has kept only its weights, so it cannot be resumed"
+        raise ConfigError.saying(str(checkpoints.folder.parent), f"{statement}. Use it as `init` of another run")
+    return loaded
 
 
 class Saver:
@@ -37,7 +53,7 @@ class Saver:
         self.weights_only = weights_only
 
         self.checkpoints = Checkpoints(folder / CHECKPOINTS_FOLDER, config.train.keep_checkpoints)
-        self.resumed = self.checkpoints.load_newest()
+        self.resumed = load_resumable(self.checkpoints)
         self.saved_step: int | None = None  # the step of the last checkpoint
         self.code = code_of(config)  # now, since the files may be edited before the session is recorded
         self._is_recorded = False  # whether the config and the manifest describe this session
@@ -55,10 +71,6 @@ class Saver:
         checkpoint, state, _ = self.resumed
         if checkpoint is None or state is None:
             return ValidationHistory()
-
-        if "agent" not in state:
-            statement = "this run has kept only its weights, so it cannot be resumed"
-            raise ConfigError.saying(str(self.folder), f"{statement}. Use it as `init` of another run")
 
         validate_shapes(checkpoint, state["weights"], agent.weights())
         agent.load_state_dict({"weights": state["weights"], **state["agent"]})

@@ -30,7 +30,7 @@ def find_shared_folder(config: RunConfig, parent: Path) -> Path:
 
     def is_available(folder: Path) -> bool:
         file = folder / SETTING_FILE
-        return not file.is_file() or read_text(file) == _describe(config)
+        return not file.is_file() or read_text(file) == describe_validation(config)
 
     folders = (parent / (name if number == 1 else f"{name}-{number}") for number in count(1))
     return next(filter(is_available, folders))
@@ -38,7 +38,7 @@ def find_shared_folder(config: RunConfig, parent: Path) -> Path:
 
 def claim_shared_folder(config: RunConfig, folder: Path) -> None:
     """Record that the folder belongs to the config's validation."""
-    write_atomically(folder / SETTING_FILE, _describe(config))
+    write_atomically(folder / SETTING_FILE, describe_validation(config))
 
 
 def setting_name(problem: str, baselines_folder: Path) -> str:
@@ -57,5 +57,6 @@ def _changes(config: RunConfig) -> dict[str, Any]:
     return changes
 
 
-def _describe(config: RunConfig) -> str:
+def describe_validation(config: RunConfig) -> str:
+    """Return a text that is equal for those configs of a problem that have the same validation instances."""
     return json.dumps(_changes(config), default=str)

@@ -14,7 +14,7 @@ from allocenv.agents.config import RunConfig
 from allocenv.agents.config.train import N_EVALUATIONS
 from allocenv.agents.registry import agent_class
 from allocenv.core import Instance, Problem
-from allocenv.core.instances.instance_sets import INSTANCES_PER_SET
+from allocenv.core.instances.instance_sets import INSTANCES_PER_SET, VALIDATION, label_distinct
 from allocenv.core.instances.supply import InstanceList
 from allocenv.core.reporting.statistics import means_by_name
 from allocenv.core.solving.rollout import Policy, rollout
@@ -33,6 +33,9 @@ MAX_DECISIONS = 10_000  # the most decisions of one validation
 MIN_INSTANCES = 4
 CHOICE_DECISIONS = 15_000  # the decisions that each run plays when one of several is chosen
 MAX_CHOICE_INSTANCES = 500
+FRESH_SHARE = 0.2  # the verdict gets this many decisions for each step of the training
+MAX_FRESH_DECISIONS = 50_000
+MAX_FRESH_INSTANCES = 2_000
 
 #: Metric values by name. Evaluation metrics always include `OBJECTIVE`.
 Metrics: TypeAlias = Mapping[str, float]
@@ -57,7 +60,8 @@ class Validation:
         excluded: instances to leave out of those. Duplicates are left out too.
 
     Attributes:
-        may_grow: whether nobody has fixed the number of instances, so that more may be taken where time allows.
+        may_grow: whether nobody has fixed the number of instances, so that a long training may take more.
+        labels: the name of each instance in the set `validation`.
     """
 
     def __init__(self, problem: Problem, n_instances: int | None = None, excluded: Sequence[Instance] = ()) -> None:
@@ -67,10 +71,11 @@ class Validation:
         self.may_grow = n_instances is None and not built_in(type(problem)) and spec.n_fresh_instances is None
         self.n_fresh_requested = n_instances or spec.n_fresh_instances or self.n_requested
 
-        candidates = {fingerprint(instance): instance for instance in problem.validation_instances(self.n_requested)}
-        self._excluded = list(excluded)
         excluded_keys = {fingerprint(instance) for instance in excluded}
-        self.instances = [instance for key, instance in candidates.items() if key not in excluded_keys]
+        candidates = label_distinct(VALIDATION, problem.validation_instances(self.n_requested))
+        members = {label: each for label, each in candidates if not excluded or fingerprint(each) not in excluded_keys}
+        self.labels = list(members)
+        self.instances = list(members.values())
 
     @classmethod
     def of(cls, config: RunConfig) -> "Validation":
@@ -87,14 +92,16 @@ class Validation:
         problem = fitted_problem if fitted_problem.sizes == self.given_problem.sizes else self.given_problem
         return problem.without_shaping()
 
-    @cached_property
-    def fresh(self) -> "Validation":
-        """Further instances, which have no part in choosing a checkpoint. A source may not have any."""
-        return self.further(self.n_fresh_requested)
+    def fresh(self, training_steps: int = 0) -> "Validation":
+        """Return further instances, which have no part in choosing a checkpoint. A source may not have any.
 
-    def further(self, n_instances: int) -> "Validation":
-        """Return about this many instances that are neither among these nor among the excluded ones."""
-        return Validation(self.given_problem, self.n_requested + n_instances, [*self._excluded, *self.instances])
+        Unless their number is fixed, a longer training gets more of them.
+        """
+        n_instances = self.n_fresh_requested
+        if self.may_grow:
+            n_decisions = min(int(FRESH_SHARE * training_steps), MAX_FRESH_DECISIONS)
+            n_instances = max(n_instances, min(n_decisions // self._episode_length, MAX_FRESH_INSTANCES))
+        return Validation(self.given_problem, self.n_requested + n_instances, self.instances)
 
     def for_choosing(self) -> "Validation":
         """Return the validation that chooses among several runs. It has more instances, if the problem draws them."""

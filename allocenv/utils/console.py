@@ -95,7 +95,7 @@ def summary_table(
 @contextmanager
 def spinner(console: Console) -> Iterator[Callable[[str], None]]:
     """Show a spinner with the elapsed time, and yield a function that sets its text. Only a terminal shows it."""
-    if not _can_erase(console):
+    if not can_erase(console):
         yield lambda text: None
         return
 
@@ -111,7 +111,7 @@ def progress_bar(console: Console) -> Iterator[Callable[[str, float], None]]:
 
     If the output is a file or a pipe, a line is written to stderr every `LINE_SECONDS` instead.
     """
-    if not _can_erase(console):
+    if not can_erase(console):
         yield _progress_lines()
         return
 
@@ -121,7 +121,8 @@ def progress_bar(console: Console) -> Iterator[Callable[[str, float], None]]:
         yield lambda text, fraction: progress.update(task, description=text, completed=fraction)
 
 
-def _can_erase(console: Console) -> bool:
+def can_erase(console: Console) -> bool:
+    """Return whether the console can redraw a line, as a progress bar needs."""
     return console.is_terminal and console.file.isatty()  # Jupyter sets FORCE_COLOR, but cannot erase a line
 
 

@@ -9,6 +9,7 @@ import time
 import pytest
 
 from allocenv.utils.edited_modules import edited_modules
+from allocenv.utils.log import warn_once
 from allocenv.utils.pickling import UnpicklableError
 from allocenv.utils.pool import local_pool, run_tasks
 from allocenv.utils.workers import Workers
@@ -36,6 +37,7 @@ def file(tmp_path, monkeypatch):
 
 @pytest.mark.parametrize("is_lazy", [False, True])
 def test_after_an_edit_a_pool_works_in_this_process_and_says_why(file, is_lazy, caplog):
+    warn_once.cache_clear()
     file.write_text(TARIFF.format(fee=400))
 
     with local_pool(sys.modules["tariff"].fee, 2, is_lazy) as pool:

@@ -24,6 +24,11 @@ def decimals_beside(values: Iterable[float], baseline: float) -> int:
     return max(decimals_for(values), decimals_for([baseline]) if has_digits else 0)
 
 
+def decimals_to_show(size: float, decimals: int) -> int:
+    """Return at least these decimals, and enough that a number of this size does not look like zero."""
+    return max(decimals, -math.floor(math.log10(abs(size)))) if size and math.isfinite(size) else decimals
+
+
 def format_number(value: float, decimals: int, options: str = "") -> str:
     """Return a number with these decimals, or with an exponent if they are too many to read.
 

@@ -11,12 +11,14 @@ from typing import Any, Literal, NamedTuple, TypeAlias, TypeVar
 import numpy as np
 
 from allocenv.core.problem.base import Problem
+from allocenv.core.reporting.decimals import decimals_to_show
 from allocenv.core.reporting.statistics import Interval, Values, difference_interval
 from allocenv.core.types import Array
 
 Verdict: TypeAlias = Literal["better", "worse", "undecided"]
 CostT = TypeVar("CostT", float, Array)
 
+MAX_SCORE_DECIMALS = 4
 LOWEST_DRAWN_SCORE = -1.0  # an untrained agent can score -90, which would squeeze the range from 0 to 1 into a line
 
 
@@ -87,3 +89,9 @@ def verdict(difference: Interval) -> Verdict:
     if difference.low > 0:
         return "worse"
     return "undecided"
+
+
+def score_decimals(score: Interval) -> int:
+    """Return the decimals of a score. One that differs clearly from the best rule's should not read as 1."""
+    is_clear = not score.low <= 1 <= score.high
+    return min(decimals_to_show(2 * (score.mean - 1), 2), MAX_SCORE_DECIMALS) if is_clear else 2

@@ -57,6 +57,11 @@ def means_by_name(records: Iterable[Mapping[str, float]]) -> dict[str, float]:
     return {name: float(np.mean(values)) for name, values in values_by_name.items()}
 
 
+def paired_differences(costs: Array, other_costs: Array) -> Array:
+    """Return `costs - other_costs`, with zeros where two large sums differ only by their rounding."""
+    return np.where(np.isclose(costs, other_costs, rtol=TIE_TOLERANCE, atol=0), 0.0, costs - other_costs)
+
+
 def difference_interval(differences: Values, tail: float = TAIL) -> Interval:
     """Return the mean of paired differences, one per instance, with Student's t interval.
 

@@ -19,6 +19,7 @@ from allocenv.core.reporting.statistics import (
     mean_interval,
     means_by_name,
     one_per_source,
+    paired_differences,
     win_rate,
 )
 from allocenv.evaluation import kinds
@@ -311,7 +312,8 @@ def _difference(results: ResultData, method: str, other: str) -> Interval:
 
 
 def _paired_differences(results: ResultData, method: str, other: str) -> Array:
-    return _independent_values(results, values_by_instance(results, method) - values_by_instance(results, other))
+    differences = paired_differences(values_by_instance(results, method), values_by_instance(results, other))
+    return _independent_values(results, differences)
 
 
 def _independent_values(results: ResultData, values: Array) -> Array:

@@ -5,15 +5,14 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-import numpy as np
-
 from allocenv.agents.acting import Agent
 from allocenv.agents.config import RunConfig
 from allocenv.agents.files.runs import find_runs
 from allocenv.agents.files.sources import find_agent_files
+from allocenv.agents.training_data import has_seen_all_its_data
 from allocenv.core import Problem
 from allocenv.core.instances.instance_sets import SAMPLED_SETS, full_name
-from allocenv.core.instances.supply import InstanceList, is_supplied
+from allocenv.core.instances.supply import is_supplied
 from allocenv.evaluation.inputs.instances import is_ignored_by_source
 from allocenv.evaluation.inputs.setting import Instances
 from allocenv.problems.registry import PROBLEMS, spec_of
@@ -46,20 +45,6 @@ def evaluation_params(config: RunConfig) -> dict[str, Any]:
     if has_seen_all_its_data(config):
         del params["source"]
     return params
-
-
-def has_seen_all_its_data(config: RunConfig) -> bool:
-    """Return whether a run's problem is defined by files or a list, of which training holds out no part."""
-    if "source" in config.train_params:
-        return False
-
-    problem = config.make_validation_problem()
-    if not isinstance(problem.instance_supply, InstanceList):
-        return bool(config.source_paths) and not problem.instances_share_data
-
-    # Of a list of traces, episodes start on parts.
-    instance = problem.sample_instance(np.random.default_rng(0))
-    return any(instance is example for example in problem.instance_supply.examples)
 
 
 def setting_of_runs(

@@ -7,11 +7,12 @@ from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
 from typing import Any, NamedTuple
 
-import torch
 from stable_baselines3.common.utils import set_random_seed
 
 from allocenv.agents.acting import Agent
 from allocenv.agents.config.run import MAX_SEED
+from allocenv.agents.nn.random_state import preserve_rng_state
+from allocenv.agents.nn.threads import one_thread
 from allocenv.core.reporting.score import ObjectiveLabel
 from allocenv.evaluation.running.runner import MAX_ERROR_LENGTH
 from allocenv.evaluation.suite.algorithms import Algorithm
@@ -69,12 +70,8 @@ class SuiteJob:
 
     def __call__(self, run_name: str) -> dict[str, Any]:
         """Carry out a run, and return its record as a dictionary."""
-        n_threads = torch.get_num_threads()
-        torch.set_num_threads(1)  # more threads would round differently, and are slower on such small networks
-        try:
+        with one_thread(), preserve_rng_state():
             return asdict(self._run(Run.parse(run_name)))
-        finally:
-            torch.set_num_threads(n_threads)
 
     def _run(self, run: Run) -> Record:
         task = self.tasks[run.task]

@@ -7,7 +7,8 @@ import math
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from allocenv.core.reporting.decimals import MAX_DECIMALS, decimals_for, format_number
+from allocenv.core.reporting.decimals import MAX_DECIMALS, decimals_for, decimals_to_show, format_number
+from allocenv.core.reporting.score import score_decimals
 from allocenv.core.reporting.statistics import Interval
 from allocenv.evaluation.analysis.result_data import ResultData
 from allocenv.evaluation.analysis.summary import MethodSummary, gap_unit, mean_gap, row_gaps
@@ -59,8 +60,10 @@ def score_cell(summary: MethodSummary, results: ResultData) -> Cell:
     if summary.score is None:
         return Cell("score", NO_VALUE, math.nan)
 
-    margin = "" if summary.method == results.naive else _margin_text(summary.score, 2)
-    return Cell("score", f"{round(summary.score.mean, 2) + 0.0:.2f}", summary.score.mean, margin)  # never -0.00
+    decimals = score_decimals(summary.score)
+    margin = "" if summary.method == results.naive else _margin_text(summary.score, decimals)
+    rounded = round(summary.score.mean, decimals) + 0.0  # never -0.00
+    return Cell("score", format_number(rounded, decimals), summary.score.mean, margin)
 
 
 def objective_cell(summary: MethodSummary, results: ResultData) -> Cell:
@@ -107,6 +110,8 @@ def comparison_cells(summary: MethodSummary, results: ResultData, reference: str
     size = abs(mean) + (difference.margin if math.isfinite(difference.margin) else 0.0)
     while 10**-MAX_DECIMALS < size < 10 ** (1 - decimals) and decimals < MAX_DECIMALS:
         decimals += 1
+    if summary.verdict != "undecided":
+        decimals = decimals_to_show(mean, decimals)
 
     difference_cell = Cell(header, format_number(mean, decimals, "+"), mean, _margin_text(difference, decimals))
     return [difference_cell, Cell("verdict", summary.verdict)]

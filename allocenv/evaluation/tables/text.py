@@ -14,6 +14,7 @@ from rich.table import Table
 from allocenv.agents.files.runs import CheckpointInfo
 from allocenv.core.problem.episode import DEAD_END
 from allocenv.core.reporting.decimals import format_number
+from allocenv.core.reporting.differences import WorstInstance
 from allocenv.core.solving.replay import NO_PLAN
 from allocenv.evaluation import kinds
 from allocenv.evaluation.analysis.advice import advice_on_undecided
@@ -30,6 +31,8 @@ from allocenv.evaluation.analysis.summary import (
     row_gaps,
     scale_of,
     summarize,
+    values_by_instance,
+    values_by_run,
 )
 from allocenv.evaluation.tables.columns import (
     Cell,
@@ -201,6 +204,7 @@ def _result_notes(results: ResultData) -> list[str]:
     sentences += results.details.get("notes", ())
 
     summaries = summarize(results)
+    sentences += worst_instance_notes(results)
     for summary in summaries:
         if summary.n_out_of_time:
             sentences.append(
@@ -219,6 +223,24 @@ def _result_notes(results: ResultData) -> list[str]:
         checkpoints = [_describe_checkpoints(method, infos) for method, infos in results.checkpoints.items()]
         sentences.append(f"The table shows {' and '.join(checkpoints)}.")
     return sentences
+
+
+def worst_instance_notes(results: ResultData) -> list[str]:
+    """Return a caution for each method that is far behind on an instance, apart from baselines that lose anyway."""
+    results = results.final()
+    reference = choose_reference(results)
+    reference_costs = values_by_instance(results, reference).mean(axis=1)
+
+    notes = []
+    for summary in summarize(results):
+        is_dismissed = summary.kind == kinds.NAIVE or (summary.verdict == "worse" and summary.kind != kinds.YOURS)
+        if summary.verdict is None or is_dismissed:
+            continue
+
+        costs = values_by_run(results, summary.method).mean(axis=2).max(axis=0)  # of the worst training run
+        if worst := WorstInstance.among(results.labels, costs, reference_costs):
+            notes.append(worst.describe(summary.method, reference, results.objective_label))
+    return notes
 
 
 def _bound_notes(results: ResultData) -> list[str]:
@@ -314,6 +336,8 @@ def _describe_scale(results: ResultData) -> str:
         return f"No score: {results.naive}, which would score 0, has invalid plans."
     if results.rules:
         lacking = [name for name in (*results.rules, results.naive) if name and not is_valid(results, name)]
+        if set(lacking).isdisjoint(results.methods):
+            return f"For a score, add {','.join(lacking)} to --against."
         return f"No score: it needs valid results of {', '.join(lacking)}."
     return "No score: the problem has no best rule."
 

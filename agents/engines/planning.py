@@ -1,0 +1,185 @@
+"""Planning a call of `train`: problems times agents times seeds. It raises every refusal, and writes nothing."""
+
+import os
+from collections import Counter, defaultdict
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from stable_baselines3.common.type_aliases import MaybeCallback
+
+from allocenv.agents.config import ConfigError, RunConfig
+from allocenv.agents.config.several import configs_named
+from allocenv.agents.config.stored_code import validate_init
+from allocenv.agents.engines.trainings import Training
+from allocenv.agents.files.checkpoint import Checkpoints, step_of
+from allocenv.agents.files.runs import CHECKPOINTS_FOLDER, CONFIG_FILE
+from allocenv.agents.nn.random_state import preserve_rng_state
+from allocenv.agents.nn.threads import one_thread
+from allocenv.agents.shards.agent import build_for_training
+from allocenv.agents.shards.settings import widened
+from allocenv.agents.training import run_dir
+from allocenv.agents.training.preflight import Checked, dry_run, validate_callback
+from allocenv.agents.training.reward_scale import with_reward_scale
+from allocenv.agents.training.saver import load_resumable
+from allocenv.agents.training.shared_folder import describe_validation
+from allocenv.agents.training.validation import with_params_that_fit
+from allocenv.agents.training_data import overlap_note
+from allocenv.agents.verdict.assessment import Assessor
+from allocenv.utils.errors import ArgumentError, UserError
+from allocenv.utils.log import warn_once
+
+
+@dataclass(frozen=True, kw_only=True)
+class TrainOptions:
+    """The options that hold for all trainings of a call. `allocenv.train` describes them."""
+
+    overrides: Mapping[str, Any] | Sequence[str] = ()
+    seed: int | None = None
+    seeds: int | None = None
+    init: Any = None
+    widen: int = 1
+    out: Path = Path("runs")
+    resume: bool = True
+    progress: bool = True
+    callback: MaybeCallback = None
+
+    def resumes(self, config: RunConfig) -> bool:
+        """Return whether the config's run goes on from a checkpoint."""
+        return self.resume and run_dir.has_checkpoints(config.folder(self.out))
+
+
+class _Run(NamedTuple):
+    config: RunConfig
+    checked: Checked
+
+
+def plan_trainings(configs: Any, options: TrainOptions) -> list[Training]:
+    """Return the trainings that one config or a list of them stands for.
+
+    Raises:
+        UserError: an option does not fit one of them, a problem is faulty, or a run in `out` cannot be resumed.
+    """
+    with one_thread(), preserve_rng_state():
+        sources = _sources(configs, options)
+
+        # All configs are read before the first is tried, since that may have to compile.
+        configs_by_source = []
+        for source in sources:
+            with _naming(source, sources):
+                configs_by_source.append(_configs_by_seed(source, options))
+        _validate_together([config for by_seed in configs_by_source for config in by_seed], options)
+
+        runs: list[_Run] = []
+        for source, by_seed in zip(sources, configs_by_source, strict=True):
+            with _naming(source, sources):
+                runs += _checked_runs(by_seed, options)
+        return _trainings(_keeping_longer_runs(runs, options), options)
+
+
+def _sources(configs: Any, options: TrainOptions) -> list[Any]:
+    """Return a config for each problem and agent, as `RunConfig.load` takes it."""
+    given = list(configs) if isinstance(configs, list | tuple) else [configs]
+    if not given or not all(isinstance(config, str | os.PathLike | Mapping) for config in given):
+        raise UserError(f"config: expected a name such as 'vm' or 'module:Class', or a list of them; got {configs!r}.")
+    if options.init is not None and not isinstance(options.init, str | os.PathLike):
+        raise UserError(f"init: expected a name or a path, got {type(options.init).__name__}. Save the model first.")
+
+    needs_ppo = options.callback is not None or options.widen > 1
+    return [source for config in given for source in configs_named(config, options.overrides, options.init, needs_ppo)]
+
+
+@contextmanager
+def _naming(source: Any, sources: Sequence[Any]) -> Iterator[None]:
+    """Let a refusal say which of several configs it is about."""
+    try:
+        yield
+    except UserError as error:
+        name = f"config {sources.index(source) + 1}" if isinstance(source, Mapping) else os.fspath(source)
+        if len(sources) > 1 and not str(error).startswith(name):
+            error.args = (f"{name}: {error}",)
+        raise
+
+
+def _configs_by_seed(source: Any, options: TrainOptions) -> list[RunConfig]:
+    configs = [RunConfig.load(source, options.overrides, options.seed)]
+    if options.seeds is not None:
+        seeds = range(configs[0].seed, configs[0].seed + options.seeds)
+        configs = [RunConfig.load(source, options.overrides, seed) for seed in seeds]
+
+    if options.init is not None:
+        configs = [replace(config, init=os.fspath(options.init)) for config in configs]
+    elif not isinstance(source, Mapping) and not all(map(options.resumes, configs)):  # those do not read it again
+        validate_init(configs[0].init, os.fspath(source), options.overrides)
+    return [widened(config, options.widen) for config in configs]
+
+
+def _validate_together(configs: Sequence[RunConfig], options: TrainOptions) -> None:
+    ((folder, n_runs),) = Counter(config.folder(options.out) for config in configs).most_common(1)
+    if n_runs > 1:
+        raise UserError(f"{folder}: expected runs of different names. Name each agent once, and set no `name`.")
+
+    if options.callback is not None:
+        if len(configs) > 1:
+            raise ArgumentError(
+                f"callback: it is for one training, but this call has {len(configs)}. Train each alone."
+            )
+        validate_callback(options.callback, configs[0])
+
+
+def _checked_runs(by_seed: Sequence[RunConfig], options: TrainOptions) -> list[_Run]:
+    """Try a config once for all its seeds, and check each one's folder."""
+    fitted = with_params_that_fit(by_seed[0])
+    configs = [replace(fitted, seed=config.seed, name=config.name) for config in by_seed]
+
+    problem = fitted.make_problem()
+    checked = dry_run(fitted, problem, all(map(options.resumes, configs)), build_for_training)
+    if note := overlap_note(fitted):
+        warn_once(f"Warning: {note}")
+
+    for config in configs:
+        folder = config.folder(options.out)
+        as_stored = with_reward_scale(config, problem, folder) if options.resumes(config) else config
+        run_dir.validate_not_in_use(folder)
+        run_dir.validate_folder(folder, as_stored, options.resume)
+    return [_Run(config, checked) for config in configs]
+
+
+def _keeping_longer_runs(runs: Sequence[_Run], options: TrainOptions) -> list[_Run]:
+    """Let the runs that have already taken more steps than asked keep their length. If all have, refuse the call."""
+    kept_runs = []
+    refusals = {}
+    for config, checked in runs:
+        folder = config.folder(options.out)
+        checkpoint = load_resumable(Checkpoints(folder / CHECKPOINTS_FOLDER)).folder if options.resume else None
+        try:
+            run_dir.validate_total_steps(folder, config, step_of(checkpoint) if checkpoint else 0)
+        except ConfigError as refusal:
+            refusals[folder] = refusal
+            total_steps = RunConfig.load(folder / CONFIG_FILE).train.total_steps
+            config = replace(config, train=replace(config.train, total_steps=total_steps))
+        kept_runs.append(_Run(config, checked))
+
+    if len(refusals) == len(runs):
+        raise next(iter(refusals.values()))
+    for folder in refusals:
+        warn_once(f"Note: {folder} has already taken more steps than you ask for, and keeps its length.")
+    return kept_runs
+
+
+def _trainings(runs: Sequence[_Run], options: TrainOptions) -> list[Training]:
+    """Return the trainings, grouped by their validation instances."""
+    groups = defaultdict(list)
+    for run in runs:
+        groups[run.config.problem, describe_validation(run.config)].append(run)
+
+    trainings = []
+    for rivals in groups.values():
+        assessor = Assessor([run.config for run in rivals], options.out)
+        trainings += [
+            Training(config, options.out, checked, assessor, options.resume, options.progress, options.callback)
+            for config, checked in rivals
+        ]
+    return trainings

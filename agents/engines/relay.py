@@ -1,0 +1,107 @@
+"""The terminal while trainings run side by side: a progress line for each, and its whole table once it has ended."""
+
+from collections.abc import Collection, Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import NamedTuple
+
+from rich.progress import BarColumn, Progress, TaskProgressColumn, TextColumn, TimeRemainingColumn
+
+from allocenv.agents.engines.trainings import Training
+from allocenv.agents.training.progress import TIME_LEFT
+from allocenv.utils.console import can_erase, print_lines, report_console
+
+#: The beginnings of the lines that cannot wait for the end of their training.
+URGENT_LINES = ("Note: ", "Warning: ", "Compiling ", TIME_LEFT)
+
+
+class RunFiles(NamedTuple):
+    """The files through which a training in a worker reports."""
+
+    log: Path  # its messages; the file exists once it has started
+    progress: Path
+
+    @classmethod
+    def of(cls, folder: Path, index: int) -> "RunFiles":
+        """Return the files of the training with this index."""
+        return cls(folder / f"{index}.log", folder / f"{index}.progress")
+
+    def write_progress(self, step: int, total_steps: int) -> None:
+        """Record how far the training has come."""
+        with suppress(OSError):  # the training does not depend on it
+            self.progress.write_text(f"{step / total_steps:.4f}", encoding="utf-8")
+
+    def read_progress(self) -> float | None:
+        """Return the share of the steps that are done; None if the file is still to be written."""
+        try:
+            return float(self.progress.read_text(encoding="utf-8"))
+        except (OSError, ValueError):
+            return None
+
+    def read_lines(self) -> list[str]:
+        """Return the complete lines of the log."""
+        return self.log.read_text(encoding="utf-8", errors="replace").split("\n")[:-1]
+
+
+class Relay:
+    """Shows what the trainings write into their `RunFiles` in a folder. Use it as a context manager."""
+
+    def __init__(self, trainings: Sequence[Training], folder: Path) -> None:
+        self._trainings = dict(enumerate(trainings))  # those that have not ended
+        self._folder = folder
+        self._console = report_console(stderr=True)
+        self._shown: set[tuple[str, str]] = set()
+
+        self._bars = Progress(
+            TextColumn("{task.description}", markup=False),
+            BarColumn(),
+            TaskProgressColumn(),
+            TimeRemainingColumn(),
+            TextColumn("{task.fields[status]}", markup=False),
+            console=self._console,
+            transient=True,
+            disable=not (trainings[0].progress and can_erase(self._console)),
+        )
+        self._tasks = [
+            self._bars.add_task(each.name, total=1.0, visible=False, status="starting") for each in trainings
+        ]
+
+    def __enter__(self) -> "Relay":
+        self._bars.start()
+        return self
+
+    def __exit__(self, *exception: object) -> None:
+        if not self._bars.disable:  # otherwise, rich would print an empty line
+            self._bars.stop()
+
+    def update(self, ended: Collection[int]) -> None:
+        """Redraw the progress lines, print urgent messages, and print the tables of the trainings that have ended."""
+        for index, training in list(self._trainings.items()):
+            files = RunFiles.of(self._folder, index)
+            if not files.log.exists():
+                continue
+
+            lines = files.read_lines()
+            self._print_urgent(training, lines)
+
+            self._bars.update(self._tasks[index], visible=index not in ended)
+            if (done := files.read_progress()) is not None:
+                self._bars.update(self._tasks[index], completed=done, status="scoring" if done >= 1 else "")
+
+            if index in ended:
+                del self._trainings[index]
+                if table := [line for line in lines if line and not line.startswith(URGENT_LINES)]:
+                    print_lines(self._console, ["", *table])
+
+    def _print_urgent(self, training: Training, lines: Sequence[str]) -> None:
+        for line in lines:
+            is_in_bar = line.startswith(TIME_LEFT) and not self._bars.disable
+            if not line.startswith(URGENT_LINES) or is_in_bar:
+                continue
+
+            # All runs of a problem have the same notes, and all workers compile.
+            subjects = {"Note:": f"{training.config.problem} | ", "Compiling": ""}
+            subject = subjects.get(line.split()[0], f"{training.name} | ")
+            if (subject, line) not in self._shown:
+                self._shown.add((subject, line))
+                print_lines(self._console, [subject + line])

@@ -1,0 +1,65 @@
+"""A method's difference to a baseline: in per cent, and on the instance where it is furthest behind."""
+
+import math
+from collections.abc import Sequence
+from typing import NamedTuple
+
+import numpy as np
+
+from allocenv.core.reporting.decimals import decimals_for, decimals_to_show, format_number
+from allocenv.core.reporting.score import ObjectiveLabel, verdict
+from allocenv.core.reporting.statistics import Interval
+from allocenv.core.types import Array
+
+# A loss on one instance is far behind if it doubles a cost or halves a gain, and is this many times the median loss.
+FAR_BEHIND = 2.0
+MIN_RARITY = 3.0
+
+
+class WorstInstance(NamedTuple):
+    """An instance on which a method is far behind a baseline. Such a rare loss widens the interval, and hides there."""
+
+    label: str
+    cost: float
+    baseline_cost: float
+
+    @classmethod
+    def among(cls, labels: Sequence[str], costs: Array, baseline_costs: Array) -> "WorstInstance | None":
+        """Return the instance with the largest relative loss; None unless that is far behind."""
+        losses = costs - baseline_costs
+        sizes = np.maximum(np.abs(baseline_costs), np.abs(baseline_costs).mean())  # near zero, any loss would be huge
+        limits = sizes * np.where(baseline_costs < 0, 1 - 1 / FAR_BEHIND, FAR_BEHIND - 1)
+
+        worst = int(np.argmax(losses / limits if limits.all() else losses))
+        if losses[worst] <= max(limits[worst], MIN_RARITY * np.median(losses)):
+            return None
+        return cls(labels[worst], float(costs[worst]), float(baseline_costs[worst]))
+
+    def describe(self, method: str, baseline: str, objective: ObjectiveLabel) -> str:
+        """Return the caution about this instance."""
+        own, other = (format_objective(cost, objective) for cost in (self.cost, self.baseline_cost))
+        return f"Caution: on its worst instance, {self.label}, {method} has {own}, and {baseline} {other}."
+
+
+def in_percent(difference: Interval, baseline_cost: float, objective: ObjectiveLabel) -> Interval | None:
+    """Return a difference of costs in per cent of the baseline's, in the natural sign; None if that cost is zero."""
+    if baseline_cost == 0:
+        return None
+    mean, *ends = (objective.natural(100 * value / abs(baseline_cost)) for value in difference)
+    return Interval(mean, *sorted(ends))
+
+
+def format_percent(percent: Interval) -> str:
+    """Return a text such as `+1.20 % ± 0.30`. A difference that decides a verdict never reads as zero."""
+    decimals = 2 if verdict(percent) == "undecided" else decimals_to_show(percent.mean, 2)
+    return f"{format_number(percent.mean, decimals, '+')} %{format_margin(percent, decimals)}"
+
+
+def format_margin(interval: Interval, decimals: int) -> str:
+    """Return ` ± ` and half the interval's width; nothing if it has no ends."""
+    return f" ± {format_number(interval.margin, decimals)}" if math.isfinite(interval.margin) else ""
+
+
+def format_objective(cost: float, objective: ObjectiveLabel) -> str:
+    """Return a cost in its natural sign, with a few significant digits."""
+    return format_number(objective.natural(cost), decimals_for([cost]))
