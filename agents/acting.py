@@ -110,9 +110,11 @@ class Agent(ABC):
         return probabilities if _is_batched(obs) else probabilities.squeeze(0)
 
     def formula(self) -> dict[str, float]:
-        """Return the weight of each term of a `cma_es` policy by name, such as `pairs['time'] * context['load']`.
+        """Return the weight of each term of a `cma_es` policy by name, such as `pairs['time']`.
 
         The weights are in the features' own units, with the largest scaled to ±1. The most influential term is first.
+        A name may call NumPy's `clip(x, low, high)`, and `square(x, low, high)`, which is `c * (2 * x - c)` for that
+        clipped value `c`.
 
         Raises:
             UserError: the agent is no such policy.

@@ -36,7 +36,7 @@ class _RandomPolicy(EpisodePolicy):
         item = self._sample(view.legal.any(axis=1), problem.sizes.slots)
         return item, self._sample(view.legal[item], problem.sizes.bins)
 
-    def _sample(self, mask: BoolArray, padded_size: int) -> int:
+    def _sample(self, mask: Any, padded_size: int) -> int:
         """Return the index of a random True entry. Like a batch, it draws numbers for the padding too."""
         scores = self.rng.random(max(padded_size, len(mask)))[: len(mask)]
         return int(np.where(mask, scores, -1.0).argmax())

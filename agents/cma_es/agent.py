@@ -2,7 +2,7 @@
 
 That suits an online problem, in which a decision pays only much later, and only if the later ones cooperate.
 
-Shapes: P candidates; K rows of weights and F features, as in `policy.py`.
+Shapes: P candidates; K rows of weights, F features and T terms, as in `policy.py`.
 """
 
 import math
@@ -32,8 +32,8 @@ from allocenv.agents.nn.feature_inputs import Columns, FeatureInputs, attach_inp
 from allocenv.checker.feature_statistics import GRAPH_CONTEXT, ROUNDING
 from allocenv.core import Array, Problem
 from allocenv.core.instances.supply import PROBE_SEED
+from allocenv.core.problem.episode import EpisodeProblem
 from allocenv.core.problem.graph_variants import observed_schema, why_no_graph
-from allocenv.core.reporting.score import ObjectiveLabel
 from allocenv.utils.log import warn_once
 from allocenv.utils.pool import Pool, local_pool
 
@@ -47,6 +47,15 @@ MIN_GENERATIONS = 50
 MAX_GENERATIONS = 125
 
 MAX_OVERRUN = 0.05  # the share of `total_steps` by which the last generation may exceed them
+
+# A term's limits are values that the best candidate has reached in a share of the recent generations. Anything rarer
+# has had too little weight in the search to be trusted.
+N_RECENT_GENERATIONS = 20
+REACHED_SHARE = 0.25
+
+# At the end, the trained formula meets the best one of a single feature.
+FINAL_SHARE = 0.03  # of `total_steps`, to find that formula, and again to compare the two
+MAX_LENGTH_FACTOR = 10  # an episode that is so much longer than usual counts as endless
 
 
 @dataclass(frozen=True)
@@ -94,10 +103,12 @@ class CmaEsAgent(Trainable):
 
         self.inputs = FeatureInputs.of(problem, reads_graph=True)  # None if all features are built in
         self._stored = nn.Module()
-        self._stored.register_buffer("weights", torch.zeros(self.terms.shape, dtype=torch.float64))
         attach_inputs(self._stored, self.inputs)
 
         self.strategy = self._new_strategy(np.zeros(self.terms.shape))
+        self.limits = self.terms.no_limits()
+        self.recent_ranges = self.terms.empty_ranges(0)  # those of each generation's best candidate
+        self.simpler_weights: Array | None = None  # set if a single feature has done as well as the trained formula
         self.n_steps = 0  # the steps of all completed generations
         self.abandoned_at = 0  # the steps of the training that last ended in the middle of a generation
         self.episode_length = 0.0  # the mean of the latest generation
@@ -129,7 +140,8 @@ class CmaEsAgent(Trainable):
         if type(self.problem).shapes_reward:
             reason = f"cma_es compares objectives, so it would ignore the rewards of {self.config.problem}"
             raise ConfigError.saying(self.config.name, f"{reason}. Train two_stage or maskable_ppo")
-        self._warn_of_few_generations()
+        if self._knows_episode_length:
+            self._warn_of_few_generations()
 
     def standardise_features(self) -> None:
         if self.inputs is not None:
@@ -142,6 +154,14 @@ class CmaEsAgent(Trainable):
         return max(self.n_steps, self.abandoned_at)
 
     def run_iteration(self) -> None:
+        knew_episode_length = self._knows_episode_length
+        self._run_generation()
+        if not knew_episode_length:
+            self._warn_of_few_generations()
+
+        self.simpler_weights = self._find_simpler_weights() if self.is_finished and self.inputs is not None else None
+
+    def _run_generation(self) -> None:
         """Play one generation, and move the distribution towards its better candidates.
 
         An episode is cut, and counts as invalid, when it has used its share of the steps that are left. If the steps
@@ -152,7 +172,7 @@ class CmaEsAgent(Trainable):
 
         n_episodes = self._episodes_per_candidate()
         max_steps = self._steps_left_per_episode(n_episodes)
-        outcomes = self._play(np.array([*map(self._in_own_units, population)]), n_episodes, max_steps)
+        outcomes = self._play(population, n_episodes, max_steps)
         lengths = outcomes.lengths
 
         is_cut = (lengths == max_steps) & (max_steps < self.problem.max_steps)
@@ -165,34 +185,66 @@ class CmaEsAgent(Trainable):
         ranks = np.lexsort((costs, invalid_shares)).argsort()  # an unfinished plan may look cheap
 
         self.strategy.update(ranks.astype(np.float64))
-        self._release_constants(outcomes.deviations)
+        if self.inputs is not None:
+            self._release_constants(outcomes.ranges)
+            self._update_limits(outcomes.ranges[ranks.argmin()])
         self.n_steps += int(lengths.sum())
         self.episode_length = float(lengths.mean())
 
-        label = ObjectiveLabel.of(self.problem)
-        self._last_metrics = {"objective": label.natural(float(costs.mean()))}
+        self._last_metrics = {"objective": float(costs.mean())}
         self.logger.record("rollout/objective", self._last_metrics["objective"])
         self.logger.record("rollout/ep_len_mean", self.episode_length)
         self.logger.record("rollout/invalid", float(invalid_shares.mean()))
         self.logger.record("train/objective_spread", float(costs.std()))
         self.logger.record("train/step_size", self.strategy.step_size)
 
-    def _play(self, candidates: Array, n_episodes: int, max_steps: int) -> Outcomes:
-        """Play the candidates [P, K, F]."""
+    def _find_simpler_weights(self) -> Array | None:
+        """Return the weights [K, F] of the best formula of one feature; None if the trained formula is better.
+
+        The search cannot bring all other weights to exactly zero, so it ends a little behind such a rule.
+        """
+        trained = self.strategy.average.reshape(self.terms.shape)
+        features = np.eye(trained.shape[1])[self._is_in_use[0]]
+        singles = np.zeros((2 * len(features), *trained.shape))
+        singles[:, 0] = np.linalg.norm(trained) * np.vstack([features, -features])
+
+        n_episodes = int(FINAL_SHARE * self.total_steps / self._expected_length)
+        if not 0 < len(singles) <= n_episodes:
+            return None
+
+        def first_best(candidates: Array) -> int:
+            max_steps = min(math.ceil(MAX_LENGTH_FACTOR * self._expected_length), self.problem.max_steps)
+            outcomes = self._play(candidates, n_episodes // len(candidates), max_steps)
+            return int(np.lexsort((outcomes.costs.mean(axis=1), outcomes.is_invalid.mean(axis=1)))[0])
+
+        single: Array = singles[first_best(singles)]
+        return single if first_best(np.stack([single, trained])) == 0 else None
+
+    def _play(self, population: Array, n_episodes: int, max_steps: int) -> Outcomes:
+        """Play the candidates with these standardised weights [P, K, F]."""
+        candidates = np.array([self._in_own_units(weights) for weights in population])
+
         with ExitStack() as on_error:
             on_error.push(self._resources)  # the pool explains its own failures
             groups = np.array_split(candidates, min(self._pool.n_workers, len(candidates)))
-            tasks = [Round(self.strategy.generation, n_episodes, max_steps, group) for group in groups]
+            tasks = [Round(self.strategy.generation, n_episodes, max_steps, group, self.limits) for group in groups]
             futures = [self._pool.submit([task]) for task in tasks]
             results = [future.result().results[0] for future in futures]
             on_error.pop_all()
         return Outcomes.of(results)
 
-    def _release_constants(self, deviations: Array) -> None:
+    def _update_limits(self, best_range: Array) -> None:
+        """Take the range [2, T] of a generation's best candidate into account."""
+        self.recent_ranges = np.concatenate([self.recent_ranges, [best_range]])[-N_RECENT_GENERATIONS:]
+        lows = np.quantile(self.recent_ranges[:, 0], REACHED_SHARE, axis=0, method="lower")
+        highs = np.quantile(self.recent_ranges[:, 1], 1 - REACHED_SHARE, axis=0, method="higher")
+        self.limits = np.stack([lows, highs])
+
+    def _release_constants(self, ranges: Array) -> None:
         """Let the terms that were constant and have now varied take part, in the unit of their largest deviation."""
-        for term, deviation in zip(self._job.constants, deviations, strict=True):
-            columns = self._columns_of(term)
-            (column,) = np.flatnonzero(columns.sources == term.column)
+        for index, term in enumerate(chain(*self.terms)):
+            columns, column = self._columns_of(term), term.column
+            deviation = np.abs(ranges[:, :, index] - columns.constants[column]).max()
             if columns.is_pending[column] and deviation > ROUNDING * abs(columns.constants[column]):
                 columns.is_pending[column] = False
                 columns.centres[column] = columns.constants[column]
@@ -202,6 +254,11 @@ class CmaEsAgent(Trainable):
         return max(round(self._decisions_per_candidate / self._expected_length), 1)
 
     @property
+    def _knows_episode_length(self) -> bool:
+        """Whether `_expected_length` is measured. Before its first generation, a batched problem has only a maximum."""
+        return isinstance(self.problem, EpisodeProblem) or self.episode_length > 0
+
+    @property
     def _expected_length(self) -> float:
         """The decisions of an episode in the next generation."""
         rng = np.random.default_rng(PROBE_SEED)
@@ -209,18 +266,18 @@ class CmaEsAgent(Trainable):
 
     @property
     def _expected_generations(self) -> int:
-        """The number of generations that are still to come."""
-        return math.ceil((self.total_steps - self.n_steps) / self._generation_steps)
+        """The number of generations in the whole training."""
+        return self.strategy.generation + math.ceil(max(self.total_steps - self.n_steps, 0) / self._generation_steps)
 
     @property
     def _generation_steps(self) -> int:
         return round(self.params.population_size * self._episodes_per_candidate() * self._expected_length)
 
     def outline(self) -> str:
-        return (
-            f"There will be about {self._expected_generations} generations, in each of which "
-            f"{self.params.population_size} candidates play the same instances."
-        )
+        candidates = f"{self.params.population_size} candidates play the same instances"
+        if not self._knows_episode_length:
+            return f"In each generation, {candidates}."
+        return f"There will be about {self._expected_generations} generations, in each of which {candidates}."
 
     def _warn_of_few_generations(self) -> None:
         """Warn if the steps allow too few generations. A number of episodes that we have rounded up is no reason."""
@@ -253,17 +310,8 @@ class CmaEsAgent(Trainable):
         return min(max(USUAL_DECISIONS, fewest), most)
 
     @cached_property
-    def _job(self) -> GenerationJob:
-        constants = {}
-        for term, stored_term in zip(chain(*self.terms), chain(*self._stored_terms), strict=True):
-            columns = self._columns_of(term)
-            if columns.is_pending[term.column]:
-                constants[stored_term] = float(columns.constants[term.column])
-        return GenerationJob(self.problem, self._stored_terms, self.config.seed, constants)
-
-    @cached_property
     def _pool(self) -> Pool:
-        job = self._job
+        job = GenerationJob(self.problem, self._stored_terms, self.config.seed, measures_ranges=self.inputs is not None)
         pool = local_pool(job) if self.open_pool is None else self.open_pool(job, self.params.population_size)
         return self._resources.enter_context(pool)
 
@@ -282,7 +330,7 @@ class CmaEsAgent(Trainable):
     # From standardised weights to a policy
 
     def policy(self) -> LinearPolicy:
-        return LinearPolicy(self._stored_terms, self._in_own_units(self.strategy.average.reshape(self.terms.shape)))
+        return LinearPolicy(self._stored_terms, self._in_own_units(self._standardised_weights), self.limits)
 
     def actor(self) -> Agent:
         return LinearActor(self.policy(), self.config.name)
@@ -290,17 +338,18 @@ class CmaEsAgent(Trainable):
     def formula(self) -> dict[str, float]:
         """Return the weight of each term by name, in the features' own units, with the most influential term first.
 
-        Only their ratios matter, so the largest is scaled to ±1. Terms of a constant feature are left out.
+        Only their ratios matter, so the largest is scaled to ±1. Terms without a weight are left out.
         """
-        terms, weights = self.policy()
+        policy = self.policy()
+        weights = policy.weights
         factor_centres, factor_units = self._scaling(self.terms.factors)
         _, units = self._scaling(self.terms.features)
         spreads = np.vstack([np.outer([1, *np.hypot(factor_centres, factor_units)], units), units**2])
 
-        names = terms.names()
+        names = policy.names()
         scaled_weights = (weights / (np.abs(weights).max() or 1.0)).ravel().tolist()
         order = np.argsort(-np.abs(weights) * spreads, axis=None, kind="stable")
-        return {names[index]: scaled_weights[index] for index in order if self._is_in_use.flat[index]}
+        return {names[index]: scaled_weights[index] for index in order if scaled_weights[index]}
 
     def summary(self) -> str:
         """Return the most influential terms of the `formula`. The one with the largest weight is among them."""
@@ -319,7 +368,17 @@ class CmaEsAgent(Trainable):
                 f"The policy takes the legal decision with the highest score. Of its {len(formula)} terms, these "
                 "matter most;\n`allocenv.load(RUN).formula()` returns all of them:"
             )
-        return "\n".join([heading, *(f"{formula[name]:+12.4g} * {name}" for name in shown)])
+        lines = [heading, *(f"{formula[name]:+12.4g} * {name}" for name in shown)]
+        if any(name.startswith("square(") for name in shown):
+            lines.append(
+                "square(x, low, high) is x ** 2 between these limits, and goes on in a straight line beyond them."
+            )
+        return "\n".join(lines)
+
+    @property
+    def _standardised_weights(self) -> Array:
+        """The policy's weights, [K, F]."""
+        return self.strategy.average.reshape(self.terms.shape) if self.simpler_weights is None else self.simpler_weights
 
     @property
     def _stored_terms(self) -> Terms:
@@ -370,19 +429,31 @@ class CmaEsAgent(Trainable):
     # Saving
 
     def weights(self) -> Weights:
-        return self._stored.state_dict() | {"weights": torch.tensor(self.strategy.average.reshape(self.terms.shape))}
+        formula = {"weights": torch.tensor(self._standardised_weights), "limits": torch.tensor(self.limits)}
+        return self._stored.state_dict() | formula
 
     def load_weights(self, weights: Weights) -> None:
-        self._stored.load_state_dict(weights)
+        self._stored.load_state_dict({name: weights[name] for name in self._stored.state_dict()})
         self.strategy = self._new_strategy(weights["weights"].numpy())
+        self.limits = weights["limits"].numpy().copy()
+        self.simpler_weights = None
 
     def state_dict(self) -> dict[str, Any]:
-        counts = {"steps": self.n_steps, "abandoned_at": self.abandoned_at, "episode_length": self.episode_length}
-        return {"weights": self.weights(), "strategy": self.strategy.state_dict(), **counts}
+        return {
+            "weights": self.weights(),
+            "strategy": self.strategy.state_dict(),
+            "recent_ranges": self.recent_ranges,
+            "simpler_weights": self.simpler_weights,
+            "steps": self.n_steps,
+            "abandoned_at": self.abandoned_at,
+            "episode_length": self.episode_length,
+        }
 
     def load_state_dict(self, saved: dict[str, Any]) -> None:
         self.load_weights(saved["weights"])
         self.strategy.load_state_dict(saved["strategy"])
+        self.recent_ranges = saved["recent_ranges"]
+        self.simpler_weights = saved["simpler_weights"]
         self.n_steps = saved["steps"]
         self.abandoned_at = saved["abandoned_at"]
         self.episode_length = saved["episode_length"]

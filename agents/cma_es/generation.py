@@ -1,15 +1,14 @@
 """Playing the candidates of a generation, as the tasks of a pool. All candidates play the same new instances."""
 
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Sequence
+from dataclasses import dataclass
 from typing import Any, NamedTuple
 
 import numpy as np
 
-from allocenv.agents.cma_es.policy import CONTEXT, LinearPolicy, Term, Terms, values_in_view
+from allocenv.agents.cma_es.policy import LinearPolicy, Terms, widen_to_graph
 from allocenv.core import Array, Instance, Problem
 from allocenv.core.batch import Batch
-from allocenv.core.graph.graph import Graph
 from allocenv.core.problem.episode import EpisodeProblem
 from allocenv.core.problem.view import View
 from allocenv.core.solving.rollout import graph_batch_size
@@ -18,10 +17,11 @@ from allocenv.core.solving.rollout import graph_batch_size
 class Round(NamedTuple):
     """A task of the pool: some episodes with each of some candidates."""
 
-    generation: int
+    generation: int  # it seeds the instances
     n_episodes: int
     max_steps: int
     candidates: Array  # [P, K, F]
+    limits: Array  # [2, T]
 
 
 class Played(NamedTuple):
@@ -36,7 +36,7 @@ class RoundResult(NamedTuple):
     """The results of a `Round`."""
 
     episodes: list[list[Played]]  # for each candidate
-    deviations: Array  # as in `ConstantWatch`
+    ranges: Array  # [P, 2, T]  the lowest and the highest value of each term that a candidate has met
 
 
 class Outcomes(NamedTuple):
@@ -45,7 +45,7 @@ class Outcomes(NamedTuple):
     is_invalid: Array  # [P, episodes]
     costs: Array  # [P, episodes]
     lengths: Array  # [P, episodes]
-    deviations: Array  # as in `ConstantWatch`
+    ranges: Array  # [P, 2, T]  the lowest and the highest value of each term that a candidate has met
 
     @classmethod
     def of(cls, rounds: Sequence[RoundResult]) -> "Outcomes":
@@ -55,36 +55,8 @@ class Outcomes(NamedTuple):
             is_invalid=np.array([[played.is_invalid for played in episodes] for episodes in by_candidate]),
             costs=np.array([[played.cost for played in episodes] for episodes in by_candidate]),
             lengths=np.array([[played.n_decisions for played in episodes] for episodes in by_candidate]),
-            deviations=np.max([result.deviations for result in rounds], axis=0),
+            ranges=np.concatenate([result.ranges for result in rounds]),
         )
-
-
-class ConstantWatch:
-    """A watch on the terms that random play has never changed. A better policy may well change them.
-
-    Attributes:
-        deviations: the furthest that each has been from its constant.
-    """
-
-    def __init__(self, constants: Mapping[Term, float]) -> None:
-        self.terms = list(constants)
-        self.constants = np.array(list(constants.values()), np.float32)
-        self.deviations = np.zeros(len(constants))
-
-    def see_view(self, view: View) -> None:
-        """Look at the legal decisions of a view."""
-        if self.terms:
-            self._see(values_in_view(self.terms, view, *view.legal.nonzero()))
-
-    def see_graph(self, graph: Graph) -> None:
-        """Look at the choices of a graph."""
-        tables = [graph.context if term.group == CONTEXT else graph.choices.features for term in self.terms]
-        self._see([table[:, term.column] for table, term in zip(tables, self.terms, strict=True)])
-
-    def _see(self, values_by_term: Sequence[Array]) -> None:
-        for index, values in enumerate(values_by_term):
-            distances = np.abs(values.astype(np.float32) - self.constants[index])
-            self.deviations[index] = distances.max(initial=self.deviations[index])
 
 
 @dataclass(frozen=True)
@@ -94,7 +66,7 @@ class GenerationJob:
     problem: Problem
     terms: Terms
     seed: int
-    constants: Mapping[Term, float] = field(default_factory=dict)  # for the `ConstantWatch`
+    measures_ranges: bool = True  # the features of a built-in problem are scaled by hand, and need no limits
 
     def prepare(self) -> "GenerationJob":
         """Return the work, which needs no preparation."""
@@ -104,33 +76,33 @@ class GenerationJob:
         """Play the episodes of a `Round`."""
         rng = np.random.default_rng([self.seed, task.generation, 1])
         instances = [self.problem.sample_instance(rng) for _ in range(task.n_episodes)]
-        watch = ConstantWatch(self.constants)
+        policy = LinearPolicy(self.terms, task.candidates, task.limits)
+        ranges = self.terms.empty_ranges(len(task.candidates))
 
         if isinstance(self.problem, EpisodeProblem):
-            policy = LinearPolicy(self.terms, task.candidates)
-            by_instance = [
-                play_episodes(self.problem, instance, policy, task.max_steps, watch) for instance in instances
-            ]
+            by_instance = [play_episodes(self.problem, each, policy, task.max_steps, ranges) for each in instances]
             episodes = [list(of_candidate) for of_candidate in zip(*by_instance, strict=True)]
         else:
-            episodes = self._play_in_batches(task, instances, watch)
-        return RoundResult(episodes, watch.deviations)
+            episodes = self._play_in_batches(instances, policy, task.max_steps, ranges)
+        return RoundResult(episodes, ranges)
 
-    def _play_in_batches(self, task: Round, instances: Sequence[Instance], watch: ConstantWatch) -> list[list[Played]]:
-        weights = task.candidates.repeat(len(instances), axis=0)
-        all_instances = list(instances) * len(task.candidates)
+    def _play_in_batches(
+        self, instances: Sequence[Instance], policy: LinearPolicy, max_steps: int, ranges: Array
+    ) -> list[list[Played]]:
+        candidates = np.arange(len(policy.weights)).repeat(len(instances))
+        all_instances = list(instances) * len(policy.weights)
         batch_size = graph_batch_size(self.problem)
 
         played = []
-        for first in range(0, len(weights), batch_size):
+        for first in range(0, len(candidates), batch_size):
             rows = slice(first, first + batch_size)
-            played += self._play_batch(weights[rows], all_instances[rows], task.max_steps, watch)
+            played += self._play_batch(all_instances[rows], candidates[rows], policy, max_steps, ranges)
         return [played[first : first + len(instances)] for first in range(0, len(played), len(instances))]
 
     def _play_batch(
-        self, weights: Array, instances: Sequence[Instance], max_steps: int, watch: ConstantWatch
+        self, instances: Sequence[Instance], candidates: Array, policy: LinearPolicy, max_steps: int, ranges: Array
     ) -> list[Played]:
-        """Play an episode for each of the weights [B, K, F]. Unlike `rollout`, it takes no steps after an end."""
+        """Play each instance with its one of the candidates [B]. Unlike `rollout`, it takes no steps after an end."""
         batch = Batch(self.problem, len(instances))
         batch.load(instances)
         running = np.arange(batch.n)
@@ -139,8 +111,11 @@ class GenerationJob:
         played = {}
         for step in range(1, max_steps + 1):
             graph = batch.graph()
-            watch.see_graph(graph)
-            outcome = batch.step(LinearPolicy(self.terms, weights[running]).decisions(graph).best(batch.n))
+            if self.measures_ranges:
+                widen_to_graph(ranges, self.terms, graph, candidates[running])
+
+            running_policy = policy._replace(weights=policy.weights[candidates[running]])
+            outcome = batch.step(running_policy.decisions(graph).best(batch.n))
             is_illegal[running] |= outcome.illegal
             has_ended = outcome.terminated | outcome.truncated | (step == max_steps)
 
@@ -164,11 +139,12 @@ class _Branch(NamedTuple):
 
 
 def play_episodes(
-    problem: EpisodeProblem, instance: Instance, policy: LinearPolicy, max_steps: int, watch: ConstantWatch
+    problem: EpisodeProblem, instance: Instance, policy: LinearPolicy, max_steps: int, ranges: Array
 ) -> list[Played]:
     """Play an episode with each of a policy's weights [P, K, F], as `rollout` would, but without a batch.
 
-    The candidates of a generation are similar, so they share their steps until they decide differently.
+    The candidates of a generation are similar, so they share their steps until they decide differently. Their
+    `ranges` [P, 2, T] are widened to the values that they meet.
     """
     all_candidates = list(range(len(policy.weights)))
     branches = [_Branch(problem.first_state(instance), all_candidates, n_decisions=0)]
@@ -183,9 +159,7 @@ def play_episodes(
         elif n_decisions == max_steps:
             results |= dict.fromkeys(candidates, Played(True, float(view.cost), n_decisions))
         else:
-            groups = _group_by_decision(problem, policy, candidates, view)
-            watch.see_view(view)
-
+            groups = _group_by_decision(problem, policy, candidates, view, ranges)
             while groups:
                 decision, group = groups.popitem()
                 own_state = problem.packer.copy(state) if groups else state
@@ -195,9 +169,9 @@ def play_episodes(
 
 
 def _group_by_decision(
-    problem: EpisodeProblem, policy: LinearPolicy, candidates: list[int], view: View
+    problem: EpisodeProblem, policy: LinearPolicy, candidates: list[int], view: View, ranges: Array
 ) -> dict[tuple[int, int], list[int]]:
-    decisions = LinearPolicy(policy.terms, policy.weights.take(candidates, axis=0)).choose(view)
+    decisions = policy.choose(view, candidates, ranges)
     if decisions is None:
         problem.observed(view)  # raises the error that names the feature
         raise FloatingPointError("The training has diverged: a score is not finite.")

@@ -5,7 +5,12 @@ are the features of the context, and those of the item if there is only one. Suc
 decisions, so they could make no difference on their own. Each feature's square has a weight too, since a linear score
 would always be highest at the smallest or the largest amount.
 
+Far outside the values that a training has met, a product or a square can reverse the sign of a feature's weight. A
+policy then feeds the longest queue, which makes it longer still. So each term has *limits*: a factor is clipped to
+them, and beyond them a square goes on as its tangent.
+
 Shapes: B episodes, n decisions, F features, K rows of weights: the plain ones, one for each factor, and the squares.
+T terms: the features, and then the factors.
 """
 
 import math
@@ -24,6 +29,7 @@ from allocenv.jit import kernel
 
 CONTEXT = "context"
 TIE = 1e-9  # scores this close count as equal, so that rounding cannot change the choice
+NO_LIMIT = float(np.finfo(np.float32).max)
 
 
 class Term(NamedTuple):
@@ -65,10 +71,13 @@ class Terms(NamedTuple):
         """K and F."""
         return len(self.factors) + 2, len(self.features)
 
-    def names(self) -> list[str]:
-        """Return the name of each weight, in the order of [K, F], such as `pairs['time'] * context['load']`."""
-        endings = ["", *(f" * {factor}" for factor in self.factors), " ** 2"]
-        return [f"{feature}{ending}" for ending in endings for feature in self.features]
+    def no_limits(self) -> Array:
+        """Return limits [2, T] that no value exceeds."""
+        return np.outer([-NO_LIMIT, NO_LIMIT], np.ones(len(self.features) + len(self.factors)))
+
+    def empty_ranges(self, n_rows: int) -> Array:
+        """Return the lowest and the highest value of each term before any has been met, [B, 2, T]."""
+        return np.tile(-self.no_limits(), (n_rows, 1, 1))
 
 
 class Decisions(NamedTuple):
@@ -96,10 +105,26 @@ class LinearPolicy(NamedTuple):
     Attributes:
         terms: the features and the factors.
         weights: [K, F]; or [B, K, F], to give each row of a batch its own.
+        limits: the lower and the upper limit of each term, [2, T].
     """
 
     terms: Terms
     weights: Array
+    limits: Array
+
+    def names(self) -> list[str]:
+        """Return each weight's name, in the order of [K, F], such as `pairs['time'] * clip(context['n'], 0, 9)`."""
+        features, factors = self.terms
+        limits = {
+            term: ", ".join(str(limit).removesuffix(".0") for limit in pair.astype(np.float32))
+            for term, pair in zip((*features, *factors), self.limits.T, strict=True)
+            if pair[1] < NO_LIMIT
+        }
+
+        multipliers = [f"clip({term}, {limits[term]})" if term in limits else term for term in factors]
+        products = [f"{feature} * {multiplier}" for multiplier in multipliers for feature in features]
+        squares = [f"square({term}, {limits[term]})" if term in limits else f"{term} ** 2" for term in features]
+        return [*map(str, features), *products, *squares]
 
     @property
     def reads_graph(self) -> bool:
@@ -120,10 +145,13 @@ class LinearPolicy(NamedTuple):
         sums = scores[graph.picks.nodes[picks]] + scores[graph.options.nodes[options]]
         return Decisions(rows_of(graph.picks)[picks], actions, sums)
 
-    def choose(self, view: View) -> list[tuple[int, int]] | None:
-        """Return the decision of each of the weights [B, K, F] in one view; None if a score is not finite.
+    def choose(self, view: View, rows: Sequence[int], ranges: Array) -> list[tuple[int, int]] | None:
+        """Return the decisions that the view's graph would give; None if a feature or a score is not finite.
 
-        They are the decisions that the view's graph would give. The view must have a legal one.
+        Args:
+            view: a view with a legal decision.
+            rows: those of the weights [B, K, F] that decide.
+            ranges: the lowest and highest values that each row has met, [B, 2, T]. They are widened to the view's.
         """
         feature_terms, factor_terms = self.terms
         factors = [view.context[name] if group == CONTEXT else view.items[name][0] for group, name, _ in factor_terms]
@@ -134,12 +162,15 @@ class LinearPolicy(NamedTuple):
             table[:] = getattr(view, group)[name]
 
         (pairs,) = view.legal.ravel().nonzero()
-        best_pairs = np.empty(len(self.weights), np.int64)
+        best_pairs = np.empty(len(rows), np.int64)
         are_finite = _find_best_pairs(
             features.reshape(len(features), -1),
             np.array(factors, np.float32),
             pairs,
+            np.array(rows, np.int64),
             self.weights,
+            self.limits,
+            ranges,
             np.empty(len(pairs)),
             best_pairs,
         )
@@ -152,26 +183,61 @@ class LinearPolicy(NamedTuple):
         features = all_features.take(_columns(self.terms.features), axis=1)
         weights = np.broadcast_to(self.weights, (graph.n_rows, *self.terms.shape))
 
-        context_terms = [term for term in self.terms.factors if term.group == CONTEXT]
-        context = np.column_stack([np.ones(graph.n_rows), graph.context[:, _columns(context_terms)]])
-        row_weights = np.einsum("bk,bkf->bf", context, weights[:, : context.shape[1]])
-        scores: Array = np.einsum("nf,nf->n", features, row_weights[rows] + weights[rows, -1] * features)
+        n_features = len(self.terms.features)
+        feature_limits, factor_limits = np.split(self.limits, [n_features], axis=1)
 
-        for factor, term in enumerate(self.terms.factors[len(context_terms) :], start=context.shape[1]):
-            scores += all_features[:, term.column] * np.einsum("nf,nf->n", features, weights[rows, factor])
+        context_terms = [term for term in self.terms.factors if term.group == CONTEXT]
+        n_context = len(context_terms)
+        context = graph.context[:, _columns(context_terms)].clip(*factor_limits[:, :n_context])
+        context = np.column_stack([np.ones(graph.n_rows), context])
+        row_weights = np.einsum("bk,bkf->bf", context, weights[:, : 1 + n_context])
+
+        scores: Array = np.einsum("nf,nf->n", features, row_weights[rows])
+        scores += np.einsum("nf,nf->n", square(features, *feature_limits), weights[rows, -1])
+
+        for factor, term in enumerate(self.terms.factors[n_context:], start=n_context):
+            values = all_features[:, term.column].clip(*factor_limits[:, factor])
+            scores += values * np.einsum("nf,nf->n", features, weights[rows, 1 + factor])
         return scores
+
+
+def square(values: Any, low: Any, high: Any) -> Any:
+    """Return the squares of an array or a tensor between two limits, and beyond them the values of the tangent."""
+    clipped = values.clip(low, high)
+    return clipped * (2 * values - clipped)
+
+
+def widen_to_graph(ranges: Array, terms: Terms, graph: Graph, rows: Array) -> None:
+    """Widen some rows of the ranges [B, 2, T], one for each of the graph's episodes, to the values of its choices."""
+    episodes = rows_of(graph.choices)
+    for index, term in enumerate((*terms.features, *terms.factors)):
+        values = (
+            graph.context[episodes, term.column] if term.group == CONTEXT else graph.choices.features[:, term.column]
+        )
+        np.minimum.at(ranges[:, 0, index], rows[episodes], values.astype(np.float64))
+        np.maximum.at(ranges[:, 1, index], rows[episodes], values.astype(np.float64))
 
 
 @kernel
 def _find_best_pairs(
-    features: FloatArray, factors: FloatArray, pairs: LongArray, weights: Array, scores: Array, out: LongArray
+    features: FloatArray,  # [F, all pairs]
+    factors: FloatArray,  # [K - 2]
+    pairs: LongArray,  # [n]  the legal ones
+    rows: LongArray,
+    weights: Array,
+    limits: Array,
+    ranges: Array,
+    scores: Array,  # [n]  scratch space
+    out: LongArray,
 ) -> bool:
-    """Write the first best of the legal `pairs` [n] for each of the weights [B, K, F] into `out` [B].
+    """Write the first best pair for each of the rows into `out`. Return whether all factors and scores are finite."""
+    for factor in factors:
+        if not math.isfinite(factor):
+            return False
 
-    The features are [F, all pairs], and `scores` [n] is scratch space. Returns whether all scores are finite.
-    """
-    for row in range(len(weights)):
-        _score_pairs(features, factors, pairs, weights[row], scores)
+    for index, row in enumerate(rows):
+        _widen(ranges[row], features, factors, pairs)
+        _score_pairs(features, factors, pairs, weights[row], limits, scores)
 
         best_score = -np.inf
         for score in scores:
@@ -182,29 +248,40 @@ def _find_best_pairs(
         first_best = 0
         while scores[first_best] < best_score - TIE:
             first_best += 1
-        out[row] = pairs[first_best]
+        out[index] = pairs[first_best]
     return True
 
 
 @kernel
-def _score_pairs(features: FloatArray, factors: FloatArray, pairs: LongArray, weights: Array, out: Array) -> None:
+def _score_pairs(
+    features: FloatArray, factors: FloatArray, pairs: LongArray, weights: Array, limits: Array, out: Array
+) -> None:
     for index in range(len(pairs)):
         out[index] = 0.0
 
     for feature in range(len(features)):
         slope = weights[0, feature]
         for factor in range(len(factors)):
-            slope += factors[factor] * weights[1 + factor, feature]
+            term = len(features) + factor
+            slope += min(max(factors[factor], limits[0, term]), limits[1, term]) * weights[1 + factor, feature]
 
         for index in range(len(pairs)):
             value = features[feature, pairs[index]]
-            out[index] += value * (slope + weights[-1, feature] * value)
+            clipped = min(max(value, limits[0, feature]), limits[1, feature])
+            out[index] += slope * value + weights[-1, feature] * clipped * (2.0 * value - clipped)
 
 
-def values_in_view(terms: Sequence[Term], view: View, items: Array, places: Array) -> list[Array]:
-    """Return each term's values for the decisions (items [n], places [n]); a term of the context has only one."""
-    index_by_group: dict[str, Any] = {"pairs": (items, places), "items": items, "places": places, CONTEXT: ()}
-    return [np.asarray(getattr(view, group)[name])[index_by_group[group]] for group, name, _ in terms]
+@kernel
+def _widen(ranges: Array, features: FloatArray, factors: FloatArray, pairs: LongArray) -> None:
+    for feature in range(len(features)):
+        for pair in pairs:
+            ranges[0, feature] = min(ranges[0, feature], features[feature, pair])
+            ranges[1, feature] = max(ranges[1, feature], features[feature, pair])
+
+    for factor in range(len(factors)):
+        term = len(features) + factor
+        ranges[0, term] = min(ranges[0, term], factors[factor])
+        ranges[1, term] = max(ranges[1, term], factors[factor])
 
 
 def _columns(terms: Sequence[Term]) -> Array:

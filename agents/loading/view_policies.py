@@ -131,6 +131,10 @@ class LinearViewPolicy(ViewPolicy):
         self.terms = policy.terms
         self.weights = nn.Parameter(torch.tensor(policy.weights))
 
+        n_features = len(policy.terms.features)
+        self.feature_limits = nn.Parameter(torch.tensor(policy.limits[:, :n_features]))
+        self.factor_limits = nn.Parameter(torch.tensor(np.column_stack([np.ones(2), policy.limits[:, n_features:]])))
+
     def decide(self, view: ViewTensors) -> tuple[Tensor, Tensor]:
         items, places, pair_features = view.legal_pairs()
         ones = torch.ones_like(items, dtype=torch.float32)
@@ -140,8 +144,9 @@ class LinearViewPolicy(ViewPolicy):
 
         features = torch.stack([values_of(term) for term in self.terms.features], dim=1).double()
         factors = torch.stack([ones, *map(values_of, self.terms.factors)], dim=1).double()
-        slopes = factors @ self.weights[:-1] + self.weights[-1] * features
-        scores = view.as_table(items, places, (slopes * features).sum(dim=1))
+        slopes = factors.clip(self.factor_limits[0], self.factor_limits[1]) @ self.weights[:-1]
+        squares = linear.square(features, self.feature_limits[0], self.feature_limits[1])
+        scores = view.as_table(items, places, (slopes * features + self.weights[-1] * squares).sum(dim=1))
 
         is_best = (scores.max() - scores <= linear.TIE).float()  # the exporter would drop so small a subtrahend
         item = _first_best(is_best.amax(dim=1), 0.0)

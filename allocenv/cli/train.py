@@ -64,7 +64,7 @@ def train_command(
     cluster. The weights do not depend on where they run, and a run may resume elsewhere.
     """
     if progress:
-        typer.echo("Loading the libraries, and checking the settings.", err=True)
+        typer.echo("Loading the libraries, and checking the settings.")
     if steps is not None:
         overrides = [*(overrides or []), f"train.total_steps={steps}"]
 

@@ -8,6 +8,10 @@ import pytest
 
 from allocenv.agents.config import RunConfig
 from allocenv.agents.config.commands import resume_command, train_command
+from allocenv.agents.engines.trainings import Training
+from allocenv.agents.training.baselines import Baselines
+from allocenv.agents.verdict.assessment import Assessment
+from allocenv.core.reporting.score import ObjectiveLabel
 from allocenv.evaluation.files.result_files import read_results
 from allocenv.evaluation.inputs.from_runs import evaluation_params
 from allocenv.problems.storage.instances.sources import find_trace
@@ -31,15 +35,14 @@ def params_of(run):
 def hint_for(succeeds, monkeypatch):
     """A function that returns the suggested arguments after `train`, which here only writes the run's config."""
 
-    def write_config(config, seed, overrides, out, **options):
-        run_config = RunConfig.load(config, overrides or (), seed)
-        run = run_config.folder(out)
-        run.mkdir(parents=True)
-        (run / "config.toml").write_text(run_config.to_toml())
-        return run
+    def write_config(training, engine):
+        training.folder.mkdir(parents=True)
+        (training.folder / "config.toml").write_text(training.config.to_toml())
+        return Assessment(training.folder, training.config, training.config.problem, ObjectiveLabel(), Baselines())
 
-    monkeypatch.setattr("allocenv.train", write_config)
-    return lambda *arguments: suggested_arguments(succeeds("train", *arguments))
+    monkeypatch.setattr(Training, "run", write_config)
+    monkeypatch.setattr("allocenv.agents.engines.planning.dry_run", lambda *arguments: None)
+    return lambda *arguments: suggested_arguments(succeeds("train", *arguments, "--no-progress"))
 
 
 @pytest.mark.slow

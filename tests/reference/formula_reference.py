@@ -9,7 +9,17 @@ def score_by_the_formula(policy, view, item, place):
         index = {"pairs": (item, place), "items": item, "places": place, "context": ()}[term.group]
         return float(np.float32(np.asarray(values)[index]))
 
-    factors = [1, *map(value, policy.terms.factors)]
-    features = [*map(value, policy.terms.features)]
-    terms = [[factor * feature for feature in features] for factor in factors] + [[feature**2 for feature in features]]
-    return np.sum(policy.weights * terms)
+    limits = dict(zip((*policy.terms.features, *policy.terms.factors), policy.limits.T, strict=True))
+    factors = [1, *(np.clip(value(term), *limits[term]) for term in policy.terms.factors)]
+    products = [[factor * value(term) for term in policy.terms.features] for factor in factors]
+    squares = [limited_square(value(term), *limits[term]) for term in policy.terms.features]
+    return np.sum(policy.weights * [*products, squares])
+
+
+@np.vectorize(otypes=[float])
+def limited_square(value, low, high):
+    if value < low:
+        return low**2 - 2 * low * (low - value)
+    if value > high:
+        return high**2 + 2 * high * (value - high)
+    return value**2

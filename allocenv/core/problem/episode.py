@@ -8,7 +8,7 @@ import os
 from abc import abstractmethod
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from copy import copy, deepcopy
+from copy import deepcopy
 from dataclasses import dataclass, field, replace
 from functools import cached_property, wraps
 from inspect import get_annotations, unwrap
@@ -410,9 +410,8 @@ class EpisodeProblem(Problem[Episodes, Any]):
         validate_view(view, source)
         n_items, n_places = np.maximum(view.legal.shape, self._room[:2]).tolist()
 
-        problem = copy(self)
         sizes = self.sizes._replace(slots=n_items, bins=n_places)
-        vars(problem).update(vars(self), _room=Room(n_items, n_places, 0), sizes=sizes)
+        problem = self._with_attributes(_room=Room(n_items, n_places, 0), sizes=sizes)
 
         state = problem.allocate_state(1)
         store_views([view], self._own_names, state, [0], source)

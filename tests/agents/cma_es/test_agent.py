@@ -7,7 +7,6 @@ import pytest
 
 import allocenv
 from allocenv.agents.cma_es.generation import (
-    ConstantWatch,
     GenerationJob,
     Outcomes,
     Played,
@@ -15,7 +14,7 @@ from allocenv.agents.cma_es.generation import (
     RoundResult,
     play_episodes,
 )
-from allocenv.agents.cma_es.policy import LinearPolicy, Terms
+from allocenv.agents.cma_es.policy import LinearPolicy, Terms, widen_to_graph
 from allocenv.agents.config import RunConfig
 from allocenv.agents.files.weights import match_weights
 from allocenv.core.solving.rollout import rollout
@@ -23,7 +22,7 @@ from allocenv.evaluation.suite.meter import metering
 from allocenv.examples.bin_packing import BinPacking
 from allocenv.examples.job_shop import JobShop
 from allocenv.problems.registry import make_problem
-from tests.reference.formula_reference import score_by_the_formula
+from tests.reference.formula_reference import limited_square, score_by_the_formula
 from tests.support.machines import MACHINES, Machines
 from tests.support.training import SMALL_PARAMS, assert_same_weights, untrained_agent
 
@@ -58,20 +57,26 @@ def test_the_view_and_the_graph_give_the_best_decision_by_the_formula(problem):
     spreads = np.array([0, 0, 0.01, 0.1, 0.3, 1, 10])[:, None, None]  # some candidates part early, and some never
     candidates = rng.normal(size=terms.shape) + spreads * rng.normal(size=(len(spreads), *terms.shape))
 
-    results = play_episodes(problem, instance, LinearPolicy(terms, candidates), problem.max_steps, ConstantWatch({}))
+    limits = np.sort(rng.random(terms.no_limits().shape), axis=0)
+    ranges = terms.empty_ranges(len(candidates))
+
+    results = play_episodes(problem, instance, LinearPolicy(terms, candidates, limits), problem.max_steps, ranges)
 
     assert len(set(results)) > 1
-    for candidate, played in zip(candidates, results, strict=True):
-        policy = LinearPolicy(terms, candidate)
+    for candidate, played, met_range in zip(candidates, results, ranges, strict=True):
+        policy = LinearPolicy(terms, candidate, limits)
         (episode,) = rollout(problem, [instance], policy)
         assert played == (not episode.valid, episode.cost, len(episode.actions))
 
         state = problem.first_state(instance)
+        graph_ranges = terms.empty_ranges(1)
         for action in episode.actions.tolist():
             view = problem.view(state)
+            widen_to_graph(graph_ranges, terms, allocenv.Batch.of(*problem.holding(view)).graph(), np.zeros(1, int))
             best_score = max(score_by_the_formula(policy, view, *pair) for pair in np.argwhere(view.legal))
             assert score_by_the_formula(policy, view, *action) == pytest.approx(best_score)
             state = problem.next_state(state, *action)
+        np.testing.assert_array_equal(met_range, graph_ranges[0])
 
 
 def test_a_single_items_features_are_factors_and_those_of_several_are_features():
@@ -92,7 +97,9 @@ def test_standardised_weights_choose_as_the_policy_in_own_units():
         batch.step(agent.policy()(batch))
 
     own_scores = agent.policy().decisions(batch.graph()).scores
-    standardised_scores = LinearPolicy(agent.terms, weights).decisions(agent.inputs.on_graph(batch.graph())).scores
+    standardised_scores = (
+        agent.policy()._replace(weights=weights).decisions(agent.inputs.on_graph(batch.graph())).scores
+    )
 
     assert len(own_scores) > 1
     assert own_scores - own_scores[0] == pytest.approx(standardised_scores - standardised_scores[0], abs=1e-4)
@@ -102,11 +109,13 @@ def test_the_formula_names_every_weight_and_chooses_as_the_policy():
     agent = untrained_agent(RunConfig.load(f"{PACKING}/cma_es", {"n_items": 40}))
     agent.standardise_features()
     agent.strategy.average = 1000 * np.random.default_rng(0).normal(size=agent.strategy.average.shape)
+    agent.limits = np.outer([0.25, 0.5], np.ones(agent.limits.shape[1]))
     formula = agent.formula()
+    functions = {"clip": np.clip, "square": limited_square}
     shelf = agent.problem.start(agent.problem.sample_instance(np.random.default_rng(0)))
 
     while (view := agent.problem.view(shelf)).legal.any():
-        scores = sum(weight * eval(term, dict(vars(view))) for term, weight in formula.items())
+        scores = sum(weight * eval(term, vars(view) | functions) for term, weight in formula.items())
         assert agent.policy()(allocenv.Batch.of(*agent.problem.holding(view))).tolist() == [[0, scores.argmax()]]
         agent.problem.decide(shelf, 0, scores.argmax())
 
@@ -146,14 +155,14 @@ def test_a_built_in_problem_gives_a_candidate_the_same_episodes_in_any_company(n
     job = GenerationJob(problem, terms, seed=0)
 
     def play(candidates):
-        return job(Round(0, 2, problem.max_steps, candidates)).episodes
+        return job(Round(0, 2, problem.max_steps, candidates, terms.no_limits())).episodes
 
     together = play(candidates)
 
     assert together == [play(candidate[None])[0] for candidate in candidates]
 
     first_instance = problem.sample_instance(np.random.default_rng([0, 0, 1]))
-    (episode,) = rollout(problem, [first_instance], LinearPolicy(terms, candidates[0]))
+    (episode,) = rollout(problem, [first_instance], LinearPolicy(terms, candidates[0], terms.no_limits()))
     assert together[0][0] == (not episode.valid, episode.cost, len(episode.actions))
 
 
@@ -279,7 +288,7 @@ def test_a_candidate_that_never_ends_loses_and_does_not_end_the_training(monkeyp
     def play(candidates, n_episodes, max_steps):
         assert max_steps < agent.problem.max_steps
         endless, usual = Played(False, 0.0, max_steps), Played(False, 9.0, 20)
-        return Outcomes.of([RoundResult([[endless], *[[usual]] * 15], np.zeros(0))])
+        return Outcomes.of([RoundResult([[endless], *[[usual]] * 15], agent.recent_ranges.repeat(16, axis=0))])
 
     ranks = []
     monkeypatch.setattr(agent, "_play", play)
@@ -289,3 +298,57 @@ def test_a_candidate_that_never_ends_loses_and_does_not_end_the_training(monkeyp
 
     assert not agent.is_finished
     assert ranks[0] == 15
+
+
+@pytest.mark.slow
+def test_the_formula_avoids_a_queue_that_is_far_longer_than_any_in_training():
+    agent = untrained_agent(RunConfig.load("benchmarks.further.queues:Queues/cma_es", {"n_jobs": 50}))
+    agent.standardise_features()
+    agent.run_iteration()
+
+    # Short queues are preferred, but a little less so the longer they are. Without limits, that reverses in the end.
+    weights = np.zeros(agent.terms.shape)
+    weights[:, [term.name for term in agent.terms.features].index("backlog")] = [-1, 1e-3, 0, 1e-3]
+    agent.strategy.average = weights.ravel()
+
+    gaps, sizes = agent.problem.sample_instance(np.random.default_rng(0))
+    sizes[0] = 1e6
+    unlimited = agent.policy()._replace(limits=agent.terms.no_limits())
+    episodes = [rollout(agent.problem, [(gaps, sizes)], policy)[0] for policy in (agent.policy(), unlimited)]
+
+    assert [np.sum(episode.actions[:, 1] == 0) for episode in episodes] == [1, 50]
+
+
+@dataclass(frozen=True)
+class TotalTime(Machines):
+    """The fastest machine is always best, which is one feature."""
+
+    def view(self, state):
+        return replace(super().view(state), cost=state.load.sum())
+
+
+@pytest.mark.slow
+def test_a_single_feature_is_kept_unless_the_trained_formula_is_better():
+    assert allocenv.load(train(f"{__name__}:TotalTime", 3_000)).formula() == {"pairs['time']": -1}
+    assert len(allocenv.load(train(MACHINES, 8_000)).formula()) > 1
+
+
+def test_the_objective_is_logged_as_a_cost_like_that_of_every_agent():
+    agent = untrained_agent(RunConfig.load("tests.support.sales_desk:Desk/cma_es", BRIEF))
+
+    agent.run_iteration()
+
+    assert agent.metrics()["objective"] == agent.logger.name_to_value["rollout/objective"] < 0
+
+
+@pytest.mark.slow
+def test_a_batched_problem_counts_its_generations_by_the_episodes_that_it_has_played(caplog):
+    overrides = {"params": SMALL_PARAMS["task"], "train.total_steps": 1}
+    agent = untrained_agent(RunConfig.load("task/cma_es", overrides))
+    agent.validate_settings()
+    assert "generation" not in caplog.text
+
+    agent.run_iteration()
+
+    assert agent.episode_length < agent.problem.max_steps
+    assert f"Train with --steps {50 * agent.steps_done}," in caplog.text

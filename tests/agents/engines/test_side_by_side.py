@@ -1,6 +1,7 @@
-"""`train --seeds` trains side by side, with the results of training one seed after another."""
+"""Several runs train side by side, with the results that each has alone."""
 
 import os
+import re
 import signal
 import subprocess
 import sys
@@ -10,14 +11,34 @@ from pathlib import Path
 import pytest
 import torch
 
-from allocenv.agents.config import TrainConfig
-from allocenv.agents.engines import side_by_side
+import allocenv
+from allocenv.agents.config import RunConfig, TrainConfig
+from allocenv.agents.engines import scheduler, side_by_side
 from allocenv.agents.engines.options import EngineOptions
+from allocenv.agents.engines.trainings import Training
 from allocenv.agents.files.checkpoint import Checkpoints, read_header
 from allocenv.agents.loading.trained import TrainedAgent
-from allocenv.agents.training.signals import catch_stop_signals
 from allocenv.utils.errors import UserError
+from tests.support.due_dates import DUE_DATES
+from tests.support.machines import MACHINES, Machines
 from tests.support.waiting import HUNG, wait_until
+
+BRIEF = {"train.total_steps": 600, "train.n_eval_episodes": 4, "train.figures": False}
+
+
+class Failing(Machines):
+    def draw(self, state, axes):
+        raise UserError("bad picture")
+
+
+class Dying(Machines):
+    def draw(self, state, axes):
+        os._exit(3)
+
+
+def trainings_with(*all_settings):
+    configs = [RunConfig("vm", "ppo", train=TrainConfig(**settings)) for settings in all_settings]
+    return [Training(config, Path(), checked=None, assessor=None) for config in configs]
 
 
 def runs_in(out):
@@ -35,43 +56,70 @@ def assert_same_weights(out, other_out, n_runs):
     [({}, 9, 4), ({}, 3, 3), ({}, 1, None), ({"num_threads": 2}, 9, 2), ({"device": "cuda"}, 9, None)],
 )
 def test_seeds_share_the_cores_but_not_a_gpu(monkeypatch, settings, n_seeds, processes):
-    monkeypatch.setattr(side_by_side, "usable_cores", lambda: 4)
-    monkeypatch.setattr(side_by_side, "default_processes", lambda n_tasks: 4)
+    monkeypatch.setattr(scheduler, "usable_cores", lambda: 4)
+    monkeypatch.setattr(scheduler, "default_processes", lambda: 4)
 
-    engine = side_by_side.engine_for_runs(EngineOptions(), n_seeds * [TrainConfig(**settings)])
+    pool, _ = scheduler.divide(trainings_with(*n_seeds * [settings]), EngineOptions())
 
-    assert (engine and engine.processes) == processes
+    assert (pool and pool.processes) == processes
 
 
-def test_processes_that_would_have_no_work_are_refused(tiny_file, fails):
-    options = ("--processes", 2, "--seeds", 2, "--set", "train.device=cuda")
+def test_spare_processes_go_to_the_runs_that_can_use_them():
+    pool, shares = scheduler.divide(trainings_with({}, {"shards": 4}, {"shards": 4}), EngineOptions(processes=8))
 
-    assert "--processes: --seeds train side by side only on the CPU" in fails("train", tiny_file(), *options)
+    assert (pool.processes, [share.processes for share in shares]) == (3, [1, 3, 3])
+
+
+def test_processes_that_would_have_no_work_are_refused():
+    with pytest.raises(UserError, match="`processes`: several runs train side by side only on the CPU"):
+        scheduler.divide(trainings_with({"device": "cuda"}, {"device": "cuda"}), EngineOptions(processes=2))
 
 
 def test_a_node_without_the_output_folder_is_refused(tmp_path):
     with pytest.raises(UserError, match=r"does not share .*elsewhere"):
-        side_by_side.RunsJob({}, tmp_path / "elsewhere/messages", code_check=None).prepare()
+        side_by_side.RunsJob([], [], tmp_path / "elsewhere/messages", is_remote=False).prepare()
 
 
 @pytest.mark.slow
-def test_an_error_of_one_seed_lets_the_others_save(tiny, tmp_path):
-    def train(seed):
-        if seed == 0:
-            wait_until((tmp_path / "started").exists)
-            raise UserError("bad seed")
+@pytest.mark.parametrize(("name", "processes", "message"), [("Failing", 1, "bad picture"), ("Dying", 2, "died")])
+def test_the_others_are_finished_if_one_training_fails(name, processes, message, cli, caplog):
+    configs = [f"{problem}/cma_es" for problem in (f"{__name__}:{name}", MACHINES, DUE_DATES)]
 
-        with catch_stop_signals() as stop_requested:
-            (tmp_path / "started").touch()
-            wait_until(stop_requested.is_set)
-        (tmp_path / "saved").touch()
-        raise KeyboardInterrupt
+    status, _, err = cli("train", *configs, "--steps", 1, "--processes", processes)
 
-    train_fns = {f"seed {seed}": partial(train, seed) for seed in (0, 1)}
-    with pytest.raises(UserError, match="bad seed"):
-        side_by_side.train_side_by_side(train_fns, tiny(), EngineOptions(processes=2), tmp_path)
+    assert status == 2
+    assert message in err.splitlines()[-1]
+    assert f"{name}/cma_es/cma_es-seed0 has failed" in caplog.text
+    assert len(re.findall("better|worse|undecided", err.partition(" verdict ")[2].partition("Fresh")[0])) == 2
 
-    assert sorted(path.name for path in tmp_path.iterdir()) == ["saved", "started"]
+
+@pytest.mark.slow
+@pytest.mark.filterwarnings("default")
+@pytest.mark.parametrize(
+    "options",
+    [
+        {"processes": 2},
+        pytest.param({"processes": 32}, marks=pytest.mark.long),
+        pytest.param({"engine": "ray", "processes": 2}, marks=[pytest.mark.ray, pytest.mark.xdist_group("ray")]),
+    ],
+    ids=str,
+)
+def test_a_training_among_several_has_the_weights_and_the_verdict_that_it_has_alone(options, tmp_path):
+    if "engine" in options:
+        pytest.importorskip("ray")
+    configs = [f"{MACHINES}/two_stage", f"{DUE_DATES}/cma_es", "tests.support.sales_desk:Desk/maskable_ppo"]
+    train = partial(allocenv.train, overrides=BRIEF, progress=False)
+
+    together = train(configs, out=tmp_path / "together", **options)
+
+    for config, among_several in zip(configs, together.problems.values(), strict=True):
+        alone = train(config, out=tmp_path / "alone")
+        torch.testing.assert_close(
+            *(allocenv.load(run / "checkpoints/last").weights for run in (alone, among_several)), rtol=0, atol=0
+        )
+        assert alone.best.comparison == among_several.best.comparison
+    with pytest.raises(UserError, match=r"Take one, as in result\.problems"):
+        allocenv.load(together)
 
 
 @pytest.mark.slow
@@ -83,8 +131,8 @@ def test_seeds_get_the_weights_of_one_process_and_share_their_baselines(tiny_fil
     status, out, err = cli(*command, "--processes", 2, "--out", "two")
 
     assert (status, out.count("Finished: ")) == (0, 3)
-    assert err.count("all    | To watch the curves") == 1
-    assert [err.count(f"seed {seed} | Trained for 80 steps.\n") for seed in range(3)] == [1, 1, 1]
+    assert err.count("To watch the curves") == 1
+    assert re.findall(r"(?m)^Train\w+", err) == 3 * ["Training", "Trained"]  # the tables do not alternate
     assert len(list(Path("two").rglob("cache/*/*.json"))) == len(list(Path("one").rglob("cache/*/*.json"))) > 0
     assert_same_weights("one", "two", n_runs=3)
 
@@ -108,7 +156,7 @@ def test_one_signal_saves_all_running_seeds_which_then_resume_exactly(tiny_file,
 
     steps = [read_header(Checkpoints(run / "checkpoints").find("last")).step for run in runs_in("runs")]
     assert (driver.returncode, len(steps)) == (130, 2), err
-    assert all(f"seed {seed} | Stopped at step {step:,}." in err for seed, step in enumerate(steps))
+    assert all(f"Stopped at step {step:,}." in err for step in steps)
 
     options = ("--steps", max(steps) + 32, "--no-progress")
     succeeds(*arguments, 2, *options)

@@ -141,3 +141,24 @@ def test_an_update_stops_at_the_target_kl(tiny):
 @pytest.mark.parametrize(("n_shards", "n_processes", "n_ranks"), [(4, 0, 1), (4, 3, 2), (4, 32, 4), (5, 4, 3)])
 def test_no_rank_is_started_that_would_save_no_time(n_shards, n_processes, n_ranks):
     assert rank_count(n_shards, n_processes) == n_ranks
+
+
+def test_the_learning_rate_of_the_shards_decays_with_the_whole_training():
+    config = sharded_config(learning_rate=0.01, learning_rate_decay=True)
+    rank = Rank(config, config.make_problem())
+
+    rank.iterate(config.train.total_steps // 2, rank.shards[0].agent.weights())
+
+    assert rank.shards[0].model.policy.optimizer.param_groups[0]["lr"] == pytest.approx(0.005)
+
+
+def test_the_generators_of_a_shard_go_on_where_they_have_stopped():
+    config = sharded_config()
+    shard, *_ = Rank(config, config.make_problem()).shards
+
+    draws = set()
+    for _ in range(2):
+        with shard.own_generators():
+            draws.add(torch.rand(()).item())
+
+    assert len(draws) == 2

@@ -128,4 +128,4 @@ def test_the_naive_method_scores_0_and_the_best_rule_1():
 
     assert baselines.metrics["equal_8"]["score"] == 0
     assert baselines.metrics["value_per_token"]["score"] == 1
-    assert len(scale_costs(validation.fresh, None, ["value_per_token"])["value_per_token"]) == 20
+    assert len(scale_costs(validation.fresh(), None, ["value_per_token"])["value_per_token"]) == 20

@@ -20,6 +20,20 @@ def test_the_validations_and_the_baselines_are_rows_of_one_table(cli):
 
     rows = [line for line in err.splitlines() if line.startswith(("  baseline ", "  agent at step "))]
     assert len(rows) == 4
-    assert f"objective   score\n{rows[0]}" in err  # no remark stands between the header and the rows
-    assert len({(row.index("."), row.rindex(".")) for row in rows}) == 1  # the objectives and the scores are aligned
-    assert [row.split()[3:] for row in rows[:2]] == [["0.00", "naive"], ["1.00", "best", "rule"]]
+    assert f"objective   score   vs. rule\n{rows[0]}" in err  # no remark stands between the header and the rows
+    assert (
+        len({(row.index("."), row.index(".", row.index(".") + 1)) for row in rows}) == 1
+    )  # the objectives and the scores are aligned
+
+    naive, rule = (row.split()[2:] for row in rows[:2])
+    assert [naive[1], naive[-1], *rule[1:]] == ["0.00", "naive", "1.00", "best", "rule"]
+    assert float(naive[2]) == pytest.approx(100 * (float(naive[0]) / float(rule[0]) - 1), abs=0.2)
+
+
+def test_a_log_tells_early_how_long_the_training_will_take(capsys, monkeypatch):
+    progress = TrainingProgress(total_steps=1_000, steps_done=0, enabled=True)
+    for step in range(1, 100):
+        monkeypatch.setattr("time.monotonic", lambda step=step: float(step))
+        progress.update("agent", step, 1.0, {})
+
+    assert capsys.readouterr().err == "Time left: about 16 minutes, at step 22 of 1,000.\n"

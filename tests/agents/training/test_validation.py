@@ -82,7 +82,7 @@ def test_fresh_instances_are_as_many_others():
     problem = VMRescheduling(n_pms=3)
     validation = Validation(problem, 3)
 
-    keys = {fingerprint(instance) for instance in validation.instances + validation.fresh.instances}
+    keys = {fingerprint(instance) for instance in validation.instances + validation.fresh().instances}
 
     assert len(keys) == 6
 
@@ -91,8 +91,8 @@ def test_the_final_score_has_more_instances_than_the_curve_unless_a_number_is_gi
     problem = make_problem("budget")
     validation = Validation(problem)
 
-    assert len(validation.fresh.instances) == spec_of(problem).n_fresh_instances > len(validation.instances)
-    assert len(Validation(problem, 2).fresh.instances) == 2
+    assert len(validation.fresh().instances) == spec_of(problem).n_fresh_instances > len(validation.instances)
+    assert len(Validation(problem, 2).fresh().instances) == 2
 
 
 def test_a_single_snapshot_counts_once_and_has_no_fresh_instances():
@@ -100,7 +100,7 @@ def test_a_single_snapshot_counts_once_and_has_no_fresh_instances():
     validation = Validation(VMRescheduling.on(cluster))
 
     assert len(validation.instances) == 1
-    assert validation.fresh.instances == []
+    assert validation.fresh().instances == []
 
 
 def test_a_config_trains_with_its_train_params_and_validates_without_them():

@@ -1,0 +1,67 @@
+"""A script that imports allocenv and trains keeps its own state, and its workers know what it has defined."""
+
+import os
+import subprocess
+import sys
+
+import pytest
+
+from tests.support.paths import ROOT
+
+LAZY_HOST = """
+import importlib.util, sys
+
+spec = importlib.util.find_spec("backend")
+spec.loader = importlib.util.LazyLoader(spec.loader)
+sys.modules["backend"] = importlib.util.module_from_spec(spec)
+spec.loader.exec_module(sys.modules["backend"])
+
+from allocenv.utils.edited_modules import edited_modules
+
+assert edited_modules() == []
+assert {finder.__module__ for finder in sys.meta_path if "allocenv" in finder.__module__} <= {"allocenv.missing_link"}
+"""
+
+TRAINING_HOST = """
+import random, signal, sys
+import allocenv, numpy as np, torch
+from tests.support.machines import Machines, fastest
+
+class Mine(Machines):
+    pass
+
+def state():
+    generators = random.getstate(), np.random.get_state()[1].tolist(), torch.get_rng_state().tolist()
+    return generators, torch.get_num_threads(), signal.getsignal(signal.SIGINT)
+
+allocenv.register(allocenv.ProblemSpec(Mine, rules={"mine": fastest}, n_validation_instances=5, n_fresh_instances=7))
+torch.set_num_threads(2)
+before = state()
+
+brief = {"train.total_steps": 1, "train.figures": False}
+alone, in_workers = (allocenv.train("__main__:Mine", overrides=brief, processes=n, out=f"runs{n}") for n in (1, 2))
+
+assert state() == before
+assert "torch._dynamo" not in sys.modules
+assert [run.comparison for run in alone.runs] == [run.comparison for run in in_workers.runs]
+assert {(run.baselines.rule, run.n_validation, run.n_fresh) for run in in_workers.runs} == {("mine", 5, 7)}
+"""
+
+FIRST_WORD = """
+import os, sys, typer
+from allocenv.cli.app import app
+
+typer.echo = lambda *words, **options: os._exit("torch" in sys.modules)
+app(["train", "no_such_problem"])
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("script", [LAZY_HOST, TRAINING_HOST, FIRST_WORD], ids=["lazy", "training", "first word"])
+def test_the_script_passes_its_own_assertions(script, tmp_path):
+    (tmp_path / "backend.py").write_text("raise ImportError('the lazy module was run')")
+    variables = os.environ | {"PYTHONPATH": str(ROOT)}
+
+    process = subprocess.run([sys.executable, "-c", script], cwd=tmp_path, env=variables, capture_output=True)
+
+    assert process.returncode == 0, process.stderr.decode(errors="replace")
