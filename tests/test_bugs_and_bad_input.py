@@ -111,7 +111,7 @@ def test_a_failing_baseline_shows_its_traceback_and_training_goes_on(cli, caplog
         ("train vm --seed -1", "--seed: seed: found -1"),
         ("train wrong.toml --set train.eval_every=2", "wrong.toml: train.n_envs: found 0"),
         ("train packing:Pakcing", "packing defines no Pakcing (did you mean `Packing`?)"),
-        ("train packing.toml --out packing.py", "could not be written: a file is in the place of one of its folders"),
+        ("train packing.toml --out packing.py", "--out: expected a folder, got packing.py, which is a file"),
         ("train vm --set agent_params.sampling_temperature=-1", "--set: agent_params.sampling_temperature"),
         ("data generate storage --out trace.csv --hours nan", "--hours: expected"),
         ("plan missions --input long_number.json", "long_number.json: content:"),

@@ -54,7 +54,7 @@ def check_problem(
     if isinstance(problem, str):
         problem = make_problem(problem)
 
-    console = report_console(stderr=True, quiet=not progress)
+    console = report_console(quiet=not progress)
 
     def stage(name: str) -> AbstractContextManager[TimeLimit]:
         console.print(f"Checking the {name}.")

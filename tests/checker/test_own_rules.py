@@ -135,4 +135,4 @@ def test_check_keeps_its_time_on_a_slow_problem_and_says_what_it_has_left_out(mo
 
     assert len(decisions) < 2_500  # the limit stands for 1,500, and the whole check takes over 20,000
     assert "too few to finish checking" in notes[-1]
-    assert "Checking the rules." in capsys.readouterr().err
+    assert "Checking the rules." in capsys.readouterr().out

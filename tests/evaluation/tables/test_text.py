@@ -191,12 +191,12 @@ def test_another_reference_leaves_the_scores_as_they_are():
 @pytest.mark.parametrize(
     ("results", "sentence"),
     [
-        (results_by_instance(rule=[1, 5], other_rule=[6, 6], greedy=[4, 4]), "with 2 instances, rule is not clearly"),
-        (results_by_instance(rule=[1, 1.1], greedy=[4, 4]), "it needs valid results of other_rule."),
+        (results_by_instance(rule=[1, 5], other_rule=[6, 6], greedy=[4, 4]), "No score: with 2 instances, rule is not"),
+        (results_by_instance(rule=[1, 1.1], greedy=[4, 4]), "For a score, add other_rule to --against."),
     ],
 )
 def test_without_a_scale_a_sentence_takes_the_place_of_the_score(results, sentence):
-    assert f"No score: {sentence}" in words_of(results)
+    assert sentence in words_of(results)
     assert "kind objective" in words_of(results)
     assert results.to_pandas().score.isna().all()
 
