@@ -1,7 +1,7 @@
 """The cells of the leaderboard: what the runs of one algorithm on one task depend on, and whether they still hold.
 
-A cell is *stale* once its task, its environment's version or its algorithm's settings have changed. Other changes to
-the code are meant to leave results as they are, and `python -m benchmarks.leaderboard FOLDER --probe` tests that.
+A cell is *stale* once its training task, its environment's version or its algorithm's settings have changed. Other
+changes are meant to leave results as they are, and `python -m benchmarks.leaderboard FOLDER --probe` tests that.
 """
 
 import json
@@ -129,7 +129,8 @@ def dependencies(algorithm: str, task: Task) -> dict[str, str]:
     entry = REGISTRY[task.problem]
     forms = [name for name, params in entry.forms.items() if params.items() <= task.params.items()]
     return {
-        "task": replace(task, naive="", rule="").key,
+        "task": replace(task, params={}, naive="", rule="").key,
+        "training": str(dict(task.params)),  # apart from the task, since older runs still have scores on the same scale
         "environment": forms[0] if forms else entry.env_name,
         **_settings(algorithm, task),
     }

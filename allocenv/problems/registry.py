@@ -56,7 +56,7 @@ REGISTRY = {
         spec_path="allocenv.problems.storage.spec:SPEC",
         env_name="HybridStorage-v5",
         summary="Choose which data lies on the small, fast device.",
-        forms={"StorageMigration-v3": {"mode": "migration"}},
+        forms={"StorageMigration-v4": {"mode": "migration"}},
     ),
     "task": BuiltInProblem(
         class_path="allocenv.problems.task.problem:TaskAllocation",
@@ -79,7 +79,7 @@ REGISTRY = {
     "voting": BuiltInProblem(
         class_path="allocenv.problems.voting.problem:Voting",
         spec_path="allocenv.problems.voting.spec:SPEC",
-        env_name="Voting-v1",
+        env_name="Voting-v2",
         summary="Choose the questions for which a language model samples another answer.",
     ),
 }

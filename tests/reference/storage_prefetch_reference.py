@@ -1,10 +1,12 @@
 """Mode `migration` the slow and obvious way: its candidates, features and reward, and the rule's choice.
 
-Written from the docstrings of `simulator/prefetch.py`, `simulator/prefetch_gain.py`, `modes/migration_features.py`
-and `solvers/heat.py` in `problems/storage`. Times are in microseconds.
+Written from the docstrings of `simulator/prefetch.py`, `simulator/prefetch_gain.py`, `simulator/urgency.py`,
+`modes/migration_features.py`, `modes/track_record.py` and `solvers/heat.py` in `problems/storage`.
+Times are in microseconds.
 """
 
 import math
+from statistics import fmean
 
 from tests.reference.storage_heat_reference import SlowHeat
 from tests.reference.storage_history_reference import TIME_CONSTANTS
@@ -45,9 +47,14 @@ class SlowMigration(SlowHeat):
 
     def _candidates(self):
         pages = self.history.pages[self.read]
+        is_miss = any(self.storage.device_of(page) > 0 for page in pages)
+        return self.extents(self.read, with_neighbours=is_miss or self.was_prefetched(pages[-1]))
+
+    def extents(self, read, with_neighbours=True):
+        pages = self.history.pages[read]
         offer = {}
 
-        if any(self.storage.device_of(page) > 0 for page in pages) or self.was_prefetched(pages[-1]):
+        if with_neighbours:
             ahead = range(pages.stop, pages.stop + min(4 * len(pages) + 16, 64))
             size = min(len(pages), 16)
             while ahead:
@@ -57,7 +64,7 @@ class SlowMigration(SlowHeat):
             offer[BEHIND] = range(pages.start - min(4, self.storage.address[pages.start]), pages.start)
 
         for rank in range(2):
-            if (successor := self.history.successor(self.read, rank)) is not None:
+            if (successor := self.history.successor(read, rank)) is not None:
                 offer[FIRST_SUCCESSOR + rank] = self.history.pages[successor][:64]
         return offer
 
@@ -104,7 +111,22 @@ class SlowMigration(SlowHeat):
         delay_us = self._delay_us(pages, device, source, read_us) + self._delay_us(
             pages, device, device, read_us + write_us
         )
-        return saving_us - len(pages) * self.page_cost_us(device, room_weight) - delay_us
+        urgency = fmean(0.1 if self._has_second_chance(page) else 1.0 for page in pages)
+        return urgency * (saving_us - 0.7 * len(pages) * self.page_cost_us(device, room_weight)) - delay_us
+
+    def _has_second_chance(self, page):
+        history = self.history
+        use = next((use for use in history.uses(page, len(history.pages) - 1) if use > self.read), None)
+        if use is None or history.is_write[use]:
+            return False
+
+        def offers_it(read):
+            successor = history.successor(read, 0)
+            starts = [history.pages[read].stop, history.pages[read].stop - 1]
+            starts += [] if successor is None else [history.pages[successor].start]
+            return history.pages[use].start in starts and history.arrival[use] - history.arrival[read] > 400
+
+        return any(read > self.read and offers_it(read) for read in history.reads(use - 1)[-3:])
 
     def _saving_us(self, page, device):
         history = self.history
@@ -170,9 +192,12 @@ class SlowMigration(SlowHeat):
 
     # The features, in the order of their descriptions
 
-    def context_features(self, window=200):
+    def context_features(self):
+        return self._moving_averages(window=200)[-1:]
+
+    def _moving_averages(self, window):
         history = self.history
-        average = [0.0] * 5
+        average = [0.0] * 3
 
         for request in range(self.read + 1):
             is_read = not history.is_write[request]
@@ -184,8 +209,6 @@ class SlowMigration(SlowHeat):
                 is_read and history.streak(request) > 0,
                 is_read and prediction is not None and history.pages[prediction][0] == history.pages[request][0],
                 gap_us < 2 * self.io_us(self.slowest, READ, len(history.pages[request]) + 1),
-                history.previous(request) is not None,
-                not is_read,
             ]
             step = 1 / min(request + 1, window)
             average = [old + step * (new - old) for old, new in zip(average, signals, strict=True)]
@@ -201,7 +224,7 @@ class SlowMigration(SlowHeat):
             log_scale(history.heat(self.read, self.read, TIME_CONSTANTS[-1]), 16),
             previous is not None,
             previous is not None and len(history.pages[previous]) == n_pages,
-            *self.context_features(window=4)[:3],
+            *self._moving_averages(window=4),
         ]
 
     def placement_times_us(self, slot, device, room_weight):
@@ -264,3 +287,57 @@ class SlowMigration(SlowHeat):
             closeness * came_after,
             closeness * (not came_after),
         ]
+
+    def track_record(self, read, slot):
+        history = self.history
+        kind = self._kind(read, slot)
+        fates = [
+            self._fate(earlier, slot, read) for earlier in history.reads(read) if self._kind(earlier, slot) == kind
+        ]
+
+        averages = [0.0, 0.0]
+        for count, fate in enumerate(filter(None, fates), start=1):
+            averages = [old + (new - old) / (1 + min(count, 100)) for old, new in zip(averages, fate, strict=True)]
+
+        addresses = [self.storage.address[pages.start] for pages in history.pages[: read + 1]]
+        n_nearby = sum(abs(address - addresses[-1]) < 64 for address in addresses[-65:-1])
+        followed = self._followed(read, self.extents(read)[slot])
+        return [averages[0], min(1.5 * math.sqrt(averages[1]), 1), followed, min(math.log1p(n_nearby) / 3, 1)]
+
+    def _kind(self, read, slot):
+        history = self.history
+        extent = self.extents(read).get(slot)
+        if not extent:
+            return None
+
+        streak = history.streak(read) if slot < FIRST_SUCCESSOR else history.n_repeats(read, slot - FIRST_SUCCESSOR)
+        last_use = history.last_use(extent[len(extent) // 2], read)
+        previous = history.previous(read)
+        if last_use is None:
+            past = "both unused" if previous is None else "unused"
+        elif read - last_use < 32:
+            past = "recent"
+        else:
+            past = "after the read" if previous is not None and 0 < last_use - previous < 32 else "old"
+        return streak > 0, streak > 2, streak > 8, past
+
+    def _fate(self, read, slot, now):
+        """Return an extent's hits and the reads that it serves, per page; None while its lifetime lasts."""
+        history = self.history
+        end = next((later for later in range(read, now + 1) if history.clock(later) > history.clock(read) + 0.3), None)
+        if end is None:
+            return None
+
+        uses = [history.last_use(page, end) for page in self.extents(read)[slot]]
+        hits = [use for use in uses if use is not None and use > read and not history.is_write[use]]
+        return len(hits) / len(uses), sum(1 / len(history.pages[use]) for use in hits) / len(uses)
+
+    def _followed(self, read, extent):
+        history = self.history
+        shares = []
+        use = read
+        while len(shares) < 4 and (use := history.previous(use)) is not None:
+            followers = [later for later in history.reads(read) if use < later <= use + 8]
+            n_read = sum(page in extent for later in followers for page in history.pages[later])
+            shares.append(min(n_read / len(extent), 1))
+        return (0.25 + sum(shares)) / (0.5 + len(shares))

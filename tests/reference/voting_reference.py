@@ -26,6 +26,10 @@ def tally(samples: list[Sample], mean_tokens: float) -> dict[str, float]:
     leader_votes, runner_up_votes, *_ = [*sorted(votes.values(), reverse=True), 0, 0]
     streak = takewhile(lambda answer: answer == answers[-1] != NO_ANSWER, reversed(answers))
 
+    own_mean = statistics.fmean(sample.tokens for sample in samples)
+    weights = [sum(math.sqrt(own_mean / each.tokens) for each in samples if each.answer == answer) for answer in votes]
+    leader_weight, runner_up_weight, *_ = [*sorted(weights, reverse=True), 0, 0]
+
     return {
         "n_samples": len(samples),
         "leader_votes": leader_votes,
@@ -34,8 +38,9 @@ def tally(samples: list[Sample], mean_tokens: float) -> dict[str, float]:
         "n_unanswered": answers.count(NO_ANSWER),
         "streak": len(list(streak)),
         "log_upset": math.log(betainc(leader_votes + 1, runner_up_votes + 1, 0.5)),
-        "log_length": math.log(statistics.fmean(sample.tokens for sample in samples) / mean_tokens),
+        "log_length": math.log(own_mean / mean_tokens),
         "length_spread": statistics.pstdev(math.log(sample.tokens) for sample in samples),
+        "margin": leader_weight - runner_up_weight,
     }
 
 

@@ -66,4 +66,4 @@ def train_briefly(overrides: Mapping[str, object] | None = None, config: str = "
     """Train on tiny clusters for a few steps, and return the run folder."""
     settings = {"train.total_steps": 64, "train.n_eval_episodes": 2, "train.figures": False}
     all_overrides = {**SMALL_PARAMS["vm"], **settings, **(overrides or {})}
-    return allocenv.train(config, overrides=all_overrides, progress=False, **options)
+    return Path(allocenv.train(config, overrides=all_overrides, progress=False, **options))

@@ -7,7 +7,7 @@ from allocenv.evaluation.suite.task import REAL, SYNTHETIC, Task, TestSet
 from allocenv.utils.errors import ArgumentError, UserError
 from allocenv.utils.spelling import parse_names
 
-VERSION = 4  # its tasks and anchors are fixed, so that scores can be cited
+VERSION = 5  # it rises when a training task changes; the test instances and the anchors are those of version 4
 QUICK_FRACTION = 0.02  # of each budget, in a smoke test
 
 _VARIED_VMS = {"source": "varied", "n_pms": 40, "max_moves": 10}
@@ -85,7 +85,7 @@ TASKS = (
     Task(
         name="storage-migration",
         problem="storage",
-        params={**_MIGRATION, "source": "workstation", "episode": 1_000, "warm": 4_000},
+        params={**_MIGRATION, "source": "workstation,paging,phased", "episode": 1_000, "warm": 4_000},
         decisions=320_000,
         naive="no_prefetch",
         rule="linear",
@@ -174,7 +174,7 @@ TASKS = (
     Task(
         name="voting",
         problem="voting",
-        params=_FEW_SAMPLES,
+        params={**_FEW_SAMPLES, "reward": "gain"},
         decisions=400_000,
         naive="self_consistency",
         rule="index",
@@ -183,7 +183,6 @@ TASKS = (
             SYNTHETIC: TestSet(8000, _FEW_SAMPLES),
             REAL: TestSet(4200, _FEW_SAMPLES, "boinf", origin="recorded answers of reasoning models"),
         },
-        configs={"two_stage": "voting/objective"},
     ),
 )
 

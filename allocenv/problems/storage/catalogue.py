@@ -12,7 +12,7 @@ def _describe_device(device: Device) -> str:
 
 CATALOGUE = {
     "Further environments": {
-        "allocenv/StorageMigration-v3": "mode `migration`: choose the extents to promote while the devices are idle",
+        "allocenv/StorageMigration-v4": "mode `migration`: choose the extents to promote while the devices are idle",
         "allocenv.wrappers.multi_agent.MultiAgentEnv": (
             "PettingZoo: one agent places requests, and another prefetches, in turn; its docstring has an example"
         ),

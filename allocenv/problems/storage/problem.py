@@ -100,7 +100,7 @@ class Storage(Problem[Episode, Window]):
         pages move up. For a read, the last device leaves them where they are. The rule `heat` chooses the pages that
         make room. An illegal action serves nothing, takes a step and is penalised.
 
-        In mode `migration` (`allocenv/StorageMigration-v3`), the agent acts while the devices are idle. It chooses an
+        In mode `migration` (`allocenv/StorageMigration-v4`), the agent acts while the devices are idle. It chooses an
         extent that the last read suggests, and a faster device to promote it to. The last slot stops.
 
     Observation: the slot is the next request, with the earlier uses of its pages, and bins are the devices, fastest

@@ -214,6 +214,7 @@ def _update_tally(tally: Tally, history: Tally, row: int, question: int, n_drawn
     tally.log_upset[row, question] = history.log_upset[row, question, n_drawn]
     tally.log_length[row, question] = history.log_length[row, question, n_drawn]
     tally.length_spread[row, question] = history.length_spread[row, question, n_drawn]
+    tally.margin[row, question] = history.margin[row, question, n_drawn]
 
 
 @kernel

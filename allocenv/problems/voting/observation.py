@@ -19,6 +19,8 @@ RUNNER_UP_SHARE = BIN_FEATURES.add("the share that gave the second most frequent
 DISTINCT_SHARE = BIN_FEATURES.add("distinct answers / samples")
 UNANSWERED_SHARE = BIN_FEATURES.add("the share of its samples without an answer")
 LENGTH_SPREAD = BIN_FEATURES.add("the standard deviation of its samples' log tokens (up to 4)")
+LOG_MARGIN = BIN_FEATURES.add("log(1 + the lead in the weighted vote) (up to 4)")
+EXTRA_MARGIN = BIN_FEATURES.add("that lead, less the lead in plain votes (from -2 to 2)")
 N_QUESTION_FEATURES = len(BIN_FEATURES)
 IS_UNSAMPLED = BIN_FEATURES.add("it has no sample yet; the features above are 0")
 IS_STOP = BIN_FEATURES.add("this is the stop action")
@@ -42,11 +44,13 @@ LOG_SCALE = 2.0
 BUDGET_SCALE = 16.0
 PRICE_SCALE = 100.0
 MAX_FEATURE = 4.0
+MAX_EXTRA_MARGIN = 2.0
 
 
 def _question_features(tally: Tally) -> FloatArray:
     """Return the first `N_QUESTION_FEATURES` bin features for a tally of any shape [...], as [..., F]."""
     n_samples = np.maximum(tally.n_samples, 1).astype(np.float32)
+    extra_margin = tally.margin - (tally.leader_votes - tally.runner_up_votes)
 
     features = np.empty((*n_samples.shape, N_QUESTION_FEATURES), np.float32)
     features[..., LOG_UPSET] = tally.log_upset / UPSET_SCALE
@@ -57,6 +61,8 @@ def _question_features(tally: Tally) -> FloatArray:
     features[..., DISTINCT_SHARE] = tally.n_distinct / n_samples
     features[..., UNANSWERED_SHARE] = tally.n_unanswered / n_samples
     features[..., LENGTH_SPREAD] = tally.length_spread
+    features[..., LOG_MARGIN] = np.log1p(tally.margin)
+    features[..., EXTRA_MARGIN] = extra_margin.clip(-MAX_EXTRA_MARGIN, MAX_EXTRA_MARGIN)
     return features.clip(-MAX_FEATURE, MAX_FEATURE, out=features)
 
 

@@ -16,7 +16,7 @@ import numpy as np
 from allocenv.core import Array, BoolArray, IntArray
 from allocenv.jit import by_address, kernel
 from allocenv.problems.voting.samples import NO_ANSWER, Samples
-from allocenv.problems.voting.tally import first_occurrence
+from allocenv.problems.voting.tally import first_occurrence, vote_weight
 
 SELECTION_METHODS = ("weighted", "majority", "best_of_n", "best_of_majority")
 WEIGHTED, MAJORITY, BEST_OF_N, BEST_OF_MAJORITY = range(len(SELECTION_METHODS))
@@ -94,7 +94,7 @@ def _select(
 @kernel
 def _add_vote(samples: Samples, question: int, sample: int, answer: int, method: int, totals: _Totals) -> None:
     if method == WEIGHTED:
-        evidence = 1.0 / np.sqrt(float(samples.tokens[question, sample]))
+        evidence = vote_weight(float(samples.tokens[question, sample]))
     elif method == MAJORITY:
         evidence = 1.0
     else:

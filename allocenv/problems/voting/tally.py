@@ -28,6 +28,7 @@ class Tally(NamedTuple):
     log_upset: Annotated[FloatArray, "Q M+1"]  # see `log_upset_probability`
     log_length: Annotated[FloatArray, "Q M+1"]  # log(the mean tokens of the samples / the tokens of a mean sample)
     length_spread: Annotated[FloatArray, "Q M+1"]  # the standard deviation of the samples' log tokens
+    margin: Annotated[FloatArray, "Q M+1"]  # the lead in the weighted vote, in samples of the question's mean length
 
 
 def tally_history(samples: Samples, mean_tokens: float) -> Tally:
@@ -43,6 +44,7 @@ def tally_history(samples: Samples, mean_tokens: float) -> Tally:
 
     _count_votes(samples.answers, samples.n_samples, votes, history)
     _measure_lengths(samples.tokens, samples.n_samples, float(mean_tokens), history)
+    _measure_margins(samples.answers, samples.tokens, samples.n_samples, np.zeros(max_samples), history)
     return history
 
 
@@ -74,6 +76,12 @@ def log_upset_probability(leader_votes: int, runner_up_votes: int) -> float:
         binomial *= (n_tosses - n_heads + 1) / n_heads
         n_outcomes += binomial
     return float(np.log(n_outcomes) - n_tosses * np.log(2.0))
+
+
+@kernel
+def vote_weight(n_tokens: float) -> float:
+    """Return a sample's weight in the weighted vote. Shorter samples are more often right."""
+    return float(1.0 / np.sqrt(n_tokens))
 
 
 @kernel
@@ -141,3 +149,28 @@ def _measure_lengths(tokens: IntArray, n_samples: IntArray, mean_tokens: float, 
             variance = log_square_sum / n_drawn - (log_sum / n_drawn) ** 2
             out.log_length[question, n_drawn] = np.log(total_tokens / n_drawn / mean_tokens)
             out.length_spread[question, n_drawn] = np.sqrt(max(variance, 0.0))
+
+
+@kernel
+def _measure_margins(answers: IntArray, tokens: IntArray, n_samples: IntArray, weights: Array, out: Tally) -> None:
+    """Write the margins. `weights` [M] is scratch space, indexed by `first_occurrence`."""
+    for question in range(len(n_samples)):
+        weights[:] = 0.0
+        leader = 0
+        runner_up_weight = 0.0
+        total_tokens = 0.0
+
+        for sample in range(n_samples[question]):
+            if answers[question, sample] != NO_ANSWER:
+                answer = first_occurrence(answers, question, sample)
+                weights[answer] += vote_weight(float(tokens[question, sample]))
+
+                if weights[answer] > weights[leader]:
+                    runner_up_weight = weights[leader]
+                    leader = answer
+                elif answer != leader:
+                    runner_up_weight = max(runner_up_weight, weights[answer])
+
+            n_drawn = sample + 1
+            total_tokens += tokens[question, sample]
+            out.margin[question, n_drawn] = (weights[leader] - runner_up_weight) / vote_weight(total_tokens / n_drawn)

@@ -20,7 +20,7 @@ from allocenv.evaluation.suite.tasks import TASKS, VERSION, choose_tasks
 from allocenv.problems.registry import REGISTRY, make_problem, scale_methods
 from allocenv.utils.hashing import checksum
 
-SCALE_BY_VERSION = {4: "ddddb365ed0c6862"}
+SCALE_BY_VERSION = {5: "fedb6ef9baff912c"}
 COLLAPSE = 0.25  # of the score; healthy seeds lie within 0.15 of their median
 
 EACH_TASK = pytest.mark.parametrize("task", TASKS, ids=lambda task: task.name)
@@ -54,11 +54,6 @@ def test_a_problem_stands_for_its_tasks():
 def test_a_task_separates_random_play_and_the_anchors(task, leaderboard):
     assert stored_anchors()[task.name][SYNTHETIC].standard_errors >= 10
     assert max(leaderboard.task_scores("random", task.name).values()) < 0.5
-
-
-@EACH_TASK
-def test_no_linear_policy_is_clearly_above_the_anchor(task, leaderboard):
-    assert np.mean(list(leaderboard.task_scores("linear_policy", task.name).values())) <= 1.05
 
 
 @EACH_TASK

@@ -13,7 +13,7 @@ from allocenv.core.solving.rollout import PolicySolver, rollout
 from allocenv.heuristics import random_legal
 from allocenv.problems.storage.instances.sets import Window, replay_of, with_other_future
 from allocenv.problems.storage.instances.sources import find_trace
-from allocenv.problems.storage.modes.migration_features import STOP_SLOT
+from allocenv.problems.storage.modes.migration_features import STOP_SLOT, TRACK_RECORD
 from allocenv.problems.storage.problem import Storage
 from allocenv.problems.storage.simulator.heat import tuned_settings
 from allocenv.problems.storage.simulator.prefetch import with_room_to_prefetch
@@ -30,6 +30,7 @@ from tests.support.storage_traces import assert_same_devices, random_trace, slow
 any_devices = st.sampled_from(("H,M", "H,L_SSD", "H,M,L_SSD", "H,M,M,L_SSD"))
 any_seed = st.integers(0, 2**32)
 
+HALF_A_BYTE_STEP = 0.501 / 255
 FIRST_EXTENT_TO_H = np.array([[0, 0]])
 FAR_READS = list(range(1000, 101_000, 100))  # they give the fast device its room, and offer nothing of use
 
@@ -55,7 +56,10 @@ def assert_same_observation(obs, twin, slot, device):
     slot_features = np.array([*twin.read_features(), *twin.extent_features(slot, ROOM_WEIGHT)])
 
     assert obs.context[0] == pytest.approx(twin.context_features(), abs=1e-5)
-    assert obs.slots[0, slot] == pytest.approx(2 * slot_features - 1, abs=1e-5)
+    assert obs.slots[0, slot, :TRACK_RECORD] == pytest.approx(2 * slot_features - 1, abs=1e-5)
+    assert (obs.slots[0, slot, TRACK_RECORD:] + 1) / 2 == pytest.approx(
+        twin.track_record(twin.read, slot), abs=HALF_A_BYTE_STEP
+    )
     assert obs.placements[0, slot, device] == pytest.approx(times_us / (times_us + slow_read_us), abs=1e-5)
     assert obs.slot_bin[0, slot] == twin.source(slot)
 
@@ -109,14 +113,23 @@ def test_heat_as_a_placement_rule_matches_the_reference(devices, seed):
 
 
 def test_a_prefetch_earns_the_saving_of_its_read_less_the_wear():
-    """The page after the first read saves 37 - 10 us when it is read next, and wears H by 8 us."""
+    """The page after the first read saves 37 - 10 us when it is read next, and wears H by 8 us, of which 0.7 count."""
     trace = trace_of([10, 11, *FAR_READS], time_us=5000 * np.arange(1002))
     distance = 1 / 1002  # in turnovers
     weight = np.exp(-distance / 0.3) + 0.1 * np.exp(-distance / 8)
 
     batch = start(trace, shares=1.0)
-    assert batch.step(FIRST_EXTENT_TO_H).rewards[0] == pytest.approx((weight * 27 - 8) / 37)
-    assert batch.step(np.array([[1, 0]])).rewards[0] == pytest.approx(-4 * 8 / 37)  # no request uses these four
+    assert batch.step(FIRST_EXTENT_TO_H).rewards[0] == pytest.approx((weight * 27 - 0.7 * 8) / 37)
+    assert batch.step(np.array([[1, 0]])).rewards[0] == pytest.approx(-4 * 0.7 * 8 / 37)  # no request uses these four
+
+
+@pytest.mark.parametrize(("gap_us", "ratio"), [(5000, 0.1), (300, 1.0)])
+def test_a_prefetch_earns_less_if_a_later_read_will_offer_it_in_time(gap_us, ratio):
+    scan = trace_of(4 * np.arange(4000), np.full(4000, 4), time_us=gap_us * np.arange(4000))
+
+    next_extent, fourth_extent = (start(scan).step(np.array([[slot, 0]])).rewards[0] for slot in (0, 3))
+
+    assert fourth_extent / next_extent == pytest.approx(ratio, rel=0.1)
 
 
 def test_a_prefetch_pays_for_the_delay_that_it_causes():
@@ -132,7 +145,7 @@ def test_a_prefetch_pays_for_the_delay_that_it_causes():
     _, latency_without_us = final_latency_us(np.array([[STOP_SLOT, 1]]))
 
     assert latency_us - latency_without_us == pytest.approx(2 * 34)
-    assert reward == pytest.approx((-8 - 2 * 34) / 37)
+    assert reward == pytest.approx((-0.7 * 8 - 2 * 34) / 37)
 
 
 def test_rewards_in_the_first_half_never_depend_on_the_second():
@@ -141,6 +154,22 @@ def test_rewards_in_the_first_half_never_depend_on_the_second():
         return start(trace, end=500).step(FIRST_EXTENT_TO_H).rewards[0]
 
     assert first_reward([11, *FAR_READS[501:]]) == first_reward(FAR_READS[500:])
+
+
+# The training traces
+
+
+def test_with_paging_the_neighbours_of_more_reads_follow_a_little_later():
+    def share_continued_late(name, seed):
+        requests = find_trace(name, seed).requests
+        begins = requests.address[requests.first_page]
+        ends = begins + requests.n_pages
+        is_continued = np.array([np.isin(ends - np.roll(begins, -lag), (0, 1)) for lag in range(1, 20)])
+        return np.mean(is_continued[3:].any(axis=0) & ~is_continued[:3].any(axis=0))
+
+    tidy, paging = (sum(share_continued_late(name, seed) for seed in range(3)) for name in ("workstation", "paging"))
+
+    assert paging > 1.5 * tidy
 
 
 # The future

@@ -58,6 +58,16 @@ def test_generated_samples_have_the_traits_of_recorded_ones():
     assert 0.04 < np.mean(~correct[is_nearly_sure, 0]) < 0.15
 
 
+def test_the_margin_shows_a_lead_that_only_the_weighted_vote_has():
+    instance = make_instance(["ab", "a"], budget=1000, tokens=[[4, 196], [10]])
+    batch, _ = play(Voting(questions=2), instance, [0, 0])
+    features = batch.observe().bins[0, 0]
+
+    margin = 10 / 2 - 10 / 14  # the weights are the roots of 100 / 4 and 100 / 196
+    assert features[observation.LOG_MARGIN] == pytest.approx(np.log1p(margin))
+    assert features[observation.EXTRA_MARGIN] == observation.MAX_EXTRA_MARGIN
+
+
 def test_the_features_of_a_question():
     instance = make_instance(["bab-cb", "a"], budget=1000, tokens=[[30] * 6, [10]])
     batch, _ = play(Voting(questions=3), instance, [0] * 6)

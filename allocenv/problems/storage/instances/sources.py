@@ -10,6 +10,7 @@ import numpy as np
 
 from allocenv.datasets.registry import DATASETS
 from allocenv.problems.storage.instances.generator import generate
+from allocenv.problems.storage.instances.paging import generate_paging
 from allocenv.problems.storage.instances.phased import generate_phased
 from allocenv.problems.storage.instances.workloads import PRESETS
 from allocenv.problems.storage.instances.workstation import generate_workstation
@@ -24,8 +25,12 @@ if TYPE_CHECKING:  # a reader is imported only when a file is read
 REAL_TRACES = {name: dataset.description for name, dataset in DATASETS.items() if dataset.problem == "storage"}
 
 # As a `source` of the environment, each of these names stands for a group of synthetic traces.
-GROUP_GENERATORS = {"phased": generate_phased, "workstation": generate_workstation}
-GROUP_DESCRIPTIONS = {"phased": "bursts, scans and idle time", "workstation": "programs that read their files"}
+GROUP_GENERATORS = {"phased": generate_phased, "workstation": generate_workstation, "paging": generate_paging}
+GROUP_DESCRIPTIONS = {
+    "phased": "bursts, scans and idle time",
+    "workstation": "programs that read their files",
+    "paging": "programs that page their files in",
+}
 TRACES_PER_GROUP = 48
 
 NAMED = "named"  # the format of a built-in trace

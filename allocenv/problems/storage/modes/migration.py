@@ -43,6 +43,7 @@ from allocenv.problems.storage.simulator.prefetch import (
 from allocenv.problems.storage.simulator.prefetch_gain import NO_INDEX, AccessIndex, index_accesses, prefetch_gain_us
 from allocenv.problems.storage.simulator.system import Rules
 from allocenv.problems.storage.simulator.trace import Requests, Trace
+from allocenv.problems.storage.simulator.urgency import COST_WEIGHT, last_offers, urgency_of
 
 
 @by_address
@@ -53,13 +54,15 @@ class Tables(NamedTuple):
     settings: HeatSettings
     features: RequestFeatures
     accesses: AccessIndex  # only the reward `gain` reads it
+    last_offers: IntArray  # [T]  likewise
 
 
 def tables_of(trace: Trace, rules: Rules, horizon: int) -> Tables:
     """Return the tables of a trace that has room to prefetch."""
     history = history_of(trace.requests, rules)
     features = request_features(trace.requests, rules, history)
-    return Tables(history, tuned_settings(rules), features, index_accesses(trace) if horizon > 0 else NO_INDEX)
+    accesses = index_accesses(trace) if horizon > 0 else NO_INDEX
+    return Tables(history, tuned_settings(rules), features, accesses, last_offers(trace.requests, history))
 
 
 def reset(trace: Trace, episode: Episode, row: int) -> None:
@@ -91,9 +94,9 @@ def step(
     hi: int,
 ) -> None:
     """Prefetch or stop as each row's action says, and then serve requests until there is a choice again."""
-    history, settings, features, index = tables
+    history, settings, features, _, _ = tables
     horizon = params.horizon
-    state, progress, obs, _, prices, candidates = episode
+    state, progress, obs, _, _, candidates = episode
 
     for row in range(lo, hi):
         if begin_step(params, state, progress, obs.legal, row, actions, out):
@@ -105,9 +108,7 @@ def step(
                 withdraw_candidates(candidates, row)
             else:
                 if horizon > 0:
-                    gain_us = prefetch_gain_us(
-                        requests, rules, history, settings, index, state, prices, candidates, row, slot, device, horizon
-                    )
+                    gain_us = _gain_us(requests, rules, tables, episode, row, slot, device, horizon)
                     out.rewards[row] = gain_us / params.slow_read_us
                 prefetch(requests, rules, state, candidates, row, slot, device)
 
@@ -117,6 +118,33 @@ def step(
 
         end_step(state, progress, row, out)
         observe(requests, rules, params, history, settings, features, episode, row)
+
+
+@kernel
+def _gain_us(
+    requests: Requests, rules: Rules, tables: Tables, episode: Episode, row: int, slot: int, device: int, horizon: int
+) -> float:
+    """Return the reward `gain` of a legal prefetch."""
+    history, settings, _, index, offers = tables
+    state, _, _, _, prices, candidates = episode
+
+    urgency = urgency_of(index, offers, state, candidates, row, slot, device, horizon)
+    return prefetch_gain_us(
+        requests,
+        rules,
+        history,
+        settings,
+        index,
+        state,
+        prices,
+        candidates,
+        row,
+        slot,
+        device,
+        horizon,
+        COST_WEIGHT,
+        urgency,
+    )
 
 
 @kernel

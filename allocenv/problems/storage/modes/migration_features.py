@@ -16,6 +16,7 @@ from allocenv.core.observation import NO_BIN, FeatureTable
 from allocenv.jit import by_address, kernel
 from allocenv.problems.storage.episode import Episode, EpisodeParams
 from allocenv.problems.storage.modes.device_features import DEVICE_FEATURES, write_device_features
+from allocenv.problems.storage.modes.track_record import FULL_SCALE, N_RECORD_FEATURES, RECORD_FEATURES, track_records
 from allocenv.problems.storage.observation import (
     MAX_COUNT,
     MAX_PAGES,
@@ -85,15 +86,10 @@ LAST_STREAK = SLOT_FEATURES.add("the number of sequential requests that had led 
 WRITE_SHARE = SLOT_FEATURES.add("the share of writes in its recent uses")
 CAME_AFTER = SLOT_FEATURES.add("how closely its last use followed the previous use of the read's pages; 0: it did not")
 CAME_BEFORE = SLOT_FEATURES.add("how closely it preceded that use, or was part of it")
+TRACK_RECORD = SLOT_FEATURES.add(*RECORD_FEATURES.descriptions)
 
 CONTEXT_FEATURES = FeatureTable()
-CONTEXT_FEATURES.add(
-    f"of the last {LONG_WINDOW} or so requests, the sequential reads",
-    "of the same requests, the successors of the read before them",
-    "of the same requests, those that arrived sooner than a prefetch takes",
-    "of the same requests, those whose pages had been used before",
-    "of the same requests, the writes",
-)
+CONTEXT_FEATURES.add(f"of the last {LONG_WINDOW} or so requests, those that arrived sooner than a prefetch takes")
 
 # Times are given as t / (t + a random read on the slowest device).
 PLACEMENT_FEATURES = FeatureTable()
@@ -116,6 +112,7 @@ class RequestFeatures(NamedTuple):
 
     read: FloatArray  # [T, READ_FEATURES]
     context: FloatArray  # [T, CONTEXT_FEATURES]
+    records: Array  # [T, N_CANDIDATES, RECORD_FEATURES]  as bytes
 
 
 def request_features(requests: Requests, rules: Rules, history: History) -> RequestFeatures:
@@ -139,16 +136,20 @@ def request_features(requests: Requests, rules: Rules, history: History) -> Requ
     gap_us = np.diff(requests.time, prepend=0) * rules.us_per_tick
     is_hurried = gap_us < 2 * slow_read_us  # a miss, and a prefetch of the same size
 
-    signals = np.column_stack([is_sequential, is_predicted, is_hurried, was_used, requests.is_write])
+    signals = np.column_stack([is_sequential, is_predicted, is_hurried])
     read_columns = [
         log_scale_all(requests.n_pages, MAX_PAGES),
         log_scale_all(history.streak, MAX_COUNT),
         log_scale_all(history.heat[:, -1], MAX_COUNT),
         was_used,
         was_used & (requests.n_pages[history.previous] == requests.n_pages),
-        _moving_averages(signals[:, :3], SHORT_WINDOW),
+        _moving_averages(signals, SHORT_WINDOW),
     ]
-    return RequestFeatures(np.column_stack(read_columns).astype(np.float32), _moving_averages(signals, LONG_WINDOW))
+    return RequestFeatures(
+        read=np.column_stack(read_columns).astype(np.float32),
+        context=_moving_averages(is_hurried[:, None], LONG_WINDOW),
+        records=track_records(requests, history),
+    )
 
 
 def _moving_averages(signals: Array, window: int) -> FloatArray:
@@ -216,6 +217,8 @@ def observe(
             obs.slot_bin[row, slot] = source
             for column in range(N_READ_FEATURES):
                 out[column] = features.read[read, column]
+            for column in range(N_RECORD_FEATURES):
+                out[TRACK_RECORD + column] = features.records[read, slot, column] / FULL_SCALE
             _write_position(requests, history, candidates, row, slot, read, out)
             _write_past_uses(requests, history, state, candidates, row, slot, read, out)
             for column in range(out.size):

@@ -70,14 +70,26 @@ def list_candidates(requests: Requests, history: History, state: State, candidat
     request = state.next_request[row]
     first_page = requests.first_page[request]
     n_pages = requests.n_pages[request]
+
+    is_miss = count_elsewhere(state.alloc.bin_of, row, first_page, n_pages, 0) > 0
+    offers_neighbours = is_miss or was_prefetched(state, row, first_page + n_pages - 1)
+    write_extents(requests, history, request, offers_neighbours, candidates, row)
+
+
+@kernel
+def write_extents(
+    requests: Requests, history: History, request: int, offers_neighbours: bool, candidates: Candidates, row: int
+) -> None:
+    """Write a request's successors into a row of the candidates and, if it offers them, the extents around it."""
+    first_page = requests.first_page[request]
+    n_pages = requests.n_pages[request]
     read_end = first_page + n_pages
 
     withdraw_candidates(candidates, row)
     if requests.is_write[request]:
         return
 
-    is_miss = count_elsewhere(state.alloc.bin_of, row, first_page, n_pages, 0) > 0
-    if is_miss or was_prefetched(state, row, read_end - 1):
+    if offers_neighbours:
         ahead_end = read_end + min(4 * n_pages + 16, MAX_AHEAD_PAGES)
         begin = read_end
         size = min(n_pages, MAX_EXTENT_PAGES)

@@ -79,8 +79,14 @@ def prefetch_gain_us(
     candidate: int,
     device: int,
     horizon: int,
+    cost_weight: float,
+    urgency: float,
 ) -> float:
-    """Return what promoting a candidate to the device gains, as far as the requests before `horizon` show."""
+    """Return what promoting a candidate to the device gains, as far as the requests before `horizon` show.
+
+    The wear and the room count `cost_weight` times, and all but the delay is multiplied by the `urgency`. Both are 1
+    for the oracle; `urgency.py` has those of the reward.
+    """
     bin_of = state.alloc.bin_of
     begin = candidates.first_page[row, candidate]
     end = begin + candidates.n_pages[row, candidate]
@@ -94,7 +100,8 @@ def prefetch_gain_us(
             )
 
     n_pages = pages_to_promote(rules, state, candidates, row, candidate, device)
-    gain_us -= prefetch_cost_us(rules, settings, prices, row, device, n_pages)
+    gain_us -= cost_weight * prefetch_cost_us(rules, settings, prices, row, device, n_pages)
+    gain_us *= urgency
 
     # The source is busy while it reads the pages, and the device until it has written them.
     source = source_of(bin_of, candidates, row, candidate)
@@ -118,7 +125,7 @@ def _saving_us(
     horizon: int,
 ) -> float:
     """Return the time that a page's later reads save. A write ends them, because it chooses a device of its own."""
-    first = _first_access_from(index, page, next_request)
+    first = first_access_from(index, page, next_request)
 
     saving_us = 0.0
     for access in range(first, min(first + MAX_COUNTED_READS, index.begin[page + 1])):
@@ -135,7 +142,7 @@ def _saving_us(
 
 
 @kernel
-def _first_access_from(index: AccessIndex, page: int, request: int) -> int:
+def first_access_from(index: AccessIndex, page: int, request: int) -> int:
     """Return the position in the index of a page's first access at or after a request, by bisection."""
     low: int = index.begin[page]
     high = index.begin[page + 1]

@@ -269,7 +269,20 @@ def _choose_in_hindsight(
         for device in range(rules.capacity.size - 1):
             if pages_to_promote(rules, state, candidates, 0, slot, device) > 0:
                 gain_us = prefetch_gain_us(
-                    requests, rules, history, settings, index, state, prices, candidates, 0, slot, device, horizon
+                    requests,
+                    rules,
+                    history,
+                    settings,
+                    index,
+                    state,
+                    prices,
+                    candidates,
+                    0,
+                    slot,
+                    device,
+                    horizon,
+                    1.0,
+                    1.0,
                 )
                 if gain_us > best_gain_us:
                     best_slot = slot
