@@ -128,7 +128,8 @@ def cli(monkeypatch, capsys, tmp_path):
     monkeypatch.setattr("allocenv.utils.workers.usable_cores", lambda: 1)  # a worker would not see a test's patches
 
     def call(*arguments):
-        monkeypatch.setattr(sys, "argv", ["allocenv", *map(str, arguments)])
+        words = [os.fspath(word) if isinstance(word, os.PathLike) else str(word) for word in arguments]
+        monkeypatch.setattr(sys, "argv", ["allocenv", *words])
         try:
             main()
             status = 0

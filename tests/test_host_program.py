@@ -19,12 +19,14 @@ spec.loader.exec_module(sys.modules["backend"])
 from allocenv.utils.edited_modules import edited_modules
 
 assert edited_modules() == []
-assert {finder.__module__ for finder in sys.meta_path if "allocenv" in finder.__module__} <= {"allocenv.missing_link"}
+own_finders = {finder.__module__ for finder in sys.meta_path if finder.__module__.startswith("allocenv")}
+assert own_finders <= {"allocenv.missing_link"}
 """
 
 TRAINING_HOST = """
 import random, signal, sys
 import allocenv, numpy as np, torch
+import rich.style  # it draws a number when it is first imported, whoever imports it
 from tests.support.machines import Machines, fastest
 
 class Mine(Machines):

@@ -38,7 +38,8 @@ def find_shared_folder(config: RunConfig, parent: Path) -> Path:
 
 def claim_shared_folder(config: RunConfig, folder: Path) -> None:
     """Record that the folder belongs to the config's validation."""
-    write_atomically(folder / SETTING_FILE, describe_validation(config))
+    if not (folder / SETTING_FILE).is_file():
+        write_atomically(folder / SETTING_FILE, describe_validation(config))
 
 
 def setting_name(problem: str, baselines_folder: Path) -> str:

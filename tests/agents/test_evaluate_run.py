@@ -119,8 +119,8 @@ def test_a_key_without_a_table_that_cannot_be_used_is_one_line(fails, arguments,
 
 
 def test_steps_sets_the_length_of_the_training(cli, monkeypatch):
-    def stop_with_length(config, overrides, **options):
-        raise KeyboardInterrupt(RunConfig.load(config, overrides).train.total_steps)
+    def stop_with_length(configs, overrides, **options):
+        raise KeyboardInterrupt(RunConfig.load(configs[0], overrides).train.total_steps)
 
     monkeypatch.setattr("allocenv.train", stop_with_length)
 

@@ -70,7 +70,10 @@ class Praised(DueDates):
 
 
 @pytest.mark.slow
-def test_cma_es_takes_up_a_feature_that_only_its_own_play_varies():
+def test_cma_es_takes_up_a_feature_that_only_its_own_play_varies(monkeypatch):
+    monkeypatch.setattr(
+        "allocenv.agents.cma_es.agent.FINAL_SHARE", 0
+    )  # or the due date alone, which is optimal, is kept
     run = train(f"{__name__}:Praised/cma_es", 6_000, {})
 
     assert "praise" not in allocenv.load(run / "checkpoints" / "step-0000000000").build().summary()

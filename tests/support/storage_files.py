@@ -5,7 +5,7 @@ from functools import partial
 import numpy as np
 from hypothesis import strategies as st
 
-from allocenv.problems.storage.readers.blktrace import MAGIC, QUEUE_EVENT, WRITE_FLAG
+from allocenv.problems.storage.readers.blktrace import MAGIC, WRITE_FLAG
 from allocenv.problems.storage.readers.raw import SECTOR_BYTES
 from allocenv.problems.storage.readers.records import VSCSI_DTYPES
 from allocenv.problems.storage.readers.write import UINT32_LIMIT, WRITERS, Writer, format_lines
@@ -36,6 +36,7 @@ FILE_NAMES = {
 }
 
 BLKTRACE_READ_FLAG = 1 << 16
+QUEUE_EVENT = 1  # __BLK_TA_QUEUE
 BLKTRACE_QUEUE_FLAG = 1 << 20
 BLKTRACE_DEVICE = 8 << 20  # major number 8, minor number 0
 SCSI_READ_10 = 0x28

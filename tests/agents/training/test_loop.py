@@ -11,8 +11,9 @@ import numpy as np
 import pytest
 import torch
 
+import allocenv
 from allocenv.agents.config import ConfigError, RunConfig
-from allocenv.agents.files.checkpoint import CheckpointError, read_header
+from allocenv.agents.files.checkpoint import CheckpointError, Checkpoints, read_header
 from allocenv.agents.loading.trained import TrainedAgent
 from allocenv.agents.registry import agent_class
 from allocenv.agents.sb3.algorithms import PPOAgent
@@ -233,7 +234,7 @@ def test_a_run_folder_is_locked_for_as_long_as_it_trains(tiny, tmp_path):
 
 
 @pytest.mark.slow
-def test_ctrl_c_finishes_the_iteration_saves_it_and_says_how_to_resume(tiny, tmp_path, monkeypatch, capsys):
+def test_ctrl_c_finishes_the_iteration_saves_it_and_says_how_to_resume(tiny, tmp_path, monkeypatch):
     run_iteration = PPOAgent.run_iteration
 
     def press_ctrl_c_in_the_second_iteration(agent):
@@ -244,13 +245,15 @@ def test_ctrl_c_finishes_the_iteration_saves_it_and_says_how_to_resume(tiny, tmp
     monkeypatch.setattr(PPOAgent, "run_iteration", press_ctrl_c_in_the_second_iteration)
     original_handler = signal.getsignal(signal.SIGINT)
 
-    result = train(tiny(), tmp_path, progress=True)
+    folder = tiny().folder(tmp_path)
 
-    assert not result.finished
-    assert result.step == read_header(result.last).step == 32
-    assert f"allocenv train {command_line(tmp_path / 'config.toml')}" in capsys.readouterr().err.replace("\n", "")
+    with pytest.raises(KeyboardInterrupt) as interrupt:
+        allocenv.train(tiny().to_dict(), out=tmp_path)
+
+    assert read_header(Checkpoints(folder / "checkpoints").find("last")).step == 32
+    assert f"allocenv train {command_line(folder / 'config.toml')}" in str(interrupt.value)
     assert signal.getsignal(signal.SIGINT) is original_handler
-    assert train(tiny(), tmp_path, progress=False).finished
+    assert train(tiny(), folder, progress=False).finished
 
 
 @pytest.mark.slow

@@ -44,7 +44,7 @@ def test_a_cell_that_holds_is_neither_repeated_nor_marked(board):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("dependency", ["environment", "learning_rate", "width"])
+@pytest.mark.parametrize("dependency", ["training", "environment", "learning_rate", "width"])
 def test_a_stale_cell_is_marked_until_it_is_repeated(board, dependency):
     stale_board = with_earlier(dependency, board)
 
