@@ -112,8 +112,7 @@ class SlowMigration(SlowHeat):
             pages, device, device, read_us + write_us
         )
         urgency = fmean(0.1 if self._has_second_chance(page) else 1.0 for page in pages)
-        net_us = saving_us - len(pages) * self.page_cost_us(device, room_weight)
-        return urgency * max(net_us, 0) + 0.7 * min(net_us, 0) - delay_us
+        return urgency * (saving_us - 0.7 * len(pages) * self.page_cost_us(device, room_weight)) - delay_us
 
     def _has_second_chance(self, page):
         history = self.history

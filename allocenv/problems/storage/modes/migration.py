@@ -43,7 +43,7 @@ from allocenv.problems.storage.simulator.prefetch import (
 from allocenv.problems.storage.simulator.prefetch_gain import NO_INDEX, AccessIndex, index_accesses, prefetch_gain_us
 from allocenv.problems.storage.simulator.system import Rules
 from allocenv.problems.storage.simulator.trace import Requests, Trace
-from allocenv.problems.storage.simulator.urgency import LOSS_WEIGHT, last_offers, urgency_of
+from allocenv.problems.storage.simulator.urgency import COST_WEIGHT, last_offers, urgency_of
 
 
 @by_address
@@ -142,7 +142,7 @@ def _gain_us(
         slot,
         device,
         horizon,
-        LOSS_WEIGHT,
+        COST_WEIGHT,
         urgency,
     )
 

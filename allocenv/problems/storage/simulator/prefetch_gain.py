@@ -79,12 +79,12 @@ def prefetch_gain_us(
     candidate: int,
     device: int,
     horizon: int,
-    loss_weight: float,
+    cost_weight: float,
     urgency: float,
 ) -> float:
     """Return what promoting a candidate to the device gains, as far as the requests before `horizon` show.
 
-    Before the delay is charged, a gain is multiplied by the `urgency`, and a loss by the `loss_weight`. Both are 1
+    The wear and the room count `cost_weight` times, and all but the delay is multiplied by the `urgency`. Both are 1
     for the oracle; `urgency.py` has those of the reward.
     """
     bin_of = state.alloc.bin_of
@@ -100,8 +100,8 @@ def prefetch_gain_us(
             )
 
     n_pages = pages_to_promote(rules, state, candidates, row, candidate, device)
-    gain_us -= prefetch_cost_us(rules, settings, prices, row, device, n_pages)
-    gain_us *= urgency if gain_us > 0 else loss_weight
+    gain_us -= cost_weight * prefetch_cost_us(rules, settings, prices, row, device, n_pages)
+    gain_us *= urgency
 
     # The source is busy while it reads the pages, and the device until it has written them.
     source = source_of(bin_of, candidates, row, candidate)

@@ -16,10 +16,9 @@ from allocenv.problems.storage.simulator.prefetch_gain import AccessIndex, first
 from allocenv.problems.storage.simulator.state import NEVER, State
 from allocenv.problems.storage.simulator.trace import Requests
 
-# The discount takes from the useful prefetches only, so the losses must weigh less too. Lowering all costs instead
-# would reward prefetches that do not pay, which are common in front of a device that is only a little slower.
+# These two were tuned together. The discount takes from the useful prefetches only, so the costs must weigh less too.
 URGENCY_WITH_SECOND_CHANCE = 0.1
-LOSS_WEIGHT = 0.7
+COST_WEIGHT = 0.7
 
 MAX_READS_BEFORE = 3
 MIN_NOTICE_NS = 400_000  # with less, no prefetch fits between the offer and the read
