@@ -7,7 +7,7 @@ import logging
 import os
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, TypeAlias
+from typing import TYPE_CHECKING, Any, SupportsInt, TypeAlias
 
 from allocenv.agents.acting import Agent
 from allocenv.agents.config import parse_assignments
@@ -86,7 +86,8 @@ def train(
 
     Returns:
         The runs, each in a folder `OUT/PROBLEM/AGENT/NAME`, with their verdicts. For one problem, the result serves as
-        the path of its best run, and can be passed to `load` and `evaluate`.
+        the path of its best run, and can be passed to `load` and `evaluate`. Of several, take one as in
+        `result.problems["vm"]`.
 
     Raises:
         UserError: a setting is invalid or would have no effect, or a folder holds a run with a different config.
@@ -406,5 +407,7 @@ def plan(
 def _validate_counts(**counts: int | None) -> None:
     """Raise UserError if a count is neither None nor positive."""
     for name, count in counts.items():
+        if count is not None and not isinstance(count, SupportsInt):
+            raise ArgumentError(f"`{name}`: expected how many, as one number, got {count!r}.")
         if count is not None and count < 1:
             raise ArgumentError(f"`{name}`: expected at least 1, got {count}.")

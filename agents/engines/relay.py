@@ -59,6 +59,7 @@ class Relay:
             TimeRemainingColumn(),
             TextColumn("{task.fields[status]}", markup=False),
             console=self._console,
+            auto_refresh=False,  # a thread that changes the number of lines during a print could erase a message
             transient=True,
             disable=not (trainings[0].progress and can_erase(self._console)),
         )
@@ -92,6 +93,8 @@ class Relay:
                 del self._trainings[index]
                 if table := [line for line in lines if line and not line.startswith(URGENT_LINES)]:
                     print_lines(self._console, ["", *table])
+
+        self._bars.refresh()
 
     def _print_urgent(self, training: Training, lines: Sequence[str]) -> None:
         for line in lines:

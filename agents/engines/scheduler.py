@@ -102,6 +102,8 @@ def _introduction(trainings: Sequence[Training], division: Division) -> Iterator
     if len(trainings) > 1:
         names = dict.fromkeys(f"{each.config.problem}/{without_seed(each.config.name)}" for each in trainings)
         manner = "one after another" if division.pool is None else "side by side"
+        if division.pool and division.pool.processes and division.pool.processes < len(trainings):
+            manner += f", {division.pool.processes} at a time"
         yield f"{len(trainings)} runs train {manner}: {', '.join(names)}."
 
     logdir = os.path.commonpath([training.assessor.problem_folder for training in trainings])

@@ -66,7 +66,7 @@ class Training:
         if not result.finished and not result.stopped_by_callback:
             raise KeyboardInterrupt(f"Stopped: {self.folder}. To resume: {resume_command(self.folder)}")
         if result.finished and result.best and read_header(result.best).step == 0:
-            _log.warning("Warning: no checkpoint beat the initial weights, so the run's agent has those.")
+            _log.warning("Warning: no checkpoint beat the initial weights, so the agent of %s has those.", self.name)
 
         self.assessor.baselines = result.baselines or self.assessor.baselines
         with spinner(report_console(stderr=True, quiet=not self.progress)) as set_text:

@@ -18,8 +18,8 @@ from allocenv.utils.errors import UserError
 class TrainResult:
     """The runs of one call of `train`, with their verdicts. Print it to see what the command prints at its end.
 
-    The result of one problem serves as the path of its best run, as in `allocenv.load(result)`, `Path(result)` and
-    `result / "config.toml"`. Of several problems, take one from `problems` first.
+    The result of one problem serves as the path of its best run, as in `allocenv.load(result)`, `Path(result)`,
+    `result / "config.toml"` and `f"{result}/config.toml"`. Of several problems, take one from `problems` first.
 
     Attributes:
         runs: each run's `folder`, `config` and `verdict`, and the `comparison` with the best rule behind that.
@@ -57,6 +57,9 @@ class TrainResult:
 
     def __fspath__(self) -> str:
         return os.fspath(self.best.folder)
+
+    def __format__(self, spec: str) -> str:
+        return format(os.fspath(self) if len(self.problems) == 1 else repr(self), spec)
 
     def __truediv__(self, name: str | os.PathLike[str]) -> Path:
         return self.best.folder / name

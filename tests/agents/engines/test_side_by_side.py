@@ -75,6 +75,11 @@ def test_processes_that_would_have_no_work_are_refused():
         scheduler.divide(trainings_with({"device": "cuda"}, {"device": "cuda"}), EngineOptions(processes=2))
 
 
+def test_a_list_of_seeds_is_refused():
+    with pytest.raises(UserError, match="`seeds`: expected how many"):
+        allocenv.train("vm", seeds=[0, 1])
+
+
 def test_a_node_without_the_output_folder_is_refused(tmp_path):
     with pytest.raises(UserError, match=r"does not share .*elsewhere"):
         side_by_side.RunsJob([], [], tmp_path / "elsewhere/messages", is_remote=False).prepare()
@@ -118,6 +123,7 @@ def test_a_training_among_several_has_the_weights_and_the_verdict_that_it_has_al
             *(allocenv.load(run / "checkpoints/last").weights for run in (alone, among_several)), rtol=0, atol=0
         )
         assert alone.best.comparison == among_several.best.comparison
+        assert Path(f"{alone}/config.toml").is_file()
     with pytest.raises(UserError, match=r"Take one, as in result\.problems"):
         allocenv.load(together)
 

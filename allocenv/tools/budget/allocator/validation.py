@@ -45,7 +45,7 @@ def first_rows(ids: ArrayLike | None, sources: IntArray) -> LongArray:
     # Most data sets count their questions from 0, so an id means nothing outside its source.
     keys = sources.astype(np.int64) * n_prompts + numbers
     _, first_row_of_question, questions = np.unique(keys, return_index=True, return_inverse=True)
-    return np.take(first_row_of_question, questions)
+    return np.asarray(first_row_of_question[questions], np.int64)
 
 
 def label_digest(labels: ArrayLike | None) -> str:
