@@ -189,7 +189,7 @@ def test_a_training_ends_with_the_objective_that_evaluate_finds_on_the_fresh_ins
     overrides = {"params": params, "train_params.offered": 4, "train": train, "agent_params.batch_size": 256}
     run = allocenv.train("budget", overrides=overrides, out=tmp_path)
     verdict_line, objective_line, *_ = str(run).splitlines()
-    assert capsys.readouterr().err.endswith(f"{run}\n")
+    assert capsys.readouterr().err.endswith(f"{run!s}\n")
 
     fresh_instances = allocenv.make_problem("budget", **params).validation_instances(2 * N_INSTANCES)[N_INSTANCES:]
     results = allocenv.evaluate("budget", {"mine": run}, against=[], instances=fresh_instances, **params)
