@@ -1,7 +1,8 @@
 """The cells of the leaderboard: what the runs of one algorithm on one task depend on, and whether they still hold.
 
-A cell is *stale* once its training task, its environment's version or its algorithm's settings have changed. Other
-changes are meant to leave results as they are, and `python -m benchmarks.leaderboard FOLDER --probe` tests that.
+A cell is *stale* once its training task, its environment's version or its algorithm's settings, which include
+the stop rule, have changed. Other changes are meant to leave results as they are, and
+`python -m benchmarks.leaderboard FOLDER --probe` tests that.
 """
 
 import json
@@ -18,7 +19,7 @@ from allocenv.evaluation.suite.files import LEADERBOARD_FILE
 from allocenv.evaluation.suite.records import Record
 from allocenv.evaluation.suite.task import Task
 from allocenv.evaluation.suite.tasks import TASKS, VERSION
-from allocenv.problems.registry import REGISTRY
+from allocenv.problems.registry import REGISTRY, make_problem
 from allocenv.utils.io import read_json_object, write_atomically
 from allocenv.utils.provenance import machine
 from allocenv.utils.source_files import file_fingerprint
@@ -137,7 +138,7 @@ def dependencies(algorithm: str, task: Task) -> dict[str, str]:
 
 
 def _settings(name: str, task: Task) -> dict[str, str]:
-    """Return the entries of a config that change its weights, defaults included; or the hash of a function's code."""
+    """Return the settings that change a config's actions, defaults included; or the hash of a function's code."""
     algorithm = as_algorithm(ALGORITHMS[name], {})
     if isinstance(algorithm, FunctionAlgorithm):
         return {"code": str(file_fingerprint(algorithm.function))}
@@ -146,4 +147,5 @@ def _settings(name: str, task: Task) -> dict[str, str]:
 
     config = algorithm.config(task, seed=0)
     entries = {key: getattr(config.train, key) for key in TRAINING_SETTINGS} | asdict(config.agent_params)
+    entries["min_stop_probability"] = make_problem(task.problem, **task.params).min_stop_probability
     return {key: str(value) for key, value in sorted(entries.items())}

@@ -173,7 +173,9 @@ class SB3Agent(Trainable, Generic[AlgorithmT]):
         return self.actor().policy(self.problem)
 
     def actor(self) -> Agent:
-        return SB3Model.from_model(self.model, self.config.name)
+        actor = SB3Model.from_model(self.model, self.config.name)
+        actor.problem = self.problem
+        return actor
 
     def state_dict(self) -> dict[str, Any]:
         model = self.model

@@ -15,7 +15,8 @@ from allocenv.agents.nn.changes import is_unchanged
 from allocenv.agents.nn.definitions import SET_EXTRACTOR
 from allocenv.agents.nn.layers import ONE, ZERO, add, dot, linear, relu
 from allocenv.agents.nn.live_features import refusing_non_finite
-from allocenv.agents.sb3.extractor import SetExtractor
+from allocenv.agents.sb3.extractor import FORBIDDEN, SetExtractor
+from allocenv.agents.stop_rule import mask_unlikely_stop
 from allocenv.core import BoolArray, FloatArray, IntArray, Observation, Sizes
 from allocenv.core.batch import Batch
 from allocenv.core.observation import validate_finite
@@ -87,8 +88,11 @@ class FrozenSetPolicy:
         buffers = _Buffers.zeros(self.network, obs)
         actions = np.zeros((batch.n, 2), np.int32)
 
-        _choose_slots(self.network, buffers, obs, actions)
-        slots = actions[:, 0].copy()
+        _score_rows(self.network, buffers, obs)
+        mask_unlikely_stop(buffers.slot_scores, batch.problem)
+        slots = buffers.slot_scores.argmax(axis=1).astype(np.int32)
+        actions[:, 0] = slots
+
         features = batch.placement_features(slots)
         validate_finite({"placements": features})
         _choose_placements(self.network, buffers, batch.placement_mask(slots), features, actions)
@@ -110,6 +114,7 @@ class _Buffers(NamedTuple):
     slots: FloatArray  # [B, S, W]  the embeddings
     bins: FloatArray  # [B, N, W]
     summaries: FloatArray  # [B, W]
+    slot_scores: FloatArray  # [B, S]
     pooled: FloatArray  # [4 W + C]
     vectors: tuple[FloatArray, ...]  # four of [W]  scratch space
 
@@ -120,6 +125,7 @@ class _Buffers(NamedTuple):
             slots=np.zeros((*obs.slots.shape[:2], width), np.float32),
             bins=np.zeros((*obs.bins.shape[:2], width), np.float32),
             summaries=np.zeros((len(obs.slots), width), np.float32),
+            slot_scores=np.zeros(obs.slots.shape[:2], np.float32),
             pooled=np.zeros(len(network.summary_in) - 1, np.float32),
             vectors=tuple(np.zeros((4, width), np.float32)),
         )
@@ -137,22 +143,22 @@ def _matrices(module: nn.Module) -> list[FloatArray]:
 @kernel
 def _choose(network: FrozenSetNetwork, buffers: _Buffers, live: LiveObservation) -> tuple[int, int]:
     _encode(network, buffers, live.obs, 0)
-    slot = _best_slot(network, buffers, live.obs, 0)
+    slot = _score_slots(network, buffers, live.obs, 0)
     return slot, _best_placement(network, buffers, 0, slot, live.placement_mask[slot], live.placement_features[slot])
 
 
 @kernel
-def _choose_slots(network: FrozenSetNetwork, buffers: _Buffers, obs: Observation, actions: IntArray) -> None:
-    for row in range(len(actions)):
+def _score_rows(network: FrozenSetNetwork, buffers: _Buffers, obs: Observation) -> None:
+    for row in range(len(obs.slots)):
         _encode(network, buffers, obs, row)
-        actions[row, 0] = _best_slot(network, buffers, obs, row)
+        _score_slots(network, buffers, obs, row)
 
 
 @kernel
 def _choose_placements(
     network: FrozenSetNetwork, buffers: _Buffers, masks: BoolArray, features: FloatArray, actions: IntArray
 ) -> None:
-    """Complete the actions of `_choose_slots`, given the masks [B, L] and features [B, L, P] of those slots."""
+    """Complete the actions after `_score_rows`, given the masks [B, L] and features [B, L, P] of their slots."""
     for row in range(len(actions)):
         actions[row, 1] = _best_placement(network, buffers, row, int(actions[row, 0]), masks[row], features[row])
 
@@ -206,7 +212,8 @@ def _embed_and_pool(
 
 
 @kernel
-def _best_slot(network: FrozenSetNetwork, buffers: _Buffers, obs: Observation, row: int) -> int:
+def _score_slots(network: FrozenSetNetwork, buffers: _Buffers, obs: Observation, row: int) -> int:
+    """Write the row's `slot_scores`, and return the slot with the highest."""
     slots = buffers.slots[row]
     if len(slots) == 1:
         return 0
@@ -215,19 +222,19 @@ def _best_slot(network: FrozenSetNetwork, buffers: _Buffers, obs: Observation, r
     hidden, shared, term, _ = buffers.vectors
     linear(shared, summary, network.slot_head[2])
 
+    scores = buffers.slot_scores[row]
     best_slot = 0
-    best_score = -np.inf
     for slot in range(len(slots)):
+        scores[slot] = FORBIDDEN
         if obs.slot_mask[row, slot]:
             bin_index = obs.slot_bin[row, slot]
             n_bin_inputs = len(summary) if bin_index >= 0 else 0  # a slot without a bin has one of zeros
 
             linear(hidden, slots[slot], network.slot_head[0])
             linear(term, buffers.bins[row, bin_index, :n_bin_inputs], network.slot_head[1])
-            score = _score(hidden, term, shared, network.slot_score)
-            if score > best_score:
+            scores[slot] = _score(hidden, term, shared, network.slot_score)
+            if scores[slot] > scores[best_slot]:
                 best_slot = slot
-                best_score = score
     return best_slot
 
 

@@ -15,8 +15,9 @@ from typing import NamedTuple
 
 import numpy as np
 
+from allocenv.agents.stop_rule import mask_unlikely_stop
 from allocenv.agents.two_stage.compiled.kernels import FORBIDDEN
-from allocenv.agents.two_stage.decoding import Scores, TwoStagePolicy, mask_unlikely_stop
+from allocenv.agents.two_stage.decoding import Scores, TwoStagePolicy
 from allocenv.agents.two_stage.solver import SECONDS_PER_STEP, Trajectory, row_seconds
 from allocenv.core import Array, FloatArray, Instance, IntArray, LongArray, Problem
 from allocenv.core.arrays import named_arrays
@@ -112,8 +113,7 @@ class Beam:
 
     def _children(self, scores: Scores) -> tuple[Array, Plans, Array]:
         """Return the parent [n] of each child worth a try, the children before their rewards, and their ranks [n]."""
-        if self.problem.has_stop_slot:
-            mask_unlikely_stop(scores.slot_logits, self.problem.noop_action[0])
+        mask_unlikely_stop(scores.slot_logits, self.problem)
         actions, gaps = likely_actions(scores)
 
         may_improve = self.plans.returns + scores.return_bounds > self._best_return + RETURN_TOLERANCE

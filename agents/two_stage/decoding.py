@@ -12,6 +12,7 @@ import numpy as np
 
 from allocenv.agents.acting import Agent, Observations
 from allocenv.agents.masks import softmax
+from allocenv.agents.stop_rule import mask_unlikely_stop, stop_action
 from allocenv.agents.two_stage.compiled.inference import FrozenNetwork
 from allocenv.agents.two_stage.compiled.kernels import FORBIDDEN
 from allocenv.core import Array, BoolArray, FloatArray, IntArray, Observation, Problem, Sizes
@@ -23,7 +24,6 @@ from allocenv.wrappers.conversion import from_dict
 from allocenv.wrappers.spaces import PLACEMENT
 from allocenv.wrappers.two_step import NO_CHOICE
 
-MIN_STOP_PROBABILITY = 0.8
 TIE = 1e-4  # on a view, the first of logits this close counts as the highest. So an exported file decides alike.
 
 
@@ -78,10 +78,7 @@ class TwoStagePolicy:
     """A policy that decodes a two-stage network's logits into actions.
 
     Sampling implements risk-seeking decoding: as in VMR2L (EuroSys 2025, section 4.4), improbable actions are pruned,
-    and because simulation is exact, the caller can keep the best row.
-
-    The policy stops only if the stop probability exceeds `MIN_STOP_PROBABILITY`. The probability of continuing is
-    spread over many slots, so a plain argmax would stop too early.
+    and because simulation is exact, the caller can keep the best row. All rows keep the rule of `stop_rule.py`.
 
     Args:
         network: the network that scores the actions.
@@ -109,8 +106,7 @@ class TwoStagePolicy:
 
     def __call__(self, batch: Batch) -> IntArray:
         scores = self.score(batch)
-        if batch.problem.has_stop_slot:
-            mask_unlikely_stop(scores.slot_logits, batch.problem.noop_action[0])
+        mask_unlikely_stop(scores.slot_logits, batch.problem)
 
         slots = self._pick(scores.slot_logits, self.slot_choices, batch.problem)
         placements = self._pick(scores.placement_logits(slots), self.placement_choices, batch.problem)
@@ -169,6 +165,9 @@ class TwoStageActor(Agent):
 
     def act(self, obs: Observations, state: Any, episode_start: Array | None, deterministic: bool) -> tuple[Array, Any]:
         slot_logits, placement_logits = self._logits(obs)
+        if deterministic:
+            mask_unlikely_stop(slot_logits, self.problem)
+
         slots = self._pick(slot_logits, deterministic)
         placements = self._pick(placement_logits, deterministic)
         return np.where(obs["stage"][:, 0] == PLACEMENT, placements, slots), None
@@ -202,9 +201,7 @@ class TwoStageActor(Agent):
         slot_logits[obs["action_mask"][:, :n_slots] == 0] = FORBIDDEN
 
         if self.problem.has_stop_slot:
-            stop = self._stop_action(n_slots, n_placements)
-            mask_unlikely_stop(slot_logits, stop[0])
-
+            stop = stop_action(self.problem, n_slots, n_placements)
             may_stop = mask[:, stop[1]]  # the caller may have forbidden it
             _allow_only_stop(mask, np.where(may_stop, chosen_slots, NO_CHOICE), stop)
 
@@ -227,15 +224,6 @@ class TwoStageActor(Agent):
         return scorer.slot_logits(observation), lambda slots, mask: scorer.placement_logits(
             slots, obs["placements"], mask
         )
-
-    def _stop_action(self, n_slots: int, n_placements: int) -> tuple[int, int]:
-        """Return the stop action at this size. If it uses the last slot or placement, it does so at every size."""
-        slot, placement = self.problem.noop_action
-        if slot == self.problem.sizes.slots - 1:
-            slot = n_slots - 1
-        if placement == self.problem.sizes.placements - 1:
-            placement = n_placements - 1
-        return slot, placement
 
     def _pick(self, logits: FloatArray, deterministic: bool) -> Array:
         if deterministic:
@@ -269,10 +257,3 @@ def _allow_only_stop(mask: BoolArray, slots: IntArray, stop: tuple[int, int]) ->
     is_stop = slots == stop[0]
     mask[is_stop] = False
     mask[is_stop, stop[1]] = True
-
-
-def mask_unlikely_stop(logits: FloatArray, stop_slot: int) -> None:
-    """Mask the stop slot in rows of `logits` [B, S] where its probability is at most `MIN_STOP_PROBABILITY`."""
-    unnormalised_probs = np.exp(logits - logits.max(1, keepdims=True))
-    is_unlikely = unnormalised_probs[:, stop_slot] <= MIN_STOP_PROBABILITY * unnormalised_probs.sum(1)
-    logits[is_unlikely, stop_slot] = FORBIDDEN

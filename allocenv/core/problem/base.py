@@ -46,6 +46,7 @@ if TYPE_CHECKING:
 
     from allocenv.core.graph.graph_writer import GraphWriter
 
+MIN_STOP_PROBABILITY = 0.8
 ILLEGAL_REWARD = -1.0
 PYTHON_STEP_SECONDS = 3e-4  # a guess for a problem that is not compiled
 
@@ -237,6 +238,14 @@ class Problem(Immutable, ABC, Generic[StateT, InstanceT]):
     def has_stop_slot(self) -> bool:
         """Whether `noop_action` has a dedicated slot that holds no item."""
         return self.may_stop and self.slots_persist
+
+    @property
+    def min_stop_probability(self) -> float:
+        """The probability, below 1, that the slot of `noop_action` must exceed to count as an agent's most likely one.
+
+        With 0, it only has to be likelier than each other slot, which it may be although the policy nearly always acts.
+        """
+        return MIN_STOP_PROBABILITY if self.has_stop_slot else 0.0
 
     @property
     def feature_names(self) -> FeatureNames:

@@ -128,6 +128,8 @@ def episode_player(problem: Problem, policy: Policy, steps: int | None = None) -
 
     if steps is not None or not (isinstance(problem, PlaysCompiled) and problem.can_play_compiled):
         return None
+    if problem.min_stop_probability > 0.0:  # a compiled network takes the highest score
+        return None
 
     network = policy.compiled_network(problem.sizes) if isinstance(policy, CompilablePolicy) else None
     if network is None:

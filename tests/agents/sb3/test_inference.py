@@ -14,7 +14,7 @@ from allocenv.problems.vm.problem import VMRescheduling
 from tests.support.training import SMALL_PARAMS, untrained_agent
 
 
-@pytest.mark.parametrize("name", ["vm", "budget", "voting"])
+@pytest.mark.parametrize("name", ["vm", "task", "budget", "voting"])
 def test_every_row_of_a_batch_gets_the_action_that_torch_chooses(name):
     config = RunConfig.from_dict({"problem": name, "agent": "maskable_ppo", "params": SMALL_PARAMS[name]})
     agent = untrained_agent(config.for_acting())

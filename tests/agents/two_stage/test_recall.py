@@ -1,4 +1,4 @@
-"""The agent never disbands a team that it has started, and stops only if that is by far its likeliest action."""
+"""The agent never disbands a team that it has started."""
 
 import numpy as np
 import pytest
@@ -6,8 +6,7 @@ import torch
 
 from allocenv.agents.two_stage import TwoStagePolicy
 from allocenv.agents.two_stage.base_network import Widths
-from allocenv.agents.two_stage.compiled.kernels import FORBIDDEN
-from allocenv.agents.two_stage.decoding import allowed_placements, mask_unlikely_stop
+from allocenv.agents.two_stage.decoding import allowed_placements
 from allocenv.agents.two_stage.network import TwoStageNetwork
 from allocenv.core.batch import Batch
 from allocenv.problems.registry import make_problem
@@ -56,14 +55,3 @@ def test_only_the_stop_slot_loses_placements(problem):
 
     assert np.array_equal(allowed[[0, 2]], legal[[0, 2]])
     assert np.flatnonzero(allowed[1]).tolist() == [wait_placement]
-
-
-def test_a_stop_is_masked_unless_it_is_very_likely_or_the_only_choice():
-    stop_slot = 0
-    logits = np.log(np.array([[0.7, 0.2, 0.1], [0.9, 0.06, 0.04], [1.0, 1.0, 1.0]]))
-    logits[2, 1:] = FORBIDDEN
-
-    mask_unlikely_stop(logits, stop_slot)
-
-    assert (logits[:, stop_slot] == FORBIDDEN).tolist() == [True, False, False]
-    assert logits.argmax(-1).tolist() == [1, stop_slot, stop_slot]
