@@ -41,7 +41,7 @@ OTHER_SETTINGS = {
     "task/preassign": {"action": "entity"},
     "task/preassign_almighty": {"preset": "almighty", "action": "entity"},
     "vm/plain": {"observation": "plain"},
-    "vm/plain_graph": {"observation": "plain", "source": "varied", "n_pms": 40, "max_moves": 10},
+    "vm/vmr2l_plain": {"observation": "plain"},
 }
 
 DISCOUNT = 0.99  # Stable-Baselines3's default

@@ -17,7 +17,7 @@ SHORT_TRAINING = "--no-progress --set train.total_steps=1 --set train.n_eval_epi
 #: Options that shorten a command, by its first two words. The methods that it runs stay the same.
 SHORTER = {
     "train vm/vmr2l": f"{SHORT_TRAINING} --set params.n_pms=10",
-    "train vm/plain": f"{SHORT_TRAINING} --set params.n_pms=10",
+    "train vm/vmr2l_plain": f"{SHORT_TRAINING} --set params.n_pms=10",
     "train task/preassign": f"{SHORT_TRAINING} --set train.n_envs=2",
     "plan vm": "--seconds 0.5",
     "evaluate storage": "--set max_requests=3000",

@@ -24,6 +24,13 @@ def half_moves(start, cluster, scale, slots):
     def cells_of(form):
         return [resource for resource in main_resources if cluster.demand[form][resource] > 0]
 
+    def size_class(shape):
+        return 32 * max(cluster.demand[shape, 0][main_resources]) % (32 * scale.chunk) // scale.chunk
+
+    counts = Counter(sorted(cluster.shape_of[may_move]))
+    commonest = {size_class(shape): shape for shape, _ in counts.most_common()[::-1]}
+    followers = [form for form in forms if len(counts) <= 100 or form[0] in commonest.values()]
+
     def fits(form, free):
         return all(need <= max(room, 0) for need, room in zip(cluster.demand[form], free, strict=True))
 
@@ -38,7 +45,7 @@ def half_moves(start, cluster, scale, slots):
         after = free + sign * cluster.demand[form]
         still_held = held - Counter([form] * (sign == LEAVES))
         possible = [(other, LEAVES) for other in still_held] + [
-            (other, ARRIVES) for other in forms if fits(other, after)
+            (other, ARRIVES) for other in followers if fits(other, after)
         ]
 
         for other, other_sign in possible:
@@ -53,7 +60,7 @@ def half_moves(start, cluster, scale, slots):
         """Return the largest odd size that comes to fit into the remainder of other cells, or ceases to."""
         after = free + sign * cluster.demand[form]
         sizes = [0]
-        for other in forms:
+        for other in followers:
             is_apart = not set(cells_of(form)) & set(cells_of(other))
             if is_apart and fits(other, free) != fits(other, after) and outcome(other, ARRIVES, after)[1] == 0:
                 sizes += [cluster.demand[other][cell] % scale.chunk for cell in cells_of(other)]

@@ -1,5 +1,6 @@
 """Random small snapshots for property tests: mixed machines, GPUs, anti-affinity, pins, inactive machines."""
 
+import numpy as np
 from hypothesis import strategies as st
 
 from allocenv.problems.vm.cluster import PM, VM, Group
@@ -21,6 +22,13 @@ OBJECTIVES = (
     "fill + 0.5*cpu:4",
     "cpu:4 + 0.5*balance",
 )
+CHUNKS = ("cpu:1", "cpu:4", "memory:4", "gpu:1")  # objectives that have a graph
+
+
+def legal_actions(batch):
+    """Return the decisions that an agent may make in the first row."""
+    slots = np.flatnonzero(batch.observe().slot_mask[0])
+    return [[slot, placement] for slot in slots for placement in np.flatnonzero(batch.placement_mask([slot])[0])]
 
 
 @st.composite

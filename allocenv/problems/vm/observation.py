@@ -111,7 +111,7 @@ HISTOGRAM = CONTEXT_FEATURES.add(
     *(f"the share of cells with a remainder in [{i}/{N_BUCKETS}, {i + 1}/{N_BUCKETS})" for i in range(N_BUCKETS))
 )
 
-# Written by `_describe_placements`
+# Written by `_describe_placements` and `describe_target`
 PLACEMENT_FEATURES = FeatureTable()
 TARGET_GAIN = PLACEMENT_FEATURES.add("the gain of the arrival")
 TOTAL_GAIN = PLACEMENT_FEATURES.add("the gain of the whole move")
@@ -123,7 +123,7 @@ TARGET_BUNDLE_GAIN = PLACEMENT_FEATURES.add("the best gain per move of a bundle 
 TARGET_OFFER = PLACEMENT_FEATURES.add("the best offer of a VM on the target cell")
 TARGET_RIVAL_GAIN = PLACEMENT_FEATURES.add("the best gain of a VM of another kind that arrives on the machine instead")
 
-# Written by `_describe_target`
+# Written by `describe_target`
 TARGET_REMAINDER = PLACEMENT_FEATURES.add("the remainder of the target cell before the move")
 TARGET_REMAINDER_AFTER = PLACEMENT_FEATURES.add("its remainder after the move")
 TARGET_FITS_EXACTLY = PLACEMENT_FEATURES.add("that remainder is zero")
@@ -245,9 +245,12 @@ def placement_features(
     _describe_placements(rules, scale, state, cache.outlook, slots, out, lo, hi)
 
 
-def slot_masks(rules: Rules, scale: Scale, state: State, cache: FeatureCache, n_rows: int) -> BoolArray:
-    """Return the shortlists of the first rows, [n_rows, M + 1]."""
-    return _refresh_cache(rules, scale, state, cache, 0, n_rows)[:n_rows]
+def masks_and_contexts(
+    rules: Rules, scale: Scale, state: State, cache: FeatureCache, n_rows: int
+) -> tuple[BoolArray, FloatArray]:
+    """Update the cache of the first rows. Return their shortlists, [n_rows, M + 1], and their contexts, [n_rows, C]."""
+    obs = _refresh_cache(rules, scale, state, cache, 0, n_rows)
+    return obs.slot_mask[:n_rows], obs.context[:n_rows]
 
 
 def check(rules: Rules, scale: Scale, state: State, cache: FeatureCache, row: int) -> None:
@@ -264,13 +267,13 @@ def check(rules: Rules, scale: Scale, state: State, cache: FeatureCache, row: in
             raise ValueError(f"Row {row}: the cached `{name}` differs from its recomputed value.")
 
 
-def _refresh_cache(rules: Rules, scale: Scale, state: State, cache: FeatureCache, lo: int, hi: int) -> BoolArray:
-    """Observe for the cache and the slot masks. A kernel of its own would take seconds to compile."""
+def _refresh_cache(rules: Rules, scale: Scale, state: State, cache: FeatureCache, lo: int, hi: int) -> Observation:
+    """Observe without `slots` and `bins`, which the cache has. A kernel of its own would take seconds to compile."""
     n_rows, n_vms = state.movable.shape
     obs = Observation.zeros(n_rows, Sizes(n_vms + 1, 0, 0, 0, 0, len(CONTEXT_FEATURES)))
     write = _observe_plain if cache.is_plain else _observe
     write(rules, scale, state, cache, obs, lo, hi)
-    return obs.slot_mask
+    return obs
 
 
 @kernel
@@ -560,10 +563,8 @@ def _describe_placements(
                 features = out[row, pm * max_variants + variant]
                 features[TARGET_GAIN] = _scale_gain(total_gain - outlook.leave_gain[row, vm])
                 features[TOTAL_GAIN] = _scale_gain(total_gain)
-                features[TARGET_IS_SOURCE] = is_source
-                features[TARGET_IS_EMPTY] = alloc.n_held[row, pm] == 0
                 _describe_rivals(rules, state, outlook, row, vm, pm, variant, features)
-                _describe_target(scale, alloc, row, vm, pm, variant, features)
+                describe_target(scale, alloc, row, shape, leaving, pm, variant, features)
 
 
 @kernel
@@ -576,14 +577,14 @@ def _describe_plain_placements(scale: Scale, state: State, slots: IntArray, out:
         vm = slots[row]
         if vm < 0 or vm >= alloc.n_items[row]:
             continue
+        shape = alloc.shape_of[row, vm]
 
         for pm in range(alloc.n_bins[row]):
-            for variant in range(alloc.n_variants[row, alloc.shape_of[row, vm]]):
+            leaving = alloc.variant_of[row, vm] if pm == alloc.bin_of[row, vm] else NO_VARIANT
+            for variant in range(alloc.n_variants[row, shape]):
                 if is_legal(state, row, vm, pm, variant):
                     features = out[row - lo, pm * max_variants + variant]
-                    features[TARGET_IS_SOURCE] = pm == alloc.bin_of[row, vm]
-                    features[TARGET_IS_EMPTY] = alloc.n_held[row, pm] == 0
-                    _describe_target(scale, alloc, row, vm, pm, variant, features)
+                    describe_target(scale, alloc, row, shape, leaving, pm, variant, features)
 
 
 @kernel
@@ -618,13 +619,17 @@ def _describe_rivals(
 
 
 @kernel
-def _describe_target(
-    scale: Scale, alloc: ResourceState, row: int, vm: int, pm: int, variant: int, features: FloatArray
+def describe_target(
+    scale: Scale, alloc: ResourceState, row: int, shape: int, leaving: int, pm: int, variant: int, features: FloatArray
 ) -> None:
-    """Write the amounts of a placement, [P]. The target cell is the first that the VM would take."""
+    """Write the `PLAIN_PLACEMENT_COLUMNS` of a placement, [P]. The target cell is the first that the VM would take.
+
+    `leaving` is the VM's present variant if it is on that machine already, and NO_VARIANT otherwise.
+    """
     chunk = scale.chunk
-    shape = alloc.shape_of[row, vm]
-    is_source = alloc.bin_of[row, vm] == pm
+    is_source = leaving != NO_VARIANT
+    features[TARGET_IS_SOURCE] = is_source
+    features[TARGET_IS_EMPTY] = alloc.n_held[row, pm] == 0
 
     has_target_cell = False
     other_remainder = 0
@@ -636,7 +641,7 @@ def _describe_target(
         demand = alloc.demand[row, shape, variant, resource]
         free = _free(alloc, row, resource, pm)
         if is_source:  # the VM first gives back what it takes now
-            free += alloc.demand[row, shape, alloc.variant_of[row, vm], resource]
+            free += alloc.demand[row, shape, leaving, resource]
         free_after = free - demand
 
         if not _is_main(scale, resource):

@@ -29,6 +29,7 @@ from allocenv.problems.vm import look_ahead, model, observation, render
 from allocenv.problems.vm.cluster import MAX_COST, Cluster
 from allocenv.problems.vm.fragmentation import view_of_row
 from allocenv.problems.vm.graph.migrations import allocate_directory
+from allocenv.problems.vm.graph.plain import PLAIN_SCHEMA, write_plain_graph
 from allocenv.problems.vm.graph.schema import SCHEMA
 from allocenv.problems.vm.graph.survey import allocate_survey
 from allocenv.problems.vm.graph.writing import write_graph
@@ -258,8 +259,9 @@ class VMRescheduling(Problem[Episode, Cluster]):
 
     @property
     def graph_schema(self) -> GraphSchema | None:
-        # Our graph would do the arithmetic that the plain observation leaves to the agent, which gets the derived one.
-        return None if self.no_graph_condition or self.observation != FULL else SCHEMA
+        if self.no_graph_condition:
+            return None
+        return SCHEMA if self.observation == FULL else PLAIN_SCHEMA
 
     @property
     def no_graph_condition(self) -> str:
@@ -268,14 +270,17 @@ class VMRescheduling(Problem[Episode, Cluster]):
         return ""
 
     def write_graph(self, state: Episode, out: GraphWriter, n_rows: int) -> None:
-        slot_masks = observation.slot_masks(self.rules, self.scale, state.model, state.obs_cache, n_rows)
+        clusters, cache = state
+        masks, contexts = observation.masks_and_contexts(self.rules, self.scale, clusters, cache, n_rows)
+        price = float(self.move_price)
         merges_vms = not self.extra_feature_names.slots  # a user's feature may tell equal VMs apart
         survey = allocate_survey(self.dims, self.scale)
         directory = allocate_directory(self.dims)
-        slots = state.obs_cache.slots
-        write_graph(
-            self.scale, float(self.move_price), merges_vms, state.model, slots, slot_masks, survey, directory, out
-        )
+
+        if self.observation == FULL:
+            write_graph(self.scale, price, merges_vms, clusters, cache.slots, masks, survey, directory, out)
+        else:
+            write_plain_graph(self.scale, price, merges_vms, clusters, cache, masks, contexts, survey, directory, out)
 
     def decision_keys(self, state: Episode, rows: IntArray, actions: IntArray) -> LongArray:
         return actions.astype(np.int64)  # an agent moves no VM twice

@@ -12,13 +12,15 @@ from allocenv.core.arrays import named_arrays
 from allocenv.core.batch import Batch
 from allocenv.core.solving.solver import SolverOptions
 from allocenv.problems.vm.builder import build_cluster
+from allocenv.problems.vm.cluster import PM, VM
+from allocenv.problems.vm.graph import plain as plain_graph
 from allocenv.problems.vm.objective import Objective
 from allocenv.problems.vm.observation import FEATURE_NAMES, PLAIN_FEATURE_NAMES
 from allocenv.problems.vm.problem import VMRescheduling
 from allocenv.problems.vm.solvers.look_ahead import Completion, LookAhead
 from tests.reference.vm_episode_reference import ReferenceEpisode
 from tests.reference.vm_shortlist_reference import plain_shortlist
-from tests.support.vm_small_clusters import OBJECTIVES, snapshots
+from tests.support.vm_small_clusters import CHUNKS, OBJECTIVES, legal_actions, snapshots
 
 MAX_MOVES = 6
 FULL_PROBLEM = VMRescheduling("varied", n_pms=12, max_moves=MAX_MOVES)
@@ -47,6 +49,36 @@ def assert_shows_the_plain_columns(plain, full, slots):
     np.testing.assert_array_equal(plain.placement_features(slots), expected)
 
 
+def assert_shows(features, columns):
+    assert features == pytest.approx(plain_graph.SPREAD * (columns - plain_graph.CENTRE), abs=1e-5)
+
+
+def assert_graph_shows_the_arrays(graph, batch):
+    """The arrays are the graph's slow twin: they describe every pair of a VM and a place on its own."""
+    obs = batch.observe()
+    slots = obs.slots[0]
+    half_moves = graph.choices.features
+    assert_shows(graph.context, obs.context)
+    assert_shows(graph.nodes["cell"].features, obs.bins[0, graph.nodes["cell"].bins])
+
+    kinds = graph.nodes["kind"].features[graph.edges["own_kind"].senders]
+    for vm, placement, departure, arrival in graph.decisions().tolist():
+        if vm == len(slots) - 1:
+            assert_shows(half_moves[arrival, : plain_graph.MOVE_TARGET], slots[vm])
+            continue
+
+        size = slots[vm, list(plain_graph.SIZE_COLUMNS)]
+        assert_shows(half_moves[departure, : plain_graph.MOVE_TARGET], slots[vm])
+        assert_shows(half_moves[arrival, plain_graph.MOVE_SIZE :], size)
+        assert_shows(kinds[[departure, arrival], : plain_graph.KIND_SIGN], np.stack([size, size]))
+        assert kinds[[departure, arrival], plain_graph.KIND_SIGN].tolist() == [1, -1]
+
+        # An arrival describes a VM from another machine, unless only one of its own machine fits.
+        target = half_moves[arrival, plain_graph.MOVE_TARGET : plain_graph.MOVE_SIZE]
+        if graph.choices.bins[departure] != graph.choices.bins[arrival]:
+            assert_shows(target, batch.placement_features([vm])[0, placement])
+
+
 @settings(max_examples=60, suppress_health_check=list(HealthCheck))
 @given(snapshot=snapshots(), objective=st.sampled_from((*OBJECTIVES, "cpu:1")), seed=st.integers(0, 2**16))
 def test_a_random_episode_matches_the_full_observation_and_the_reference(snapshot, objective, seed):
@@ -70,6 +102,44 @@ def test_a_random_episode_matches_the_full_observation_and_the_reference(snapsho
 
     plain.problem.check(plain.state, 0)
     assert not any(array.any() for _, array in named_arrays(plain.state.obs_cache.outlook))
+
+
+@settings(max_examples=60, suppress_health_check=list(HealthCheck))
+@given(snapshot=snapshots(), objective=st.sampled_from(CHUNKS), seed=st.integers(0, 2**16))
+def test_the_graph_shows_each_legal_move_with_the_columns_of_the_arrays(snapshot, objective, seed):
+    cluster = build_cluster("test", *snapshot)
+    batch = started(VMRescheduling.on(cluster, objective=objective, max_moves=MAX_MOVES, observation="plain"))
+    rng = np.random.default_rng(seed)
+
+    for _ in range(MAX_MOVES):
+        graph = batch.graph()
+        decisions = graph.decisions()
+        assert sorted(decisions[:, :2].tolist()) == legal_actions(batch)
+        assert_graph_shows_the_arrays(graph, batch)
+
+        vm, placement, _, _ = rng.choice(decisions)
+        batch.step([[vm, placement]])
+        if vm == cluster.n_vms:
+            break
+
+
+def test_an_arrival_that_only_a_vm_of_its_own_machine_can_make_shows_that_move():
+    node = PM("node", ({"gpu": 1000},) * 2, {"cpu": 2})
+    pods = [VM(f"pod{gpu}", "node", (gpu,), {"gpu": 500}, {"cpu": 1}) for gpu in range(2)]
+    batch = started(VMRescheduling.on(build_cluster("test", [node], pods), objective="gpu:1", observation="plain"))
+    graph = batch.graph()
+    vm, placement, _, arrival = graph.decisions()[0]
+
+    target = graph.choices.features[arrival, plain_graph.MOVE_TARGET : plain_graph.MOVE_SIZE]
+    assert_shows(target, batch.placement_features([vm])[0, placement])
+
+
+def test_the_graph_has_the_edges_of_the_full_one_but_no_follow_ups():
+    full, plain = started(FULL_PROBLEM, n_rows=3).graph(), started(PLAIN_PROBLEM, n_rows=3).graph()
+
+    assert list(plain.edges) == [name for name in full.edges if name != "follow_up"]
+    for name, edges in plain.edges.items():
+        np.testing.assert_equal(edges, full.edges[name])
 
 
 def test_each_thread_describes_its_own_rows():

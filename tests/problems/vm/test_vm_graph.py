@@ -10,17 +10,12 @@ from allocenv.problems.vm.builder import build_cluster
 from allocenv.problems.vm.cluster import PM, VM, Group
 from allocenv.problems.vm.graph import schema
 from allocenv.problems.vm.graph.migrations import LARGE_GROUP
+from allocenv.problems.vm.graph.survey import MANY_SHAPES
 from allocenv.problems.vm.problem import VMRescheduling
 from tests.reference.vm_graph_reference import half_moves
-from tests.support.vm_small_clusters import snapshots
+from tests.support.vm_small_clusters import CHUNKS, legal_actions, snapshots
 
 LABELS = np.array(schema.SCHEMA.relations["follow_up"].labels)
-CHUNKS = ("cpu:1", "cpu:4", "memory:4", "gpu:1")
-
-
-def legal_actions(batch):
-    slots = np.flatnonzero(batch.observe().slot_mask[0])
-    return [[slot, placement] for slot in slots for placement in np.flatnonzero(batch.placement_mask([slot])[0])]
 
 
 def half_moves_in(graph, chunk):
@@ -84,6 +79,33 @@ def test_the_graphs_of_nodes_with_many_gpus_match_the_reference():
         play_and_compare(cluster, "gpu:1", seed=0, n_moves=2)
 
 
+def cluster_with_many_sizes(n_sizes, n_pms):
+    rng = np.random.default_rng(0)
+    sizes = rng.choice(np.arange(100, 5000), n_sizes, replace=False)
+    sizes = np.concatenate([sizes, rng.choice(sizes, n_sizes // 4)]).tolist()
+
+    pms = [PM(f"pm{index}", ({"cpu": sum(sizes[index::n_pms]) + 6000},), {}) for index in range(n_pms)]
+    vms = [VM(f"vm{index}", f"pm{index % n_pms}", (0,), {"cpu": size}) for index, size in enumerate(sizes)]
+    return build_cluster("test", pms, vms)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("n_sizes", [MANY_SHAPES, MANY_SHAPES + 1])
+def test_the_graph_of_many_sizes_matches_the_reference(n_sizes):
+    play_and_compare(cluster_with_many_sizes(n_sizes, n_pms=2), "cpu:4", seed=0, n_moves=1)
+
+
+def test_the_follow_ups_of_a_half_move_do_not_grow_with_the_number_of_sizes():
+    def follow_ups_per_half_move(n_sizes):
+        cluster = cluster_with_many_sizes(n_sizes, n_pms=n_sizes // 10)
+        batch = Batch(VMRescheduling.on(cluster, objective="cpu:4"), 1)
+        batch.reset(seed=0)
+        graph = batch.graph()
+        return len(graph.edges["follow_up"].senders) / len(graph.choices.features)
+
+    assert follow_ups_per_half_move(400) < 1.2 * follow_ups_per_half_move(120)
+
+
 def test_pods_can_change_their_gpu_on_a_node_without_free_cores():
     node = PM("node", ({"gpu": 1000},) * 2, {"cpu": 2})
     pods = [VM(f"pod{gpu}", "node", (gpu,), {"gpu": 500}, {"cpu": 1}) for gpu in range(2)]
@@ -105,9 +127,10 @@ def test_the_members_of_a_large_group_share_a_menu_without_losing_a_move():
 
 @pytest.mark.slow
 @pytest.mark.parametrize(("source", "objective"), [("calibrated", "cpu:16"), ("pods", "cpu:4")])
-def test_the_graph_grows_in_proportion_to_the_cluster(source, objective):
+@pytest.mark.parametrize("observation", ["full", "plain"])
+def test_the_graph_grows_in_proportion_to_the_cluster(source, objective, observation):
     def n_entries(n_pms):
-        batch = Batch(VMRescheduling(source, n_pms, objective), 1)
+        batch = Batch(VMRescheduling(source, n_pms, objective, observation=observation), 1)
         batch.reset(seed=0)
         graph = batch.graph()
         tables = (*graph.nodes.values(), *graph.edges.values(), graph.picks, graph.options, graph.exclusions)

@@ -7,8 +7,9 @@ A *follow-up* is a half-move that would be possible on the same machine afterwar
 direction form a *kind*. A kind aggregates its *partners*, the half-moves that would complete its own to migrations, and
 so comes to know their price.
 
-The graph does arithmetic two half-moves deep on one machine. A large chunk takes more moves than that, so a departure
-also shows the gains by which the rule `look_ahead` ranks its VM.
+The features here are those of the full observation; `plain.py` has the plain one's. They do arithmetic two half-moves
+deep on one machine. A large chunk takes more moves than that, so a departure also shows the gains by which the rule
+`look_ahead` ranks its VM.
 
 Amounts are in chunks. A remainder *wraps* if it passes a multiple of a chunk, so that one more chunk is won or lost.
 """
@@ -109,6 +110,15 @@ def follow_up_label(first: int, second: int, needs_room: bool, wraps: int, step:
     return (case * (MAX_WRAPS + 1) + wraps) * (REMAINDER_STEPS + 1) + step
 
 
+#: The edges that both observations have.
+RELATIONS = {
+    "on_cell": Relation("cell", "half_move", "max"),
+    "partner": Relation("kind", "half_move", "max"),
+    "own_cell": Relation("half_move", "cell"),
+    "own_kind": Relation("half_move", "kind"),
+}
+FOLLOW_UPS = Relation("half_move", "kind", "max", tuple(itertools.starmap(_describe_label, _LABELS)))
+
 SCHEMA = GraphSchema(
     nodes={
         "half_move": MOVE_FEATURES.descriptions,
@@ -117,13 +127,7 @@ SCHEMA = GraphSchema(
     },
     choices="half_move",
     context=CONTEXT_FEATURES.descriptions,
-    relations={
-        "on_cell": Relation("cell", "half_move", "max"),
-        "partner": Relation("kind", "half_move", "max"),
-        "own_cell": Relation("half_move", "cell"),
-        "own_kind": Relation("half_move", "kind"),
-        "follow_up": Relation("half_move", "kind", "max", tuple(itertools.starmap(_describe_label, _LABELS))),
-    },
+    relations=RELATIONS | {"follow_up": FOLLOW_UPS},
 )
 HALF_MOVE, CELL, KIND = range(len(SCHEMA.nodes))
 ON_CELL, PARTNER, OWN_CELL, OWN_KIND, FOLLOW_UP = range(len(SCHEMA.relations))

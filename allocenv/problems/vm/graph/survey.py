@@ -3,7 +3,7 @@
 A *form* is a shape in one of its variants. Only the shapes of VMs that may move have forms. A machine's *candidates*
 are the forms that might fit once one of its VMs has left. They include all that occur in its half-moves and follow-ups.
 
-Axes: M VMs, N machines, K cells of a machine, R resources, S shapes, Q forms, H half-moves.
+Axes: M VMs, N machines, K cells of a machine, R resources, S shapes, Q forms, H half-moves, Z size classes.
 """
 
 from typing import Annotated, NamedTuple
@@ -15,7 +15,7 @@ from allocenv.core.arrays import allocate_arrays
 from allocenv.core.resource_state import NO_ITEM
 from allocenv.jit import by_address, inlined, kernel
 from allocenv.jit.indices import as_index
-from allocenv.problems.vm.graph.schema import ARRIVAL, DEPARTURE
+from allocenv.problems.vm.graph.schema import ARRIVAL, DEPARTURE, REMAINDER_STEPS
 from allocenv.problems.vm.look_ahead import has_migrated
 from allocenv.problems.vm.model import Dimensions, State
 from allocenv.problems.vm.observation import Scale
@@ -24,6 +24,11 @@ NONE = -1  # ends a linked list
 CELL_BITS = 62
 ANY_CELL = 1 << CELL_BITS
 MAX_MEAN_SIZE = 2.0  # chunks
+
+# With more shapes, only the commonest of each size class may arrive in a follow-up. Otherwise the follow-ups would grow
+# with the square of the shapes. A class is half as wide as a step in the label of a follow-up.
+MANY_SHAPES = 100
+N_SIZE_CLASSES = 2 * REMAINDER_STEPS
 
 
 @by_address
@@ -34,6 +39,8 @@ class Survey(NamedTuple):
     n_of_shape: Annotated[IntArray, "S"]
     first_vm: Annotated[IntArray, "S"]
     next_vm: Annotated[IntArray, "M"]
+    may_follow: Annotated[BoolArray, "S"]  # whether its arrival counts as a follow-up
+    commonest_shape: Annotated[IntArray, "Z"]  # or NONE
     mean_size: Annotated[Array, "1"]  # in chunks
     per_chunk: Annotated[Array, "R"]  # what a chunk's worth of average VMs takes of the resource; 0 for the main one
 
@@ -71,6 +78,8 @@ class Survey(NamedTuple):
     # The nodes. Those arrivals for which there is room form a linked list for each shape.
     kind_node: Annotated[IntArray, "S"]  # of its departures; that of its arrivals follows
     departure_node: Annotated[IntArray, "M"]
+    n_departures: Annotated[LongArray, "1"]
+    departures: Annotated[IntArray, "M"]  # of the present machine: one VM for each node
     n_arrivals: Annotated[LongArray, "1"]
     first_arrival: Annotated[IntArray, "S"]
     machine_arrivals: Annotated[IntArray, "N 2"]  # the first, and one past the last
@@ -85,7 +94,7 @@ def allocate_survey(dims: Dimensions, scale: Scale) -> Survey:
     """Return a survey with room for any cluster of these dimensions."""
     n_forms = dims.shapes * dims.variants
     sizes = {"M": dims.vms, "N": dims.pms, "K": scale.n_cells, "R": dims.resources, "S": dims.shapes}
-    return allocate_arrays(Survey, **sizes, Q=n_forms, H=n_forms * dims.pms)
+    return allocate_arrays(Survey, **sizes, Q=n_forms, H=n_forms * dims.pms, Z=N_SIZE_CLASSES)
 
 
 @inlined
@@ -139,6 +148,8 @@ def survey_cluster(scale: Scale, state: State, survey: Survey, row: int) -> None
             for variant in range(alloc.n_variants[row, shape]):
                 _add_form(scale, survey, shape, variant, alloc.demand[row, shape, variant])
 
+    _choose_followers(scale, survey)
+
     n_cells = _count_cells(scale, state, row)
     survey.mean_size[0] = min(_mean_demand(state, survey, row, scale.resource, n_cells) / scale.chunk, MAX_MEAN_SIZE)
     for resource in range(survey.per_chunk.size):
@@ -173,6 +184,28 @@ def _add_form(scale: Scale, survey: Survey, shape: int, variant: int, demand: In
             survey.resources[form, survey.n_resources[form]] = resource
             survey.amounts[form, survey.n_resources[form]] = demand[resource]
             survey.n_resources[form] += 1
+
+
+@kernel
+def _choose_followers(scale: Scale, survey: Survey) -> None:
+    """Write `may_follow`. The classes divide the sizes modulo a chunk."""
+    for size_class in range(N_SIZE_CLASSES):
+        survey.commonest_shape[size_class] = NONE
+
+    n_shapes = 0
+    for shape in range(survey.n_of_shape.size):
+        if survey.n_of_shape[shape] > 0:
+            n_shapes += 1
+            size_class = N_SIZE_CLASSES * survey.odd_size[survey.first_form[shape]] // scale.chunk
+            rival = survey.commonest_shape[size_class]
+            if rival == NONE or survey.n_of_shape[shape] > survey.n_of_shape[rival]:
+                survey.commonest_shape[size_class] = shape
+
+    for shape in range(survey.may_follow.size):
+        survey.may_follow[shape] = n_shapes <= MANY_SHAPES
+    for shape in survey.commonest_shape:
+        if shape != NONE:
+            survey.may_follow[shape] = True
 
 
 @kernel
@@ -257,11 +290,11 @@ def _list_candidates(scale: Scale, survey: Survey) -> None:
 
 @kernel
 def narrow_candidates(survey: Survey) -> None:
-    """Keep only the candidates that matter to arrivals: those that fit now, or whose shape is on the machine."""
+    """Keep only the candidates that matter to arrivals: those that could arrive next, or whose shape is there."""
     n_kept = 0
     for index in range(survey.n_candidates[0]):
         form = survey.candidates[index]
-        if survey.has_room[form] or survey.holds_shape[survey.shape[form]]:
+        if survey.holds_shape[survey.shape[form]] or (survey.has_room[form] and survey.may_follow[survey.shape[form]]):
             survey.candidates[n_kept] = form
             survey.triggers[ARRIVAL, n_kept] = survey.triggers[ARRIVAL, index]
             n_kept += 1

@@ -1,11 +1,10 @@
-"""Writing the whole graph of a cluster: its kinds, its machines one by one, its decisions and its context."""
+"""The graph of the full observation: a cluster's kinds, its machines one by one, its decisions and its context."""
 
 from allocenv.core import BoolArray, FloatArray
-from allocenv.core.graph.graph import NO_NODE, NO_SLOT
-from allocenv.core.graph.graph_writer import GraphWriter, add_node, add_option, add_pick, finish_row, next_menu
-from allocenv.core.observation import NO_BIN
+from allocenv.core.graph.graph_writer import GraphWriter, finish_row
 from allocenv.jit import kernel
-from allocenv.problems.vm.graph.half_moves import add_arrivals, add_cells, add_departures
+from allocenv.problems.vm.graph.engineered import describe_machine
+from allocenv.problems.vm.graph.half_moves import add_kinds, add_machine, add_stop
 from allocenv.problems.vm.graph.migrations import Directory, add_migrations
 from allocenv.problems.vm.graph.schema import (
     CONTEXT_CHUNKS_PER_MOVE,
@@ -30,7 +29,7 @@ from allocenv.problems.vm.graph.schema import (
     KIND_SIGN,
     MOVE_IS_STOP,
 )
-from allocenv.problems.vm.graph.survey import Survey, main_resource, survey_cluster, survey_machine
+from allocenv.problems.vm.graph.survey import Survey, main_resource, survey_cluster
 from allocenv.problems.vm.model import State
 from allocenv.problems.vm.observation import Scale
 
@@ -51,27 +50,26 @@ def write_graph(
 ) -> None:
     """Describe an episode for each row of `slot_masks`, [B, M + 1].
 
-    `slots` has the VMs' present features, [B, M + 1, F]. For `merges_vms`, see `add_departures`.
+    `slots` has the VMs' present features, [B, M + 1, F]. For `merges_vms`, see `add_machine`.
     """
     for row in range(len(slot_masks)):
         survey_cluster(scale, state, survey, row)
-        _add_kinds(scale, state, survey, out, row)
+        add_kinds(survey, out)
+        _describe_kinds(scale, state, survey, out, row)
 
         for pm in range(state.alloc.n_bins[row]):
             if state.active[row, pm]:
-                survey_machine(scale, state, survey, row, pm)
-                add_cells(scale, state, survey, out, row, pm)
-                add_departures(scale, move_price, merges_vms, state, slots[row], survey, out, row, pm)
-                add_arrivals(scale, state, survey, out, row, pm)
+                add_machine(scale, move_price, merges_vms, state, survey, out, row, pm)
+                describe_machine(scale, move_price, state, slots[row], survey, out, row, pm)
 
         add_migrations(state, survey, directory, slot_masks[row], out, row)
-        _add_stop(out, slot_masks.shape[1] - 1)
+        out.features[HALF_MOVE, add_stop(out, slot_masks.shape[1] - 1), MOVE_IS_STOP] = 1.0
         _describe_cluster(scale, state, survey, out, row)
         finish_row(out, row)
 
 
 @kernel
-def _add_kinds(scale: Scale, state: State, survey: Survey, out: GraphWriter, row: int) -> None:
+def _describe_kinds(scale: Scale, state: State, survey: Survey, out: GraphWriter, row: int) -> None:
     moves_left = max(state.steps_left[row], 1)
 
     for shape in range(survey.n_of_shape.size):
@@ -79,31 +77,17 @@ def _add_kinds(scale: Scale, state: State, survey: Survey, out: GraphWriter, row
         if counts[DEPARTURE] == 0:
             continue
 
-        first_node = add_node(out, KIND, NO_SLOT, NO_BIN, 0.0)
-        add_node(out, KIND, NO_SLOT, NO_BIN, 0.0)
-        survey.kind_node[shape] = first_node
-
         for direction in range(2):
             sign = 1 - 2 * direction
             n_rivals = counts[direction]
             n_partners = counts[1 - direction]
 
-            features = out.features[KIND, first_node + direction]
+            features = out.features[KIND, survey.kind_node[shape] + direction]
             features[KIND_SIGN] = sign
             features[KIND_ODD_SIZE] = 2 * sign * survey.odd_size[survey.first_form[shape]] / scale.chunk
             features[KIND_FEW_PARTNERS] = 2 / (1 + n_partners)
             features[KIND_PARTNERS_PER_MOVE] = 2 * n_partners / (n_partners + moves_left) - 1
             features[KIND_RIVALS_PER_MOVE] = 2 * n_rivals / (n_rivals + moves_left) - 1
-
-
-@kernel
-def _add_stop(out: GraphWriter, stop_slot: int) -> None:
-    node = add_node(out, HALF_MOVE, NO_SLOT, NO_BIN, 0.0)
-    out.features[HALF_MOVE, node, MOVE_IS_STOP] = 1.0
-
-    menu = next_menu(out)
-    add_option(out, menu, 0, node)
-    add_pick(out, stop_slot, menu, NO_NODE)
 
 
 @kernel
