@@ -89,6 +89,7 @@ class Window:
         system: an index into `Storage.systems`.
         recording: the name of the longer trace from which `trace` was cut, if it was.
         offset: the request of that recording at which `trace` begins.
+        has_test_half: False if the trace serves only for training, so that rewards may look at all of it.
     """
 
     trace: Trace
@@ -99,6 +100,7 @@ class Window:
     system: int = 0
     recording: str = ""
     offset: int = 0
+    has_test_half: bool = True
 
     def __post_init__(self) -> None:
         if not 0 <= self.begin < self.end <= len(self.trace):
@@ -121,9 +123,9 @@ class Window:
 
     @property
     def horizon(self) -> int:
-        """One past the last request that rewards may depend on. A window in the first half never sees the second."""
+        """One past the last request that rewards may depend on. A training window never sees the half for tests."""
         middle = len(self.trace) // 2
-        return middle if self.end <= middle else len(self.trace)
+        return middle if self.has_test_half and self.end <= middle else len(self.trace)
 
     @property
     def future_from(self) -> int:
@@ -164,9 +166,9 @@ def with_other_future(window: Window, rng: np.random.Generator, first_request: i
 
 
 def with_other_held_out(window: Window, rng: np.random.Generator) -> Window | None:
-    """Return a window of the first half with other requests in the second; None for any other window."""
+    """Return a window of the first half with other requests in the half for tests; None for any other window."""
     middle = len(window.trace) // 2  # not `Window.horizon`, which is among the things that this is to check
-    if window.end > middle:
+    if not window.has_test_half or window.end > middle:
         return None
     return _with_other_requests(window, slice(middle, len(window.trace)), rng)
 
@@ -329,7 +331,8 @@ class SyntheticMix:
         trace = self.traces[_draw_index(len(self.traces), rng)]
         begin = _draw_index(3 * len(trace) // 8, rng)
         end = begin + _draw_length(self.min_length, min(self.length, 3 * len(trace) // 4 - begin), rng)
-        return Window(trace, begin, end, min(self.warm, begin), system=_draw_index(self.n_systems, rng))
+        system = _draw_index(self.n_systems, rng)
+        return Window(trace, begin, end, min(self.warm, begin), system=system, has_test_half=False)
 
     def validation_windows(self) -> Iterator[Window]:
         return map(replay_of, self._shortened(mixed_traces(VALIDATION)))
