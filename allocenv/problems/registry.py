@@ -48,13 +48,13 @@ REGISTRY = {
     "vm": BuiltInProblem(
         class_path="allocenv.problems.vm.problem:VMRescheduling",
         spec_path="allocenv.problems.vm.spec:SPEC",
-        env_name="VMRescheduling-v4",
+        env_name="VMRescheduling-v5",
         summary="Migrate a few VMs so that the free cores come in usable chunks.",
     ),
     "storage": BuiltInProblem(
         class_path="allocenv.problems.storage.problem:Storage",
         spec_path="allocenv.problems.storage.spec:SPEC",
-        env_name="HybridStorage-v5",
+        env_name="HybridStorage-v6",
         summary="Choose which data lies on the small, fast device.",
         forms={"StorageMigration-v4": {"mode": "migration"}},
     ),
@@ -67,7 +67,7 @@ REGISTRY = {
     "missions": BuiltInProblem(
         class_path="allocenv.problems.missions.problem:Missions",
         spec_path="allocenv.problems.missions.spec:SPEC",
-        env_name="MissionScheduling-v3",
+        env_name="MissionScheduling-v4",
         summary="Choose the next task of a mission, and the team that travels there.",
     ),
     "budget": BuiltInProblem(

@@ -35,7 +35,7 @@ def test_a_usage_error_shows_the_usage(cli, tmp_path, arguments):
 def test_list_names_problems_and_agents(cli):
     status, out, _ = cli("list")
     assert status == 0
-    assert "allocenv/VMRescheduling-v4" in out
+    assert "allocenv/VMRescheduling-v5" in out
     assert "two_stage" in out
 
 

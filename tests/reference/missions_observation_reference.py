@@ -20,21 +20,13 @@ class Observer(Prospects):
 
     def __init__(self, twin):
         super().__init__(twin)
-        self.routing = twin.routing
-        self.work = twin.routing.duration
         self.team_time = {task: twin.team_size(task) * twin.likely_times[task] for task in self.open}
         self.able_for = {task: self.able(task) for task in self.open}
 
-        demand = sum(self.routing.need[task] * twin.likely_times[task] for task in self.open)
-        self.skill_ends = {
-            skill: self.end_of_work(units, demand[skill])
-            for skill, units in enumerate(self.routing.ability.T)
-            if units.any()
-        }
+        self.skill_ends = self.ends_by_skill(not_before=0)
         self.chain_unit = max(twin.unit, max(map(self.time_after, self.open)) / 4)
         self.now = self.end_of_work(np.ones(len(twin.entities)), 0)
         self.end = self.end_of_work(np.ones(len(twin.entities)), sum(self.team_time.values()))
-        self.earliest_makespan = max(twin.makespan(), *map(self.earliest_return, self.open))
         last_end = max(self.end, self.skill_end(self.routing.ability.sum(axis=0)))
         self.due = max(self.earliest_makespan, last_end + 0.6 * twin.mean_travel)
 
@@ -62,37 +54,8 @@ class Observer(Prospects):
     def in_step(self, entity, task, time):
         return max(0, 1 - self.units(self.twin.leg(entity, task) + abs(self.twin.free_at(entity) - time)) / 1.4)
 
-    def skills(self, task):
-        return np.flatnonzero(self.routing.need[task])
-
-    def shortest_way_home(self, task):
-        return max(
-            self.routing.return_times[self.routing.ability[:, skill] > 0, task].min() for skill in self.skills(task)
-        )
-
-    def time_after(self, task):
-        chains = [self.work[later] + self.time_after(later) for later in self.successors(task)]
-        return max([self.shortest_way_home(task), *chains])
-
     def way_home(self, task, team):
         return max(self.time_after(task), *(self.twin.way_home(each, task) for each in team.members))
-
-    def earliest_return(self, task):
-        return self.start[task] + self.work[task] + self.time_after(task)
-
-    def end_of_work(self, units, demand):
-        """Return when the entities, weighted by their units, have been present for their time so far and the demand."""
-        shifts = (
-            np.tile([0, np.inf], (len(units), 1)) if self.twin.is_working_day else np.array(self.twin.forecast_shifts)
-        )
-        free_at = np.array([self.twin.free_at(entity) for entity in self.twin.entities])
-
-        low, high = shifts[units > 0].min(), min(shifts[units > 0].max(), 1e6)
-        for _ in range(60):
-            middle = (low + high) / 2
-            is_enough = units @ (np.clip(middle, *shifts.T) - free_at) >= demand
-            low, high = (low, middle) if is_enough else (middle, high)
-        return high
 
     def skill_end(self, amounts):
         """Return the last expected end among the skills with a positive amount."""
@@ -307,7 +270,8 @@ class Observer(Prospects):
         return lateness, pressure
 
     def offer_features(self, task, team):
-        return [*self._costs(task, team), *self._entities(task, team), *self._consequences(task, team)]
+        parts = (self._costs, self._entities, self._consequences, self._shares)
+        return [feature for part in parts for feature in part(task, team)]
 
     def offer_edges(self, task, team):
         end = team.start + self.work[task]
@@ -407,6 +371,34 @@ class Observer(Prospects):
             0 if twin.is_working_day else 5 * max(0, own_lateness, *lateness.values()),
             sum(pressure.values()),
             sum(pressure[other] * twin.team_size(other) for other in pressure) / 3,
+        ]
+
+    def _shares(self, task, team):
+        twin = self.twin
+        ability = self.routing.ability
+        need = self.routing.need
+        busy_times = self.busy_times()
+
+        def on_shift(time):
+            return [each for each, (start, end) in enumerate(twin.forecast_shifts) if start <= time < end]
+
+        weights = (busy_times / twin.unit) ** 4
+        unit_share = weights / (1e-24 + weights.sum()) / ability[on_shift(self.first_start)].sum(axis=0).clip(min=1)
+        idle_time = sum(
+            unit_share @ ability[each] * (team.start - max(twin.free_at(each), self.first_start))
+            for each in team.members
+        )
+
+        free = [each for each in on_shift(team.start) if each not in team.members and twin.free_at(each) <= team.start]
+        rivals = [other for other in self.open if self.start[other] <= team.start and not twin.is_blocked(other)]
+        fitting = [other for other in rivals if other != task and not twin.lacking_skills(free, other)]
+        time_needed = max(*busy_times, self.earliest_makespan - self.first_start, 1e-6 * twin.unit)
+
+        return [
+            5 * unit_share @ need[task],
+            5 * self.units(idle_time),
+            5 * max(unit_share @ (ability[free].sum(axis=0) - need[fitting].sum(axis=0)), 0),
+            5 * (self.work[task] + self.time_after(task)) / time_needed,
         ]
 
     def _left_after(self, entity, time):

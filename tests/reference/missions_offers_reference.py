@@ -3,6 +3,8 @@
 import math
 from statistics import mean
 
+import numpy as np
+
 from allocenv.problems.missions.routing.model import topological_order
 from tests.reference.missions_reference import Team
 
@@ -12,6 +14,8 @@ class Prospects:
 
     def __init__(self, twin):
         self.twin = twin
+        self.routing = twin.routing
+        self.work = twin.routing.duration
         self.crews = self._find_crews()
         self.release = {}
         self.candidates = {}
@@ -48,6 +52,56 @@ class Prospects:
             total += team.start - self.twin.free_at(entity)
         return total / len(team.members)
 
+    def skills(self, task):
+        return np.flatnonzero(self.routing.need[task])
+
+    def shortest_way_home(self, task):
+        return max(
+            self.routing.return_times[self.routing.ability[:, skill] > 0, task].min() for skill in self.skills(task)
+        )
+
+    def time_after(self, task):
+        chains = [self.work[later] + self.time_after(later) for later in self.successors(task)]
+        return max([self.shortest_way_home(task), *chains])
+
+    def earliest_return(self, task):
+        return self.start[task] + self.work[task] + self.time_after(task)
+
+    @property
+    def first_start(self):
+        return min(self.start.values())
+
+    @property
+    def earliest_makespan(self):
+        return max(self.twin.makespan(), *map(self.earliest_return, self.open))
+
+    def end_of_work(self, units, demand, not_before=0):
+        """Return when the entities, weighted by their units, have been present for their time so far and the demand."""
+        shifts = (
+            np.tile([0, np.inf], (len(units), 1)) if self.twin.is_working_day else np.array(self.twin.forecast_shifts)
+        )
+        free_at = np.array([self.twin.free_at(entity) for entity in self.twin.entities])
+        spent_until = np.maximum(free_at, np.clip(not_before, *shifts.T))
+
+        low = max(shifts[units > 0].min(), not_before)
+        high = max(min(shifts[units > 0].max(), 1e6), low)
+        for _ in range(60):
+            middle = (low + high) / 2
+            is_enough = units @ (np.clip(middle, *shifts.T) - spent_until) >= demand
+            low, high = (low, middle) if is_enough else (middle, high)
+        return high
+
+    def ends_by_skill(self, not_before):
+        demand = sum(self.routing.need[task] * self.twin.likely_times[task] for task in self.open)
+        return [
+            self.end_of_work(units, demand[skill], not_before) if units.any() else not_before
+            for skill, units in enumerate(self.routing.ability.T)
+        ]
+
+    def busy_times(self):
+        """Return how long each skill needs for the open tasks, from the first start on."""
+        return np.array(self.ends_by_skill(self.first_start)) - self.first_start
+
     def pending_cost(self, task):
         twin = self.twin
         if task in self.open:
@@ -58,6 +112,12 @@ class Prospects:
         twin = self.twin
         if not self.open:
             return twin.objective()
+
+        if twin.has_long_chains:
+            end = self.first_start + math.hypot(max(self.busy_times()), self.earliest_makespan - self.first_start)
+            lost = set(twin.unserved_tasks()) - set(self.open)
+            return twin.time_weight * (end + twin.running_costs()) + sum(map(self.pending_cost, lost))
+
         time = mean(map(twin.free_at, twin.entities)) + twin.running_costs()
         return twin.time_weight * time + sum(map(self.pending_cost, twin.tasks))
 

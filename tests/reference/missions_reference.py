@@ -54,11 +54,14 @@ class Twin:
         self.last_start = [self._last_start(task, distant) for task in self.tasks]
         self.is_working_day = mean(map(math.isfinite, self.last_start)) > 0.5
 
-        if self.is_working_day or routing.objective == "travel":
+        end_counts = not self.is_working_day and routing.objective != "travel"
+        self.has_long_chains = end_counts and max(routing.tails) > 4 * mean(map(mean, to_task))
+
+        if not end_counts:
             self.reward_unit = self.day
         elif n_at_risk := sum(map(self.is_at_risk, self.tasks)):
             self.reward_unit = self.day * max(n_at_risk / 3, 1)
-        elif max(routing.tails) > 4 * mean(map(mean, to_task)):
+        elif self.has_long_chains:
             self.reward_unit = distant / 8
         else:
             self.reward_unit = self.task_time / 5

@@ -74,14 +74,23 @@ class GraphNetwork(BaseGraphNetwork):
         schema: the types of nodes and edges, with their features.
         width: the number of units per hidden layer.
         n_rounds: the rounds of messages; by default, the schema's.
+        shortcut_scale: a factor on the linear part of the scores. Where returns are noisy, a high one lets that part
+            learn before the hidden layers fit the noise.
 
     Sources: Battaglia et al., "Relational inductive biases, deep learning, and graph networks", 2018, section 3.2;
     van Seijen et al., "Hybrid reward architecture for reinforcement learning", NeurIPS 2017, section 3.
     """
 
-    def __init__(self, schema: GraphSchema, width: int = DEFAULT_WIDTH, n_rounds: int | None = None) -> None:
+    def __init__(
+        self,
+        schema: GraphSchema,
+        width: int = DEFAULT_WIDTH,
+        n_rounds: int | None = None,
+        shortcut_scale: float = SHORTCUT_SCALE,
+    ) -> None:
         super().__init__(schema)
         self.width = width
+        self.shortcut_scale = shortcut_scale
         self.entity_types = entity_types_of(schema)
 
         self.embed = nn.ModuleList(linear(len(features), width) for features in schema.nodes.values())
@@ -113,7 +122,8 @@ class GraphNetwork(BaseGraphNetwork):
 
     def scores(self, graph: Graph, encoding: Encoding) -> Tensor:
         scores: Tensor = self.score_out(encoding.nodes[self.schema.choices]).squeeze(1)
-        return SCORE_SCALE * scores + SHORTCUT_SCALE * (self.as_tensor(graph.choices.features) @ self.shortcut[0])
+        linear_scores = self.as_tensor(graph.choices.features) @ self.shortcut[0]
+        return SCORE_SCALE * scores + self.shortcut_scale * linear_scores
 
     def values(self, graph: Graph, encoding: Encoding, n_items: int) -> Tensor:
         items = self.item_values(graph, encoding, n_items)

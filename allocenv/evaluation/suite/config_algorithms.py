@@ -112,6 +112,7 @@ class LinearPolicy(ConfigAlgorithm):
         network = ConfigAlgorithm(self.source, {}).config(task, seed).agent_params.network
         changes = {
             "agent_params.network": "linear_graph" if reads_graph(network) else "linear",
+            "agent_params.network_kwargs": {},
             "agent_params.width": TwoStageParams.width,  # the defaults, since its policy has neither
             "agent_params.n_queries": TwoStageParams.n_queries,
         }

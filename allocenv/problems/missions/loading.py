@@ -20,11 +20,11 @@ from allocenv.problems.missions.routing.model import NO_TASK, TOLERANCE, Routing
 from allocenv.problems.missions.state import MIN_SHORTLISTED, MissionArrays, State, shortlist_length
 
 TIME_UNIT = 0.5  # as a fraction of the mean time per task, which is its work plus its mean travel time
+PROJECT_CHAIN = 4.0  # a project's critical path is longer than so many mean journeys
 
 # See `_reward_unit`
 ROUTING_REWARD_UNIT = 0.4  # in units of time
 PROJECT_REWARD_UNIT = 0.25  # as a fraction of the mission's likely length
-PROJECT_CHAIN = 4.0  # a project's critical path is longer than so many mean journeys
 WORST_LOSS = 3.0  # in units of reward, if all tasks are lost that a few deadlines put at risk
 
 # In a good schedule, a member travels and waits for about this fraction of the mean travel time to the task. Without it
@@ -94,7 +94,14 @@ def _load_scales(mission: MissionArrays, row: int, routing: Routing) -> None:
     mission.mean_travel[row] = routing.mean_travel_to.mean() or unit
     mission.time_weight[row] = time_weight(routing)
     mission.day_length[row] = day_length(routing)
+    mission.has_long_chains[row] = _has_long_chains(mission, row, routing)
     mission.reward_unit[row] = _reward_unit(mission, row, routing)
+
+
+def _has_long_chains(mission: MissionArrays, row: int, routing: Routing) -> bool:
+    if mission.is_working_day[row] or routing.objective == "travel":  # the end hardly counts
+        return False
+    return bool(routing.tails.max() > PROJECT_CHAIN * routing.mean_travel_to.mean())
 
 
 def _reward_unit(mission: MissionArrays, row: int, routing: Routing) -> float:
@@ -108,7 +115,7 @@ def _reward_unit(mission: MissionArrays, row: int, routing: Routing) -> float:
         return day * max(n_at_risk / WORST_LOSS, 1.0)
 
     # In a project, it can keep everybody waiting. Otherwise it is a detour.
-    if routing.tails.max() > PROJECT_CHAIN * routing.mean_travel_to.mean():
+    if mission.has_long_chains[row]:
         return PROJECT_REWARD_UNIT * likely_length(routing)
     return ROUTING_REWARD_UNIT * float(mission.time_unit[row])
 

@@ -4,14 +4,20 @@ The forecast supposes that the fleet shares the open tasks evenly. It grows when
 usual, when it is paid, and when a task loses its last chance. At the end it is the objective. So rewards come when the
 damage is done, and still add up to a constant minus the objective (potential-based shaping: Ng et al., ICML 1999).
 
-A task answers for its work and for its loss, and the two ends of a journey share its cost. The depots' halves, and the
-final correction of the forecast, belong to no task.
+In a project, idle time costs nothing unless it falls on the busiest skill or on the critical path. An even share would
+mislead there, so the forecast takes the project's end from these two instead.
+
+A task answers for its work and for its loss, and the two ends of a journey share its cost. The depots' halves, what a
+project's end adds to the even share, and the final correction of the forecast belong to no task.
 """
+
+import math
 
 from allocenv.core import FloatArray
 from allocenv.jit import kernel
-from allocenv.problems.missions.objective import objective_bound
+from allocenv.problems.missions.objective import earliest_makespan, objective_bound
 from allocenv.problems.missions.state import LOST, SERVED, State
+from allocenv.problems.missions.workload import first_start, skill_end
 
 
 @kernel
@@ -60,10 +66,12 @@ def update_forecast(state: State, row: int) -> None:
         forecast.pending[row, task] = pending
         total += pending
 
-    forecast.total[row] = total
     if state.tasks.n_open[row] == 0:
-        forecast.total[row] = schedule.objective[row]
+        total = schedule.objective[row]
         _charge_ways_home(state, row)
+    elif state.mission.has_long_chains[row]:
+        total = _project_forecast(state, row)
+    forecast.total[row] = total
 
 
 @kernel
@@ -88,6 +96,27 @@ def return_bound(state: State, row: int) -> float:
     """Return the most reward that the rest of the episode can bring, which may be inf."""
     bound: float = (state.forecast.total[row] - objective_bound(state, row)) / state.mission.reward_unit[row]
     return bound
+
+
+@kernel
+def _project_forecast(state: State, row: int) -> float:
+    """Return the forecast of a project that has open tasks."""
+    mission = state.mission
+    start = first_start(state, row)
+
+    busy_time = 0.0
+    for skill in range(mission.n_skills[row]):
+        busy_time = max(busy_time, skill_end(state, row, skill, start) - start)
+
+    # Each of the two is a lower bound of the time needed. Where they are about equal, they get in each other's way.
+    end = start + math.hypot(busy_time, earliest_makespan(state, row) - start)
+
+    total: float = mission.time_weight[row] * end
+    total += _cost(state, row, 0.0, state.schedule.total_travel[row], state.schedule.total_price[row])
+    for task in range(mission.n_tasks[row]):
+        if state.tasks.status[row, task] == LOST:
+            total += _penalty(state, row, task)
+    return total
 
 
 @kernel

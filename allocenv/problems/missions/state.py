@@ -89,6 +89,7 @@ class MissionArrays(NamedTuple):
     is_working_day: Annotated[BoolArray, "B"]
 
     # Scales; see `loading.py`
+    has_long_chains: Annotated[BoolArray, "B"]  # so that the critical path decides the end more than the journeys do
     time_weight: Annotated[Array, "B"]  # converts the planner's objective TIME into ours
     day_length: Annotated[Array, "B"]  # the objective's price for an `unserved_penalty` of 1
     mean_travel: Annotated[Array, "B"]  # from a place to a task; never 0
@@ -193,6 +194,8 @@ class Outlook(NamedTuple):
     earliest_makespan: Annotated[Array, "B"]
     due_time: Annotated[Array, "B"]
     chain_unit: Annotated[Array, "B"]  # the `time_after` that is observed as 1
+    unit_share: Annotated[Array, "B K"]  # see `observation/shares.py`
+    time_needed: Annotated[Array, "B"]  # from the first start on, by the critical path or by the busiest skill
 
     # By open task
     spare: Annotated[LongArray, "B T K"]  # the units of a needed skill that could come in time, less the need
@@ -247,6 +250,7 @@ class Scratch(NamedTuple):
 
     # For the observation
     next_start: Annotated[Array, "B T"]  # when the members of one offer could start each other task
+    free_units: Annotated[LongArray, "B K"]  # of each skill, at the start of one offer and without its members
     task_node: Annotated[Indices, "B T"]
     weights: Annotated[FloatArray, "B T+M"]  # of one node's possible edges
     senders: Annotated[Indices, "B T+M"]

@@ -125,6 +125,12 @@ LATENESS = OFFER.add("how far it pushes its own or another task's return past th
 PRESSURE = OFFER.add("increase in the other tasks' squared lateness, from one unit before the due time; likewise")
 TEAM_PRESSURE = OFFER.add("the same, weighted by their members, / 3")
 
+# Written by `shares.py`. They come last, because the weights of the rule `linear` end before them.
+USED_SHARE = OFFER.add("share of the fleet that its task needs, where the busiest skills count most, x 5")
+IDLE_SHARE = OFFER.add("that share of the members times their idle time after the earliest start of any task, x 5")
+UNUSED_SHARE = OFFER.add("share that is free at its start, less those of the ready tasks that would fit into it, x 5")
+TAIL_SHARE = OFFER.add("its task's longest chain of work / the least time that the open tasks need, x 5")
+
 # The plain arrays; see `arrays.py`
 SLOT = FeatureTable(TASK.descriptions)
 IS_OFFERED = SLOT.add("has offers, of which the best has the lowest start plus idle time")

@@ -15,6 +15,7 @@ from allocenv.problems.missions.observation.scales import (
     nearness,
     tightness,
 )
+from allocenv.problems.missions.observation.shares import describe_shares
 from allocenv.problems.missions.state import Indices, State, list_member_crews, offer_end
 
 
@@ -32,6 +33,7 @@ def describe_offer(state: State, row: int, offer: int) -> None:
     _describe_costs(state, row, offer, members)
     _describe_members(state, row, offer, members)
     _describe_others(state, row, offer)
+    describe_shares(state, row, offer)
 
     describe_next_tasks(state, row, offer, members)
     if state.mission.is_working_day[row]:

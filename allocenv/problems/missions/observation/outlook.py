@@ -2,7 +2,6 @@
 
 - *Now* is the mean time at which the entities are free.
 - The *expected end* is when the fleet would finish if it shared the open tasks evenly. Each skill has one too.
-  Nobody works during an absence. But in a working day, whose tasks may not fit, the shifts' ends are ignored.
 - The *due time* is a likely makespan: the last expected end plus a journey home, or the earliest makespan if later.
 - In a working day, a crew's *time left* lasts until the latest end of a task that it can serve. Each task's work is
   spread over those who can serve it, in proportion to their time left. A crew's *load* is the fraction that this fills.
@@ -14,20 +13,22 @@ import numpy as np
 from allocenv.jit import inlined, kernel
 from allocenv.jit.indices import as_index
 from allocenv.problems.missions.objective import earliest_makespan
+from allocenv.problems.missions.observation.shares import update_shares
 from allocenv.problems.missions.routing.model import NO_TASK
 from allocenv.problems.missions.state import SERVED, State, is_open
+from allocenv.problems.missions.workload import ANY_SKILL, end_of_work, first_start, skill_end
 
 LIKELY_WAY_HOME = 0.6  # as a fraction of the mean travel time
 MIN_ROOM = 1e-3  # in units of time; keeps a load finite
 WORST_USE = 3.0  # the idle time, in units, of a crew without an offer
 LONGEST_CHAIN = 4.0  # as observed. In units of time, all chains of a long project would be clipped to the same length
-ANY_SKILL = -1
 
 
 @kernel
 def update_outlook(state: State, row: int) -> None:
     """Write `state.outlook`. At least one task must be open."""
     _update_ends(state, row)
+    update_shares(state, row)
     _update_options(state, row)
     _update_chains(state, row)
     _update_uses(state, row)
@@ -44,59 +45,22 @@ def _update_ends(state: State, row: int) -> None:
     outlook = state.outlook
 
     demand = 0.0
-    first_start = np.inf
     longest_chain = 0.0
     for task in state.tasks.open[row, : state.tasks.n_open[row]]:
         demand += mission.team_size[row, task] * mission.likely_time[row, task]
-        first_start = min(first_start, state.tasks.start[row, task])
         longest_chain = max(longest_chain, state.tasks.time_after[row, task])
 
     outlook.chain_unit[row] = max(mission.time_unit[row], longest_chain / LONGEST_CHAIN)
-    outlook.now[row] = _end_of_work(state, row, as_index(ANY_SKILL), 0.0)
-    outlook.first_start[row] = first_start
-    outlook.expected_end[row] = _end_of_work(state, row, as_index(ANY_SKILL), demand)
+    outlook.now[row] = end_of_work(state, row, as_index(ANY_SKILL), 0.0, 0.0)
+    outlook.first_start[row] = first_start(state, row)
+    outlook.expected_end[row] = end_of_work(state, row, as_index(ANY_SKILL), demand, 0.0)
     outlook.earliest_makespan[row] = earliest_makespan(state, row)
 
     last_end = outlook.expected_end[row]
     for skill in range(mission.n_skills[row]):
-        outlook.skill_end[row, skill] = _skill_end(state, row, skill)
+        outlook.skill_end[row, skill] = skill_end(state, row, skill, 0.0)
         last_end = max(last_end, outlook.skill_end[row, skill])
     outlook.due_time[row] = max(outlook.earliest_makespan[row], last_end + LIKELY_WAY_HOME * mission.mean_travel[row])
-
-
-@kernel
-def _skill_end(state: State, row: int, skill: int) -> float:
-    """Return when the entities with a skill would finish if they shared its work evenly; 0 if there are none."""
-    demand = 0.0
-    for task in state.tasks.open[row, : state.tasks.n_open[row]]:
-        demand += state.mission.need[row, task, skill] * state.mission.likely_time[row, task]
-    return _end_of_work(state, row, skill, demand)
-
-
-@kernel
-def _end_of_work(state: State, row: int, skill: int, demand: float) -> float:
-    """Return by when the shifts of the entities with a skill add up to their time spent so far, plus `demand`."""
-    mission = state.mission
-    time = 0.0
-
-    while True:  # from one change of shifts to the next
-        supply = 0
-        remaining = demand
-        next_change = np.inf
-        for entity in range(mission.n_entities[row]):
-            units = 1 if skill == ANY_SKILL else mission.ability[row, entity, skill]
-            start = 0.0 if mission.is_working_day[row] else mission.shift[row, entity, 0]
-            end = np.inf if mission.is_working_day[row] else mission.shift[row, entity, 1]
-            remaining += units * (state.schedule.free_at[row, entity] - min(max(time, start), end))
-            if units > 0 and time < end:
-                supply += units * (start <= time)
-                next_change = min(next_change, start if time < start else end)
-
-        if supply > 0 and time + remaining / supply <= next_change:
-            return time + remaining / supply
-        if next_change == np.inf:
-            return time
-        time = next_change
 
 
 @kernel
