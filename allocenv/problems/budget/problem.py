@@ -13,6 +13,7 @@ from typing_extensions import Self
 from allocenv.core import BoolArray, FeatureNames, FloatArray, IntArray, Observation, Outcome, Problem, Sizes
 from allocenv.core.instances.instance_sets import INSTANCES_PER_SET, TEST, TEST_SEED, GeneratedSet, unknown_set
 from allocenv.core.instances.supply import Supply, UserSource, find_supply, source_names
+from allocenv.core.problem.base import MIN_STOP_PROBABILITY
 from allocenv.core.problem.transition import EpisodeState
 from allocenv.problems.budget import model, observation, render
 from allocenv.problems.budget.instances.generator import generate_pool
@@ -228,6 +229,10 @@ class Budget(Problem[State, Instance]):
     @property
     def noop_action(self) -> tuple[int, int]:
         return self.offered, 0
+
+    @property
+    def min_stop_probability(self) -> float:
+        return MIN_STOP_PROBABILITY
 
     def check(self, state: State, row: int) -> None:
         model.check(state, row)
