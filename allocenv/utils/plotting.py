@@ -1,4 +1,4 @@
-"""Conversion of matplotlib figures to images, without a window or global state."""
+"""Titles for matplotlib figures, and their conversion to images, without a window or global state."""
 
 import io
 import warnings
@@ -10,12 +10,35 @@ from typing import TYPE_CHECKING
 import numpy as np
 from numpy.typing import NDArray
 
+from allocenv.utils.escaping import chart_text
+
 if TYPE_CHECKING:
     from matplotlib.figure import Figure
 
 DPI = 110
 GIF_COLOURS = 128
 LAST_FRAME_MILLISECONDS = 3000
+TITLE_INCHES = 0.4
+
+
+def name_figure(figure: "Figure", title: str) -> None:
+    """Write a title, such as the method that played an episode, into a new band above all that the figure shows."""
+    width, height = figure.get_size_inches()
+    figure.set_size_inches(width, height + TITLE_INCHES)
+
+    if figure.get_layout_engine() is not None:  # it makes room by itself
+        figure.suptitle(f"{chart_text(title)}\n{figure.get_suptitle()}".strip(), weight="bold")
+        return
+
+    # Positions are shares of the figure, so they must shrink for everything to stay where it was.
+    share = height / (height + TITLE_INCHES)
+    for axes in figure.axes:
+        box = axes.get_position(original=True)
+        axes.set_position((box.x0, box.y0 * share, box.width, box.height * share))
+    for text in figure.texts:
+        text.set_y(text.get_position()[1] * share)
+
+    figure.text(0.02, (1 + share) / 2, chart_text(title), fontsize=14, weight="bold", va="center")
 
 
 def to_png(figure: "Figure") -> bytes:
