@@ -13,6 +13,7 @@ from allocenv.problems.storage.problem import Storage
 from allocenv.problems.storage.two_agents import TwoAgentEpisode
 from allocenv.utils.errors import UserError
 from allocenv.wrappers.conversion import ObsDict, as_dict, as_indices, copy_row, one_slot_choices, validate_is_reset
+from allocenv.wrappers.ignored_mask import IllegalActionCounter
 from allocenv.wrappers.info import metric_infos
 from allocenv.wrappers.rendering import HUMAN, RENDER_FPS, RENDER_MODES, render_row, validate_render_mode
 from allocenv.wrappers.spaces import n_choices, two_step_space
@@ -65,6 +66,7 @@ class MultiAgentEnv(AECEnv):  # type: ignore[misc]
         self.episode = TwoAgentEpisode(self.problem)
         self._two_step = TwoStepBatch(self.episode.migration)
         self._rng: np.random.Generator | None = None
+        self._illegal_actions = IllegalActionCounter()
 
         self.possible_agents = [PLACEMENT, MIGRATION]
         self.agents: list[str] = []
@@ -110,6 +112,7 @@ class MultiAgentEnv(AECEnv):  # type: ignore[misc]
             outcome = self._two_step.step([choice])
             reward = outcome.rewards.item()
             is_illegal = outcome.illegal.item()
+        self._illegal_actions.add(is_illegal)
 
         self._cumulative_rewards[agent] = 0.0
         self._end_turn(reward + self.episode.serve_until_choice(), offender=agent if is_illegal else None)

@@ -28,6 +28,7 @@ from allocenv.wrappers.conversion import (
     validate_is_reset,
 )
 from allocenv.wrappers.env_spec import env_spec
+from allocenv.wrappers.ignored_mask import IllegalActionCounter
 from allocenv.wrappers.info import Info, metric_infos
 from allocenv.wrappers.rendering import RENDER_FPS, RENDER_MODES, render_image, render_row, validate_render_mode
 from allocenv.wrappers.single import instance_option
@@ -70,6 +71,7 @@ class AllocVecEnv(VecEnv):
         self._start_time = time.time()
         self._next_seed: int | None = None
         self._obs: ObsDict = {}
+        self._illegal_actions = IllegalActionCounter()
 
         super().__init__(n_envs, *self._single_spaces())
         self.metadata: dict[str, Any] = {"render_modes": RENDER_MODES, "render_fps": RENDER_FPS}
@@ -120,6 +122,7 @@ class AllocVecEnv(VecEnv):
 
         dones = outcome.terminated | outcome.truncated
         infos: list[Info] = [{"illegal": illegal} for illegal in outcome.illegal]
+        self._illegal_actions.add(np.count_nonzero(outcome.illegal))
 
         self._episode_returns += rewards
         self._episode_lengths += 1

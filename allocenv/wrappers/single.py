@@ -16,6 +16,7 @@ from allocenv.utils.errors import UserError
 from allocenv.wrappers.conversion import ObsDict, action_masks, as_indices, as_pairs, as_problem, validate_is_reset
 from allocenv.wrappers.env_spec import env_spec
 from allocenv.wrappers.graphs import ITEM_REWARDS, GraphObserver
+from allocenv.wrappers.ignored_mask import IllegalActionCounter
 from allocenv.wrappers.info import Info, metric_infos
 from allocenv.wrappers.rendering import HUMAN, RENDER_FPS, RENDER_MODES, render_row, validate_render_mode
 from allocenv.wrappers.seeding import validate_seed
@@ -73,6 +74,7 @@ class AllocEnv(gymnasium.Env[ObsDict, Any]):
         self._is_seeded = False
         self._is_reset = False
         self._has_ended = False
+        self._illegal_actions = IllegalActionCounter()
 
         # A step takes microseconds, so allocating these arrays every time would be noticeable.
         self._slot_buffer = np.zeros(1, np.int32)
@@ -114,8 +116,11 @@ class AllocEnv(gymnasium.Env[ObsDict, Any]):
 
         outcome = self._apply(action)
         self._has_ended = outcome.terminated.item(0)
+        is_illegal = outcome.illegal.item(0)
+        self._illegal_actions.add(is_illegal)
+
         obs = self._observe()
-        info = self._info(obs, outcome.illegal.item(0))
+        info = self._info(obs, is_illegal)
         if self._graphs:
             info[ITEM_REWARDS] = self._graphs.after_step(self._has_decided())[0]
             obs[GRAPH] = self._graphs.observe()

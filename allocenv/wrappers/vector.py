@@ -27,6 +27,7 @@ from allocenv.wrappers.conversion import (
 )
 from allocenv.wrappers.env_spec import env_spec
 from allocenv.wrappers.graphs import ITEM_REWARDS, GraphObserver
+from allocenv.wrappers.ignored_mask import IllegalActionCounter
 from allocenv.wrappers.info import Info, vector_metric_infos
 from allocenv.wrappers.rendering import RENDER_FPS, VECTOR_RENDER_MODES, render_row, validate_render_mode
 from allocenv.wrappers.seeding import Seeds, batch_seed, row_generators
@@ -94,6 +95,7 @@ class AllocVectorEnv(VectorEnv[ObsDict, Any, Array]):
         self._needs_reset = np.zeros(num_envs, np.bool_)
         self._was_reset = np.zeros(num_envs, np.bool_)
         self._is_seeded = False
+        self._illegal_actions = IllegalActionCounter()
 
     def reset(self, *, seed: Seeds = None, options: dict[str, Any] | None = None) -> tuple[ObsDict, Info]:
         """Start a new episode in every row.
@@ -130,6 +132,7 @@ class AllocVectorEnv(VectorEnv[ObsDict, Any, Array]):
             self._start_episodes(reset_rows)
             for array in outcome:
                 array[reset_rows] = 0
+        self._illegal_actions.add(np.count_nonzero(outcome.illegal))
 
         dones = outcome.terminated | outcome.truncated
         obs = self._with_graph(self._observe())
