@@ -64,7 +64,7 @@ def train(
 
     Args:
         config: a problem name such as `"vm"` (which trains its two-stage agent), a built-in config such as
-            `"vm/vmr2l"`, a problem with any agent such as `"vm/stable_baselines3:DQN"`, several such as
+            `"vm/vmr2l"`, a problem with any agent such as `"vm/dqn"`, several such as
             `"vm/two_stage,maskable_ppo"`, a TOML file, or the equivalent dictionary. Or a list of any of these.
         seed: a random seed that overrides the config's (default: 0).
         seeds: the number of consecutive seeds to train, from that one on.

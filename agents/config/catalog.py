@@ -6,6 +6,7 @@ from difflib import get_close_matches
 from pathlib import Path
 
 from allocenv.agents.config.toml import read_toml
+from allocenv.agents.registry import AGENTS
 from allocenv.utils.errors import InputError
 
 # `configs` is a sibling of `agents`, both in the repository and in the installed package.
@@ -44,7 +45,7 @@ def find_config(config: str | os.PathLike[str]) -> Path:
 
 
 def _suggestion(path: Path) -> str:
-    """Return a hint listing the built-in configs that the user may have meant."""
+    """Return a hint listing the built-in configs and agents that the user may have meant."""
     names = config_names()
     name = path.with_suffix("").as_posix().removeprefix("configs/")
     if name in names:
@@ -52,8 +53,9 @@ def _suggestion(path: Path) -> str:
 
     first_word = re.split(r"[\W_]", name)[0]  # as in `task-allocation`
     configs_of_problem = [other for other in names if other.startswith(f"{first_word}/")]
+    agents_on_problem = [f"{first_word}/{agent}" for agent in AGENTS if configs_of_problem]
 
-    similar_names = get_close_matches(name, names, n=3) or configs_of_problem
+    similar_names = get_close_matches(name.lower(), {*names, *agents_on_problem}, n=3) or configs_of_problem
     if similar_names:
         return f"nearest: {', '.join(similar_names)}"
     return "`allocenv list` names them"

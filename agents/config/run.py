@@ -306,7 +306,7 @@ def _read_agent_name(value: object, source: str) -> str:
     name = str(value)
     if not is_agent(name):
         choices = ", ".join(sorted(AGENTS))
-        expected = f"one of {choices}, or an SB3 algorithm such as stable_baselines3:DQN{did_you_mean(name, AGENTS)}"
+        expected = f"one of {choices}, or an SB3 algorithm as module:Class{did_you_mean(name, AGENTS)}"
         raise ConfigError(source, "agent", value, expected)
 
     try:

@@ -1,7 +1,9 @@
-"""The agents for Stable-Baselines3's algorithms: two are built in, and any other can be named as `module:Class`."""
+"""The agents for Stable-Baselines3's algorithms. Its own have short names, and a user's is named as `module:Class`."""
 
 from functools import cache
 
+from sb3_contrib import QRDQN, TRPO, RecurrentPPO
+from stable_baselines3 import A2C, DQN
 from stable_baselines3.common.base_class import BaseAlgorithm
 from stable_baselines3.common.off_policy_algorithm import OffPolicyAlgorithm
 from stable_baselines3.common.on_policy_algorithm import OnPolicyAlgorithm
@@ -64,3 +66,10 @@ def _make_agent_class(algorithm: type[BaseAlgorithm]) -> type[Trainable]:
     base_class = OnPolicyAgent if issubclass(algorithm, OnPolicyAlgorithm) else OffPolicyAgent
     attributes = {"algorithm": algorithm, "Params": make_params_class(algorithm)}
     return type(f"{algorithm.__name__}Agent", (base_class,), attributes)
+
+
+A2CAgent = _make_agent_class(A2C)
+TRPOAgent = _make_agent_class(TRPO)
+RecurrentPPOAgent = _make_agent_class(RecurrentPPO)
+DQNAgent = _make_agent_class(DQN)
+QRDQNAgent = _make_agent_class(QRDQN)

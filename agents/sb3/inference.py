@@ -100,7 +100,7 @@ class FrozenSetPolicy:
 
 
 def without_torch(policy: Policy, sizes: Sizes) -> Policy:
-    """Return a `SetPolicy`'s policy as a kernel, which chooses the same actions up to rounding; any other unchanged."""
+    """Return a set policy as a kernel, which chooses the same actions up to rounding; any other policy unchanged."""
     network = policy.compiled_network(sizes) if isinstance(policy, CompilablePolicy) else None
     return FrozenSetPolicy(network) if isinstance(network, FrozenSetNetwork) else policy
 

@@ -19,6 +19,16 @@ from allocenv.agents.sb3.extractor import SetExtractor
 from allocenv.agents.sb3.trial_pass import build_extractor
 from allocenv.utils.errors import UserError
 
+#: What an algorithm needs, by the attribute of the policy in which it looks for its network.
+_ADVICE_BY_NETWORK = {
+    "q_net": "DQN needs allocenv.SetQPolicy",
+    "quantile_net": "QRDQN needs allocenv.SetQuantilePolicy",
+}
+
+
+class _MissingNetworkError(UserError, AttributeError):
+    """An algorithm has got the policy of another. It is an AttributeError too, so that `hasattr` still works."""
+
 
 class _SetExtractorMixin:
     """A mixin for an SB3 policy class. It selects `SetExtractor`, with no hidden layers after it."""
@@ -29,9 +39,11 @@ class _SetExtractorMixin:
         action_space: spaces.Space[Any],
         lr_schedule: Schedule,
         width: int = DEFAULT_WIDTH,
-        use_sde: bool = False,  # PPO and A2C always pass it, but allow it only for continuous actions
+        use_sde: bool | None = None,  # PPO, A2C and TRPO always pass it, but allow it only for continuous actions
         **kwargs: Any,
     ) -> None:
+        if use_sde is not None and not isinstance(self, MaskableActorCriticPolicy):
+            raise UserError(f"PPO, A2C and TRPO need allocenv.SetPolicy, got {type(self).__name__}.")
         if kwargs.get("net_arch"):
             raise UserError(f"{type(self).__name__}: expected `width` in policy_kwargs, got net_arch.")
 
@@ -40,6 +52,14 @@ class _SetExtractorMixin:
         defaults = {"net_arch": [], "features_extractor_class": partial(build_extractor, extractor_class)}
         kwargs["features_extractor_kwargs"] = {"width": width, **(kwargs.get("features_extractor_kwargs") or {})}
         super().__init__(observation_space, action_space, lr_schedule, **(defaults | kwargs))  # type: ignore[call-arg]
+
+    def __getattr__(self, name: str) -> Any:
+        try:
+            return super().__getattr__(name)  # type: ignore[misc]
+        except AttributeError:
+            if name in _ADVICE_BY_NETWORK:
+                raise _MissingNetworkError(f"{_ADVICE_BY_NETWORK[name]}, got {type(self).__name__}.") from None
+            raise
 
 
 class SetPolicy(_SetExtractorMixin, MaskableActorCriticPolicy):  # type: ignore[misc]
@@ -80,7 +100,10 @@ class SetPolicy(_SetExtractorMixin, MaskableActorCriticPolicy):  # type: ignore[
 
 
 class SetQPolicy(_SetExtractorMixin, DQNPolicy):
-    """The counterpart of `SetPolicy` for DQN."""
+    """The counterpart of `SetPolicy` for DQN: `DQN(SetQPolicy, allocenv.make_sb3("task"), buffer_size=50_000)`.
+
+    Its best action is always legal, but DQN's random actions ignore the mask. `allocenv train task/dqn` masks them.
+    """
 
     def make_q_net(self) -> QNetwork:
         network = super().make_q_net()

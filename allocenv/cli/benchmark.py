@@ -17,7 +17,7 @@ def benchmark_command(
         list[str] | None,
         typer.Argument(
             metavar="[ALGORITHM]...",
-            help="An agent such as two_stage, maskable_ppo or stable_baselines3:A2C, with its own configs; "
+            help="An agent such as two_stage, maskable_ppo or a2c, with its own configs; "
             "a config, for one setting on all tasks; your own function train(task, seed) as module:name; "
             "linear_policy; or random. NAME=ALGORITHM names it.",
         ),

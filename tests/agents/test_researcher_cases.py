@@ -66,12 +66,9 @@ def test_a_pretrained_agent_acts_on_observations_alone():
 
 
 @pytest.mark.slow
-def test_dqn_is_named_by_its_class_and_acts_legally(succeeds, fails):
-    message = fails("train", "dqn_small.toml")
-    assert "maskable_ppo" in message
-    assert "stable_baselines3:DQN" in message
+def test_dqn_has_a_short_name_and_acts_legally(succeeds):
+    succeeds("train", "dqn_small.toml")
 
-    succeeds("train", "dqn_small.toml", "--set", "agent=stable_baselines3:DQN")
     assert "dqn_small-seed0" in succeeds(*EVALUATE, "--agent", "runs")
 
 

@@ -3,10 +3,16 @@
 import numpy as np
 import pytest
 import torch
+from sb3_contrib import QRDQN, TRPO, RecurrentPPO
+from stable_baselines3 import A2C, DQN, PPO
 
+import allocenv
 from allocenv.agents.acting import ObservationPolicy
+from allocenv.agents.config import RunConfig
+from allocenv.agents.registry import agent_class
 from allocenv.core.batch import Batch
-from tests.support.training import untrained_agent
+from allocenv.utils.errors import UserError
+from tests.support.training import SMALL_PARAMS, untrained_agent
 
 MASKED_AGENTS = [
     "ppo",
@@ -64,6 +70,33 @@ def test_no_action_is_illegal_in_training_or_after_it(tiny, name):
     policy = ObservationPolicy(agent.actor(), deterministic=False)
     for _ in range(4):
         assert not batch.step(policy(batch)).illegal.any()
+
+
+@pytest.mark.parametrize(
+    ("name", "algorithm"),
+    [("a2c", A2C), ("dqn", DQN), ("qrdqn", QRDQN), ("trpo", TRPO), ("recurrent_ppo", RecurrentPPO)],
+)
+def test_each_algorithm_for_discrete_actions_has_a_short_name(name, algorithm):
+    config = RunConfig.load(f"task/{name}")
+
+    assert agent_class(config.agent).algorithm is algorithm
+    assert config.folder().as_posix() == f"runs/task/{name}/{name}-seed0"
+
+
+@pytest.mark.parametrize(
+    ("algorithm", "policy", "advice"),
+    [
+        (DQN, "SetPolicy", "DQN needs allocenv.SetQPolicy, got SetPolicy"),
+        (QRDQN, "SetQPolicy", "QRDQN needs allocenv.SetQuantilePolicy, got SetQPolicy"),
+        (PPO, "SetQPolicy", "need allocenv.SetPolicy, got SetQPolicy"),
+    ],
+)
+def test_the_policy_of_another_algorithm_is_refused_with_the_name_of_the_right_one(algorithm, policy, advice):
+    envs = allocenv.make_sb3("vm", 1, **SMALL_PARAMS["vm"])
+    small_buffer = {} if algorithm is PPO else {"buffer_size": 8}
+
+    with pytest.raises(UserError, match=advice):
+        algorithm(getattr(allocenv, policy), envs, **small_buffer)
 
 
 def test_calling_a_policy_does_not_change_the_last_outcome(tiny):
