@@ -253,6 +253,15 @@ def test_a_recommended_config_has_enough_iterations_for_a_dense_curve_and_draws_
     assert config.train.figures
 
 
+@pytest.mark.parametrize("name", ["storage", "budget"])
+def test_a_costly_validation_runs_only_ten_times_unless_the_training_is_long(name):
+    config = RunConfig.load(name)
+    validation = Validation.of(config)
+
+    assert validation.n_affordable(config.train.total_steps) == 10
+    assert validation.n_affordable(10_000 * config.train.total_steps) == N_EVALUATIONS
+
+
 @every_problem
 @pytest.mark.slow
 def test_a_resumed_training_ends_with_the_weights_of_an_uninterrupted_one(name, tmp_path):

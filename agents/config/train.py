@@ -39,8 +39,8 @@ class TrainConfig:
             scaled by their means and standard deviations in random play. The statistics are stored with the weights.
         checkpoint_every: steps between checkpoints.
         keep_checkpoints: how many recent checkpoints to keep, besides the best.
-        eval_every: steps between evaluations on the validation instances; None for `N_EVALUATIONS` in all, or for
-            fewer if those of a user's problem would take more than a tenth of the training's decisions.
+        eval_every: steps between evaluations on the validation instances; None for as many as take a tenth of the
+            training's decisions, but at least 10 and at most `N_EVALUATIONS`.
         n_eval_episodes: the number of validation instances, and of the fresh ones for the final score; None for the
             problem's own numbers, which all its configs share.
         figures: whether to log a picture of an episode at the start, in the middle and at the end of the training.

@@ -25,10 +25,11 @@ OBJECTIVE = "objective"  # the metric to minimise
 SCORE = "score"  # the objective on the scale from the naive method to the best rule
 INVALID = "invalid"  # the fraction of episodes that are unfinished or contain an illegal action
 
-# The budget on a user's problem
 DECISION_SHARE = 0.1  # all validations together get this share of the training's decisions
 FREE_DECISIONS = 5_000  # so many decisions take only a moment, and even a short training gets them
-MIN_EVALUATIONS = 3
+MIN_EVALUATIONS = 10  # whatever they cost, since fewer points make no curve
+
+# The numbers of instances on a user's problem
 MAX_DECISIONS = 10_000  # the most decisions of one validation
 MIN_INSTANCES = 4
 CHOICE_DECISIONS = 15_000  # the decisions that each run plays when one of several is chosen
@@ -116,9 +117,6 @@ class Validation:
 
     def n_affordable(self, n_decisions: float) -> int:
         """Return how often to validate a training of this many decisions."""
-        if built_in(type(self.given_problem)):  # a built-in problem has few enough instances for all validations
-            return N_EVALUATIONS
-
         budget = max(DECISION_SHARE * n_decisions, FREE_DECISIONS)
         return int(np.clip(budget // (len(self.instances) * self._episode_length), MIN_EVALUATIONS, N_EVALUATIONS))
 

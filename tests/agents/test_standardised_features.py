@@ -145,4 +145,4 @@ def test_validation_gets_a_share_of_the_decisions():
     long_episodes, short_episodes = Validation(Counting(n_jobs=1000)), Validation(Machines())
 
     assert (len(long_episodes.instances), len(short_episodes.instances)) == (10, 20)
-    assert [long_episodes.n_affordable(decisions) for decisions in (1e4, 1e6, 1e8)] == [3, 10, 25]
+    assert [long_episodes.n_affordable(decisions) for decisions in (1e4, 1.5e6, 1e8)] == [10, 15, 25]
