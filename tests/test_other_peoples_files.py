@@ -28,7 +28,7 @@ def count_surviving_files() -> int:
 def test_a_restart_keeps_whatever_was_put_into_the_run():
     train_briefly()
     folders = [path for path in Path("runs").rglob("*") if path.is_dir()]
-    folders += [RUN / "checkpoints" / "step-best", RUN / "baselines" / "mine"]
+    folders += [RUN / "checkpoints" / "step-best", RUN / "~baselines" / "mine"]
     for folder in folders:
         write_atomically(folder / "notes.txt", WORK)
 

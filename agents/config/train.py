@@ -43,7 +43,7 @@ class TrainConfig:
             training's decisions, but at least 10 and at most `N_EVALUATIONS`.
         n_eval_episodes: the number of validation instances, and of the fresh ones for the final score; None for the
             problem's own numbers, which all its configs share.
-        figures: whether to log a picture of an episode at the start, in the middle and at the end of the training.
+        figures: whether to draw a validation episode at the start, in the middle and at the end, and the best rule's.
         device: the torch device.
         num_threads: the number of PyTorch threads. On shared cores, two make SB3's PPO 20 to 40 times slower.
         env_threads: the number of threads that step the environments.

@@ -19,7 +19,9 @@ from allocenv.agents.shards.rank import RankLostError
 from allocenv.agents.training import loop
 from allocenv.agents.training.baselines import start_baselines
 from allocenv.agents.training.preflight import Checked
+from allocenv.agents.training.tensorboard import write_verdict
 from allocenv.agents.verdict.assessment import Assessment, Assessor
+from allocenv.agents.verdict.text import verdict_sentences
 from allocenv.utils.console import report_console, spinner
 from allocenv.utils.workers import default_processes
 
@@ -71,7 +73,11 @@ class Training:
         self.assessor.baselines = result.baselines or self.assessor.baselines
         with spinner(report_console(stderr=True, quiet=not self.progress)) as set_text:
             set_text("Scoring the agent on fresh instances")
-            return self.assessor.assess(self.folder)
+            assessment = self.assessor.assess(self.folder)
+
+        if assessment.n_fresh:
+            write_verdict(self.folder, "\n".join(verdict_sentences(assessment)), result.decisions)
+        return assessment
 
     def _run_with_restarts(
         self, engine: EngineOptions, iteration_callback: loop.IterationCallback | None

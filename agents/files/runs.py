@@ -6,7 +6,7 @@ runs/<problem>/<agent>/<name>/
     results.json     every evaluation, and the baselines
     checkpoints/     the best and the latest few
     events.out.*     the curves, for TensorBoard
-runs/<problem>/baselines/     the baselines' curves, shared by all runs with the same validation instances
+runs/<problem>/~baselines/    the baselines' curves, shared by all runs with the same validation instances
 """
 
 import re
@@ -21,7 +21,7 @@ CONFIG_FILE = "config.toml"
 MANIFEST_FILE = "run.json"
 RESULTS_FILE = "results.json"
 CHECKPOINTS_FOLDER = "checkpoints"
-BASELINES_FOLDER = "baselines"
+BASELINES_FOLDER = "~baselines"  # a legend in TensorBoard shows only its first few rows, so this name sorts last
 
 _SEED_SUFFIX = re.compile(r"-seed[0-9]+")
 

@@ -16,17 +16,19 @@ from typing import NamedTuple, TypeAlias, TypedDict
 import numpy as np
 from filelock import FileLock
 
-from allocenv.agents.training.validation import OBJECTIVE, SCORE, Metrics, Validation
+from allocenv.agents.training.validation import INVALID, OBJECTIVE, RETURN, SCORE, Metrics, Validation
 from allocenv.checker.leakage import describe_warning, own_rule_warnings
-from allocenv.core import Array, Problem
+from allocenv.core import Array, Instance, Problem
 from allocenv.core.problem.interface import with_interface
 from allocenv.core.reporting.score import Scale
+from allocenv.core.reporting.statistics import means_by_name
 from allocenv.core.solving.clock import counted
+from allocenv.core.solving.replay import replay
 from allocenv.core.solving.rollout import BATCH_INSTANCES
 from allocenv.core.solving.solver import BOUND_TOLERANCE, ORACLE, Solution, SolverOptions, SolverSpec
 from allocenv.heuristics import GENERAL_SOLVERS, ORACLE_GREEDY
 from allocenv.problems.registry import registrations, reuse_key, scale_methods, solvers_of, spec_of
-from allocenv.problems.variants import control_of
+from allocenv.problems.variants import control_class, control_of
 from allocenv.utils.hashing import fingerprint
 from allocenv.utils.io import writing
 from allocenv.utils.pickling import UnpicklableError
@@ -60,6 +62,7 @@ class Baselines(NamedTuple):
         left_out: why each of the user's rules that fails the check for leakage is no baseline, in whole sentences.
         kinds: which of `KINDS` each baseline is, by name. The bound has none.
         room: by how much of its cost the best rule can be beaten at most, if that is proven.
+        behaviour: the best rule's means of the other metrics that a validation reports.
     """
 
     metrics: Mapping[str, Metrics] = {}
@@ -69,6 +72,7 @@ class Baselines(NamedTuple):
     left_out: Sequence[str] = ()
     kinds: Mapping[str, str] = {}
     room: float = np.inf
+    behaviour: Mapping[str, float] = {}
 
     @property
     def is_rule_nearly_optimal(self) -> bool:
@@ -112,8 +116,19 @@ def scale_costs(validation: Validation, cache_folder: Path | None, names: Sequen
 
     solvers_by_kind = _solvers_by_kind(control_of(validation.given_problem))
     candidates = {**solvers_by_kind["naive"], **solvers_by_kind["rule"]}
-    results = _solve_all(validation, {"rule": {name: candidates[name] for name in names}}, cache_folder)
+    results = _solve_all(validation, {"scale": {name: candidates[name] for name in names}}, cache_folder)
     return {name: np.array(_costs(results, name)) for name in names}
+
+
+def play_rule(validation: Validation, name: str) -> tuple[Problem, Solution]:
+    """Return the problem in whose actions a rule plays, and its solution of the first validation instance."""
+    problem = control_of(validation.problem)
+    spec = _solvers_by_kind(control_of(validation.given_problem))["rule"][name]
+
+    options = SolverOptions(np.inf, np.random.default_rng([0, 0]))
+    with counted():
+        solution = spec.solver(with_interface(problem, spec.interface), validation.instances[0], options)
+    return with_interface(validation.problem, spec.interface), solution
 
 
 class _InstanceResult(TypedDict):
@@ -122,6 +137,7 @@ class _InstanceResult(TypedDict):
     objectives: dict[str, float]  # by solver; infinite for an invalid plan, and for an unproven optimum
     unimproved: list[str]  # solvers that returned their warm start without proving it optimal
     bound: float | None  # the highest lower bound
+    behaviour: dict[str, dict[str, float]]  # the metrics of each rule with a valid plan
 
 
 def _compute_baselines(
@@ -241,6 +257,7 @@ def _solve_instance(
     instance = validation.instances[index]
     objectives = {}
     unimproved = []
+    behaviour = {}
     lower_bound = spec_of(problem).lower_bound
     bound = lower_bound(problem, instance) if lower_bound else -np.inf
     best_solution: Solution | None = None
@@ -260,13 +277,27 @@ def _solve_instance(
             bound = max(bound, solution.bound)
             if start is not None and not solution.proven and np.array_equal(solution.actions, start.actions):
                 unimproved.append(name)
+            if kind == "rule" and np.isfinite(solution.objective):
+                behaviour[name] = _behaviour(with_interface(validation.problem, spec.interface), instance, solution)
             if solution.objective < best_objective:
                 best_solution = solution
                 best_objective = solution.objective
 
-    return _InstanceResult(
-        objectives=objectives, unimproved=unimproved, bound=float(bound) if np.isfinite(bound) else None
-    )
+    known_bound = float(bound) if np.isfinite(bound) else None
+    return _InstanceResult(objectives=objectives, unimproved=unimproved, bound=known_bound, behaviour=behaviour)
+
+
+def _behaviour(problem: Problem, instance: Instance, solution: Solution) -> dict[str, float]:
+    """Return the metrics of a valid solution besides its objective, as a validation reports them for an agent."""
+    if solution.measurement is not None:
+        metrics, total_reward = solution.measurement.metrics, solution.measurement.total_reward
+    else:
+        is_variant = control_class(type(problem)) is not type(problem)  # it may have metrics that its control lacks
+        played = replay(problem, instance, solution.actions) if is_variant or not solution.played else solution.played
+        metrics, total_reward = played.metrics, played.rewards.sum(dtype=np.float64)
+
+    behaviour = {**metrics, RETURN: total_reward, INVALID: 0.0}
+    return {name: float(value) for name, value in behaviour.items() if name != OBJECTIVE and value is not None}
 
 
 def _choose_baselines(results: Sequence[_InstanceResult], solvers_by_kind: _SolversByKind) -> Baselines:
@@ -295,7 +326,9 @@ def _choose_baselines(results: Sequence[_InstanceResult], solvers_by_kind: _Solv
 
     kinds = {name: kind for kind, name in name_by_kind.items()}
     optimum = objectives[name_by_kind["exact"]] if "exact" in name_by_kind else mean_bound
-    return Baselines(metrics, naive, rule, scale, kinds=kinds, room=_room(objectives, rule, optimum))
+    room = _room(objectives, rule, optimum)
+    behaviour = means_by_name(result["behaviour"][rule] for result in results) if rule else {}
+    return Baselines(metrics, naive, rule, scale, kinds=kinds, room=room, behaviour=behaviour)
 
 
 def _room(objectives: Mapping[str, float], rule: str | None, optimum: float | None) -> float:

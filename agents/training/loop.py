@@ -35,6 +35,7 @@ from allocenv.agents.training.tensorboard import TensorBoardWriter
 from allocenv.agents.training.validation import (
     Metrics,
     PolicyEvaluator,
+    Validation,
 )
 from allocenv.agents.training.validator import Validator
 from allocenv.core.reporting.score import ObjectiveLabel
@@ -48,6 +49,7 @@ class RunResult:
 
     folder: Path
     step: int
+    decisions: int  # the same point on the axis of the curves
     finished: bool  # False if the training was interrupted; the same call resumes it
     last: Path  # the last checkpoint
     best: Path | None  # the last checkpoint, or an earlier one that is clearly better; None if there was no evaluation
@@ -129,7 +131,9 @@ def train(
 
         progress_bar = TrainingProgress(agent.total_steps, agent.steps_done, enabled=progress)
         messages = TrainingMessages(folder, label, history, progress_bar)
-        reporter = resources.enter_context(closing(Reporter(agent, writer, messages, baselines_folder)))
+        drawn_validation = evaluate_fn if config.train.figures and isinstance(evaluate_fn, Validation) else None
+        reporter = Reporter(agent, writer, messages, baselines_folder, drawn_validation)
+        resources.callback(reporter.close)
         validator = None if evaluate_fn is None else resources.enter_context(Validator(agent, evaluate_fn, processes))
         schedule = Schedule(agent, validator, saver, reporter, cost_callback)
 
@@ -190,6 +194,7 @@ class Trainer:
         return RunResult(
             folder=self.saver.folder,
             step=self.agent.steps_done,
+            decisions=self.agent.decisions_done,
             finished=self.agent.is_finished,
             last=run_dir.find_checkpoint(self.saver.folder, "last"),
             best=self.saver.checkpoints.find("best"),

@@ -1,19 +1,20 @@
 """Publishing a run's validations and baselines, in results.json, in TensorBoard and in the terminal."""
 
 import logging
+import math
 import threading
 from collections.abc import Generator, Iterator
 from pathlib import Path
 
-from matplotlib.figure import Figure
-
-from allocenv.agents.base import Trainable
+from allocenv.agents.base import Trainable, is_due
 from allocenv.agents.nn.random_state import preserve_rng_state
 from allocenv.agents.training import run_dir
 from allocenv.agents.training.baselines import Baselines
 from allocenv.agents.training.messages import TrainingMessages
+from allocenv.agents.training.pictures import draw_agent, draw_rule
 from allocenv.agents.training.tensorboard import TensorBoardWriter
-from allocenv.agents.training.validation import MeanMetrics
+from allocenv.agents.training.validation import MeanMetrics, Validation
+from allocenv.core import Array
 from allocenv.utils.errors import WriteError, is_bug, one_line
 from allocenv.utils.log import warn_once
 
@@ -28,16 +29,23 @@ class Reporter:
         writer: the run's curves.
         messages: the terminal, with the run's folder and history.
         baselines_folder: the folder for the baselines' lines.
+        drawn_validation: the validation whose first instance the pictures show; None for no pictures.
     """
 
     def __init__(
-        self, agent: Trainable, writer: TensorBoardWriter, messages: TrainingMessages, baselines_folder: Path
+        self,
+        agent: Trainable,
+        writer: TensorBoardWriter,
+        messages: TrainingMessages,
+        baselines_folder: Path,
+        drawn_validation: Validation | None,
     ) -> None:
         self.agent = agent
         self.writer = writer
         self.messages = messages
         self.history = messages.history
         self.baselines_folder = baselines_folder
+        self.drawn_validation = drawn_validation
 
         self._pending_baselines: Iterator[Baselines] | None = None  # set only while the baselines are computed
         self._decisions_by_step = {agent.steps_done: agent.decisions_done}  # a validation may be reported later
@@ -59,21 +67,19 @@ class Reporter:
         """Store, draw and print the validation of a step. Return whether it is the best so far."""
         is_first = not self.history.evaluations
         decisions = self._decisions_by_step[step]
+        picture = self._draw_agent_if_due(step, metrics)
         is_best = self.history.add(step, decisions, metrics)
 
         self.messages.print_evaluation(step, metrics, is_best)
         self._record_results()
         self.writer.record_evaluation(metrics)
+        if picture is not None:
+            self.writer.record_picture(picture)
         if is_first:  # so that aborted runs also appear in the hyperparameter table
             self.writer.record_hparams(self.agent.config.to_dict())
 
         self.writer.flush(decisions)
         return is_best
-
-    def report_figure(self, figure: Figure) -> None:
-        """Show the picture of an instance that the agent has just solved."""
-        self.writer.record_figure("solved/instance", figure)
-        self.writer.flush(self.agent.decisions_done)
 
     def report_end(self) -> None:
         """Write the last curves, and print a summary."""
@@ -128,13 +134,28 @@ class Reporter:
             warn_once(f"Warning: {reason} Until then, the agent is not compared with it.")
 
         self.history.baselines = baselines
-        self._draw_baselines()
         self.messages.print_baselines()
+        self._draw_baselines(self._draw_rule())
 
         if self.history.evaluations:
             self._record_results()
 
-    def _draw_baselines(self) -> None:
+    def _draw_agent_if_due(self, step: int, metrics: MeanMetrics) -> Array | None:
+        """Return a picture of the first validation, the one in the middle and the last. Drawing is slow."""
+        if self.drawn_validation is None or metrics.first_episode is None:
+            return None
+
+        total_steps = self.agent.total_steps
+        is_at_an_end = not self.history.evaluations or step >= total_steps
+        if not is_at_an_end and not is_due(self.history.last_step, step, math.ceil(total_steps / 2)):
+            return None
+        return draw_agent(self.drawn_validation, metrics.first_episode, self.agent.config.name, step)
+
+    def _draw_rule(self) -> Array | None:
+        rule = self.history.baselines.rule
+        return None if self.drawn_validation is None or rule is None else draw_rule(self.drawn_validation, rule)
+
+    def _draw_baselines(self, picture: Array | None = None) -> None:
         """Draw the lines up to the expected end of the training. Before the first step, that is only a low guess."""
         agent = self.agent
         decisions_per_step = min(1.0, agent.decisions_per_step(agent.problem))
@@ -142,7 +163,7 @@ class Reporter:
             decisions_per_step = agent.decisions_done / agent.steps_done
 
         self._end_of_lines = max(agent.decisions_done, round(decisions_per_step * agent.total_steps))
-        self.writer.draw_baselines(self.baselines_folder, self.history.baselines.metrics, self._end_of_lines)
+        self.writer.draw_baselines(self.baselines_folder, self.history.baselines, self._end_of_lines, picture)
 
     def _record_results(self) -> None:
         """Store the evaluations and the baselines, and record the scores that follow from them."""

@@ -5,20 +5,12 @@ from collections.abc import Callable
 from copy import deepcopy
 from typing import Any, NamedTuple, TypeAlias
 
-from matplotlib.figure import Figure
-
 from allocenv.agents.base import Trainable, is_due
 from allocenv.agents.config.train import N_EVALUATIONS
-from allocenv.agents.nn.random_state import preserve_rng_state
 from allocenv.agents.training.reporter import Reporter
 from allocenv.agents.training.saver import Saver
 from allocenv.agents.training.validation import MeanMetrics
-from allocenv.agents.training.validator import Validator, validated_policy
-from allocenv.core import Problem
-from allocenv.core.batch import Batch
-from allocenv.core.solving.rollout import Policy, SimulatedPolicy
-
-FIGURE_SEED = 2**31 - 1  # seed of the instance in the pictures
+from allocenv.agents.training.validator import Validator
 
 #: Called after each evaluation with the step, and the cost of the checkpoint that would stand for the run if it ended
 #: there. That is NaN, which pruners ignore, until an evaluation has no invalid episode.
@@ -97,9 +89,7 @@ class Schedule:
         if self.validator is None:
             return False
 
-        metrics = self.validator.run()
-        self._draw_if_due()
-        return self._report(self.agent.steps_done, metrics)
+        return self._report(self.agent.steps_done, self.validator.run())
 
     def _try_to_evaluate_in_background(self, is_checkpoint_due: bool) -> bool:
         """Start the evaluation of this step in the background if that saves time, and return whether it does."""
@@ -109,7 +99,6 @@ class Schedule:
 
         self._pending = _PendingStep(*self._snapshot(), is_checkpoint_due)
         self.validator.start()
-        self._draw_if_due()
         return True
 
     def _collect_evaluation(self, wait: bool) -> None:
@@ -132,23 +121,6 @@ class Schedule:
             self.cost_callback(step, rank.cost if rank.is_valid else math.nan)
         return is_best
 
-    def _draw_if_due(self) -> None:
-        if not self._is_figure_due():
-            return
-
-        with preserve_rng_state():
-            policy = validated_policy(self.agent)
-            if not isinstance(policy, SimulatedPolicy):
-                self.reporter.report_figure(_render_solved_instance(self.agent.problem, policy))
-
-    def _is_figure_due(self) -> bool:
-        """Return whether this is the first evaluation, the one in the middle or the last. Drawing is slow."""
-        if not self.settings.figures:
-            return False
-        if not self.history.evaluations or self.agent.is_finished:
-            return True
-        return is_due(self.history.last_step, self.agent.steps_done, math.ceil(self.agent.total_steps / 2))
-
     def _save(self, is_best: bool) -> None:
         self.saver.save(self.agent.steps_done, self.saver.state_of(self.agent), self.history, is_best)
 
@@ -163,16 +135,3 @@ class Schedule:
     def _snapshot(self) -> tuple[int, dict[str, Any]]:
         """Return the present step, and a copy of its state."""
         return self.agent.steps_done, deepcopy(self.saver.state_of(self.agent))
-
-
-def _render_solved_instance(problem: Problem, policy: Policy) -> Figure:
-    """Return a picture of a fixed instance after the policy has played an episode on it."""
-    batch = Batch(problem, n=1, seed=FIGURE_SEED)
-    batch.reset()
-
-    for _ in range(problem.max_steps):
-        outcome = batch.step(policy(batch))
-        if outcome.terminated[0] or outcome.truncated[0]:
-            break
-
-    return problem.render_figure(batch.state, 0)

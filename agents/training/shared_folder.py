@@ -1,7 +1,7 @@
 """The folder of baselines that runs share if they are validated on the same instances.
 
-It is `baselines` for a problem with its default parameters, and otherwise names what differs, as in
-`baselines-n_pms=20`. TensorBoard's charts have the same ending, so that none mixes results of different instances.
+It is `~baselines` for a problem with its default parameters, and otherwise names what differs, as in
+`~baselines-n_pms=20`. TensorBoard's charts have the same ending, so that none mixes results of different instances.
 """
 
 import json
@@ -19,7 +19,7 @@ from allocenv.utils.io import read_text, write_atomically
 SETTING_FILE = "setting.json"  # tells settings apart whose short names are equal
 MAX_NAME_LENGTH = 60
 
-_UNSAFE_CHARACTERS = re.compile(r"[^A-Za-z0-9_.,=-]+")
+_UNSAFE_CHARACTERS = re.compile(r"[^A-Za-z0-9_.,=~-]+")
 
 
 def find_shared_folder(config: RunConfig, parent: Path) -> Path:

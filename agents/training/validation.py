@@ -17,12 +17,13 @@ from allocenv.core import Instance, Problem
 from allocenv.core.instances.instance_sets import INSTANCES_PER_SET, VALIDATION, label_distinct
 from allocenv.core.instances.supply import InstanceList
 from allocenv.core.reporting.statistics import means_by_name
-from allocenv.core.solving.rollout import Policy, rollout
+from allocenv.core.solving.rollout import Policy, Rollout, rollout
 from allocenv.problems.registry import built_in, spec_of
 from allocenv.utils.hashing import fingerprint
 
 OBJECTIVE = "objective"  # the metric to minimise
 SCORE = "score"  # the objective on the scale from the naive method to the best rule
+RETURN = "return"  # the sum of an episode's rewards
 INVALID = "invalid"  # the fraction of episodes that are unfinished or contain an illegal action
 
 DECISION_SHARE = 0.1  # all validations together get this share of the training's decisions
@@ -45,11 +46,17 @@ PolicyEvaluator: TypeAlias = Callable[[Policy], Metrics]
 
 
 class MeanMetrics(dict[str, float]):
-    """The means of metrics over instances. `objectives` has each instance's objective, for paired comparisons."""
+    """The means of metrics over instances.
 
-    def __init__(self, means: Metrics, objectives: Sequence[float]) -> None:
+    Attributes:
+        objectives: each instance's objective, for paired comparisons.
+        first_episode: the episode on the first instance, for a picture.
+    """
+
+    def __init__(self, means: Metrics, objectives: Sequence[float], first_episode: Rollout | None = None) -> None:
         super().__init__({name: float(value) for name, value in means.items()})
         self.objectives = [float(objective) for objective in objectives]
+        self.first_episode = first_episode
 
 
 class Validation:
@@ -132,13 +139,13 @@ class Validation:
         return max(self.given_problem.expected_steps(self.given_problem.validation_instances(1)[0]), 1)
 
     def __call__(self, policy: Policy) -> MeanMetrics:
-        """Play one episode on each instance; return the means of their final metrics, `return` and `INVALID`."""
+        """Play one episode on each instance; return the means of their final metrics, `RETURN` and `INVALID`."""
         episodes = rollout(self.problem, self.instances, policy)
 
         means = means_by_name(episode.metrics for episode in episodes)
-        means["return"] = float(np.mean([episode.rewards.sum(dtype=np.float64) for episode in episodes]))
+        means[RETURN] = float(np.mean([episode.rewards.sum(dtype=np.float64) for episode in episodes]))
         means[INVALID] = float(np.mean([not episode.valid for episode in episodes]))
-        return MeanMetrics(means, [episode.cost for episode in episodes])
+        return MeanMetrics(means, [episode.cost for episode in episodes], episodes[0])
 
 
 class Rank(NamedTuple):
@@ -155,7 +162,7 @@ class Rank(NamedTuple):
     def of(cls, metrics: Metrics) -> "Rank":
         """Return the rank of a validation's metrics."""
         invalid_share = metrics.get(INVALID, 0.0) or float(math.isnan(metrics[OBJECTIVE]))
-        return cls(invalid_share, -metrics["return"] if invalid_share else metrics[OBJECTIVE])
+        return cls(invalid_share, -metrics[RETURN] if invalid_share else metrics[OBJECTIVE])
 
     @property
     def is_valid(self) -> bool:

@@ -38,11 +38,12 @@ def print_verdicts(console: Console, runs_by_problem: Sequence[Sequence[Assessme
     if best.n_fresh and len(rivals) > 1:
         console.print(_table_of_rivals(rivals))
     elif best.n_fresh:
-        print_lines(console, _sentences(best))
+        print_lines(console, verdict_sentences(best))
     print_lines(console, _advice(rivals))
 
 
-def _sentences(run: Assessment) -> list[str]:
+def verdict_sentences(run: Assessment) -> list[str]:
+    """Return how a run that has fresh instances compares with the best rule."""
     opening = f"{_heading(run)}, which validation did not use, the agent"
     if run.n_invalid:
         return [f"{opening} gets no verdict:", f"{run.n_invalid} of its episodes are unfinished or illegal."]

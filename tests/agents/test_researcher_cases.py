@@ -97,7 +97,7 @@ def test_seeds_share_a_row_with_an_interval_over_them(succeeds):
     assert 0 < row.high - row.objective == pytest.approx(expected_margin, rel=1e-4)
 
     assert succeeds("compare", "runs", "out").count("2 seeds") == 2  # in the evaluation and among the training runs
-    assert len(list(Path("runs/vm").glob("baselines*"))) == 1
+    assert len(list(Path("runs/vm").glob("~baselines*"))) == 1
 
 
 def test_a_missing_gpu_is_an_error(fails, monkeypatch):

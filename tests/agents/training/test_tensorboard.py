@@ -1,10 +1,9 @@
-"""The curves, pictures and hyperparameters that a run writes for TensorBoard.
+"""The curves and hyperparameters that a run writes for TensorBoard.
 
 The axis counts decisions, and the agent of these tests takes two steps for each.
 """
 
 import pytest
-from matplotlib.figure import Figure
 from tensorboard.backend.event_processing.event_accumulator import EventAccumulator
 from tensorboard.plugins.hparams.plugin_data_pb2 import HParamsPluginData
 from tensorboard.summary.writer import event_file_writer
@@ -12,9 +11,8 @@ from tensorboard.summary.writer import event_file_writer
 from allocenv.agents.sb3.algorithms import PPOAgent
 from allocenv.agents.training.baselines import Baselines
 from allocenv.agents.training.loop import train
-from allocenv.agents.training.tensorboard import TensorBoardWriter, read_scalars
+from allocenv.agents.training.tensorboard import PICTURE_TAG, TensorBoardWriter, read_scalars
 from allocenv.core.reporting.score import ObjectiveLabel, Scale
-from allocenv.problems.vm.problem import VMRescheduling
 
 OBJECTIVE_TAG = "eval_objective/vm/fragment rate, lower is better"
 PPO_LOSSES = ("entropy_loss", "policy_gradient_loss", "value_loss", "approx_kl")
@@ -24,11 +22,6 @@ PPO_LOSSES = ("entropy_loss", "policy_gradient_loss", "value_loss", "approx_kl")
 def _reset_file_counter(monkeypatch):
     """Keep the counter in the event files' names below ten: files from the same second are read alphabetically."""
     monkeypatch.setattr(event_file_writer, "_global_uid", event_file_writer.AtomicCounter(0))
-
-
-@pytest.fixture(autouse=True)
-def _draw_empty_figures(monkeypatch):
-    monkeypatch.setattr(VMRescheduling, "render_figure", lambda problem, state, row: Figure())
 
 
 def read_events(folder):
@@ -61,8 +54,8 @@ def late_baselines(n_polls):
 
 
 @pytest.mark.slow
-def test_a_run_logs_returns_losses_speed_and_pictures_and_shares_a_chart_with_its_baselines(tiny, tmp_path):
-    config = tiny(total_steps=64, eval_every=16, figures=True)
+def test_a_run_logs_returns_losses_and_speed_and_shares_a_chart_with_its_baselines(tiny, tmp_path):
+    config = tiny(total_steps=64, eval_every=16)
     train(config, tmp_path, progress=False, evaluate_fn=constant_objective, baselines={"greedy": {"objective": 0.5}})
 
     events = read_events(tmp_path)
@@ -70,20 +63,19 @@ def test_a_run_logs_returns_losses_speed_and_pictures_and_shares_a_chart_with_it
     assert {"rollout/vm/ep_rew_mean", "rollout/vm/fragment rate, lower is better", "time/vm/steps_per_second"} <= tags
     assert {f"train/vm/{name}" for name in PPO_LOSSES} <= tags
     assert steps(events, "train/vm/loss") == [8, 16, 24, 32]
-    assert [image.step for image in events.Images("solved/vm/instance")] == [0, 16, 32]
 
     assert points(events, OBJECTIVE_TAG) == [(step, 0.25) for step in (0, 8, 16, 24, 32)]
-    assert points(read_events(tmp_path / "baselines/greedy"), OBJECTIVE_TAG) == [(0, 0.5), (32, 0.5)]
+    assert points(read_events(tmp_path / "~baselines/greedy"), OBJECTIVE_TAG) == [(0, 0.5), (32, 0.5)]
 
 
 def test_the_score_is_the_first_chart_on_the_page(tiny, tmp_path):
     metrics = {"cost": 1.0, "objective": 0.25, "return": 2.0}
-    config = tiny(total_steps=16, figures=True)
+    config = tiny(total_steps=16)
     train(config, tmp_path, progress=False, evaluate_fn=lambda policy: metrics, baselines=late_baselines(0))
 
     tags = read_events(tmp_path).Tags()
 
-    assert min(tags["scalars"] + tags["images"]) == "eval/vm/score"  # TensorBoard sorts its charts by tag
+    assert min(*tags["scalars"], PICTURE_TAG) == "eval/vm/score"  # TensorBoard sorts its charts by tag
 
 
 def test_a_finished_run_shows_its_hyperparameters_beside_its_score(tiny, tmp_path):
@@ -135,7 +127,7 @@ def test_events_after_the_last_checkpoint_are_dropped_on_resume(tiny, tmp_path, 
 def test_a_baseline_is_one_line_over_the_longest_run_however_often_it_is_drawn(tmp_path):
     writer = TensorBoardWriter(tmp_path, "vm", ObjectiveLabel("fragment rate"))
     for last_step in (40, 100, 60):
-        writer.draw_baselines(tmp_path, {"greedy": {"objective": 0.5, "moves": 3.0}}, last_step)
+        writer.draw_baselines(tmp_path, Baselines({"greedy": {"objective": 0.5, "moves": 3.0}}), last_step)
     writer.close()
 
     events = read_events(tmp_path / "greedy")
@@ -145,8 +137,8 @@ def test_a_baseline_is_one_line_over_the_longest_run_however_often_it_is_drawn(t
 
 def test_new_baselines_replace_all_old_lines(tmp_path):
     writer = TensorBoardWriter(tmp_path, "vm", ObjectiveLabel("fragment rate"))
-    writer.draw_baselines(tmp_path, {"greedy": {"objective": 0.5}, "first_fit": {"objective": 0.75}}, 10)
-    writer.draw_baselines(tmp_path, {"greedy": {"objective": 0.25}}, 10)
+    writer.draw_baselines(tmp_path, Baselines({"greedy": {"objective": 0.5}, "first_fit": {"objective": 0.75}}), 10)
+    writer.draw_baselines(tmp_path, Baselines({"greedy": {"objective": 0.25}}), 10)
 
     assert points(read_events(tmp_path / "greedy"), OBJECTIVE_TAG) == [(0, 0.25), (10, 0.25)]
     assert read_events(tmp_path / "first_fit").Tags()["scalars"] == []
@@ -174,7 +166,7 @@ def test_a_gain_is_shown_with_its_natural_sign(tmp_path):
     writer = TensorBoardWriter(tmp_path, "task", ObjectiveLabel("net value", higher_is_better=True))
     writer.record_evaluation({"objective": -74.5})
     writer.flush(0)
-    writer.draw_baselines(tmp_path / "baselines", {"greedy": {"objective": -60.0}}, 10)
+    writer.draw_baselines(tmp_path / "baselines", Baselines({"greedy": {"objective": -60.0}}), 10)
 
     tag = "eval_objective/task/net value, higher is better"
     assert points(read_events(tmp_path), tag) == [(0, 74.5)]

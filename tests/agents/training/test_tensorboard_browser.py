@@ -8,6 +8,8 @@ import urllib.request
 
 import pytest
 
+from allocenv.agents.files.runs import BASELINES_FOLDER
+from allocenv.agents.training.baselines import Baselines
 from allocenv.agents.training.tensorboard import BEST_SCORE_TAG, TensorBoardWriter
 from allocenv.core.reporting.score import ObjectiveLabel
 from tests.support.browser import visit
@@ -29,7 +31,7 @@ def write_run(folder, learning_rate):
         writer.record("rollout", {"return": step})
         writer.flush(step)
 
-    writer.draw_baselines(folder / "baselines", {"greedy": {"score": 0.0}}, LAST_STEP)
+    writer.draw_baselines(folder / BASELINES_FOLDER, Baselines({"greedy": {"score": 0.0}}), LAST_STEP)
     writer.record_hparams({"agent": "two_stage", "train": {"learning_rate": learning_rate}})
     writer.flush(LAST_STEP)
     writer.close()
@@ -71,7 +73,7 @@ def address(tmp_path):
 def test_the_charts_show_a_run_and_its_baselines(address, tmp_path):
     page = visit(f"{address}#timeseries", tmp_path)
 
-    for text in ("eval/vm/score", "rollout/vm/return", "vm/two_stage", "vm/baselines/greedy"):
+    for text in ("eval/vm/score", "rollout/vm/return", "vm/two_stage", "vm/~baselines/greedy"):
         assert text in page, text
 
 

@@ -1,0 +1,41 @@
+"""The pictures in TensorBoard: the agent's episode on the first validation instance, and the best rule's."""
+
+from allocenv.agents.nn.random_state import preserve_rng_state
+from allocenv.agents.training.baselines import play_rule
+from allocenv.agents.training.validation import Validation
+from allocenv.core import Array, Instance, Problem
+from allocenv.core.batch import Batch
+from allocenv.core.solving.rollout import Rollout
+from allocenv.core.solving.solver import Solution
+from allocenv.utils.plotting import name_figure, to_pixels
+
+
+def draw_agent(validation: Validation, episode: Rollout, name: str, step: int) -> Array | None:
+    """Return the picture of the first episode of a validation."""
+    with preserve_rng_state():
+        return _draw(validation.problem, validation.instances[0], episode, f"The agent {name}, at step {step:,}")
+
+
+def draw_rule(validation: Validation, name: str) -> Array | None:
+    """Return the picture of the best rule's episode on the same instance."""
+    with preserve_rng_state():
+        problem, solution = play_rule(validation, name)
+        return _draw(problem, validation.instances[0], solution, f"The best rule, {name}")
+
+
+def _draw(problem: Problem, instance: Instance, episode: Rollout | Solution, title: str) -> Array | None:
+    """Return the end of an episode as an image, [height, width, 3]; None if only its objective is known."""
+    measurement = episode.measurement
+    if measurement is None or len(episode.actions) > 0:
+        batch = Batch(problem, 1)
+        batch.load([instance])
+        for action in episode.actions:
+            batch.step(action[None])
+        figure = problem.render_figure(batch.state, 0)
+    elif measurement.render_figure is not None:
+        figure = measurement.render_figure()
+    else:
+        return None
+
+    name_figure(figure, title)
+    return to_pixels(figure)
