@@ -175,11 +175,14 @@ def _trainings(runs: Sequence[_Run], options: TrainOptions) -> list[Training]:
     for run in runs:
         groups[run.config.problem, describe_validation(run.config)].append(run)
 
+    is_alone = len(runs) == 1
     trainings = []
     for rivals in groups.values():
         assessor = Assessor([run.config for run in rivals], options.out)
         trainings += [
-            Training(config, options.out, checked, assessor, options.resume, options.progress, options.callback)
+            Training(
+                config, options.out, checked, assessor, options.resume, options.progress, options.callback, is_alone
+            )
             for config, checked in rivals
         ]
     return trainings

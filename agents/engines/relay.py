@@ -1,4 +1,4 @@
-"""The terminal while trainings run side by side: a progress line for each, and its whole table once it has ended."""
+"""The terminal while trainings run side by side: a progress line for each, and its messages."""
 
 from collections.abc import Collection, Sequence
 from contextlib import suppress
@@ -10,9 +10,6 @@ from rich.progress import BarColumn, Progress, TaskProgressColumn, TextColumn, T
 from allocenv.agents.engines.trainings import Training
 from allocenv.agents.training.progress import TIME_LEFT
 from allocenv.utils.console import can_erase, print_lines, report_console
-
-#: The beginnings of the lines that cannot wait for the end of their training.
-URGENT_LINES = ("Note: ", "Warning: ", "Compiling ", TIME_LEFT)
 
 
 class RunFiles(NamedTuple):
@@ -50,7 +47,8 @@ class Relay:
         self._trainings = dict(enumerate(trainings))  # those that have not ended
         self._folder = folder
         self._console = report_console(stderr=True)
-        self._shown: set[tuple[str, str]] = set()
+        self._n_lines_read = dict.fromkeys(self._trainings, 0)
+        self._shown_notes: set[str] = set()
 
         self._bars = Progress(
             TextColumn("{task.description}", markup=False),
@@ -76,14 +74,16 @@ class Relay:
             self._bars.stop()
 
     def update(self, ended: Collection[int]) -> None:
-        """Redraw the progress lines, print urgent messages, and print the tables of the trainings that have ended."""
+        """Print the new messages, and redraw the progress lines."""
         for index, training in list(self._trainings.items()):
             files = RunFiles.of(self._folder, index)
             if not files.log.exists():
                 continue
 
             lines = files.read_lines()
-            self._print_urgent(training, lines)
+            for line in lines[self._n_lines_read[index] :]:
+                self._print(training, line)
+            self._n_lines_read[index] = len(lines)
 
             self._bars.update(self._tasks[index], visible=index not in ended)
             if (done := files.read_progress()) is not None:
@@ -91,20 +91,20 @@ class Relay:
 
             if index in ended:
                 del self._trainings[index]
-                if table := [line for line in lines if line and not line.startswith(URGENT_LINES)]:
-                    print_lines(self._console, ["", *table])
 
         self._bars.refresh()
 
-    def _print_urgent(self, training: Training, lines: Sequence[str]) -> None:
-        for line in lines:
-            is_in_bar = line.startswith(TIME_LEFT) and not self._bars.disable
-            if not line.startswith(URGENT_LINES) or is_in_bar:
-                continue
+    def _print(self, training: Training, line: str) -> None:
+        is_in_bar = line.startswith(TIME_LEFT) and not self._bars.disable
+        if not line or is_in_bar:
+            return
 
-            # All runs of a problem have the same notes, and all workers compile.
-            subjects = {"Note:": f"{training.config.problem} | ", "Compiling": ""}
-            subject = subjects.get(line.split()[0], f"{training.name} | ")
-            if (subject, line) not in self._shown:
-                self._shown.add((subject, line))
-                print_lines(self._console, [subject + line])
+        # All runs of a problem have the same notes, and all workers compile.
+        if line.startswith(("Note: ", "Compiling ")):
+            line = f"{training.config.problem} | {line}" if line.startswith("Note: ") else line
+            if line in self._shown_notes:
+                return
+            self._shown_notes.add(line)
+        elif str(training.folder) not in line:
+            line = f"{training.name} | {line}"
+        print_lines(self._console, [line])

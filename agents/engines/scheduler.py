@@ -14,7 +14,6 @@ from allocenv.agents.engines.cluster import ray_connection
 from allocenv.agents.engines.options import EngineOptions
 from allocenv.agents.engines.side_by_side import Ending, train_side_by_side
 from allocenv.agents.engines.trainings import Training
-from allocenv.agents.files.runs import without_seed
 from allocenv.agents.training.shared_folder import claim_shared_folder
 from allocenv.agents.verdict.assessment import Assessment
 from allocenv.utils.console import print_lines, report_console
@@ -50,7 +49,7 @@ def run_trainings(trainings: Sequence[Training], engine: EngineOptions) -> tuple
     with ray_connection(engine.address, engine.processes) if engine.engine == "ray" else nullcontext():
         for training in trainings:
             claim_shared_folder(training.config, training.assessor.baselines_folder)
-        print_lines(report_console(stderr=True, quiet=not trainings[0].progress), _introduction(trainings, division))
+        print_lines(report_console(stderr=True, quiet=not trainings[0].progress), _introduction(trainings))
 
         if division.pool is None:
             endings = _train_in_turn(trainings, division.shares)
@@ -98,17 +97,12 @@ def _validate_use_for_ray(trainings: Sequence[Training]) -> None:
             raise ArgumentError(f"`engine='ray'`: {training.name} would run in this process alone. {advice}.")
 
 
-def _introduction(trainings: Sequence[Training], division: Division) -> Iterator[str]:
-    if len(trainings) > 1:
-        names = dict.fromkeys(f"{each.config.problem}/{without_seed(each.config.name)}" for each in trainings)
-        manner = "one after another" if division.pool is None else "side by side"
-        if division.pool and division.pool.processes and division.pool.processes < len(trainings):
-            manner += f", {division.pool.processes} at a time"
-        yield f"{len(trainings)} runs train {manner}: {', '.join(names)}."
+def _introduction(trainings: Sequence[Training]) -> Iterator[str]:
+    problem_folders = {training.assessor.problem_folder for training in trainings}
+    yield f"To watch the curves: tensorboard --logdir {command_line(Path(os.path.commonpath(list(problem_folders))))}"
 
-    logdir = os.path.commonpath([training.assessor.problem_folder for training in trainings])
-    yield f"To watch the curves: tensorboard --logdir {command_line(Path(logdir))}"
-    yield "A score of 0 is the naive baseline, and 1 is the best rule. A higher score is better."
+    if len(problem_folders) == 1:  # the table of several problems has no scores
+        yield "A score of 0 is the naive baseline, and 1 is the best rule."
 
 
 def _train_in_turn(trainings: Sequence[Training], shares: Sequence[EngineOptions]) -> Generator[Ending, None, None]:

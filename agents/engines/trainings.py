@@ -41,6 +41,7 @@ class Training:
     resume: bool = True
     progress: bool = True
     callback: MaybeCallback = None
+    is_alone: bool = True  # whether it is the only one of its call. Several tables would bury the verdicts
 
     @property
     def name(self) -> str:
@@ -113,4 +114,5 @@ class Training:
                 callback=self.callback,
                 processes=n_processes,
                 checked=self.checked,
+                has_table=self.is_alone,
             )

@@ -73,6 +73,7 @@ def train(
     callback: MaybeCallback = None,
     processes: int = 1,
     checked: Checked | None = None,
+    has_table: bool = True,
 ) -> RunResult:
     """Train the config's agent, or resume its training.
 
@@ -95,6 +96,7 @@ def train(
         callback: Stable-Baselines3's callbacks, for an agent that `validate_callback` accepts.
         processes: with more than one, a slow `Validation` runs in a worker while the training goes on.
         checked: the result of the config's `dry_run`, if the caller has done that.
+        has_table: whether `progress` includes the table of baselines and validations.
 
     Raises:
         ConfigError: a setting is invalid, or the folder holds a run of another config or of more steps.
@@ -130,7 +132,7 @@ def train(
             agent.standardise_features()
 
         progress_bar = TrainingProgress(agent.total_steps, agent.steps_done, enabled=progress)
-        messages = TrainingMessages(folder, label, history, progress_bar)
+        messages = TrainingMessages(folder, label, history, progress_bar, has_table)
         drawn_validation = evaluate_fn if config.train.figures and isinstance(evaluate_fn, Validation) else None
         reporter = Reporter(agent, writer, messages, baselines_folder, drawn_validation)
         resources.callback(reporter.close)
@@ -143,12 +145,12 @@ def train(
 
         if agent.is_finished and run_dir.read_baselines(folder):
             baselines = None
-        if callable(baselines) and processes == 1:
-            messages.print_baselines_start()
         if evaluate_fn is not None and not agent.is_finished:
             messages.print_table_header()
         if isinstance(baselines, Mapping):
             baselines = Baselines(baselines)
+
+        resources.enter_context(progress_bar)
         if baselines is not None:
             reporter.start_baselines(baselines() if callable(baselines) else iter([baselines]))
 
@@ -156,8 +158,7 @@ def train(
             assert isinstance(agent, SB3Agent)
             resources.enter_context(agent.calling(callback))
 
-        with progress_bar:
-            result = Trainer(agent, saver, schedule, reporter, iteration_callback).run(stop_requested)
+        result = Trainer(agent, saver, schedule, reporter, iteration_callback).run(stop_requested)
         return replace(result, baselines=None) if baselines is None else result
 
 

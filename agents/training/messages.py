@@ -6,7 +6,7 @@ from pathlib import Path
 from allocenv.agents.base import Trainable
 from allocenv.agents.files.checkpoint import LoadedCheckpoint, read_header
 from allocenv.agents.training import run_dir
-from allocenv.agents.training.baselines import BOUND, NO_NAIVE_PLANS
+from allocenv.agents.training.baselines import BOUND, NO_NAIVE_PLANS, Baselines
 from allocenv.agents.training.history import ValidationHistory
 from allocenv.agents.training.progress import TrainingProgress
 from allocenv.agents.training.validation import (
@@ -32,12 +32,16 @@ BASELINE_REMARKS = {
 
 @dataclass(frozen=True)
 class TrainingMessages:
-    """The messages of one session. Objectives are passed as costs, and shown with their natural sign."""
+    """The messages of one session. Objectives are passed as costs, and shown with their natural sign.
+
+    Without `has_table`, they leave out the baselines and the validations, and all remarks on those.
+    """
 
     folder: Path
     label: ObjectiveLabel
     history: ValidationHistory
     progress: TrainingProgress
+    has_table: bool
 
     def show_progress(self, agent: Trainable, steps_per_second: float) -> None:
         """Redraw the progress bar with the agent's recent metrics."""
@@ -57,17 +61,14 @@ class TrainingMessages:
 
         resume_note = f", resumed at step {agent.steps_done:,}" if checkpoint.folder is not None else ""
         self.progress.print(f"Training for {agent.total_steps:,} steps in {self.folder}{resume_note}.")
-        if outline := agent.outline():
+        if self.has_table and (outline := agent.outline()):
             self.progress.print(outline)
 
     def print_table_header(self) -> None:
-        """Explain the table of baselines and validations, whose rows follow as they become known."""
-        self.progress.print(f"The table shows the objective on the validation instances: {self.label}.")
-        self.progress.print(_table_row("policy", "objective", "score", "vs. rule"))
-
-    def print_baselines_start(self) -> None:
-        """Explain the wait for baselines that do not run beside the training."""
-        self.progress.print("Running the baselines on the validation instances first.")
+        """Begin the table of baselines and validations, whose rows follow as they become known."""
+        if self.has_table:
+            self.progress.print(f"On the validation instances: {self.label}")
+            self.progress.print(_table_row("policy", "objective", "score", "vs. rule"))
 
     def print_baselines_failure(self) -> None:
         """Say what follows from an error in the baselines."""
@@ -80,8 +81,44 @@ class TrainingMessages:
         self.progress.print(f"Stopped at step {step:,}. For now, the run's agent has {weights}.")
 
     def print_baselines(self) -> None:
-        """Print a row of the table for each baseline."""
+        """Print a row of the table for each baseline, and say if they leave nothing to gain."""
         baselines = self.history.baselines
+        if self.has_table:
+            self._print_baseline_rows(baselines)
+
+        if baselines.is_rule_nearly_optimal:
+            distance = f"within {100 * baselines.room:.2g} % of the optimum" if baselines.room else "optimal"
+            self.progress.print(f"Note: {baselines.rule} is proven to be {distance} here, so expect a tie at best.")
+
+    def print_evaluation(self, step: int, metrics: Metrics, is_best: bool) -> None:
+        """Print the row of a validation. It has no score until the baselines are known."""
+        if not self.has_table:
+            return
+
+        remark = "best so far" if is_best and step > 0 and self.progress.shows_every_step else ""
+        if metrics.get(INVALID):
+            remark = f"{metrics[INVALID]:.0%} are unfinished or illegal"
+        self.progress.print_step(step, self._row(f"agent at step {step:,}", metrics, remark))
+
+    def print_end(self) -> None:
+        """Say which checkpoint of a finished training will be used, if the table suggests another."""
+        best_rank = self.history.best_rank
+        if not self.has_table or best_rank is None:
+            return
+
+        best_step = self.history.best_step
+        if not best_rank.is_valid:
+            self.progress.print(
+                "No checkpoint acts legally to the end of every episode. The best has the fewest invalid episodes."
+            )
+        elif not self.history.prefer_last:
+            self.progress.print(
+                f"The run's agent is the checkpoint of step {best_step:,}, which is clearly better than the last."
+            )
+        elif self.history.chosen_rank != best_rank:
+            self.progress.print(f"The run's agent is its last checkpoint: step {best_step:,} is not clearly better.")
+
+    def _print_baseline_rows(self, baselines: Baselines) -> None:
         for name, metrics in baselines.metrics.items():
             remark = BASELINE_REMARKS.get(baselines.kinds.get(name, name), "")
             self.progress.print(self._row(f"baseline {name}", metrics, remark))
@@ -90,45 +127,6 @@ class TrainingMessages:
             self.progress.print(f"The table has no scores: {NO_NAIVE_PLANS}.")
         elif baselines.scale is None:
             self.progress.print("The table has no scores, since no rule clearly beats the naive baseline here.")
-
-        if baselines.is_rule_nearly_optimal:
-            distance = f"within {100 * baselines.room:.2g} % of the optimum" if baselines.room else "optimal"
-            self.progress.print(f"Note: {baselines.rule} is proven to be {distance} here, so expect a tie at best.")
-
-    def print_evaluation(self, step: int, metrics: Metrics, is_best: bool) -> None:
-        """Print the row of a validation. It has no score until the baselines are known."""
-        remark = "best so far" if is_best and step > 0 and self.progress.shows_every_step else ""
-        if metrics.get(INVALID):
-            remark = f"{metrics[INVALID]:.0%} are unfinished or illegal"
-        self.progress.print_step(step, self._row(f"agent at step {step:,}", metrics, remark))
-
-    def print_end(self, step: int, total_steps: int) -> None:
-        """Say which checkpoint of a finished training will be used, and why."""
-        rounding = ", which is the budget rounded up to whole updates" if step > total_steps else ""
-        self.progress.print(f"Trained for {step:,} steps{rounding}.")
-
-        best_rank = self.history.best_rank
-        if best_rank is None:
-            return
-
-        if not best_rank.is_valid:
-            self.progress.print(
-                "No checkpoint acts legally to the end of every episode. The best has the fewest invalid episodes."
-            )
-            return
-
-        best_step = self.history.best_step
-        if not self.history.prefer_last:
-            self.progress.print(
-                f"The run's agent is the checkpoint of step {best_step:,}, which is clearly better than the last."
-            )
-            return
-
-        self.progress.print("The run's agent is its last checkpoint.")
-        if self.history.chosen_rank != best_rank:
-            n_instances = len(self.history.best_objectives)
-            instances = "a single instance" if n_instances == 1 else f"{n_instances} instances"
-            self.progress.print(f"Step {best_step:,} did better, but not significantly on {instances}.")
 
     def _row(self, policy: str, metrics: Metrics, remark: str) -> str:
         score = self.history.score(Rank.of(metrics))

@@ -60,6 +60,10 @@ class TrainingProgress:
         if not self._console.is_terminal:
             self._estimate_if_due(step)
 
+    def show_pause(self, label: str) -> None:
+        """Let the bar name the work that the training waits for."""
+        self._bar.update(self._task, description=label, status="")
+
     def _estimate_if_due(self, step: int) -> None:
         now = time.monotonic()
         self._first_update = first_time, first_step = self._first_update or (now, step)

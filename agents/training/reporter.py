@@ -82,7 +82,7 @@ class Reporter:
         return is_best
 
     def report_end(self) -> None:
-        """Write the last curves, and print a summary."""
+        """Write the last curves, and say which checkpoint stands for the run."""
         if not self.history.evaluations:  # fall back to training episode metrics in the hyperparameter table
             self.writer.record("final", self.agent.metrics())
             self.writer.record_hparams(self.agent.config.to_dict())
@@ -91,11 +91,12 @@ class Reporter:
             self._draw_baselines()
 
         self.writer.flush(self.agent.decisions_done)
-        self.messages.print_end(self.agent.steps_done, self.agent.total_steps)
+        self.messages.print_end()
 
     def start_baselines(self, baselines: Iterator[Baselines]) -> None:
         """Begin to compute the baselines. The iterator yields empty ones until they are known."""
         self._pending_baselines = baselines
+        self.messages.progress.show_pause("baselines")
         self.poll_baselines()
 
     def poll_baselines(self) -> None:
@@ -121,7 +122,7 @@ class Reporter:
     def wait_for_baselines(self, stop_requested: threading.Event) -> None:
         """Return when the baselines are published, or a stop is requested."""
         while self._pending_baselines is not None and not stop_requested.is_set():
-            self.messages.progress.update("baselines", self.agent.steps_done, steps_per_second=0.0, metrics={})
+            self.messages.progress.show_pause("baselines")
             self.poll_baselines()
 
     def close(self) -> None:

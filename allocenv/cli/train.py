@@ -87,29 +87,46 @@ def train_command(
         typer.echo(str(interrupt))
         raise typer.Exit(EXIT_INTERRUPTED) from None
 
-    for of_problem in result.problems.values():
-        _print_next_step(of_problem)
+    _print_next_step(result)
 
 
 def _print_next_step(result: "allocenv.TrainResult") -> None:
-    """Name the seeds of a problem's best agent, and the command that evaluates them."""
-    # Deferred, so that `--help` stays fast.
-    from allocenv.agents.config.commands import program_words
-    from allocenv.agents.training_data import has_seen_all_its_data, listed_validation_instances
+    """Print the command that evaluates the runs. Of one problem, these are the seeds of its best agent."""
+    if len(result.problems) == 1:
+        folders = _best_seeds(result)
+        for folder in folders:
+            typer.echo(f"Finished: {folder}")
+        _print_command(folders, _why_other_data(result))
+    elif any(map(_why_other_data, result.problems.values())):  # the problems cannot share that data
+        for of_problem in result.problems.values():
+            _print_command(_best_seeds(of_problem), _why_other_data(of_problem))
+    else:
+        _print_command([run.folder for run in result.runs], why_other_data="")
 
-    config = result.best.config
-    folders = [run.folder for run in result.runs if run.config.recipe == config.recipe]
-    for folder in folders:
-        typer.echo(f"Finished: {folder}")
 
-    command = command_line(*program_words(), "evaluate", Path(os.path.commonpath(folders)))
-    if has_seen_all_its_data(config):
-        command += f" --instances {OTHER_DATA}"
-        typer.echo(
+def _best_seeds(result: "allocenv.TrainResult") -> list[Path]:
+    return [run.folder for run in result.runs if run.config.recipe == result.best.config.recipe]
+
+
+def _why_other_data(result: "allocenv.TrainResult") -> str:
+    """Return why a problem's best agent must be evaluated on data that the user names; nothing if it need not be."""
+    from allocenv.agents.training_data import has_seen_all_its_data, listed_validation_instances  # `--help` stays fast
+
+    if has_seen_all_its_data(result.best.config):
+        return (
             f"The agent has seen all of its source. For {OTHER_DATA}, name another file or folder, or make one with "
             "`allocenv data generate` and another --seed."
         )
-    elif listed_validation_instances(config):
+    if listed_validation_instances(result.best.config):
+        return f"Its `source` has chosen the checkpoint. For {OTHER_DATA}, name your test data."
+    return ""
+
+
+def _print_command(folders: list[Path], why_other_data: str) -> None:
+    from allocenv.agents.config.commands import program_words  # `--help` stays fast
+
+    command = command_line(*program_words(), "evaluate", Path(os.path.commonpath(folders)))
+    if why_other_data:
         command += f" --instances {OTHER_DATA}"
-        typer.echo(f"Its `source` has chosen the checkpoint. For {OTHER_DATA}, name your test data.")
+        typer.echo(why_other_data)
     typer.echo(f"Compare it with the baselines: {command}")

@@ -138,7 +138,8 @@ def test_seeds_get_the_weights_of_one_process_and_share_their_baselines(tiny_fil
 
     assert (status, out.count("Finished: ")) == (0, 3)
     assert err.count("To watch the curves") == 1
-    assert re.findall(r"(?m)^Train\w+", err) == 3 * ["Training", "Trained"]  # the tables do not alternate
+    assert len(re.findall(r"(?m)^Training for", err)) == 3
+    assert "agent at step" not in err  # the rows of several tables would alternate
     assert len(list(Path("two").rglob("cache/*/*.json"))) == len(list(Path("one").rglob("cache/*/*.json"))) > 0
     assert_same_weights("one", "two", n_runs=3)
 

@@ -65,8 +65,8 @@ def test_no_magnitude_of_a_cost_stands_for_an_invalid_episode():
 @pytest.mark.parametrize(
     ("first", "last", "step", "message"),
     [
-        ([1.0], [2.0], 16, "Step 0 did better, but not significantly on a single instance."),
-        ([1.0], [1.0], 16, "agent is its last checkpoint."),
+        ([1.0], [2.0], 16, "agent is its last checkpoint: step 0 is not clearly better."),
+        ([1.0], [1.0], 16, ""),  # the last checkpoint needs no explanation
         (DIFFICULTY, DIFFICULTY + NOISE + 1, 0, "of step 0, which is clearly better than the last"),
     ],
 )
@@ -74,7 +74,8 @@ def test_load_the_messages_and_tensorboard_agree_on_the_choice(first, last, step
     train(tiny(total_steps=16, keep_checkpoints=1), tmp_path, evaluate_fn=evaluator_of([first, last]))
 
     assert allocenv.load(tmp_path).checkpoint.step == step
-    assert message in " ".join(capsys.readouterr().err.split())
+    last_line = capsys.readouterr().err.splitlines()[-1]
+    assert message in last_line if message else last_line.startswith("  agent at step 16")
     assert read_scalars(tmp_path, "summary")[-1].value == np.mean(last if step else first)
     assert allocenv.load(tmp_path / "checkpoints" / "step-0000000000").checkpoint.step == 0
 
