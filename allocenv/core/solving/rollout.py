@@ -3,7 +3,7 @@
 import copy
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Sequence
-from functools import partial
+from functools import cache, partial
 from typing import Any, Literal, NamedTuple, Protocol, runtime_checkable
 
 import numpy as np
@@ -17,13 +17,14 @@ from allocenv.core.solving import clock
 from allocenv.core.solving.compiled import CompilablePolicy, CompiledNetwork
 from allocenv.core.solving.plain_episode import PlainEpisode
 from allocenv.core.solving.solver import Measurement, Replay, Solution, SolverOptions, SolverSpec, never
-from allocenv.core.types import BoolArray, FloatArray, Instance, IntArray, State
+from allocenv.core.types import Array, BoolArray, FloatArray, Instance, IntArray, State
 from allocenv.utils.errors import UserError
 from allocenv.utils.source_files import is_library_code
 
 BATCH_INSTANCES = 32  # the instances that a `BatchSolver` gets at a time
 # The most slots in all rows of a batch. A larger graph takes more memory, and saves little more time.
 MAX_GRAPH_SLOTS = 8_000
+MAX_IDLE_SHARE = 0.15  # a batch drops its ended episodes once they are this share of its rows
 
 
 class Policy(Protocol):
@@ -129,10 +130,14 @@ def episode_player(problem: Problem, policy: Policy, steps: int | None = None) -
     if steps is not None or not (isinstance(problem, PlaysCompiled) and problem.can_play_compiled):
         return None
 
-    network = policy.compiled_network(problem.sizes) if isinstance(policy, CompilablePolicy) else None
+    network = _compiled_network(problem, policy)
     if network is None:
         return None
     return lambda instance: problem.play_compiled(instance, network)
+
+
+def _compiled_network(problem: Problem, policy: Policy) -> CompiledNetwork | None:
+    return policy.compiled_network(problem.sizes) if isinstance(policy, CompilablePolicy) else None
 
 
 def _play_alone(
@@ -162,34 +167,45 @@ def _play_batch(
     is_protected = is_library_code(policy) and (is_library_code(problem) or isinstance(problem, EpisodeProblem))
     start_costs = batch.costs()
 
-    running = np.ones(batch.n, np.bool_)
-    all_legal = np.ones(batch.n, np.bool_)
-    complete = np.full(batch.n, problem.may_stop)
+    # These arrays have an entry for each instance, even after the batch has dropped some rows.
+    n_instances = len(instances)
+    all_legal = np.ones(n_instances, np.bool_)
+    complete = np.full(n_instances, problem.may_stop)
     action_history: list[IntArray] = []
     reward_history: list[FloatArray] = []
+
+    indices = np.arange(n_instances)  # the instance in each row of the batch
+    running = np.ones(batch.n, np.bool_)
     episodes: dict[int, Rollout] = {}
+
+    @cache
+    def may_drop_rows() -> bool:
+        """Return whether the policy is known to have no memory, which would be tied to the rows."""
+        return _compiled_network(problem, policy) is not None
 
     def record_episodes(ended: BoolArray) -> None:
         for row in np.flatnonzero(ended).tolist():
-            episodes[row] = Rollout(
-                actions=np.array([actions[row] for actions in action_history], np.int32).reshape(-1, 2),
-                rewards=np.array([rewards[row] for rewards in reward_history], np.float32),
+            index = int(indices[row])
+            episode = Rollout(
+                actions=np.array([actions[index] for actions in action_history], np.int32).reshape(-1, 2),
+                rewards=np.array([rewards[index] for rewards in reward_history], np.float32),
                 metrics=problem.metrics(batch.state, row),
                 cost=float(problem.cost(batch.state, row)),
-                valid=bool(all_legal[row] and complete[row]),
+                valid=bool(all_legal[index] and complete[index]),
             )
             if is_protected:
-                episodes[row] = _with_played(episodes[row], start_costs[row], take_rows(batch.state, np.array([row])))
+                episode = _with_played(episode, start_costs[index], take_rows(batch.state, np.array([row])))
+            episodes[index] = episode
 
     while running.any() and len(action_history) < max_steps and not stop():
         actions = np.array(policy(batch), np.int32)
         actions[~running] = problem.noop_action
         outcome = batch.step(actions)
 
-        action_history.append(actions)
-        reward_history.append(outcome.rewards.copy())
-        all_legal &= ~(running & outcome.illegal)
-        complete |= running & outcome.terminated
+        action_history.append(_spread(actions, indices, n_instances))
+        reward_history.append(_spread(outcome.rewards, indices, n_instances))
+        all_legal[indices[running & outcome.illegal]] = False
+        complete[indices[running & outcome.terminated]] = True
 
         ended = running & (outcome.terminated | outcome.truncated)
         if ended.any():
@@ -197,8 +213,20 @@ def _play_batch(
             running &= ~ended
             batch.is_idle = ~running
 
+            if running.any() and batch.is_idle.mean() >= MAX_IDLE_SHARE and may_drop_rows():
+                batch = batch.take(np.flatnonzero(running))
+                indices = indices[running]
+                running = running[running]
+
     record_episodes(running)
-    return [episodes[row] for row in range(batch.n)]
+    return [episodes[index] for index in range(n_instances)]
+
+
+def _spread(values: Array, indices: Array, n_instances: int) -> Array:
+    """Return a new array with the values of a batch's rows at the indices of their instances."""
+    spread = np.zeros((n_instances, *values.shape[1:]), values.dtype)
+    spread[indices] = values
+    return spread
 
 
 def _with_played(episode: Rollout, start_cost: float, state: State) -> Rollout:
