@@ -127,3 +127,11 @@ def _as_solver(name: str) -> SolverSpec:
 
 
 GENERAL_SOLVERS = {name: _as_solver(name) for name in HEURISTICS}
+
+#: For `allocenv list`.
+GENERAL_DESCRIPTIONS = {
+    "random": "takes random legal actions",
+    "first_fit": "takes the first legal item, and its first legal place",
+    "greedy": "tries every decision, and takes the one with the highest reward",
+    ORACLE_GREEDY: "tries every decision, and so sees its hidden outcome",
+}

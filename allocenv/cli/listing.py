@@ -1,16 +1,23 @@
 """The output of `allocenv list`: an overview of everything, and the page of one problem."""
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import fields
+from functools import partial
 from inspect import getdoc
 from typing import Any
 
 from rich.table import Table
 
-from allocenv.agents.config import configs_for_problem
+from allocenv.agents.config import configs_for_problem, format_assignments
 from allocenv.agents.files.model_cards import model_cards
 from allocenv.agents.registry import AGENTS
-from allocenv.problems.registry import PROBLEMS, REGISTRY, built_in, solvers_of, spec_of
+from allocenv.agents.solvers.pretrained import pretrained_solvers
+from allocenv.core import Problem
+from allocenv.core.reporting.score import ObjectiveLabel
+from allocenv.core.solving.resampling import RESAMPLING
+from allocenv.core.solving.rollout import PolicySolver
+from allocenv.heuristics import GENERAL_DESCRIPTIONS, GENERAL_SOLVERS
+from allocenv.problems.registry import PROBLEMS, REGISTRY, built_in, scale_methods, solvers_of, spec_of
 from allocenv.utils.console import report_console
 from allocenv.wrappers.page import environment_page, feature_lists
 
@@ -31,31 +38,98 @@ def print_overview() -> None:
     console.print("More: allocenv list PROBLEM; allocenv train CONFIG")
 
 
-def print_problem(name: str) -> None:
-    """Print the page of a problem's environment, and its solvers, configs and instance sets."""
-    problem_class = PROBLEMS.find(name)
-    problem = problem_class()
-    spec = spec_of(problem_class)
+def print_problem(name: str, details: bool) -> None:
+    """Print a problem's objective, baselines and configs, and name its other parts. `details` describes those too.
 
-    page = environment_page(name) if name in REGISTRY else f"# {name}\n\n{getdoc(problem_class)}\n"
-    parent = built_in(problem_class) or name
-    if name not in REGISTRY:
-        page += "\n" + "\n\n".join([_parameter_list(problem_class), *feature_lists(problem)]) + "\n"
+    A user's class always gets the details, since no other page has them.
+    """
+    problem = PROBLEMS.find(name)()
+    spec = spec_of(problem)
+    catalogue = {"Instance sets": spec.instance_sets, **spec.catalogue}
+    details = details or name not in REGISTRY
 
-    solvers = [f"{solver_name} ({solver.role})" for solver_name, solver in solvers_of(problem).items()]
-    configs = [
-        f"{name}{config.removeprefix(parent)} ({agent})" for config, agent in configs_for_problem(parent).items()
-    ]
+    console = report_console(highlight=False)
+    console.print(_page(name) if details else f"{name}: {REGISTRY[name].summary}", soft_wrap=details)
+    console.print(_describe_scale("Objective", problem))
+    for params in _forms(name).values():
+        console.print(_describe_scale(f"With {', '.join(format_assignments(params))}", type(problem)(**params)))
 
-    console = report_console()
-    console.print(page, soft_wrap=True, highlight=False)
-    console.print(f"Solvers: {', '.join(solvers)}")
-    if spec.observation_rules:
-        console.print(f"Rules that load as agents: {', '.join(spec.observation_rules)}")
-    console.print(f"Configs: {', '.join(configs) or 'none'}")
-    console.print(_description_table("Instance sets", spec.instance_sets))
-    for title, descriptions in spec.catalogue.items():
+    console.print()
+    console.print(_description_table("Baselines, for `evaluate --against`", _baseline_descriptions(problem)))
+    console.print()
+
+    parent = built_in(type(problem)) or name
+    names_by_title: dict[str, Collection[str]] = {
+        "Pretrained baselines": pretrained_solvers(problem),
+        "Rules that load as agents": spec.observation_rules,
+        "Configs": [name + config.removeprefix(parent) for config in configs_for_problem(parent)],
+    }
+    if not details:
+        names_by_title |= {"Parameters": [field.name for field in fields(problem) if field.repr], **catalogue}
+    for title, names in names_by_title.items():
+        if names:
+            console.print(f"{title}: {', '.join(names)}")
+
+    if not details:
+        console.print(f"All of these in detail, with the features and rewards: allocenv list {name} --details")
+        return
+    for title, descriptions in catalogue.items():
+        console.print()
         console.print(_description_table(title, descriptions))
+
+
+def _page(name: str) -> str:
+    """Return the Markdown page of a problem's environment, with the features of all its forms."""
+    problem_class = PROBLEMS.find(name)
+    if name in REGISTRY:
+        sections = [environment_page(name).rstrip()]
+    else:
+        sections = [f"# {name}", str(getdoc(problem_class)), _parameter_list(problem_class)]
+        sections += feature_lists(problem_class())
+
+    for env_name, params in _forms(name).items():
+        sections += [f"# allocenv/{env_name}", *feature_lists(problem_class(**params))]
+    return "\n\n".join(sections) + "\n"
+
+
+def _forms(name: str) -> Mapping[str, Mapping[str, Any]]:
+    """Return the parameters of a built-in problem's further environments by their names."""
+    return REGISTRY[name].forms if name in REGISTRY else {}
+
+
+def _describe_scale(heading: str, problem: Problem) -> str:
+    naive, rules = scale_methods(problem)
+    objective = f"{heading}: {ObjectiveLabel.of(problem)}."
+    if not rules:
+        return objective
+
+    rule = rules[0] if len(rules) == 1 else f"one of {', '.join(rules)}"
+    return f"{objective}\n  The naive method is {naive}, and the best rule is {rule}."
+
+
+def _baseline_descriptions(problem: Problem) -> dict[str, str]:
+    """Return what each baseline does. A user's rule or solver has the first line of its docstring."""
+    spec = spec_of(problem)
+    solvers = solvers_of(problem)
+
+    descriptions = {"random": GENERAL_DESCRIPTIONS["random"], **spec.solver_descriptions}
+    for name, solver in solvers.items():
+        if name in spec.rules:
+            descriptions.setdefault(name, _first_line(spec.rules[name]))
+        elif name == RESAMPLING:
+            descriptions.setdefault(name, "a search that redoes the end of the rules' best plan (Bresina, AAAI 1996)")
+        else:
+            is_general = any(solver.solver is general.solver for general in GENERAL_SOLVERS.values())
+            descriptions.setdefault(name, GENERAL_DESCRIPTIONS[name] if is_general else _first_line(solver.solver))
+
+    if problem.fully_observable and any(solver.role != "none" for solver in solvers.values()):
+        descriptions["planner"] = "combines the rules and searches within the time limit"
+    return descriptions
+
+
+def _first_line(function: object) -> str:
+    """Return the beginning of the docstring of a user's function. That of a wrapper would say nothing about it."""
+    return "" if isinstance(function, partial | PolicySolver) else (getdoc(function) or "").partition("\n")[0]
 
 
 def _parameter_list(problem_class: Any) -> str:
@@ -66,7 +140,8 @@ def _parameter_list(problem_class: Any) -> str:
 
 
 def _description_table(title: str, descriptions: Mapping[str, str]) -> Table:
-    table = Table("name", "description", title=title)
+    table = Table(title=f"{title}:", title_justify="left", show_header=False, box=None)
+    table.add_column(overflow="fold")
     for name, description in descriptions.items():
         table.add_row(name, description)
     return table

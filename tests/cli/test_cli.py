@@ -39,13 +39,6 @@ def test_list_names_problems_and_agents(cli):
     assert "two_stage" in out
 
 
-def test_list_of_a_problem_names_its_solvers_and_instance_sets(cli):
-    status, out, _ = cli("list", "vm")
-    assert status == 0
-    assert "greedy (quick), ruin_recreate (anytime), exact (exact)" in out
-    assert "validation" in out
-
-
 def test_data_lists_the_data_sets_and_their_folder(cli, monkeypatch, tmp_path):
     monkeypatch.setenv("ALLOCENV_DATA", str(tmp_path / "nowhere"))
     status, out, _ = cli("data")

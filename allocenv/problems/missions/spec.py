@@ -4,13 +4,14 @@ from allocenv.core.reporting.report import Baselines, Report
 from allocenv.core.spec import ProblemSpec
 from allocenv.problems.missions.instances.sets import INSTANCE_SETS, N_HELD_OUT, VERSION
 from allocenv.problems.missions.problem import Missions
-from allocenv.problems.missions.solvers.registry import solvers_for
+from allocenv.problems.missions.solvers.registry import DESCRIPTIONS, solvers_for
 
 BASELINES = Baselines(naive="earliest_start", rule="linear", search="annealing", pretrained="two_stage")
 
 SPEC = ProblemSpec(
     Missions,
     solvers=solvers_for,
+    solver_descriptions=DESCRIPTIONS,
     instance_sets=INSTANCE_SETS,
     instance_set_version=VERSION,
     n_validation_instances=128,

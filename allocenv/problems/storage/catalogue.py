@@ -1,8 +1,7 @@
-"""The tables that `allocenv list storage` prints: policies, traces, devices and further environments."""
+"""The tables that `allocenv list storage --details` prints: traces, devices and further environments."""
 
 from allocenv.problems.storage.instances.sources import known_traces
 from allocenv.problems.storage.simulator.devices import DEVICES, Device
-from allocenv.problems.storage.solvers.registry import POLICIES
 
 
 def _describe_device(device: Device) -> str:
@@ -17,7 +16,6 @@ CATALOGUE = {
             "PettingZoo: one agent places requests, and another prefetches, in turn; its docstring has an example"
         ),
     },
-    "Policies of `allocenv evaluate storage`": {name: policy.description for name, policy in POLICIES.items()},
     "Traces": known_traces(),
     "Devices": {name: _describe_device(device) for name, device in DEVICES.items()},
 }

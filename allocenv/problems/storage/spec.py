@@ -7,11 +7,12 @@ from allocenv.problems.storage.instances.synthetic import N_MIGRATION_TRACES
 from allocenv.problems.storage.problem import Storage
 from allocenv.problems.storage.report import REPORT
 from allocenv.problems.storage.solvers.online import ONLINE_LEARNERS
-from allocenv.problems.storage.solvers.registry import OPEN_LOOP_POLICIES, solvers_for
+from allocenv.problems.storage.solvers.registry import DESCRIPTIONS, OPEN_LOOP_POLICIES, solvers_for
 
 SPEC = ProblemSpec(
     Storage,
     solvers=solvers_for,
+    solver_descriptions=DESCRIPTIONS,
     solver_requirements={name: {"loop": "open"} for name in OPEN_LOOP_POLICIES}
     | {"linear": {"mode": "migration", "devices": "H,L_SSD"}},
     online_learners=ONLINE_LEARNERS,

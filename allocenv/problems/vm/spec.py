@@ -12,7 +12,7 @@ from allocenv.problems.vm.problem import VMRescheduling
 from allocenv.problems.vm.solvers.large.divide_and_conquer import divide_if_large, is_large
 from allocenv.problems.vm.solvers.linear import is_tuned_for
 from allocenv.problems.vm.solvers.look_ahead import LookAhead
-from allocenv.problems.vm.solvers.registry import solvers_for
+from allocenv.problems.vm.solvers.registry import DESCRIPTIONS, solvers_for
 
 
 def baselines(problem: VMRescheduling) -> Baselines:
@@ -52,6 +52,7 @@ def notes(problem: VMRescheduling, clusters: Sequence[Cluster]) -> list[str]:
 SPEC = ProblemSpec(
     VMRescheduling,
     solvers=solvers_for,
+    solver_descriptions=DESCRIPTIONS,
     solver_requirements={"linear": {"observation": "full", "objective": "cpu:16"}},
     adapt_portfolio=adapt_portfolio,
     instance_sets=SAMPLED_SETS | {name: instances.description for name, instances in INSTANCE_SETS.items()},

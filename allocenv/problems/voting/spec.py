@@ -5,15 +5,16 @@ from allocenv.problems.voting.evaluation.curves import METHODS
 from allocenv.problems.voting.instances.sets import INSTANCE_SETS, N_SYNTHETIC_TEST_BATCHES, VERSION
 from allocenv.problems.voting.problem import Voting
 from allocenv.problems.voting.report import REPORT
-from allocenv.problems.voting.solvers.registry import solvers_for
+from allocenv.problems.voting.solvers.registry import DESCRIPTIONS, solvers_for
 
 SPEC = ProblemSpec(
     Voting,
     solvers=solvers_for,
+    solver_descriptions=DESCRIPTIONS,
     instance_sets=INSTANCE_SETS,
     instance_set_version=VERSION,
     n_validation_instances=200,  # on fewer, luck can hide the rule's lead over the naive method, and there is no score
     n_fresh_instances=N_SYNTHETIC_TEST_BATCHES,
     report=REPORT,
-    catalogue={"methods of `evaluate voting-curves`": {name: method.description for name, method in METHODS.items()}},
+    catalogue={"Methods of `evaluate voting-curves`": {name: method.description for name, method in METHODS.items()}},
 )

@@ -27,6 +27,22 @@ EQUAL_GROUP_SIZES = {"equal_2": 2, "equal_3": 3, "equal_4": 4, "equal_8": 8, "da
 UNEQUAL_GROUP_RULES = {"knapsack_rl": knapsack_rl, "gvm": gvm}
 
 
+#: For `allocenv list`.
+DESCRIPTIONS = {
+    "value_per_token": "gives small groups to the prompts with the highest expected value per token",
+    "equal_2": "gives every prompt a group of 2",
+    "equal_3": "gives every prompt a group of 3",
+    "equal_4": "gives every prompt a group of 4",
+    "equal_8": "gives every prompt a group of 8, as is usual in GRPO (arXiv 2402.03300)",
+    "dapo": "samples groups of 16, and discards those without a gradient (arXiv 2503.14476)",
+    "knapsack_rl": "divides a batch's rollouts by solving a knapsack problem (arXiv 2509.25849)",
+    "gvm": "divides them so as to minimise the gradient's variance (arXiv 2505.02391)",
+    "mopps": "picks prompts by Thompson sampling of their success rates (arXiv 2507.04632)",
+    "greso": "skips prompts whose last groups were all right or all wrong (arXiv 2506.02177)",
+    "oracle_rates": "knows the true success rates and lengths, which no agent does",
+}
+
+
 def solvers_for(problem: Budget) -> dict[str, SolverSpec]:
     """Return the solvers by name. Each baseline gets the group sizes that it needs, whatever `max_group` is."""
     solvers = {RULE_NAME: policy_spec(TUNED_RULE, RULE_NAME)}

@@ -26,6 +26,16 @@ LINEAR_WEIGHTS = {preset: Path(__file__).with_name(f"{preset}.safetensors") for 
 LITTLE_TRAVEL = 0.7  # in units of time; the robots' mean journey is about 1
 
 
+#: For `allocenv list`.
+DESCRIPTIONS = {
+    "earliest_start": "always serves the task that can start first",
+    "critical_path": "of those, prefers the longest chain of work (LST in Kolisch, EJOR 1996)",
+    "hardest_first": "prefers large teams, long journeys and tight deadlines, with tuned weights",
+    "linear": "ranks the offers by a tuned weighted sum of the graph's features",
+    "annealing": "a search by simulated annealing, which may form any team",
+}
+
+
 def solvers_for(problem: Missions) -> dict[str, SolverSpec]:
     """Return the solvers by name. The planner runs the `quick` ones in this order."""
     return {

@@ -206,6 +206,22 @@ PENDING_SOLVERS = {name: spec._replace(role="none") for name, spec in SOLVERS.it
 }
 
 
+#: For `allocenv list`.
+DESCRIPTIONS = {
+    "greedy": "always makes the move with the best immediate gain",
+    "look_ahead": "also counts the gain of the moves that could follow",
+    "linear": "ranks the moves by a tuned weighted sum of the graph's features",
+    "filter_score": "moves the VM that causes the most fragments (HA in VMR2L, EuroSys 2025)",
+    "vector_packing": "repacks a few VMs at a time by best fit (alpha-VBPP in VMR2L, EuroSys 2025)",
+    "pop": "solves random parts of the cluster exactly (Narayanan et al., SOSP 2021)",
+    "ruin_recreate": "a search that undoes and redoes parts of a plan (Schrimpf et al., 2000)",
+    "exact": "searches for a proven optimum, and gives a lower bound",
+    "emptying": "with objective=empty: a search for machines to empty",
+    "ejection": "with waiting VMs: moves the fewest VMs out of the way (Glover, 1996)",
+    "room": "with waiting VMs: makes room by simulated annealing",
+}
+
+
 def solvers_for(problem: VMRescheduling) -> dict[str, SolverSpec]:
     """Return the solvers that suit the problem's objective."""
     if problem.places_vms:

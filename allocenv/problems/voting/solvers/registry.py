@@ -9,6 +9,20 @@ from allocenv.problems.voting.solvers import rules
 from allocenv.problems.voting.solvers.gittins import gittins
 from allocenv.problems.voting.solvers.policies import RulePolicy, oracle_exact, oracle_ttspm
 
+#: For `allocenv list`.
+DESCRIPTIONS = {
+    "one_sample": "gives every question a single sample",
+    "self_consistency": "gives every question equally many samples (arXiv 2203.11171)",
+    "esc": "stops at the first window of equal answers (arXiv 2401.10480)",
+    "adaptive_consistency": "stops once the leading answer is clear (arXiv 2305.11860)",
+    "ttspm": "follows the estimated gain of one more sample (arXiv 2505.20522)",
+    "index": "prefers questions with a close vote, and with few and short samples",
+    "index_vote": "is index with the weights of `allocenv vote`",
+    "gittins": "follows the Gittins index of synthetic questions (Gittins, 1979)",
+    "oracle_ttspm": "is ttspm with the true success rates, as it was published",
+    "oracle_exact": "knows all samples in advance, so that no plan is better",
+}
+
 
 def policies_for(problem: Voting) -> dict[str, Policy]:
     """Return the policies by name. All of them submit answers by the problem's `selection`."""

@@ -1,0 +1,52 @@
+"""`allocenv list PROBLEM` describes each baseline, in a screen or two."""
+
+import re
+
+import pytest
+
+from allocenv.examples.tardiness import edd
+from allocenv.problems.registry import REGISTRY, make_problem, solvers_of, spec_of
+
+MAX_LINES = 50
+
+#: The parameters with which a problem has further solvers.
+OTHER_PARAMS = {
+    "vm": [{"objective": "empty"}],
+    "storage": [{"mode": "migration"}],
+    "task": [{"action": "entity"}],
+}
+
+
+def description_of(name, out):
+    (description,) = re.findall(rf"(?m)^ {name} +(.*?) *$", out)
+    return description
+
+
+@pytest.mark.parametrize("name", REGISTRY)
+def test_each_baseline_has_a_line_that_begins_with_its_name(name, succeeds):
+    out = succeeds("list", name)
+    problems = [make_problem(name, **params) for params in ({}, *OTHER_PARAMS.get(name, ()))]
+
+    for solver in {"random", *(solver for problem in problems for solver in solvers_of(problem))}:
+        assert len(description_of(solver, out).split()) >= 4, solver
+        assert solver in {"random", *spec_of(problems[0]).solver_descriptions}
+    assert "validation" in out
+    assert len(out.splitlines()) <= MAX_LINES
+
+
+def test_a_form_has_its_best_rule_and_in_the_details_its_features(succeeds):
+    feature = make_problem("storage", mode="migration").feature_names.slots[0]
+
+    assert "The naive method is no_prefetch, and the best rule is linear." in succeeds("list", "storage")
+    assert feature in succeeds("list", "storage", "--details")
+
+
+def test_a_users_rule_is_described_by_its_docstring(succeeds):
+    out = succeeds("list", "allocenv.examples.tardiness:Tardiness")
+
+    assert description_of("edd", out) == edd.__doc__.splitlines()[0]
+    assert description_of("first_fit", out).startswith("takes the first legal item")
+
+
+def test_details_are_refused_where_there_are_none(fails):
+    assert "--details: expected the name of a problem" in fails("list", "vm/two_stage", "--details")
