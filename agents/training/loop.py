@@ -132,7 +132,7 @@ def train(
             agent.standardise_features()
 
         progress_bar = TrainingProgress(agent.total_steps, agent.steps_done, enabled=progress)
-        messages = TrainingMessages(folder, label, history, progress_bar, has_table)
+        messages = TrainingMessages(folder, label, history, progress_bar, has_table, callable(baselines))
         drawn_validation = evaluate_fn if config.train.figures and isinstance(evaluate_fn, Validation) else None
         reporter = Reporter(agent, writer, messages, baselines_folder, drawn_validation)
         resources.callback(reporter.close)

@@ -35,6 +35,7 @@ class TrainingMessages:
     """The messages of one session. Objectives are passed as costs, and shown with their natural sign.
 
     Without `has_table`, they leave out the baselines and the validations, and all remarks on those.
+    Of the runs that share their baselines, only the one that `computes_baselines` has the note about them.
     """
 
     folder: Path
@@ -42,6 +43,7 @@ class TrainingMessages:
     history: ValidationHistory
     progress: TrainingProgress
     has_table: bool
+    computes_baselines: bool
 
     def show_progress(self, agent: Trainable, steps_per_second: float) -> None:
         """Redraw the progress bar with the agent's recent metrics."""
@@ -86,7 +88,7 @@ class TrainingMessages:
         if self.has_table:
             self._print_baseline_rows(baselines)
 
-        if baselines.is_rule_nearly_optimal:
+        if self.computes_baselines and baselines.is_rule_nearly_optimal:
             distance = f"within {100 * baselines.room:.2g} % of the optimum" if baselines.room else "optimal"
             self.progress.print(f"Note: {baselines.rule} is proven to be {distance} here, so expect a tie at best.")
 

@@ -10,10 +10,11 @@ from allocenv.core.solving.solver import Solution
 from allocenv.utils.plotting import name_figure, to_pixels
 
 
-def draw_agent(validation: Validation, episode: Rollout, name: str, step: int) -> Array | None:
+def draw_agent(validation: Validation, episode: Rollout, name: str, decisions: int) -> Array | None:
     """Return the picture of the first episode of a validation."""
+    title = f"The agent {name}, after {decisions:,} decisions"
     with preserve_rng_state():
-        return _draw(validation.problem, validation.instances[0], episode, f"The agent {name}, at step {step:,}")
+        return _draw(validation.problem, validation.instances[0], episode, title)
 
 
 def draw_rule(validation: Validation, name: str) -> Array | None:

@@ -35,7 +35,7 @@ class TrainingProgress:
             TimeRemainingColumn(),
             console=self._console,
             transient=True,
-            disable=not enabled,
+            disable=not (enabled and self._console.is_terminal),
         )
         self._task = self._bar.add_task("", total=total_steps, completed=steps_done, status="")
         self._total_steps = total_steps
@@ -48,7 +48,8 @@ class TrainingProgress:
         return self
 
     def __exit__(self, *exception: object) -> None:
-        self._bar.stop()
+        if not self._bar.disable:  # otherwise, rich would print an empty line
+            self._bar.stop()
 
     def update(self, label: str, step: int, steps_per_second: float, metrics: Metrics) -> None:
         """Redraw the bar. A log gets an estimate of the time instead, early and then now and then."""

@@ -150,7 +150,9 @@ class Reporter:
         is_at_an_end = not self.history.evaluations or step >= total_steps
         if not is_at_an_end and not is_due(self.history.last_step, step, math.ceil(total_steps / 2)):
             return None
-        return draw_agent(self.drawn_validation, metrics.first_episode, self.agent.config.name, step)
+        return draw_agent(
+            self.drawn_validation, metrics.first_episode, self.agent.config.name, self._decisions_by_step[step]
+        )
 
     def _draw_rule(self) -> Array | None:
         rule = self.history.baselines.rule

@@ -65,7 +65,7 @@ def print_problem(name: str, details: bool) -> None:
         "Configs": [name + config.removeprefix(parent) for config in configs_for_problem(parent)],
     }
     if not details:
-        names_by_title |= {"Parameters": [field.name for field in fields(problem) if field.repr], **catalogue}
+        names_by_title |= {"Parameters": _parameter_names(problem), **catalogue}
     for title, names in names_by_title.items():
         if names:
             console.print(f"{title}: {', '.join(names)}")
@@ -132,10 +132,14 @@ def _first_line(function: object) -> str:
     return "" if isinstance(function, partial | PolicySolver) else (getdoc(function) or "").partition("\n")[0]
 
 
+def _parameter_names(problem: Any) -> list[str]:
+    return [field.name for field in fields(problem) if field.repr]
+
+
 def _parameter_list(problem_class: Any) -> str:
     """Return a Markdown section with the parameters that `--set` can change, and their defaults."""
     problem = problem_class()
-    items = [f"- `{field.name}={getattr(problem, field.name)!r}`" for field in fields(problem) if field.repr]
+    items = [f"- `{name}={getattr(problem, name)!r}`" for name in _parameter_names(problem)]
     return "\n".join(["### Parameters", "", *(items or ["It has none."])])
 
 

@@ -122,7 +122,7 @@ class AllocVecEnv(VecEnv):
 
         dones = outcome.terminated | outcome.truncated
         infos: list[Info] = [{"illegal": illegal} for illegal in outcome.illegal]
-        self._illegal_actions.add(np.count_nonzero(outcome.illegal))
+        self._illegal_actions.add(int(np.count_nonzero(outcome.illegal)))
 
         self._episode_returns += rewards
         self._episode_lengths += 1

@@ -132,7 +132,7 @@ class AllocVectorEnv(VectorEnv[ObsDict, Any, Array]):
             self._start_episodes(reset_rows)
             for array in outcome:
                 array[reset_rows] = 0
-        self._illegal_actions.add(np.count_nonzero(outcome.illegal))
+        self._illegal_actions.add(int(np.count_nonzero(outcome.illegal)))
 
         dones = outcome.terminated | outcome.truncated
         obs = self._with_graph(self._observe())

@@ -62,6 +62,10 @@ def test_a_recommended_config_is_evaluated_on_the_default_problem(agent, hint_fo
     assert params_of(f"runs/vm/{agent}/{agent}-seed0") == {}
 
 
+def test_several_problems_get_one_command(hint_for):
+    assert hint_for("vm", "budget/two_stage,a2c") == ["evaluate", "runs"]
+
+
 def test_a_parameter_that_the_user_sets_is_evaluated_even_if_the_config_trains_with_it_anyway(hint_for):
     n_pms = RunConfig.load("vm").train_params["n_pms"]
     _, run = hint_for("vm", "--set", f"params.n_pms={n_pms}")

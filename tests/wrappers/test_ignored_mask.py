@@ -1,6 +1,5 @@
 """Every kind of environment warns once of a policy that keeps ignoring the mask."""
 
-import gymnasium
 import numpy as np
 import pytest
 
@@ -61,7 +60,7 @@ def test_only_a_policy_that_ignores_the_mask_gets_the_warning(play, caplog):
 
 @pytest.mark.slow
 def test_the_warning_comes_within_a_long_episode_and_names_the_remedy(caplog):
-    env = gymnasium.make("allocenv/StorageMigration", **SMALL_PARAMS["storage"], min_episode=60).unwrapped
+    env = allocenv.make("storage", mode="migration", max_requests=400)
     obs, _ = env.reset(seed=0)
     for _ in range(2 * MAX_ILLEGAL_ACTIONS):
         obs, *_ = env.step(int(obs["action_mask"].argmin()))

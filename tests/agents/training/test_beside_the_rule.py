@@ -33,6 +33,11 @@ class WithOwnMetric(VMRescheduling):
         return metrics | {"score": 2 * metrics["moves"]}
 
 
+@pytest.fixture(autouse=True)
+def _in_empty_folder(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+
+
 def train(name, settings):
     """Train briefly, and return the result with the events of the agent and of the best rule."""
     small_params = SMALL_PARAMS[name.partition("/")[0]]
@@ -60,13 +65,13 @@ def test_the_rule_is_in_every_chart_of_behaviour_and_has_a_picture(name, monkeyp
         name_figure(figure, title)
 
     monkeypatch.setattr(pictures, "name_figure", record_title)
-    result, agent, rule = train(name, WITH_PICTURES)
+    result, agent, rule = train(name, WITH_PICTURES | {"agent_params.group_size": 1})
 
     assert behaviour_tags(rule) == behaviour_tags(agent) != set()
     assert rule.Tags()["images"] == agent.Tags()["images"]
     assert [picture.step for picture in only_pictures(agent)] == [0, 64, 128]
     assert titles[0] == f"The best rule, {result.best.baselines.rule}"
-    assert titles[-1] == f"The agent {result.best.config.name}, at step 128"
+    assert titles[-1] == f"The agent {result.best.config.name}, after 128 decisions"
 
 
 def test_an_agent_that_plays_as_the_rule_has_its_metrics_and_its_picture(monkeypatch):

@@ -30,6 +30,16 @@ def test_the_validations_and_the_baselines_are_rows_of_one_table(cli):
     assert float(naive[2]) == pytest.approx(100 * (float(naive[0]) / float(rule[0]) - 1), abs=0.2)
 
 
+@pytest.mark.slow
+def test_each_of_several_runs_gets_one_line(cli, tiny_file):
+    _, _, err = cli("train", tiny_file(total_steps=16, n_eval_episodes=1), "--seeds", 2, "--processes", 1)
+
+    lines = [line for line in err.splitlines() if not line.startswith(("Compiling", "Warning"))]
+    first_words = [line.partition(" ")[0] for line in lines[:5]]
+    assert first_words == ["To", "A", "Training", "Note:", "Training"]  # on three machines, the rule is optimal
+    assert "fresh instance" in lines[5]
+
+
 def test_a_log_tells_early_how_long_the_training_will_take(capsys, monkeypatch):
     progress = TrainingProgress(total_steps=1_000, steps_done=0, enabled=True)
     for step in range(1, 100):
