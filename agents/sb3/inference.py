@@ -41,9 +41,10 @@ class FrozenSetNetwork(NamedTuple):
     placement_in: FloatArray  # P -> W
     placement_head: FloatArray  # [3, W + 1, W]  from the placement, the chosen slot and the summary
     placement_score: FloatArray  # [W + 1]
+    has_stop_rule: bool  # whether its policy keeps the problem's; see `stop_rule.py`
 
     @classmethod
-    def of(cls, extractor: SetExtractor) -> "FrozenSetNetwork":
+    def of(cls, extractor: SetExtractor, has_stop_rule: bool = False) -> "FrozenSetNetwork":
         """Return a copy of an extractor's current weights."""
         arrays = [
             *_matrices(extractor.of_slot),
@@ -55,7 +56,7 @@ class FrozenSetNetwork(NamedTuple):
             np.stack(_matrices(extractor.placement_score.first)),
             _matrices(extractor.placement_score.last)[0].ravel(),
         ]
-        return cls._make(arrays)
+        return cls._make([*arrays, has_stop_rule])
 
     @property
     def width(self) -> int:
@@ -89,7 +90,8 @@ class FrozenSetPolicy:
         actions = np.zeros((batch.n, 2), np.int32)
 
         _score_rows(self.network, buffers, obs)
-        mask_unlikely_stop(buffers.slot_scores, batch.problem)
+        if self.network.has_stop_rule:
+            mask_unlikely_stop(buffers.slot_scores, batch.problem)
         slots = buffers.slot_scores.argmax(axis=1).astype(np.int32)
         actions[:, 0] = slots
 
@@ -104,7 +106,7 @@ class FrozenSetPolicy:
 
 
 def without_torch(policy: Policy, sizes: Sizes) -> Policy:
-    """Return a `SetPolicy`'s policy as a kernel, which chooses the same actions up to rounding; any other unchanged."""
+    """Return a set policy as a kernel, which chooses the same actions up to rounding; any other policy unchanged."""
     network = policy.compiled_network(sizes) if isinstance(policy, CompilablePolicy) else None
     return FrozenSetPolicy(network) if isinstance(network, FrozenSetNetwork) else policy
 

@@ -69,6 +69,20 @@ def test_an_agent_waits_exactly_if_the_probability_of_that_is_high(tables):
     assert n_overruled > 0
 
 
+def test_a_q_network_takes_its_highest_value_also_when_it_is_compiled():
+    n_waits = 0
+    for agent in agents_with_random_weights({"agent": "dqn"}):
+        batch, obs = first_states(agent.problem)
+        expected, _ = agent.model.predict(obs, deterministic=True)
+        should_wait = expected == agent.problem.noop_action[0]
+
+        slots = without_torch(agent.policy(), agent.problem.sizes)(batch)[:, 0]
+        assert (slots == agent.problem.noop_action[0]).tolist() == should_wait.tolist()
+        n_waits += should_wait.sum()
+
+    assert n_waits > 0
+
+
 def test_a_model_that_the_user_has_made_acts_as_its_own_predict_does():
     for agent in agents_with_random_weights(AGENTS["flat_policy"]):
         _, obs = first_states(agent.problem)
