@@ -143,12 +143,7 @@ class SlowGains:
 
         # The worth includes the whole of the page's own eviction.
         eviction_us = self.own_eviction_us(page, storage.next_request, storage.next_request, device)
-        when_full_us = eviction_us + (1 - room) * self.price_us[device]
-
-        fixed_price_us = 0.8 * self.page_eviction_us(device, fmean(map(len, self.history.pages)))
-        is_read = not self.history.is_write[storage.next_request]
-        when_empty_us = is_read * (eviction_us + (1 - room) * fixed_price_us) / 4
-        return time_us + eviction_us - when_empty_us - crowding * max(when_full_us - when_empty_us, 0)
+        return time_us + (1 - crowding) * eviction_us + (room - 1) * self.price_us[device] * crowding
 
     def worth(self, page, last_use, now, device):
         """Return the time and the room that a page on the device will save, as seen at the request `now`."""

@@ -151,38 +151,24 @@ def test_an_episode_that_ends_with_an_illegal_action_still_pays_its_balance():
 
 
 def test_a_promotion_gains_the_next_read_and_mostly_just_the_promotion_that_could_follow_it():
-    """Nothing is evicted, so room is nearly free. A read saves 37 - 10 us, and a promotion takes 10 us."""
+    """Nothing is evicted, so room is free. A read saves 37 - 10 us, and a promotion takes 10 us."""
     trace = trace_of([*[0] * 8, *range(2, 6000, 2)])
     batch = start(Window(trace, 0, 1000), shares=1.0)
 
     worth_us = -(10 + 37)  # after its last read, the page only has to be evicted
-    room = 1.0  # that it pays for; each time that a later promotion could replace it, 30 % remain
     for _ in range(7):
-        room *= 0.3 if worth_us > 10 else 1.0
         worth_us = 27 + worth_us - 0.7 * max(worth_us - 10, 0)
 
-    gain_us = worth_us - 10 - room * 0.8 * 47 / 4
+    gain_us = worth_us - 10
     saved_us = 7 * 27 - 10
     reward_us = gain_us + 8 / PAYOUT_REQUESTS * (saved_us - gain_us)
     assert batch.step(FAST).rewards[0] == pytest.approx(reward_us / 37, rel=1e-3)
 
 
-def test_a_useless_read_pays_a_quarter_of_its_eviction_and_of_the_room_even_on_an_empty_device():
+def test_a_useless_page_on_an_empty_device_costs_only_its_promotion():
     batch = start(Window(trace_of(range(0, 2000, 2)), 0, 400))
 
-    gain_us = -10 - (47 + 0.8 * 47) / 4
-    reward_us = gain_us + (-10 - gain_us) / PAYOUT_REQUESTS
-    assert batch.step(FAST).rewards[0] == pytest.approx(reward_us / 37)
-
-
-def test_a_useless_write_pays_nothing_for_the_room_on_an_empty_device():
-    trace = trace_of(range(0, 2000, 2), is_write=True)
-    batch = start(Window(trace, 0, 400))
-    _, _, rules, params, tables = batch.problem.setup_of(batch.state, 0)
-
-    gain_us = placement_gain_us(trace.requests, rules, tables.values, batch.state.model, 0, 0)
-
-    assert gain_us == pytest.approx(params.slow_only_us[0] - 10)
+    assert batch.step(FAST).rewards[0] == pytest.approx(-10 / 37)
 
 
 def test_the_rewards_see_far_beyond_every_window_of_the_synthetic_traces():
@@ -206,8 +192,7 @@ def test_sequential_requests_share_the_seek_that_they_save_on_a_disk(run_length,
 
     saving_us = params.slow_only_us[1 : 1 + run_length].mean() - 10
     promotion_and_eviction_us = 10 + eviction_us(rules, 0, run_length) / run_length
-    read_costs_us = promotion_and_eviction_us + 0.8 * eviction_us(rules, 0, 1) / 4  # and the price of free room
-    assert gain_us == pytest.approx(saving_us if is_write else saving_us - read_costs_us, abs=0.1)
+    assert gain_us == pytest.approx(saving_us if is_write else saving_us - promotion_and_eviction_us, abs=0.1)
 
 
 @pytest.mark.parametrize("devices", ["H,L_SSD", "H,M,L_SSD"])

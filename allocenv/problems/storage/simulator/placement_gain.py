@@ -12,8 +12,6 @@ The value of a page on a device is measured against the slowest one, and comes f
 - It pays for its room. On a full device, the price is what the evictions of the rule `heat` cost beyond this.
 - Both of these costs are small until the device is nearly full. Otherwise an agent stops filling it halfway, for fear
   of evictions that then never happen.
-- But a read pays a part of them even on an empty device. Otherwise an agent fills it at once, with pages that it has to
-  evict later. A write does not: small writes leave in long runs, far more cheaply than their own size suggests.
 
 A disk serves a run of sequential requests with one seek, so each of them saves only its share of that seek. With a
 whole seek for each, an agent would fill the fast device with data that the disk reads quickly anyway.
@@ -57,10 +55,6 @@ CROWDING_EXPONENT = 4  # how steeply the costs of a page rise as its device fill
 ASSUMED_PRICE = 0.5
 PRIOR_VICTIMS = 32  # that cost nothing, so that room is cheap on a device that has hardly had to evict
 
-# What a read pays on an empty device: this fraction of the page's own eviction, and of a fixed price of room.
-FREE_ROOM_SHARE = 0.25
-FREE_ROOM_PRICE = 0.8  # as a fraction of a typical eviction; the rule's own evictions may be too few to tell
-
 
 @by_address
 class PageValues(NamedTuple):
@@ -70,10 +64,9 @@ class PageValues(NamedTuple):
     spared_seek_us: Array  # [T]  see `_spared_seeks_us`
     saving_us: FloatArray  # [P, D]  the time that it will save
     room_us: FloatArray  # [P, D]  the price of its room and its own eviction if the device is full
-    free_room_us: FloatArray  # [P, D]  the same if the device is empty; never more than `room_us`
 
 
-NO_VALUES = PageValues(np.zeros(0, np.int64), np.zeros(0), *np.zeros((3, 0, 0), np.float32))
+NO_VALUES = PageValues(np.zeros(0, np.int64), np.zeros(0), np.zeros((0, 0), np.float32), np.zeros((0, 0), np.float32))
 
 
 @by_address
@@ -100,7 +93,6 @@ def page_values(trace: Trace, rules: Rules, history: History, horizon: int) -> P
     requests = trace.part(0, horizon).requests
     first_access = np.cumsum(requests.n_pages, dtype=np.int64) - requests.n_pages
     clock = np.repeat(history.clock[:horizon], requests.n_pages)
-    is_read = ~np.repeat(requests.is_write, requests.n_pages)
 
     evictions = _evictions_of_heat(requests, rules, history, first_access)
     run_pages = _run_pages(requests)
@@ -109,7 +101,6 @@ def page_values(trace: Trace, rules: Rules, history: History, horizon: int) -> P
     n_devices = len(rules.capacity)
     saving_us = np.zeros((len(clock), n_devices), np.float32)
     room_us = np.zeros_like(saving_us)
-    free_room_us = np.zeros_like(saving_us)
     for device in range(n_devices - 1):
         lifetime = LIFETIME * rules.capacity[device] / rules.capacity[0]
         prospects = allocate_arrays(_Prospects, P=len(clock))
@@ -130,11 +121,7 @@ def page_values(trace: Trace, rules: Rules, history: History, horizon: int) -> P
         price_us = _room_price_us(rules, history, evictions, prospects, device, lifetime)
         saving_us[:, device], own_eviction_us, room = _discounted(prospects, clock, lifetime)
         room_us[:, device] = own_eviction_us + price_us * (1.0 - room)
-
-        fixed_price_us = FREE_ROOM_PRICE * _page_eviction_us(rules, device, float(requests.n_pages.mean()))
-        free_room_us[:, device] = is_read * FREE_ROOM_SHARE * (own_eviction_us + fixed_price_us * (1.0 - room))
-
-    return PageValues(first_access, spared_seek_us, saving_us, np.maximum(room_us, free_room_us), free_room_us)
+    return PageValues(first_access, spared_seek_us, saving_us, room_us)
 
 
 @kernel
@@ -171,8 +158,7 @@ def placement_gain_us(
 def _value_us(rules: Rules, values: PageValues, state: State, row: int, access: int, device: int) -> float:
     used_fraction = state.alloc.used[row, 0, device] / rules.capacity[device]
     crowding = min(used_fraction / NEARLY_FULL, 1.0) ** CROWDING_EXPONENT
-    room_us = crowding * values.room_us[access, device] + (1.0 - crowding) * values.free_room_us[access, device]
-    value_us: float = values.saving_us[access, device] - room_us
+    value_us: float = values.saving_us[access, device] - crowding * values.room_us[access, device]
     return value_us
 
 
