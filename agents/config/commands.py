@@ -16,9 +16,9 @@ from allocenv.utils.trust import is_code_trusted
 DEFAULT_OUT = Path("runs")
 
 
-def resume_command(run: Path) -> str:
+def resume_command(config: RunConfig, run: Path) -> str:
     """Return the command that resumes the run in a folder."""
-    return _command(run / CONFIG_FILE, *_out_option(run))
+    return _command(run / CONFIG_FILE, *_out_option(config, run))
 
 
 def train_command(config: RunConfig, run: Path, agent: str | None = None) -> str:
@@ -30,8 +30,8 @@ def train_command(config: RunConfig, run: Path, agent: str | None = None) -> str
         agent: another agent to train beside that run. It gets all settings that it has too, but not `init`.
     """
     name = f"{config.problem}/{without_seed(config.name)}"
-    if name not in configs_for_problem(config.problem):
-        name = f"{config.problem}/{config.agent}"
+    if name not in configs_for_problem(config.problem) or config.problem_name != config.problem:
+        name = f"{config.problem_name}/{config.agent}"
     changes = _changes(config, name)
 
     if agent is None:
@@ -45,7 +45,7 @@ def train_command(config: RunConfig, run: Path, agent: str | None = None) -> str
         changes["name"] = without_seed(config.name)
 
     seed_option = ["--seed", str(config.seed)] if config.seed else []
-    return _command(f"{config.problem}/{agent}", *seed_option, *_set_options(changes), *_out_option(run))
+    return _command(f"{config.problem_name}/{agent}", *seed_option, *_set_options(changes), *_out_option(config, run))
 
 
 def _changes(config: RunConfig, name: str) -> dict[str, Any]:
@@ -76,9 +76,11 @@ def _with_single_quotes(assignment: str) -> str:
     return assignment.replace('"', "'")
 
 
-def _out_option(run: Path) -> list[str | Path]:
+def _out_option(config: RunConfig, run: Path) -> list[str | Path]:
     """Return the option that names the parent folder of a run's problem, unless that is the default."""
-    out = run.parent.parent.parent
+    out = run
+    for _ in config.folder("").parts:
+        out = out.parent
     return [] if out == DEFAULT_OUT else ["--out", out]
 
 

@@ -16,7 +16,7 @@ from allocenv.agents.config.errors import ConfigError
 from allocenv.agents.config.toml import format_value, parse_value
 from allocenv.agents.config.train import TrainConfig
 from allocenv.agents.registry import agent_class
-from allocenv.problems.registry import PROBLEMS
+from allocenv.problems.registry import PROBLEMS, split_form
 from allocenv.utils.errors import UserError
 from allocenv.utils.imports import import_path
 from allocenv.utils.spelling import closest_name
@@ -86,7 +86,7 @@ def _dotted_keys(tables: Mapping[str, Any]) -> dict[str, str]:
         table_classes: dict[str, Any] = {
             "agent_params": agent_class(str(tables.get("agent"))).Params,
             "train": TrainConfig,
-            "params": PROBLEMS.find(str(tables.get("problem"))),
+            "params": PROBLEMS.find(split_form(str(tables.get("problem")))[0]),
         }
     except UserError:  # the config's own checks report an unknown problem or agent
         return {}

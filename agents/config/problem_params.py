@@ -17,7 +17,7 @@ from allocenv.agents.config.overrides import to_plain
 from allocenv.agents.config.tables import read_value, validate_keys
 from allocenv.core import Problem
 from allocenv.core.instances.supply import describe_source
-from allocenv.problems.registry import PROBLEMS
+from allocenv.problems.registry import PROBLEMS, resolve_form
 from allocenv.utils.errors import UserError
 from allocenv.utils.imports import import_path, validate_arguments
 
@@ -28,13 +28,14 @@ def build_problem(name: str, params: Mapping[str, Any], source: str) -> Problem:
     """Return a problem with these parameters.
 
     Args:
-        name: a registered problem, or `module:Class`.
+        name: a registered problem, a form of one, or `module:Class`.
         params: the parameters that differ from the problem's defaults.
         source: the origin of the parameters, shown in error messages.
 
     Raises:
         ConfigError: a parameter is unknown or invalid.
     """
+    name, params = resolve_form(name, params)
     problem_class = PROBLEMS.find(name)
     checked_params = read_problem_params(to_plain(params), problem_class, source)
 

@@ -4,6 +4,7 @@ A config is a TOML file, a built-in config such as `vm/vmr2l`, `PROBLEM/AGENT` f
 its two-stage agent. An agent without a built-in config borrows MaskablePPO's environment and training length.
 A variant has the configs of the built-in problem that it extends, as in `my_file:MyVM/varied`.
 A subclass of a built-in agent has that agent's config.
+A form is a problem here too. The configs of `storage/migration` are that file and `storage/migration_AGENT`.
 """
 
 from collections.abc import Mapping
@@ -15,7 +16,7 @@ from allocenv.agents.config.catalog import config_names, configs_for_problem, fi
 from allocenv.agents.config.errors import ConfigError
 from allocenv.agents.config.stored_code import read_config_file
 from allocenv.agents.registry import AGENTS, agent_class, base_agent
-from allocenv.problems.registry import PROBLEMS, REGISTRY, built_in
+from allocenv.problems.registry import PROBLEMS, REGISTRY, built_in, split_form
 from allocenv.problems.variants import changed_defaults
 from allocenv.utils.imports import import_object, is_import_path
 from allocenv.utils.log import warn_once
@@ -44,8 +45,9 @@ def resolve_config(name: str, agent: str | None = None) -> ConfigTables:
     Raises:
         InputError: there is no such config.
     """
-    problem, _, named_agent = name.partition("/")
-    is_stored = Path(name).is_file() or name in config_names()
+    form, named_agent = split_agent(name)
+    problem, _ = split_form(form)
+    is_stored = Path(name).is_file() or (name in config_names() and form == problem)
     if not is_stored and problem in PROBLEMS and problem not in REGISTRY and (parent := built_in(PROBLEMS[problem])):
         inherited = resolve_config(parent + name.removeprefix(problem), agent)
         return inherited._replace(tables=with_problem(inherited.tables, problem))
@@ -63,9 +65,20 @@ def resolve_config(name: str, agent: str | None = None) -> ConfigTables:
     if problem not in REGISTRY:
         return ConfigTables({"problem": problem, "agent": agent}, name, _short_name(agent))
 
-    own_config = f"{problem}/{base_agent(agent)}"
-    closest = _read(own_config if own_config in config_names() else f"{problem}/{LENDING_AGENT}")
-    return with_agent(closest, agent)._replace(short_name=_short_name(agent))
+    own_config = _config_name(form, base_agent(agent))
+    closest = with_agent(
+        _read(own_config if own_config in config_names() else _config_name(form, LENDING_AGENT)), agent
+    )
+    return ConfigTables(closest.tables | {"problem": form}, closest.source, _short_name(agent))
+
+
+def split_agent(name: str) -> tuple[str, str]:
+    """Return the problem with which a name begins, such as `vm` or `storage/migration`, and what follows it."""
+    problem, _, rest = name.partition("/")
+    ending, _, agent = rest.partition("/")
+
+    _, form_params = split_form(f"{problem}/{ending}")
+    return (f"{problem}/{ending}", agent) if form_params else (problem, rest)
 
 
 def with_problem(tables: Mapping[str, Any], problem: str) -> dict[str, Any]:
@@ -148,6 +161,13 @@ def _describe_own_ppo(agent: str) -> str:
         f"agent={agent} has neither the network nor the settings of the two-stage agent. To keep those, set "
         f"agent_params.algorithm={agent} instead. To do without them, train PROBLEM/{agent}"
     )
+
+
+def _config_name(problem: str, agent: str) -> str:
+    """Return the name that the built-in config of an agent has, if there is one."""
+    if problem in REGISTRY:
+        return f"{problem}/{agent}"
+    return problem if agent == DEFAULT_AGENT else f"{problem}_{agent}"
 
 
 def _read(name: str) -> ConfigTables:

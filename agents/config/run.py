@@ -46,7 +46,7 @@ from allocenv.agents.files.runs import without_seed
 from allocenv.agents.registry import AGENTS, agent_class, base_agent
 from allocenv.core import Problem
 from allocenv.core.instances.supply import source_names
-from allocenv.problems.registry import PROBLEMS, validate_generator_params
+from allocenv.problems.registry import PROBLEMS, form_name, resolve_form, validate_generator_params
 from allocenv.problems.variants import changed_defaults
 from allocenv.utils.errors import UserError
 from allocenv.utils.spelling import did_you_mean
@@ -176,13 +176,14 @@ class RunConfig:
             if key not in tables:
                 raise ConfigError.saying(source, f'the config names no {key}; add a line such as {key} = "{example}"')
 
-        problem = _read_problem_name(tables["problem"], source)
+        problem, params = resolve_form(str(tables["problem"]), get_table(tables, "params", source))
+        problem = _read_problem_name(problem, source)
         agent = _read_agent_name(tables["agent"], source)
         problem_class = PROBLEMS[problem]
         trainable_class = agent_class(agent)
         params_class = trainable_class.Params
 
-        params = read_problem_params(get_table(tables, "params", source), problem_class, source)
+        params = read_problem_params(params, problem_class, source)
         train_params = read_problem_params(
             get_table(tables, "train_params", source), problem_class, source, "train_params"
         )
@@ -269,6 +270,11 @@ class RunConfig:
         )
 
     @property
+    def problem_name(self) -> str:
+        """The problem's name in folders, charts and tables. It includes the form, as in `storage/migration`."""
+        return form_name(self.problem, self.params)
+
+    @property
     def agent_name(self) -> str:
         """The agent's name in folders and tables. For `module:Class` it is the class."""
         return self.agent.rpartition(":")[2]
@@ -286,14 +292,13 @@ class RunConfig:
 
     def folder(self, root: str | Path = "runs") -> Path:
         """Return the run's folder: `root/problem/agent/name`."""
-        return Path(root) / self.problem.replace(":", ".") / self.agent_name / self.name
+        return Path(root) / self.problem_name.replace(":", ".") / self.agent_name / self.name
 
 
-def _read_problem_name(value: object, source: str) -> str:
-    name = str(value)
+def _read_problem_name(name: str, source: str) -> str:
     if name not in PROBLEMS:
         expected = f"one of {', '.join(PROBLEMS)} or module:Class{did_you_mean(name, PROBLEMS)}"
-        raise ConfigError(source, "problem", value, expected)
+        raise ConfigError(source, "problem", name, expected)
 
     try:
         PROBLEMS.find(name)

@@ -8,12 +8,12 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from allocenv.agents.config.overrides import is_overridden, parse_assignments
-from allocenv.agents.config.resolving import DEFAULT_AGENT
+from allocenv.agents.config.resolving import DEFAULT_AGENT, split_agent
 from allocenv.agents.config.run import RunConfig
 from allocenv.agents.files.runs import CONFIG_FILE
 from allocenv.agents.files.sources import find_agent_files
 from allocenv.agents.registry import agent_class
-from allocenv.problems.registry import PROBLEMS, built_in
+from allocenv.problems.registry import PROBLEMS, built_in, split_form
 from allocenv.utils.errors import UserError
 from allocenv.utils.log import warn_once
 
@@ -32,9 +32,10 @@ def configs_named(config: Any, overrides: Mapping[str, Any] | Sequence[str], ini
     if isinstance(config, Mapping) or os.path.isfile(config):
         return [config]
 
-    problem, _, agents = os.fspath(config).partition("/")
+    form, agents = split_agent(os.fspath(config))
+    problem, _ = split_form(form)
     if problem in PROBLEMS and "," in agents:
-        return [f"{problem}/{agent.strip()}" for agent in agents.split(",")]
+        return [f"{form}/{agent.strip()}" for agent in agents.split(",")]
 
     settings = overrides if isinstance(overrides, Mapping) else parse_assignments(overrides)
     if problem not in PROBLEMS or agents or needs_ppo or settings.keys() & {"agent", "problem"}:

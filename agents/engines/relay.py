@@ -103,7 +103,7 @@ class Relay:
                 continue
 
             # All runs of a problem have the same notes, and all workers compile.
-            subjects = {"Note:": f"{training.config.problem} | ", "Compiling": ""}
+            subjects = {"Note:": f"{training.config.problem_name} | ", "Compiling": ""}
             subject = subjects.get(line.split()[0], f"{training.name} | ")
             if (subject, line) not in self._shown:
                 self._shown.add((subject, line))

@@ -100,7 +100,7 @@ def _validate_use_for_ray(trainings: Sequence[Training]) -> None:
 
 def _introduction(trainings: Sequence[Training], division: Division) -> Iterator[str]:
     if len(trainings) > 1:
-        names = dict.fromkeys(f"{each.config.problem}/{without_seed(each.config.name)}" for each in trainings)
+        names = dict.fromkeys(f"{each.config.problem_name}/{without_seed(each.config.name)}" for each in trainings)
         manner = "one after another" if division.pool is None else "side by side"
         if division.pool and division.pool.processes and division.pool.processes < len(trainings):
             manner += f", {division.pool.processes} at a time"

@@ -64,7 +64,7 @@ class Training:
         result = self._run_with_restarts(engine, iteration_callback)
 
         if not result.finished and not result.stopped_by_callback:
-            raise KeyboardInterrupt(f"Stopped: {self.folder}. To resume: {resume_command(self.folder)}")
+            raise KeyboardInterrupt(f"Stopped: {self.folder}. To resume: {resume_command(self.config, self.folder)}")
         if result.finished and result.best and read_header(result.best).step == 0:
             _log.warning("Warning: no checkpoint beat the initial weights, so the agent of %s has those.", self.name)
 

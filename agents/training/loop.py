@@ -106,7 +106,7 @@ def train(
 
     label = ObjectiveLabel.of(problem)
     baselines_folder = baselines_folder or folder / BASELINES_FOLDER
-    setting = setting_name(config.problem, baselines_folder)
+    setting = setting_name(config.problem_name, baselines_folder)
 
     with torch_threads(config.train.num_threads), preserve_rng_state(), ExitStack() as resources:
         checked = checked or dry_run(config, problem, is_resumed, build_agent_fn)

@@ -6,6 +6,7 @@ It is `baselines` for a problem with its default parameters, and otherwise names
 
 import json
 import re
+from collections.abc import Mapping
 from dataclasses import fields
 from itertools import count
 from pathlib import Path
@@ -13,20 +14,18 @@ from typing import Any
 
 from allocenv.agents.config import RunConfig
 from allocenv.agents.files.runs import BASELINES_FOLDER
-from allocenv.problems.registry import PROBLEMS, spec_of
+from allocenv.problems.registry import PROBLEMS, form_name, spec_of, split_form
 from allocenv.utils.io import read_text, write_atomically
 
 SETTING_FILE = "setting.json"  # tells settings apart whose short names are equal
-MAX_NAME_LENGTH = 60
+MAX_ENDING_LENGTH = 51
 
 _UNSAFE_CHARACTERS = re.compile(r"[^A-Za-z0-9_.,=-]+")
 
 
 def find_shared_folder(config: RunConfig, parent: Path) -> Path:
     """Return the folder in `parent` that belongs to the config's validation, or else the first that is free."""
-    changes = ",".join(f"{name}={Path(str(value)).name}" for name, value in _changes(config).items())
-    name = f"{BASELINES_FOLDER}-{changes}" if changes else BASELINES_FOLDER
-    name = _UNSAFE_CHARACTERS.sub("_", name)[:MAX_NAME_LENGTH]
+    name = BASELINES_FOLDER + name_ending(config.problem, _changes(config))
 
     def is_available(folder: Path) -> bool:
         file = folder / SETTING_FILE
@@ -47,15 +46,25 @@ def setting_name(problem: str, baselines_folder: Path) -> str:
     return problem + baselines_folder.name.removeprefix(BASELINES_FOLDER)
 
 
-def _changes(config: RunConfig) -> dict[str, Any]:
-    """Return the settings in which the config's validation differs from the problem's default one."""
-    problem_class: Any = PROBLEMS[config.problem]
-    defaults = {field.name: field.default for field in fields(problem_class)}
-    changes = {name: value for name, value in sorted(config.params.items()) if value != defaults[name]}
+def name_ending(problem: str, changes: Mapping[str, Any]) -> str:
+    """Return what a setting's name has after its problem's, such as `-n_pms=20`. A form's name has its parameters."""
+    _, form_params = split_form(form_name(problem, changes))
+    parts = [f"{name}={Path(str(value)).name}" for name, value in changes.items() if name not in form_params]
+    return _UNSAFE_CHARACTERS.sub("_", f"-{','.join(parts)}")[:MAX_ENDING_LENGTH] if parts else ""
 
-    if config.train.n_eval_episodes not in (None, spec_of(problem_class).n_validation_instances):
-        changes["instances"] = config.train.n_eval_episodes
+
+def changed_settings(problem_class: Any, params: Mapping[str, Any], n_validation: int | None) -> dict[str, Any]:
+    """Return those of the parameters, and the number of validation instances, that are not the problem's defaults."""
+    defaults = {field.name: field.default for field in fields(problem_class)}
+    changes = {name: params[name] for name in sorted(params) if params[name] != defaults.get(name)}
+
+    if n_validation not in (None, spec_of(problem_class).n_validation_instances):
+        changes["instances"] = n_validation
     return changes
+
+
+def _changes(config: RunConfig) -> dict[str, Any]:
+    return changed_settings(PROBLEMS[config.problem], config.params, config.train.n_eval_episodes)
 
 
 def describe_validation(config: RunConfig) -> str:

@@ -118,7 +118,7 @@ class Assessor:
         assessment = Assessment(
             folder=folder,
             config=config,
-            problem=setting_name(config.problem, self.baselines_folder),
+            problem=setting_name(config.problem_name, self.baselines_folder),
             objective=ObjectiveLabel.of(trainable.problem),
             baselines=baselines,
             summary=trainable.summary(),

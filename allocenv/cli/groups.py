@@ -10,7 +10,7 @@ import typer.core
 from allocenv.cli.commands import Command, commands_of
 from allocenv.cli.evaluate import evaluate_episodes
 from allocenv.cli.placeholders import set_placeholders
-from allocenv.problems.registry import PROBLEMS, REGISTRY
+from allocenv.problems.registry import PROBLEMS, REGISTRY, split_form
 from allocenv.tools.registry import validate_can_plan
 
 HELP_SECTIONS = {
@@ -50,7 +50,7 @@ class ProblemGroup(_Group):
 
     def get_command(self, ctx: Any, cmd_name: str) -> Any:
         if cmd_name not in self.commands:
-            if cmd_name in PROBLEMS:
+            if split_form(cmd_name)[0] in PROBLEMS:
                 self._add_commands_of(cmd_name)
             else:  # a command not named after a problem, such as `data convert`, or a typo
                 self._add_all_commands()
@@ -109,7 +109,7 @@ class PlanGroup(ProblemGroup):
     """The group `plan`. Given a problem that cannot plan, it names those that can."""
 
     def resolve_command(self, ctx: Any, args: list[str]) -> Any:
-        if args[0] in PROBLEMS and not ctx.resilient_parsing:
+        if split_form(args[0])[0] in PROBLEMS and not ctx.resilient_parsing:
             validate_can_plan(args[0])
         return super().resolve_command(ctx, args)
 

@@ -11,10 +11,14 @@ def list_command(
     """List problems, agents, solvers, instance sets, pretrained weights and configs."""
     from allocenv.agents.config import config_names, find_config
     from allocenv.cli.listing import print_overview, print_problem
+    from allocenv.problems.registry import split_form
 
     if name is None:
         print_overview()
-    elif name in config_names():
+        return
+
+    problem, form_params = split_form(name)
+    if name in config_names() and not form_params:
         typer.echo(find_config(name).read_text(encoding="utf-8"), nl=False)
     else:
-        print_problem(name)
+        print_problem(problem)

@@ -2,6 +2,8 @@
 
 User-defined problems need no entry here. `module:Class` is accepted wherever a problem name is, and an entry point in
 the `allocenv.problems` group provides a short name.
+
+A form is a problem with a parameter that changes the decision. It has a name of its own, such as `storage/migration`.
 """
 
 import inspect
@@ -133,7 +135,44 @@ PROBLEMS = _ProblemClasses()
 
 def make_problem(name: str, **params: Any) -> Problem:
     """Create the named problem with the given parameters. Raises UserError for an unknown name."""
+    name, params = resolve_form(name, params)
     return PROBLEMS.find(name)(**params)
+
+
+def split_form(name: str) -> tuple[str, Mapping[str, Any]]:
+    """Return the problem of a form such as `storage/migration`, and its parameters. Any other name has none."""
+    problem, slash, ending = name.partition("/")
+    is_known_ending = any(slash + ending in _forms(built_in_name) for built_in_name in REGISTRY)
+    if not is_known_ending or problem not in PROBLEMS:  # so that no path is imported as a class
+        return name, {}
+
+    params = _forms(built_in(PROBLEMS[problem])).get(slash + ending)
+    return (problem, params) if params else (name, {})
+
+
+def resolve_form(name: str, params: Mapping[str, Any]) -> tuple[str, dict[str, Any]]:
+    """Return the problem behind a name, and the parameters with those that the name implies.
+
+    Raises:
+        UserError: a parameter contradicts the name.
+    """
+    problem, form_params = split_form(name)
+    for key, value in form_params.items():
+        if params.get(key, value) != value:
+            raise UserError(f"{name}: expected {key}={value}, got {params[key]}. For that, name {problem} instead.")
+    return problem, {**form_params, **params}
+
+
+def form_name(problem: str, params: Mapping[str, Any]) -> str:
+    """Return the name by which users know a problem with these parameters; the inverse of `resolve_form`."""
+    forms = _forms(built_in(PROBLEMS[problem])) if problem in PROBLEMS else {}
+    endings = (ending for ending, form_params in forms.items() if form_params.items() <= params.items())
+    return problem + next(endings, "")
+
+
+def built_in_names() -> list[str]:
+    """Return the names of the built-in problems, each followed by those of its forms."""
+    return [problem + ending for problem in REGISTRY for ending in ("", *_forms(problem))]
 
 
 def register(spec: ProblemSpec[Any]) -> None:
@@ -277,6 +316,12 @@ def register_environments() -> None:
     for name, entry in REGISTRY.items():
         for env_name, params in {entry.env_name: {}, **entry.forms}.items():
             gymnasium.register(f"allocenv/{env_name}", kwargs={"problem": name, **params}, **ENTRY_POINTS)
+
+
+def _forms(problem: str | None) -> dict[str, Mapping[str, Any]]:
+    """Return the parameters of a built-in problem's forms by the endings of their names, such as `/migration`."""
+    all_params = REGISTRY[problem].forms.values() if problem else ()
+    return {"/" + "_".join(params.values()): params for params in all_params}
 
 
 def _class_path(name: str) -> str | None:

@@ -11,7 +11,13 @@ from numpy.typing import ArrayLike
 from allocenv.core import Array, BoolArray, IntArray, Observation, Problem, Sizes
 from allocenv.core.batch import Batch
 from allocenv.core.graph.graph import GRAPH
-from allocenv.problems.registry import PROBLEMS, make_problem, validate_generator_params, validate_subclass
+from allocenv.problems.registry import (
+    PROBLEMS,
+    make_problem,
+    resolve_form,
+    validate_generator_params,
+    validate_subclass,
+)
 from allocenv.utils.errors import UserError
 from allocenv.wrappers.spaces import PLACEMENT
 
@@ -21,6 +27,7 @@ ObsDict: TypeAlias = dict[str, Any]  # an observation of Gymnasium's `Dict` spac
 def as_problem(problem: str | Problem, params: Mapping[str, Any]) -> Problem:
     """Return a `Problem` unchanged, or create one from its name and parameters."""
     if isinstance(problem, str):
+        problem, params = resolve_form(problem, params)
         validate_generator_params(PROBLEMS.find(problem), params.get("source"), params)
         return make_problem(problem, **_as_declared(params, PROBLEMS[problem]))
     if isinstance(problem, type):

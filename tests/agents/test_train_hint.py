@@ -108,9 +108,10 @@ def test_the_command_for_the_other_learner_keeps_the_data_the_seed_and_the_folde
     assert RunConfig.load(Path(run, "config.toml")) == expected
 
 
+@pytest.mark.parametrize("problem", ["vm", "storage/migration"])
 @pytest.mark.parametrize("out", ["runs", "elsewhere/my runs"])
-def test_the_command_that_resumes_leads_to_the_same_folder(out, hint_for):
-    _, run = hint_for("vm", "--out", out, "--seed", 3)
-    _, _, config_file, *options = shlex.split(resume_command(Path(run)))
+def test_the_command_that_resumes_leads_to_the_same_folder(problem, out, hint_for):
+    _, run = hint_for(problem, "--out", out, "--seed", 3)
+    _, _, config_file, *options = shlex.split(resume_command(RunConfig.load(problem), Path(run)))
 
     assert RunConfig.load(config_file).folder(*options[1:]) == Path(run)

@@ -3,12 +3,12 @@
 import pytest
 
 from allocenv.cli.compile import JOBS
-from allocenv.problems.registry import REGISTRY
+from allocenv.problems.registry import built_in_names
 from tests.support.processes import environment_with_cache, run_python
 
 
 def test_every_problem_has_jobs():
-    assert JOBS.keys() == REGISTRY.keys()
+    assert list(JOBS) == built_in_names()
 
 
 @pytest.mark.long

@@ -15,7 +15,7 @@ from allocenv.core.instances.instance_sets import SAMPLED_SETS, full_name
 from allocenv.core.instances.supply import is_supplied
 from allocenv.evaluation.inputs.instances import is_ignored_by_source
 from allocenv.evaluation.inputs.setting import Instances
-from allocenv.problems.registry import PROBLEMS, spec_of
+from allocenv.problems.registry import PROBLEMS, spec_of, split_form
 from allocenv.problems.variants import added_params, changed_defaults, control_name
 from allocenv.utils.errors import UserError
 from allocenv.utils.spelling import did_you_mean
@@ -23,9 +23,10 @@ from allocenv.utils.spelling import did_you_mean
 
 def names_runs(name: str) -> bool:
     """Return whether the first argument of `evaluate` is a path, and not the name of a problem."""
-    if name in PROBLEMS and ":" not in name:
+    problem, _ = split_form(name)
+    if problem in PROBLEMS and ":" not in name:
         return False
-    return os.path.exists(os.path.expanduser(name)) or (bool(os.path.dirname(name)) and name not in PROBLEMS)
+    return os.path.exists(os.path.expanduser(name)) or (bool(os.path.dirname(name)) and problem not in PROBLEMS)
 
 
 def evaluation_params(config: RunConfig) -> dict[str, Any]:

@@ -22,7 +22,7 @@ from allocenv.core.instances.supply import (
 from allocenv.core.problem.interface import with_interface
 from allocenv.core.solving.room import with_room_for
 from allocenv.evaluation.inputs.instances import validate_params_used
-from allocenv.problems.registry import PROBLEMS, built_in, spec_of, validate_generator_params
+from allocenv.problems.registry import PROBLEMS, built_in, form_name, resolve_form, spec_of, validate_generator_params
 from allocenv.problems.variants import added_params, as_variant, control_class
 from allocenv.utils.errors import UserError, one_line
 from allocenv.utils.imports import import_path, is_import_path
@@ -37,7 +37,7 @@ Instances: TypeAlias = str | os.PathLike[str] | Sequence[Instance] | Mapping[str
 class Setting(NamedTuple):
     """The problem and the instances on which all methods are evaluated."""
 
-    problem_name: str
+    problem_name: str  # includes the form, as in `storage/migration`
     problem: Problem  # resized to fit the instances
     params: Mapping[str, Any]  # set by the user, or by the instance set
     set_name: str  # includes the version suffix
@@ -59,6 +59,8 @@ def choose_setting(
         UserError: an unknown problem, parameter or instance set, or a parameter that would have no effect.
     """
     agents = [agent for group in agent_groups.values() for agent in group]
+    if isinstance(problem, str):
+        problem, params = resolve_form(problem, params)
     problem_class = PROBLEMS.find(problem) if isinstance(problem, str) else type(problem)
     set_name = os.fspath(instances) if isinstance(instances, str | os.PathLike) else GIVEN_SET
 
@@ -115,7 +117,7 @@ def choose_setting(
     if set_name != GIVEN_SET and stored_set is None:
         set_name = full_name(set_name, spec_of(problem).instance_set_version)
     return Setting(
-        problem_name=problem_name,
+        problem_name=form_name(problem_name, all_params),
         problem=resized_problem,
         params=all_params,
         set_name=set_name,

@@ -4,6 +4,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from allocenv.evaluation.suite.task import REAL, SYNTHETIC, Task, TestSet
+from allocenv.problems.registry import form_name
 from allocenv.utils.errors import ArgumentError, UserError
 from allocenv.utils.spelling import parse_names
 
@@ -197,7 +198,8 @@ def choose_tasks(
     Raises:
         UserError: a name is unknown.
     """
-    known_names = dict.fromkeys([*(task.name for task in TASKS), *(task.problem for task in TASKS)])
+    forms = {task.name: form_name(task.problem, task.params) for task in TASKS}
+    known_names = dict.fromkeys([*(task.name for task in TASKS), *(task.problem for task in TASKS), *forms.values()])
     try:
         chosen = parse_names(names if isinstance(names, str) else ",".join(names), known_names, "`tasks`")
     except UserError as error:
@@ -207,7 +209,7 @@ def choose_tasks(
     tasks = [
         replace(task, decisions=budget * task.decisions)
         for task in TASKS
-        if task.name in chosen or task.problem in chosen
+        if not {task.name, task.problem, forms[task.name]}.isdisjoint(chosen)
     ]
     if quick:
         tasks = [replace(task, decisions=round(QUICK_FRACTION * task.decisions)) for task in tasks]

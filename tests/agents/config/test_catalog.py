@@ -18,7 +18,7 @@ def test_every_built_in_config_loads_by_its_name(problem):
         config = RunConfig.load(name)
 
         assert (config.problem, config.agent) == (problem, agent)
-        assert config == RunConfig.load(CONFIG_FOLDER / f"{name}.toml")
+        assert config.recipe == RunConfig.load(CONFIG_FOLDER / f"{name}.toml").recipe
 
 
 def test_a_file_takes_precedence_over_a_built_in_config(tmp_path):
