@@ -237,9 +237,10 @@ def _split(problem: Problem, instances: Sequence[Instance]) -> list[Sequence[Ins
 
 
 def _simulated_rollout(measurement: Measurement) -> Rollout:
+    """Return an episode without actions. Its only reward is the sum of all."""
     return Rollout(
         actions=np.zeros((0, 2), np.int32),
-        rewards=np.zeros(0, np.float32),
+        rewards=np.array([measurement.total_reward or 0.0], np.float32),
         metrics=measurement.metrics,
         cost=measurement.metrics["objective"],
         valid=True,

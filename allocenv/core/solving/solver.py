@@ -2,11 +2,14 @@
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any, Literal, NamedTuple, Protocol, TypeAlias
+from typing import TYPE_CHECKING, Any, Literal, NamedTuple, Protocol, TypeAlias
 
 import numpy as np
 
 from allocenv.core.types import Array, BoolArray, FloatArray, Instance, IntArray, State
+
+if TYPE_CHECKING:
+    from matplotlib.figure import Figure
 
 ORACLE = "oracle_"  # name prefix for policies and solvers that see the future
 BOUND_TOLERANCE = 1e-9  # an objective this close to a lower bound is optimal
@@ -18,6 +21,8 @@ class Measurement(NamedTuple):
     metrics: dict[str, float]  # as `Problem.metrics`, including `objective`
     curves: Mapping[str, Sequence[float]]  # as `Report.curves`
     past: Array  # what happened before the part of the instance that `Problem.resample_future` changes
+    total_reward: float | None = None  # the sum of the rewards that the environment gives for such an episode
+    render_figure: Callable[[], "Figure"] | None = None  # draws the end of an episode that has no actions
 
 
 class Replay(NamedTuple):

@@ -443,7 +443,7 @@ class Storage(Problem[Episode, Window]):
             metrics=metrics,
             cost=metrics["objective"],
             valid=state.model.n_illegal.item() == 0,
-            measurement=Measurement(metrics, curves, past=plan[:n_past_actions]),
+            measurement=Measurement(metrics, curves, past=plan[:n_past_actions], total_reward=sum(rewards)),
         )
 
     # Results
@@ -475,8 +475,9 @@ class Storage(Problem[Episode, Window]):
         return render_text(setup.system, setup.trace.name, state, row)
 
     def render_figure(self, state: Episode, row: int) -> "Figure":
-        setup = self.setup_of(state, row)
-        return render_figure(setup.trace.requests, state, row, prefetches=self.mode == "migration")
+        requests = self.setup_of(state, row).trace.requests
+        end = int(state.progress.end[row])
+        return render_figure(requests, state.model, row, end, prefetches=self.mode == "migration")
 
     # Helpers
 

@@ -59,12 +59,12 @@ def render_text(system: System, trace_name: str, episode: Episode, row: int) -> 
     return "\n".join(lines)
 
 
-def render_figure(requests: Requests, episode: Episode, row: int, prefetches: bool) -> "Figure":
+def render_figure(requests: Requests, state: State, row: int, end: int, prefetches: bool) -> "Figure":
     """Draw which pages lie on which device, and below them the requests for these pages, before and after now.
 
     With `prefetches` the decision shown is the latest prefetch, and otherwise the placement of the last request.
+    The episode ends before the request `end`.
     """
-    state = episode.model
     n_devices = state.alloc.n_bins[row]
     names = ["fast", *["middle"] * (n_devices - 2), "slow"]
     device_of = state.alloc.bin_of[row, : len(requests.address)]
@@ -77,7 +77,7 @@ def render_figure(requests: Requests, episode: Episode, row: int, prefetches: bo
     _draw_devices(add_panel(figure, (0.11, 0.62, 0.87, 0.2)), device_of, names, pages)
 
     now = int(state.next_request[row])
-    shown = np.arange(max(now - N_REQUESTS, 0), min(now + N_REQUESTS, episode.progress.end[row]))
+    shown = np.arange(max(now - N_REQUESTS, 0), min(now + N_REQUESTS, end))
     axes = add_panel(figure, (0.11, 0.2, 0.87, 0.34), "the data: pages in the order of their addresses")
     _draw_requests(axes, requests, shown, now, device_of, n_devices)
     marks = axes.plot(pages[:1] + 0.5, np.zeros(len(pages[:1])), label="latest decision", **DECISION_MARK)

@@ -2,14 +2,17 @@
 
 from collections.abc import Callable
 from dataclasses import dataclass
+from functools import partial
 from typing import TypeAlias
 
 import numpy as np
 
 from allocenv.core.solving.rollout import SimulatedPolicy
 from allocenv.core.solving.solver import Measurement
+from allocenv.problems.storage.episode import slow_only_latency_us
 from allocenv.problems.storage.instances.sets import Window
 from allocenv.problems.storage.problem import Storage
+from allocenv.problems.storage.render import render_figure
 from allocenv.problems.storage.simulator.metrics import (
     N_SEGMENTS,
     count_latencies,
@@ -59,10 +62,15 @@ class ReplayPolicy(SimulatedPolicy):
         latencies = simulation.latency[window.measure_from :]
         n_written = int(simulation.pages_written[0])
         segment_latency = np.bincount(segments_of(len(latencies)), latencies, N_SEGMENTS)
+        metrics = measured_metrics(trace, simulation.rules, simulation.state, 0, n_written, count_latencies(latencies))
+
+        slow_only_us = slow_only_latency_us(trace.requests, simulation.rules)[window.measure_from :].sum()
+        saved_us = float(slow_only_us) - metrics["cost_us"] * len(latencies)
+        is_migration = problem.mode == "migration"
         return Measurement(
-            metrics=measured_metrics(
-                trace, simulation.rules, simulation.state, 0, n_written, count_latencies(latencies)
-            ),
+            metrics=metrics,
             curves=latency_curve(segment_latency, len(latencies)),
             past=simulation.latency[: window.future_from],
+            total_reward=saved_us / system.devices[-1].random_read_us,
+            render_figure=partial(render_figure, trace.requests, simulation.state, 0, window.end, is_migration),
         )
