@@ -16,14 +16,13 @@ from allocenv.agents.config.run import MAX_SEED
 from allocenv.agents.engines.options import EngineOptions
 from allocenv.core import Problem
 from allocenv.core.solving.clock import validate_seconds
-from allocenv.evaluation.files.saving import EVALUATION_FILES
 from allocenv.evaluation.inputs.baselines import split_own_rules
-from allocenv.evaluation.inputs.from_runs import names_runs, setting_of_runs
 from allocenv.evaluation.inputs.setting import Instances, choose_setting
+from allocenv.evaluation.inputs.subjects import Subject, find_subjects
 from allocenv.evaluation.kinds import BEAM, SAMPLED
-from allocenv.evaluation.results import Results
+from allocenv.evaluation.results import Results, ResultsByProblem
 from allocenv.evaluation.running.job import EvaluationJob
-from allocenv.evaluation.running.run import run_evaluation
+from allocenv.evaluation.running.several import plan_jobs, run_jobs
 from allocenv.evaluation.suite.results import BenchmarkResults
 from allocenv.tools.registry import find_planner
 from allocenv.utils.console import report_console
@@ -156,7 +155,7 @@ def load(source: object) -> Agent:
 
 
 def evaluate(
-    problem: PathLike | Problem,
+    problem: PathLike | Problem | Sequence[PathLike | Problem],
     agents: object = None,
     *,
     against: str | Callable[..., object] | Sequence[object] = "main",
@@ -178,7 +177,7 @@ def evaluate(
     address: str | None = None,
     params: Mapping[str, Any] | None = None,
     **more_params: Any,
-) -> Results:
+) -> Results | ResultsByProblem:
     """Compare agents with heuristics, search, exact solvers and pretrained agents on the same instances.
 
     Each agent plays one episode per instance with its most likely actions, and the environment replays every plan to
@@ -190,19 +189,21 @@ def evaluate(
 
     Args:
         problem: a name such as `"vm"`, `"module:Class"`, or a `Problem`. Or a run, a checkpoint or a folder of runs,
-            which are then evaluated on the problem that they were trained for.
+            which are then evaluated on the problem that they were trained for. Or a list of any of these. Runs with
+            the same problem and parameters are evaluated together, and all other arguments apply to each such setting.
         agents: a mapping from names to anything that `load` accepts. A list or a folder of runs is treated as several
             seeds of one agent, which share a row. If no names are given, runs are grouped by config.
         against: the baselines, as a list or a comma-separated string. `"main"` stands for the naive method, the best
-            rule, the best search and the pretrained agent. Use `"all"` for all of them, or `[]` for none. A rule of
-            your own is a function from an observation to an action, or its `"module:name"`. For an `EpisodeProblem`,
-            it may be a function of `state` and `view`.
+            rule, the best search and the pretrained agent, and `"naive,rule"` for the first two. Use `"all"` for all
+            of them, or `[]` for none. A rule of your own is a function from an observation to an action, or its
+            `"module:name"`. For an `EpisodeProblem`, it may be a function of `state` and `view`.
         instances: `"test"`, `"validation"` or another set from `allocenv list PROBLEM`,
             a list of instances, a dictionary of them by name, or anything else that the parameter `source` accepts.
         seconds: the time limit per search and instance, measured in work done rather than wall time. Agents and
             one-pass rules have none.
-        out: the output folder for results.json, rows.csv, table.md and a picture. Until the end, rows.partial.csv
-            holds the rows that are finished. Only on a built-in problem does an interrupted evaluation resume.
+        out: the output folder for results.json, rows.csv, table.md and pictures, with a subfolder for each of several
+            settings. Until the end, rows.partial.csv holds the rows that are finished. Only on a built-in problem does
+            an interrupted evaluation resume.
         limit: the number of instances to use. A generated set draws more if needed, and keeps its first ones.
         reference: the baseline for paired differences; by default the best rule.
         seed: the first seed for randomised solvers.
@@ -211,8 +212,8 @@ def evaluate(
         beam: whether each two-stage agent with a critic also gets a row `NAME_beam`, a beam search of `seconds`.
         samples: gives the row `NAME_sampled` with this many episodes, in place of a time limit. The first is greedy.
         beam_width: gives the row `NAME_beam` with this width, in place of a time limit.
-        animate: whether to also save the first instance's best plan as a GIF. Requires `out`.
-        show: whether to print the table, which then happens before anything is written.
+        animate: whether to also save your best agent's first episode as a GIF. Requires `out`.
+        show: whether to print the table, even if its files cannot be written.
         processes: the number of parallel processes on this machine (default: 1). Workers get the classes and functions
             of your script or notebook, but not what it has changed in imported modules.
         engine: `"local"` or `"ray"`.
@@ -221,17 +222,18 @@ def evaluate(
             influence on them, so all agents get the same instances.
         more_params: further problem parameters as keyword arguments, such as `n_pms=10`.
 
+    Returns:
+        The `Results`, if everything has one setting. Otherwise a `ResultsByProblem`, with those of each setting.
+
     Raises:
-        UserError: an argument is invalid or would have no effect, or an agent does not fit the environment.
+        UserError: an argument is invalid or would have no effect on one of the settings, or an agent does not fit the
+            environment. Nothing has been run or written then.
     """
     validate_seconds(seconds)
     _validate_counts(limit=limit, seeds=seeds, processes=processes, samples=samples, beam_width=beam_width)
     engine_options = EngineOptions(engine, address, processes)
 
-    folder = None if out is None else Path(out)
-    if folder is not None:
-        EVALUATION_FILES.validate_folder(folder)
-    elif animate:
+    if animate and out is None:
         raise ArgumentError("`animate`: requires `out`, the folder for the animation.")
 
     agent_groups = {}
@@ -240,33 +242,34 @@ def evaluate(
 
         agent_groups = load_agent_groups(agents)
 
-    all_params = {key.removeprefix(PARAMS_PREFIX): value for key, value in {**(params or {}), **more_params}.items()}
-    if isinstance(problem, os.PathLike):
-        problem = os.fspath(problem)
-    if isinstance(problem, str) and names_runs(problem):
-        problem, all_params, agent_groups = setting_of_runs(problem, all_params, instances, agent_groups)
-
     baseline_names, own_rules = split_own_rules(against)
     rule_groups = {}
     if own_rules:
         from allocenv.evaluation.inputs.grouping import load_agent_groups
 
         rule_groups = load_agent_groups(own_rules)
-        if duplicates := rule_groups.keys() & agent_groups.keys():
-            raise ArgumentError(f"`against`: an agent is called {min(duplicates)} too; give it another name.")
 
     searches = ((SAMPLED, sampled, samples), (BEAM, beam, beam_width))
-    job = EvaluationJob(
-        setting=choose_setting(problem, all_params, instances, limit, agent_groups),
-        agents=agent_groups | rule_groups,
-        against=baseline_names,
-        seconds=seconds,
-        seed=seed,
-        seeds=seeds,
-        searches={search: size for search, is_asked, size in searches if is_asked or size},
-        own_rules=tuple(rule_groups),
-    )
-    return run_evaluation(job, engine_options, reference, folder, animate, show)
+
+    def make_job(subject: Subject) -> EvaluationJob:
+        groups = subject.agent_groups(agent_groups)
+        if duplicates := rule_groups.keys() & groups.keys():
+            raise ArgumentError(f"`against`: an agent is called {min(duplicates)} too; give it another name.")
+
+        return EvaluationJob(
+            setting=choose_setting(subject.problem, subject.params, instances, limit, groups),
+            agents=groups | rule_groups,
+            against=baseline_names,
+            seconds=seconds,
+            seed=seed,
+            seeds=seeds,
+            searches={search: size for search, is_asked, size in searches if is_asked or size},
+            own_rules=tuple(rule_groups),
+        )
+
+    all_params = {key.removeprefix(PARAMS_PREFIX): value for key, value in {**(params or {}), **more_params}.items()}
+    jobs = plan_jobs(find_subjects(problem, all_params, instances), make_job, reference)
+    return run_jobs(jobs, engine_options, reference, None if out is None else Path(out), animate, show)
 
 
 def benchmark(

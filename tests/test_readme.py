@@ -74,7 +74,7 @@ def test_a_table_is_what_its_results_give(name):
     [pytest.param(name, marks=pytest.mark.data) if name in TABLES_OF_REAL_DATA else name for name in table_names()],
 )
 def test_a_sample_of_a_table_can_be_recomputed(name, monkeypatch, tmp_path):
-    monkeypatch.setattr("allocenv.evaluation.running.run.draw_plan", lambda *arguments: {})  # saves time
+    monkeypatch.setattr("allocenv.evaluation.running.run.draw_pictures", lambda *arguments: [])  # saves time
     # Of a repeated option, the last value applies.
     app([*stored_arguments(name), *SAMPLE_OPTIONS[name].split(), "--out", str(tmp_path)], standalone_mode=False)
 

@@ -18,7 +18,7 @@ from allocenv.problems.registry import PROBLEMS, form_name, spec_of, split_form
 from allocenv.utils.io import read_text, write_atomically
 
 SETTING_FILE = "setting.json"  # tells settings apart whose short names are equal
-MAX_ENDING_LENGTH = 51
+MAX_NAME_LENGTH = 60
 
 _UNSAFE_CHARACTERS = re.compile(r"[^A-Za-z0-9_.,=-]+")
 
@@ -50,7 +50,8 @@ def name_ending(problem: str, changes: Mapping[str, Any]) -> str:
     """Return what a setting's name has after its problem's, such as `-n_pms=20`. A form's name has its parameters."""
     _, form_params = split_form(form_name(problem, changes))
     parts = [f"{name}={Path(str(value)).name}" for name, value in changes.items() if name not in form_params]
-    return _UNSAFE_CHARACTERS.sub("_", f"-{','.join(parts)}")[:MAX_ENDING_LENGTH] if parts else ""
+    ending = _UNSAFE_CHARACTERS.sub("_", f"-{','.join(parts)}") if parts else ""
+    return ending[: MAX_NAME_LENGTH - len(BASELINES_FOLDER)]
 
 
 def changed_settings(problem_class: Any, params: Mapping[str, Any], n_validation: int | None) -> dict[str, Any]:

@@ -91,7 +91,7 @@ _add_group(
     app,
     "evaluate",
     "Compare agents and solvers on the same instances.\n\n"
-    "Name a problem, or a run folder: `allocenv evaluate RUN` compares its agent with the baselines of its problem.",
+    "Name problems or folders of runs: `allocenv evaluate runs` compares each agent with the baselines of its problem.",
     EvaluateGroup,
 )
 

@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 from pathlib import Path
+from typing import Annotated
 
 import typer
 
@@ -13,6 +14,9 @@ from allocenv.utils.shell import command_line
 
 def evaluate_episodes(
     context: typer.Context,
+    others: Annotated[
+        list[str] | None, typer.Argument(metavar="[PROBLEM|RUN]...", help="Further problems, runs or folders of runs.")
+    ] = None,
     instances: options.Instances = "test",
     against: options.Against = "main",
     agent: options.Agents = None,
@@ -39,14 +43,11 @@ def evaluate_episodes(
     instances or on rewards that depend on test data.
     """
     from allocenv.agents.config import parse_assignments
-    from allocenv.core.problem.episode import DEAD_END
-    from allocenv.evaluation.kinds import YOURS
-    from allocenv.heuristics import HEURISTICS
 
-    problem_or_run = context.info_name or ""
+    problems_or_runs = [context.info_name or "", *(others or [])]
 
     results = allocenv.evaluate(
-        problem_or_run,
+        problems_or_runs,
         _parse_agents(agent) if agent else None,
         against=against,
         instances=instances,
@@ -69,7 +70,27 @@ def evaluate_episodes(
     )
 
     if out is not None:
-        typer.echo(f"Written: {out}. For a page with charts: allocenv compare {command_line(out)}")
+        typer.echo(f"Written: {out}. For a page with charts: {_compare_command(out, problems_or_runs)}")
+
+    evaluations = [results] if isinstance(results, allocenv.Results) else results.problems.values()
+    if any(map(_has_invalid_results, evaluations)):
+        raise typer.Exit(1)
+
+
+def _compare_command(out: Path, problems_or_runs: Sequence[str]) -> str:
+    """Return the command for a report of the results. It names the runs too, which have the learning curves."""
+    from allocenv.agents.config.commands import program_words
+    from allocenv.agents.files.runs import find_runs
+    from allocenv.evaluation.inputs.from_runs import names_runs
+
+    folders = [name for name in problems_or_runs if names_runs(name) and find_runs(Path(name))]
+    return command_line(*program_words(), "compare", out, *folders)
+
+
+def _has_invalid_results(results: "allocenv.Results") -> bool:
+    from allocenv.core.problem.episode import DEAD_END
+    from allocenv.evaluation.kinds import YOURS
+    from allocenv.heuristics import HEURISTICS
 
     # The general heuristics may be unable to finish an episode of a user's problem, which is not the user's fault.
     excused = {name for name in HEURISTICS if results.kinds.get(name) != YOURS}
@@ -79,8 +100,7 @@ def evaluate_episodes(
         if not row.legal and row.method not in excused
     )
     has_bug = any(row.traceback for row in results.rows)
-    if results.warnings or has_illegal_plan or has_bug:
-        raise typer.Exit(1)
+    return bool(results.warnings) or has_illegal_plan or has_bug
 
 
 def _parse_agents(arguments: Sequence[str]) -> dict[str, Sequence[object]]:

@@ -83,7 +83,7 @@ class EvaluateGroup(ProblemGroup):
     """The group `evaluate`, which takes the path of a run in place of a problem."""
 
     def collect_usage_pieces(self, ctx: Any) -> list[str]:
-        return ["PROBLEM|RUN", "[OPTIONS]"]
+        return ["PROBLEM|RUN...", "[OPTIONS]"]
 
     def format_options(self, ctx: Any, formatter: Any) -> None:
         """Write the options that all problems and runs share."""

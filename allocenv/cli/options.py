@@ -56,7 +56,8 @@ Against = Annotated[
     str,
     typer.Option(
         help="Comma-separated baselines from `allocenv list PROBLEM`, or `all`. `main` stands for the naive method, "
-        "the best rule, the best search and the pretrained agent. A rule of your own is module:function."
+        "the best rule, the best search and the pretrained agent, and `naive,rule` for the first two. A rule of your "
+        "own is module:function."
     ),
 ]
 Seconds = Annotated[
@@ -75,5 +76,5 @@ Sampled = Annotated[
 Samples = Annotated[int | None, typer.Option(min=1, help="As --sampled, with this many episodes and no time limit.")]
 BeamWidth = Annotated[int | None, typer.Option(min=1, help="As --beam, with this width and no time limit.")]
 Animate = Annotated[
-    bool, typer.Option("--animate", help="With --out: also animate the best plan of the first instance (GIF).")
+    bool, typer.Option("--animate", help="With --out: also animate your best agent's first episode (GIF).")
 ]

@@ -1,18 +1,19 @@
 """The results of an evaluation as users get them: their data, and the ways to show it."""
 
-import io
 import math
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
 from allocenv.core import IntArray
+from allocenv.core.reporting.overview import MethodResult, OverviewRow
 from allocenv.core.reporting.statistics import Interval
 from allocenv.core.solving.replay import replay
 from allocenv.evaluation.analysis.result_data import ResultData
-from allocenv.evaluation.analysis.summary import MethodSummary, row_gaps, summarize
+from allocenv.evaluation.analysis.summary import MethodSummary, featured_methods, row_gaps, summarize
+from allocenv.evaluation.tables.overview import markdown_overview, overview_rows, print_evaluations
 from allocenv.evaluation.tables.text import markdown_table, print_table
-from allocenv.utils.console import WIDTH, report_console
+from allocenv.utils.console import printed_text
 from allocenv.utils.errors import ArgumentError, UserError
 from allocenv.utils.spelling import did_you_mean
 
@@ -29,10 +30,7 @@ class Results(ResultData):
     instance_by_label: Mapping[str, Any] = field(default_factory=dict, compare=False)
 
     def __repr__(self) -> str:
-        buffer = io.StringIO()
-        console = report_console(file=buffer, width=WIDTH, color_system=None, force_jupyter=False)
-        print_table(self, console=console)
-        return "\n".join(line.rstrip() for line in buffer.getvalue().splitlines())
+        return _without_padding(printed_text(lambda console: print_table(self, console=console)))
 
     def to_markdown(self) -> str:
         """Return the table as Markdown, followed by how it was measured."""
@@ -131,3 +129,62 @@ class Results(ResultData):
     def _natural(self, costs: Interval) -> Interval:
         mean, *ends = map(self.objective_label.natural, costs)
         return Interval(mean, min(ends), max(ends))
+
+
+@dataclass(frozen=True, repr=False)
+class ResultsByProblem:
+    """The results of several problems or settings. Print it to see a table with a row for each problem and agent.
+
+    Attributes:
+        problems: the `Results` of each, by a name such as `vm`, `storage/migration` or `vm-n_pms=20`.
+    """
+
+    problems: Mapping[str, Results]
+
+    def __repr__(self) -> str:
+        return _without_padding(printed_text(lambda console: print_evaluations(console, list(self.problems.values()))))
+
+    def to_markdown(self) -> str:
+        """Return the table as Markdown."""
+        return markdown_overview(list(self.problems.values()))
+
+    def to_pandas(self) -> "pandas.DataFrame":
+        """Return the table, indexed by `problem` and `agent`. Objectives have their natural sign.
+
+        - `measure`, the objective's name and direction, and the number of `instances`.
+        - `naive` and `reference`, the names of the naive method and of the best rule, unless you have chosen another.
+        - `objective`, `naive_objective` and `reference_objective`, the means; NaN after an invalid plan.
+        - `percent`, the difference to the reference, with its 95 % interval from `percent_low` to `percent_high`.
+        - `verdict` against the reference: `better`, `worse` or `undecided`.
+        """
+        import pandas
+
+        records = []
+        for name, results in self.problems.items():
+            for summary, row in zip(featured_methods(results), overview_rows(results, name), strict=True):
+                records.append({"problem": name, "agent": summary.method, **_overview_record(row)})
+        return pandas.DataFrame(records).set_index(["problem", "agent"])
+
+
+def _without_padding(text: str) -> str:
+    return "\n".join(line.rstrip() for line in text.splitlines())
+
+
+def _overview_record(row: OverviewRow) -> dict[str, Any]:
+    def objective(method: MethodResult | None) -> float:
+        return row.objective.natural(method.cost) if method and math.isfinite(method.cost) else math.nan
+
+    percent = row.percent or Interval(math.nan, math.nan, math.nan)
+    return {
+        "measure": str(row.objective),
+        "instances": row.n_instances,
+        "naive": row.naive and row.naive.name,
+        "naive_objective": objective(row.naive),
+        "reference": row.reference and row.reference.name,
+        "reference_objective": objective(row.reference),
+        "objective": objective(row.agent),
+        "percent": percent.mean,
+        "percent_low": percent.low,
+        "percent_high": percent.high,
+        "verdict": row.verdict,
+    }

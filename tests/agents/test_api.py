@@ -176,7 +176,7 @@ def test_an_evaluation_ignores_the_training_parameters_but_mentions_them(tiny, t
 
     assert results.methods == [run.name]
     assert results.params == {"max_moves": "4"}
-    assert f"The training episodes of {run.name} had n_pms=3." in str(results)
+    assert f"The training episodes of {run.name} had n_pms=3." in results.to_markdown().replace("\\", "")
 
 
 @pytest.mark.slow

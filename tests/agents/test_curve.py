@@ -62,10 +62,9 @@ def test_the_table_of_training_runs_names_the_problem_and_the_best_rule(tiny, tm
 
     out = succeeds("compare", run)
 
-    assert "Training runs of vm" in out
-    assert re.search(r"run +score +objective +objective +minutes", out)
-    assert re.search(r"mine +2\.00 +0\.2500 +0\.2500", out)
-    assert "The best rule, look_ahead, has the objective 0.3750" in out
+    assert re.search(r"run +score +objective +objective +rule +minutes", out)
+    assert re.search(r"vm ↓ mine +2\.00 +0\.2500 +0\.2500 +0\.3750", out)
+    assert "may be luck" in out
 
 
 @pytest.mark.slow

@@ -12,7 +12,6 @@ from allocenv.agents.files.runs import CONFIG_FILE, CheckpointInfo, place_of
 from allocenv.agents.training.loop import train
 from allocenv.evaluation.files.result_files import read_results
 from allocenv.evaluation.inputs.from_runs import evaluation_params
-from allocenv.utils.errors import UserError
 
 QUICK = {"limit": 1, "against": []}
 
@@ -72,12 +71,13 @@ def test_an_unfinished_run_gets_a_warning_but_is_ranked(train_run):
 
 
 @pytest.mark.slow
-def test_runs_with_different_parameters_need_the_users_choice(train_run):
+def test_runs_with_different_parameters_are_evaluated_apart_unless_the_user_sets_them(train_run):
     runs = train_run("small").parent
     train_run("large", n_pms=4)
 
-    with pytest.raises(UserError, match="expected runs with the same n_pms, found 4 and 3"):
-        allocenv.evaluate(runs, **QUICK)
+    apart = allocenv.evaluate(runs, **QUICK).problems.values()
+
+    assert {results.params["n_pms"]: results.methods for results in apart} == {"3": ["small"], "4": ["large"]}
     assert set(allocenv.evaluate(runs, n_pms=5, **QUICK).methods) == {"small", "large"}
 
 

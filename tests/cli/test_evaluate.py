@@ -69,7 +69,7 @@ def test_storage_and_budget_take_the_common_options_of_evaluate(cli):
 
 
 @pytest.mark.slow
-def test_an_evaluation_animates_its_best_plan(cli, tmp_path):
+def test_an_evaluation_animates_an_episode(cli, tmp_path):
     from PIL import Image
 
     small = ("--set", "n_pms=12", "--set", "max_moves=5", "--limit", 1, "--against", "greedy")

@@ -62,7 +62,8 @@ def test_a_file_has_no_more_instances(succeeds):
     out = succeeds("evaluate", "vm", "--instances", "one.json", "--against", "greedy,look_ahead", "--limit", 30)
 
     assert "The limit is 30 instances, but this set has only 1." in out
-    assert "no more instances that could settle `undecided`" in out
+    assert "undecided" in out
+    assert "--limit" not in out
 
 
 @pytest.mark.parametrize("limit", [["--limit", "1"], ["--limit=1"]])

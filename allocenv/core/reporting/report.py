@@ -35,12 +35,12 @@ class Report(NamedTuple):
         baselines: (problem) -> the methods to show by default. Without it, all are shown.
         published: (instance) -> the objectives that other authors report for it, by method, with their natural sign.
         notes: (problem, instances) -> what a reader must know about these instances to interpret the results.
-            A terminal shows those that fit, and all that start with `Caution:`.
+            Beside the table of several problems, only those that start with `Caution:` are shown.
         excerpt: (instance) -> a short instance of the same kind, on which methods are compiled and checked for leakage.
         source: (instance) -> the name of the recording from which it was cut, if any. Intervals count each source once.
         curves: (state, row) -> series of numbers that describe a finished episode, for `draw`.
         table: (problem, instances by label, rows) -> the problem's own columns.
-        draw: (problem, rows) -> pictures by file name. The best plan is then drawn only for an animation.
+        draw: (problem, rows) -> further pictures by file name.
         best_known: the best known objective by the name of an instance, with its natural sign. Tables then show gaps.
     """
 

@@ -41,6 +41,11 @@ class ObjectiveLabel(NamedTuple):
         """Either `higher is better` or `lower is better`."""
         return "higher is better" if self.higher_is_better else "lower is better"
 
+    @property
+    def arrow(self) -> str:
+        """The arrow that points towards better values."""
+        return "↑" if self.higher_is_better else "↓"
+
     def natural(self, cost: CostT) -> CostT:
         """Return a cost, or a difference of costs, in the objective's natural sign. A second call converts it back."""
         return 0.0 - cost if self.higher_is_better else cost  # `-cost` would print zero as -0

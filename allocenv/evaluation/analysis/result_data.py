@@ -12,6 +12,7 @@ from allocenv.core.reporting.rows import Column, Row, methods_of
 from allocenv.core.reporting.score import ObjectiveLabel
 
 SHOWS_EXCESS = "shows_excess"  # the entry of `details` by which a user's `lower_bound` gets a column
+BACKGROUND = "background"  # the entry of `details` with the notes that files have, and that a terminal leaves out
 
 
 @dataclass(frozen=True, repr=False)
@@ -38,6 +39,12 @@ class ResultData:
     details: Mapping[str, Any] = field(default_factory=dict)  # data specific to this kind of comparison
     columns: tuple[Column, ...] = ()  # the problem's own, which follow the general ones
     note: str = ""  # an explanation of these columns
+    name_ending: str = ""  # the parameters that tell this setting of the problem from others, such as `-n_pms=20`
+
+    @property
+    def name(self) -> str:
+        """The name of the setting, such as `vm` or `vm-n_pms=20`."""
+        return self.problem + self.name_ending
 
     @property
     def objective_label(self) -> ObjectiveLabel:

@@ -106,6 +106,22 @@ def summarize(results: ResultData, reference: str | None = None) -> list[MethodS
     return sorted(summaries, key=lambda summary: (not summary.valid, summary.objective.mean))
 
 
+def featured_methods(results: ResultData, reference: str | None = None) -> list[MethodSummary]:
+    """Return the methods that stand for an evaluation beside the reference, best first.
+
+    They are the user's agents. Without any, it is the pretrained agent, or else the best method that is no oracle.
+    """
+    reference = choose_reference(results.final(), reference)
+    summaries = summarize(results, reference)
+    others = [summary for summary in summaries if summary.method != reference]
+
+    agents = [summary for summary in others if summary.kind == kinds.YOURS]
+    pretrained = [summary for summary in others if summary.kind == kinds.PRETRAINED]
+    without_oracles = [summary for summary in others if summary.kind != kinds.ORACLE]
+    only_reference = [summary for summary in summaries if summary.method == reference]
+    return agents or (pretrained or without_oracles or only_reference)[:1]
+
+
 def choose_reference(results: ResultData, requested: str | None = None) -> str:
     """Return the baseline for paired differences: the requested one, that of the evaluation, or `default_reference`.
 
@@ -155,8 +171,8 @@ def scale_of(results: ResultData) -> Scale | None:
     if rule is None or not has_scale_methods(results):
         return None
 
-    naive_costs = _independent_values(results, values_by_instance(results, results.naive))
-    rule_costs = _independent_values(results, values_by_instance(results, rule))
+    naive_costs = independent_values(results, values_by_instance(results, results.naive))
+    rule_costs = independent_values(results, values_by_instance(results, rule))
     return Scale.between(naive_costs, rule_costs)
 
 
@@ -261,7 +277,7 @@ def _summarize_method(results: ResultData, method: str, reference: str, scale: S
     existing_gaps = method_gaps[~np.isnan(method_gaps)]
     is_best = values_by_instance(results, method) <= best_known(results)[:, None] + GAP_TOLERANCE
 
-    objective = mean_interval(_independent_values(results, values_by_instance(results, method)))
+    objective = mean_interval(independent_values(results, values_by_instance(results, method)))
     if results.n_runs(method) > 1:
         objective = mean_interval(values_by_run(results, method).mean(axis=(1, 2)))
 
@@ -313,10 +329,10 @@ def _difference(results: ResultData, method: str, other: str) -> Interval:
 
 def _paired_differences(results: ResultData, method: str, other: str) -> Array:
     differences = paired_differences(values_by_instance(results, method), values_by_instance(results, other))
-    return _independent_values(results, differences)
+    return independent_values(results, differences)
 
 
-def _independent_values(results: ResultData, values: Array) -> Array:
+def independent_values(results: ResultData, values: Array) -> Array:
     """Return one of the values [instances, seeds] per instance or source or, with a single instance, one per seed.
 
     Seeds that all give the same value have only repeated one measurement.

@@ -29,7 +29,8 @@ from allocenv.utils.validation import convert
 FORMAT = "allocenv-results-4"
 FILE = "results.json"
 PLANS = "plans.npz"
-PICTURE = "picture.png"  # the first instance under the best plan
+PICTURE = "picture.png"  # the end of an agent's episode
+REFERENCE_PICTURE = "reference.png"  # that of the best rule, on the same instance
 ANIMATION = "episode.gif"
 
 # JSON has neither NaN nor infinity, so these values are stored as null.

@@ -5,7 +5,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import NamedTuple
 
-from allocenv.evaluation.files.result_files import ANIMATION, FILE, PICTURE, PLANS, write_results
+from allocenv.evaluation.files.result_files import ANIMATION, FILE, PICTURE, PLANS, REFERENCE_PICTURE, write_results
 from allocenv.evaluation.results import Results
 from allocenv.evaluation.tables.text import markdown_table
 from allocenv.utils.io import write_atomically, write_together
@@ -14,7 +14,7 @@ from allocenv.utils.ownership import OutputFiles
 TABLE_FILE = "table.md"
 
 EVALUATION_FILES = OutputFiles(
-    FILE, '"allocenv-results-', ("rows.csv", "rows.parquet", PLANS, TABLE_FILE, PICTURE, ANIMATION)
+    FILE, '"allocenv-results-', ("rows.csv", "rows.parquet", PLANS, TABLE_FILE, PICTURE, REFERENCE_PICTURE, ANIMATION)
 )
 
 

@@ -22,6 +22,7 @@ from allocenv.utils.imports import is_import_path
 from allocenv.utils.spelling import parse_names
 
 MAIN = "main"  # in `against`: the naive method, the best rule, the best search and the pretrained agent
+ROLES = (MAIN, kinds.NAIVE, kinds.RULE)  # the names in `against` that stand for other methods on each problem
 PUBLISHED_PREFIX = "published_"  # of the rows with results from the literature
 
 KIND_BY_ROLE = {"anytime": kinds.SEARCH, "external": kinds.SEARCH, "exact": kinds.EXACT}
@@ -52,15 +53,20 @@ def split_own_rules(against: object) -> tuple[str, list[object]]:
 
 
 def choose_baselines(problem: Problem, available: Mapping[str, SolverSpec], against: str) -> tuple[str, ...]:
-    """Return the names that `against` stands for: a comma-separated list that may include `main`, or `all`.
+    """Return the names that `against` stands for: a comma-separated list that may include `ROLES`, or `all`.
 
     Raises:
         UserError: a name is unknown, or its method does not suit the problem's parameters.
     """
+    naive, rules = scale_methods(problem)
+    names_by_role = {kinds.NAIVE: [naive], kinds.RULE: rules}
+
     names = []
     for name in map(str.strip, against.split(",")):
         if name == MAIN:
             names += _main_baselines(problem, available)
+        elif names_by_role.get(name) and name not in available:
+            names += names_by_role[name]
         else:
             names.append(name)
 

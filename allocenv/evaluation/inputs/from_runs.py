@@ -1,22 +1,20 @@
 """`allocenv evaluate RUN`: the problem and its parameters are those that the run was trained for."""
 
 import os
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from allocenv.agents.acting import Agent
 from allocenv.agents.config import RunConfig
 from allocenv.agents.files.runs import find_runs
 from allocenv.agents.files.sources import find_agent_files
 from allocenv.agents.training_data import has_seen_all_its_data
-from allocenv.core import Problem
 from allocenv.core.instances.instance_sets import SAMPLED_SETS, full_name
 from allocenv.core.instances.supply import is_supplied
 from allocenv.evaluation.inputs.instances import is_ignored_by_source
 from allocenv.evaluation.inputs.setting import Instances
 from allocenv.problems.registry import PROBLEMS, spec_of, split_form
-from allocenv.problems.variants import added_params, changed_defaults, control_name
+from allocenv.problems.variants import added_params, changed_defaults
 from allocenv.utils.errors import UserError
 from allocenv.utils.spelling import did_you_mean
 
@@ -48,51 +46,21 @@ def evaluation_params(config: RunConfig) -> dict[str, Any]:
     return params
 
 
-def setting_of_runs(
-    path: str,
-    params: Mapping[str, Any],
-    instances: Instances,
-    other_groups: Mapping[str, list[Agent]],
-) -> tuple[str, dict[str, Any], dict[str, list[Agent]]]:
-    """Return the name of the problem, its parameters, and the agents of each row.
-
-    Args:
-        path: a run, one of its checkpoints, its exported weights, or a folder of runs.
-        params: the user's parameters, which override those of the runs.
-        instances: the instances to evaluate on.
-        other_groups: further agents by the name of their row.
+def find_sources(path: str) -> list[str]:
+    """Return each run in a folder, or else the path itself: a run, one of its checkpoints, or its exported weights.
 
     Raises:
-        UserError: there is no run, or the runs were trained for different problems or parameters.
+        UserError: there is no run.
     """
     files = find_agent_files(path)
     if files is None and not Path(path).expanduser().exists():
         raise UserError(f"{path}: expected a run, but there is no such folder{_similar_path(Path(path))}.")
-    if not (find_runs(Path(path).expanduser()) if files is None else files.kind != "sb3"):
+
+    runs = find_runs(Path(path).expanduser())
+    if not runs and (files is None or files.kind == "sb3"):
         advice = "For any other agent, name the problem first"
         raise UserError(f"{path}: expected a problem ({', '.join(PROBLEMS)}) or a run, but found no run. {advice}.")
-
-    # Both import torch.
-    from allocenv.agents.loading.trained import TrainedAgent
-    from allocenv.evaluation.inputs.grouping import load_agent_groups
-
-    groups = load_agent_groups(path)
-    if duplicates := groups.keys() & other_groups.keys():
-        raise UserError(f"Two agents are called {min(duplicates)}; give one of them another name.")
-
-    configs = [agent.config for agent, *_ in groups.values() if isinstance(agent, TrainedAgent)]
-    names = [config.problem for config in configs]
-    if len(set(names)) > 1:
-        names = [control_name(name) for name in names]
-
-    problem_name, *other_names = dict.fromkeys(names)
-    if other_names:
-        found = ", ".join([problem_name, *other_names])
-        raise UserError(f"{path}: expected runs of one problem, found {found}. Name the folder of one of them.")
-
-    params_by_config = [_params_on(instances, config, params) for config in configs]
-    _validate_same_params(path, params_by_config, PROBLEMS[problem_name])
-    return problem_name, params_by_config[0], {**groups, **other_groups}
+    return [os.fspath(run) for run in runs] or [path]
 
 
 def _similar_path(path: Path) -> str:
@@ -101,7 +69,7 @@ def _similar_path(path: Path) -> str:
     return did_you_mean(path.as_posix(), siblings)
 
 
-def _params_on(instances: Instances, config: RunConfig, user_params: Mapping[str, Any]) -> dict[str, Any]:
+def params_on(instances: Instances, config: RunConfig, user_params: Mapping[str, Any]) -> dict[str, Any]:
     """Return a run's parameters under the user's. Its way of sampling is left out if the user names other data."""
     problem_class = PROBLEMS[config.problem]
     version = spec_of(problem_class).instance_set_version
@@ -113,15 +81,3 @@ def _params_on(instances: Instances, config: RunConfig, user_params: Mapping[str
     if is_supplied(user_params.get("source")) or is_supplied(instances):
         params = {name: value for name, value in params.items() if name not in problem_class.generator_params}
     return params | dict(user_params)
-
-
-def _validate_same_params(
-    path: str, params_by_config: Sequence[Mapping[str, Any]], problem_class: type[Problem]
-) -> None:
-    first, *others = params_by_config
-    for other in others:
-        for name in sorted(first.keys() | other.keys()):
-            default = getattr(problem_class, name, None)
-            if first.get(name, default) != other.get(name, default):
-                values = " and ".join(str(params.get(name, "the default")) for params in (first, other))
-                raise UserError(f"{path}: expected runs with the same {name}, found {values}. Set it, or name one run.")

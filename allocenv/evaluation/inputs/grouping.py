@@ -23,11 +23,13 @@ def load_agent_groups(agents: object) -> dict[str, list[Agent]]:
     """
     if isinstance(agents, Mapping):
         return {str(name): _load_named_group(name, _flatten(sources)) for name, sources in agents.items()}
-    return _load_and_group(_flatten(agents))
+
+    sources = _flatten(agents)
+    return group_agents([load(source) for source in sources], sources)
 
 
-def _load_and_group(sources: Sequence[object]) -> dict[str, list[Agent]]:
-    agents = [load(source) for source in sources]
+def group_agents(agents: Sequence[Agent], sources: Sequence[object]) -> dict[str, list[Agent]]:
+    """Return the agents by the name of their row. The sources that they were loaded from tell equal names apart."""
     paths = [Path(source) if isinstance(source, str | os.PathLike) else Path() for source in sources]
     seeds = [agent.config.seed if isinstance(agent, TrainedAgent) else 0 for agent in agents]
 

@@ -22,7 +22,15 @@ from allocenv.core.instances.supply import (
 from allocenv.core.problem.interface import with_interface
 from allocenv.core.solving.room import with_room_for
 from allocenv.evaluation.inputs.instances import validate_params_used
-from allocenv.problems.registry import PROBLEMS, built_in, form_name, resolve_form, spec_of, validate_generator_params
+from allocenv.problems.registry import (
+    PROBLEMS,
+    built_in,
+    form_name,
+    resolve_form,
+    spec_of,
+    split_form,
+    validate_generator_params,
+)
 from allocenv.problems.variants import added_params, as_variant, control_class
 from allocenv.utils.errors import UserError, one_line
 from allocenv.utils.imports import import_path, is_import_path
@@ -43,6 +51,7 @@ class Setting(NamedTuple):
     set_name: str  # includes the version suffix
     instances: list[tuple[str, Instance]]  # (label, instance) pairs
     notes: list[str]  # printed below the table
+    training_notes: list[str]  # how the agents' training differed; only files have them
     has_more: bool = False  # whether a higher limit would give more instances
 
 
@@ -110,19 +119,21 @@ def choose_setting(
     if not params_determine_spaces:
         validate_params_used(problem, params, set_name)
 
-    notes = [*_notes(problem, all_params, agent_groups), *spec_of(problem).report.notes(problem, instance_list)]
+    problem_name = form_name(problem_name, all_params)
+    notes = [*_parameter_notes(problem_name, all_params), *spec_of(problem).report.notes(problem, instance_list)]
     if limit is not None and len(instance_list) < limit:
         notes.append(f"The limit is {limit} instances, but this set has only {len(instance_list)}.")
 
     if set_name != GIVEN_SET and stored_set is None:
         set_name = full_name(set_name, spec_of(problem).instance_set_version)
     return Setting(
-        problem_name=form_name(problem_name, all_params),
+        problem_name=problem_name,
         problem=resized_problem,
         params=all_params,
         set_name=set_name,
         instances=labelled_instances,
         notes=notes,
+        training_notes=_training_notes(problem, agent_groups),
         has_more=has_more,
     )
 
@@ -229,12 +240,16 @@ def _non_default_params(problem: Any) -> dict[str, Any]:
     return params
 
 
-def _notes(problem: Problem, params: Mapping[str, Any], agent_groups: Mapping[str, Sequence[Agent]]) -> list[str]:
-    """Return table notes that list the parameters in use, and any that differ from an agent's training."""
-    notes = []
-    if params:
-        notes.append(f"Parameters: {_format_params(params)}.")
+def _parameter_notes(problem_name: str, params: Mapping[str, Any]) -> list[str]:
+    """Return a note with the parameters in use, apart from those that the problem's name implies."""
+    _, form_params = split_form(problem_name)
+    other_params = {name: value for name, value in params.items() if name not in form_params}
+    return [f"Parameters: {_format_params(other_params)}."] if other_params else []
 
+
+def _training_notes(problem: Problem, agent_groups: Mapping[str, Sequence[Agent]]) -> list[str]:
+    """Return a note on each agent that was trained on another class, or with other parameters."""
+    notes = []
     for name, group in agent_groups.items():
         agent = group[0]
         training_params = agent.training_record.params if agent.training_record else {}

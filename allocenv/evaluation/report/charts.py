@@ -9,7 +9,7 @@ import itertools
 import re
 import warnings
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass, field
 from io import BytesIO, StringIO
@@ -26,6 +26,7 @@ from allocenv.utils.escaping import chart_text
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
+    from matplotlib.axis import Axis
     from matplotlib.figure import Figure
 
 COLOURS = ("#0072b2", "#d55e00", "#009e73", "#cc79a7", "#e69f00", "#56b4e9", "#8c8c8c", "#7a5fb5")
@@ -36,7 +37,8 @@ TEXT_COLOUR = "#010203"  # a placeholder that `_to_svg` replaces with the page's
 FIGURE_INCHES = (7.2, 3.6)
 LINE_WIDTH = 1.6
 MAX_METHODS = len(COLOURS)
-LINEAR_GAP_RANGE = 1.0  # gap axes are logarithmic, but linear below this value, where the best methods lie
+LINEAR_GAP_RANGE = 1.0  # a logarithmic axis of gaps is linear below this value, where the best methods lie
+MAX_LINEAR_GAP = 20.0  # an axis with a larger gap is logarithmic
 PROFILE_QUANTILE = 0.95  # a performance profile leaves out the gaps above this quantile
 UNFINISHED = " (unfinished)"  # the ending of a curve's name
 
@@ -80,6 +82,7 @@ class CurveGroup:
     baselines: Mapping[str, float] = field(default_factory=dict)  # name -> cost on the same instances
     rule: str | None = None  # the best rule among them
     scale: Scale | None = None
+    trainings: Collection[str] = ()  # the runs' `CheckpointInfo.training`, by which their evaluations are found
 
 
 def assign_styles(groups: Sequence[CurveGroup], rankings: Sequence[Sequence[MethodSummary]] = ()) -> Styles:
@@ -134,10 +137,9 @@ def plot_gap_over_time(results: Results, methods: Sequence[str], styles: Styles)
             axes.plot(seconds, mean_gaps, label=chart_text(method), clip_on=False, **styles[method])
             max_gap = np.nanmax([max_gap, *mean_gaps])
 
-        _use_decades(axes)
+        _scale_time_axis(axes)
         axes.set_xlabel("measured seconds per instance")
-        axes.set_yscale("symlog", linthresh=LINEAR_GAP_RANGE)
-        axes.set_ylim(_gap_limits(max_gap))
+        _scale_gap_axis(axes, "y", max_gap)
         axes.set_ylabel(_gap_label(results))
         _add_legend(axes)
         return _to_svg(figure)
@@ -155,8 +157,7 @@ def plot_gaps_by_instance(results: Results, methods: Sequence[str], styles: Styl
             axes.plot(instance_gaps, position + offsets, clip_on=False, linestyle="none", **styles[method])
             max_gap = np.nanmax([max_gap, *instance_gaps])
 
-        axes.set_xscale("symlog", linthresh=LINEAR_GAP_RANGE)
-        axes.set_xlim(_gap_limits(max_gap))
+        _scale_gap_axis(axes, "x", max_gap)
         axes.set_xlabel(_gap_label(results))
         axes.set_yticks(range(len(methods)), [chart_text(method) for method in methods])
         axes.set_ylim(len(methods) - 0.5, -0.5)  # the best at the top
@@ -232,14 +233,14 @@ def _draw_learning_curves(figure: "Figure", axes: "Axes", group: CurveGroup, uni
         colour = styles[name]["color"]
         axes.axhline(label.natural(cost), color=colour, linestyle=dashes, linewidth=1, label=chart_text(name))
 
-    if best_cost < worst_cost:
-        axes.set_ylim(*sorted([label.natural(best_cost), label.natural(worst_cost)]))
+    if best_cost < worst_cost:  # a cost falls towards the top, so that every curve rises with the score
+        axes.set_ylim(label.natural(worst_cost), label.natural(best_cost))
     if group.scale is not None:
         _add_score_axis(axes, group.scale, label)
 
     axes.set_xlabel(f"{unit} of training")
     axes.xaxis.set_major_formatter("{x:,.10g}")
-    axes.locator_params(axis="x", nbins=5)
+    axes.locator_params(axis="x", nbins=5, integer=unit == "decisions")
     axes.set_ylabel(f"{chart_text(label.name)},\n{label.direction}")
     figure.legend(frameon=False, fontsize=8, loc="outside lower center", ncols=3)
 
@@ -287,24 +288,39 @@ def _add_score_axis(axes: "Axes", scale: Scale, label: ObjectiveLabel) -> None:
     axes.secondary_yaxis("right", functions=functions).set_ylabel("score")
 
 
-def _use_decades(axes: "Axes") -> None:
-    """Make the x axis logarithmic, and label only powers of ten: within a narrow range, other labels would overlap."""
-    from matplotlib.ticker import NullFormatter
-
+def _scale_time_axis(axes: "Axes") -> None:
+    """Make the x axis logarithmic, over whole powers of ten."""
     axes.set_xscale("log")
     low, high = np.log10(axes.get_xlim())
     axes.set_xlim(10 ** np.floor(low), 10 ** np.ceil(high))
-    axes.xaxis.set_major_formatter("{x:g}")
-    axes.xaxis.set_minor_formatter(NullFormatter())
+    _set_round_ticks(axes.xaxis, int(np.floor(low)), int(np.ceil(high)))
+
+
+def _scale_gap_axis(axes: "Axes", name: Literal["x", "y"], max_gap: float) -> None:
+    """Make an axis of gaps logarithmic if one method is far behind. Otherwise its own limits and ticks suit it."""
+    if max_gap <= MAX_LINEAR_GAP:
+        return
+
+    high = int(np.ceil(np.log10(max_gap)))
+    axis, set_scale, set_limits = {
+        "x": (axes.xaxis, axes.set_xscale, axes.set_xlim),
+        "y": (axes.yaxis, axes.set_yscale, axes.set_ylim),
+    }[name]
+    set_scale("symlog", linthresh=LINEAR_GAP_RANGE)
+    _set_round_ticks(axis, 0, high, extra=[0.0])
+    set_limits(-0.15, 1.5 * max_gap)
+
+
+def _set_round_ticks(axis: "Axis", low: int, high: int, extra: Sequence[float] = ()) -> None:
+    """Label a logarithmic axis from 10**low to 10**high with plain numbers, such as 1, 2, 5 and 10."""
+    multiples = (1, 2, 5) if high - low <= 2 else (1,)
+    ticks = [*extra, *(multiple * 10.0**power for power in range(low, high) for multiple in multiples), 10.0**high]
+    axis.set_ticks(ticks, [np.format_float_positional(tick, precision=10, trim="-") for tick in ticks])
+    axis.set_ticks([], minor=True)
 
 
 def _gap_label(results: Results) -> str:
     return "gap to the best known (%)" if gap_unit(results) == PERCENT else "gap to the best known"
-
-
-def _gap_limits(max_gap: float) -> tuple[float, float]:
-    """Return the limits for a gap axis, with room for the markers at both ends."""
-    return -0.15, 1.5 * max(LINEAR_GAP_RANGE, max_gap)
 
 
 def _add_legend(axes: "Axes") -> None:

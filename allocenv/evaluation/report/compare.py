@@ -11,21 +11,22 @@ from allocenv.agents.files.runs import CONFIG_FILE, place_of
 from allocenv.agents.tuning.report import TRIALS_PLOT, TRIALS_TABLE, read_trials
 from allocenv.core import Array
 from allocenv.core.reporting.decimals import decimals_beside, format_number
+from allocenv.core.reporting.overview import shortest_names
 from allocenv.core.reporting.score import ObjectiveLabel, Scale
 from allocenv.core.reporting.statistics import margin_of_error
 from allocenv.evaluation.analysis.summary import validate_reference
 from allocenv.evaluation.files.result_files import FILE as RESULTS_FILE
 from allocenv.evaluation.files.result_files import read_results
-from allocenv.evaluation.report.charts import CurveGroup, learning_curves_pdf
+from allocenv.evaluation.report.charts import CurveGroup, LearningCurve, learning_curves_pdf
 from allocenv.evaluation.report.curves import CSV_HEADER, TrainingRun, curves_csv, learning_curves, read_training
 from allocenv.evaluation.report.html import SavedEvaluation, TuningTrials, render_report
 from allocenv.evaluation.report.merging import merge_comparable
 from allocenv.evaluation.tables.latex import latex_table
+from allocenv.evaluation.tables.overview import print_evaluations
 from allocenv.evaluation.tables.text import markdown_table, print_table
-from allocenv.utils.console import report_console, summary_table
+from allocenv.utils.console import print_lines, report_console, summary_table
 from allocenv.utils.errors import UserError, is_bug
 from allocenv.utils.escaping import markdown_text
-from allocenv.utils.hashing import fingerprint
 from allocenv.utils.io import write_together
 from allocenv.utils.ownership import OutputFiles
 
@@ -82,25 +83,30 @@ def compare_folders(
     write_together(files)
 
     console = report_console()
-    for evaluation in evaluations:
-        print_table(evaluation.results, evaluation.applicable_reference(reference), console)
-    for group in curves:
-        console.print(_training_table(group))
-        console.print(_training_notes(group), soft_wrap=True)
-    for error in contents.errors:
-        console.print(f"Skipped: {error}", soft_wrap=True)
-    console.print(f"Written: {', '.join(map(str, files))}", soft_wrap=True)
-    console.print(f"For the tables and charts, open {html} in a browser.", soft_wrap=True)
+    if curves:
+        console.print(_training_table(curves))
+    if curves and not evaluations:
+        print_lines(
+            console, ["A run's best validation may be luck. `allocenv evaluate RUN` tests it on other instances."]
+        )
+
+    if len(evaluations) == 1:
+        print_table(evaluations[0].results, reference, console)
+    elif evaluations:
+        print_evaluations(console, [evaluation.results for evaluation in evaluations], reference)
+
+    print_lines(console, [f"Skipped: {error}" for error in contents.errors])
+    print_lines(console, [f"Written: {', '.join(map(str, files))}. Open the first in a browser."])
 
 
 def _validate_is_current(evaluation: SavedEvaluation, runs: Sequence[TrainingRun]) -> None:
     """Raise UserError if a table would stand beside the curve of a run that has replaced the evaluated one."""
-    training_by_place = {place_of(run.folder): (run.config.recipe, run.code) for run in runs}
+    training_by_place = {place_of(run.folder): run.training for run in runs}
 
     for method, checkpoints in evaluation.results.checkpoints.items():
         for checkpoint in checkpoints:
             training = training_by_place.get(checkpoint.place)
-            if training is not None and fingerprint(training) != checkpoint.training:
+            if training is not None and training != checkpoint.training:
                 raise UserError(
                     f"{evaluation.title}: {method} has been trained again since this evaluation, with other code or "
                     "settings. Evaluate it again, or compare the evaluation without the runs."
@@ -167,31 +173,28 @@ def _curve_files(groups: Sequence[CurveGroup], html: Path) -> dict[Path, str | b
     return {csv: curves_csv(groups), pdf: learning_curves_pdf(groups)}
 
 
-def _training_table(group: CurveGroup) -> Table:
+def _training_table(groups: Sequence[CurveGroup]) -> Table:
     """Return a table of each config's best and last validation objective, as means over its seeds."""
-    label = group.objective
-    decimals = _decimals_of(group)
+    names = shortest_names([(group.setting.partition("-")[0], group.setting) for group in groups])
     rows = [
-        (
-            curve.title,
-            _format_score(curve.best.mean(), group.scale),
-            _format_mean(curve.best, label, decimals, show_margin=curve.n_seeds > 1),
-            _format_mean(curve.last, label, decimals, show_margin=False),
-            f"{curve.minutes[-1]:.1f}",
-        )
-        for curve in group.curves
+        _training_row(name, group, curve) for name, group in zip(names, groups, strict=True) for curve in group.curves
     ]
 
-    title = f"Training runs of {group.setting}, on their validation instances: {label}"
-    return summary_table(title, ("run", "best score", "best objective", "last objective", "minutes"), rows)
+    headers = ("run", "best score", "best objective", "last objective", "best rule", "minutes")
+    return summary_table("Training runs, on their validation instances (↓: lower is better)", headers, rows)
 
 
-def _training_notes(group: CurveGroup) -> str:
-    about_rule = "These runs have no rule to compare with."
-    if group.rule:
-        objective = format_number(group.objective.natural(group.baselines[group.rule]), _decimals_of(group))
-        about_rule = f"The best rule, {group.rule}, has the objective {objective}."
-    return f"{about_rule}\nA run's best validation may be luck. `allocenv evaluate RUN` tests it on other instances."
+def _training_row(problem: str, group: CurveGroup, curve: LearningCurve) -> list[str]:
+    label = group.objective
+    decimals = _decimals_of(group)
+    return [
+        f"{problem} {label.arrow} {curve.title}",
+        _format_score(curve.best.mean(), group.scale),
+        _format_mean(curve.best, label, decimals, show_margin=curve.n_seeds > 1),
+        _format_mean(curve.last, label, decimals, show_margin=False),
+        format_number(label.natural(group.baselines[group.rule]), decimals) if group.rule else "none",
+        f"{curve.minutes[-1]:.1f}",
+    ]
 
 
 def _decimals_of(group: CurveGroup) -> int:

@@ -48,6 +48,11 @@ class TrainingRun(NamedTuple):
     scale: Scale | None
 
     @property
+    def training(self) -> str:
+        """The hash by which an evaluation knows this training; see `CheckpointInfo.training`."""
+        return fingerprint((self.config.recipe, self.code))
+
+    @property
     def validation_set(self) -> Hashable:
         """A key that two runs share only if they were validated on the same instances, with the same objective.
 
@@ -147,7 +152,9 @@ def _curve_group(runs: Sequence[TrainingRun]) -> CurveGroup:
         name: cost for name, cost in first.baselines.items() if all(run.baselines.get(name) == cost for run in runs)
     }
     rule = first.rule if first.rule in baselines else None
-    return CurveGroup(first.setting, first.objective, curves, baselines, rule, first.scale)
+    return CurveGroup(
+        first.setting, first.objective, curves, baselines, rule, first.scale, {run.training for run in runs}
+    )
 
 
 def _pool(name: str, runs: Sequence[TrainingRun]) -> LearningCurve:

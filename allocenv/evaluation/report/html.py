@@ -12,26 +12,27 @@ from typing import Literal, NamedTuple
 
 import jinja2
 
+from allocenv.core.reporting.overview import LEGEND, OverviewRow, overview_cells, overview_headers
 from allocenv.core.reporting.statistics import Interval
 from allocenv.evaluation import kinds
 from allocenv.evaluation.analysis.advice import advice_on_undecided
-from allocenv.evaluation.analysis.summary import MethodSummary, choose_reference, default_reference, summarize
+from allocenv.evaluation.analysis.behaviour import Behaviour, compare_behaviour
+from allocenv.evaluation.analysis.summary import MethodSummary, choose_reference, featured_methods, summarize
+from allocenv.evaluation.files.result_files import PICTURE, REFERENCE_PICTURE
 from allocenv.evaluation.report import charts
 from allocenv.evaluation.report.charts import CurveGroup, Styles
 from allocenv.evaluation.results import Results
 from allocenv.evaluation.tables.columns import (
     Cell,
-    comparison_cells,
     detail_cells,
     main_cells,
     metric_cells,
     name_cell,
-    objective_cell,
     proof_cell,
-    score_cell,
     without_constant_columns,
 )
-from allocenv.evaluation.tables.text import count_instances, describe_warnings, footnotes, legend, table_title
+from allocenv.evaluation.tables.overview import overview_rows, problem_labels
+from allocenv.evaluation.tables.text import cautions, describe_warnings, footnotes, legend, table_title
 
 TEMPLATE = "report.html.jinja"
 
@@ -73,19 +74,31 @@ class _Picture(NamedTuple):
     caption: str
 
 
-class _Section(NamedTuple):
+class _Evaluation(NamedTuple):
     """The template's data for one evaluation."""
 
-    title: str
     description: str
-    overview: list[list[Cell]]  # its rows in the table at the top of the page
+    overview: list[list[tuple[str, str]]]  # its rows in the table at the top of the page
     warnings: list[str]
-    notes: list[str]
+    episodes: list[_Picture]
+    behaviour: Behaviour | None
+
+    # The rest is folded away.
     rows: list[list[Cell]]
+    notes: list[str]
     charts: list[_Chart]
     pictures: list[_Picture]
     command: str
     provenance: dict[str, str]
+
+
+class _Section(NamedTuple):
+    """The template's data for one setting, which has an evaluation, learning curves, or both."""
+
+    title: str
+    evaluation: _Evaluation | None
+    curves: list[_Chart]
+    curves_by_minutes: list[_Chart]
 
 
 def render_report(
@@ -97,7 +110,7 @@ def render_report(
     """Return the HTML document.
 
     Args:
-        evaluations: the evaluations to show, each in a section with its table, charts and pictures.
+        evaluations: the evaluations to show, each in a section with its pictures, and the curves of its runs.
         curves: the learning curves of training runs.
         reference: the baseline for paired differences, in the evaluations that include this method.
         searches: the results of hyperparameter searches.
@@ -112,59 +125,65 @@ def render_report(
     )
     environment.filters["png_url"] = _png_url
 
-    styles = charts.assign_styles(curves, [summarize(evaluation.results) for evaluation in evaluations])
+    all_results = [evaluation.results for evaluation in evaluations]
+    labels = problem_labels(all_results)
+    overviews = [overview_rows(results, label, reference) for results, label in zip(all_results, labels, strict=True)]
+    styles = charts.assign_styles(curves, [summarize(results) for results in all_results])
+
+    def section(title: str, evaluation: _Evaluation | None, groups: Sequence[CurveGroup]) -> _Section:
+        by_decisions = _training_charts(groups, "decisions", styles)
+        return _Section(title, evaluation, by_decisions, _training_charts(groups, "minutes", styles))
+
+    owners = [_find_evaluation(group, all_results) for group in curves]
+    sections = []
+    for evaluation, label, overview in zip(evaluations, labels, overviews, strict=True):
+        groups = [group for group, owner in zip(curves, owners, strict=True) if owner is evaluation.results]
+        sections.append(section(label, _evaluation(evaluation, overview, reference, styles), groups))
+    for group, owner in zip(curves, owners, strict=True):
+        if owner is None:
+            sections.append(section(group.setting, None, [group]))
+
     return environment.get_template(TEMPLATE).render(
-        sections=[_section(evaluation, reference, styles) for evaluation in evaluations],
-        summary_charts=_score_charts(evaluations, styles) + _training_charts(curves, "decisions", styles),
-        training_charts=_training_charts(curves, "minutes", styles),
+        overview_headers=overview_headers([row for rows in overviews for row in rows]) if overviews else [],
+        overview_legend=LEGEND,
+        sections=sections,
         searches=searches,
     )
 
 
-def _section(evaluation: SavedEvaluation, reference: str | None, styles: Styles) -> _Section:
+def _find_evaluation(group: CurveGroup, evaluations: Sequence[Results]) -> Results | None:
+    """Return the first evaluation of one of the group's runs, or else the first of its setting."""
+    for results in evaluations:
+        if any(info.training in group.trainings for infos in results.checkpoints.values() for info in infos):
+            return results
+    return next((results for results in evaluations if results.name == group.setting), None)
+
+
+def _evaluation(
+    evaluation: SavedEvaluation, overview: Sequence[OverviewRow], reference: str | None, styles: Styles
+) -> _Evaluation:
     results = evaluation.results
     reference = choose_reference(results.final(), evaluation.applicable_reference(reference))
     summaries = summarize(results, reference)
+    featured = [summary.method for summary in featured_methods(results, reference)]
+
     notes = [" ".join(legend(results, reference)), *advice_on_undecided(results, reference)]
     notes += [_explain_kinds(summaries), results.note, *footnotes(results)]
+    episode_names = [name for name in results.pictures if name in (PICTURE, REFERENCE_PICTURE)]
 
-    return _Section(
-        title=evaluation.title,
+    return _Evaluation(
         description=table_title(results),
-        overview=_overview_rows(results),
-        notes=list(filter(None, notes)),
-        warnings=describe_warnings(results),
+        overview=overview_cells(overview),
+        warnings=[*describe_warnings(results), *cautions(results, featured)],
+        episodes=_read_pictures(evaluation, episode_names),
+        behaviour=compare_behaviour(results, featured[0], reference),
         rows=without_constant_columns([_table_row(summary, results, reference) for summary in summaries]),
-        charts=_evaluation_charts(results, charts.methods_to_plot(summaries), styles),
-        pictures=_read_pictures(evaluation),
+        notes=list(filter(None, notes)),
+        charts=_score_charts(evaluation, styles) + _gap_charts(results, charts.methods_to_plot(summaries), styles),
+        pictures=_read_pictures(evaluation, [name for name in results.pictures if name not in episode_names]),
         command=results.command,
         provenance=_provenance(results),
     )
-
-
-def _overview_rows(results: Results) -> list[list[Cell]]:
-    """Return a row for each of the user's agents, or else for the best non-oracle method, beside the best rule."""
-    reference = default_reference(results.final())
-    summaries = summarize(results, reference)
-    rival = next(summary for summary in summaries if summary.method == reference)
-
-    subjects = [summary for summary in summaries if summary.kind == kinds.YOURS]
-    others = [summary for summary in summaries if summary.kind != kinds.ORACLE and summary is not rival]
-    return [_overview_row(summary, rival, results) for summary in subjects or others[:1] or [rival]]
-
-
-def _overview_row(summary: MethodSummary, rival: MethodSummary, results: Results) -> list[Cell]:
-    difference, verdict = comparison_cells(summary, results, rival.method)
-    return [
-        Cell("measure", str(results.objective_label)),
-        Cell("sample", count_instances(results)),
-        name_cell(summary, results, results.warnings.get(summary.method)),
-        score_cell(summary, results),
-        objective_cell(summary, results),
-        Cell("compared with", "" if summary is rival else name_cell(rival, results, None).text),
-        difference._replace(header="difference"),
-        verdict,
-    ]
 
 
 def _explain_kinds(summaries: Sequence[MethodSummary]) -> str:
@@ -182,7 +201,7 @@ def _table_row(summary: MethodSummary, results: Results, reference: str) -> list
     ]
 
 
-def _evaluation_charts(results: Results, methods: Sequence[str], styles: Styles) -> list[_Chart]:
+def _gap_charts(results: Results, methods: Sequence[str], styles: Styles) -> list[_Chart]:
     return [
         _Chart(
             charts.plot_gap_over_time(results, methods, styles),
@@ -193,16 +212,15 @@ def _evaluation_charts(results: Results, methods: Sequence[str], styles: Styles)
     ]
 
 
-def _score_charts(evaluations: Sequence[SavedEvaluation], styles: Styles) -> list[_Chart]:
-    """Return a chart for each evaluation that has scores."""
-    score_charts = []
-    for evaluation in evaluations:
-        scores = {summary.method: summary.score for summary in summarize(evaluation.results) if summary.score}
-        if scores:
-            scores[evaluation.results.naive] = Interval(0.0, 0.0, 0.0)  # by definition
-            caption = f"{evaluation.title}. The lines are 95 % intervals of the difference to the best rule."
-            score_charts.append(_Chart(charts.plot_scores(evaluation.title, scores, styles), caption))
-    return score_charts
+def _score_charts(evaluation: SavedEvaluation, styles: Styles) -> list[_Chart]:
+    """Return the chart of the scores, if the evaluation has any."""
+    scores = {summary.method: summary.score for summary in summarize(evaluation.results) if summary.score}
+    if not scores:
+        return []
+
+    scores[evaluation.results.naive] = Interval(0.0, 0.0, 0.0)  # by definition
+    caption = "Scores. The lines are 95 % intervals of the difference to the best rule."
+    return [_Chart(charts.plot_scores(evaluation.title, scores, styles), caption)]
 
 
 def _training_charts(
@@ -211,21 +229,17 @@ def _training_charts(
     """Return a chart for each validation set."""
     training_charts = []
     for group in groups:
-        caption = f"Validation of {group.setting}, with the baselines on the same instances."
+        caption = f"Learning curve: {group.setting} on its validation instances. Up is better."
         if any(curve.n_seeds > 1 for curve in group.curves):
             caption += " A band is the 95 % interval over the seeds."
         training_charts.append(_Chart(charts.plot_learning_curves(group, unit, styles), caption))
     return training_charts
 
 
-def _read_pictures(evaluation: SavedEvaluation) -> list[_Picture]:
-    """Return the evaluation's pictures, skipping any whose file no longer exists."""
-    pictures = []
-    for name, caption in evaluation.results.pictures.items():
-        file = evaluation.folder / name
-        if file.is_file():
-            pictures.append(_Picture(file.read_bytes(), caption))
-    return pictures
+def _read_pictures(evaluation: SavedEvaluation, names: Sequence[str]) -> list[_Picture]:
+    """Return these pictures of the evaluation, skipping any whose file no longer exists."""
+    files = [(evaluation.folder / name, evaluation.results.pictures[name]) for name in names]
+    return [_Picture(file.read_bytes(), caption) for file, caption in files if file.is_file()]
 
 
 def _provenance(results: Results) -> dict[str, str]:

@@ -4,6 +4,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from allocenv.core.reporting.rows import Row
+from allocenv.evaluation.analysis.result_data import BACKGROUND
 from allocenv.evaluation.report.html import SavedEvaluation
 
 
@@ -55,7 +56,10 @@ def _merge(first: SavedEvaluation, second: SavedEvaluation) -> SavedEvaluation:
         if method in second.results.details.get("reused", ()):
             reused.append(name)
 
-    notes = [note for evaluation in (first, second) for note in evaluation.results.details.get("notes", ())]
+    notes = {
+        key: list(dict.fromkeys(note for each in (first, second) for note in each.results.details.get(key, ())))
+        for key in ("notes", BACKGROUND)
+    }
     bounds = {**second.results.bounds, **first.results.bounds}
     provenance = {**first.results.provenance, "command": f"{first.results.command} && {second.results.command}"}
     results = replace(
@@ -67,7 +71,7 @@ def _merge(first: SavedEvaluation, second: SavedEvaluation) -> SavedEvaluation:
         bounds=bounds,
         best_known={**second.results.best_known, **first.results.best_known},
         provenance=provenance,
-        details={**first.results.details, "notes": list(dict.fromkeys(notes)), "reused": reused},
+        details={**first.results.details, **notes, "reused": reused},
     )
     return SavedEvaluation(results, first.folder)
 

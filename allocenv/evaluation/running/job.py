@@ -44,6 +44,12 @@ class EvaluationJob:
     # Those of `kinds.AGENT_SEARCHES` that were asked for, each with its samples or width; None if `seconds` limit it
     searches: Mapping[str, int | None] = field(default_factory=dict)
     own_rules: Collection[str] = ()  # the names of those `agents` that the user has given as baselines
+    name_ending: str = ""  # see `ResultData.name_ending`
+
+    @property
+    def name(self) -> str:
+        """The name of the setting, such as `vm-n_pms=20`."""
+        return self.setting.problem_name + self.name_ending
 
     @property
     def cache_key(self) -> str | None:
@@ -66,11 +72,10 @@ class EvaluationJob:
 
     def prepare(self, show_progress: ShowProgress = no_progress) -> MethodRunner:
         """Load and compile all methods, and build the runner. Its last round runs every method at the full limit."""
-        methods = self._methods()
-        for name, method in methods.items():
+        for name, method in self.methods.items():
             show_progress(f"{name}: compiling", 0.0)
             self.warm_up(method)
-        return self.runner_of(methods)
+        return self.runner_of(self.methods)
 
     def runner_of(self, methods: Mapping[str, Method]) -> MethodRunner:
         """Return the runner of these methods."""
@@ -129,8 +134,9 @@ class EvaluationJob:
             with counted():  # as in the runner; a wall-time limit would cut plans short
                 solver(problem, instance, options)
 
-    def _methods(self) -> dict[str, Method]:
-        """Return the user's agents, followed by the baselines, so that an incompatible agent fails early."""
+    @cached_property
+    def methods(self) -> dict[str, Method]:
+        """The user's agents, followed by the baselines, so that an incompatible agent fails early."""
         methods = self.agent_methods() if self.agents else {}
         search_rows = methods.keys() - self.agents.keys()
         for search in self.searches:

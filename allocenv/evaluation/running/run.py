@@ -2,12 +2,12 @@
 
 import functools
 import logging
-import sys
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import ExitStack
 from dataclasses import replace
 from pathlib import Path
+from typing import NamedTuple
 
 import numpy as np
 
@@ -22,20 +22,18 @@ from allocenv.checker.leakage import (
 from allocenv.checker.views import check_views
 from allocenv.core import Problem
 from allocenv.core.problem.episode import EpisodeProblem
-from allocenv.core.reporting.comparison import Picture
 from allocenv.core.reporting.report import BEST_KNOWN
 from allocenv.core.reporting.rows import Row, methods_of
 from allocenv.core.reporting.score import ObjectiveLabel
 from allocenv.core.solving.episode_rule import EpisodeRule, EpisodeRulePolicy
-from allocenv.evaluation.analysis.result_data import SHOWS_EXCESS
-from allocenv.evaluation.analysis.summary import validate_reference
-from allocenv.evaluation.files.drawing import draw_plan
+from allocenv.evaluation.analysis.result_data import BACKGROUND, SHOWS_EXCESS
 from allocenv.evaluation.files.partial_rows import PartialRows
-from allocenv.evaluation.files.saving import PictureFile, save_results
+from allocenv.evaluation.files.saving import save_results
 from allocenv.evaluation.inputs.setting import Setting, problem_for
 from allocenv.evaluation.kinds import AGENT_SEARCHES, ORACLE, search_row
 from allocenv.evaluation.results import Results
-from allocenv.evaluation.running.comparisons import RowListener, collect_rows, progress_listener
+from allocenv.evaluation.running.comparisons import RowListener, ShowProgress, collect_rows, progress_listener
+from allocenv.evaluation.running.drawing import draw_pictures
 from allocenv.evaluation.running.job import BUILT_IN_PREFIX, EvaluationJob, WorkerJob
 from allocenv.evaluation.running.reuse import BaselineCache
 from allocenv.evaluation.running.runner import Method, MethodRunner
@@ -46,9 +44,8 @@ from allocenv.problems.variants import control_of
 from allocenv.utils.console import progress_bar, report_console
 from allocenv.utils.errors import one_line
 from allocenv.utils.hashing import fingerprint
-from allocenv.utils.plotting import to_png
 from allocenv.utils.pool import local_pool
-from allocenv.utils.provenance import is_command_line, provenance
+from allocenv.utils.provenance import provenance
 from allocenv.utils.task_cache import SHARDS_FOLDER, ResultCache
 
 # A search that takes longer than this multiple of its limit, plus the slack, gets a caution.
@@ -58,13 +55,34 @@ SLACK_SECONDS = 0.1
 _log = logging.getLogger(__name__)
 
 
+class PreparedJob(NamedTuple):
+    """A job that has passed all checks, and whose methods are compiled."""
+
+    job: EvaluationJob
+    runner: MethodRunner
+    cautions: list[str]
+
+
+def prepare_evaluation(job: EvaluationJob, show_progress: ShowProgress) -> PreparedJob:
+    """Compile a job's methods. Raises UserError if an agent does not fit, or if a view shows the future."""
+    runner = job.prepare(show_progress)
+    return PreparedJob(job, runner, _check_views(job.setting))
+
+
 def run_evaluation(
-    job: EvaluationJob, engine: EngineOptions, reference: str | None, out: Path | None, animate: bool, show: bool
+    prepared: PreparedJob,
+    engine: EngineOptions,
+    reference: str | None,
+    out: Path | None,
+    animate: bool,
+    on_results: Callable[[Results], None],
 ) -> Results:
     """Run a job and return its results. `allocenv.evaluate` describes the arguments.
 
-    If it fails or is stopped, the finished rows are shown, and left in `out`.
+    `on_results` gets them before anything is written. If the job fails or is stopped, the finished rows are shown, and
+    left in `out`.
     """
+    job, runner, cautions = prepared
     objective = ObjectiveLabel.of(job.setting.problem)
     console = report_console(force_jupyter=False)
 
@@ -75,11 +93,7 @@ def run_evaluation(
 
     with ExitStack() as on_failure:
         with progress_bar(console) as show_progress:
-            runner = job.prepare(show_progress)
-            validate_reference(reference, list(runner.rounds[-1]))
-
             show_progress("checking for leakage", 0.0)
-            cautions = _check_views(job.setting)
             results = _results_without_rows(job, runner, reference, _check_leakage(job, runner))
 
             show_progress("looking for earlier results", 0.0)
@@ -101,11 +115,10 @@ def run_evaluation(
         results = _with_report(results, job, cautions)
         on_failure.pop_all()
 
-    if show:
-        print_table(results, command=["allocenv", *sys.argv[1:]] if is_command_line() else ())
+    on_results(results)
     if out is not None:
         finished.write()
-        save_results(results, functools.partial(_draw, job, runner, animate), out)
+        save_results(results, functools.partial(draw_pictures, runner, animate), out)
         finished.remove()
     if cache is not None:
         cache.remove()
@@ -140,9 +153,11 @@ def _results_without_rows(
         params={key: one_line(str(value)) for key, value in setting.params.items()},
         provenance={**provenance(), "seed": job.seed},
         details={
-            "notes": [*setting.notes, *job.objective_notes(methods), *_agent_notes(job, methods)],
+            "notes": [*setting.notes, *job.objective_notes(methods), *_overlap_cautions(job)],
+            BACKGROUND: [*setting.training_notes, *_method_notes(job, methods)],
             "reference": reference,
         },
+        name_ending=job.name_ending,
     )
 
 
@@ -162,7 +177,7 @@ def _with_report(results: Results, job: EvaluationJob, cautions: Sequence[str]) 
     notes = [*results.details["notes"], *_time_notes(job, results.rows), *cautions]
     if report.best_known and not best_known and "source" in setting.params:
         notes.insert(0, f"No gaps: `best_known` has none of these names, such as {setting.instances[0][0]}.")
-    if job.searches:  # first, so that a terminal has room for it
+    if job.searches:
         search_rows = " and ".join(search_row("NAME", search) for search in job.searches)
         notes.insert(0, f"The search in {search_rows} helps an untrained agent too.")
 
@@ -193,15 +208,6 @@ def _rescue(finished: PartialRows, results: Results, runner: MethodRunner, reuse
     if is_written:
         message = f"The evaluation is partial. Its {len(finished.rows)} finished rows are in {finished.file}."
         console.print(message, soft_wrap=True, markup=False, highlight=False)
-
-
-def _draw(job: EvaluationJob, runner: MethodRunner, animate: bool, results: Results) -> list[PictureFile]:
-    draw = spec_of(job.setting.problem).report.draw
-    if draw is None:
-        return _draw_best_plan(results, runner, animate)
-
-    charts = _draw_report(results, functools.partial(draw, job.setting.problem))
-    return charts + _draw_best_plan(results, runner, animate) if animate else charts
 
 
 def _complete_rows(
@@ -314,30 +320,6 @@ def _lower_bounds(setting: Setting, rows: Sequence[Row]) -> dict[str, float]:
     return bounds
 
 
-def _draw_report(results: Results, draw: Callable[[Sequence[Row]], Mapping[str, Picture]]) -> list[PictureFile]:
-    pictures = draw(results.rows)
-    return [PictureFile(name, picture.caption, to_png(picture.figure)) for name, picture in pictures.items()]
-
-
-def _draw_best_plan(results: Results, runner: MethodRunner, animate: bool) -> list[PictureFile]:
-    """Draw the first instance after the best plan that any method found for it."""
-    label, instance = runner.instances[0]
-    legal_rows = [row for row in results.rows if row.instance == label and row.legal]
-
-    # A row that improves on the start without any action has no plan that could be drawn.
-    rows_with_plan = [row for row in legal_rows if row.decisions > 0 or row.objective >= row.start]
-    if not rows_with_plan:
-        if animate:
-            _log.warning("Warning: there is no animation, since no method has taken an action. Add an agent.")
-        return []
-    best = min(rows_with_plan, key=lambda row: row.objective)
-
-    plan = np.zeros((0, 2), np.int32) if best.plan is None else best.plan
-    files = draw_plan(results.problem_by_method[best.method], instance, plan, animate)
-    caption = f"The instance {label} after the best plan found."
-    return [PictureFile(name, caption, content) for name, content in files.items()]
-
-
 def _check_views(setting: Setting) -> list[str]:
     """Raise UserError if a view of a user's problem shows the future. Return a caution if that cannot be checked."""
     problem = setting.problem
@@ -377,14 +359,11 @@ def _time_notes(job: EvaluationJob, rows: Sequence[Row]) -> list[str]:
     ]
 
 
-def _agent_notes(job: EvaluationJob, methods: Mapping[str, Method]) -> list[str]:
-    """Return the notes that explain the agents' searches, their validation data, and their times in batches."""
-    notes = [f"{search_row('NAME', search)} {AGENT_SEARCHES[search]}." for search in job.searches]
-    for search, size in job.searches.items():
-        if size is not None:
-            notes.append(f"The {search} search has {size} plans, and no time limit.")
-
+def _overlap_cautions(job: EvaluationJob) -> list[str]:
+    """Return a caution for each agent whose checkpoint was chosen on some of the instances."""
     instances = [instance for _, instance in job.setting.instances]
+
+    notes = []
     for name, runs in job.agents.items():
         record = runs[0].training_record
         if record and (n_shared := record.count_validated_on(job.setting.problem, instances)):
@@ -392,6 +371,15 @@ def _agent_notes(job: EvaluationJob, methods: Mapping[str, Method]) -> list[str]
                 f"{n_shared} of these instances overlap with the validation data of {name}, which chose its checkpoint"
             )
             notes.append(f"{CAUTION} {found}. Name your test data with --instances.")
+    return notes
+
+
+def _method_notes(job: EvaluationJob, methods: Mapping[str, Method]) -> list[str]:
+    """Return the notes that explain the agents' searches, and the times in batches."""
+    notes = [f"{search_row('NAME', search)} {AGENT_SEARCHES[search]}." for search in job.searches]
+    for search, size in job.searches.items():
+        if size is not None:
+            notes.append(f"The {search} search has {size} plans, and no time limit.")
 
     batched_names = [name for name, method in methods.items() if method.batch_solvers]
     if batched_names and len(job.setting.instances) > 1:

@@ -246,8 +246,10 @@ def _row(problem: Problem, label: str, name: str, solution: Solution, replay_res
         curves=spec_of(problem).report.curves(replay_result.state, 0),
         proven=solution.proven,
     )
+    if solution.measurement is None or len(solution.actions):
+        row = replace(row, packed_plan=pack_plan(solution.actions))
     if solution.measurement is None:
-        return replace(row, packed_plan=pack_plan(solution.actions))
+        return row
 
     row = replace(row, legal=True, refused="")  # the empty plan that was replayed need not be a whole episode
     measurement = solution.measurement

@@ -8,12 +8,11 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from allocenv.core.reporting.decimals import MAX_DECIMALS, decimals_for, decimals_to_show, format_number
+from allocenv.core.reporting.overview import NO_VALUE
 from allocenv.core.reporting.score import score_decimals
 from allocenv.core.reporting.statistics import Interval
 from allocenv.evaluation.analysis.result_data import ResultData
 from allocenv.evaluation.analysis.summary import MethodSummary, gap_unit, mean_gap, row_gaps
-
-NO_VALUE = "–"
 
 
 class Cell(NamedTuple):

@@ -6,7 +6,7 @@ A problem's own `columns` follow the general ones. In a terminal, they are a sec
 import itertools
 import math
 import textwrap
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 
 from rich.console import Console
 from rich.table import Table
@@ -18,7 +18,7 @@ from allocenv.core.reporting.differences import WorstInstance
 from allocenv.core.solving.replay import NO_PLAN
 from allocenv.evaluation import kinds
 from allocenv.evaluation.analysis.advice import advice_on_undecided
-from allocenv.evaluation.analysis.result_data import ResultData
+from allocenv.evaluation.analysis.result_data import BACKGROUND, ResultData
 from allocenv.evaluation.analysis.summary import (
     ABSOLUTE,
     MethodSummary,
@@ -47,12 +47,9 @@ from allocenv.utils.console import WIDTH, print_lines, report_console, summary_t
 from allocenv.utils.escaping import markdown_code, markdown_text
 from allocenv.utils.provenance import machine
 
-MAX_NOTE_LINES = 5  # under a table in the terminal
-MAX_REUSED_NAMES = 3
-CAUTION = "Caution:"  # a note that starts with this is never left out
+CAUTION = "Caution:"  # a note that starts with this is also shown beside the table of several problems
 PARTIAL_GAP = "A gap with (k/n) covers only the k valid plans of n."
 BEST_KNOWN_ROUNDING = 1e-4  # of published values, as a gap
-MORE_NOTES = "The file table.md, in the folder given by --out, has more notes."
 
 
 def print_table(
@@ -71,32 +68,14 @@ def print_table(
 
 
 def _terminal_notes(results: ResultData, reference: str | None, command: Sequence[str], width: int) -> list[str]:
-    """Return the lines under the table: a paragraph with as many notes as fit, the advice, and every caution."""
+    """Return the lines under the table: the legend, what could be misread, and the advice. Files have more notes."""
     results = results.final()
-    shown = [_describe_scale(results)] if len(results.methods) > 1 else []
-    shown.append("± is half the 95 % interval." if len(results.labels) > 1 else _describe_intervals(results))
-    shown += _reuse_notes(results, MAX_REUSED_NAMES)
-
-    if results.shows_excess:  # it explains a column
-        shown += _bound_notes(results)
-
-    notes = [note for note in _result_notes(results) if note not in shown]
-    cautions = [note for note in notes if note.startswith(CAUTION)]
+    sentences = [_describe_scale(results)] if len(results.methods) > 1 else []
+    sentences.append("± is half the 95 % interval." if len(results.labels) > 1 else _describe_intervals(results))
+    sentences += [note for note in _result_notes(results) if not note.startswith(CAUTION)]
 
     # Advice is not wrapped, since it holds a command to copy.
-    n_free_lines = max(0, MAX_NOTE_LINES - len(_wrap([*shown, MORE_NOTES], width)) - len(cautions))
-    last_lines = [*advice_on_undecided(results, reference, command)[:n_free_lines], *cautions]
-
-    optional_notes = [note for note in notes if note not in cautions]
-    n_paragraph_lines = MAX_NOTE_LINES - len(last_lines)
-    paragraph = _wrap([*shown, *optional_notes], width)
-    if len(paragraph) <= n_paragraph_lines or not optional_notes:
-        return [*paragraph, *last_lines]
-
-    for note in optional_notes:
-        if len(_wrap([*shown, note, MORE_NOTES], width)) <= n_paragraph_lines:
-            shown.append(note)
-    return [*_wrap([*shown, MORE_NOTES], width), *last_lines]
+    return [*_wrap(sentences, width), *cautions(results), *advice_on_undecided(results, reference, command)]
 
 
 def _wrap(sentences: Sequence[str], width: int) -> list[str]:
@@ -187,32 +166,12 @@ def interval_units(results: ResultData) -> list[str]:
 
 
 def footnotes(results: ResultData) -> list[str]:
-    """Return all sentences that belong under a table, besides its `legend`."""
-    return [*_result_notes(results), *_reuse_notes(results)]
+    """Return all sentences that belong under a table in a file, besides its `legend`."""
+    sentences = ["Gap: the mean of the instances' gaps to their best known values."] if results.best_known else []
+    sentences += _result_notes(results)
+    sentences += results.details.get(BACKGROUND, ())
 
-
-def _reuse_notes(results: ResultData, max_names: float = math.inf) -> list[str]:
-    names = results.details.get("reused", ())
-    subject = ", ".join(names) if len(names) <= max_names else f"{len(names)} methods"
-    return [f"The times of {subject} are reused from an earlier run."] if names else []
-
-
-def _result_notes(results: ResultData) -> list[str]:
-    """Return the bound, the evaluation's own notes, the time limits and the checkpoints, in the order of importance."""
-    sentences = _gap_notes(results) if results.best_known else []
-    sentences += _bound_notes(results)
-    sentences += results.details.get("notes", ())
-
-    summaries = summarize(results)
-    sentences += worst_instance_notes(results)
-    for summary in summaries:
-        if summary.n_out_of_time:
-            sentences.append(
-                f"{summary.method} ran out of time in {summary.n_out_of_time} of {summary.n_plans} runs, and then "
-                "counts with the best plan that it had."
-            )
-
-    searches = [summary.method for summary in summaries if kinds.is_search(summary.method, summary.kind)]
+    searches = [method for method in results.methods if kinds.is_search(method, results.kinds.get(method, kinds.RULE))]
     limits = {row.limit for row in results.final().rows if row.method in searches and math.isfinite(row.limit)}
     if limits:
         seconds = " or ".join(f"{limit:g}" for limit in sorted(limits))
@@ -222,10 +181,33 @@ def _result_notes(results: ResultData) -> list[str]:
     if results.checkpoints:
         checkpoints = [_describe_checkpoints(method, infos) for method, infos in results.checkpoints.items()]
         sentences.append(f"The table shows {' and '.join(checkpoints)}.")
+    if reused := results.details.get("reused"):
+        sentences.append(f"The times of {', '.join(reused)} are reused from an earlier run.")
     return sentences
 
 
-def worst_instance_notes(results: ResultData) -> list[str]:
+def cautions(results: ResultData, methods: Collection[str] | None = None) -> list[str]:
+    """Return the notes that put a result in doubt. With `methods`, leave out the worst instances of all others."""
+    return [note for note in _result_notes(results, methods) if note.startswith(CAUTION)]
+
+
+def _result_notes(results: ResultData, methods: Collection[str] | None = None) -> list[str]:
+    """Return the notes without which the table could be misread."""
+    sentences = _gap_cautions(results) if results.best_known else []
+    sentences += _bound_notes(results)
+    sentences += results.details.get("notes", ())
+    sentences += worst_instance_notes(results, methods)
+
+    for summary in summarize(results):
+        if summary.n_out_of_time:
+            sentences.append(
+                f"{summary.method} ran out of time in {summary.n_out_of_time} of {summary.n_plans} runs, and then "
+                "counts with the best plan that it had."
+            )
+    return sentences
+
+
+def worst_instance_notes(results: ResultData, methods: Collection[str] | None = None) -> list[str]:
     """Return a caution for each method that is far behind on an instance, apart from baselines that lose anyway."""
     results = results.final()
     reference = choose_reference(results)
@@ -234,7 +216,7 @@ def worst_instance_notes(results: ResultData) -> list[str]:
     notes = []
     for summary in summarize(results):
         is_dismissed = summary.kind == kinds.NAIVE or (summary.verdict == "worse" and summary.kind != kinds.YOURS)
-        if summary.verdict is None or is_dismissed:
+        if summary.verdict is None or is_dismissed or (methods is not None and summary.method not in methods):
             continue
 
         costs = values_by_run(results, summary.method).mean(axis=2).max(axis=0)  # of the worst training run
@@ -253,8 +235,8 @@ def _bound_notes(results: ResultData) -> list[str]:
     return [f"{sentence} Excess: the mean's distance to that." if results.shows_excess else sentence]
 
 
-def _gap_notes(results: ResultData) -> list[str]:
-    sentences = ["Gap: the mean of the instances' gaps to their best known values."]
+def _gap_cautions(results: ResultData) -> list[str]:
+    sentences = []
     if not all(row.legal for row in results.rows):
         sentences.append(f"{CAUTION} {PARTIAL_GAP}")
 

@@ -1,6 +1,6 @@
 """The table and the charts of `allocenv evaluate storage`."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 
 import numpy as np
@@ -95,29 +95,35 @@ def _columns(problem: Storage) -> tuple[Column, ...]:
 
 def _trace_notes(problem: Storage, windows: Mapping[str, Window]) -> list[str]:
     notes = []
-    for label, window in windows.items():
+    if len(windows) == 1:
+        ((label, window),) = windows.items()
         n_measured = window.end - window.measure_from
-        if len(windows) == 1:
-            notes.append(f"Measured: the last {n_measured:,} of {len(window):,} requests of {label}.")
-            notes.append(problem.system.describe_seeks(window.trace))
-        if len(window) < MIN_RELIABLE_REQUESTS:
-            notes.append(f"Caution: the {len(window):,} requests of {label} are too few for reliable results.")
+        notes.append(f"Measured: the last {n_measured:,} of {len(window):,} requests of {label}.")
+        notes.append(problem.system.describe_seeks(window.trace))
+
+    if short := [label for label, window in windows.items() if len(window) < MIN_RELIABLE_REQUESTS]:
+        subject = f"the {len(windows[short[0]]):,} requests of {short[0]}"
+        notes.append(f"Caution: {subject} are too few for reliable results.{_about_others(short)}")
     return [note for note in notes if note]
 
 
 def _overload_notes(rows: Sequence[Row]) -> list[str]:
-    """Return a note for each trace on which a device cannot keep up under some method."""
-    notes = []
-    for label in dict.fromkeys(row.instance for row in rows):
-        overloaded = [row for row in rows if row.instance == label and row.metrics["load"] > MAX_LOAD]
-        if overloaded:
-            methods = ", ".join(dict.fromkeys(row.method for row in overloaded))
-            max_load = max(row.metrics["load"] for row in overloaded)
-            notes.append(
-                f"Caution: {label} overloads a device under {methods}: it needs up to {max_load:.1f} times the time "
-                "available, so these latencies depend on the length of the trace."
-            )
-    return notes
+    """Return a note on the trace on which a device is furthest from keeping up, if there is one."""
+    overloaded = [row for row in rows if row.metrics["load"] > MAX_LOAD]
+    if not overloaded:
+        return []
+
+    worst = max(overloaded, key=lambda row: row.metrics["load"])
+    methods = ", ".join(methods_of([row for row in overloaded if row.instance == worst.instance]))
+    return [
+        f"Caution: {worst.instance} overloads a device under {methods}: it needs up to {worst.metrics['load']:.1f} "
+        "times the time available, so these latencies depend on the length of the trace."
+        + _about_others({row.instance for row in overloaded})
+    ]
+
+
+def _about_others(labels: Collection[str]) -> str:
+    return f" That holds for {len(labels)} of the traces." if len(labels) > 1 else ""
 
 
 def _disk_notes(problem: Storage, rows: Sequence[Row]) -> list[str]:

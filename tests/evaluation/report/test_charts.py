@@ -16,6 +16,8 @@ from allocenv.evaluation.report.charts import (
     _time_and_gap_by_limit,
     assign_styles,
     plot_gap_over_time,
+    plot_gaps_by_instance,
+    plot_learning_curves,
 )
 from allocenv.evaluation.report.html import SavedEvaluation, render_report
 from allocenv.evaluation.results import Results
@@ -42,14 +44,37 @@ def test_the_gap_over_time_has_the_unit_of_the_table(best, other, expected_gap):
     assert gaps == [pytest.approx(expected_gap)]
 
 
-def test_a_narrow_range_of_times_is_labelled_only_at_powers_of_ten():
+def test_a_narrow_range_of_times_has_a_few_round_ticks():
     results = results_with(0.5, 0.6)
     results = replace(results, rows=[replace(results.rows[0], wall=0.013), replace(results.rows[1], wall=0.072)])
 
     styles = assign_styles([], [summarize(results)])
     time_axis = plot_gap_over_time(results, ["best", "other"], styles).partition("measured seconds")[0]
 
-    assert re.findall(r">([^<>]+)</text>", time_axis) == ["0.01", "0.1"]
+    assert re.findall(r">([^<>]+)</text>", time_axis) == ["0.01", "0.02", "0.05", "0.1"]
+
+
+@pytest.mark.parametrize(("best", "other"), [(0.001, 0.101), (0.5, 0.5), (0.5, 0.55), (0.5, 0.7), (0.5, 900.0)])
+def test_an_axis_of_gaps_has_several_plain_numbers(best, other):
+    results = results_with(best, other)
+
+    chart = plot_gaps_by_instance(results, ["best", "other"], assign_styles([], [summarize(results)]))
+    ticks = re.findall(r">([^<>]+)</text>", chart.partition("gap to the best")[0])
+
+    assert len(ticks) >= 4
+    assert all(re.fullmatch(r"\N{MINUS SIGN}?[\d.]+", tick) for tick in ticks)
+
+
+@pytest.mark.parametrize("higher_is_better", [False, True])
+def test_a_learning_curve_rises_as_the_agent_improves(higher_is_better):
+    steps = np.arange(2.0)
+    curve = LearningCurve("mine", steps, steps, np.array([[0.5], [0.3]]), steps[:1], steps[:1])
+    group = CurveGroup("vm", ObjectiveLabel(higher_is_better=higher_is_better), [curve])
+
+    chart = plot_learning_curves(group, "decisions", assign_styles([group]))
+    first, last, _in_legend = map(float, re.findall(rf'<use [^>]* y="([\d.]+)" style="fill: {COLOURS[0]}', chart))
+
+    assert last < first  # an SVG counts from the top
 
 
 def curves_of(names, **baselines):

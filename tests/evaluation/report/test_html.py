@@ -12,7 +12,7 @@ from matplotlib.figure import Figure
 from allocenv.core.reporting.rows import Row
 from allocenv.core.reporting.score import ObjectiveLabel, Scale
 from allocenv.evaluation import kinds
-from allocenv.evaluation.files.result_files import PICTURE
+from allocenv.evaluation.files.result_files import PICTURE, REFERENCE_PICTURE
 from allocenv.evaluation.report.charts import CurveGroup, LearningCurve
 from allocenv.evaluation.report.html import SavedEvaluation, render_report
 from allocenv.evaluation.results import Results
@@ -36,6 +36,8 @@ KIND_BY_METHOD = {
     "random <b>": kinds.NAIVE,
     "peek": kinds.RULE,
 }
+
+UNFOLD = 'document.querySelectorAll("details").forEach((details) => { details.open = true; });'
 
 SORT_AND_MEASURE = """
 const table = document.querySelector("table.sortable");
@@ -110,7 +112,7 @@ def random_results(problem, seed):
         warnings={"peek": "READS THE FUTURE"},
         fingerprints={label: f"{index:016x}" for index, label in enumerate(labels)},
         provenance={"command": f"allocenv evaluate {problem}", "machine": "2 x something", "seed": 0},
-        pictures={PICTURE: "The instance i0 under the best plan."},
+        pictures={PICTURE: "The agent on i0.", REFERENCE_PICTURE: "The rule on i0."},
     )
 
 
@@ -118,7 +120,8 @@ def random_results(problem, seed):
 def report(tmp_path_factory):
     """The file of a report on four evaluations and one training run."""
     folder = tmp_path_factory.mktemp("report")
-    Figure(figsize=(6, 3)).savefig(folder / PICTURE)
+    for name in (PICTURE, REFERENCE_PICTURE):
+        Figure(figsize=(6, 3)).savefig(folder / name)
 
     evaluations = [SavedEvaluation(random_results(problem, seed), folder) for seed, problem in enumerate(PROBLEMS)]
     costs = np.array([[0.5], [0.4], [0.35]])
@@ -150,15 +153,24 @@ def test_the_report_contains_the_results(report):
     assert "<b>" not in html
     assert html.count("<svg") == N_CHARTS
     assert ">100,000<" in html
-    assert html.count("<img alt=") == len(PROBLEMS)
+    assert html.count("<img alt=") == 2 * len(PROBLEMS)
 
 
 @pytest.mark.slow
-def test_the_report_opens_with_the_scores_and_the_curves(report):
-    opening, _, _ = report.read_text("utf-8").partition("</section>")
+def test_a_problem_shows_its_curve_and_the_two_episodes_and_folds_the_rest_away(report):
+    html = report.read_text("utf-8")
+    unfolded = re.sub(r"<details.*?</details>", "", html, flags=re.S)
+    summary, vm, *others = re.findall(r"<section.*?</section>", unfolded, re.S)
 
-    assert opening.count("score: 0 is the naive method") == len(PROBLEMS)
-    assert "decisions of training" in opening
+    assert ">Summary</h2>" in summary
+    assert vm.count("<svg") == 1
+    assert "decisions of training" in vm
+    assert re.findall(r'<img alt="(.*?)"', vm) == ["The agent on i0.", "The rule on i0."]
+    assert [section.count("<svg") for section in others] == [0] * (len(PROBLEMS) - 1)
+
+    checksum = f"i1 {1:016x}"
+    assert checksum in html
+    assert checksum not in unfolded
 
 
 def test_the_report_explains_the_kinds_that_it_shows(report):
@@ -186,7 +198,7 @@ def results_of(**objectives_by_method):
 def summary_of(tmp_path, monkeypatch):
     """A function that returns the rows of a report's summary, each as a mapping from header to text."""
     monkeypatch.setattr(
-        "allocenv.evaluation.report.html._evaluation_charts", lambda results, methods, styles: []
+        "allocenv.evaluation.report.html._gap_charts", lambda results, methods, styles: []
     )  # they are slow
 
     def cell_texts(html_row):
@@ -209,15 +221,12 @@ def test_the_summary_shows_the_users_agent_beside_the_best_rule(summary_of):
 
     assert summary_of(results) == [
         {
-            "evaluation": "vm: test",
-            "measure": "fragment rate, lower is better",
-            "sample": "2 instances",
-            "method": "mine",
-            "score": "0.50 ± 0.06",
-            "objective": "0.4000 ± 0.0127",
-            "compared with": "best_fit",
-            "difference": "+0.1000 ± 0.0127",
-            "verdict": "worse",
+            "problem": "vm ↓ fragment rate",
+            "naive": "greedy 0.5000",
+            "best rule": "best_fit 0.3000",
+            "agent": "mine 0.4000",
+            "difference": "+33.33 % ± 4.24",
+            "verdict": "worse n = 2",
         }
     ]
 
@@ -228,37 +237,38 @@ def test_the_summary_shows_the_users_agent_beside_the_best_rule(summary_of):
 )
 def test_the_verdict_follows_the_interval_of_the_paired_difference(summary_of, objectives, verdict):
     (row,) = summary_of(results_of(best_fit=[0.2, 0.5], mine=objectives))
-    assert row["verdict"] == verdict
+    assert row["verdict"] == f"{verdict} n = 2"
 
 
 def test_the_users_agents_are_not_compared_with_each_other(summary_of):
     rows = summary_of(results_of(mine=[0.2], mine_sampled=[0.1], annealing=[0.3]))
 
-    assert [row["method"] for row in rows] == ["mine_sampled", "mine"]
-    assert [row["compared with"] for row in rows] == ["annealing"] * 2
+    assert [row["agent"] for row in rows] == ["mine_sampled 0.1000", "mine 0.2000"]
+    assert [row["compared with"] for row in rows] == ["annealing 0.3000"] * 2
 
 
 def test_a_method_with_a_warning_neither_wins_nor_is_the_one_to_beat(summary_of):
     results = results_of(mine=[0.1], best_fit=[0.2], greedy=[0.3])
     (row,) = summary_of(replace(results, warnings=dict.fromkeys(["mine", "best_fit"], "READS THE FUTURE")))
 
-    assert row["method"] == "mine (READS THE FUTURE)"
-    assert row["compared with"] == "greedy"
-    assert row["verdict"] == "–"
+    assert row["agent"] == "mine (READS THE FUTURE) 0.1000"
+    assert row["compared with"] == "greedy 0.3000"
+    assert row["verdict"] == "– n = 1"
 
 
 @pytest.mark.parametrize("others", [{}, {"oracle_x": [0.05]}])
 def test_an_agent_without_baselines_gets_no_verdict(summary_of, others):
     (row,) = summary_of(results_of(mine=[0.1], **others))
-    assert row["compared with"] == row["verdict"] == ""
+    assert row["best rule"] == row["difference"] == "–"
+    assert row["verdict"] == "– n = 1"
 
 
-def test_without_an_agent_the_summary_shows_the_best_method_whatever_the_reference(summary_of):
+def test_without_an_agent_the_summary_shows_the_best_method_beside_the_reference(summary_of):
     results = results_of(oracle_x=[0.1], annealing=[0.2], best_fit=[0.3], greedy=[0.4])
     (row,) = summary_of(results, reference="greedy")
 
-    assert row["method"] == "annealing"
-    assert row["compared with"] == "best_fit"
+    assert row["agent"] == "annealing 0.2000"
+    assert row["compared with"] == "greedy 0.4000"
 
 
 # In a browser
@@ -266,7 +276,7 @@ def test_without_an_agent_the_summary_shows_the_best_method_whatever_the_referen
 
 @pytest.mark.slow
 def test_the_page_loads_without_errors_its_tables_sort_and_its_charts_fit(report):
-    page, errors = browse(report, SORT_AND_MEASURE)
+    page, errors = browse(report, UNFOLD + SORT_AND_MEASURE)
 
     assert errors == []
 
@@ -289,7 +299,7 @@ def test_the_page_has_no_serious_accessibility_violation(report, dark):
     axe = pytest.importorskip("axe_core_python", reason="needs axe-core-python (extra dev)")
     axe_code = (Path(axe.__file__).parent / "axe.min.js").read_text("utf-8").replace("</script", "<\\/script")
 
-    audit = browse(report, f"{axe_code};{RUN_AXE}", dark).result
+    audit = browse(report, f"{axe_code};{UNFOLD}{RUN_AXE}", dark).result
 
     assert audit["dark"] == dark
     assert audit["passedChecks"] > 15

@@ -49,7 +49,7 @@ def test_another_table_reuses_a_baseline_with_its_plans_and_says_so():
     reused_rows = [row for row in second.rows if row.method == "index"]
     assert [(row.wall, row.packed_plan) for row in reused_rows] == [(row.wall, row.packed_plan) for row in first.rows]
     assert second.details["reused"] == ["index"]
-    assert "reused" in str(second)
+    assert "reused" in second.to_markdown()
 
 
 @pytest.mark.parametrize("change", [{"selection": "majority"}, {"seed": 1}, {"instances": "validation"}])

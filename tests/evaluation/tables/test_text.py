@@ -9,6 +9,7 @@ from rich.console import Console
 
 from allocenv.agents.files.runs import CheckpointInfo
 from allocenv.core.reporting.rows import Column, Row
+from allocenv.evaluation.analysis.result_data import BACKGROUND
 from allocenv.evaluation.analysis.summary import PERCENT, choose_reference, summarize
 from allocenv.evaluation.results import Results
 from allocenv.evaluation.tables.latex import latex_table
@@ -273,7 +274,7 @@ def test_equal_methods_rarely_get_a_verdict(n_instances, n_seeds, n_runs):
 def test_a_note_names_an_agents_checkpoint(checkpoint, name, note, warnings):
     results = replace(SCORED, checkpoints={"mine": (checkpoint,)})
 
-    assert f"The table shows {note}." in words_of(results)
+    assert f"The table shows {note}." in markdown_table(results)
     assert f"\n{name} & " in latex_table(results)
     assert f"| {name} | yours | 1.12" in markdown_table(results)
     assert words_of(results).count("Warning: mine") == len(warnings)
@@ -378,35 +379,21 @@ def test_a_rule_that_its_limit_has_stopped_is_marked_but_a_search_is_not():
 
     assert results.to_pandas().out_of_time.to_dict() == {"pop": True, "annealing": False, "mine_sampled": False}
     assert "pop (out of time)" in words_of(results)
-    assert "Searches get fixed work, which takes our reference machine 0.5 s." in words_of(results)
+    assert "Searches get fixed work, which takes our reference machine 0.5 s." in markdown_table(results)
 
 
-@pytest.mark.slow
-def test_the_terminal_has_five_lines_of_notes_and_the_markdown_has_all():
-    notes = [f"This is note {number} of too many." for number in range(20)]
-    details = {"notes": [*notes, "Caution: the last."], "reused": ["greedy", "rule"], "has_more_instances": True}
-    results = replace(SCORED, details=details)
+def test_the_terminal_has_only_the_legend_the_notes_that_matter_and_the_advice():
+    details = {"notes": ["Read this."], BACKGROUND: ["A detail."], "reused": ["greedy"], "has_more_instances": True}
+    results = replace(SCORED, details=details, checkpoints={"mine": (CheckpointInfo(True, 9, 9, 9),)})
 
-    assert len(str(results).rpartition("\n\n")[2].splitlines()) == 5
-    for text in (
-        notes[0],
-        "Caution: the last.",
-        "The times of greedy, rule are reused from an earlier run.",
-        "--limit 15",
-        "table.md",
-    ):
-        assert text in words_of(results)
-    assert all(note in markdown_table(results) for note in [*notes, "are reused"])
+    assert str(results).rpartition("\n\n")[2].splitlines() == [
+        "Score: 0 is greedy, and 1 is the best rule, rule. ± is half the 95 % interval. Read this.",
+        "More instances may settle `undecided`: evaluate with --limit 15, or limit=15 in Python.",
+    ]
+    assert all(note in markdown_table(results) for note in ("Read this.", "A detail.", "are reused", "checkpoint"))
 
 
-def test_the_terminal_points_to_more_notes_only_if_it_has_left_one_out():
-    words = words_of(replace(SCORED, details={"notes": ["This is the only note."]}))
-
-    assert "This is the only note." in words
-    assert "table.md" not in words
-
-
-def test_no_caution_and_no_warning_gives_way_to_the_limit_on_notes():
+def test_the_terminal_has_every_caution_and_every_warning():
     cautions = [f"Caution: number {number}." for number in range(6)]
     results = replace(SCORED, details={"notes": cautions}, warnings={"mine": "READS THE FUTURE"})
 

@@ -1,0 +1,126 @@
+"""Sorting the problems and runs that `evaluate` is given by their setting. Each setting is evaluated on its own."""
+
+import os
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any
+
+from allocenv.agents.acting import Agent
+from allocenv.agents.training.shared_folder import changed_settings
+from allocenv.core import Problem
+from allocenv.evaluation.inputs.from_runs import find_sources, names_runs, params_on
+from allocenv.evaluation.inputs.setting import Instances
+from allocenv.problems.registry import PROBLEMS, form_name, resolve_form
+from allocenv.problems.variants import changed_defaults, control_name
+from allocenv.utils.errors import UserError
+
+
+@dataclass
+class Subject:
+    """A problem with its parameters, and the runs that were trained for these."""
+
+    problem: str | Problem
+    params: dict[str, Any]
+    runs: dict[str, Agent] = field(default_factory=dict)  # by their paths
+    validation_sizes: set[int | None] = field(default_factory=set)  # the runs' `n_eval_episodes`
+
+    @property
+    def problem_name(self) -> str:
+        """The problem's name, for messages."""
+        return form_name(self.problem, self.params) if isinstance(self.problem, str) else type(self.problem).__name__
+
+    @property
+    def n_validation(self) -> int | None:
+        """The runs' number of validation instances, if they agree on it. `train` has it in the setting's name."""
+        return next(iter(self.validation_sizes)) if len(self.validation_sizes) == 1 else None
+
+    def agent_groups(self, other_groups: Mapping[str, list[Agent]]) -> dict[str, list[Agent]]:
+        """Return the runs by the name of their row, and then the other agents. Raises UserError if a name is taken."""
+        if not self.runs:
+            return dict(other_groups)
+
+        from allocenv.evaluation.inputs.grouping import group_agents  # imports torch
+
+        groups = group_agents(list(self.runs.values()), list(self.runs))
+        if duplicates := groups.keys() & other_groups.keys():
+            raise UserError(f"Two agents are called {min(duplicates)}; give one of them another name.")
+        return {**groups, **other_groups}
+
+
+def find_subjects(problems: object, params: Mapping[str, Any], instances: Instances) -> list[Subject]:
+    """Return a subject for each setting, in the order of their first mention. A variant shares that of its control.
+
+    Args:
+        problems: the first argument of `allocenv.evaluate`.
+        params: the user's parameters, which override those of the runs.
+        instances: the instances to evaluate on.
+
+    Raises:
+        UserError: an entry is neither a problem nor a path with runs.
+    """
+    subjects: list[Subject] = []
+    for subject in _single_subjects(_entries(problems), params, instances):
+        same = next((other for other in subjects if _setting_of(other) == _setting_of(subject)), None)
+        if same is None:
+            subjects.append(subject)
+            continue
+
+        if same.problem != subject.problem:
+            same.problem, same.params = _setting_of(subject)
+        same.runs |= subject.runs
+        same.validation_sizes |= subject.validation_sizes
+    return subjects
+
+
+def _entries(problems: Any) -> list[Any]:
+    """Return the names, paths and problem objects. The result of `train` stands for the best run of each problem."""
+    if isinstance(problems, list | tuple):
+        if not problems:
+            raise UserError("Expected a problem or a run to evaluate, got an empty list.")
+        return [entry for part in problems for entry in _entries(part)]
+
+    if isinstance(problems, os.PathLike):
+        paths = problems.problems.values() if hasattr(problems, "problems") else [problems]
+        return [os.fspath(path) for path in paths]
+    return [problems]
+
+
+def _single_subjects(entries: Sequence[Any], params: Mapping[str, Any], instances: Instances) -> Iterator[Subject]:
+    """Yield a subject for each problem, and for each run. A run that several entries include comes only once."""
+    seen_paths: set[Path] = set()
+    for entry in entries:
+        if not isinstance(entry, str):
+            yield Subject(entry, dict(params))
+        elif not names_runs(entry):
+            problem, all_params = resolve_form(entry, params)
+            PROBLEMS.find(problem)
+            yield Subject(problem, all_params)
+        else:
+            sources = {Path(source).expanduser().resolve(): source for source in find_sources(entry)}
+            runs = [_subject_of_run(sources[path], params, instances) for path in sources if path not in seen_paths]
+            seen_paths.update(sources)
+            yield from sorted(runs, key=lambda run: run.problem_name)
+
+
+def _subject_of_run(source: str, params: Mapping[str, Any], instances: Instances) -> Subject:
+    # Both import torch.
+    from allocenv.agents.loading.load import load
+    from allocenv.agents.loading.trained import TrainedAgent
+
+    agent = load(source)
+    assert isinstance(agent, TrainedAgent)
+    config = agent.config
+    return Subject(
+        config.problem, params_on(instances, config, params), {source: agent}, {config.train.n_eval_episodes}
+    )
+
+
+def _setting_of(subject: Subject) -> tuple[str | Problem, dict[str, Any]]:
+    """Return the subject's control, and the parameters that differ from the defaults of that."""
+    if not isinstance(subject.problem, str):
+        return subject.problem, subject.params
+
+    control = control_name(subject.problem)
+    params = changed_defaults(PROBLEMS[subject.problem]) | subject.params
+    return control, changed_settings(PROBLEMS[control], params, n_validation=None)

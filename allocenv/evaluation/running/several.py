@@ -1,0 +1,121 @@
+"""One call of `evaluate`, which has a job for each setting. All of them are checked before the first one runs."""
+
+import re
+import sys
+from collections import Counter
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import replace
+from pathlib import Path
+
+from allocenv.agents.engines.options import EngineOptions
+from allocenv.agents.training.shared_folder import changed_settings, name_ending
+from allocenv.evaluation.analysis.summary import validate_reference
+from allocenv.evaluation.files.saving import EVALUATION_FILES
+from allocenv.evaluation.inputs.baselines import ROLES
+from allocenv.evaluation.inputs.subjects import Subject
+from allocenv.evaluation.results import Results, ResultsByProblem
+from allocenv.evaluation.running.job import EvaluationJob
+from allocenv.evaluation.running.run import PreparedJob, prepare_evaluation, run_evaluation
+from allocenv.evaluation.tables.overview import print_evaluations
+from allocenv.evaluation.tables.text import print_table, terminal_table
+from allocenv.problems.registry import split_form
+from allocenv.utils.console import progress_bar, report_console
+from allocenv.utils.errors import ArgumentError, UserError
+from allocenv.utils.provenance import is_command_line
+
+_NOT_IN_FOLDER_NAME = re.compile(r"[^\w.,=-]")
+
+
+def plan_jobs(
+    subjects: Sequence[Subject], make_job: Callable[[Subject], EvaluationJob], reference: str | None
+) -> list[EvaluationJob]:
+    """Return a job for each subject, each with a name of its own. Raises UserError if an option does not fit one."""
+    jobs = []
+    n_uses: Counter[str] = Counter()
+    for subject in subjects:
+        with _naming(subject.problem_name, is_needed=len(subjects) > 1):
+            job = make_job(subject)
+            problem, _ = split_form(job.setting.problem_name)
+            changes = changed_settings(type(job.setting.problem), job.setting.params, subject.n_validation)
+            job = replace(job, name_ending=name_ending(problem, changes))
+
+            n_uses[job.name] += 1
+            if n_uses[job.name] > 1:  # as for two files of the same name
+                job = replace(job, name_ending=f"{job.name_ending}-{n_uses[job.name]}")
+
+            validate_reference(reference, list(job.methods))
+        jobs.append(job)
+    return jobs
+
+
+def run_jobs(
+    jobs: Sequence[EvaluationJob],
+    engine: EngineOptions,
+    reference: str | None,
+    out: Path | None,
+    animate: bool,
+    show: bool,
+) -> Results | ResultsByProblem:
+    """Run the jobs one after another. `allocenv.evaluate` describes the arguments."""
+    folders = [None] * len(jobs) if out is None else _folders(jobs, out)
+    prepared_jobs = _prepare(jobs)
+
+    console = report_console()
+    command = ["allocenv", *sys.argv[1:]] if is_command_line() else []
+    finished: list[Results] = []
+
+    def on_results(results: Results) -> None:
+        finished.append(results)
+        if show and len(jobs) == 1:
+            print_table(results, console=console, command=command)
+        elif show and _names_baselines(jobs[0]):  # the table of all problems has no room for them
+            console.print(terminal_table(results, width=console.width))
+
+    try:
+        for prepared, folder in zip(prepared_jobs, folders, strict=True):
+            run_evaluation(prepared, engine, reference, folder, animate, on_results)
+    finally:
+        if show and len(jobs) > 1 and finished:
+            print_evaluations(console, finished, command=command)
+
+    return finished[0] if len(jobs) == 1 else ResultsByProblem({results.name: results for results in finished})
+
+
+def _folders(jobs: Sequence[EvaluationJob], out: Path) -> Sequence[Path]:
+    """Return each job's output folder. Raises UserError if its files would replace others, or would not be found."""
+    folders = [out]
+    if len(jobs) > 1:
+        if EVALUATION_FILES.are_in(out):
+            reason = f"{out} holds the results of a single problem, and `compare` would read only those"
+            raise ArgumentError(f"`out`: {reason}. Choose another folder.")
+        folders = [out / _NOT_IN_FOLDER_NAME.sub("-", job.name) for job in jobs]
+
+    for folder in folders:
+        EVALUATION_FILES.validate_folder(folder)
+    return folders
+
+
+def _prepare(jobs: Sequence[EvaluationJob]) -> list[PreparedJob]:
+    prepared_jobs = []
+    with progress_bar(report_console(force_jupyter=False)) as show_progress:
+        for job in jobs:
+            with _naming(job.name, is_needed=len(jobs) > 1):
+                prepared_jobs.append(prepare_evaluation(job, show_progress))
+    return prepared_jobs
+
+
+def _names_baselines(job: EvaluationJob) -> bool:
+    """Return whether the user has asked for particular baselines, or for all."""
+    return bool(job.own_rules) or any(name.strip() not in ("", *ROLES) for name in job.against.split(","))
+
+
+@contextmanager
+def _naming(problem: str, is_needed: bool) -> Iterator[None]:
+    """Let a refusal say which of several problems it is about."""
+    try:
+        yield
+    except UserError as error:
+        if is_needed and not str(error).startswith(f"{problem}:"):
+            error.args = (f"{problem}: {error}",)
+        raise

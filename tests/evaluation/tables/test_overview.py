@@ -1,0 +1,108 @@
+"""The table of several evaluations, and what an agent does differently from the rule."""
+
+from dataclasses import replace
+
+import numpy as np
+import pytest
+
+from allocenv.core.reporting.rows import Row
+from allocenv.evaluation.analysis.behaviour import compare_behaviour
+from allocenv.evaluation.results import Results, ResultsByProblem
+
+KINDS = {"mine": "yours", "greedy": "naive", "two_stage": "pretrained", "planner": "planner"}
+
+
+def results_of(problem, **costs_by_method):
+    rows = [
+        Row(method, f"i{index}", 9.0, cost, -np.inf, 1, True, 0.1, 0.1)
+        for method, costs in costs_by_method.items()
+        for index, cost in enumerate(costs)
+    ]
+    details = {"has_more_instances": True}
+    return Results(problem, "test", "cost", rows, KINDS, naive="greedy", rules=("rule",), details=details)
+
+
+def together(*evaluations):
+    return ResultsByProblem({results.name: results for results in evaluations})
+
+
+def lines_of(results):
+    return [" ".join(line.split()) for line in str(results).splitlines()]
+
+
+VM = results_of("vm", greedy=[4, 4], rule=[2, 2], mine=[0.99, 1.01], planner=[0.5, 0.5])
+TASK = replace(
+    results_of("task", greedy=[-1, -1], rule=[-4, -4], mine=[-2, -4]), objective="value", higher_is_better=True
+)
+
+
+def test_each_agent_has_a_row_and_the_legend_and_the_advice_come_once():
+    header, _, *lines = lines_of(together(VM, TASK))
+
+    assert header == "problem naive best rule agent difference verdict"
+    assert lines == [
+        "vm greedy rule mine -50.00 % better",
+        "↓ cost 4.000 2.000 1.000 ± 6.35 n = 2",
+        "task greedy rule mine -25.00 % undecided",
+        "↑ value 1.000 4.000 3.000 ± 317.66 n = 2",
+        "↓: lower is better. ± is half the 95 % interval of the agent's difference, on n instances.",
+        "More instances may settle `undecided`: evaluate with --limit 10, or limit=10 in Python.",
+    ]
+
+
+def test_markdown_and_pandas_have_the_same_rows():
+    task = together(VM, TASK).to_pandas().loc["task", "mine"]
+
+    assert (task.naive_objective, task.reference_objective, task.objective) == (1, 4, 3)
+    assert task.percent_low < task.percent == pytest.approx(-25)
+    assert "| task, ↑ value | greedy, 1.000 | rule, 4.000 | mine, 3.000 | -25.00 % ± 317.66 | undecided, n = 2 |" in (
+        together(VM, TASK).to_markdown()
+    )
+
+
+def test_a_problem_shows_its_parameters_only_if_it_has_several_settings():
+    evaluations = together(VM, replace(VM, name_ending="-n_pms=20"), replace(TASK, name_ending="-n_tasks=5"))
+
+    assert [line.split()[0] for line in lines_of(evaluations) if "greedy" in line] == ["vm", "vm-n_pms=20", "task"]
+
+
+def test_without_an_agent_of_the_user_the_row_is_the_pretrained_one():
+    results = results_of("vm", planner=[1], two_stage=[2], rule=[3])
+
+    assert list(together(results).to_pandas().index) == [("vm", "two_stage")]
+
+
+def test_a_difference_to_zero_is_not_in_per_cent():
+    assert "vm – rule mine +1.500 undecided" in lines_of(together(results_of("vm", rule=[0, 0], mine=[1, 2])))
+
+
+def test_an_invalid_plan_has_no_objective_and_its_warning_names_the_problem():
+    rows = [replace(row, legal=row.method != "mine") for row in VM.rows]
+
+    lines = lines_of(together(replace(VM, rows=rows), TASK))
+
+    assert lines[0] == "vm | Warning: mine: ILLEGAL on 2 of 2 instances."
+    assert "↓ cost 4.000 2.000 invalid plans n = 2" in lines
+
+
+def test_only_the_cautions_are_kept_of_a_problems_notes():
+    text = str(together(replace(VM, details={"notes": ["Parameters: n_pms=20.", "Caution: this."]}), TASK))
+
+    assert "vm | Caution: this." in text
+    assert "Parameters" not in text
+
+
+def test_behaviour_is_what_differs_clearly_apart_from_the_objective():
+    results = results_of("vm", rule=[2, 2, 2], mine=[1.0, 1.1, 0.9])
+    metrics = {
+        "rule": {"moves": [10, 10, 10], "mean_size": [3, 3, 3], "noise": [5, 5, 5], "gain": [14, 14, 14]},
+        "mine": {"moves": [8.9, 9, 9.1], "mean_size": [5.9, 6, 6.1], "noise": [1, 9, 7], "gain": [16, 15.8, 16.2]},
+    }
+    rows = [
+        replace(row, metrics={name: values[int(row.instance[1])] for name, values in metrics[row.method].items()})
+        for row in results.rows
+    ]
+
+    behaviour = compare_behaviour(replace(results, rows=rows), "mine", "rule")
+
+    assert behaviour.rows == [("mean size", "6.000", "3.000"), ("moves", "9.000", "10.000")]

@@ -1,0 +1,180 @@
+"""`evaluate` takes several problems and folders of runs, and its pictures show the user's agent."""
+
+import re
+import shlex
+from pathlib import Path
+
+import pytest
+
+import allocenv
+from allocenv.evaluation.files.result_files import read_results
+from allocenv.evaluation.running import drawing, several
+from allocenv.utils.plotting import name_figure
+from tests.support.training import SHORT_TRAINING, SMALL_PARAMS
+
+pytestmark = pytest.mark.slow
+
+QUICK = {"against": "naive,rule", "limit": 2}
+QUICK_OPTIONS = ("--against", "naive,rule", "--limit", 2)
+
+
+def short_config(name, agent="maskable_ppo", seed=0):
+    problem = name.partition("/")[0]
+    return {
+        "problem": name,
+        "agent": agent,
+        "name": f"{agent}-seed{seed}",
+        "seed": seed,
+        "params": SMALL_PARAMS[problem],
+    }
+
+
+@pytest.fixture(scope="module")
+def trained(tmp_path_factory):
+    """The result of training both forms of storage, two seeds on budget, and two agents on VMs."""
+    configs = [short_config(name) for name in ("budget", "storage", "storage/migration", "vm")]
+    configs += [short_config("budget", seed=1), short_config("vm", "ppo")]
+    return allocenv.train(configs, overrides=SHORT_TRAINING, out=tmp_path_factory.mktemp("runs"), progress=False)
+
+
+@pytest.fixture
+def runs(trained):
+    """The folder of all these runs."""
+    return trained.runs[0].folder.parents[2]
+
+
+@pytest.fixture
+def titles(monkeypatch):
+    """The titles that the pictures get."""
+    recorded = []
+
+    def record(figure, title):
+        recorded.append(title)
+        name_figure(figure, title)
+
+    monkeypatch.setattr(drawing, "name_figure", record)
+    return recorded
+
+
+# Grouping
+
+
+def test_runs_are_grouped_by_their_setting_under_the_names_that_train_gives(trained, runs):
+    results = allocenv.evaluate(runs, **QUICK)
+    budget, _, migration, vm = results.problems.values()
+
+    assert list(results.problems) == list(trained.problems)
+    assert budget.n_runs("maskable_ppo") == 2
+    assert migration.problem == "storage/migration"
+    assert set(vm.methods) == {"maskable_ppo-seed0", "ppo-seed0", "greedy", "look_ahead"}
+    assert len(results.to_pandas()) == 5
+
+
+def test_the_result_of_train_stands_for_its_best_runs(trained):
+    assert list(allocenv.evaluate(trained, against=[], limit=1).problems) == list(trained.problems)
+
+
+def test_a_list_with_one_setting_gives_its_results_and_has_each_run_once(runs):
+    results = allocenv.evaluate([runs / "vm", runs / "vm" / "ppo", "vm"], **QUICK, **SMALL_PARAMS["vm"])
+
+    assert sorted(results.methods) == ["greedy", "look_ahead", "maskable_ppo-seed0", "ppo-seed0"]
+
+
+def test_a_setting_has_the_same_results_alone_and_beside_others(runs):
+    alone = allocenv.evaluate(runs / "vm", **QUICK)
+    beside = allocenv.evaluate([runs / "budget", runs / "vm"], **QUICK).problems[alone.name]
+
+    assert [row.objective for row in beside.rows] == [row.objective for row in alone.rows]
+
+
+# The command
+
+
+def test_the_command_prints_one_table_and_its_report_opens_with_that(runs, succeeds):
+    out = succeeds("evaluate", runs, *QUICK_OPTIONS, "--out", "out")
+
+    assert out.count("verdict") == out.count("95 %") == 1
+    assert len(re.findall(r"^(?:budget|storage|storage/migration|vm) +\w+ +\w+ +\w*ppo", out, re.M)) == 5
+    assert "value_per_token" in out
+    assert "look_ahead" in out
+
+    _, *arguments = shlex.split(out.rpartition("charts: ")[2])
+    table = re.search(r"^problem .*n instances\.$", out, re.M | re.S)[0]
+    assert table in succeeds(*arguments)
+
+    unfolded = re.sub(r"<details.*?</details>", "", Path("out/report.html").read_text("utf-8"), flags=re.S)
+    _, *sections = re.findall(r"<section.*?</section>", unfolded, re.S)
+    assert [(section.count("<svg"), section.count("<img")) for section in sections] == [(1, 2)] * 4
+
+
+def test_baselines_that_are_named_get_a_table_for_each_problem(runs, succeeds):
+    out = succeeds("evaluate", runs / "vm", runs / "budget", "--against", "rule,random", "--limit", 2)
+
+    assert len(re.findall(r"^ random ", out, re.M)) == 2
+
+
+@pytest.mark.parametrize(
+    ("options", "message"),
+    [
+        (("--set", "n_pms=4"), "budget: params.n_pms: found 4"),
+        (("--against", "greedy"), "budget: --against: expected names among"),
+        (("--against", "rule", "--reference", "look_ahead"), "budget: --reference: expected one of value_per_token"),
+        (("--against", "rule", "--agent", "vm_two_stage"), "budget: "),
+        (("runs/nowhere", "--against", "rule"), "runs/nowhere: expected a run"),
+        (("tsak", "--against", "rule"), "did you mean `task`"),
+    ],
+)
+def test_what_does_not_suit_every_problem_is_refused_before_any_is_evaluated(fails, monkeypatch, options, message):
+    monkeypatch.setattr(several, "run_evaluation", lambda *arguments: pytest.fail("An evaluation has begun."))
+
+    assert message in fails("evaluate", "vm", "budget", *options, "--limit", 1, "--out", "out")
+
+
+def test_a_folder_whose_results_would_hide_the_new_ones_is_refused(runs, succeeds, fails):
+    succeeds("evaluate", runs / "vm", *QUICK_OPTIONS, "--out", "out")
+
+    assert "--out: out holds the results of a single problem" in fails("evaluate", runs, "--out", "out")
+
+
+def test_the_finished_problems_are_shown_if_a_later_one_is_stopped(runs, monkeypatch, capsys):
+    run_evaluation = several.run_evaluation
+
+    def stop_at_vm(prepared, *arguments):
+        if prepared.job.setting.problem_name == "vm":
+            raise KeyboardInterrupt
+        return run_evaluation(prepared, *arguments)
+
+    monkeypatch.setattr(several, "run_evaluation", stop_at_vm)
+    with pytest.raises(KeyboardInterrupt):
+        allocenv.evaluate([runs / "budget", runs / "vm"], **QUICK, show=True)
+
+    assert "value_per_token" in capsys.readouterr().out
+
+
+# Pictures
+
+
+def test_the_picture_and_every_frame_show_the_users_agent_although_an_oracle_is_better(runs, tmp_path, titles):
+    options = {"against": "rule,oracle_rates", "limit": 1, "out": tmp_path}
+    results = allocenv.evaluate(runs / "budget", **options, animate=True)
+    *of_agent, of_rule = titles
+
+    assert results.to_pandas().index[0] != "maskable_ppo"
+    assert len(of_agent) > 1
+    assert set(of_agent) == {"maskable_ppo (your agent) on test-0"}
+    assert of_rule == "value_per_token (best rule) on test-0"
+    assert list(read_results(tmp_path).pictures) == ["picture.png", "episode.gif", "reference.png"]
+
+
+def test_an_oracle_that_is_drawn_says_so(tmp_path, titles):
+    allocenv.evaluate("budget", against="oracle_rates", limit=1, out=tmp_path, **SMALL_PARAMS["budget"])
+
+    assert titles == ["oracle_rates (oracle) on test-0"]
+
+
+def test_storage_draws_its_compiled_agent_and_its_rule_which_takes_no_actions(runs, tmp_path, titles):
+    results = allocenv.evaluate(runs / "storage" / "maskable_ppo", against="rule", limit=1, out=tmp_path)
+    (label,) = results.labels
+
+    assert len(results.plan("maskable_ppo-seed0", label)) > 0
+    assert titles == [f"maskable_ppo-seed0 (your agent) on {label}", f"heat (best rule) on {label}"]
