@@ -1,5 +1,6 @@
 """How an agent's costs compare with those of the baselines on the same instances."""
 
+import math
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
@@ -21,6 +22,7 @@ class RuleComparison(NamedTuple):
     worst: WorstInstance | None  # None unless the agent is far behind on an instance
     score: Interval | None
     why_no_score: str = ""
+    naive_cost: float = math.inf  # the naive method's mean cost, if all its plans are valid
 
     @property
     def verdict(self) -> Verdict:
@@ -42,12 +44,16 @@ def compare(
     if baselines.rule is None or not np.isfinite([costs, baseline_costs[baselines.rule]]).all():
         return None
 
+    naive_cost = math.inf if baselines.naive is None else float(baseline_costs[baselines.naive].mean())
+
     def against(opponent: str, scale: Scale | None, why_no_score: str) -> RuleComparison:
         opponent_costs = baseline_costs[opponent]
         difference = difference_interval(paired_differences(costs, opponent_costs))
         worst = WorstInstance.among(labels, costs, opponent_costs)
         score = scale.score_interval(difference) if scale else None
-        return RuleComparison(opponent, float(opponent_costs.mean()), difference, worst, score, why_no_score)
+        return RuleComparison(
+            opponent, float(opponent_costs.mean()), difference, worst, score, why_no_score, naive_cost
+        )
 
     if baselines.naive is None or not np.isfinite(baseline_costs[baselines.naive]).all():
         return against(baselines.rule, None, NO_NAIVE_PLANS)

@@ -1,5 +1,6 @@
 """The verdicts of `train` in words: sentences for a single run, and a table for several."""
 
+import math
 from collections.abc import Iterator, Sequence
 
 from rich.console import Console
@@ -12,6 +13,7 @@ from allocenv.agents.files.runs import without_seed
 from allocenv.agents.verdict.assessment import Assessment, best_of
 from allocenv.core.reporting.decimals import decimals_beside, format_number
 from allocenv.core.reporting.differences import format_margin, format_objective, format_percent, in_percent
+from allocenv.core.reporting.overview import MethodResult, OverviewRow, print_overview, shortest_names
 from allocenv.core.reporting.score import score_decimals
 from allocenv.problems.registry import PROBLEMS, built_in
 from allocenv.utils.console import print_lines, summary_table
@@ -26,7 +28,8 @@ SAME_SOURCE = "The agent was trained on the same source, so test it on other dat
 def print_verdicts(console: Console, runs_by_problem: Sequence[Sequence[Assessment]]) -> None:
     """Print how each problem's runs compare with its best rule, and what to use."""
     if len(runs_by_problem) > 1:
-        console.print(_table_of_problems(runs_by_problem))
+        print_lines(console, ["On fresh instances, which had no part in training or choosing an agent:"])
+        print_overview(console, _overview_rows(runs_by_problem))
         for rivals in runs_by_problem:
             print_lines(console, (f"{rivals[0].problem}: {line}" for line in _advice(rivals)))
         return
@@ -83,19 +86,26 @@ def _table_of_rivals(rivals: Sequence[Assessment]) -> Table:
     return summary_table(title, headers, rows, ABOUT_TABLES)
 
 
-def _table_of_problems(runs_by_problem: Sequence[Sequence[Assessment]]) -> Table:
+def _overview_rows(runs_by_problem: Sequence[Sequence[Assessment]]) -> list[OverviewRow]:
     """Return a row for each run of several problems."""
-    rows = []
-    for rivals in runs_by_problem:
-        for run in rivals:
-            problem = f"{run.problem} {'↑' if run.objective.higher_is_better else '↓'}"
-            rule = _format_cost(run.comparison.opponent_cost, rivals) if run.comparison else ""
-            rows.append(
-                [problem, _name(run, rivals), _objective(run, rivals), rule, _difference(run), run.verdict or ""]
-            )
+    labels = shortest_names([(first.config.problem_name, first.problem) for first, *_ in runs_by_problem])
+    labelled = zip(labels, runs_by_problem, strict=True)
+    return [_overview_row(label, run, rivals) for label, rivals in labelled for run in rivals]
 
-    headers = ["problem", "agent", "objective", "best rule", "difference", "verdict"]
-    return summary_table("On fresh instances (↓: lower is better)", headers, rows, ABOUT_TABLES)
+
+def _overview_row(label: str, run: Assessment, rivals: Sequence[Assessment]) -> OverviewRow:
+    agent = MethodResult(_name(run, rivals), run.cost if run.n_fresh else math.nan)
+    row = OverviewRow(label, run.objective, run.n_fresh, agent)
+
+    comparison = run.comparison
+    if comparison is None:
+        return row
+    return row._replace(
+        naive=MethodResult(run.baselines.naive, comparison.naive_cost) if run.baselines.naive else None,
+        reference=MethodResult(comparison.opponent, comparison.opponent_cost),
+        is_best_rule=comparison.opponent == run.baselines.rule,
+        difference=comparison.difference,
+    )
 
 
 def _advice(rivals: Sequence[Assessment]) -> Iterator[str]:

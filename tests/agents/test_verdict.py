@@ -1,6 +1,7 @@
 """The last word of a training is a verdict on fresh instances, and agrees with an evaluation on them."""
 
 import re
+from dataclasses import replace
 from pathlib import Path
 
 import numpy as np
@@ -158,6 +159,17 @@ def test_a_win_over_a_rule_that_is_worse_than_the_naive_method_is_not_praised():
 
     assert "worse than naive" in text
     assert not has_lead
+
+
+def test_several_problems_end_with_the_table_that_evaluate_has():
+    (vm,) = result_for(COSTS, 2 * COSTS + NOISE, 4 * COSTS).runs
+    task = replace(vm, config=RunConfig("task", "ppo", "agent"), problem="task", n_fresh=0, comparison=None)
+
+    lines = [line.split() for line in str(allocenv.TrainResult((vm, task))).splitlines()]
+
+    assert lines[3] == ["vm", "naive", "rule", "agent", "-50.00", "%", "better"]
+    assert lines[4][:5] == ["↓", "delay", "40.00", "20.00", "10.00"]
+    assert lines[6] == ["↓", "delay", "–", "n", "=", "0"]
 
 
 @pytest.mark.parametrize(("n_instances", "steps", "n_fresh"), [(None, 1, 20), (None, 10_000, 50), (7, 10**9, 7)])

@@ -23,7 +23,7 @@ LEGEND = "↓: lower is better. ± is half the 95 % interval of the agent's diff
 
 
 class MethodResult(NamedTuple):
-    """A method's name, and its mean cost. That is not finite if one of its plans is invalid."""
+    """A method's name, and its mean cost. That is inf if one of its plans is invalid, and NaN if it has played none."""
 
     name: str
     cost: float
@@ -107,7 +107,7 @@ def _cells(row: OverviewRow, rows_of_problem: Sequence[OverviewRow]) -> list[tup
         if method is None:
             return NO_VALUE, ""
         if not math.isfinite(method.cost):
-            return method.name, "invalid plans"
+            return method.name, NO_VALUE if math.isnan(method.cost) else "invalid plans"
         return method.name, format_number(row.objective.natural(method.cost), decimals)
 
     difference, plus_minus, margin = _difference_text(row, decimals).partition(" ± ")
