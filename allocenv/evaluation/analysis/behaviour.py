@@ -63,7 +63,8 @@ def _metric_by_instance(results: ResultData, method: str, name: str) -> Array:
     for row in results.rows:
         if row.method == method:
             values[row.instance].append(row.metrics[name])
-    return np.mean(list(values.values()), axis=1)
+    means: Array = np.mean(list(values.values()), axis=1)
+    return means
 
 
 def _texts(name: str, means: Array) -> tuple[str, str, str]:

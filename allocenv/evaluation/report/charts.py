@@ -301,14 +301,10 @@ def _scale_gap_axis(axes: "Axes", name: Literal["x", "y"], max_gap: float) -> No
     if max_gap <= MAX_LINEAR_GAP:
         return
 
-    high = int(np.ceil(np.log10(max_gap)))
-    axis, set_scale, set_limits = {
-        "x": (axes.xaxis, axes.set_xscale, axes.set_xlim),
-        "y": (axes.yaxis, axes.set_yscale, axes.set_ylim),
-    }[name]
+    set_scale = axes.set_xscale if name == "x" else axes.set_yscale
     set_scale("symlog", linthresh=LINEAR_GAP_RANGE)
-    _set_round_ticks(axis, 0, high, extra=[0.0])
-    set_limits(-0.15, 1.5 * max_gap)
+    _set_round_ticks(axes.xaxis if name == "x" else axes.yaxis, 0, int(np.ceil(np.log10(max_gap))), extra=[0.0])
+    axes.set(**{f"{name}lim": (-0.15, 1.5 * max_gap)})
 
 
 def _set_round_ticks(axis: "Axis", low: int, high: int, extra: Sequence[float] = ()) -> None:

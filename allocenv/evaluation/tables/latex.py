@@ -3,9 +3,10 @@
 import textwrap
 from collections.abc import Iterable
 
+from allocenv.core.reporting.overview import NO_VALUE
 from allocenv.evaluation.analysis.result_data import ResultData
 from allocenv.evaluation.analysis.summary import MethodSummary, best_rule, choose_reference, scale_of, summarize
-from allocenv.evaluation.tables.columns import NO_VALUE, Cell, main_cells, name_cell, without_constant_columns
+from allocenv.evaluation.tables.columns import Cell, main_cells, name_cell, without_constant_columns
 from allocenv.evaluation.tables.text import PARTIAL_GAP, count_instances, interval_units, table_title
 from allocenv.utils.errors import printable
 from allocenv.utils.escaping import latex_text
