@@ -41,7 +41,7 @@ OTHER_SETTINGS = {
     "task/preassign": {"action": "entity"},
     "task/preassign_almighty": {"preset": "almighty", "action": "entity"},
     "vm/plain": {"observation": "plain"},
-    "vm/plain_graph": {"observation": "plain", "source": "varied", "n_pms": 40, "max_moves": 10},
+    "vm/vmr2l_plain": {"observation": "plain"},
 }
 
 DISCOUNT = 0.99  # Stable-Baselines3's default
@@ -251,6 +251,15 @@ def test_a_recommended_config_has_enough_iterations_for_a_dense_curve_and_draws_
     assert config.train.total_steps // longest_iteration >= N_EVALUATIONS - 1
     assert config.train.eval_every is None
     assert config.train.figures
+
+
+@pytest.mark.parametrize("name", ["storage", "budget"])
+def test_a_costly_validation_runs_only_ten_times_unless_the_training_is_long(name):
+    config = RunConfig.load(name)
+    validation = Validation.of(config)
+
+    assert validation.n_affordable(config.train.total_steps) == 10
+    assert validation.n_affordable(10_000 * config.train.total_steps) == N_EVALUATIONS
 
 
 @every_problem

@@ -29,7 +29,7 @@ def test_an_environment_is_made_by_the_name_of_its_form():
     assert allocenv.make(MIGRATION).spec.id.startswith("allocenv/StorageMigration-")
 
 
-@pytest.mark.parametrize("agent", ["two_stage", "maskable_ppo", "ppo", "stable_baselines3:DQN"])
+@pytest.mark.parametrize("agent", ["two_stage", "maskable_ppo", "ppo", "dqn", "stable_baselines3:A2C"])
 def test_any_agent_trains_on_a_form_in_the_folder_of_that_form(agent):
     config = RunConfig.load(f"{MIGRATION}/{agent}")
     name = agent.rpartition(":")[2]

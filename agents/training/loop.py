@@ -35,6 +35,7 @@ from allocenv.agents.training.tensorboard import TensorBoardWriter
 from allocenv.agents.training.validation import (
     Metrics,
     PolicyEvaluator,
+    Validation,
 )
 from allocenv.agents.training.validator import Validator
 from allocenv.core.reporting.score import ObjectiveLabel
@@ -48,6 +49,7 @@ class RunResult:
 
     folder: Path
     step: int
+    decisions: int  # the same point on the axis of the curves
     finished: bool  # False if the training was interrupted; the same call resumes it
     last: Path  # the last checkpoint
     best: Path | None  # the last checkpoint, or an earlier one that is clearly better; None if there was no evaluation
@@ -71,6 +73,7 @@ def train(
     callback: MaybeCallback = None,
     processes: int = 1,
     checked: Checked | None = None,
+    has_table: bool = True,
 ) -> RunResult:
     """Train the config's agent, or resume its training.
 
@@ -93,6 +96,7 @@ def train(
         callback: Stable-Baselines3's callbacks, for an agent that `validate_callback` accepts.
         processes: with more than one, a slow `Validation` runs in a worker while the training goes on.
         checked: the result of the config's `dry_run`, if the caller has done that.
+        has_table: whether `progress` includes the table of baselines and validations.
 
     Raises:
         ConfigError: a setting is invalid, or the folder holds a run of another config or of more steps.
@@ -128,8 +132,10 @@ def train(
             agent.standardise_features()
 
         progress_bar = TrainingProgress(agent.total_steps, agent.steps_done, enabled=progress)
-        messages = TrainingMessages(folder, label, history, progress_bar)
-        reporter = resources.enter_context(closing(Reporter(agent, writer, messages, baselines_folder)))
+        messages = TrainingMessages(folder, label, history, progress_bar, has_table, callable(baselines))
+        drawn_validation = evaluate_fn if config.train.figures and isinstance(evaluate_fn, Validation) else None
+        reporter = Reporter(agent, writer, messages, baselines_folder, drawn_validation)
+        resources.callback(reporter.close)
         validator = None if evaluate_fn is None else resources.enter_context(Validator(agent, evaluate_fn, processes))
         schedule = Schedule(agent, validator, saver, reporter, cost_callback)
 
@@ -139,12 +145,12 @@ def train(
 
         if agent.is_finished and run_dir.read_baselines(folder):
             baselines = None
-        if callable(baselines) and processes == 1:
-            messages.print_baselines_start()
         if evaluate_fn is not None and not agent.is_finished:
             messages.print_table_header()
         if isinstance(baselines, Mapping):
             baselines = Baselines(baselines)
+
+        resources.enter_context(progress_bar)
         if baselines is not None:
             reporter.start_baselines(baselines() if callable(baselines) else iter([baselines]))
 
@@ -152,8 +158,7 @@ def train(
             assert isinstance(agent, SB3Agent)
             resources.enter_context(agent.calling(callback))
 
-        with progress_bar:
-            result = Trainer(agent, saver, schedule, reporter, iteration_callback).run(stop_requested)
+        result = Trainer(agent, saver, schedule, reporter, iteration_callback).run(stop_requested)
         return replace(result, baselines=None) if baselines is None else result
 
 
@@ -190,6 +195,7 @@ class Trainer:
         return RunResult(
             folder=self.saver.folder,
             step=self.agent.steps_done,
+            decisions=self.agent.decisions_done,
             finished=self.agent.is_finished,
             last=run_dir.find_checkpoint(self.saver.folder, "last"),
             best=self.saver.checkpoints.find("best"),

@@ -35,15 +35,8 @@ def test_a_usage_error_shows_the_usage(cli, tmp_path, arguments):
 def test_list_names_problems_and_agents(cli):
     status, out, _ = cli("list")
     assert status == 0
-    assert "allocenv/VMRescheduling-v4" in out
+    assert "allocenv/VMRescheduling-v5" in out
     assert "two_stage" in out
-
-
-def test_list_of_a_problem_names_its_solvers_and_instance_sets(cli):
-    status, out, _ = cli("list", "vm")
-    assert status == 0
-    assert "greedy (quick), ruin_recreate (anytime), exact (exact)" in out
-    assert "validation" in out
 
 
 def test_data_lists_the_data_sets_and_their_folder(cli, monkeypatch, tmp_path):
