@@ -101,7 +101,7 @@ class Relay:
 
         # All runs of a problem have the same notes, and all workers compile.
         if line.startswith(("Note: ", "Compiling ")):
-            line = f"{training.config.problem} | {line}" if line.startswith("Note: ") else line
+            line = f"{training.config.problem_name} | {line}" if line.startswith("Note: ") else line
             if line in self._shown_notes:
                 return
             self._shown_notes.add(line)

@@ -16,13 +16,16 @@ def list_command(
     """List problems, agents, solvers, instance sets, pretrained weights and configs."""
     from allocenv.agents.config import config_names, find_config
     from allocenv.cli.listing import print_overview, print_problem
+    from allocenv.problems.registry import split_form
 
-    if details and (name is None or name in config_names()):
+    problem, form_params = split_form(name or "")
+    is_config = name in config_names() and not form_params
+    if details and (name is None or is_config):
         raise UserError("--details: expected the name of a problem, as in `allocenv list vm --details`.")
 
     if name is None:
         print_overview()
-    elif name in config_names():
+    elif is_config:
         typer.echo(find_config(name).read_text(encoding="utf-8"), nl=False)
     else:
-        print_problem(name, details)
+        print_problem(problem, details)
