@@ -110,7 +110,7 @@ class LinearPolicy(ConfigAlgorithm):
 
     def config(self, task: Task, seed: int) -> RunConfig:
         network = ConfigAlgorithm(self.source, {}).config(task, seed).agent_params.network
-        changes = {
+        changes: dict[str, Any] = {
             "agent_params.network": "linear_graph" if reads_graph(network) else "linear",
             "agent_params.network_kwargs": {},
             "agent_params.width": TwoStageParams.width,  # the defaults, since its policy has neither
