@@ -10,7 +10,6 @@ from gymnasium.utils.env_checker import check_env
 from gymnasium.vector import AutoresetMode, SyncVectorEnv
 
 import allocenv
-from allocenv.core.graph.derived import derived_schema
 from allocenv.core.problem.graph_variants import own_schema
 from allocenv.heuristics import random_legal
 from allocenv.problems.registry import REGISTRY
@@ -121,7 +120,9 @@ def test_a_space_with_a_graph_can_be_sampled(name):
         assert space.sample()["graph"] == first["graph"] != space.sample()["graph"]
 
 
-def test_the_plain_vm_observation_gets_only_the_derived_graph():
+def test_the_plain_vm_observation_has_a_graph_of_its_own_columns():
     problem = allocenv.make_problem("vm", observation="plain", n_pms=4)
+    schema = own_schema(problem)
 
-    assert own_schema(problem) == derived_schema(problem.feature_names, problem.bins_hold_slots)
+    assert schema.nodes["cell"] == problem.feature_names.bins
+    assert not any("gain" in name for names in schema.nodes.values() for name in names)

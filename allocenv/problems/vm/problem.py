@@ -264,6 +264,11 @@ class VMRescheduling(Problem[Episode, Cluster]):
         return SCHEMA if self.observation == FULL else PLAIN_SCHEMA
 
     @property
+    def has_engineered_graph(self) -> bool:
+        """Whether it has the graph of the full observation, which `linear` and the pretrained `two_stage` read."""
+        return self.observation == FULL and self.graph_schema is not None
+
+    @property
     def no_graph_condition(self) -> str:
         if self.places_vms or not interpreted(counts_one_chunk_size)(self.rules):
             return f"for the objective {self.objective}"

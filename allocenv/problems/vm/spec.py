@@ -23,7 +23,7 @@ def baselines(problem: VMRescheduling) -> Baselines:
     elif "linear" in solvers_for(problem) and is_tuned_for(problem):
         rule = "linear"
 
-    pretrained = "vmr2l" if problem.graph_schema is None else "two_stage"
+    pretrained = "two_stage" if problem.has_engineered_graph else "vmr2l"
     return Baselines(naive="greedy", rule=rule, search="planner", pretrained=pretrained)
 
 

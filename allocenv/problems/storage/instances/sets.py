@@ -89,7 +89,6 @@ class Window:
         system: an index into `Storage.systems`.
         recording: the name of the longer trace from which `trace` was cut, if it was.
         offset: the request of that recording at which `trace` begins.
-        has_test_half: False if the trace serves only for training, so that rewards may look at all of it.
     """
 
     trace: Trace
@@ -100,7 +99,6 @@ class Window:
     system: int = 0
     recording: str = ""
     offset: int = 0
-    has_test_half: bool = True
 
     def __post_init__(self) -> None:
         if not 0 <= self.begin < self.end <= len(self.trace):
@@ -123,14 +121,22 @@ class Window:
 
     @property
     def horizon(self) -> int:
-        """One past the last request that rewards may depend on. A training window never sees the half for tests."""
+        """One past the last request that rewards may depend on. A window in the first half never sees the second."""
         middle = len(self.trace) // 2
-        return middle if self.has_test_half and self.end <= middle else len(self.trace)
+        return middle if self.end <= middle else len(self.trace)
 
     @property
     def future_from(self) -> int:
         """The first request that `with_other_future` changes."""
         return (self.measure_from + self.end) // 2
+
+
+class TrainingTraceWindow(Window):
+    """A window of a trace that serves only for training. It has no half for tests, so rewards may look at all of it."""
+
+    @property
+    def horizon(self) -> int:
+        return len(self.trace)
 
 
 def replay_of(trace: Trace) -> Window:
@@ -168,7 +174,7 @@ def with_other_future(window: Window, rng: np.random.Generator, first_request: i
 def with_other_held_out(window: Window, rng: np.random.Generator) -> Window | None:
     """Return a window of the first half with other requests in the half for tests; None for any other window."""
     middle = len(window.trace) // 2  # not `Window.horizon`, which is among the things that this is to check
-    if not window.has_test_half or window.end > middle:
+    if isinstance(window, TrainingTraceWindow) or window.end > middle:
         return None
     return _with_other_requests(window, slice(middle, len(window.trace)), rng)
 
@@ -332,7 +338,7 @@ class SyntheticMix:
         begin = _draw_index(3 * len(trace) // 8, rng)
         end = begin + _draw_length(self.min_length, min(self.length, 3 * len(trace) // 4 - begin), rng)
         system = _draw_index(self.n_systems, rng)
-        return Window(trace, begin, end, min(self.warm, begin), system=system, has_test_half=False)
+        return TrainingTraceWindow(trace, begin, end, min(self.warm, begin), system=system)
 
     def validation_windows(self) -> Iterator[Window]:
         return map(replay_of, self._shortened(mixed_traces(VALIDATION)))

@@ -231,7 +231,7 @@ def solvers_for(problem: VMRescheduling) -> dict[str, SolverSpec]:
     if problem.rules.load_weight:
         return BALANCING_SOLVERS
     if _only_frees_single_nodes(problem):
-        return SINGLE_NODE_SOLVERS if problem.graph_schema is None else GRAPH_SOLVERS
+        return GRAPH_SOLVERS if problem.has_engineered_graph else SINGLE_NODE_SOLVERS
     if _only_empties(problem) and problem.goal is None:
         return EMPTYING_SOLVERS
     return SOLVERS
