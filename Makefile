@@ -16,7 +16,7 @@ unexport PYTHONDONTWRITEBYTECODE
 PYTEST_OPTIONS := -q -n $(WORKERS) --dist loadgroup
 PYTEST = PATH="$$PATH:$(CURDIR)/$(VENV)/kubernetes/bin" $(BIN)/python -m pytest $(PYTEST_OPTIONS)
 
-.PHONY: setup kubernetes server trl sphinx demo demo-two-stage demo-maskable-ppo test test-all lowest kernels check constraints bench readme notebooks docs clean
+.PHONY: setup kubernetes server trl sphinx demo test test-all lowest kernels check constraints bench readme notebooks docs clean
 .DEFAULT_GOAL := help
 
 help:  ## what there is
@@ -57,44 +57,13 @@ $(DOCS_MARK): $(MARK)
 	$(INSTALL) -e '.[docs]'
 	touch $(DOCS_MARK)
 
-DEMO_OPTIONS := --steps 18000 --set source=calibrated --set n_pms=20 --set max_moves=10 --out out/demo/runs
-DEMO_OPTIONS += --set train.n_eval_episodes=20 --processes 1
-
-demo: $(LIBRARY_MARK)  ## train both agents to reschedule VMs, and compare them with the rules and a search
+demo: $(LIBRARY_MARK)  ## train briefly on all four problems, and compare the agents with the rules
 	@rm -rf out/demo
-	@echo 'An instance is a cluster of 20 physical machines (n_pms). It is synthetic, but its machines have the'
-	@echo 'sizes of those at ByteDance (source=calibrated). The task is to move 10 virtual machines (max_moves)'
-	@echo 'so that the fragment rate falls: the share of free cores that no large virtual machine can use.'
-	@echo
-	@echo 'The agents are compared with these baselines:'
-	@echo '  greedy         is the naive method: it makes the move with the best immediate gain.'
-	@echo '  look_ahead     is our best rule (a heuristic): it also counts the gain of moves that could follow.'
-	@echo '  ruin_recreate  is a search: it undoes and redoes parts of a plan, for a fixed amount of work.'
-	@echo '  bound          is a lower bound on the fragment rate. Even the best plan may stay far above it.'
-	@echo
-	@echo '=== Part 1 of 2: training ==='
-	@echo 'Our agent, two_stage, learns by PPO which virtual machine to move, and where. One step is one move.'
-	@echo 'MaskablePPO of Stable-Baselines3 (maskable_ppo) trains in the background, and joins in part 2.'
-	@echo 'It gets as many steps, but needs two for a move, so it learns from about half as many moves.'
-	@echo
-	@$(MAKE) --no-print-directory --jobs 2 demo-two-stage demo-maskable-ppo
-	@echo
-	@echo '=== Part 2 of 2: testing ==='
-	@echo 'All methods play the same 100 instances of the test set, test-v1, which no training has seen.'
-	@echo 'Some instances are much easier than others, so the objectives differ from those of part 1.'
-	@echo 'The two agents that you have just trained are of the kind "yours", and their names end in the seed.'
-	@echo 'The search does the same work on any machine, so here it may take more or less than its --seconds.'
-	@echo
-	$(BIN)/allocenv evaluate out/demo/runs/vm --against greedy,look_ahead,ruin_recreate --seconds 0.05 --limit 100 --out out/demo/evaluation
-	@$(BIN)/allocenv compare out/demo/evaluation out/demo/runs/vm --html out/demo/report.html >/dev/null & \
-		summary=$$($(BIN)/python docs/summarize_demo.py out/demo) && wait $$! && echo "$$summary"
-
-demo-two-stage:
-	$(BIN)/allocenv train vm/two_stage $(DEMO_OPTIONS)
-
-# This training prints only if it fails, since the rows of two tables would alternate.
-demo-maskable-ppo:
-	@messages=$$($(BIN)/allocenv train vm/maskable_ppo $(DEMO_OPTIONS) --no-progress 2>&1) || { echo "$$messages" >&2; exit 1; }
+	@echo 'These trainings are short. `allocenv train vm storage task budget` runs the full ones.'
+	$(BIN)/allocenv train docs/demo/*.toml --out out/demo/runs
+	$(BIN)/allocenv evaluate out/demo/runs --against naive,rule --limit 40 --out out/demo/evaluation
+	$(BIN)/allocenv compare out/demo/evaluation out/demo/runs --html out/demo/report.html >/dev/null
+	@echo 'Open out/demo/report.html in a browser, and watch the curves: $(BIN)/tensorboard --logdir out/demo/runs'
 
 # The tests of the commands reach these too. Their own tests compile many more kernels, and run if ARGS covers them.
 DETAILS := $(addprefix tools/,vm storage missions) $(addprefix problems/,vm/readers vm/solvers storage/readers task/solvers budget/solvers)
