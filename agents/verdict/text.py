@@ -28,10 +28,7 @@ SAME_SOURCE = "The agent was trained on the same source, so test it on other dat
 def print_verdicts(console: Console, runs_by_problem: Sequence[Sequence[Assessment]]) -> None:
     """Print how each problem's runs compare with its best rule, and what to use."""
     if len(runs_by_problem) > 1:
-        print_lines(console, ["On fresh instances, which had no part in training or choosing an agent:"])
-        print_overview(console, _overview_rows(runs_by_problem))
-        for rivals in runs_by_problem:
-            print_lines(console, (f"{rivals[0].problem}: {line}" for line in _advice(rivals)))
+        _print_several_problems(console, runs_by_problem)
         return
 
     (rivals,) = runs_by_problem
@@ -87,11 +84,15 @@ def _table_of_rivals(rivals: Sequence[Assessment]) -> Table:
     return summary_table(title, headers, rows, ABOUT_TABLES)
 
 
-def _overview_rows(runs_by_problem: Sequence[Sequence[Assessment]]) -> list[OverviewRow]:
-    """Return a row for each run of several problems."""
+def _print_several_problems(console: Console, runs_by_problem: Sequence[Sequence[Assessment]]) -> None:
+    """Print one table with a row for each run, and then the advice for each problem."""
     labels = shortest_names([(first.config.problem_name, first.problem) for first, *_ in runs_by_problem])
-    labelled = zip(labels, runs_by_problem, strict=True)
-    return [_overview_row(label, run, rivals) for label, rivals in labelled for run in rivals]
+    labelled = list(zip(labels, runs_by_problem, strict=True))
+
+    print_lines(console, ["On fresh instances, which had no part in training or choosing an agent:"])
+    print_overview(console, [_overview_row(label, run, rivals) for label, rivals in labelled for run in rivals])
+    for label, rivals in labelled:
+        print_lines(console, (f"{label}: {line}" for line in _advice(rivals)))
 
 
 def _overview_row(label: str, run: Assessment, rivals: Sequence[Assessment]) -> OverviewRow:
