@@ -95,7 +95,7 @@ def test_the_others_are_finished_if_one_training_fails(name, processes, message,
     assert status == 2
     assert message in err.splitlines()[-1]
     assert f"{name}/cma_es/cma_es-seed0 has failed" in caplog.text
-    assert len(re.findall("better|worse|undecided", err.partition(" verdict ")[2].partition("Fresh")[0])) == 2
+    assert len(re.findall(r"  (?:better|worse|undecided)$", err, re.MULTILINE)) == 2  # the table's last column
 
 
 @pytest.mark.slow

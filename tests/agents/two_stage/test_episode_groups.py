@@ -204,12 +204,19 @@ def test_a_network_of_ones_own_learns_without_a_critic(tmp_path):
     params = {"preset": "dcmrta", "n_entities": 6, "n_tasks": WHOLE_EPISODE}
     config = group_config("missions", 2_000, critic=False, network=network, batch_size=N_ENVS * WHOLE_EPISODE)
     config = replace(config, params=params, train=replace(config.train, learning_rate=0.03))
-    train(config, tmp_path, progress=False)
-
     validation = Validation(config.make_problem())
-    untrained = TrainedAgent.from_run(tmp_path, "step-0000000000").build().policy()
-    trained = TrainedAgent.from_run(tmp_path, "last").build().policy()
-    assert validation(trained)["objective"] < 0.95 * validation(untrained)["objective"]
+
+    # One draw of the first weights can be nearly as good as a trained policy, so several seeds share the bar.
+    objectives = {"step-0000000000": [], "last": []}
+    for seed in range(3):
+        folder = tmp_path / str(seed)
+        train(replace(config, seed=seed), folder, progress=False)
+        for checkpoint, values in objectives.items():
+            values.append(validation(TrainedAgent.from_run(folder, checkpoint).build().policy())["objective"])
+
+    untrained, trained = map(np.array, objectives.values())
+    assert (trained < untrained).all()
+    assert trained.mean() < 0.95 * untrained.mean()
 
 
 def test_groups_must_divide_the_environments(tmp_path):
