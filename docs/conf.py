@@ -76,6 +76,7 @@ NAVIGATION = {
         "docs/results/README",
         "docs/results/leaderboard",
         "docs/results/classical",
+        "docs/results/sb3",
         *(f"{TITLES[name]} <docs/results/{name}>" for name in REGISTRY),
         "Notebook: the papers <notebooks/07_reproduce_the_papers>",
         "Scripts behind the figures <benchmarks/README>",
