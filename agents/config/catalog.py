@@ -45,7 +45,7 @@ def find_config(config: str | os.PathLike[str]) -> Path:
 
 
 def _suggestion(path: Path) -> str:
-    """Return a hint listing the built-in configs and agents that the user may have meant."""
+    """Return a hint listing the problems, built-in configs and agents that the user may have meant."""
     names = config_names()
     name = path.with_suffix("").as_posix().removeprefix("configs/")
     if name in names:
@@ -54,8 +54,9 @@ def _suggestion(path: Path) -> str:
     first_word = re.split(r"[\W_]", name)[0]  # as in `task-allocation`
     configs_of_problem = [other for other in names if other.startswith(f"{first_word}/")]
     agents_on_problem = [f"{first_word}/{agent}" for agent in AGENTS if configs_of_problem]
+    problems = [] if "/" in name else [other.partition("/")[0] for other in names]
 
-    similar_names = get_close_matches(name.lower(), {*names, *agents_on_problem}, n=3) or configs_of_problem
+    similar_names = get_close_matches(name.lower(), {*names, *agents_on_problem, *problems}, n=3) or configs_of_problem
     if similar_names:
         return f"nearest: {', '.join(similar_names)}"
     return "`allocenv list` names them"

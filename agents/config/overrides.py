@@ -72,7 +72,7 @@ def with_full_keys(
 
     for key in bare_keys:
         if known_keys.get(key) != PARAMS_PREFIX + key:
-            closest = closest_name(key, [*top_level_keys, *known_keys])
+            closest = closest_name(key, [*top_level_keys, *known_keys], cutoff=0.7)  # `n_pms` is no `n_epochs`
             hint = f" (did you mean `{known_keys.get(closest, closest)}`?)" if closest else ""
             expected = f"a parameter of the problem, TABLE.KEY, or one of {', '.join(sorted(top_level_keys))}{hint}"
             raise ConfigError(source, key, overrides[key], expected)

@@ -100,7 +100,8 @@ class EvaluateGroup(ProblemGroup):
         name = args[0]
         if not ctx.resilient_parsing and self.get_command(ctx, name) is None:
             ctx.fail(
-                f"Expected a problem ({', '.join(REGISTRY)}) or the folder of a run, such as runs/vm; got {name!r}."
+                f"Expected a problem ({', '.join(REGISTRY)}) or a folder that `allocenv train` has written, "
+                f"such as runs; got {name!r}, but there is no such folder here."
             )
         return super().resolve_command(ctx, args)
 

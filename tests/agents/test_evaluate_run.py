@@ -109,6 +109,7 @@ def test_a_parameter_needs_no_prefix():
     ("arguments", "message"),
     [
         (("train", "vm", "--set", "n_pm=20"), "(did you mean `params.n_pms`?)"),
+        (("train", "task", "--set", "n_pms=10"), "train, train_params."),
         (("train", "vm", "--set", "learning_rate=1"), "(did you mean `train.learning_rate`?)"),
         (("train", "vm", "--set", "n_pms=many"), "--set: params.n_pms: found 'many'"),
         (("benchmark", "two_stage", "--set", "n_pms=20"), "n_pms: the benchmark fixes this"),
@@ -136,4 +137,4 @@ def test_a_mistyped_run_gets_a_hint(fails, tmp_path):
 def test_the_name_of_a_run_in_place_of_its_folder_gets_a_hint(cli):
     _, _, err = cli("evaluate", "two_stage-seed0")
 
-    assert "or the folder of a run, such as runs/vm; got 'two_stage-seed0'" in err
+    assert "such as runs; got 'two_stage-seed0', but there is no such folder here" in err
