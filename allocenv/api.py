@@ -1,4 +1,4 @@
-"""The public functions `train`, `load`, `evaluate`, `benchmark` and `plan`. The command line is a thin layer over them.
+"""The public functions, such as `train`, `load` and `evaluate`. The command line is a thin layer over them.
 
 Torch takes seconds to import, so modules that depend on it are imported inside the functions.
 """
@@ -29,6 +29,7 @@ from allocenv.utils.console import report_console
 from allocenv.utils.errors import ArgumentError
 
 if TYPE_CHECKING:
+    from matplotlib.figure import Figure
     from stable_baselines3.common.type_aliases import MaybeCallback
 
     from allocenv.agents.verdict.result import TrainResult
@@ -120,6 +121,28 @@ def train(
     if error is not None:
         raise error
     return result
+
+
+def plot_curves(runs: PathLike | Sequence[PathLike]) -> "Figure":
+    """Plot learning curves against the baselines, with a chart for each problem. The seeds of an agent share a curve.
+
+    Args:
+        runs: the result of `train`, a run, or a folder of runs. Or a list of any of these.
+
+    Returns:
+        A figure of pyplot. A notebook shows it by itself; elsewhere, call its `savefig`, or `pyplot.show`.
+
+    Raises:
+        UserError: there is no run, or one cannot be read.
+    """
+    from allocenv.agents.verdict.result import TrainResult
+    from allocenv.evaluation.report.charts import learning_curves_figure
+    from allocenv.evaluation.report.compare import read_curves
+
+    folders = []
+    for entry in [runs] if isinstance(runs, str | os.PathLike) else runs:
+        folders += [run.folder for run in entry.runs] if isinstance(entry, TrainResult) else [Path(entry).expanduser()]
+    return learning_curves_figure(read_curves(folders))
 
 
 def load(source: object) -> Agent:

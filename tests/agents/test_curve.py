@@ -8,7 +8,9 @@ from pathlib import Path
 
 import numpy as np
 import pytest
+from matplotlib import pyplot
 
+import allocenv
 from allocenv.agents.training.loop import train
 from allocenv.core.reporting.score import ObjectiveLabel, Scale
 from allocenv.evaluation.report.curves import CurvePoint, TrainingRun, curves_csv, learning_curves, read_training
@@ -157,3 +159,26 @@ def test_pooled_seeds_score_the_mean_of_their_trainings(succeeds):
     assert re.search(rf"base, 2 seeds +{score:.2f} +{best_cost:.4f}", succeeds("compare", "runs"))
     assert len(Path("out/report_curves.csv").read_text().splitlines()) > 2
     assert b"/FontFile2" in Path("out/report_curves.pdf").read_bytes()  # an embedded TrueType font
+
+
+@pytest.mark.slow
+def test_plot_curves_draws_each_setting_of_a_result_or_a_folder_with_its_rule(tiny, tmp_path):
+    small = tiny(total_steps=16)
+    larger = replace(small, name="larger", params={"n_pms": 4, "max_moves": 4})
+    result = allocenv.train([small.to_dict(), larger.to_dict()], out=tmp_path, progress=False)
+
+    for runs in (result, tmp_path, [run.folder for run in result.runs]):
+        figure = allocenv.plot_curves(runs)
+        pyplot.close(figure)
+
+        assert len(figure.subfigs) == 2
+        for panel, run in zip(figure.subfigs, result.runs, strict=True):
+            training = read_training(run.folder)
+            heights = {line.get_label(): line.get_ydata()[-1] for line in panel.axes[0].lines}
+            assert heights[run.folder.name] == training.evaluations[-1].objective
+            assert heights["look_ahead"] == training.baselines["look_ahead"]
+
+
+def test_plot_curves_refuses_a_folder_that_does_not_exist(tmp_path):
+    with pytest.raises(allocenv.UserError, match="runs, which does not exist"):
+        allocenv.plot_curves(tmp_path / "runs")

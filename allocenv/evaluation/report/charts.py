@@ -1,6 +1,6 @@
 """The charts of the HTML report, as inline SVG whose lines and text take the colour of the page.
 
-The learning curves are also drawn as a PDF.
+The learning curves are also drawn as a PDF, and for notebooks.
 
 The palette is Okabe and Ito's (2008), which colour-blind readers can distinguish. The markers differ as well.
 """
@@ -27,7 +27,7 @@ from allocenv.utils.escaping import chart_text
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
     from matplotlib.axis import Axis
-    from matplotlib.figure import Figure
+    from matplotlib.figure import Figure, FigureBase
 
 COLOURS = ("#0072b2", "#d55e00", "#009e73", "#cc79a7", "#e69f00", "#56b4e9", "#8c8c8c", "#7a5fb5")
 MARKERS = ("o", "s", "^", "D", "v", "P", "X", "*")
@@ -212,7 +212,23 @@ def learning_curves_pdf(groups: Sequence[CurveGroup]) -> bytes:
     return buffer.getvalue()
 
 
-def _draw_learning_curves(figure: "Figure", axes: "Axes", group: CurveGroup, unit: str, styles: Styles) -> None:
+def learning_curves_figure(groups: Sequence[CurveGroup]) -> "Figure":
+    """Return a figure of pyplot with the chart of each group, by decisions, one below the other."""
+    from matplotlib import pyplot  # only its figures show up in a notebook
+
+    width, height = FIGURE_INCHES
+    styles = assign_styles(groups)
+
+    with _style("curves"):
+        figure = pyplot.figure(figsize=(width, height * len(groups)), layout="constrained")
+        for group, panel in zip(groups, figure.subfigures(len(groups), squeeze=False).flat, strict=True):
+            axes = _add_axes(panel)
+            axes.set_title(f"{chart_text(group.setting)}, on its validation instances")
+            _draw_learning_curves(panel, axes, group, "decisions", styles)
+    return figure
+
+
+def _draw_learning_curves(figure: "FigureBase", axes: "Axes", group: CurveGroup, unit: str, styles: Styles) -> None:
     label = group.objective
     best_cost, worst_cost = _cost_limits(group)
 
@@ -348,10 +364,14 @@ def _chart(name: str) -> Iterator[tuple["Figure", "Axes"]]:
 
     with _style(name):
         figure = Figure(figsize=FIGURE_INCHES, layout="constrained")
-        axes = figure.subplots()
-        axes.spines[["top", "right"]].set_visible(False)
-        axes.grid(color=TEXT_COLOUR, alpha=0.12)
-        yield figure, axes
+        yield figure, _add_axes(figure)
+
+
+def _add_axes(figure: "FigureBase") -> "Axes":
+    axes = figure.add_subplot()
+    axes.spines[["top", "right"]].set_visible(False)
+    axes.grid(color=TEXT_COLOUR, alpha=0.12)
+    return axes
 
 
 def _to_svg(figure: "Figure") -> str:

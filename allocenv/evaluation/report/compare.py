@@ -99,6 +99,16 @@ def compare_folders(
     print_lines(console, [f"Written: {', '.join(map(str, files))}. Open the first in a browser."])
 
 
+def read_curves(folders: Sequence[Path]) -> list[CurveGroup]:
+    """Return the learning curves of the runs in these folders. Raises UserError if one is unreadable, or none there."""
+    contents = _read_folders(folders)
+    if contents.errors:
+        raise UserError(contents.errors[0])
+    if not contents.runs:
+        raise UserError(f"Expected a training run in {', '.join(map(str, folders)) or 'a list'}, but found none.")
+    return learning_curves(contents.runs)
+
+
 def _validate_is_current(evaluation: SavedEvaluation, runs: Sequence[TrainingRun]) -> None:
     """Raise UserError if a table would stand beside the curve of a run that has replaced the evaluated one."""
     training_by_place = {place_of(run.folder): run.training for run in runs}
