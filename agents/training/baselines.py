@@ -51,7 +51,7 @@ POLL_SECONDS = 0.01  # how long training waits for the baselines after each iter
 _SolversByKind: TypeAlias = Mapping[str, Mapping[str, SolverSpec]]
 
 
-class Baselines(NamedTuple):
+class BaselineResults(NamedTuple):
     """The results of other methods on the validation instances.
 
     Args:
@@ -82,7 +82,7 @@ class Baselines(NamedTuple):
 
 def start_baselines(
     validation: Validation, cache_folder: Path | None = None, in_worker: bool = False
-) -> Iterator[Baselines]:
+) -> Iterator[BaselineResults]:
     """Compute the baselines, from the iterator's first item on.
 
     Args:
@@ -104,7 +104,7 @@ def start_baselines(
             baselines = _compute_baselines(validation, cache_folder)
         else:
             while not wait([future], POLL_SECONDS).done:
-                yield Baselines()
+                yield BaselineResults()
             baselines = future.result()
     yield baselines
 
@@ -142,7 +142,7 @@ class _InstanceResult(TypedDict):
 
 def _compute_baselines(
     validation: Validation, cache_folder: Path | None, registrations: Sequence[Callable[[], object]] = ()
-) -> Baselines:
+) -> BaselineResults:
     for register in registrations:
         register()
 
@@ -300,7 +300,7 @@ def _behaviour(problem: Problem, instance: Instance, solution: Solution) -> dict
     return {name: float(value) for name, value in behaviour.items() if name != OBJECTIVE and value is not None}
 
 
-def _choose_baselines(results: Sequence[_InstanceResult], solvers_by_kind: _SolversByKind) -> Baselines:
+def _choose_baselines(results: Sequence[_InstanceResult], solvers_by_kind: _SolversByKind) -> BaselineResults:
     """Return the best solver of each kind, and the mean bound if it is below all of them."""
     name_by_kind = {}
     objectives = {}
@@ -328,7 +328,7 @@ def _choose_baselines(results: Sequence[_InstanceResult], solvers_by_kind: _Solv
     optimum = objectives[name_by_kind["exact"]] if "exact" in name_by_kind else mean_bound
     room = _room(objectives, rule, optimum)
     behaviour = means_by_name(result["behaviour"][rule] for result in results) if rule else {}
-    return Baselines(metrics, naive, rule, scale, kinds=kinds, room=room, behaviour=behaviour)
+    return BaselineResults(metrics, naive, rule, scale, kinds=kinds, room=room, behaviour=behaviour)
 
 
 def _room(objectives: Mapping[str, float], rule: str | None, optimum: float | None) -> float:

@@ -8,8 +8,8 @@ from dataclasses import dataclass, field
 
 import numpy as np
 
-from allocenv.agents.training.baselines import Baselines
-from allocenv.agents.training.validation import MeanMetrics, Rank
+from allocenv.agents.training.baselines import BaselineResults
+from allocenv.agents.training.validation import MeanMetrics, ValidationRank
 from allocenv.core.reporting.statistics import difference_interval
 
 SIGNIFICANCE = 0.05  # at most this often, luck alone makes any earlier validation clearly better than the last
@@ -29,11 +29,11 @@ class ValidationHistory:
     evaluations: list[dict[str, float]] = field(default_factory=list)
     best_objectives: list[float] = field(default_factory=list)
     prefer_last: bool = False
-    baselines: Baselines = field(default_factory=Baselines)
+    baselines: BaselineResults = field(default_factory=BaselineResults)
 
     def add(self, step: int, decisions: int, metrics: MeanMetrics) -> bool:
         """Append the validation of a step, and return whether it is now the best."""
-        rank = Rank.of(metrics)
+        rank = ValidationRank.of(metrics)
         best_rank = self.best_rank
         is_best = best_rank is None or rank < best_rank
         if is_best:
@@ -43,30 +43,30 @@ class ValidationHistory:
         self.evaluations.append({"step": step, **metrics, "decisions": decisions})
         return is_best
 
-    def score(self, rank: Rank) -> float | None:
+    def score(self, rank: ValidationRank) -> float | None:
         """Return the score of a validation; None without a scale, or if an episode was invalid."""
         scale = self.baselines.scale
         return scale.score(rank.cost) if scale is not None and rank.is_valid else None
 
     def score_by_decisions(self) -> dict[int, float]:
         """Return the score of each validation that has one."""
-        scores = {int(metrics["decisions"]): self.score(Rank.of(metrics)) for metrics in self.evaluations}
+        scores = {int(metrics["decisions"]): self.score(ValidationRank.of(metrics)) for metrics in self.evaluations}
         return {decisions: score for decisions, score in scores.items() if score is not None}
 
     @property
-    def best_rank(self) -> Rank | None:
+    def best_rank(self) -> ValidationRank | None:
         """The rank of the best validation; None before the first."""
-        return min(map(Rank.of, self.evaluations), default=None)
+        return min(map(ValidationRank.of, self.evaluations), default=None)
 
     @property
-    def chosen_rank(self) -> Rank | None:
+    def chosen_rank(self) -> ValidationRank | None:
         """The rank of the last validation or, if that is clearly worse, of the best; None without any."""
-        return Rank.of(self.last_metrics) if self.prefer_last else self.best_rank
+        return ValidationRank.of(self.last_metrics) if self.prefer_last else self.best_rank
 
     @property
     def best_step(self) -> int:
         """The step of the best validation. There must be one."""
-        return int(min(self.evaluations, key=Rank.of)["step"])
+        return int(min(self.evaluations, key=ValidationRank.of)["step"])
 
     @property
     def last_step(self) -> int:
@@ -87,7 +87,7 @@ class ValidationHistory:
         picked. Invalid episodes are never excused, and a mean without its instances' objectives counts as exact.
         """
         is_paired = len(metrics.objectives) == len(self.best_objectives) > 0
-        if not (is_paired and Rank.of(metrics).is_valid):
+        if not (is_paired and ValidationRank.of(metrics).is_valid):
             return False
 
         differences = np.subtract(metrics.objectives, self.best_objectives)

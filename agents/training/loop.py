@@ -21,7 +21,7 @@ from allocenv.agents.nn.threads import torch_threads
 from allocenv.agents.sb3.base import SB3Agent
 from allocenv.agents.shards.agent import build_for_training
 from allocenv.agents.training import run_dir
-from allocenv.agents.training.baselines import Baselines
+from allocenv.agents.training.baselines import BaselineResults
 from allocenv.agents.training.messages import TrainingMessages
 from allocenv.agents.training.preflight import Checked, dry_run
 from allocenv.agents.training.progress import TrainingProgress
@@ -54,7 +54,7 @@ class RunResult:
     last: Path  # the last checkpoint
     best: Path | None  # the last checkpoint, or an earlier one that is clearly better; None if there was no evaluation
     metrics: dict[str, float]  # metrics from the last evaluation
-    baselines: Baselines | None  # empty if they have failed; None if this session had no need of them
+    baselines: BaselineResults | None  # empty if they have failed; None if this session had no need of them
     stopped_by_callback: bool = False
 
 
@@ -64,7 +64,7 @@ def train(
     progress: bool = True,
     resume: bool = True,
     evaluate_fn: PolicyEvaluator | None = None,
-    baselines: Baselines | Mapping[str, Metrics] | Callable[[], Iterator[Baselines]] | None = None,
+    baselines: BaselineResults | Mapping[str, Metrics] | Callable[[], Iterator[BaselineResults]] | None = None,
     build_agent_fn: AgentBuilder = build_for_training,
     cost_callback: CostCallback | None = None,
     baselines_folder: Path | None = None,
@@ -148,7 +148,7 @@ def train(
         if evaluate_fn is not None and not agent.is_finished:
             messages.print_table_header()
         if isinstance(baselines, Mapping):
-            baselines = Baselines(baselines)
+            baselines = BaselineResults(baselines)
 
         resources.enter_context(progress_bar)
         if baselines is not None:

@@ -6,14 +6,14 @@ from pathlib import Path
 from allocenv.agents.base import Trainable
 from allocenv.agents.files.checkpoint import LoadedCheckpoint, read_header
 from allocenv.agents.training import run_dir
-from allocenv.agents.training.baselines import BOUND, NO_NAIVE_PLANS, Baselines
+from allocenv.agents.training.baselines import BOUND, NO_NAIVE_PLANS, BaselineResults
 from allocenv.agents.training.history import ValidationHistory
 from allocenv.agents.training.progress import TrainingProgress
 from allocenv.agents.training.validation import (
     INVALID,
     OBJECTIVE,
     Metrics,
-    Rank,
+    ValidationRank,
 )
 from allocenv.core.reporting.decimals import decimals_for, format_number
 from allocenv.core.reporting.score import ObjectiveLabel
@@ -120,7 +120,7 @@ class TrainingMessages:
         elif self.history.chosen_rank != best_rank:
             self.progress.print(f"The run's agent is its last checkpoint: step {best_step:,} is not clearly better.")
 
-    def _print_baseline_rows(self, baselines: Baselines) -> None:
+    def _print_baseline_rows(self, baselines: BaselineResults) -> None:
         for name, metrics in baselines.metrics.items():
             remark = BASELINE_REMARKS.get(baselines.kinds.get(name, name), "")
             self.progress.print(self._row(f"baseline {name}", metrics, remark))
@@ -131,7 +131,7 @@ class TrainingMessages:
             self.progress.print("The table has no scores, since no rule clearly beats the naive baseline here.")
 
     def _row(self, policy: str, metrics: Metrics, remark: str) -> str:
-        score = self.history.score(Rank.of(metrics))
+        score = self.history.score(ValidationRank.of(metrics))
         objective = _aligned_at_point(self.label.natural(metrics[OBJECTIVE]))
         return _table_row(policy, objective, "" if score is None else f"{score:.2f}", self._difference(metrics), remark)
 
@@ -139,7 +139,7 @@ class TrainingMessages:
         """Return the difference to the best rule in per cent. Beside a very poor naive method, the score hides it."""
         baselines = self.history.baselines
         rule_cost = baselines.metrics[baselines.rule][OBJECTIVE] if baselines.rule else 0.0
-        if rule_cost in (0.0, metrics[OBJECTIVE]) or not Rank.of(metrics).is_valid:
+        if rule_cost in (0.0, metrics[OBJECTIVE]) or not ValidationRank.of(metrics).is_valid:
             return ""
         return f"{self.label.natural(100 * (metrics[OBJECTIVE] - rule_cost) / abs(rule_cost)):+,.1f} %"
 

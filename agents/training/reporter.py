@@ -9,7 +9,7 @@ from pathlib import Path
 from allocenv.agents.base import Trainable, is_due
 from allocenv.agents.nn.random_state import preserve_rng_state
 from allocenv.agents.training import run_dir
-from allocenv.agents.training.baselines import Baselines
+from allocenv.agents.training.baselines import BaselineResults
 from allocenv.agents.training.messages import TrainingMessages
 from allocenv.agents.training.pictures import draw_agent, draw_rule
 from allocenv.agents.training.tensorboard import TensorBoardWriter
@@ -47,7 +47,7 @@ class Reporter:
         self.baselines_folder = baselines_folder
         self.drawn_validation = drawn_validation
 
-        self._pending_baselines: Iterator[Baselines] | None = None  # set only while the baselines are computed
+        self._pending_baselines: Iterator[BaselineResults] | None = None  # set only while the baselines are computed
         self._decisions_by_step = {agent.steps_done: agent.decisions_done}  # a validation may be reported later
         self._end_of_lines = 0  # the decision up to which the baselines' lines are drawn
 
@@ -93,7 +93,7 @@ class Reporter:
         self.writer.flush(self.agent.decisions_done)
         self.messages.print_end()
 
-    def start_baselines(self, baselines: Iterator[Baselines]) -> None:
+    def start_baselines(self, baselines: Iterator[BaselineResults]) -> None:
         """Begin to compute the baselines. The iterator yields empty ones until they are known."""
         self._pending_baselines = baselines
         self.messages.progress.show_pause("baselines")
@@ -130,7 +130,7 @@ class Reporter:
         if isinstance(self._pending_baselines, Generator):
             self._pending_baselines.close()
 
-    def _publish_baselines(self, baselines: Baselines) -> None:
+    def _publish_baselines(self, baselines: BaselineResults) -> None:
         for reason in baselines.left_out:
             warn_once(f"Warning: {reason} Until then, the agent is not compared with it.")
 

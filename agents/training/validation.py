@@ -148,7 +148,7 @@ class Validation:
         return MeanMetrics(means, [episode.cost for episode in episodes], episodes[0])
 
 
-class Rank(NamedTuple):
+class ValidationRank(NamedTuple):
     """The key by which validations are ranked; lower is better.
 
     An unfinished episode can have the lowest objective of all. So fewer invalid episodes rank first, and among
@@ -159,7 +159,7 @@ class Rank(NamedTuple):
     cost: float  # the objective if all episodes are valid, and otherwise minus the return
 
     @classmethod
-    def of(cls, metrics: Metrics) -> "Rank":
+    def of(cls, metrics: Metrics) -> "ValidationRank":
         """Return the rank of a validation's metrics."""
         invalid_share = metrics.get(INVALID, 0.0) or float(math.isnan(metrics[OBJECTIVE]))
         return cls(invalid_share, -metrics[RETURN] if invalid_share else metrics[OBJECTIVE])

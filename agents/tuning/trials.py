@@ -10,7 +10,7 @@ from allocenv.agents.config import RunConfig
 from allocenv.agents.config.overrides import apply_override
 from allocenv.agents.files.checkpoint import read_header
 from allocenv.agents.training.run_dir import find_checkpoint, read_evaluations
-from allocenv.agents.training.validation import Rank
+from allocenv.agents.training.validation import ValidationRank
 
 # The states of a trial
 COMPLETE = "complete"
@@ -56,7 +56,7 @@ def chosen_cost(run_folder: Path) -> float:
     step = read_header(find_checkpoint(run_folder, "best")).step
     evaluation_by_step = {evaluation["step"]: evaluation for evaluation in read_evaluations(run_folder)}
 
-    rank = Rank.of(evaluation_by_step[step])
+    rank = ValidationRank.of(evaluation_by_step[step])
     return rank.cost if rank.is_valid else math.inf
 
 

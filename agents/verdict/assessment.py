@@ -16,9 +16,9 @@ from allocenv.agents.config import RunConfig
 from allocenv.agents.loading.trained import TrainedAgent
 from allocenv.agents.nn.random_state import preserve_rng_state
 from allocenv.agents.nn.threads import one_thread
-from allocenv.agents.training.baselines import Baselines, scale_costs, start_baselines
+from allocenv.agents.training.baselines import BaselineResults, scale_costs, start_baselines
 from allocenv.agents.training.shared_folder import find_shared_folder, setting_name
-from allocenv.agents.training.validation import Rank, Validation
+from allocenv.agents.training.validation import Validation, ValidationRank
 from allocenv.agents.training.validator import validated_policy
 from allocenv.agents.training_data import has_seen_all_its_data
 from allocenv.agents.verdict.comparison import RuleComparison, compare
@@ -51,10 +51,10 @@ class Assessment:
     config: RunConfig
     problem: str
     objective: ObjectiveLabel
-    baselines: Baselines
+    baselines: BaselineResults
     summary: str = ""
     has_seen_source: bool = False
-    rank: Rank | None = None
+    rank: ValidationRank | None = None
     n_validation: int = 0
     n_fresh: int = 0
     n_invalid: int = 0
@@ -87,7 +87,7 @@ class Assessor:
         self.training_steps = max(config.train.total_steps for config in configs)
         self.problem_folder = self.config.folder(out).parents[1]
         self.validation = Validation.of(self.config)
-        self.baselines: Baselines | None = None
+        self.baselines: BaselineResults | None = None
 
     def __reduce__(self) -> tuple[type, tuple[object, ...]]:
         return Assessor, (self.configs, self.out)  # a worker draws the instances again, since they may be large
@@ -109,7 +109,7 @@ class Assessor:
                 (self.baselines,) = start_baselines(self.validation, self.cache_folder)
             return self._assess(folder, self.baselines)
 
-    def _assess(self, folder: Path, baselines: Baselines) -> Assessment:
+    def _assess(self, folder: Path, baselines: BaselineResults) -> Assessment:
         agent = TrainedAgent.from_run(folder)
         trainable = agent.build(self._choice.problem)
         config = agent.config
@@ -123,7 +123,7 @@ class Assessor:
             baselines=baselines,
             summary=trainable.summary(),
             has_seen_source=has_own_data and "source" not in config.train_params,
-            rank=Rank.of(self._choice(validated_policy(trainable))) if self.has_rivals else None,
+            rank=ValidationRank.of(self._choice(validated_policy(trainable))) if self.has_rivals else None,
             n_validation=len(self._choice.instances),
         )
         if not baselines.metrics or not self._fresh.instances:

@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 import numpy as np
 
-from allocenv.agents.training.baselines import NO_NAIVE_PLANS, Baselines
+from allocenv.agents.training.baselines import NO_NAIVE_PLANS, BaselineResults
 from allocenv.core import Array
 from allocenv.core.reporting.differences import WorstInstance
 from allocenv.core.reporting.score import Scale, Verdict, verdict
@@ -31,7 +31,7 @@ class RuleComparison(NamedTuple):
 
 
 def compare(
-    costs: Array, baselines: Baselines, baseline_costs: Mapping[str, Array], labels: Sequence[str]
+    costs: Array, baselines: BaselineResults, baseline_costs: Mapping[str, Array], labels: Sequence[str]
 ) -> RuleComparison | None:
     """Return the comparison; None unless the agent and a rule have a valid plan for each instance.
 

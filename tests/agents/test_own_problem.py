@@ -11,7 +11,7 @@ from gymnasium.utils.env_checker import check_env
 
 import allocenv
 from allocenv.agents.training.baselines import start_baselines
-from allocenv.agents.training.validation import Rank, Validation
+from allocenv.agents.training.validation import Validation, ValidationRank
 from allocenv.core.batch import Batch
 from allocenv.core.solving.rollout import PolicySolver
 from allocenv.core.solving.solver import SolverSpec
@@ -180,7 +180,7 @@ def test_an_unfinished_episode_is_never_the_best_checkpoint():
     finished = validation(legal_policy)
 
     assert unfinished["objective"] < finished["objective"]
-    assert Rank.of(finished) < Rank.of(unfinished)
+    assert ValidationRank.of(finished) < ValidationRank.of(unfinished)
 
 
 def test_a_solver_that_leaves_episodes_unfinished_is_no_training_baseline():

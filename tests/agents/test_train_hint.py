@@ -9,7 +9,7 @@ import pytest
 from allocenv.agents.config import RunConfig
 from allocenv.agents.config.commands import resume_command, train_command
 from allocenv.agents.engines.trainings import Training
-from allocenv.agents.training.baselines import Baselines
+from allocenv.agents.training.baselines import BaselineResults
 from allocenv.agents.verdict.assessment import Assessment
 from allocenv.core.reporting.score import ObjectiveLabel
 from allocenv.evaluation.files.result_files import read_results
@@ -38,7 +38,9 @@ def hint_for(succeeds, monkeypatch):
     def write_config(training, engine):
         training.folder.mkdir(parents=True)
         (training.folder / "config.toml").write_text(training.config.to_toml())
-        return Assessment(training.folder, training.config, training.config.problem, ObjectiveLabel(), Baselines())
+        return Assessment(
+            training.folder, training.config, training.config.problem, ObjectiveLabel(), BaselineResults()
+        )
 
     monkeypatch.setattr(Training, "run", write_config)
     monkeypatch.setattr("allocenv.agents.engines.planning.dry_run", lambda *arguments: None)

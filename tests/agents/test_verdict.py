@@ -9,7 +9,7 @@ import pytest
 
 import allocenv
 from allocenv.agents.config import RunConfig
-from allocenv.agents.training.baselines import Baselines
+from allocenv.agents.training.baselines import BaselineResults
 from allocenv.agents.training.validation import Validation
 from allocenv.agents.verdict.assessment import Assessment
 from allocenv.agents.verdict.comparison import compare
@@ -26,7 +26,7 @@ DELAY = ObjectiveLabel("delay")
 
 def result_for(costs, rule_costs, naive_costs, label=DELAY, room=np.inf, names=("agent",)):
     """Return the result of runs with these costs on the fresh instances."""
-    baselines = Baselines({"rule": {}}, naive="naive", rule="rule", room=room)
+    baselines = BaselineResults({"rule": {}}, naive="naive", rule="rule", room=room)
     labels = [f"instance-{index}" for index in range(len(costs))]
     figures = {
         "n_fresh": len(costs),

@@ -9,7 +9,7 @@ from stable_baselines3.common.logger import CSVOutputFormat, KVWriter, Logger
 
 import allocenv
 from allocenv.agents.config import RunConfig
-from allocenv.agents.training.baselines import Baselines
+from allocenv.agents.training.baselines import BaselineResults
 from allocenv.agents.training.tensorboard import read_scalars
 from allocenv.core.reporting.score import Scale
 from tests.support.training import SHORT_TRAINING, SMALL_PARAMS, assert_same_weights
@@ -126,7 +126,9 @@ class Tracker(KVWriter):
 @pytest.mark.slow
 @pytest.mark.parametrize("sets_logger", [False, True])
 def test_an_output_that_a_callback_adds_gets_the_curves_of_tensorboard(sets_logger, tmp_path, monkeypatch):
-    late_baselines = iter([Baselines(), Baselines({"greedy": {"objective": -100.0}}, scale=Scale(100.0, -100.0))])
+    late_baselines = iter(
+        [BaselineResults(), BaselineResults({"greedy": {"objective": -100.0}}, scale=Scale(100.0, -100.0))]
+    )
     monkeypatch.setattr("allocenv.agents.engines.trainings.start_baselines", lambda *args: late_baselines)
     tracker = Tracker()
     table = CSVOutputFormat(str(tmp_path / "progress.csv"))  # it refuses pictures

@@ -17,7 +17,7 @@ from allocenv.agents.files.checkpoint import CheckpointError, Checkpoints, read_
 from allocenv.agents.loading.trained import TrainedAgent
 from allocenv.agents.registry import agent_class
 from allocenv.agents.sb3.algorithms import PPOAgent
-from allocenv.agents.training.baselines import Baselines
+from allocenv.agents.training.baselines import BaselineResults
 from allocenv.agents.training.loop import train
 from allocenv.core.batch import Batch
 from allocenv.problems.registry import make_problem
@@ -145,10 +145,10 @@ def test_evaluations_that_draw_random_numbers_do_not_change_the_training(tiny, e
 @pytest.mark.slow
 def test_baselines_that_arrive_late_are_stored_and_do_not_change_the_training(tiny, evaluate_fn, tmp_path):
     def slow_baselines():
-        yield Baselines()
-        yield Baselines()
+        yield BaselineResults()
+        yield BaselineResults()
         torch.rand(5)
-        yield Baselines(BASELINES)
+        yield BaselineResults(BASELINES)
 
     config = tiny(total_steps=16)  # one iteration, so the training ends first
     train(config, tmp_path / "with", progress=False, evaluate_fn=evaluate_fn, baselines=slow_baselines)
@@ -160,7 +160,7 @@ def test_baselines_that_arrive_late_are_stored_and_do_not_change_the_training(ti
 
 def test_a_failing_baseline_is_reported_and_the_training_finishes(tiny, evaluate_fn, tmp_path, caplog):
     def failing_baselines():
-        yield Baselines()
+        yield BaselineResults()
         raise KeyError("no such machine")
 
     result = train(tiny(total_steps=16), tmp_path, evaluate_fn=evaluate_fn, baselines=failing_baselines)

@@ -9,7 +9,7 @@ from tensorboard.plugins.hparams.plugin_data_pb2 import HParamsPluginData
 from tensorboard.summary.writer import event_file_writer
 
 from allocenv.agents.sb3.algorithms import PPOAgent
-from allocenv.agents.training.baselines import Baselines
+from allocenv.agents.training.baselines import BaselineResults
 from allocenv.agents.training.loop import train
 from allocenv.agents.training.tensorboard import PICTURE_TAG, TensorBoardWriter, read_scalars
 from allocenv.core.reporting.score import ObjectiveLabel, Scale
@@ -49,8 +49,8 @@ def constant_objective(policy):
 
 def late_baselines(n_polls):
     """Return a function that starts baselines, on whose scale the constant objective scores 0.5."""
-    baselines = Baselines({"rule": {"objective": 0.0, "score": 1.0}}, "naive", "rule", Scale(naive=0.5, rule=0.0))
-    return lambda: iter([Baselines()] * n_polls + [baselines])
+    baselines = BaselineResults({"rule": {"objective": 0.0, "score": 1.0}}, "naive", "rule", Scale(naive=0.5, rule=0.0))
+    return lambda: iter([BaselineResults()] * n_polls + [baselines])
 
 
 @pytest.mark.slow
@@ -127,7 +127,7 @@ def test_events_after_the_last_checkpoint_are_dropped_on_resume(tiny, tmp_path, 
 def test_a_baseline_is_one_line_over_the_longest_run_however_often_it_is_drawn(tmp_path):
     writer = TensorBoardWriter(tmp_path, "vm", ObjectiveLabel("fragment rate"))
     for last_step in (40, 100, 60):
-        writer.draw_baselines(tmp_path, Baselines({"greedy": {"objective": 0.5, "moves": 3.0}}), last_step)
+        writer.draw_baselines(tmp_path, BaselineResults({"greedy": {"objective": 0.5, "moves": 3.0}}), last_step)
     writer.close()
 
     events = read_events(tmp_path / "greedy")
@@ -137,8 +137,10 @@ def test_a_baseline_is_one_line_over_the_longest_run_however_often_it_is_drawn(t
 
 def test_new_baselines_replace_all_old_lines(tmp_path):
     writer = TensorBoardWriter(tmp_path, "vm", ObjectiveLabel("fragment rate"))
-    writer.draw_baselines(tmp_path, Baselines({"greedy": {"objective": 0.5}, "first_fit": {"objective": 0.75}}), 10)
-    writer.draw_baselines(tmp_path, Baselines({"greedy": {"objective": 0.25}}), 10)
+    writer.draw_baselines(
+        tmp_path, BaselineResults({"greedy": {"objective": 0.5}, "first_fit": {"objective": 0.75}}), 10
+    )
+    writer.draw_baselines(tmp_path, BaselineResults({"greedy": {"objective": 0.25}}), 10)
 
     assert points(read_events(tmp_path / "greedy"), OBJECTIVE_TAG) == [(0, 0.25), (10, 0.25)]
     assert read_events(tmp_path / "first_fit").Tags()["scalars"] == []
@@ -166,7 +168,7 @@ def test_a_gain_is_shown_with_its_natural_sign(tmp_path):
     writer = TensorBoardWriter(tmp_path, "task", ObjectiveLabel("net value", higher_is_better=True))
     writer.record_evaluation({"objective": -74.5})
     writer.flush(0)
-    writer.draw_baselines(tmp_path / "baselines", Baselines({"greedy": {"objective": -60.0}}), 10)
+    writer.draw_baselines(tmp_path / "baselines", BaselineResults({"greedy": {"objective": -60.0}}), 10)
 
     tag = "eval_objective/task/net value, higher is better"
     assert points(read_events(tmp_path), tag) == [(0, 74.5)]

@@ -9,7 +9,7 @@ import urllib.request
 import pytest
 
 from allocenv.agents.files.runs import BASELINES_FOLDER
-from allocenv.agents.training.baselines import Baselines
+from allocenv.agents.training.baselines import BaselineResults
 from allocenv.agents.training.tensorboard import BEST_SCORE_TAG, TensorBoardWriter
 from allocenv.core.reporting.score import ObjectiveLabel
 from tests.support.browser import visit
@@ -31,7 +31,7 @@ def write_run(folder, learning_rate):
         writer.record("rollout", {"return": step})
         writer.flush(step)
 
-    writer.draw_baselines(folder / BASELINES_FOLDER, Baselines({"greedy": {"score": 0.0}}), LAST_STEP)
+    writer.draw_baselines(folder / BASELINES_FOLDER, BaselineResults({"greedy": {"score": 0.0}}), LAST_STEP)
     writer.record_hparams({"agent": "two_stage", "train": {"learning_rate": learning_rate}})
     writer.flush(LAST_STEP)
     writer.close()
