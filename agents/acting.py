@@ -101,7 +101,11 @@ class Agent(ABC):
         """Return the probability with which `predict(deterministic=False)` takes each action: [A], or [B, A].
 
         These are the probabilities of the slots in the first stage, and of the chosen slot's placements in the second.
-        A rule or a Q-network gives 1 to its action. The arguments are those of `predict`.
+        A rule or a Q-network gives 1 to its action.
+
+        Args:
+            obs: a single observation, or a batch of B.
+            action_masks: False for further actions to forbid, [A] or [B, A].
 
         Raises:
             UserError: the observation does not fit, or the agent reveals only its action, as a function does.
@@ -126,6 +130,9 @@ class Agent(ABC):
 
         It needs no environment. The view may have any size, and its `cost` and `missing` are not read.
 
+        Args:
+            view: the live state, as the problem's `view` describes it.
+
         Raises:
             UserError: nothing is legal, a feature is missing, unknown, misshapen or not finite, or the agent does not
                 come from `train`.
@@ -136,6 +143,9 @@ class Agent(ABC):
         """Return the probability with which the agent would sample each decision, [I, P]. See `decide`.
 
         `decide` takes the most probable item, and then its most probable place. `cma_es` gives 1 to its decision.
+
+        Args:
+            view: the live state, as the problem's `view` describes it.
         """
         raise UserError(f"{self.name}: expected an agent that `allocenv.train` has made. {NO_VIEW}.")
 
@@ -202,9 +212,12 @@ class Agent(ABC):
         raise UserError(f"{self.name} has no probabilities for a single step. Use `predict` for its action.")
 
     def make_env(self, problem: str | Problem | None = None, **params: Any) -> AllocEnv:
-        """Create a Gymnasium environment for this agent. See `allocenv.make` for the arguments.
+        """Create a Gymnasium environment that suits this agent.
 
-        Runs and pretrained agents default to their training problem and parameters; `params` overrides these.
+        Args:
+            problem: a name such as `vm`, `module:Class`, or a `Problem`. Runs and pretrained agents default to the
+                problem and the parameters of their training.
+            params: parameters that override these, and the options of `allocenv.make`, such as `render_mode`.
         """
         if problem is None:
             raise UserError(f"{self.name}: expected a problem, such as make_env('vm'): this agent does not name one.")

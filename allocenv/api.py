@@ -148,17 +148,18 @@ def plot_curves(runs: PathLike | Sequence[PathLike]) -> "Figure":
 def load(source: object) -> Agent:
     """Load an agent. Call its `predict` method to choose actions from observations.
 
-    The source is one of:
+    Args:
+        source: one of these:
 
-    - the name of a pretrained agent, such as `"vm_two_stage"` (`allocenv list` shows them);
-    - the name of a rule that needs only the observation, such as `"look_ahead"`;
-    - a run folder, for its last checkpoint, or an earlier one that validation has shown to be clearly better;
-    - `RUN/checkpoints/last`, or `RUN/checkpoints/step-N`;
-    - a .safetensors file written by `allocenv export weights`;
-    - a Stable-Baselines3 model, or its .zip file;
-    - a function that maps one observation to an integer action, or an object with SB3's `predict`;
-    - a torch module that maps a dictionary of tensors [1, ...] to a score for each action [1, A];
-    - the import path, `"module:name"`, of any such model, function, object or module.
+            - the name of a pretrained agent, such as `"vm_two_stage"` (`allocenv list` shows them);
+            - the name of a rule that needs only the observation, such as `"look_ahead"`;
+            - a run folder, for its last checkpoint, or an earlier one that validation has shown to be clearly better;
+            - `RUN/checkpoints/last`, or `RUN/checkpoints/step-N`;
+            - a .safetensors file written by `allocenv export weights`;
+            - a Stable-Baselines3 model, or its .zip file;
+            - a function that maps one observation to an integer action, or an object with SB3's `predict`;
+            - a torch module that maps a dictionary of tensors [1, ...] to a score for each action [1, A];
+            - the import path, `"module:name"`, of any such model, function, object or module.
 
     Warning:
         SB3's .zip files contain pickles, which can run arbitrary code: load only files you trust. allocenv's own files

@@ -70,7 +70,12 @@ class SetPolicy(_SetExtractorMixin, MaskableActorCriticPolicy):  # type: ignore[
     actions with PPO, A2C and TRPO too. The weights fit instances of any size, through `allocenv.load(model)`.
 
     Args:
+        observation_space: the environment's space. Stable-Baselines3 passes it, like the next two.
+        action_space: the environment's space, which must be Discrete.
+        lr_schedule: the learning rate, as a function of the remaining progress.
         width: the number of units per hidden layer; pass it as `policy_kwargs={"width": 64}`.
+        use_sde: has no effect. PPO, A2C and TRPO pass it, but it applies only to continuous actions.
+        kwargs: further arguments of Stable-Baselines3's policy, such as `optimizer_class`, except `net_arch`.
 
     Raises:
         UserError: the environment's actions are pairs, which cannot be masked exactly.
@@ -103,6 +108,14 @@ class SetQPolicy(_SetExtractorMixin, DQNPolicy):
     """The counterpart of `SetPolicy` for DQN: `DQN(SetQPolicy, allocenv.make_sb3("task"), buffer_size=50_000)`.
 
     Its best action is always legal, but DQN's random actions ignore the mask. `allocenv train task/dqn` masks them.
+
+    Args:
+        observation_space: the environment's space. Stable-Baselines3 passes it, like the next two.
+        action_space: the environment's space, which must be Discrete.
+        lr_schedule: the learning rate, as a function of the remaining progress.
+        width: the number of units per hidden layer; pass it as `policy_kwargs={"width": 64}`.
+        use_sde: leave it out. Only PPO, A2C and TRPO pass it, and they need `SetPolicy`.
+        kwargs: further arguments of Stable-Baselines3's policy, such as `optimizer_class`, except `net_arch`.
     """
 
     def make_q_net(self) -> QNetwork:
@@ -112,7 +125,16 @@ class SetQPolicy(_SetExtractorMixin, DQNPolicy):
 
 
 class SetQuantilePolicy(_SetExtractorMixin, QRDQNPolicy):  # type: ignore[misc]
-    """The counterpart of `SetPolicy` for QR-DQN. An action shifts all quantiles of the return by the same amount."""
+    """The counterpart of `SetPolicy` for QR-DQN. An action shifts all quantiles of the return by the same amount.
+
+    Args:
+        observation_space: the environment's space. Stable-Baselines3 passes it, like the next two.
+        action_space: the environment's space, which must be Discrete.
+        lr_schedule: the learning rate, as a function of the remaining progress.
+        width: the number of units per hidden layer; pass it as `policy_kwargs={"width": 64}`.
+        use_sde: leave it out. Only PPO, A2C and TRPO pass it, and they need `SetPolicy`.
+        kwargs: further arguments of Stable-Baselines3's policy, such as `optimizer_class`, except `net_arch`.
+    """
 
     def make_quantile_net(self) -> QuantileNetwork:
         network = super().make_quantile_net()

@@ -102,7 +102,11 @@ class PPOUpdate(OnPolicyAlgorithm):
     target_kl: float | None
 
     def loss(self, batch: Minibatch) -> Tensor:
-        """Return the scalar that a gradient step minimises: the weighted sum of the three terms."""
+        """Return the scalar that a gradient step minimises: the weighted sum of the three terms.
+
+        Args:
+            batch: the samples of this gradient step, with the network's present outputs.
+        """
         policy_loss = self.policy_loss(batch)
         value_loss = self.value_loss(batch)
         entropy_loss = self.entropy_loss(batch)
@@ -111,7 +115,11 @@ class PPOUpdate(OnPolicyAlgorithm):
         return policy_loss + self.ent_coef * entropy_loss + self.vf_coef * value_loss
 
     def policy_loss(self, batch: Minibatch) -> Tensor:
-        """Return the negative of the clipped surrogate objective, a scalar."""
+        """Return the negative of the clipped surrogate objective, a scalar.
+
+        Args:
+            batch: the samples of this gradient step, with the network's present outputs.
+        """
         clip_range = self.clip_range(self._current_progress_remaining)
         ratio = batch.ratio
         clipped_ratio = ratio.clamp(1 - clip_range, 1 + clip_range)
@@ -121,6 +129,9 @@ class PPOUpdate(OnPolicyAlgorithm):
         """Return the critic's mean squared error, a scalar. Its weight is `vf_coef`.
 
         With a graph network, it covers each item's return too, and is relative to the errors during the rollout.
+
+        Args:
+            batch: the samples of this gradient step, with the network's present outputs.
         """
         values = batch.values
         if self.clip_range_vf is not None:
@@ -135,7 +146,11 @@ class PPOUpdate(OnPolicyAlgorithm):
         return torch.lerp(item_loss / item_scale, whole_loss / whole_scale, WHOLE_RETURN_SHARE)
 
     def entropy_loss(self, batch: Minibatch) -> Tensor:
-        """Return the negative of the mean entropy, a scalar. Its weight is `ent_coef`."""
+        """Return the negative of the mean entropy, a scalar. Its weight is `ent_coef`.
+
+        Args:
+            batch: the samples of this gradient step, with the network's present outputs.
+        """
         return -batch.entropy.mean()
 
     def train(self) -> None:

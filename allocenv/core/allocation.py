@@ -22,7 +22,11 @@ class Allocation(NamedTuple):
 
     @classmethod
     def of(cls, demand: ArrayLike, capacity: ArrayLike) -> "Allocation":
-        """Return an empty allocation for the demands, [M] or [M, R], and the capacities, [N] or [R, N].
+        """Return an allocation in which all items are unplaced.
+
+        Args:
+            demand: the demand of each item: [M] for one resource, or [M, R].
+            capacity: the capacity of each bin: [N] for one resource, or [R, N].
 
         Raises:
             ValueError: an array has another shape, or an amount is not an integer from 0 to 2**31 - 1.
@@ -64,11 +68,20 @@ class Allocation(NamedTuple):
         return self.rows.unplaced(0)
 
     def bins_with_room(self, item: int) -> BoolArray:
-        """Return which bins have room for an item, [N]."""
+        """Return which bins have room for an item, [N].
+
+        Args:
+            item: the index of the item.
+        """
         return self.rows.bins_with_room(0, item)
 
     def assign(self, item: int, bin_index: int) -> None:
-        """Put an item into a bin, and take it out of the one that held it. Capacities are not checked."""
+        """Put an item into a bin, and take it out of the one that held it. Capacities are not checked.
+
+        Args:
+            item: the index of the item.
+            bin_index: the index of its new bin.
+        """
         self.rows.assign(0, item, bin_index)
 
     @staticmethod

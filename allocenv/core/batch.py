@@ -65,29 +65,49 @@ class Batch(Generic[ProblemT]):
 
     @classmethod
     def of(cls, problem: Any, state: State) -> Self:
-        """Return a batch of one row with this state."""
+        """Return a batch of one row with this state.
+
+        Args:
+            problem: the problem that has made the state.
+            state: a state of one row. It is not copied.
+        """
         batch = cls(problem, 1)
         batch.state = state
         return batch
 
     def seed(self, seed: int) -> None:
-        """Give every row a new generator."""
+        """Give every row a new generator.
+
+        Args:
+            seed: the seed from which, with its index, each row's generator is made.
+        """
         self.rngs = [np.random.default_rng([seed, row]) for row in range(self.n)]
 
     def reset(self, seed: int | None = None) -> None:
-        """Start a new episode in every row."""
+        """Start a new episode in every row.
+
+        Args:
+            seed: a seed for new generators. Without it, the present ones go on.
+        """
         if seed is not None:
             self.seed(seed)
         self.restart(range(self.n))
 
     def restart(self, rows: Iterable[int]) -> None:
-        """Start a new episode in these rows, each on an instance sampled with its own generator."""
+        """Start a new episode in these rows, each on an instance sampled with its own generator.
+
+        Args:
+            rows: the indices of the rows.
+        """
         for row in rows:
             instance = self.problem.sample_instance(self.rngs[row])
             self.problem.reset_row(self.state, row, instance)
 
     def load(self, instances: Sequence[Instance]) -> None:
-        """Start an episode on each of the given instances, one per row.
+        """Start an episode on each of the given instances.
+
+        Args:
+            instances: one instance per row.
 
         Raises:
             ValueError: an instance does not fit the arrays; `problem.for_instances(instances)` has room for it.
@@ -106,7 +126,11 @@ class Batch(Generic[ProblemT]):
                 raise error_class(f"Expected an instance of this problem: {hint} ({error}).") from error
 
     def load_copies(self, instance: Instance) -> None:
-        """Start the same episode in every row. Loading it and filling the caches of its observation happen once."""
+        """Start the same episode in every row. Loading it and filling the caches of its observation happen once.
+
+        Args:
+            instance: the instance, which must fit the arrays.
+        """
         self.problem.reset_row(self.state, 0, instance)
         self.problem.observe(self.state, Observation.zeros(self.n, self.problem.sizes), 0, 1)
 
@@ -114,7 +138,11 @@ class Batch(Generic[ProblemT]):
             array[1:] = array[0]
 
     def take(self, rows: Array) -> Self:
-        """Return a batch with copies of these episodes, for a search. It shares their random generators."""
+        """Return a batch with copies of these episodes, for a search. It shares their random generators.
+
+        Args:
+            rows: the indices of the episodes, [n]. One may occur several times.
+        """
         batch = object.__new__(type(self))
         vars(batch).update(vars(self), n=len(rows), _threads=1, _pool=None)
 
@@ -125,7 +153,11 @@ class Batch(Generic[ProblemT]):
         return batch
 
     def step(self, actions: IntArray) -> Outcome:
-        """Apply one action (slot, placement) per row, [B, 2]. The next step overwrites the returned arrays."""
+        """Apply one action per row. The next step overwrites the returned arrays.
+
+        Args:
+            actions: the slot and the placement for each row, [B, 2].
+        """
         actions = np.ascontiguousarray(actions, np.int32)
         if actions.shape != (self.n, 2):
             raise ValueError(f"Expected actions of shape ({self.n}, 2), got {actions.shape}.")
@@ -134,7 +166,12 @@ class Batch(Generic[ProblemT]):
         return self.outcome
 
     def step_rows(self, actions: IntArray, rows: Array) -> Outcome:
-        """Apply the actions [B, 2] only in `rows`, which must be ascending. The other rows' outcomes are zero."""
+        """Apply the actions only in some rows. The other rows' outcomes are zero.
+
+        Args:
+            actions: the slot and the placement for each row, [B, 2].
+            rows: the indices of the rows to step, in ascending order.
+        """
         if len(rows) == self.n:
             return self.step(actions)
 
@@ -155,11 +192,20 @@ class Batch(Generic[ProblemT]):
         return obs
 
     def observe_into(self, out: Observation) -> None:
-        """Write the observation into `out`, which must be cleared as by `Observation.zeros`."""
+        """Write the observation into existing arrays.
+
+        Args:
+            out: the arrays, which must be cleared as by `Observation.zeros`.
+        """
         self._for_all_rows(self.problem.observe, self.state, out)
 
     def refresh_observation(self, obs: Observation, rows: Iterable[int]) -> None:
-        """Update the given rows of an observation in place, for example after `restart`."""
+        """Update some rows of an observation in place, for example after `restart`.
+
+        Args:
+            obs: an earlier observation of this batch.
+            rows: the indices of the rows to update.
+        """
         empty_row = Observation.zeros(1, self.problem.sizes)
         for row in rows:
             for array, empty in zip(obs, empty_row, strict=True):
@@ -167,13 +213,21 @@ class Batch(Generic[ProblemT]):
             self.problem.observe(self.state, obs, row, row + 1)
 
     def placement_mask(self, slots: IntArray) -> BoolArray:
-        """Return the mask of legal placements, [B, N * V], for each row's chosen slot, [B]."""
+        """Return the mask of legal placements, [B, N * V].
+
+        Args:
+            slots: the chosen slot of each row, [B].
+        """
         mask = np.zeros((self.n, self.problem.sizes.placements), np.bool_)
         self._for_all_rows(self.problem.placement_mask, self.state, self._as_slots(slots), mask)
         return mask
 
     def placement_features(self, slots: IntArray) -> FloatArray:
-        """Return the placement features, [B, N * V, P], for each row's chosen slot, [B]."""
+        """Return the features of the placements, [B, N * V, P].
+
+        Args:
+            slots: the chosen slot of each row, [B].
+        """
         sizes = self.problem.sizes
         features = np.zeros((self.n, sizes.placements, sizes.placement_features), np.float32)
         self._for_all_rows(self.problem.placement_features, self.state, self._as_slots(slots), features)
@@ -222,7 +276,11 @@ class Batch(Generic[ProblemT]):
         return {"state": copy_arrays(self.state), "rngs": [rng.bit_generator.state for rng in self.rngs]}
 
     def load_state_dict(self, saved: dict[str, Any]) -> None:
-        """Resume exactly where `state_dict` was taken."""
+        """Resume exactly where `state_dict` was taken.
+
+        Args:
+            saved: what `state_dict` has returned, for the same problem and number of rows.
+        """
         load_arrays(self.state, saved["state"])
         for rng, rng_state in zip(self.rngs, saved["rngs"], strict=True):
             rng.bit_generator.state = rng_state

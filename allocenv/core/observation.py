@@ -16,15 +16,25 @@ FEATURE_KEYS = ("slots", "bins", "context", "placements")
 
 
 class Sizes(NamedTuple):
-    """The axis lengths of an observation and of the action space."""
+    """The axis lengths of an observation and of the action space.
 
-    slots: int  # S
-    bins: int  # N
-    variants: int  # V, the ways in which a bin can hold an item
-    slot_features: int  # F
-    bin_features: int  # G
-    context: int  # C
-    placement_features: int = 1  # P
+    Args:
+        slots: S, the most items that an observation shows.
+        bins: N, the most places.
+        variants: V, the ways in which a bin can hold an item.
+        slot_features: F, the features of a slot.
+        bin_features: G, the features of a bin.
+        context: C, the features of the whole state.
+        placement_features: P, the features of a placement for the chosen slot.
+    """
+
+    slots: int
+    bins: int
+    variants: int
+    slot_features: int
+    bin_features: int
+    context: int
+    placement_features: int = 1
 
     @property
     def placements(self) -> int:

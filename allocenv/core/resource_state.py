@@ -48,14 +48,24 @@ class ResourceState(NamedTuple):
 
     @staticmethod
     def allocate(n_rows: int, items: int, bins: int, resources: int = 1, variants: int = 1) -> "ResourceState":
-        """Return an empty state in which each item has a shape of its own."""
+        """Return an empty state in which each item has a shape of its own.
+
+        Args:
+            n_rows: the number of episodes, B.
+            items: the most items of an episode, M.
+            bins: the most bins, N.
+            resources: the number of resources, R, such as cores and memory.
+            variants: the number of ways in which a bin can hold an item, V.
+        """
         return empty_resource_state(n_rows, items, bins, resources, shapes=items, variants=variants)
 
     @staticmethod
     def of(demand: ArrayLike, capacity: ArrayLike) -> "ResourceState":
-        """Return the state of a single episode, row 0, with all items unplaced. `reset` describes the arguments.
+        """Return the state of a single episode, row 0, with all items unplaced. An `Allocation` hides the row.
 
-        Here, `capacity` has an entry for each bin. An `Allocation` wraps this state, and hides the row.
+        Args:
+            demand: the demand of each item, in the shapes that `reset` takes.
+            capacity: the capacity of each bin: [N] for one resource, or [R, N].
         """
         n_resources, n_bins = np.atleast_2d(capacity).shape
         n_items, *other_axes = np.shape(demand)
@@ -98,20 +108,41 @@ class ResourceState(NamedTuple):
         self.shape_of[row] = np.arange(max_items)
 
     def unplaced(self, row: int) -> LongArray:
-        """Return the indices of the items that are in no bin, in ascending order."""
+        """Return the indices of the items that are in no bin, in ascending order.
+
+        Args:
+            row: the index of the episode.
+        """
         return np.flatnonzero(self.bin_of[row, : self.n_items[row]] == UNPLACED)
 
     def free(self, row: int) -> IntArray:
-        """Return the free capacity of each bin, [R, N]."""
+        """Return the free capacity of each bin, [R, N].
+
+        Args:
+            row: the index of the episode.
+        """
         free: IntArray = self.capacity[row] - self.used[row]
         return free
 
     def bins_with_room(self, row: int, item: int, variant: int = 0) -> BoolArray:
-        """Return a mask [N] of the bins whose free capacity can hold the item."""
+        """Return a mask [N] of the bins whose free capacity can hold the item.
+
+        Args:
+            row: the index of the episode.
+            item: the index of the item.
+            variant: the way in which a bin holds the item, such as on which NUMA node.
+        """
         return room_mask(self.demand[row, self.shape_of[row, item], variant], self.free(row))
 
     def assign(self, row: int, item: int, dest: int, variant: int = 0) -> None:
-        """Put an item into the bin `dest`, and take it out of the bin that held it. Capacities are not checked."""
+        """Put an item into a bin, and take it out of the one that held it. Capacities are not checked.
+
+        Args:
+            row: the index of the episode.
+            item: the index of the item.
+            dest: the index of its new bin.
+            variant: the way in which a bin holds the item, such as on which NUMA node.
+        """
         if self.bin_of[row, item] != UNPLACED:
             _remove_without_compiling(self, row, item)
         _place_without_compiling(self, row, item, dest, variant)

@@ -94,7 +94,14 @@ class Results(ResultData):
         return plan
 
     def final_state(self, method: str, instance: str, *, run: int = 0, seed: int | None = None) -> Any:
-        """Return the state after a `plan`: that of an `EpisodeProblem`, or any other problem's arrays by name."""
+        """Return the state after a `plan`: that of an `EpisodeProblem`, or any other problem's arrays by name.
+
+        Args:
+            method: one of `methods`.
+            instance: one of `labels`.
+            run: the index of the training run, if the method has several.
+            seed: the seed of the evaluation; by default its first.
+        """
         plan = self.plan(method, instance, run=run, seed=seed)
         problem = self.problem_by_method[method]
         return problem.episode_state(replay(problem, self.instance_by_label[instance], plan).state, 0)

@@ -134,7 +134,12 @@ PROBLEMS = _ProblemClasses()
 
 
 def make_problem(name: str, **params: Any) -> Problem:
-    """Create the named problem with the given parameters. Raises UserError for an unknown name."""
+    """Create the named problem with the given parameters. Raises UserError for an unknown name.
+
+    Args:
+        name: a name such as `vm` or `storage/migration`, or `module:Class`.
+        params: its parameters; `allocenv list PROBLEM --details` shows them.
+    """
     name, params = resolve_form(name, params)
     return PROBLEMS.find(name)(**params)
 
@@ -176,7 +181,11 @@ def built_in_names() -> list[str]:
 
 
 def register(spec: ProblemSpec[Any]) -> None:
-    """Attach solvers or instance sets to a user-defined problem. Call this in the module that defines the class."""
+    """Attach solvers or instance sets to a user-defined problem. Call this in the module that defines the class.
+
+    Args:
+        spec: the problem's class, and what belongs to it.
+    """
     _user_specs[spec.problem] = spec
 
     caller = sys._getframe(1)

@@ -31,7 +31,11 @@ def has_data(path: str) -> bool:
 
 
 def data_file(path: str) -> Path:
-    """Return the full path of a file or folder in the data folder. Raises MissingData."""
+    """Return the full path of a file or folder in the data folder. Raises MissingData.
+
+    Args:
+        path: the path within that folder, which the variable `ALLOCENV_DATA` can move.
+    """
     if not has_data(path):
         raise MissingData(path)
     return data_folder() / path

@@ -289,7 +289,14 @@ def make_sb3(
 ) -> AllocVecEnv:
     """Create a Stable-Baselines3 VecEnv. By default its actions are Discrete, with exact masks.
 
-    `problem`, `two_step` and `params` are described in `make`, and the other arguments in `AllocVecEnv`.
+    Args:
+        problem: a name such as `vm`, `module:Class`, or a `Problem`.
+        n_envs: the number of environments.
+        seed: the seed from which each environment gets its own random generator.
+        two_step: whether slot and placement are chosen in two steps, which is the default; see `make`.
+        threads: the number of threads that step the environments. It does not affect the results.
+        render_mode: `ansi`, `rgb_array`, `human` or None.
+        params: the problem's parameters, if it is given by name; `allocenv list PROBLEM --details` shows them.
     """
     if params.pop("graph", False):
         raise UserError("graph=True: Stable-Baselines3 learns only from arrays. Use `make` or `make_vec` for a graph.")

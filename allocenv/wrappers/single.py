@@ -270,7 +270,7 @@ def make(
             (slot, placement) pair, which cannot be masked exactly. A problem with one slot always takes one step.
         graph: whether to add the problem's `Graph` as `obs["graph"]`, and the parts of the reward as
             `info["item_rewards"]`, [S + 1]. Both steps of a decision share their graph, so do not change it in place.
-        params: the problem's parameters, if it is given by name; `allocenv list PROBLEM` shows them.
+        params: the problem's parameters, if it is given by name; `allocenv list PROBLEM --details` shows them.
 
     Raises:
         UserError: the problem or render mode is unknown, a parameter is invalid, or there is no graph to add.

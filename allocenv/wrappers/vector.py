@@ -316,9 +316,18 @@ def make_vec(
     graph: bool = False,
     **params: Any,
 ) -> AllocVectorEnv:
-    """Create a native Gymnasium vector environment of `num_envs` instances.
+    """Create a native Gymnasium vector environment. It has the spaces of `make`, with a leading axis of `num_envs`.
 
-    `problem`, `two_step` and `params` are described in `make`, and the other arguments in `AllocVectorEnv`.
+    Args:
+        problem: a name such as `vm`, `module:Class`, or a `Problem`.
+        num_envs: the number of environments, B.
+        autoreset_mode: when an episode that has ended is restarted: on the `NEXT_STEP`, in the `SAME_STEP`, or, if
+            `DISABLED`, by the caller's `reset`.
+        threads: the number of threads that step the environments. It does not affect the results.
+        render_mode: `ansi`, `rgb_array` or None.
+        two_step: whether slot and placement are chosen in two steps, which is the default; see `make`.
+        graph: whether to add one `Graph` of B rows as `obs["graph"]`, and `infos["item_rewards"]`, [B, S + 1].
+        params: the problem's parameters, if it is given by name; `allocenv list PROBLEM --details` shows them.
     """
     problem = as_problem(problem, params)
     env_class = TwoStepVectorEnv if is_two_step(problem, two_step) else AllocVectorEnv

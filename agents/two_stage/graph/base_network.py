@@ -36,21 +36,37 @@ class BaseGraphNetwork(nn.Module, ABC):
 
     @abstractmethod
     def encode(self, graph: Graph) -> Any:
-        """Encode a graph of B episodes, whose arrays are NumPy's. The result is passed unchanged to both heads."""
+        """Encode a graph. The result is passed unchanged to both heads.
+
+        Args:
+            graph: the graph of B episodes, whose arrays are NumPy's.
+        """
 
     @abstractmethod
     def scores(self, graph: Graph, encoding: Any) -> Tensor:
-        """Return the score of each node in `graph.choices`: [n]."""
+        """Return the score of each node in `graph.choices`: [n].
+
+        Args:
+            graph: the graph of B episodes.
+            encoding: what `encode` has returned for that graph.
+        """
 
     @abstractmethod
     def values(self, graph: Graph, encoding: Any, n_items: int) -> Tensor:
         """Return the parts of the predicted returns, [B, n_items + 1]: that of each slot, and then the rest.
 
-        `n_items` is 0 if the problem has no rewards by item.
+        Args:
+            graph: the graph of B episodes.
+            encoding: what `encode` has returned for that graph.
+            n_items: the number of slots, or 0 if the problem has no rewards by item.
         """
 
     def as_tensor(self, array: FloatArray) -> Tensor:
-        """Return features as a tensor on the network's device."""
+        """Return features as a tensor on the network's device.
+
+        Args:
+            array: features of the graph, of any shape.
+        """
         return torch.as_tensor(array, device=next(self.parameters()).device)
 
     def for_decoding(self) -> GraphDecodable:

@@ -83,11 +83,19 @@ class GraphSchema:
                 raise UserError(f"{name}: expected the pooling {' or '.join(poolings)}, got {relation.pooling!r}.")
 
     def node_type(self, name: str) -> int:
-        """Return the number by which a `GraphWriter` knows a node type."""
+        """Return the number by which a `GraphWriter` knows a node type.
+
+        Args:
+            name: a key of `nodes`.
+        """
         return _position(name, list(self.nodes), "node type")
 
     def relation(self, name: str) -> int:
-        """Return the number by which a `GraphWriter` knows a relation."""
+        """Return the number by which a `GraphWriter` knows a relation.
+
+        Args:
+            name: a key of `relations`.
+        """
         return _position(name, list(self.relations), "relation")
 
 
@@ -189,6 +197,9 @@ class Graph:
         """List an episode's decisions, [n, 4]: slot, placement, the pick's node and the option's node.
 
         There may be as many as slots times placements, so this is for small instances.
+
+        Args:
+            row: the index of the episode.
         """
         picks, options = self.pairs(rows_of(self.picks) == row)
         actions = [self.picks.slots[picks], self.options.placements[options]]
@@ -217,7 +228,11 @@ class Graph:
         return replace(self, return_bounds=self.return_bounds / reward_scale, nodes=nodes)
 
     def take(self, rows: ArrayLike) -> "Graph":
-        """Return a copy of these episodes, in this order. A row may occur more than once."""
+        """Return a copy of some episodes.
+
+        Args:
+            rows: their indices, in the order wanted. One may occur several times.
+        """
         indices = np.asarray(rows, np.int64)
 
         def new_starts(table: Table) -> IntArray:
@@ -239,7 +254,11 @@ class Graph:
 
     @staticmethod
     def concatenate(graphs: Sequence["Graph"]) -> "Graph":
-        """Return one graph that holds the episodes of all. They must have the same schema."""
+        """Return one graph that holds the episodes of several.
+
+        Args:
+            graphs: graphs with the same schema.
+        """
 
         def lengths(get: _Getter) -> Array:
             return np.array([get(graph).starts[-1] for graph in graphs])

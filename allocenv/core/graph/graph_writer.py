@@ -89,28 +89,57 @@ class GraphWriter(NamedTuple):
         return node
 
     def add_edge(self, relation: int, receiver: int, sender: int, weight: float = 1.0, label: int = 0) -> None:
-        """Add an edge between two nodes of the present episode."""
+        """Add an edge between two nodes of the present episode.
+
+        Args:
+            relation: the type of the edge, from `GraphSchema.relation`.
+            receiver: the node that gets the message, as `add_node` has returned it.
+            sender: the node that sends it.
+            weight: the factor on the message, if the relation sums them.
+            label: the index into the relation's `labels`, if it has any.
+        """
         add_edge(self, relation, int(receiver), int(sender), float(weight), int(label))
 
     def add_decision(self, slot: int, placement: int, node: int) -> None:
-        """Add a decision whose score is that of one choice. With many decisions, share menus instead."""
+        """Add a decision whose score is that of one choice. With many decisions, share menus instead.
+
+        Args:
+            slot: the slot of the item.
+            placement: where the item goes.
+            node: the node whose score the decision gets.
+        """
         self.add_pick(slot, self.add_menu({placement: node}))
 
     def add_menu(self, node_by_placement: dict[int, int]) -> int:
-        """Add a menu of at least one option, and return the index of the first. The others follow it."""
+        """Add a menu of at least one option, and return the index of the first. The others follow it.
+
+        Args:
+            node_by_placement: the options: for each placement, the node whose score it gets.
+        """
         menu = next_menu(self)
         for placement, node in node_by_placement.items():
             add_option(self, menu, int(placement), int(node))
         return menu
 
     def add_pick(self, slot: int, menu: int, node: int = NO_NODE, excluded_options: tuple[int, ...] = ()) -> None:
-        """Add the decisions that put a slot's item into each placement of a menu. `node` adds to all their scores."""
+        """Add the decisions that put a slot's item into each placement of a menu.
+
+        Args:
+            slot: the slot of the item.
+            menu: what `add_menu` has returned.
+            node: a node whose score is added to that of each option; by default none.
+            excluded_options: the indices of the options that are illegal for this item, which count up from `menu`.
+        """
         add_pick(self, int(slot), int(menu), int(node))
         for option in excluded_options:
             exclude(self, int(option))
 
     def finish_row(self, row: int) -> None:
-        """End the description of an episode."""
+        """End the description of an episode.
+
+        Args:
+            row: the index of the episode.
+        """
         finish_row(self, row)
 
 

@@ -143,36 +143,82 @@ class Problem(Immutable, ABC, Generic[StateT, InstanceT]):
 
     @abstractmethod
     def sample_instance(self, rng: np.random.Generator) -> InstanceT:
-        """Return a random instance."""
+        """Return a random instance.
+
+        Args:
+            rng: the only source of randomness.
+        """
 
     @abstractmethod
     def allocate_state(self, n_rows: int, /) -> StateT:
-        """Return a state with room for `n_rows` episodes."""
+        """Return an empty state, with a row for each episode.
+
+        Args:
+            n_rows: the number of episodes, B.
+        """
 
     @abstractmethod
     def reset_row(self, state: StateT, row: int, instance: InstanceT, /) -> None:
-        """Start an episode on the instance in one row of the state."""
+        """Start an episode on the instance in one row of the state.
+
+        Args:
+            state: the state of all episodes, from `allocate_state`.
+            row: the index of the episode.
+            instance: an instance of this problem.
+        """
 
     @abstractmethod
     def placement_mask(self, state: StateT, slots: IntArray, out: BoolArray, lo: int, hi: int) -> None:
-        """Write the legal placements of each row's chosen slot (`slots`, [B]) into `out`, [B, N * V]."""
+        """Write the legal placements of each row's chosen slot.
+
+        Args:
+            state: the state of all episodes, from `allocate_state`.
+            slots: the chosen slot of each row, [B].
+            out: the mask to write into, [B, N * V].
+            lo: the first row.
+            hi: one past the last row.
+        """
 
     @abstractmethod
     def observe(self, state: StateT, out: Observation, lo: int, hi: int) -> None:
-        """Write the observation, including its `slot_mask`, into `out`, which starts as `Observation.zeros`."""
+        """Write the observation, including its `slot_mask`.
+
+        Args:
+            state: the state of all episodes, from `allocate_state`.
+            out: the arrays to write into, which start as `Observation.zeros`.
+            lo: the first row.
+            hi: one past the last row.
+        """
 
     @abstractmethod
     def cost(self, state: StateT, row: int, /) -> float:
-        """Return the row's current objective. Lower is better."""
+        """Return the row's current objective. Lower is better.
+
+        Args:
+            state: the state of all episodes, from `allocate_state`.
+            row: the index of the episode.
+        """
 
     # Dynamics
 
     def act(self, state: StateT, row: int, slot: int, placement: int, /) -> None:
-        """Apply a legal action in one row."""
+        """Apply a legal action in one row.
+
+        Args:
+            state: the state of all episodes, from `allocate_state`.
+            row: the index of the episode.
+            slot: the slot of the chosen item.
+            placement: where the item goes: `bin * V + variant`.
+        """
         raise self._not_defined("act", "an environment")
 
     def is_over(self, state: StateT, row: int, /) -> bool:
-        """Return whether the row's episode has reached a terminal state."""
+        """Return whether the row's episode has reached a terminal state.
+
+        Args:
+            state: the state of all episodes, from `allocate_state`.
+            row: the index of the episode.
+        """
         raise self._not_defined("is_over", "an environment")
 
     def step(self, state: StateT, actions: IntArray, out: Outcome, lo: int, hi: int) -> None:
@@ -217,15 +263,28 @@ class Problem(Immutable, ABC, Generic[StateT, InstanceT]):
         return 0, 0
 
     def step_seconds(self, instance: InstanceT, /) -> float:
-        """Return about how long it takes to observe and step one row of this instance, for the counted clock."""
+        """Return about how long it takes to observe and step one row of this instance, for the counted clock.
+
+        Args:
+            instance: an instance of this problem.
+        """
         return PYTHON_STEP_SECONDS
 
     def expected_steps(self, instance: InstanceT, /) -> int:
-        """Return about how many steps an episode on this instance takes. A beam search divides its time among them."""
+        """Return about how many steps an episode on this instance takes. A beam search divides its time among them.
+
+        Args:
+            instance: an instance of this problem.
+        """
         return self.for_instances([instance]).max_steps
 
     def check(self, state: StateT, row: int, /) -> None:
-        """Raise ValueError if the row breaks an invariant. `check_problem` calls this after every episode."""
+        """Raise ValueError if the row breaks an invariant. `check_problem` calls this after every episode.
+
+        Args:
+            state: the state of all episodes, from `allocate_state`.
+            row: the index of the episode.
+        """
 
     # Observations
 
@@ -253,12 +312,25 @@ class Problem(Immutable, ABC, Generic[StateT, InstanceT]):
         raise self._not_defined("feature_names", "a reference page")
 
     def placement_features(self, state: StateT, slots: IntArray, out: FloatArray, lo: int, hi: int) -> None:
-        """Write the features of each placement of the chosen slots into `out`, [B, N * V, P], which starts as zeros."""
+        """Write the features of each placement of the chosen slots.
+
+        Args:
+            state: the state of all episodes, from `allocate_state`.
+            slots: the chosen slot of each row, [B].
+            out: the array to write into, [B, N * V, P], which starts as zeros.
+            lo: the first row.
+            hi: one past the last row.
+        """
 
     # The graph; see `graph.py`. Without a `graph_schema`, it is derived from the arrays.
 
     def legal_pairs(self, state: StateT, slot_mask: BoolArray, /) -> LegalPairs:
-        """Return the decisions of all rows for the derived graph, given the observation's `slot_mask` [B, S]."""
+        """Return the decisions of all rows, for the derived graph.
+
+        Args:
+            state: the state of all episodes, from `allocate_state`.
+            slot_mask: the observation's legal slots, [B, S].
+        """
         sizes = self.sizes
         n_rows = len(slot_mask)
         n_legal_slots = slot_mask.sum(axis=1)
@@ -291,32 +363,57 @@ class Problem(Immutable, ABC, Generic[StateT, InstanceT]):
         return ""
 
     def write_graph(self, state: StateT, out: "GraphWriter", n_rows: int) -> None:
-        """Describe all `n_rows` episodes in turn, with exactly the decisions that their masks allow."""
+        """Describe all episodes in turn, with exactly the decisions that their masks allow.
+
+        Args:
+            state: the state of all episodes, from `allocate_state`.
+            out: the writer that takes the nodes, the edges and the decisions.
+            n_rows: the number of episodes, B.
+        """
         raise self._not_defined("write_graph", "`graph_schema`")
 
     def item_rewards(self, state: StateT, out: FloatArray, lo: int, hi: int) -> None:
-        """Write each slot's part of the latest reward into `out`, [B, S], which starts as zeros.
+        """Write each slot's part of the latest reward.
 
         What they leave over belongs to no item. A critic that predicts each part learns faster than from their sum.
         The slots must persist, and the graph's schema must set `has_item_rewards`.
+
+        Args:
+            state: the state of all episodes, from `allocate_state`.
+            out: the array to write into, [B, S], which starts as zeros.
+            lo: the first row.
+            hi: one past the last row.
         """
 
     def decision_keys(self, state: StateT, rows: IntArray, actions: IntArray) -> LongArray | None:
-        """Return integers that describe each of these legal actions [n, 2] in its row [n], as [n, k].
+        """Return integers that describe each of these legal actions, [n, k].
 
         Two plans whose decisions have the same keys, in any order, must lead to equivalent states. A beam search then
         keeps only one of them. None means that the order matters.
+
+        Args:
+            state: the state of all episodes, from `allocate_state`.
+            rows: the row of each action, [n].
+            actions: the slot and the placement of each, [n, 2].
         """
         return None
 
     def state_keys(self, state: StateT, /) -> Array | None:
-        """Return an array [B, k] whose rows are equal only for equivalent states, of which a beam search keeps one."""
+        """Return an array [B, k] whose rows are equal only for equivalent states, of which a beam search keeps one.
+
+        Args:
+            state: the state of all episodes, from `allocate_state`.
+        """
         return None
 
     # Hooks for variants. Each sees one episode, and costs nothing unless it is overridden.
 
     def shape_reward(self, step: Transition, /) -> float:
-        """Return the reward for a legal action. The objective, by which agents are judged, stays as it is."""
+        """Return the reward for a legal action. The objective, by which agents are judged, stays as it is.
+
+        Args:
+            step: the action, its usual reward, and the states before and after it.
+        """
         return step.reward
 
     def extra_slot_features(self, obs: Mapping[str, Array], state: EpisodeState, /) -> Mapping[str, ArrayLike]:
@@ -331,17 +428,29 @@ class Problem(Immutable, ABC, Generic[StateT, InstanceT]):
         return {}
 
     def extra_bin_features(self, obs: Mapping[str, Array], state: EpisodeState, /) -> Mapping[str, ArrayLike]:
-        """Return features to append to those of the bins, [N] each; see `extra_slot_features`."""
+        """Return features to append to those of the bins, by name: [N] each.
+
+        Args:
+            obs: the observation of one episode, as for `extra_slot_features`.
+            state: the simulator's arrays by name.
+        """
         return {}
 
     def extra_context_features(self, obs: Mapping[str, Array], state: EpisodeState, /) -> Mapping[str, ArrayLike]:
-        """Return features to append to the context, a number each; see `extra_slot_features`."""
+        """Return features to append to the context, by name: a number each.
+
+        Args:
+            obs: the observation of one episode, as for `extra_slot_features`.
+            state: the simulator's arrays by name.
+        """
         return {}
 
     def extra_placement_features(self, obs: Mapping[str, Array], state: EpisodeState, /) -> Mapping[str, ArrayLike]:
-        """Return features to append to those of the placements, [N * V] each; see `extra_slot_features`.
+        """Return features to append to those of the placements, by name: [N * V] each.
 
-        Here, `obs` also holds the `chosen` slot, [1], and its `placements`, [N * V, P].
+        Args:
+            obs: as for `extra_slot_features`, and also the `chosen` slot, [1], and its `placements`, [N * V, P].
+            state: the simulator's arrays by name.
         """
         return {}
 
@@ -370,13 +479,20 @@ class Problem(Immutable, ABC, Generic[StateT, InstanceT]):
         return type(self.sample_instance(np.random.default_rng(0)))
 
     def for_instances(self, instances: Sequence[InstanceT]) -> Self:
-        """Return a problem whose arrays are large enough for these instances, and whose episodes start from them."""
+        """Return a problem whose arrays are large enough for these instances, and whose episodes start from them.
+
+        Args:
+            instances: instances of this problem, of any sizes.
+        """
         return self
 
     def instance_set(self, name: str) -> Iterator[tuple[str, InstanceT]]:
         """Yield (label, instance) for each member of a fixed set. Every problem has `test` and `validation`.
 
         What a set holds depends only on the problem's parameters. An evaluation can extend a `GeneratedSet`.
+
+        Args:
+            name: the set's name; `allocenv list PROBLEM` shows them.
 
         Raises:
             UserError: there is no set with this name.
@@ -395,6 +511,9 @@ class Problem(Immutable, ABC, Generic[StateT, InstanceT]):
         """Return at most `n_instances` fixed instances, on which training selects its best checkpoint.
 
         They are those of the set `validation`, and then more of the same kind.
+
+        Args:
+            n_instances: how many to return. Recorded data may have fewer.
         """
         if isinstance(self.instance_supply, InstanceList):
             return self.instance_supply.validation_instances(n_instances)
@@ -409,6 +528,10 @@ class Problem(Immutable, ABC, Generic[StateT, InstanceT]):
         data anew: a shuffle keeps its mean, and so hides a feature that reads it. The method may take a third argument,
         `state`, as `episode_state` gives it, and then keeps all that is known by that state. Later observations can
         then be checked too, and not only the first.
+
+        Args:
+            instance: an instance of this problem.
+            rng: the only source of randomness.
         """
         return None
 
@@ -416,11 +539,20 @@ class Problem(Immutable, ABC, Generic[StateT, InstanceT]):
         """Return the same training instance with other data in its part that is kept for tests; None if it has none.
 
         Evaluations use this to detect rewards that depend on data which training must not see.
+
+        Args:
+            instance: an instance of this problem.
+            rng: the only source of randomness.
         """
         return None
 
     def overlap(self, first: InstanceT, second: InstanceT, /) -> bool:
-        """Return whether two instances have data in common. Called only if `instances_share_data`."""
+        """Return whether two instances have data in common. Called only if `instances_share_data`.
+
+        Args:
+            first: an instance of this problem.
+            second: another one.
+        """
         raise self._not_defined("overlap", "`instances_share_data`")
 
     # Results
@@ -431,19 +563,42 @@ class Problem(Immutable, ABC, Generic[StateT, InstanceT]):
         return f"minus the {self.maximises}" if self.maximises else "objective"
 
     def episode_state(self, state: StateT, row: int, /) -> Any:
-        """Return one row of the state as users get it, in `shape_reward` and from `Results.final_state`."""
+        """Return one row of the state as users get it, in `shape_reward` and from `Results.final_state`.
+
+        Args:
+            state: the state of all episodes, from `allocate_state`.
+            row: the index of the episode.
+        """
         return EpisodeState(state, row)
 
     def metrics(self, state: StateT, row: int, /) -> dict[str, float]:
-        """Return the row's metrics, which are logged at the end of an episode."""
+        """Return the row's metrics, which are logged at the end of an episode.
+
+        Args:
+            state: the state of all episodes, from `allocate_state`.
+            row: the index of the episode.
+        """
         return {"objective": self.cost(state, row)}
 
     def sort_key(self, costs: Array, rewards: FloatArray) -> tuple[float, ...]:
-        """Return a plan's sort key (lower is better), given its costs [n + 1] and rewards [n]."""
+        """Return the key by which plans are sorted; lower is better.
+
+        Args:
+            costs: the objective at the start and after each action, [n + 1].
+            rewards: the reward of each action, [n].
+        """
         return (float(costs[-1]),)
 
     def explain_illegal(self, instance: InstanceT, state: StateT, row: int, slot: int, placement: int, /) -> str:
-        """Return a message describing an illegal action and the rule it breaks."""
+        """Return a message describing an illegal action and the rule it breaks.
+
+        Args:
+            instance: an instance of this problem.
+            state: the state of all episodes, from `allocate_state`.
+            row: the index of the episode.
+            slot: the slot of the chosen item.
+            placement: where the item goes: `bin * V + variant`.
+        """
         sizes = self.sizes
         bin_index, variant = divmod(placement, sizes.variants)
         action = f"slot {slot} to bin {bin_index}"
@@ -455,11 +610,21 @@ class Problem(Immutable, ABC, Generic[StateT, InstanceT]):
         return f"{action}: nothing can be done with this slot now"
 
     def render_text(self, state: StateT, row: int, /) -> str:
-        """Return the row as text for a terminal."""
+        """Return the row as text for a terminal.
+
+        Args:
+            state: the state of all episodes, from `allocate_state`.
+            row: the index of the episode.
+        """
         return ", ".join(f"{name} {value:.4g}" for name, value in self.metrics(state, row).items())
 
     def render_figure(self, state: StateT, row: int, /) -> "Figure":
-        """Return a picture of the row; by default, a heat map of the bins' features."""
+        """Return a picture of the row; by default, a heat map of the bins' features.
+
+        Args:
+            state: the state of all episodes, from `allocate_state`.
+            row: the index of the episode.
+        """
         from matplotlib.figure import Figure
 
         bin_features = self._observe_row(state, row).bins[row]

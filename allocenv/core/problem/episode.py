@@ -122,34 +122,62 @@ class EpisodeProblem(Problem[Episodes, Any]):
         """Return the first state of an episode: a dataclass or NamedTuple of arrays, numbers and further such records.
 
         It is copied, so it may hold the instance's own arrays.
+
+        Args:
+            instance: what `sample_instance` or `read_instance` has returned.
         """
 
     @abstractmethod
     def decide(self, state: Any, item: int, place: int, /) -> Any:
-        """Apply a legal decision. Either change the state in place, or return a new one."""
+        """Apply a legal decision. Either change the state in place, or return a new one.
+
+        Args:
+            state: the state of one episode, as `start` or `decide` has left it.
+            item: the index of the chosen item in the state's view.
+            place: the index of its place.
+        """
 
     @abstractmethod
     def view(self, state: Any, /) -> View:
-        """Return the legal decisions, the cost and the features of a state, including the last one of an episode."""
+        """Return the legal decisions, the cost and the features of a state, including the last one of an episode.
+
+        Args:
+            state: the state of one episode, as `start` or `decide` has left it.
+        """
 
     def max_size(self, instance: Any, /) -> tuple[int, int] | None:
         """Return the most items and the most places that a view of this instance can have, if they grow.
 
         By default, whatever grows gets twice the room that random episodes need.
+
+        Args:
+            instance: what `sample_instance` or `read_instance` has returned.
         """
         return None
 
     def read_instance(self, path: Path, /) -> Any:
-        """Return the instance in a file. If a file holds several, `yield` each."""
+        """Return the instance in a file. If a file holds several, `yield` each.
+
+        Args:
+            path: a file that the parameter `source` names, or one in its folder.
+        """
         raise UserError(f"{path}: to read files, define {type(self).__name__}.read_instance(self, path).")
 
     def draw(self, state: Any, axes: "Axes", /) -> None:
-        """Draw a state, for `render`, TensorBoard and reports. Without this method, they show the places' features."""
+        """Draw a state, for `render`, TensorBoard and reports. Without this method, they show the places' features.
+
+        Args:
+            state: the state of one episode, as `start` or `decide` has left it.
+            axes: the matplotlib axes to draw on.
+        """
 
     def dead_end_penalty(self, missing: int, /) -> float:
         """Return what is added to the cost of an episode that ends with decisions missing.
 
         By default, it is as much as a whole random episode costs, plus the dearest decision for each missing one.
+
+        Args:
+            missing: the number of these decisions, from the last view.
         """
         episode_cost, decision_cost = self._random_costs
         return (episode_cost + missing * decision_cost) or float(missing)
@@ -420,7 +448,12 @@ class EpisodeProblem(Problem[Episodes, Any]):
     # Reading a batch
 
     def episode_state(self, state: Episodes, row: int, /) -> Any:
-        """Return a copy of a row's state, of the class that `start` returns."""
+        """Return a copy of a row's state, of the class that `start` returns.
+
+        Args:
+            state: the state of all episodes, as `metrics` gets it.
+            row: the index of the episode.
+        """
         return self.packer.unpack(state.packed[row].tobytes())
 
     def episode_view(self, state: Episodes, row: int, /) -> View:

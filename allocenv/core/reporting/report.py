@@ -11,11 +11,18 @@ BEST_KNOWN = "best_known"  # a published result of this name counts as an entry 
 
 
 class Baselines(NamedTuple):
-    """The names of the methods that an evaluation shows by default. It skips those that do not suit the parameters."""
+    """The names of the methods that an evaluation shows by default. It skips those that do not suit the parameters.
 
-    naive: str  # the name of the simplest sensible method, which scores 0
-    rule: str  # the best rule
-    search: str | None = None  # the best search or, where the future is hidden, an oracle or a nearly optimal policy
+    Args:
+        naive: the simplest sensible method, which scores 0.
+        rule: the best rule, which scores 1.
+        search: the best search or, where the future is hidden, an oracle or a nearly optimal policy.
+        pretrained: the pretrained agent.
+    """
+
+    naive: str
+    rule: str
+    search: str | None = None
     pretrained: str | None = None
 
 

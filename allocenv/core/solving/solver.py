@@ -46,16 +46,28 @@ class Replay(NamedTuple):
 
 @dataclass(frozen=True)
 class Solution:
-    """A plan of legal actions, with its objective and a lower bound."""
+    """A plan of legal actions, with its objective and a lower bound.
 
-    actions: IntArray  # [n, 2]  (slot, placement), each legal when applied in order
-    objective: float  # the final objective, as computed by the environment
-    bound: float = -np.inf  # no plan has a lower objective; -inf if unknown
-    found_by: str = ""  # the name of the solver
-    seconds: float = 0.0  # the wall time until the plan was found
-    optimal: bool = False  # proven optimal by some means other than `bound`
-    measurement: Measurement | None = None  # takes the place of a replay of `actions`; see `rollout.SimulatedPolicy`
-    played: Replay | None = field(default=None, compare=False, repr=False)  # see `Rollout.played`
+    Args:
+        actions: the slot and the placement of each action, [n, 2]. Each is legal when they are applied in order.
+        objective: the final objective, as the environment computes it.
+        bound: a value below which no plan's objective lies; -inf if unknown.
+        found_by: the name of the solver.
+        seconds: the wall time until the plan was found.
+        optimal: whether the plan is proven optimal by some means other than `bound`.
+        measurement: the metrics of a policy that runs inside the simulator. They take the place of a replay of
+            `actions`.
+        played: the costs and rewards that the environment gave while the plan was made, which save a replay.
+    """
+
+    actions: IntArray
+    objective: float
+    bound: float = -np.inf
+    found_by: str = ""
+    seconds: float = 0.0
+    optimal: bool = False
+    measurement: Measurement | None = None
+    played: Replay | None = field(default=None, compare=False, repr=False)
 
     def __post_init__(self) -> None:
         # A user's solver may return NumPy's numbers, its plan as a list, and None for an unknown bound.
@@ -123,11 +135,19 @@ class SolverSpec(NamedTuple):
     - `external`: a search whose plans the actions cannot express. It reports only their objective, so it takes part
       only in evaluations and in TensorBoard's baselines.
     - `none`: takes part only in evaluations.
+
+    Args:
+        solver: a function from a problem, an instance and `SolverOptions` to a `Solution`.
+        role: one of the roles above.
+        learned: whether the solver uses trained weights.
+        trained_for: what those weights were trained to minimise, as `Problem.minimises`; empty if unknown.
+        interface: the values that the solver needs of the problem's `interface_params`.
+        batch_solver: a faster form of `solver` for many instances at once, which evaluations then use.
     """
 
     solver: Solver
     role: Literal["quick", "start", "anytime", "exact", "external", "none"]
-    learned: bool = False  # whether the solver uses trained weights
-    trained_for: str = ""  # what those weights were trained to minimise, as `Problem.minimises`; empty if unknown
-    interface: Mapping[str, object] = {}  # the values that the solver needs of the problem's `interface_params`
-    batch_solver: BatchSolver | None = None  # a faster form of `solver`, which evaluations then use
+    learned: bool = False
+    trained_for: str = ""
+    interface: Mapping[str, object] = {}
+    batch_solver: BatchSolver | None = None

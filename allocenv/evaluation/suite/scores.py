@@ -83,7 +83,13 @@ class BenchmarkScores:
         return [task for task in self.tasks if track in task.test_sets]
 
     def task_scores(self, algorithm: str, task: str, track: str = SYNTHETIC) -> dict[int, float]:
-        """Return an algorithm's scores on one task by seed."""
+        """Return an algorithm's scores on one task by seed.
+
+        Args:
+            algorithm: the algorithm's name in these results.
+            task: the task's name, such as `vm-chunks`.
+            track: `"synthetic"`, or `"real"` for the public test data.
+        """
         records = [record for record in self.records if (record.algorithm, record.task) == (algorithm, task)]
         return {record.seed: record.scores[track] for record in records if track in record.scores}
 
@@ -92,6 +98,9 @@ class BenchmarkScores:
 
         An algorithm is left out if a run has failed, since the others alone would flatter it, or has exceeded its
         budget. Each task counts with as many of its first seeds as all tasks have. Agents that came trained are last.
+
+        Args:
+            track: `"synthetic"`, or `"real"` for the public test data.
         """
         matrices = {
             algorithm: np.array([[record.scores[track] for record in row] for row in rows])
@@ -104,15 +113,30 @@ class BenchmarkScores:
         """Return the mean of an algorithm's scores, with those below 0 counted as 0. The ranking is by this.
 
         Like all 95 % intervals here, it comes from a bootstrap over the seeds and the test instances of each task.
+
+        Args:
+            algorithm: the algorithm's name in these results.
+            track: `"synthetic"`, or `"real"` for the public test data.
         """
         return mean_of_cut_scores(self.sample(algorithm, track))
 
     def iqm(self, algorithm: str, track: str = SYNTHETIC) -> Interval:
-        """Return the interquartile mean of an algorithm's scores."""
+        """Return the interquartile mean of an algorithm's scores.
+
+        Args:
+            algorithm: the algorithm's name in these results.
+            track: `"synthetic"`, or `"real"` for the public test data.
+        """
         return iqm_of_scores(self.sample(algorithm, track))
 
     def probability_of_improvement(self, algorithm: str, other: str, track: str = SYNTHETIC) -> Interval:
-        """Return the probability that a run of one algorithm beats a run of another, on a task drawn at random."""
+        """Return the probability that a run of one algorithm beats a run of another, on a task drawn at random.
+
+        Args:
+            algorithm: the algorithm's name in these results.
+            other: the name of the algorithm to beat.
+            track: `"synthetic"`, or `"real"` for the public test data.
+        """
         return probability_of_higher_score(self.sample(algorithm, track), self.sample(other, track))
 
     def sample(self, algorithm: str, track: str = SYNTHETIC) -> ScoreSample:
@@ -132,7 +156,11 @@ class BenchmarkScores:
         return self._samples[algorithm, track]
 
     def cpu_minutes(self, algorithm: str) -> float | None:
-        """Return the CPU time that one seed takes to train on all tasks; None for agents that came trained."""
+        """Return the CPU time that one seed takes to train on all tasks; None for agents that came trained.
+
+        Args:
+            algorithm: the algorithm's name in these results.
+        """
         seconds_by_task: dict[str, list[float]] = {}
         for record in self.records:
             if record.algorithm == algorithm and record.cpu_seconds is not None:

@@ -54,17 +54,31 @@ class TrainingTask:
         return vars(self) | {"_curve": None}  # a subprocess only makes environments
 
     def make(self, **options: Any) -> AllocEnv:
-        """Return a Gymnasium environment. The options are those of `allocenv.make`."""
+        """Return a Gymnasium environment.
+
+        Args:
+            options: those of `allocenv.make`, such as `graph`.
+        """
         self._validate_is_counted()
         return make(self.problem, **options)
 
     def make_vec(self, num_envs: int, **options: Any) -> AllocVectorEnv:
-        """Return a Gymnasium vector environment. The options are those of `allocenv.make_vec`."""
+        """Return a Gymnasium vector environment.
+
+        Args:
+            num_envs: the number of environments.
+            options: those of `allocenv.make_vec`, such as `autoreset_mode`.
+        """
         self._validate_is_counted()
         return make_vec(self.problem, num_envs, **options)
 
     def make_sb3(self, n_envs: int = 16, **options: Any) -> AllocVecEnv:
-        """Return a Stable-Baselines3 VecEnv. The options are those of `allocenv.make_sb3`."""
+        """Return a Stable-Baselines3 VecEnv.
+
+        Args:
+            n_envs: the number of environments.
+            options: those of `allocenv.make_sb3`, such as `seed`.
+        """
         self._validate_is_counted()
         return make_sb3(self.problem, n_envs, **options)
 
@@ -75,10 +89,13 @@ class TrainingTask:
         return self._meter.decisions
 
     def report(self, agent: object) -> None:
-        """Add the agent as it is now to the run's learning curve. It may be anything that `allocenv.load` accepts.
+        """Add the agent as it is now to the run's learning curve.
 
         Call it as often as you like. Once in each tenth of the budget, it scores the agent on validation instances, and
         draws that in TensorBoard. This counts neither as decisions nor as training time, so the score is not returned.
+
+        Args:
+            agent: anything that `allocenv.load` accepts.
         """
         if self._curve is None:
             raise UserError("report: expected a call on the task that the training function was given, got a copy.")

@@ -44,7 +44,11 @@ class MissionPlan:
     show_table: bool  # whether the report lists the visits
 
     def print_report(self, console: Console) -> None:
-        """Print the violations of work in progress, the visits, the summary and the notes."""
+        """Print the violations of work in progress, the visits, the summary and the notes.
+
+        Args:
+            console: the `rich` console to print to.
+        """
         document = self.document
         print_lines(console, [f"Work in progress violates: {violation}." for violation in document.violations])
         if self.show_table and document.services:

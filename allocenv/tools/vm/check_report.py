@@ -56,10 +56,12 @@ def check_vm(
 
     Args:
         plan: `plan.json` or its folder.
-        input: the newer snapshot. `format`, `allow` and `overcommit` are passed to `read_cluster`; the options that the
-            plan was made with still apply.
+        input: the newer snapshot. The options that the plan was made with still apply.
         out: the folder for the rest of the plan, with extra moves for VMs left on drained machines.
         export: the style of migration commands to write to `out`, if any.
+        allow: further kinds of VMs and pods that may move, such as `"jobs"`, as for `allocenv plan vm --allow`.
+        overcommit: the most vCPUs per physical core; by default that of the plan.
+        format: the snapshot's format; by default it is detected.
 
     Raises:
         UserError: an option is invalid, or (InputError) a file is invalid or describes another cluster.

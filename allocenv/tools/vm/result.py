@@ -48,7 +48,11 @@ class VMPlan:
         return summary.is_complete(self.planned)
 
     def print_report(self, console: Console) -> None:
-        """Print the broken rules and warnings, the migrations, and what they achieve."""
+        """Print the broken rules and warnings, the migrations, and what they achieve.
+
+        Args:
+            console: the `rich` console to print to.
+        """
         document = self.document
         cluster = reported_cluster(self.planned)
         print_lines(console, [*report.violation_lines(document), *report.snapshot_lines(cluster), *self.warnings])

@@ -235,7 +235,11 @@ class Allocator:
     # Estimates and metrics
 
     def estimates(self, rows: ArrayLike) -> tuple[Array, Array, Array]:
-        """Return alpha and beta of the posterior of each row's success rate, and its tokens per rollout, all [M]."""
+        """Return alpha and beta of the posterior of each row's success rate, and its tokens per rollout, all [M].
+
+        Args:
+            rows: indices into the data set, [M].
+        """
         rows = validation.rows(rows, self.n_prompts)
         columns = np.zeros((3, len(rows)))
         _write_estimates(self._beliefs, ROW, self._first_row[rows], columns)
@@ -266,6 +270,9 @@ class Allocator:
     def load_state_dict(self, state: Mapping[str, Any]) -> None:
         """Restore a state. Nothing changes on error.
 
+        Args:
+            state: what `state_dict` has returned.
+
         Raises:
             UserError: the state is malformed, or belongs to another data set or rule.
         """
@@ -276,11 +283,19 @@ class Allocator:
         self.load_arrays(arrays)
 
     def save(self, path: str | os.PathLike[str]) -> None:
-        """Write the state to an NPZ file, atomically. For a large data set, this is much faster than `state_dict`."""
+        """Write the state to an NPZ file, atomically. For a large data set, this is much faster than `state_dict`.
+
+        Args:
+            path: the file to write.
+        """
         serialization.write_state(path, self.arrays())
 
     def load(self, path: str | os.PathLike[str]) -> None:
-        """Restore the state that `save` wrote. Raises UserError like `load_state_dict`, and for a damaged file."""
+        """Restore the state that `save` wrote. Raises UserError like `load_state_dict`, and for a damaged file.
+
+        Args:
+            path: the file to read.
+        """
         state = serialization.read_state(path)
         try:
             self.load_arrays(state)
@@ -304,7 +319,11 @@ class Allocator:
         }
 
     def load_arrays(self, state: SavedState) -> None:
-        """Restore a state that `arrays` returned, like `load_state_dict`."""
+        """Restore a state, like `load_state_dict`.
+
+        Args:
+            state: what `arrays` has returned.
+        """
         try:
             self._restore(state)
         except MALFORMED_STATE_ERRORS as error:

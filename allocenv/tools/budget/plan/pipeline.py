@@ -37,7 +37,11 @@ class BudgetPlan:
         return dict(zip(self.planned.ids, self.planned.rollouts.tolist(), strict=True))
 
     def print_report(self, console: Console) -> None:
-        """Print how the history was read, the expected gain, and the rollouts by success rate."""
+        """Print how the history was read, the expected gain, and the rollouts by success rate.
+
+        Args:
+            console: the `rich` console to print to.
+        """
         print_lines(console, self.history.notes)
 
         title = report.summary_title(self.source.name, self.history, self.options)

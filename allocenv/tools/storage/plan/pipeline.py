@@ -40,7 +40,11 @@ class StoragePlan:
         return to_document(self.planned)
 
     def print_report(self, console: Console) -> None:
-        """Print how the trace was read, the latencies, the commands for each stack, and the recommendation."""
+        """Print how the trace was read, the latencies, the commands for each stack, and the recommendation.
+
+        Args:
+            console: the `rich` console to print to.
+        """
         print_lines(console, self.notes)
         print_plan(console, self.planned)
         print_lines(console, written_lines(self.files))
