@@ -99,7 +99,7 @@ bench: setup  ## speeds of environments and searches, by pytest-benchmark, on an
 	$(BIN)/python -m pytest -q -o python_files='bench_*.py' benchmarks
 
 readme: setup  ## write the stored tables again, each by the command below it (ten minutes, idle machine, $$ALLOCENV_DATA)
-	ALLOCENV_RESULT_CACHE_MB=0 $(BIN)/python -m benchmarks.tables --rerun
+	ALLOCENV_RESULT_CACHE_MB=0 $(BIN)/python -m benchmarks.pages.tables --rerun
 
 notebooks: setup  ## execute the notebooks and store their outputs (five minutes, $$ALLOCENV_DATA)
 	PATH="$(CURDIR)/$(BIN):$$PATH" $(BIN)/python docs/execute_notebooks.py notebooks/*.ipynb

@@ -1,6 +1,6 @@
 """The pages' tables are those of the stored results, and today's code still gives these results.
 
-`python -m benchmarks.tables` writes the tables; with `--rerun`, it computes the results again first.
+`python -m benchmarks.pages.tables` writes the tables; with `--rerun`, it computes the results again first.
 """
 
 import re
@@ -10,9 +10,10 @@ import pytest
 from allocenv.cli.app import app
 from allocenv.evaluation.files.result_files import read_results
 from allocenv.problems.registry import REGISTRY
-from benchmarks import front_page, leaderboard
-from benchmarks.pages import ROOT, STORED, problem_pages, replace_table
-from benchmarks.tables import stored_arguments, table_names, table_of
+from benchmarks.leaderboard import run as leaderboard
+from benchmarks.pages import front_page
+from benchmarks.pages.marks import ROOT, STORED, problem_pages, replace_table
+from benchmarks.pages.tables import stored_arguments, table_names, table_of
 
 PROBLEM_PAGES = "\n".join(page.read_text("utf-8") for page in problem_pages())
 

@@ -96,7 +96,7 @@ def best_fit(cloud, view):
 
 
 def reservation(cloud, view, reserves=(16, 0, 14, 0, 6, 0)):
-    """Like `best_fit`, but each class must leave some cores free. `benchmarks/tune_examples.py` has tuned them."""
+    """Like `best_fit`, but each class must leave some cores free. `benchmarks/tuning/examples.py` has tuned them."""
     if view.context["free cores"] - view.items["cores"][0] < reserves[cloud.next_class]:
         return 0, N_HOSTS
     return best_fit(cloud, view)

@@ -69,7 +69,7 @@ def base_stock(store, view, level=25, cap=AMOUNTS[-1]):
 
 
 def capped_base_stock(store, view):
-    """Order up to a higher level, but never much at once. `benchmarks/tune_examples.py` has tuned both rules."""
+    """Order up to a higher level, but never much at once. `benchmarks/tuning/examples.py` has tuned both rules."""
     return base_stock(store, view, level=26, cap=5)
 
 

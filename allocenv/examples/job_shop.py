@@ -157,7 +157,7 @@ def read_job(words, n_machines, is_classical, job):
 
 
 def may_wait(shop, view):
-    """Like `four_terms`, but a machine may wait for an urgent job. `benchmarks/job_shop.py` has tuned the weights."""
+    """Like `four_terms`, but a machine may wait for an urgent job. `benchmarks/tuning/job_shop.py` set its weights."""
     urgency = view.items["work left"] - 0.56 * view.items["machines"]
     return urgency[:, None] - 2.34 * view.pairs["time lost"] - 0.27 * view.pairs["time"] - 3.75 * view.pairs["delay"]
 

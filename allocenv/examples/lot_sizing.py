@@ -90,7 +90,7 @@ class LotSizing(allocenv.EpisodeProblem):
 def reorder_point(plant, view, low=1.0, high=3.75):
     """Fill the product with the least cover up to `high` periods, if it has less than `low`: an (s, S) rule.
 
-    `benchmarks/tune_examples.py` has tuned both numbers.
+    `benchmarks/tuning/examples.py` has tuned both numbers.
     """
     covers = np.where(view.legal[:, 1], view.items["cover"], np.inf)
     product = covers.argmin()

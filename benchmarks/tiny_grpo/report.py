@@ -17,7 +17,7 @@ from allocenv.core.reporting.statistics import margin_of_error
 from allocenv.problems.budget.value import DEFAULT_REPEAT_DISCOUNT, DEFAULT_SATURATION, first_value, freshness
 from allocenv.utils.io import write_atomically
 from allocenv.utils.plotting import to_png
-from benchmarks.pages import ROOT
+from benchmarks.pages.marks import ROOT
 from benchmarks.tiny_grpo.arithmetic import KINDS
 from benchmarks.tiny_grpo.grpo import ONE_EPOCH, POOL, ROLLOUTS_PER_STEP, SMALL_POOL, Outcome, Run
 from benchmarks.tiny_grpo.run import FIRST_TUNING_SEED, MEASURES, STORED_RUNS, has_all_measures, read_runs

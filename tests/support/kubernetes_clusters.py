@@ -2,7 +2,19 @@
 
 import random
 
-from benchmarks.kubernetes_objects import DRIVER, HOST, ZONE, Json, budget, claim, cluster, disk, node, pod, volume
+from benchmarks.clusters.kubernetes_objects import (
+    DRIVER,
+    HOST,
+    ZONE,
+    Json,
+    budget,
+    claim,
+    cluster,
+    disk,
+    node,
+    pod,
+    volume,
+)
 from tests.reference.kubernetes_scheduler import (
     GANG_LABELS,
     GPU_MODEL_LABELS,

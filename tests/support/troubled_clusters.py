@@ -14,7 +14,7 @@ from openpyxl import Workbook
 
 from allocenv.problems.vm.readers.bytedance import write_bytedance
 from allocenv.problems.vm.readers.table import read_table
-from benchmarks.kubernetes_objects import HOST, ZONE, cluster, node, pod
+from benchmarks.clusters.kubernetes_objects import HOST, ZONE, cluster, node, pod
 
 GIB = 2**30
 MHZ = 2000

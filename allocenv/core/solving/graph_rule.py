@@ -1,6 +1,6 @@
 """A rule that scores each choice of a graph by a weighted sum of features: its own, and those of its neighbours.
 
-It sees only what an agent sees. `python -m benchmarks.tune_linear_rules` finds the weights of the built-in ones.
+It sees only what an agent sees. `python -m benchmarks.tuning.linear_rules` finds the weights of the built-in ones.
 """
 
 from collections.abc import Mapping

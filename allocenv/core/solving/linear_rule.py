@@ -1,6 +1,6 @@
 """A rule that scores each choice by a weighted sum of its features: the strongest kind of policy without a network.
 
-It sees only what an agent sees. `python -m benchmarks.tune_linear_rules` finds the weights of the built-in ones.
+It sees only what an agent sees. `python -m benchmarks.tuning.linear_rules` finds the weights of the built-in ones.
 
 Shapes: B rows, S slots, N bins, L placements; F, G and P features of a slot, a bin and a placement.
 """

@@ -9,6 +9,7 @@ import numpy as np
 from matplotlib.axes import Axes
 from matplotlib.figure import Figure
 
+from allocenv.core import Array
 from allocenv.core.reporting.charts import GREY
 from allocenv.evaluation.kinds import RANDOM
 from allocenv.evaluation.report.charts import COLOURS, MARKERS
@@ -54,25 +55,28 @@ def plot_results(results: BenchmarkScores) -> Figure:
 
 
 def plot_curves(results: BenchmarkScores) -> Figure:
-    """Return the learning curves, with a chart for each task and a line for each run."""
+    """Return the learning curves, with a chart for each task, and the mean and the range of each algorithm's seeds."""
     styles = _styles(results)
     n_columns = min(len(results.tasks), CURVES_PER_ROW)
     n_rows = math.ceil(len(results.tasks) / n_columns)
 
     figure = Figure(figsize=(10.5, 1.0 + 2.2 * n_rows), layout="constrained")
-    figure.suptitle("The score on validation instances, by thousands of decisions; one line for each seed", fontsize=11)
+    figure.suptitle("Validation score by thousands of decisions: the mean and the range of the seeds", fontsize=11)
 
     with_curves = [record for record in results.records if record.curve and not record.is_stale]
     lines = {}
     for index, task in enumerate(results.tasks):
         axes = figure.add_subplot(n_rows, n_columns, index + 1)
-        records = [record for record in with_curves if record.task == task.name]
-        for record in records:
-            decisions, scores = np.array(record.curve).T
-            style = {"linewidth": 1, "markersize": 2, "alpha": 0.8, **styles[record.algorithm]}
-            (lines[record.algorithm],) = axes.plot(decisions / 1000, scores, **style)
+        heights = [1.0]
+        for algorithm, style in styles.items():
+            curves = [run.curve for run in with_curves if (run.algorithm, run.task) == (algorithm, task.name)]
+            if curves:
+                decisions, scores = _on_common_points(curves)
+                lowest, highest = scores.min(axis=0), scores.max(axis=0)
+                (lines[algorithm],) = axes.plot(decisions / 1000, scores.mean(axis=0), markersize=2, **style)
+                axes.fill_between(decisions / 1000, lowest, highest, color=style["color"], alpha=0.15, linewidth=0)
+                heights += [*lowest, *highest]
 
-        heights = [1.0, *(score for record in records for _, score in record.curve)]
         axes.set(xlim=(0, None), ylim=(max(min(heights) - MARGIN, LOWEST_CURVE_SCORE), max(heights) + MARGIN))
         axes.axhline(1, color=GREY, linestyle=":", linewidth=1, zorder=1)
         axes.set_title(task.name, fontsize=9)
@@ -82,6 +86,19 @@ def plot_curves(results: BenchmarkScores) -> Figure:
     labels = [chart_text(algorithm) for algorithm in lines]
     figure.legend(lines.values(), labels, loc="outside lower center", ncols=4, frameon=False, fontsize=9)
     return figure
+
+
+def _on_common_points(curves: Sequence[Sequence[tuple[int, float]]]) -> tuple[Array, Array]:
+    """Return the decisions [n] and each seed's scores [seeds, n], interpolated within the stretch that all cover.
+
+    Seeds are scored after different numbers of decisions, and lack a point where an episode was invalid.
+    """
+    series = [np.array(curve).T for curve in curves]
+    start = max(decisions[0] for decisions, _ in series)
+    end = min(decisions[-1] for decisions, _ in series)
+
+    points = np.unique(np.clip(series[0][0], start, end))
+    return points, np.array([np.interp(points, decisions, scores) for decisions, scores in series])
 
 
 def _styles(results: BenchmarkScores) -> Styles:

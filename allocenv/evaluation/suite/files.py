@@ -14,7 +14,7 @@ from allocenv.core.instances.instance_sets import VALIDATION
 from allocenv.evaluation.suite.anchors import anchors_of, stored_anchors
 from allocenv.evaluation.suite.records import Record, read_record, record_files
 from allocenv.evaluation.suite.results import BenchmarkResults
-from allocenv.evaluation.suite.tables import markdown_results
+from allocenv.evaluation.suite.tables import markdown_objectives, markdown_results
 from allocenv.evaluation.suite.task import REAL, Task
 from allocenv.evaluation.suite.tasks import VERSION
 from allocenv.utils.errors import ArgumentError, InputError
@@ -25,7 +25,9 @@ from allocenv.utils.provenance import provenance
 from allocenv.utils.validation import convert
 
 RESULTS_FILE = "results.json"
-LEADERBOARD_FILE = Path(__file__).with_name("leaderboard.json")  # the published runs; see benchmarks/cells.py
+LEADERBOARD_FILE = Path(__file__).with_name(
+    "leaderboard.json"
+)  # the published runs; see benchmarks/leaderboard/cells.py
 
 BENCHMARK_FILES = OutputFiles(RESULTS_FILE, '"is_quick"', ("table.md", "scores.png", "scores.npz", "curves.png"))
 
@@ -138,7 +140,7 @@ def write_results(results: BenchmarkResults, out: Path) -> None:
 
     contents: dict[Path, str | bytes] = {
         out / RESULTS_FILE: json.dumps(document, indent=1) + "\n",
-        out / "table.md": markdown_results(results),
+        out / "table.md": markdown_results(results) + markdown_objectives(results),
         out / "scores.png": to_png(results.figure()),
         out / "scores.npz": archive.getvalue(),
     }

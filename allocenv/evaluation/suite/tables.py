@@ -6,6 +6,7 @@ from typing import NamedTuple
 import numpy as np
 from rich.console import Console
 
+from allocenv.core.reporting.score import ObjectiveLabel
 from allocenv.core.reporting.statistics import Interval
 from allocenv.evaluation.suite.scores import BenchmarkScores
 from allocenv.evaluation.suite.task import REAL, SYNTHETIC, Task
@@ -17,6 +18,7 @@ from allocenv.utils.escaping import markdown_text
 NO_VALUE = "–"
 STALE = "†"
 REFERENCES = ["by hand", "search", "oracle"]
+OBJECTIVES_TITLE = "Mean objectives on the synthetic test data (↓: lower is better)"
 MAX_HEADER_WIDTH = 48  # of the algorithms' columns in one terminal table; further ones get another
 MIN_COLUMN_WIDTH = 6
 COLUMN_GAP = 3
@@ -42,6 +44,9 @@ def print_results(results: BenchmarkScores, console: Console) -> None:
         if results.scores(track):
             console.print(summary_table("", *ranking_grid(results, track)))
 
+    if len(results.algorithms) == 1 and (objectives := objectives_grid(results)):
+        console.print(summary_table(OBJECTIVES_TITLE, *objectives))
+
     print_lines(console, [*SHORT_LEGEND, *_cautions(results)])
 
 
@@ -55,6 +60,12 @@ def markdown_results(results: BenchmarkScores) -> str:
 
     blocks.append(markdown_text(" ".join([*_legend(results), *_cautions(results)])))
     return "\n\n".join(blocks) + "\n"
+
+
+def markdown_objectives(results: BenchmarkScores) -> str:
+    """Return the table of the best algorithm's objectives as Markdown; empty if there is none."""
+    objectives = objectives_grid(results)
+    return f"\n**{OBJECTIVES_TITLE}**\n\n{markdown_grid(*objectives)}\n" if objectives else ""
 
 
 def title(results: BenchmarkScores, track: str) -> str:
@@ -109,6 +120,38 @@ def ranking_grid(results: BenchmarkScores, track: str = SYNTHETIC) -> Grid:
 
     headers = ["algorithm", "seeds", "mean (95 %)", "IQM", "worst task", f"P(beats {reference})", "CPU minutes"]
     return Grid(headers, rows)
+
+
+def objectives_grid(results: BenchmarkScores, algorithm: str | None = None) -> Grid | None:
+    """Return an algorithm's mean objectives beside the baselines', by default the best one's.
+
+    There is no table if no algorithm is ranked, or on validation instances, which lack most baselines.
+    """
+    algorithm = algorithm or next(iter(results.scores()), None)
+    if algorithm is None:
+        return None
+
+    rows = []
+    for task in results.tasks:
+        anchors = results.anchors[task.name][SYNTHETIC]
+        if anchors.handwritten is None:
+            return None
+
+        by_hand = anchors.objective(anchors.handwritten)
+        own = anchors.objective(float(np.mean(list(results.task_scores(algorithm, task.name).values()))))
+        mark = STALE if task.name in results.stale_tasks(algorithm) else ""
+
+        rows.append(
+            [
+                f"{task.name} {ObjectiveLabel(higher_is_better=anchors.higher_is_better).arrow}",
+                f"{anchors.objective(anchors.usual or 0.0):#.4g}",
+                f"{by_hand:#.4g}",
+                f"{mark}{own:#.4g}",
+                f"{100 * (own - by_hand) / abs(by_hand):+.1f} %",
+                NO_VALUE if anchors.search is None else f"{anchors.objective(anchors.search):#.4g}",
+            ]
+        )
+    return Grid(["task", "usual practice", "by hand", algorithm, "vs. by hand", "search"], rows)
 
 
 def _legend(results: BenchmarkScores) -> list[str]:

@@ -4,7 +4,8 @@ Each method ranks the distinct answers and submits the best k, which is scored a
 
 - `majority` ranks by votes (Wang et al., self-consistency, arXiv 2203.11171).
 - `weighted` gives each vote the weight tokens ** -0.5, because long reasoning is more often wrong.
-- `best_of_n` ranks by the highest score that a reward model gave to a sample with the answer.
+- `best_of_n` ranks by the highest score that a reward model gave to a sample with the answer (Cobbe et al.,
+  arXiv 2110.14168).
 - `best_of_majority` discards the answers of less than a fraction alpha of the samples, and ranks the others by their
   mean score (Di et al., arXiv 2510.03199, algorithm 3; the mean is from section 7). If none is left, it submits none.
 """

@@ -302,7 +302,7 @@ def test_a_candidate_that_never_ends_loses_and_does_not_end_the_training(monkeyp
 
 @pytest.mark.slow
 def test_the_formula_avoids_a_queue_that_is_far_longer_than_any_in_training():
-    agent = untrained_agent(RunConfig.load("benchmarks.further.queues:Queues/cma_es", {"n_jobs": 50}))
+    agent = untrained_agent(RunConfig.load("benchmarks.learning.problems.queues:Queues/cma_es", {"n_jobs": 50}))
     agent.standardise_features()
     agent.run_iteration()
 

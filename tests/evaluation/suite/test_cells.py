@@ -9,7 +9,7 @@ from allocenv.evaluation.suite.anchors import stored_anchors
 from allocenv.evaluation.suite.results import BenchmarkResults
 from allocenv.evaluation.suite.tables import STALE, markdown_results
 from allocenv.evaluation.suite.tasks import VERSION, choose_tasks
-from benchmarks.cells import Board
+from benchmarks.leaderboard.cells import Board
 
 KEY = ("two_stage", "voting")
 
@@ -34,7 +34,7 @@ def table_of(board):
 def test_the_published_marks_are_up_to_date():
     published = Board.read()
 
-    assert published.refreshed() == published, "Run python -m benchmarks.leaderboard."
+    assert published.refreshed() == published, "Run python -m benchmarks.leaderboard.run."
 
 
 @pytest.mark.slow

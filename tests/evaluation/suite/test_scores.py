@@ -9,6 +9,7 @@ from allocenv.evaluation.suite.anchors import Anchors
 from allocenv.evaluation.suite.packing import pack
 from allocenv.evaluation.suite.records import Record
 from allocenv.evaluation.suite.results import BenchmarkResults
+from allocenv.evaluation.suite.tables import objectives_grid
 from allocenv.evaluation.suite.task import REAL, SYNTHETIC
 from allocenv.evaluation.suite.tasks import TASKS
 
@@ -117,3 +118,28 @@ def test_parts_of_one_recording_count_as_one_instance():
     in_parts = replace(Anchors.of(np.tile(NAIVE, 3), np.tile(RULE, 3)), sources=3 * sources)
 
     assert in_parts.score_deviations(np.tile(objectives, 3)) == pytest.approx(ANCHORS.score_deviations(objectives))
+
+
+def test_the_table_of_objectives_has_the_best_algorithms_mean_and_its_difference_to_the_handwritten_rule():
+    task = TASKS[0]
+    anchors = replace(Anchors.of(np.array([9.0, 11.0]), np.array([5.0, 7.0])), handwritten=0.5, search=2.0)
+    scores = [("weak", 0, 0.1), ("strong", 0, 1.0), ("strong", 1, 1.5)]
+    records = [Record(name, task.name, seed, None, task.key, {SYNTHETIC: score}) for name, seed, score in scores]
+
+    headers, rows = objectives_grid(BenchmarkResults([task], records, anchors={task.name: {SYNTHETIC: anchors}}))
+
+    assert "strong" in headers
+    assert rows == [[f"{task.name} ↓", "10.00", "8.000", "5.000", "-37.5 %", "2.000"]]
+
+
+@pytest.mark.slow
+def test_the_seeds_of_an_algorithm_share_a_curve_over_the_stretch_that_all_have():
+    curves = [[(1000, 0.0), (2000, 0.4), (4000, 0.8)], [(1000, 0.2), (3000, 1.0)]]
+    records = [replace(record_of("ppo", TASKS[0], seed, RULE), curve=curve) for seed, curve in enumerate(curves)]
+
+    (axes,) = results_of(records).curves_figure().axes
+    mean_line, _rule_line = axes.lines
+    (band,) = axes.collections
+
+    np.testing.assert_allclose(mean_line.get_xydata(), [(1, 0.1), (2, 0.5), (3, 0.8)])
+    assert np.ptp(band.get_paths()[0].vertices[:, 1]) == pytest.approx(1.0)

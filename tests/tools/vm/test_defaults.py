@@ -18,7 +18,7 @@ from allocenv.tools.vm.picture import draw_small_plan
 from allocenv.tools.vm.pipeline import plan_vm
 from allocenv.tools.vm.planner import plan_snapshot
 from allocenv.tools.vm.report import remarks
-from benchmarks.kubernetes_objects import HOST, cluster, node, pod
+from benchmarks.clusters.kubernetes_objects import HOST, cluster, node, pod
 from tests.reference.kubernetes_scheduler import ReferenceScheduler
 from tests.support.kubernetes_clusters import random_cluster
 from tests.support.paths import DATA

@@ -14,7 +14,7 @@ from allocenv.tools.vm.export import export_commands
 from allocenv.tools.vm.files import write_plan
 from allocenv.tools.vm.planner import plan_snapshot
 from allocenv.tools.vm.summary import summary_line
-from benchmarks.kubernetes_objects import HOST, ZONE, cluster, node, pod
+from benchmarks.clusters.kubernetes_objects import HOST, ZONE, cluster, node, pod
 from tests.reference.kubernetes_scheduler import POD_GROUP_LABEL, ReferenceScheduler
 from tests.support.fuzz_kubernetes import refused_plan
 from tests.support.kubernetes_clusters import REQUIRED

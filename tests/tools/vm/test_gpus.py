@@ -11,7 +11,7 @@ from allocenv.tools.vm.check_report import check_vm
 from allocenv.tools.vm.files import read_plan
 from allocenv.tools.vm.overview import draw_overview
 from allocenv.tools.vm.stranding import FreeGPUs
-from benchmarks.kubernetes_objects import cluster, node, pod
+from benchmarks.clusters.kubernetes_objects import cluster, node, pod
 from tests.support.paths import DATA
 
 CASES = DATA / "cases" / "vm"

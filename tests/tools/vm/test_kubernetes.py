@@ -21,7 +21,7 @@ from allocenv.tools.vm.planner import plan_snapshot
 from allocenv.tools.vm.report import snapshot_lines
 from allocenv.tools.vm.summary import missed_goal_text
 from allocenv.utils.errors import InputError
-from benchmarks.kubernetes_objects import DRIVER, ZONE, budget, claim, cluster, disk, node, pod, volume
+from benchmarks.clusters.kubernetes_objects import DRIVER, ZONE, budget, claim, cluster, disk, node, pod, volume
 from tests.reference.kubernetes_scheduler import ReferenceScheduler
 from tests.support.fuzz_kubernetes import refused_steps
 from tests.support.paths import DATA

@@ -9,7 +9,7 @@ from allocenv.core.solving.clock import counted
 from allocenv.problems.vm.readers.kubernetes.reader import read_kubernetes
 from allocenv.tools.vm.check import check_plan
 from allocenv.tools.vm.planner import plan_snapshot
-from benchmarks.kubernetes_objects import ZONE, cluster, node, pod
+from benchmarks.clusters.kubernetes_objects import ZONE, cluster, node, pod
 from tests.reference.kubernetes_scheduler import ReferenceScheduler
 from tests.support.kubernetes_clusters import REQUIRED
 from tests.support.paths import DATA

@@ -82,7 +82,7 @@ class Greso:
         return next_epochs
 
 
-#: From `python -m benchmarks.tune_budget_rule greso`, on synthetic pools.
+#: From `python -m benchmarks.tuning.budget_rule greso`, on synthetic pools.
 TUNED_GRESO = GresoParams(
     group_size=3,
     easy_exploration=0.36,

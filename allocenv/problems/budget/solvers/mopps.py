@@ -45,5 +45,5 @@ class Mopps:
         self._wrong[prompts] = self.params.discount * self._wrong[prompts] + self.group_size * (1.0 - rates)
 
 
-#: From `python -m benchmarks.tune_budget_rule mopps`, on synthetic pools.
+#: From `python -m benchmarks.tuning.budget_rule mopps`, on synthetic pools.
 TUNED_MOPPS = MoppsParams(group_size=3, prior_correct=0.27, prior_wrong=0.28, discount=0.91, target_rate=0.54)

@@ -59,7 +59,7 @@ class ValuePerToken(NamedTuple):
         return np.stack([slots, placements], axis=1).astype(np.int32)
 
 
-#: From `python -m benchmarks.tune_budget_rule`, on synthetic pools.
+#: From `python -m benchmarks.tuning.budget_rule`, on synthetic pools.
 TUNED_RULE = ValuePerToken(
     freshness=1.11,
     length=-1.13,

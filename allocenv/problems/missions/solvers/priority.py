@@ -50,7 +50,7 @@ class PriorityRule(NamedTuple):
 
 
 EARLIEST_START = PriorityRule()
-#: From `python -m benchmarks.tune_hardest_first`.
+#: From `python -m benchmarks.tuning.hardest_first`.
 HARDEST_FIRST = PriorityRule(size_bonus=0.3, distance_bonus=1.0, risk_bonus=3.0)
 #: Of the tasks that can start first, the one with the longest tail. It is the parallel scheme with the rule LST in
 #: Kolisch, "Serial and parallel resource-constrained project scheduling methods revisited", EJOR 1996.

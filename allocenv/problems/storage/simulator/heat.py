@@ -71,7 +71,7 @@ class HeatSettings(NamedTuple):
     burst_reserve: float  # the fraction of the largest burst for which it keeps room
 
 
-# `python -m benchmarks.tune_heat` tunes both on the first halves of traces.
+# `python -m benchmarks.tuning.heat` tunes both on the first halves of traces.
 CHARGED_SETTINGS = HeatSettings(
     count_weights=(0.00672, 0.0938, 0.28, 0.19),
     written_weight=0.68,

@@ -62,7 +62,7 @@ class PrefetchSettings(NamedTuple):
     reads_per_hit: float  # the number of reads that an extent serves if it is read at all
 
 
-#: `python -m benchmarks.tune_heat` tunes them on the first halves of traces.
+#: `python -m benchmarks.tuning.heat` tunes them on the first halves of traces.
 PREFETCH_SETTINGS = PrefetchSettings(
     bias=-2.01,
     behind_bias=0.75,

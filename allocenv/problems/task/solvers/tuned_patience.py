@@ -10,7 +10,7 @@ from allocenv.problems.task.teams.features import DURATION, PRESSURE
 class TunedPatience(NamedTuple):
     """A rule that sends a team if its cost is less than (1 + tolerance) times the task's cover cost.
 
-    The defaults were tuned on other missions of the `rbf` preset: `python -m benchmarks.tune_rules task`.
+    The defaults were tuned on other missions of the `rbf` preset: `python -m benchmarks.tuning.rules task`.
     """
 
     tolerance: float = 0.3

@@ -4,7 +4,7 @@ Questions share nothing but the budget. If tokens had a fixed price instead, eac
 stop. Its index is the highest price at which it would still take a sample, counting the later samples that this one
 may make worthwhile. Sampling the question with the highest index is then nearly optimal.
 
-`python -m benchmarks.fit_gittins` computes the index for synthetic questions, and stores it as a table. The table has
+`python -m benchmarks.tuning.gittins` computes the index for synthetic questions, and stores it as a table. That has
 one quadratic polynomial for each number of samples and each lead of the most frequent answer.
 
 Source: Gittins, "Bandit Processes and Dynamic Allocation Indices" (1979).

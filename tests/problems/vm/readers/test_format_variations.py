@@ -7,7 +7,7 @@ import pytest
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.readers.registry import read_cluster
 from allocenv.utils.errors import InputError
-from benchmarks.kubernetes_objects import budget, node, pod
+from benchmarks.clusters.kubernetes_objects import budget, node, pod
 from tests.support.paths import DATA
 from tests.support.troubled_clusters import (
     Guest,

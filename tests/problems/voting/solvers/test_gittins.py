@@ -10,7 +10,7 @@ from allocenv.problems.voting.solvers.gittins import gittins, quadratic_terms
 from allocenv.problems.voting.solvers.registry import policies_for
 from allocenv.problems.voting.solvers.replay import Replay
 from allocenv.problems.voting.tally import tally_history
-from benchmarks.fit_gittins import fit_table
+from benchmarks.tuning.gittins import fit_table
 from tests.support.voting import make_instance
 
 

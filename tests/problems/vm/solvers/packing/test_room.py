@@ -25,9 +25,9 @@ from allocenv.tools.vm.export import export_commands
 from allocenv.tools.vm.planner import plan_snapshot
 from allocenv.tools.vm.scenarios import request_room
 from allocenv.tools.vm.shortening import shorten_plan
-from benchmarks.kubernetes_objects import cluster as kubernetes_list
-from benchmarks.kubernetes_objects import node, pod
-from benchmarks.priority_matters import Cell, Scheduled, drawn, scheduled, snapshot
+from benchmarks.clusters.kubernetes_objects import cluster as kubernetes_list
+from benchmarks.clusters.kubernetes_objects import node, pod
+from benchmarks.clusters.priority_matters import Cell, Scheduled, drawn, scheduled, snapshot
 from tests.reference.vm_reference import all_moves
 from tests.support.kubernetes_clusters import random_cluster as random_kubernetes_cluster
 from tests.support.small_clusters import random_cluster as random_vm_cluster

@@ -17,9 +17,9 @@ from allocenv.problems.vm.readers.table import read_table
 from allocenv.problems.vm.solvers.packing.savings import disruption_of, maximise_savings
 from allocenv.tools.vm.planner import plan_snapshot
 from allocenv.utils.errors import InputError
-from benchmarks.karpenter import balanced, priced_cluster
-from benchmarks.kubernetes_objects import cluster as kubernetes_list
-from benchmarks.kubernetes_objects import node, pod
+from benchmarks.clusters.karpenter import balanced, priced_cluster
+from benchmarks.clusters.kubernetes_objects import cluster as kubernetes_list
+from benchmarks.clusters.kubernetes_objects import node, pod
 from tests.support.vm_examples import random_cluster
 
 INSTANCE_TYPE = "node.kubernetes.io/instance-type"

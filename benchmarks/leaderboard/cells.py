@@ -1,0 +1,151 @@
+"""The cells of the leaderboard: what the runs of one algorithm on one task depend on, and whether they still hold.
+
+A cell is *stale* once its training task, its environment's version or its algorithm's settings, which include
+the stop rule, have changed. Other changes are meant to leave results as they are, and
+`python -m benchmarks.leaderboard.run FOLDER --probe` tests that.
+"""
+
+import json
+import sys
+from collections.abc import Sequence
+from dataclasses import asdict, dataclass, replace
+from typing import Any
+
+import allocenv
+from allocenv.evaluation.suite.algorithms import FunctionAlgorithm
+from allocenv.evaluation.suite.config_algorithms import ConfigAlgorithm
+from allocenv.evaluation.suite.entries import as_algorithm
+from allocenv.evaluation.suite.files import LEADERBOARD_FILE
+from allocenv.evaluation.suite.records import Record
+from allocenv.evaluation.suite.task import Task
+from allocenv.evaluation.suite.tasks import TASKS, VERSION
+from allocenv.problems.registry import REGISTRY, make_problem
+from allocenv.utils.io import read_json_object, write_atomically
+from allocenv.utils.provenance import machine
+from allocenv.utils.source_files import file_fingerprint
+from allocenv.utils.validation import convert
+
+#: The published algorithms by name, as `allocenv.benchmark` takes them.
+ALGORITHMS = {
+    "two_stage": "two_stage",
+    "linear_policy": "linear_policy",
+    "maskable_ppo": "maskable_ppo",
+    "cma_es": "cma_es",
+    "single_file_ppo": "allocenv.examples.single_file_ppo:train",
+    "random": "random",
+}
+TASKS_BY_NAME = {task.name: task for task in TASKS}
+TRAINING_SETTINGS = ("n_envs", "learning_rate", "learning_rate_decay")  # the others change no weight
+
+
+@dataclass(frozen=True)
+class Cell:
+    """Where the runs of an algorithm on a task come from."""
+
+    algorithm: str
+    task: str
+    commit: str
+    machine: str
+    depends_on: dict[str, str]  # all settings, so that a changed default is noticed, and a new option changes nothing
+
+    @classmethod
+    def of_present(cls, algorithm: str, task: str, commit: str) -> "Cell":
+        """Return the cell of runs that this code has just carried out on this machine."""
+        return cls(algorithm, task, commit, machine(), dependencies(algorithm, TASKS_BY_NAME[task]))
+
+    @property
+    def changes(self) -> list[str]:
+        """What has changed since its runs; empty unless it is stale."""
+        present = dependencies(self.algorithm, TASKS_BY_NAME[self.task])
+        return [name for name, value in self.depends_on.items() if present.get(name) != value]
+
+    def holds(self, record: Record) -> bool:
+        """Return whether a run belongs to this cell."""
+        return (record.algorithm, record.task) == (self.algorithm, self.task)
+
+
+@dataclass(frozen=True)
+class Board:
+    """The content of the package's `leaderboard.json`."""
+
+    version: int
+    cells: list[Cell]
+    records: list[Record]
+
+    @classmethod
+    def read(cls) -> "Board":
+        return convert(read_json_object(LEADERBOARD_FILE), cls, str(LEADERBOARD_FILE))
+
+    def write(self) -> None:
+        document = asdict(self) | {"records": [record.stored_fields() for record in self.records]}
+        write_atomically(LEADERBOARD_FILE, json.dumps(document, indent=1) + "\n")
+
+    def to_run(self) -> dict[tuple[str, str], list[str]]:
+        """Return the algorithm and the task of each cell that is stale or missing, with the reasons."""
+        reasons = {(algorithm, task.name): ["no runs"] for algorithm in ALGORITHMS for task in TASKS}
+        reasons |= {(cell.algorithm, cell.task): cell.changes for cell in self.cells}
+        return {key: changes for key, changes in reasons.items() if changes}
+
+    def with_runs(self, records: Sequence[Record], commit: str) -> "Board":
+        """Return the board with these new runs of one cell, in place of its earlier ones."""
+        new_cell = Cell.of_present(records[0].algorithm, records[0].task, commit)
+
+        cells = [cell for cell in self.cells if not cell.holds(records[0])]
+        kept_records = [record for record in self.records if not new_cell.holds(record)]
+        return Board(self.version, [*cells, new_cell], [*kept_records, *records])
+
+    def refreshed(self) -> "Board":
+        """Return the board with the stale runs marked, and without those of other tasks."""
+        cells = []
+        records = []
+        for cell in sorted(self.cells, key=lambda cell: (cell.algorithm, cell.task)):
+            changes = cell.changes if cell.task in TASKS_BY_NAME else ["task"]
+            if "task" not in changes:
+                cells.append(cell)
+                task_key = TASKS_BY_NAME[cell.task].key
+                runs = filter(cell.holds, self.records)
+                records += [replace(record, is_stale=bool(changes), task_key=task_key) for record in runs]
+        return Board(VERSION, cells, records)
+
+
+def fresh_seeds(commit: str, n_seeds: int) -> range:
+    """Return seeds that count up from the commit's first four hex digits, so that none has played a part in tuning."""
+    first_seed = int(commit[:4], 16)
+    return range(first_seed, first_seed + n_seeds)
+
+
+def run_cell(algorithm: str, task: str, seeds: Sequence[int], **options: Any) -> list[Record]:
+    """Return the runs with these consecutive seeds, or exit if one fails. The options are `allocenv.benchmark`'s."""
+    entry = {algorithm: ALGORITHMS[algorithm]}
+    results = allocenv.benchmark(entry, tasks=task, seed=seeds[0], seeds=len(seeds), **options)
+
+    records = [record for record in results.records if record.algorithm == algorithm and record.seed in seeds]
+    if any(record.errors for record in records):
+        sys.exit(f"{algorithm} has failed on {task}, so its cell stays as it was.")
+    return records
+
+
+def dependencies(algorithm: str, task: Task) -> dict[str, str]:
+    """Return what a cell's objectives are meant to depend on."""
+    entry = REGISTRY[task.problem]
+    forms = [name for name, params in entry.forms.items() if params.items() <= task.params.items()]
+    return {
+        "task": replace(task, params={}, naive="", rule="").key,
+        "training": str(dict(task.params)),  # apart from the task, since older runs still have scores on the same scale
+        "environment": forms[0] if forms else entry.env_name,
+        **_settings(algorithm, task),
+    }
+
+
+def _settings(name: str, task: Task) -> dict[str, str]:
+    """Return the settings that change a config's actions, defaults included; or the hash of a function's code."""
+    algorithm = as_algorithm(ALGORITHMS[name], {})
+    if isinstance(algorithm, FunctionAlgorithm):
+        return {"code": str(file_fingerprint(algorithm.function))}
+    if not isinstance(algorithm, ConfigAlgorithm):
+        return {}
+
+    config = algorithm.config(task, seed=0)
+    entries = {key: getattr(config.train, key) for key in TRAINING_SETTINGS} | asdict(config.agent_params)
+    entries["min_stop_probability"] = make_problem(task.problem, **task.params).min_stop_probability
+    return {key: str(value) for key, value in sorted(entries.items())}

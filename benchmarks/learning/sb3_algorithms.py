@@ -1,0 +1,80 @@
+"""Train A2C, DQN and plain PPO once on each of the four problems, and write the table of docs/results/sb3.md.
+
+    python -m benchmarks.learning.sb3_algorithms FOLDER [STEPS]
+
+FOLDER keeps the runs and each finished row, so the same command continues after a stop. Delete a row's file to repeat
+it. STEPS shortens the trainings for a trial, whose table is only printed.
+"""
+
+import logging
+import sys
+from pathlib import Path
+
+import allocenv
+from allocenv.agents.verdict.assessment import Assessment
+from allocenv.core.reporting.differences import format_objective, format_percent, in_percent
+from allocenv.utils.errors import is_bug, one_line
+from allocenv.utils.io import write_atomically
+from allocenv.utils.provenance import provenance
+from benchmarks.pages.marks import ROOT, replace_table
+
+PROBLEMS = ("vm", "storage", "task", "budget")
+AGENTS = ("a2c", "dqn", "ppo")
+PAGE = ROOT / "docs" / "results" / "sb3.md"
+
+HEADER = (
+    "| problem | agent | steps | objective | best rule | difference | verdict |\n"
+    "| --- | --- | ---: | ---: | ---: | ---: | --- |\n"
+)
+
+_log = logging.getLogger(__name__)
+
+
+def trained_row(problem: str, agent: str, out: Path, steps: int | None) -> str:
+    """Train an agent or resume its run, and return its row. A training that fails has a row too."""
+    overrides = {} if steps is None else {"train.total_steps": steps}
+    try:
+        run = allocenv.train(f"{problem}/{agent}", overrides=overrides, out=out).best
+    except Exception as error:
+        _log.warning("%s/%s has failed: %s", problem, agent, error, exc_info=is_bug(error))
+        cells = [problem, agent, "", "", "", "", f"failed: {one_line(str(error))}"]
+    else:
+        direction = "↑" if run.objective.higher_is_better else "↓"
+        cells = [f"{problem} {direction}", agent, f"{run.config.train.total_steps:,}", *result_cells(run)]
+    return f"| {' | '.join(cells)} |\n"
+
+
+def result_cells(run: Assessment) -> list[str]:
+    """Return the objective on fresh instances, that of the best rule, their difference and the verdict."""
+    comparison = run.comparison
+    if comparison is None:
+        return ["", "", "", f"failed: {run.n_invalid} of {run.n_fresh} episodes are invalid"]
+
+    percent = in_percent(comparison.difference, comparison.opponent_cost, run.objective)
+    has_learned = allocenv.load(run.folder).checkpoint.step > 0
+    return [
+        format_objective(run.cost, run.objective),
+        format_objective(comparison.opponent_cost, run.objective),
+        format_percent(percent) if percent else "",
+        comparison.verdict if has_learned else f"{comparison.verdict}; failed: the initial weights were best",
+    ]
+
+
+def main(folder: Path, steps: int | None) -> None:
+    out = folder if steps is None else folder / f"trial-{steps}"
+
+    table = HEADER
+    for problem in PROBLEMS:
+        for agent in AGENTS:
+            row_file = out / "rows" / f"{problem}-{agent}.md"
+            if not row_file.exists():
+                write_atomically(row_file, trained_row(problem, agent, out, steps))
+            table += row_file.read_text(encoding="utf-8")
+
+    print(table)
+    if steps is None:
+        replace_table(PAGE, "sb3", f"{table}\nMeasured at commit {provenance()['commit']}.\n")
+
+
+if __name__ == "__main__":
+    main(Path(sys.argv[1]), int(sys.argv[2]) if len(sys.argv) > 2 else None)

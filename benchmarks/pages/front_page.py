@@ -1,0 +1,146 @@
+"""Write the tables of the README and of the first page of results, from stored results. It measures nothing.
+
+python -m benchmarks.pages.front_page
+"""
+
+import json
+from dataclasses import replace
+from pathlib import Path
+from typing import NamedTuple
+
+from allocenv.core.reporting.score import ObjectiveLabel
+from allocenv.evaluation.files.result_files import read_results
+from allocenv.evaluation.suite.files import leaderboard_records
+from allocenv.evaluation.suite.results import BenchmarkResults
+from allocenv.evaluation.suite.tables import NO_VALUE, objectives_grid, ranking_grid
+from allocenv.evaluation.suite.task import REAL
+from allocenv.evaluation.suite.tasks import TASKS
+from allocenv.evaluation.tables.text import markdown_grid
+from allocenv.problems.registry import make_problem
+from benchmarks.pages.marks import ROOT, STORED, replace_table
+
+PAGE = ROOT / "README.md"
+RESULTS_PAGE = ROOT / "docs" / "results" / "README.md"
+EXAMPLES_FILE = STORED / "examples.json"  # written by `benchmarks.learning.examples`
+
+#: The README shows the first task of each environment, under these words for its objective.
+SUMMARY_TASKS = {
+    "vm-chunks": "VMs: unusable share of free cores ↓",
+    "storage-placement": "storage placement: latency, relative to the fast device ↓",
+    "storage-migration": "storage migration: the same, plus device wear ↓",
+    "task": "tasks: value earned ↑",
+    "missions-robots": "missions: time to finish ↓",
+    "budget": "budget: learning signal per 100 rollouts ↑",
+    "voting": "voting: errors plus token cost ↓",
+}
+
+
+class OutsideData(NamedTuple):
+    """A stored evaluation on public data, and its methods."""
+
+    title: str
+    evaluation: str
+    handwritten: str
+    search: str | None = None
+    agent: str = "two_stage"
+    usual: str | None = None  # by default, the naive method
+
+
+OUTSIDE_DATA = (
+    OutsideData("ByteDance's cluster, with simulated changes", "vm-instances", "look_ahead", "planner"),
+    OutsideData("Alibaba's GPU pods, placed by us", "vm-openb", "look_ahead"),
+    OutsideData("block traces: placement", "storage-real", "heat", usual="lru"),
+    OutsideData("block traces: migration", "storage-real-migration", "heat", agent="migration", usual="lru"),
+    OutsideData("DCMRTA's generated missions", "missions-dcmrta", "hardest_first", "annealing"),
+    OutsideData("HeteroMRTA's generated missions", "missions-heteromrta", "hardest_first", "annealing"),
+    OutsideData("taking aircraft apart", "missions-aircraft", "critical_path", "annealing"),
+    OutsideData("recorded answers: budget", "budget-boinf", "value_per_token"),
+    OutsideData("recorded answers: voting", "voting-instances", "index"),
+)
+
+
+def tables() -> dict[tuple[Path, str], str]:
+    """Return each table by its page and the name of its marks."""
+    results = BenchmarkResults(TASKS, leaderboard_records(TASKS))
+
+    grids = {
+        "objectives": _objectives_grid(results),
+        "outside_data": (
+            ["data", "objective", "usual practice", "handwritten", "our agent", "search", "agent against handwritten"],
+            [_outside_row(data) for data in OUTSIDE_DATA],
+        ),
+        "ranking": (["algorithm", "synthetic data", "public data"], _ranking_rows(results)),
+        "examples": _examples_grid(),
+    }
+    all_tables = {(RESULTS_PAGE, name): markdown_grid(*grid) + "\n" for name, grid in grids.items()}
+    return all_tables | {(PAGE, "summary"): _summary_table(results)}
+
+
+def _summary_table(results: BenchmarkResults) -> str:
+    """Return the rows of the README, as `allocenv benchmark two_stage` prints them."""
+    rows = _objective_rows(results, "two_stage")
+    headers = [
+        "objective (↓: lower is better)",
+        "usual practice",
+        "best heuristic",
+        "our agent",
+        "difference",
+        "search",
+    ]
+    return markdown_grid(headers, [[words, *rows[name]] for name, words in SUMMARY_TASKS.items()]) + "\n"
+
+
+def _objectives_grid(results: BenchmarkResults) -> tuple[list[str], list[list[str]]]:
+    agent_rows = _objective_rows(results, "two_stage")
+    linear_rows = _objective_rows(results, "linear_policy")
+
+    rows = []
+    for task in TASKS:
+        usual, handwritten, agent, _, search = agent_rows[task.name]
+        _, _, linear, _, _ = linear_rows[task.name]
+        label = _label(ObjectiveLabel.of(make_problem(task.problem, **task.params)))
+        rows.append([task.name, label, usual, handwritten, linear, agent, search])
+    return ["task", "objective", "usual practice", "handwritten", "trained linear policy", "our agent", "search"], rows
+
+
+def _objective_rows(results: BenchmarkResults, algorithm: str) -> dict[str, list[str]]:
+    """Return the cells of `objectives_grid` by the name of their task."""
+    rows = objectives_grid(results, algorithm).rows
+    return {task.name: cells for task, (_, *cells) in zip(results.tasks, rows, strict=True)}
+
+
+def _outside_row(data: OutsideData) -> list[str]:
+    results = read_results(STORED / data.evaluation)
+    table = replace(results, details={**results.details, "reference": data.handwritten}).to_pandas()
+
+    methods = (data.usual or results.naive, data.handwritten, data.agent, data.search)
+    cells = [NO_VALUE if method is None else _number(table.objective[method]) for method in methods]
+    return [data.title, _label(results.objective_label), *cells, table.verdict[data.agent]]
+
+
+def _ranking_rows(results: BenchmarkResults) -> list[list[str]]:
+    outside_means = {name: mean for name, _, mean, *_ in ranking_grid(results, REAL).rows}
+    return [[name, mean, outside_means[name]] for name, _, mean, *_ in ranking_grid(results).rows]
+
+
+def _examples_grid() -> tuple[list[str], list[list[str]]]:
+    headers = ["test set", "published", "best short heuristic", "our agent"]
+    rows = json.loads(EXAMPLES_FILE.read_text(encoding="utf-8"))
+    return headers, [[row[header] for header in headers] for row in rows]
+
+
+def _label(label: ObjectiveLabel) -> str:
+    return f"{label.name} {'↑' if label.higher_is_better else '↓'}"
+
+
+def _number(objective: float) -> str:
+    return f"{objective:#.4g}"
+
+
+def main() -> None:
+    for (page, name), table in tables().items():
+        replace_table(page, name, table)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,129 @@
+"""Measure and print the tables of storage's results that combine several systems or traces. They need the real data.
+
+python -m benchmarks.pages.storage_tables accountings   # the papers' agents, with moves charged and in the background
+python -m benchmarks.pages.storage_tables idle          # the pretrained agent for migration against the rule
+"""
+
+import argparse
+from itertools import product
+from statistics import fmean, geometric_mean
+from time import process_time
+
+import numpy as np
+
+import allocenv
+from allocenv.core.reporting.statistics import margin_of_error
+from allocenv.core.solving.rollout import rollout
+from allocenv.problems.storage.instances.sets import excerpt_of, replay_of
+from allocenv.problems.storage.instances.sources import find_trace
+from allocenv.problems.storage.problem import Storage
+from allocenv.problems.storage.solvers.registry import replay_policy
+from allocenv.utils.provenance import machine
+
+SEEDS = (0, 1, 2)
+RANDOM_POLICIES = ("lru_p05", "sibyl", "harmonia")
+DEVICE_PAIRS = ("H,M", "H,L_SSD")
+IDLE_PARAMS = {"mode": "migration", "max_requests": 200_000, "assumed_interval_ms": 5.0}
+IDLE_TRACES = {
+    "real clock, 59 to 71 % writes": ("cloudphysics", "financial1", "hplajw"),
+    "assumed clock, only reads": ("P2", "P3"),
+}
+IDLE_AGENT = "migration"
+IDLE_METHODS = ("slow_only", "no_prefetch", "random", IDLE_AGENT, "oracle_prefetch")
+
+
+def simulate(name, problem, window):
+    """Return a named policy's metrics for each seed, with the CPU time per request."""
+    results = []
+    for seed in SEEDS if name in RANDOM_POLICIES else SEEDS[:1]:
+        policy = replay_policy(name, problem, seed)
+        policy.simulate(problem, excerpt_of(window))  # compiles
+
+        start_time = process_time()
+        metrics = policy.simulate(problem, window).metrics
+        results.append(metrics | {"cpu_us": 1e6 * (process_time() - start_time) / len(window)})
+    return results
+
+
+def mean_of(results, metric):
+    return fmean(metrics[metric] for metrics in results)
+
+
+def with_margin(results, metric):
+    margin = margin_of_error(np.array([metrics[metric] for metrics in results]))
+    return f"{mean_of(results, metric):,.1f}" + (f" ± {margin:,.1f}" if margin >= 0.05 else "")
+
+
+def accountings_table():
+    window = replay_of(find_trace("cloudphysics"))
+    charged = Storage()
+    background = Storage(loop="open", accounting="background")
+    rules = ("slow_only", "lru", "s3fifo", "lru_p05", "cde", "frequency", "heat")
+
+    rows = [["policy", "charged: µs", "KiB to H", "background: µs", "KiB to H", "CPU µs"]]
+    for name in (*rules, "sibyl", "harmonia", "oracle_cost_aware"):
+        cells = []
+        for problem in (charged, background):
+            results = simulate(name, problem, window)
+            cells += [with_margin(results, "mean_latency_us"), f"{mean_of(results, 'written_kib'):.1f}"]
+        rows.append([name, *cells, f"{mean_of(results, 'cpu_us'):.1f}"])
+
+    return rows, (
+        "cloudphysics (real) on H,M; all per request; CPU time with background moves, including the simulation and any "
+        "tuning; 3 seeds where a policy is random, ± is half the 95 % interval"
+    )
+
+
+def idle_costs(trace_name, devices, agent):
+    """Return the cost in µs of the rule and of each other method on one case."""
+    problem = Storage(source=trace_name, devices=devices, **IDLE_PARAMS)
+    ((_, window),) = problem.instance_set("test")
+
+    costs = {}
+    for name in ("heat", *IDLE_METHODS):
+        policy = agent.policy(problem) if name == IDLE_AGENT else replay_policy(name, problem)
+        costs[name] = rollout(problem, [window], policy)[0].metrics["cost_us"]
+    return costs
+
+
+def ratio_cells(cases):
+    """Return each method's cost over that of the rule, as a geometric mean over the cases."""
+    return [f"{geometric_mean(costs[name] / costs['heat'] for costs in cases):.2f}" for name in IDLE_METHODS]
+
+
+def idle_table():
+    agent = allocenv.load(f"storage_{IDLE_AGENT}")
+
+    rows = [["trace, devices", "heat µs", *IDLE_METHODS]]
+    for group, trace_names in IDLE_TRACES.items():
+        cases = {
+            f"{name} {devices}": idle_costs(name, devices, agent)
+            for name, devices in product(trace_names, DEVICE_PAIRS)
+        }
+        rows.append([f"**{group}**", "", *ratio_cells(cases.values())])
+        rows += [[label, f"{costs['heat']:.1f}", *ratio_cells([costs])] for label, costs in cases.items()]
+
+    return rows, (
+        "real traces; cost relative to `heat`, and for each group the geometric mean; no policy's own time to decide "
+        "is charged"
+    )
+
+
+TABLES = {"accountings": accountings_table, "idle": idle_table}
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("table", choices=TABLES)
+    arguments = parser.parse_args()
+
+    (headers, *rows), caption = TABLES[arguments.table]()
+    alignments = ["---", *["---:"] * (len(headers) - 1)]
+    table = "".join(f"| {' | '.join(row)} |\n" for row in (headers, alignments, *rows))
+
+    command = f"python -m benchmarks.pages.storage_tables {arguments.table}"
+    print(f"{table}\n`{command}`; second halves; {caption}; {machine()}.")
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,74 @@
+"""How fast the reasoning budget is: choosing a trainer's batch, and both environments.
+
+pytest -o python_files='bench_*.py' benchmarks/speed/bench_budget.py
+"""
+
+import tracemalloc
+
+import numpy as np
+import pytest
+
+from allocenv import Allocator, make_problem
+from allocenv.core.batch import Batch
+from allocenv.heuristics import random_legal
+
+ROWS = 64
+STEPS = 50
+
+N_PROMPTS = 1_000_000
+N_SOURCES = 10
+BATCH_SIZE = 1024
+
+
+@pytest.mark.parametrize("candidates", ["next", "all"])
+def test_choosing_from_a_million_prompts(benchmark, candidates):
+    """One batch, after every prompt has had a group: among the next prompts, as by default, or among all of them.
+
+    `peak_mb` is the most memory that the allocator has needed, including its construction.
+    """
+    rng = np.random.default_rng(0)
+    rows = np.arange(N_PROMPTS)
+    sources = rng.integers(N_SOURCES, size=N_PROMPTS)
+    outcomes = (rng.integers(5, size=N_PROMPTS), np.full(N_PROMPTS, 4), rng.integers(100, 10_000, N_PROMPTS))
+    Allocator(2).choose(1)  # compiles
+
+    tracemalloc.start()
+    allocator = Allocator(N_PROMPTS, sources)
+    for part in np.split(rows, 100):
+        allocator.observe_groups(part, *(column[part] for column in outcomes))
+    arguments = (BATCH_SIZE, rows if candidates == "all" else None)
+    allocator.choose(*arguments)
+    benchmark.extra_info["peak_mb"] = tracemalloc.get_traced_memory()[1] / 1e6
+    tracemalloc.stop()
+
+    benchmark(allocator.choose, *arguments)
+
+
+@pytest.fixture(params=["budget", "voting"])
+def batch(request):
+    batch = Batch(make_problem(request.param), ROWS)
+    batch.reset()
+    return batch
+
+
+def test_reset(benchmark, batch):
+    benchmark(batch.reset)
+
+
+@pytest.mark.parametrize("observed", [False, True])
+def test_steps_of_all_rows(benchmark, batch, observed):
+    """The same legal actions in each round."""
+    policy = random_legal(np.random.default_rng(0))
+    actions = []
+    initial_state = batch.state_dict()
+    for _ in range(STEPS):
+        actions.append(policy(batch))
+        batch.step(actions[-1])
+
+    def play():
+        for action in actions:
+            batch.step(action)
+            if observed:
+                batch.observe()
+
+    benchmark.pedantic(play, setup=lambda: batch.load_state_dict(initial_state), rounds=20)
