@@ -4,7 +4,7 @@ from allocenv.agents.nn.random_state import preserve_rng_state
 from allocenv.agents.training.baselines import play_rule
 from allocenv.agents.training.validation import Validation
 from allocenv.core import Array, Instance, Problem
-from allocenv.core.batch import Batch
+from allocenv.core.solving.replay import figures_along
 from allocenv.core.solving.rollout import Rollout
 from allocenv.core.solving.solver import Solution
 from allocenv.utils.plotting import name_figure, to_pixels
@@ -28,11 +28,7 @@ def _draw(problem: Problem, instance: Instance, episode: Rollout | Solution, tit
     """Return the end of an episode as an image, [height, width, 3]; None if only its objective is known."""
     measurement = episode.measurement
     if measurement is None or len(episode.actions) > 0:
-        batch = Batch(problem, 1)
-        batch.load([instance])
-        for action in episode.actions:
-            batch.step(action[None])
-        figure = problem.render_figure(batch.state, 0)
+        (figure,) = figures_along(problem, instance, episode.actions, max_figures=1)
     elif measurement.render_figure is not None:
         figure = measurement.render_figure()
     else:

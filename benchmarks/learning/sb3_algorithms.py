@@ -15,7 +15,7 @@ from allocenv.agents.verdict.assessment import Assessment
 from allocenv.core.reporting.differences import format_objective, format_percent, in_percent
 from allocenv.utils.errors import is_bug, one_line
 from allocenv.utils.io import write_atomically
-from allocenv.utils.provenance import provenance
+from allocenv.utils.provenance import machine, provenance
 from benchmarks.pages.marks import ROOT, replace_table
 
 PROBLEMS = ("vm", "storage", "task", "budget")
@@ -73,7 +73,7 @@ def main(folder: Path, steps: int | None) -> None:
 
     print(table)
     if steps is None:
-        replace_table(PAGE, "sb3", f"{table}\nMeasured at commit {provenance()['commit']}.\n")
+        replace_table(PAGE, "sb3", f"{table}\nMeasured at commit {provenance()['commit'][:8]}; {machine()}.\n")
 
 
 if __name__ == "__main__":

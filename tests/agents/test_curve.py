@@ -9,6 +9,7 @@ from pathlib import Path
 import numpy as np
 import pytest
 from matplotlib import pyplot
+from matplotlib.figure import Figure
 
 import allocenv
 from allocenv.agents.training.loop import train
@@ -177,6 +178,21 @@ def test_plot_curves_draws_each_setting_of_a_result_or_a_folder_with_its_rule(ti
             heights = {line.get_label(): line.get_ydata()[-1] for line in panel.axes[0].lines}
             assert heights[run.folder.name] == training.evaluations[-1].objective
             assert heights["look_ahead"] == training.baselines["look_ahead"]
+
+
+@pytest.mark.slow
+def test_plot_curves_keeps_the_settings_that_the_backend_of_a_notebook_makes(tiny, tmp_path, monkeypatch):
+    train(tiny(total_steps=16), tmp_path, progress=False, evaluate_fn=constant_objective(0.25))
+
+    def first_figure_of_a_notebook(**options):
+        pyplot.rcParams["interactive"] = True
+        return Figure(**options)
+
+    monkeypatch.setitem(pyplot.rcParams, "interactive", False)
+    monkeypatch.setattr(pyplot, "figure", first_figure_of_a_notebook)
+    allocenv.plot_curves(tmp_path)
+
+    assert pyplot.isinteractive()
 
 
 def test_plot_curves_refuses_a_folder_that_does_not_exist(tmp_path):

@@ -1,5 +1,9 @@
 """Replaying a plan in the environment, which is the sole authority on its legality and its objective."""
 
+import math
+from collections.abc import Iterator
+from typing import TYPE_CHECKING
+
 import numpy as np
 
 from allocenv.core.batch import Batch
@@ -10,6 +14,9 @@ from allocenv.core.solving.plain_episode import PlainEpisode
 from allocenv.core.solving.solver import Replay, Solution
 from allocenv.core.types import Instance, IntArray
 from allocenv.utils.errors import UserError
+
+if TYPE_CHECKING:
+    from matplotlib.figure import Figure
 
 NO_PLAN = "it has found no valid plan"
 
@@ -24,6 +31,20 @@ def replay(problem: Problem, instance: Instance, actions: IntArray) -> Replay:
     if isinstance(problem, EpisodeProblem) and not problem.shapes_reward:
         return _replay_plainly(problem, instance, actions) or _replay_in_batch(problem, instance, actions)
     return _replay_in_batch(problem, instance, actions)
+
+
+def figures_along(problem: Problem, instance: Instance, actions: IntArray, max_figures: int) -> Iterator["Figure"]:
+    """Yield figures of an episode with these actions [n, 2], at even distances. The last shows its end."""
+    n_earlier = max_figures - 1
+    earlier_steps = range(0, len(actions), math.ceil(len(actions) / n_earlier) or 1) if n_earlier else ()
+
+    batch = Batch(problem, 1)
+    batch.load([instance])
+    for step, action in enumerate(actions):
+        if step in earlier_steps:
+            yield problem.render_figure(batch.state, 0)
+        batch.step(action[None])
+    yield problem.render_figure(batch.state, 0)
 
 
 def _replay_in_batch(problem: Problem, instance: Instance, actions: IntArray) -> Replay:

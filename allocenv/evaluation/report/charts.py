@@ -219,8 +219,10 @@ def learning_curves_figure(groups: Sequence[CurveGroup]) -> "Figure":
     width, height = FIGURE_INCHES
     styles = assign_styles(groups)
 
+    # A notebook's first figure switches on the display of all others. Leaving the style would switch it off again.
+    figure = pyplot.figure(figsize=(width, height * len(groups)), layout="constrained")
+
     with _style("curves"):
-        figure = pyplot.figure(figsize=(width, height * len(groups)), layout="constrained")
         for group, panel in zip(groups, figure.subfigures(len(groups), squeeze=False).flat, strict=True):
             axes = _add_axes(panel)
             axes.set_title(f"{chart_text(group.setting)}, on its validation instances")

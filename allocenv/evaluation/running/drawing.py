@@ -7,11 +7,10 @@ from typing import TYPE_CHECKING
 
 import numpy as np
 
-from allocenv.core import Instance, IntArray, Problem
-from allocenv.core.batch import Batch
 from allocenv.core.reporting.differences import format_objective
 from allocenv.core.reporting.rows import Row
 from allocenv.core.solving.clock import counted
+from allocenv.core.solving.replay import figures_along
 from allocenv.core.solving.solver import SolverOptions
 from allocenv.evaluation import kinds
 from allocenv.evaluation.analysis.summary import best_rule, choose_reference, featured_methods, summarize
@@ -75,7 +74,8 @@ def _draw_episode(runner: MethodRunner, results: Results, row: Row, file_name: s
         figures = _simulated_figures(runner, row)
     else:
         problem = results.problem_by_method[row.method]
-        figures = _figures_along(problem, results.instance_by_label[row.instance], row.plan, animate)
+        instance = results.instance_by_label[row.instance]
+        figures = figures_along(problem, instance, row.plan, MAX_FRAMES if animate else 1)
 
     figure = None
     frames = []
@@ -95,19 +95,6 @@ def _role(results: Results, method: str) -> str:
     if kind == kinds.YOURS:
         return "your agent"
     return "best rule" if method == best_rule(results) else kind
-
-
-def _figures_along(problem: Problem, instance: Instance, actions: IntArray, animate: bool) -> Iterator["Figure"]:
-    """Yield the figure of the instance after the actions, [n, 2]. With `animate`, those on the way come first."""
-    steps_per_frame = max(1, math.ceil(len(actions) / (MAX_FRAMES - 1)))
-
-    batch = Batch(problem, 1)
-    batch.load([instance])
-    for step, action in enumerate(actions):
-        if animate and step % steps_per_frame == 0:
-            yield problem.render_figure(batch.state, 0)
-        batch.step(action[None])
-    yield problem.render_figure(batch.state, 0)
 
 
 def _simulated_figures(runner: MethodRunner, row: Row) -> Iterator["Figure"]:
