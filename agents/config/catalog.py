@@ -51,6 +51,9 @@ def _suggestion(path: Path) -> str:
     if name in names:
         return f"nearest: {name}"
 
+    if "," in name and "/" not in name:
+        return f"separate problems with spaces, as in: {name.replace(',', ' ')}"
+
     first_word = re.split(r"[\W_]", name)[0]  # as in `task-allocation`
     configs_of_problem = [other for other in names if other.startswith(f"{first_word}/")]
     agents_on_problem = [f"{first_word}/{agent}" for agent in AGENTS if configs_of_problem]

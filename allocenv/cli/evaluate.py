@@ -72,7 +72,7 @@ def evaluate_episodes(
     if out is not None:
         typer.echo(f"Written: {out}. For a page with charts: {_compare_command(out, problems_or_runs)}")
     elif isinstance(results, allocenv.ResultsByProblem):
-        typer.echo("For the results of every baseline, pictures and a report, add --out FOLDER.")
+        typer.echo("To keep every baseline's results and the pictures for a report, add --out FOLDER.")
 
     evaluations = [results] if isinstance(results, allocenv.Results) else results.problems.values()
     if any(map(_has_invalid_results, evaluations)):

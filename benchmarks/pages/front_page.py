@@ -82,7 +82,7 @@ def _summary_table(results: BenchmarkResults) -> str:
     headers = [
         "objective (↓: lower is better)",
         "usual practice",
-        "best heuristic",
+        "handwritten",
         "our agent",
         "difference",
         "search",

@@ -2,6 +2,7 @@
 
 from collections.abc import Mapping, Sequence
 
+from allocenv.evaluation import kinds
 from allocenv.evaluation.analysis.result_data import ResultData
 from allocenv.evaluation.analysis.summary import (
     MethodSummary,
@@ -46,6 +47,11 @@ def advice_on_undecided_agents(
             undecided_evaluations.append(results)
         if seeds_by_method := _seeds_needed(results, own_reference, undecided):
             seeds_by_problem[label] = max(seeds_by_method.values())
+
+    # The table has neither the searches nor the pretrained agents, which would take long on so many instances.
+    has_own_agents = all(kinds.YOURS in results.kinds.values() for _, results in evaluations)
+    if command and has_own_agents and not any(word.startswith(("--against", "--reference")) for word in command):
+        command = [*command, "--against", "naive,rule"]
 
     return _advice_on_instances(undecided_evaluations, command) + _advice_on_seeds(seeds_by_problem)
 

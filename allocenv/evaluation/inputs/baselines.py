@@ -76,7 +76,7 @@ def choose_baselines(problem: Problem, available: Mapping[str, SolverSpec], agai
     try:
         return parse_names(",".join(names), available, "`against`")
     except UserError as error:
-        message = str(error)
+        message = f"{error} The words {', '.join(ROLES)} suit every problem."
         if unusable := pretrained_with_other_features(problem):
             message += f" Not available, because they were trained with other features: {', '.join(unusable)}."
         raise ArgumentError(message) from None

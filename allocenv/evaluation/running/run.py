@@ -92,7 +92,11 @@ def run_evaluation(
     finished = PartialRows(out if cache is None else None, objective)
 
     with ExitStack() as on_failure:
-        with progress_bar(console) as show_progress:
+        with progress_bar(console) as update_bar:
+
+            def show_progress(text: str, fraction: float) -> None:
+                update_bar(f"{job.name}: {text}", fraction)
+
             show_progress("checking for leakage", 0.0)
             results = _results_without_rows(job, runner, reference, _check_leakage(job, runner))
 

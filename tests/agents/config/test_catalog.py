@@ -35,6 +35,7 @@ def test_a_file_takes_precedence_over_a_built_in_config(tmp_path):
     [
         ("vm/two_stag", "nearest: vm/two_stage, "),
         ("storag", "nearest: storage, "),
+        ("vm,budget", "with spaces, as in: vm budget"),
         ("task/DQN", "nearest: task/dqn, "),
         ("two_stage", "nearest: .*task/two_stage"),
         ("configs/vm/vmr2l.toml", r"nearest: vm/vmr2l\)"),

@@ -6,6 +6,7 @@ import numpy as np
 import pytest
 
 from allocenv.core.reporting.rows import Row
+from allocenv.evaluation.analysis.advice import advice_on_undecided_agents
 from allocenv.evaluation.analysis.behaviour import compare_behaviour
 from allocenv.evaluation.results import Results, ResultsByProblem
 
@@ -48,6 +49,17 @@ def test_each_agent_has_a_row_and_the_legend_and_the_advice_come_once():
         "↓: lower is better. ± is half the 95 % interval of the agent's difference, on n instances.",
         "More instances may settle `undecided`: evaluate with --limit 10, or limit=10 in Python.",
     ]
+
+
+@pytest.mark.parametrize(
+    ("options", "suggested"), [([], "--against naive,rule --limit 10"), (["--against=all"], "--against=all --limit 10")]
+)
+def test_the_command_for_more_instances_leaves_out_the_baselines_that_no_one_has_asked_for(options, suggested):
+    command = ["allocenv", "evaluate", "runs", *options]
+
+    (advice,) = advice_on_undecided_agents([("vm", VM), ("task", TASK)], None, command)
+
+    assert advice.endswith(f": allocenv evaluate runs {suggested}")
 
 
 def test_markdown_and_pandas_have_the_same_rows():
