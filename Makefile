@@ -57,11 +57,14 @@ $(DOCS_MARK): $(MARK)
 	$(INSTALL) -e '.[docs]'
 	touch $(DOCS_MARK)
 
+# The longest trainings come first, so that no core waits at the end.
+DEMO_CONFIGS := $(patsubst %,docs/demo/%.toml,vm storage budget task task_maskable_ppo)
+
 demo: $(LIBRARY_MARK)  ## train briefly on all four problems, and compare the agents with the rules
 	@rm -rf out/demo
 	@echo 'These trainings are short. `allocenv train vm storage task budget` runs the full ones.'
-	$(BIN)/allocenv train docs/demo/*.toml --out out/demo/runs
-	$(BIN)/allocenv evaluate out/demo/runs --against naive,rule --limit 40 --out out/demo/evaluation
+	$(BIN)/allocenv train $(DEMO_CONFIGS) --out out/demo/runs
+	$(BIN)/allocenv evaluate out/demo/runs --against naive,rule --limit 10 --processes 1 --out out/demo/evaluation
 	$(BIN)/allocenv compare out/demo/evaluation out/demo/runs --html out/demo/report.html >/dev/null
 	@echo 'Open out/demo/report.html in a browser, and watch the curves: $(BIN)/tensorboard --logdir out/demo/runs'
 

@@ -46,10 +46,10 @@ from allocenv.agents.two_stage.policy import StepInputs, TwoStageActorCritic, Tw
 from allocenv.agents.two_stage.recipe import SEARCH, with_recipe
 from allocenv.checker.definition import check_definition
 from allocenv.core import Problem
-from allocenv.core.graph.graph import Graph, GraphSchema
+from allocenv.core.graph.graph import GraphSchema
 from allocenv.core.problem.graph_variants import observed_schema, why_features_are_lost, why_no_graph
 from allocenv.core.solving.rollout import Policy
-from allocenv.problems.registry import PROBLEMS, built_in
+from allocenv.problems.registry import PROBLEMS, built_in, is_user_defined
 from allocenv.utils.errors import FieldError, UserError
 from allocenv.utils.imports import validate_arguments
 from allocenv.utils.log import warn_once
@@ -338,7 +338,7 @@ class TwoStageAgent(OnPolicyAgent):
     def validate_settings(self) -> None:
         params = self.config.agent_params
         if isinstance(self.env, GraphVecEnv):
-            self._validate_graph_settings(self.env.graph)
+            self._validate_graph_settings(self.env)
 
         if self.config.train.n_envs % params.group_size != 0:
             raise self._config_error("group_size", f"a divisor of train.n_envs, {self.config.train.n_envs}")
@@ -346,15 +346,17 @@ class TwoStageAgent(OnPolicyAgent):
             expected = f"1, since {self.algorithm.__name__} overrides collect_rollouts(), which groups do not call"
             raise self._config_error("group_size", expected)
 
-    def _validate_graph_settings(self, graph: Graph) -> None:
+    def _validate_graph_settings(self, env: GraphVecEnv) -> None:
         for name in _SETTINGS_FOR_ARRAYS:
             default = getattr(TwoStageParams, name)
             if getattr(self.config.agent_params, name) != default:
                 raise self._config_error(name, f"{str(default).lower()}: a network on a graph does not use it")
 
-        if graph.schema.has_item_rewards and not isinstance(self.model, PPO):
+        if observed_schema(self.problem).has_item_rewards and not isinstance(self.model, PPO):
             raise self._config_error("algorithm", "a subclass of allocenv.PPO: SB3's own has no loss for item rewards")
-        if reason := why_features_are_lost(self.problem, graph):
+
+        # A built-in graph needs no check, so its compiling is left to the trainings, which may run side by side.
+        if is_user_defined(type(self.problem)) and (reason := why_features_are_lost(self.problem, env.graph)):
             raise _needs_tree(self.config, reason)
 
     def policy(self) -> Policy:
