@@ -64,7 +64,7 @@ demo: $(LIBRARY_MARK)  ## train briefly on all four problems, and compare the ag
 	@rm -rf out/demo
 	@echo 'These trainings are short. `allocenv train vm storage task budget` runs the full ones.'
 	$(BIN)/allocenv train $(DEMO_CONFIGS) --out out/demo/runs
-	$(BIN)/allocenv evaluate out/demo/runs --against naive,rule --limit 10 --processes 1 --out out/demo/evaluation
+	$(BIN)/allocenv evaluate out/demo/runs --against naive,rule --limit 20 --processes 1 --out out/demo/evaluation
 	$(BIN)/allocenv compare out/demo/evaluation out/demo/runs --html out/demo/report.html >/dev/null
 	@echo 'Open out/demo/report.html in a browser, and watch the curves: $(BIN)/tensorboard --logdir out/demo/runs'
 
