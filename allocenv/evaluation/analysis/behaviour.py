@@ -26,7 +26,7 @@ class Behaviour(NamedTuple):
 def compare_behaviour(results: ResultData, method: str, reference: str) -> Behaviour | None:
     """Return the metrics whose paired difference is significant, the largest first; None if there is none.
 
-    Those that only repeat the objective are left out.
+    Those that only repeat the objective or another metric are left out.
     """
     results = results.final()
     if method == reference or not (is_valid(results, method) and is_valid(results, reference)):
@@ -38,13 +38,16 @@ def compare_behaviour(results: ResultData, method: str, reference: str) -> Behav
     cost_differences = (values_by_instance(results, method) - values_by_instance(results, reference)).mean(axis=1)
 
     means = {}
+    shown_differences = [cost_differences]
     for name in names:
         own, other = (_metric_by_instance(results, each, name) for each in (method, reference))
         if not np.isfinite([own, other]).all() or np.isclose(own.mean(), other.mean()):
             continue
 
         interval = difference_interval(independent_values(results, (own - other)[:, None]))
-        if verdict(interval) != "undecided" and not _are_proportional(own - other, cost_differences):
+        is_repetition = any(_are_proportional(own - other, shown) for shown in shown_differences)
+        if verdict(interval) != "undecided" and not is_repetition:
+            shown_differences.append(own - other)
             means[name] = np.array([own.mean(), other.mean()])
 
     largest = sorted(means, key=lambda name: -np.ptp(means[name]) / np.abs(means[name]).max())[:MAX_METRICS]

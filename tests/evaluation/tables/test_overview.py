@@ -104,12 +104,13 @@ def test_only_the_cautions_are_kept_of_a_problems_notes():
     assert "Parameters" not in text
 
 
-def test_behaviour_is_what_differs_clearly_apart_from_the_objective():
+def test_behaviour_is_what_differs_clearly_apart_from_the_objective_and_repetitions():
     results = results_of("vm", rule=[2, 2, 2], mine=[1.0, 1.1, 0.9])
     metrics = {
         "rule": {"moves": [10, 10, 10], "mean_size": [3, 3, 3], "noise": [5, 5, 5], "gain": [14, 14, 14]},
         "mine": {"moves": [8.9, 9, 9.1], "mean_size": [5.9, 6, 6.1], "noise": [1, 9, 7], "gain": [16, 15.8, 16.2]},
     }
+    metrics = {method: values | {"migrations": values["moves"]} for method, values in metrics.items()}
     rows = [
         replace(row, metrics={name: values[int(row.instance[1])] for name, values in metrics[row.method].items()})
         for row in results.rows
