@@ -198,3 +198,8 @@ def test_plot_curves_keeps_the_settings_that_the_backend_of_a_notebook_makes(tin
 def test_plot_curves_refuses_a_folder_that_does_not_exist(tmp_path):
     with pytest.raises(allocenv.UserError, match="runs, which does not exist"):
         allocenv.plot_curves(tmp_path / "runs")
+
+
+def test_plot_curves_refuses_a_folder_without_runs(tmp_path):
+    with pytest.raises(allocenv.UserError, match="expected a run or a folder of runs"):
+        allocenv.plot_curves(tmp_path)

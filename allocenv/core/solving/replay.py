@@ -35,8 +35,10 @@ def replay(problem: Problem, instance: Instance, actions: IntArray) -> Replay:
 
 def figures_along(problem: Problem, instance: Instance, actions: IntArray, max_figures: int) -> Iterator["Figure"]:
     """Yield figures of an episode with these actions [n, 2], at even distances. The last shows its end."""
-    n_earlier = max_figures - 1
-    earlier_steps = range(0, len(actions), math.ceil(len(actions) / n_earlier) or 1) if n_earlier else ()
+    earlier_steps = range(0)
+    if max_figures > 1:
+        steps_per_figure = max(1, math.ceil(len(actions) / (max_figures - 1)))
+        earlier_steps = range(0, len(actions), steps_per_figure)
 
     batch = Batch(problem, 1)
     batch.load([instance])

@@ -101,6 +101,10 @@ def compare_folders(
 
 def read_curves(folders: Sequence[Path]) -> list[CurveGroup]:
     """Return the learning curves of the runs in these folders. Raises UserError if one is unreadable, or none there."""
+    for folder in folders:
+        if folder.is_dir() and not any(folder.rglob(CONFIG_FILE)):
+            raise UserError(f"{folder}: expected a run or a folder of runs, as `train` writes them, but found none.")
+
     contents = _read_folders(folders)
     if contents.errors:
         raise UserError(contents.errors[0])

@@ -72,7 +72,8 @@ def plot_curves(results: BenchmarkScores) -> Figure:
             curves = [run.curve for run in with_curves if (run.algorithm, run.task) == (algorithm, task.name)]
             if curves:
                 decisions, scores = _on_common_points(curves)
-                lowest, highest = scores.min(axis=0), scores.max(axis=0)
+                lowest = scores.min(axis=0)
+                highest = scores.max(axis=0)
                 (lines[algorithm],) = axes.plot(decisions / 1000, scores.mean(axis=0), markersize=2, **style)
                 axes.fill_between(decisions / 1000, lowest, highest, color=style["color"], alpha=0.15, linewidth=0)
                 heights += [*lowest, *highest]

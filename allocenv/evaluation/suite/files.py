@@ -25,9 +25,7 @@ from allocenv.utils.provenance import provenance
 from allocenv.utils.validation import convert
 
 RESULTS_FILE = "results.json"
-LEADERBOARD_FILE = Path(__file__).with_name(
-    "leaderboard.json"
-)  # the published runs; see benchmarks/leaderboard/cells.py
+LEADERBOARD_FILE = Path(__file__).with_name("leaderboard.json")  # the published runs; see benchmarks/leaderboard
 
 BENCHMARK_FILES = OutputFiles(RESULTS_FILE, '"is_quick"', ("table.md", "scores.png", "scores.npz", "curves.png"))
 
