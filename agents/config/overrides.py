@@ -19,7 +19,7 @@ from allocenv.agents.registry import agent_class
 from allocenv.problems.registry import PROBLEMS, split_form
 from allocenv.utils.errors import UserError
 from allocenv.utils.imports import import_path
-from allocenv.utils.spelling import closest_name
+from allocenv.utils.spelling import closest_name, spelt_out
 
 PARAMS_PREFIX = "params."
 
@@ -72,7 +72,8 @@ def with_full_keys(
 
     for key in bare_keys:
         if known_keys.get(key) != PARAMS_PREFIX + key:
-            closest = closest_name(key, [*top_level_keys, *known_keys], cutoff=0.7)  # `n_pms` is no `n_epochs`
+            names = [*top_level_keys, *known_keys]
+            closest = spelt_out(key, names) or closest_name(key, names, cutoff=0.7)  # `n_pms` is no `n_epochs`
             hint = f" (did you mean `{known_keys.get(closest, closest)}`?)" if closest else ""
             expected = f"a parameter of the problem, TABLE.KEY, or one of {', '.join(sorted(top_level_keys))}{hint}"
             raise ConfigError(source, key, overrides[key], expected)

@@ -13,9 +13,16 @@ def closest_name(name: str, known: Iterable[str], cutoff: float = 0.4) -> str:
     return by_folded[matches[0]] if matches else ""
 
 
+def spelt_out(initials: str, known: Iterable[str]) -> str:
+    """Return the first known name with these initials, such as `learning_rate` for `lr`; or an empty string."""
+    names = (name for name in known if "_" in name)
+    return next((name for name in names if "".join(word[:1] for word in name.split("_")) == initials), "")
+
+
 def did_you_mean(name: str, known: Iterable[str]) -> str:
     """Return a suggestion to append to a sentence; an empty string if no known name is close."""
-    closest = closest_name(name, known)
+    known = tuple(known)
+    closest = spelt_out(name, known) or closest_name(name, known)
     return f" (did you mean `{closest}`?)" if closest else ""
 
 

@@ -68,6 +68,7 @@ def test_the_table_of_training_runs_names_the_problem_and_the_best_rule(tiny, tm
     assert re.search(r"run +score +objective +objective +rule +minutes", out)
     assert re.search(r"vm ↓ mine +2\.00 +0\.2500 +0\.2500 +0\.3750", out)
     assert "may be luck" in out
+    assert "no evaluation" in Path("out/report.html").read_text("utf-8")
 
 
 @pytest.mark.slow

@@ -111,6 +111,8 @@ def test_a_parameter_needs_no_prefix():
         (("train", "vm", "--set", "n_pm=20"), "(did you mean `params.n_pms`?)"),
         (("train", "task", "--set", "n_pms=10"), "train, train_params."),
         (("train", "vm", "--set", "learning_rate=1"), "(did you mean `train.learning_rate`?)"),
+        (("train", "vm", "--set", "lr=1"), "(did you mean `train.learning_rate`?)"),
+        (("train", "vm", "--set", "train.lr=1"), "(did you mean `learning_rate`?)"),
         (("train", "vm", "--set", "n_pms=many"), "--set: params.n_pms: found 'many'"),
         (("benchmark", "two_stage", "--set", "n_pms=20"), "n_pms: the benchmark fixes this"),
     ],

@@ -95,6 +95,7 @@ def ranking_grid(results: BenchmarkScores, track: str = SYNTHETIC) -> Grid:
     """Return the statistics over all tasks of a track, for the algorithms that are ranked."""
     matrices = results.scores(track)
     reference = results.reference if results.reference in matrices else next(iter(matrices))
+    has_rivals = len(matrices) > 1
 
     rows = []
     for algorithm, scores in matrices.items():
@@ -113,13 +114,13 @@ def ranking_grid(results: BenchmarkScores, track: str = SYNTHETIC) -> Grid:
                 _interval_text(results.mean_score(algorithm, track), len(scores)),
                 f"{results.iqm(algorithm, track).mean:.2f}",
                 f"{scores.mean(axis=0).min():.2f}",
-                improvement,
+                *([improvement] if has_rivals else []),
                 NO_VALUE if minutes is None else f"{minutes:.1f}",
             ]
         )
 
-    headers = ["algorithm", "seeds", "mean (95 %)", "IQM", "worst task", f"P(beats {reference})", "CPU minutes"]
-    return Grid(headers, rows)
+    comparison = [f"P(beats {reference})"] if has_rivals else []
+    return Grid(["algorithm", "seeds", "mean (95 %)", "IQM", "worst task", *comparison, "CPU minutes"], rows)
 
 
 def objectives_grid(results: BenchmarkScores, algorithm: str | None = None) -> Grid | None:

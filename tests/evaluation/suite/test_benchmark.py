@@ -66,7 +66,11 @@ def test_the_example_is_compared_with_a_copy_in_which_one_line_differs(cli):
     changed_code = Path("original.py").read_text().replace("LEARNING_RATE = 5e-3", "LEARNING_RATE = 0.0")
     Path("changed.py").write_text(changed_code)
 
-    assert cli("benchmark", "original:train", *ONE_TASK)[0] == 0
+    status, out, _ = cli("benchmark", "original:train", *ONE_TASK)
+
+    assert status == 0
+    assert "P(beats" not in out
+
     status, out, err = cli("benchmark", "changed:train", *ONE_TASK, "--reference", "original")
 
     assert status == 0
