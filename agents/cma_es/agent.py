@@ -48,6 +48,10 @@ MAX_GENERATIONS = 125
 
 MAX_OVERRUN = 0.05  # the share of `total_steps` by which the last generation may exceed them
 
+# A generation may play a single instance, and that may be far shorter than most. If it set the expected length alone,
+# the next generation would plan so many episodes that they took the whole training.
+MAX_SHORTENING = 4
+
 # A term's limits are values that the best candidate has reached in a share of the recent generations. Anything rarer
 # has had too little weight in the search to be trusted.
 N_RECENT_GENERATIONS = 20
@@ -111,7 +115,7 @@ class CmaEsAgent(Trainable):
         self.simpler_weights: Array | None = None  # set if a single feature has done as well as the trained formula
         self.n_steps = 0  # the steps of all completed generations
         self.abandoned_at = 0  # the steps of the training that last ended in the middle of a generation
-        self.episode_length = 0.0  # the mean of the latest generation
+        self.episode_length = 0.0  # the mean of the latest generation, unless that fell by more than MAX_SHORTENING
         self._last_metrics: dict[str, float] = {}
         self._resources = ExitStack()
 
@@ -189,11 +193,13 @@ class CmaEsAgent(Trainable):
             self._release_constants(outcomes.ranges)
             self._update_limits(outcomes.ranges[ranks.argmin()])
         self.n_steps += int(lengths.sum())
-        self.episode_length = float(lengths.mean())
+
+        shortest_expected = self._expected_length / MAX_SHORTENING if self._knows_episode_length else 0.0
+        self.episode_length = max(float(lengths.mean()), shortest_expected)
 
         self._last_metrics = {"objective": float(costs.mean())}
         self.logger.record("rollout/objective", self._last_metrics["objective"])
-        self.logger.record("rollout/ep_len_mean", self.episode_length)
+        self.logger.record("rollout/ep_len_mean", float(lengths.mean()))
         self.logger.record("rollout/invalid", float(invalid_shares.mean()))
         self.logger.record("train/objective_spread", float(costs.std()))
         self.logger.record("train/step_size", self.strategy.step_size)

@@ -300,6 +300,23 @@ def test_a_candidate_that_never_ends_loses_and_does_not_end_the_training(monkeyp
     assert ranks[0] == 15
 
 
+@pytest.mark.parametrize("lengths", [(1, 40), (40, 1, 40)])
+def test_one_short_instance_does_not_make_the_next_generation_take_the_whole_training(monkeypatch, lengths):
+    overrides = {"params.n_items": 40, "train.total_steps": 32_000}  # 50 generations of one usual episode
+    agent = untrained_agent(RunConfig.load(f"{PACKING}/cma_es", overrides))
+    lengths_to_come = list(lengths)
+
+    def play(candidates, n_episodes, max_steps):
+        episodes = [Played(False, 9.0, min(lengths_to_come.pop(0), max_steps))] * n_episodes
+        return Outcomes.of([RoundResult([episodes] * 16, np.zeros((16, *agent.limits.shape)))])
+
+    monkeypatch.setattr(agent, "_play", play)
+    while lengths_to_come:
+        agent.run_iteration()
+
+    assert agent.steps_done < 0.15 * agent.total_steps
+
+
 @pytest.mark.slow
 def test_the_formula_avoids_a_queue_that_is_far_longer_than_any_in_training():
     agent = untrained_agent(RunConfig.load("benchmarks.learning.problems.queues:Queues/cma_es", {"n_jobs": 50}))
