@@ -2,6 +2,7 @@
 
 import re
 from dataclasses import dataclass, replace
+from functools import partial
 
 import numpy as np
 import pytest
@@ -153,7 +154,9 @@ def test_a_rule_that_fails_on_another_future_does_not_pass_the_check_in_silence(
 @pytest.mark.parametrize(
     ("problem_class", "step"), [(HiddenAtTheStart, 0), (HiddenAtEachStep, 0), (HiddenAtEachStep, 12)]
 )
-@pytest.mark.parametrize("command", [allocenv.check_problem, allocenv.evaluate])
+@pytest.mark.parametrize(
+    "command", [partial(allocenv.check_problem, episodes=4), allocenv.evaluate], ids=["check_problem", "evaluate"]
+)
 def test_a_view_that_shows_the_future_is_refused_by_its_feature(problem_class, step, command):
     with pytest.raises(allocenv.UserError, match=r"view: pairs\['hint'\] at step \d+ changes with `resample_future`"):
         command(problem_class(shows_luck_from=step))
