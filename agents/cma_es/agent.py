@@ -22,7 +22,7 @@ from allocenv.agents.acting import Agent
 from allocenv.agents.base import Trainable
 from allocenv.agents.cma_es.actor import LinearActor
 from allocenv.agents.cma_es.generation import GenerationJob, Outcomes, Round
-from allocenv.agents.cma_es.policy import CONTEXT, LinearPolicy, Term, Terms
+from allocenv.agents.cma_es.policy import CONTEXT, NO_LIMIT, LinearPolicy, Term, Terms
 from allocenv.agents.cma_es.strategy import EvolutionStrategy
 from allocenv.agents.config import ConfigError, RunConfig
 from allocenv.agents.config.bounds import Count
@@ -191,7 +191,7 @@ class CmaEsAgent(Trainable):
         self.strategy.update(ranks.astype(np.float64))
         if self.inputs is not None:
             self._release_constants(outcomes.ranges)
-            self._update_limits(outcomes.ranges[ranks.argmin()])
+            self._update_limits(outcomes.ranges, best=int(ranks.argmin()))
         self.n_steps += int(lengths.sum())
 
         shortest_expected = self._expected_length / MAX_SHORTENING if self._knows_episode_length else 0.0
@@ -239,12 +239,18 @@ class CmaEsAgent(Trainable):
             on_error.pop_all()
         return Outcomes.of(results)
 
-    def _update_limits(self, best_range: Array) -> None:
-        """Take the range [2, T] of a generation's best candidate into account."""
-        self.recent_ranges = np.concatenate([self.recent_ranges, [best_range]])[-N_RECENT_GENERATIONS:]
+    def _update_limits(self, ranges: Array, best: int) -> None:
+        """Take the ranges [P, 2, T] that a generation's candidates have met into account.
+
+        Only a term that the decisions change can run away. It shows by differing between candidates on the same
+        instances. Limits on any other term, such as the mean demand, would only cut off ordinary instances.
+        """
+        is_limited = (self.limits[1] < NO_LIMIT) | (ranges != ranges[best]).any(axis=(0, 1))
+
+        self.recent_ranges = np.concatenate([self.recent_ranges, [ranges[best]]])[-N_RECENT_GENERATIONS:]
         lows = np.quantile(self.recent_ranges[:, 0], REACHED_SHARE, axis=0, method="lower")
         highs = np.quantile(self.recent_ranges[:, 1], 1 - REACHED_SHARE, axis=0, method="higher")
-        self.limits = np.stack([lows, highs])
+        self.limits = np.where(is_limited, [lows, highs], self.terms.no_limits())
 
     def _release_constants(self, ranges: Array) -> None:
         """Let the terms that were constant and have now varied take part, in the unit of their largest deviation."""

@@ -6,8 +6,8 @@ decisions, so they could make no difference on their own. Each feature's square 
 would always be highest at the smallest or the largest amount.
 
 Far outside the values that a training has met, a product or a square can reverse the sign of a feature's weight. A
-policy then feeds the longest queue, which makes it longer still. So each term has *limits*: a factor is clipped to
-them, and beyond them a square goes on as its tangent.
+policy then feeds the longest queue, which makes it longer still. So each term that the decisions change has *limits*:
+a factor is clipped to them, and beyond them a square goes on as its tangent.
 
 Shapes: B episodes, n decisions, F features, K rows of weights: the plain ones, one for each factor, and the squares.
 T terms: the features, and then the factors.
