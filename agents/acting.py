@@ -50,6 +50,8 @@ class Agent(ABC):
     graph: bool = False
     #: Whether `act` handles many observations at once, so that an evaluation gains by playing episodes side by side.
     acts_in_batches: bool = True
+    #: Whether the agent reveals no probabilities of legal actions, so that `stop_rule.py` cannot apply to it.
+    lacks_stop_rule: bool = False
     #: The checkpoint that the weights were read from; None unless the agent comes from a run folder.
     checkpoint: CheckpointInfo | None = None
     #: How the agent was trained; None for a function, or a model from elsewhere.

@@ -55,6 +55,13 @@ def listed_validation_instances(config: RunConfig) -> Sequence[Instance]:
     return _listed_instances(config.make_validation_problem())
 
 
+def why_no_test_data(config: RunConfig) -> str:
+    """Return why a run can be judged only on data that the user names; nothing if its own set `test` will do."""
+    if has_seen_all_its_data(config):
+        return "the agent has seen all of its source"
+    return "its `source` has chosen the checkpoint" if listed_validation_instances(config) else ""
+
+
 def overlap_note(config: RunConfig) -> str:
     """Return a sentence if a run's validation data is partly its training data; otherwise nothing."""
     instances = listed_validation_instances(config)

@@ -6,6 +6,8 @@ Torch takes seconds to import, so modules that depend on it are imported inside 
 import logging
 import os
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, SupportsInt, TypeAlias
 
@@ -16,13 +18,14 @@ from allocenv.agents.config.run import MAX_SEED
 from allocenv.agents.engines.options import EngineOptions
 from allocenv.core import Problem
 from allocenv.core.solving.clock import validate_seconds
-from allocenv.evaluation.inputs.baselines import split_own_rules
+from allocenv.evaluation.inputs.baselines import FOR_VERDICT, MAIN, split_own_rules
 from allocenv.evaluation.inputs.setting import Instances, choose_setting
 from allocenv.evaluation.inputs.subjects import Subject, find_subjects
+from allocenv.evaluation.inputs.train_results import all_runs
 from allocenv.evaluation.kinds import BEAM, SAMPLED
 from allocenv.evaluation.results import Results, ResultsByProblem
 from allocenv.evaluation.running.job import EvaluationJob
-from allocenv.evaluation.running.several import plan_jobs, run_jobs
+from allocenv.evaluation.running.several import folder_beside_runs, folders_in, plan_jobs, run_jobs
 from allocenv.evaluation.suite.results import BenchmarkResults
 from allocenv.tools.registry import find_planner
 from allocenv.utils.console import report_console
@@ -32,7 +35,7 @@ if TYPE_CHECKING:
     from matplotlib.figure import Figure
     from stable_baselines3.common.type_aliases import MaybeCallback
 
-    from allocenv.agents.verdict.result import TrainResult
+    from allocenv.evaluation.conclusion.result import TrainResult
 
 PathLike: TypeAlias = str | os.PathLike[str]
 Config: TypeAlias = PathLike | Mapping[str, Any]
@@ -56,7 +59,7 @@ def train(
     engine: str = "local",
     address: str | None = None,
 ) -> "TrainResult":
-    """Train agents, or resume their training exactly where it stopped, and compare them with the best rule.
+    """Train agents, or resume their training exactly where it stopped. On your own problem, `evaluate` them too.
 
     A problem of your own without a named agent trains both `two_stage` and `cma_es`, unless a setting belongs to only
     one of them. Several problems, agents and seeds train side by side if there are several `processes`. If one of
@@ -75,7 +78,7 @@ def train(
             includes the values in `overrides`.
         out: the parent folder for runs. View their curves with `tensorboard --logdir OUT`.
         resume: whether to continue an existing run with the same name. If False, that run is deleted.
-        progress: whether to show a progress bar, the validation results and the verdict against the best rule.
+        progress: whether to show a progress bar, the validation results and any verdict.
         callback: a Stable-Baselines3 callback or a list of them, as for `learn`. If one returns False, the run is saved
             and returned unfinished. Only `two_stage` and SB3's algorithms take callbacks, and not with shards.
         processes: the most processes to use on this machine (default: 1). With more, the baselines and slow
@@ -85,9 +88,8 @@ def train(
         address: the Ray cluster's address; by default one is started on this machine.
 
     Returns:
-        The runs, each in a folder `OUT/PROBLEM/AGENT/NAME`, with their verdicts. For one problem, the result serves as
-        the path of its best run, and can be passed to `load` and `evaluate`. Of several, take one as in
-        `result.problems["vm"]`.
+        The runs, each in a folder `OUT/PROBLEM/AGENT/NAME`, with their validation scores. `evaluate` takes all of them,
+        and `load` the best. Of several problems, take one as in `result.problems["vm"]`.
 
     Raises:
         UserError: a setting is invalid or would have no effect, or a folder holds a run with a different config.
@@ -96,7 +98,7 @@ def train(
     """
     from allocenv.agents.engines.planning import TrainOptions, plan_trainings
     from allocenv.agents.engines.scheduler import run_trainings
-    from allocenv.agents.verdict.result import TrainResult
+    from allocenv.evaluation.conclusion.judging import conclude
 
     _validate_counts(seeds=seeds, processes=processes, widen=widen)
     engine_options = EngineOptions(engine, address, processes)
@@ -106,18 +108,19 @@ def train(
         seeds=seeds,
         init=init,
         widen=widen,
-        out=Path(out),
+        out=_expanded(out),
         resume=resume,
         progress=progress,
         callback=callback,
     )
 
     trainings = plan_trainings(config, options)
-    assessments, error = run_trainings(trainings, engine_options)
-    result = TrainResult(tuple(assessments))
+    runs, error = run_trainings(trainings, engine_options, resume)
+    if error is not None and not runs:
+        raise error
 
-    if progress and assessments:
-        result.print_to(report_console(stderr=True))
+    judge = partial(evaluate, processes=processes, progress=progress)
+    result = conclude(runs, judge, report_console(stderr=True, quiet=not progress))
     if error is not None:
         raise error
     return result
@@ -135,13 +138,10 @@ def plot_curves(runs: PathLike | Sequence[PathLike]) -> "Figure":
     Raises:
         UserError: there is no run, or one cannot be read.
     """
-    from allocenv.agents.verdict.result import TrainResult
     from allocenv.evaluation.report.charts import learning_curves_figure
     from allocenv.evaluation.report.compare import read_curves
 
-    folders = []
-    for entry in [runs] if isinstance(runs, str | os.PathLike) else runs:
-        folders += [run.folder for run in entry.runs] if isinstance(entry, TrainResult) else [Path(entry).expanduser()]
+    folders = [_expanded(entry) for entry in all_runs([runs] if isinstance(runs, str | os.PathLike) else list(runs))]
     return learning_curves_figure(read_curves(folders))
 
 
@@ -182,7 +182,7 @@ def evaluate(
     problem: PathLike | Problem | Sequence[PathLike | Problem],
     agents: object = None,
     *,
-    against: str | Callable[..., object] | Sequence[object] = "main",
+    against: str | Callable[..., object] | Sequence[object] | None = None,
     instances: Instances = "test",
     seconds: float = 1.0,
     out: PathLike | None = None,
@@ -195,7 +195,9 @@ def evaluate(
     samples: int | None = None,
     beam_width: int | None = None,
     animate: bool = False,
+    save: bool = False,
     show: bool = False,
+    progress: bool = True,
     processes: int | None = None,
     engine: str = "local",
     address: str | None = None,
@@ -217,8 +219,9 @@ def evaluate(
             the same problem and parameters are evaluated together, and all other arguments apply to each such setting.
         agents: a mapping from names to anything that `load` accepts. A list or a folder of runs is treated as several
             seeds of one agent, which share a row. If no names are given, runs are grouped by config.
-        against: the baselines, as a list or a comma-separated string. `"main"` stands for the naive method, the best
-            rule, the best search and the pretrained agent, and `"naive,rule"` for the first two. Use `"all"` for all
+        against: the baselines, as a list or a comma-separated string. `"naive,rule,pretrained"` stands for the naive
+            method, the best heuristic and the pretrained agent. That is the default for your agents, unless they
+            search, and for several problems. Otherwise it is `"main"`, which adds the best search. Use `"all"` for all
             of them, or `[]` for none. A rule of your own is a function from an observation to an action, or its
             `"module:name"`. For an `EpisodeProblem`, it may be a function of `state` and `view`.
         instances: `"test"`, `"validation"` or another set from `allocenv list PROBLEM`,
@@ -229,6 +232,7 @@ def evaluate(
             settings. Until the end, rows.partial.csv holds the rows that are finished. Only on a built-in problem does
             an interrupted evaluation resume.
         limit: the number of instances to use. A generated set draws more if needed, and keeps its first ones.
+            Without a search, a generated `test` has at least 100 on a built-in problem, and up to 400 on yours.
         reference: the baseline for paired differences; by default the best rule.
         seed: the first seed for randomised solvers.
         seeds: the number of seeds to run each method with on each instance.
@@ -237,7 +241,9 @@ def evaluate(
         samples: gives the row `NAME_sampled` with this many episodes, in place of a time limit. The first is greedy.
         beam_width: gives the row `NAME_beam` with this width, in place of a time limit.
         animate: whether to also save your best agent's first episode as a GIF. Requires `out`.
+        save: whether the results of runs go into `~evaluations` in their problem's folder, if there is no `out`.
         show: whether to print the table, even if its files cannot be written.
+        progress: whether to show a progress bar.
         processes: the number of parallel processes on this machine (default: 1). Workers get the classes and functions
             of your script or notebook, but not what it has changed in imported modules.
         engine: `"local"` or `"ray"`.
@@ -264,7 +270,16 @@ def evaluate(
     if agents is not None:
         from allocenv.evaluation.inputs.grouping import load_agent_groups
 
-        agent_groups = load_agent_groups(agents)
+        agent_groups = load_agent_groups(all_runs(agents))
+
+    all_params = {key.removeprefix(PARAMS_PREFIX): value for key, value in {**(params or {}), **more_params}.items()}
+    subjects = find_subjects(all_runs(problem), all_params, instances)
+
+    requests = ((SAMPLED, sampled, samples), (BEAM, beam, beam_width))
+    searches = {search: size for search, is_asked, size in requests if is_asked or size}
+    if against is None:
+        asks_for_verdicts = agent_groups or subjects[0].runs or len(subjects) > 1
+        against = FOR_VERDICT if asks_for_verdicts and not searches else MAIN
 
     baseline_names, own_rules = split_own_rules(against)
     rule_groups = {}
@@ -273,27 +288,34 @@ def evaluate(
 
         rule_groups = load_agent_groups(own_rules)
 
-    searches = ((SAMPLED, sampled, samples), (BEAM, beam, beam_width))
-
     def make_job(subject: Subject) -> EvaluationJob:
         groups = subject.agent_groups(agent_groups)
         if duplicates := rule_groups.keys() & groups.keys():
             raise ArgumentError(f"`against`: an agent is called {min(duplicates)} too; give it another name.")
 
-        return EvaluationJob(
-            setting=choose_setting(subject.problem, subject.params, instances, limit, groups),
+        setting_with = partial(choose_setting, subject.problem, subject.params, instances, agent_groups=groups)
+        job = EvaluationJob(
+            setting=setting_with(limit),
             agents=groups | rule_groups,
             against=baseline_names,
             seconds=seconds,
             seed=seed,
             seeds=seeds,
-            searches={search: size for search, is_asked, size in searches if is_asked or size},
+            searches=searches,
             own_rules=tuple(rule_groups),
+            progress=progress,
         )
+        if job.setting.n_for_verdict > len(job.setting.instances) and not job.has_searches:
+            return replace(job, setting=setting_with(job.setting.n_for_verdict))
+        return job
 
-    all_params = {key.removeprefix(PARAMS_PREFIX): value for key, value in {**(params or {}), **more_params}.items()}
-    jobs = plan_jobs(find_subjects(problem, all_params, instances), make_job, reference)
-    return run_jobs(jobs, engine_options, reference, None if out is None else Path(out), animate, show)
+    jobs = plan_jobs(subjects, make_job, reference)
+    folders: Sequence[Path | None] = [None] * len(jobs)
+    if out is not None:
+        folders = folders_in(jobs, _expanded(out))
+    elif save:
+        folders = list(map(folder_beside_runs, subjects, jobs))
+    return run_jobs(jobs, engine_options, reference, folders, animate, show)
 
 
 def benchmark(
@@ -376,7 +398,7 @@ def benchmark(
 
     engine_options = EngineOptions(engine, address, processes)
     chosen_tasks = choose_tasks(tasks, quick, validation, budget)
-    folder = results_folder(Path(out), quick, validation, budget)
+    folder = results_folder(_expanded(out), quick, validation, budget)
     BENCHMARK_FILES.validate_folder(folder)
     validate_same_kind(folder, quick, validation, budget)
 
@@ -428,7 +450,11 @@ def plan(
         options["seconds"] = seconds
 
     planner = find_planner(problem, options)
-    return planner(input, out=out, **options)
+    return planner(os.path.expanduser(input), out=None if out is None else _expanded(out), **options)
+
+
+def _expanded(path: PathLike) -> Path:
+    return Path(os.path.expanduser(path))
 
 
 def _validate_counts(**counts: int | None) -> None:

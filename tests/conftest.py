@@ -104,6 +104,12 @@ def _modules_count_as_unedited(monkeypatch):
 
 
 @pytest.fixture(autouse=True)
+def _few_test_instances(monkeypatch):
+    """Judge agents on a user's problem by its usual 20 instances, since hundreds of tests train one."""
+    monkeypatch.setattr("allocenv.evaluation.inputs.setting.MAX_TEST_INSTANCES", 20)
+
+
+@pytest.fixture(autouse=True)
 def _seeded_spaces(monkeypatch):
     """Let a space without a seed sample the same actions in every run of a test.
 

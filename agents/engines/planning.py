@@ -13,6 +13,7 @@ from stable_baselines3.common.type_aliases import MaybeCallback
 from allocenv.agents.config import ConfigError, RunConfig
 from allocenv.agents.config.several import configs_named
 from allocenv.agents.config.stored_code import validate_init
+from allocenv.agents.engines.rivals import Rivals, run_labels
 from allocenv.agents.engines.trainings import Training
 from allocenv.agents.files.checkpoint import Checkpoints, step_of
 from allocenv.agents.files.runs import CHECKPOINTS_FOLDER, CONFIG_FILE
@@ -27,7 +28,6 @@ from allocenv.agents.training.saver import load_resumable
 from allocenv.agents.training.shared_folder import describe_validation
 from allocenv.agents.training.validation import with_params_that_fit
 from allocenv.agents.training_data import overlap_note
-from allocenv.agents.verdict.assessment import Assessor
 from allocenv.utils.errors import ArgumentError, UserError
 from allocenv.utils.log import warn_once
 
@@ -70,12 +70,13 @@ def plan_trainings(configs: Any, options: TrainOptions) -> list[Training]:
         for source in sources:
             with _naming(source, sources):
                 configs_by_source.append(_configs_by_seed(source, options))
-        _validate_together([config for by_seed in configs_by_source for config in by_seed], options)
+        all_configs = [config for by_seed in configs_by_source for config in by_seed]
+        _validate_together(all_configs, options)
 
         runs: list[_Run] = []
         for source, by_seed in zip(sources, configs_by_source, strict=True):
             with _naming(source, sources):
-                runs += _checked_runs(by_seed, options)
+                runs += _checked_runs(by_seed, options, n_runs=len(all_configs))
         return _trainings(_keeping_longer_runs(runs, options), options)
 
 
@@ -129,7 +130,7 @@ def _validate_together(configs: Sequence[RunConfig], options: TrainOptions) -> N
         validate_callback(options.callback, configs[0])
 
 
-def _checked_runs(by_seed: Sequence[RunConfig], options: TrainOptions) -> list[_Run]:
+def _checked_runs(by_seed: Sequence[RunConfig], options: TrainOptions, n_runs: int) -> list[_Run]:
     """Try a config once for all its seeds, and check each one's folder."""
     fitted = with_params_that_fit(by_seed[0])
     configs = [replace(fitted, seed=config.seed, name=config.name) for config in by_seed]
@@ -143,8 +144,13 @@ def _checked_runs(by_seed: Sequence[RunConfig], options: TrainOptions) -> list[_
         folder = config.folder(options.out)
         as_stored = with_reward_scale(config, problem, folder) if options.resumes(config) else config
         run_dir.validate_not_in_use(folder)
-        run_dir.validate_folder(folder, as_stored, options.resume)
+        run_dir.validate_folder(folder, as_stored, options.resume, _restart_advice(folder, n_runs))
     return [_Run(config, checked) for config in configs]
+
+
+def _restart_advice(folder: Path, n_runs: int) -> str:
+    """Return how to begin one run anew. `--no-resume` would delete all runs of the call."""
+    return run_dir.NO_RESUME if n_runs == 1 else f"delete the folder {folder}, which spares the other runs"
 
 
 def _keeping_longer_runs(runs: Sequence[_Run], options: TrainOptions) -> list[_Run]:
@@ -154,8 +160,9 @@ def _keeping_longer_runs(runs: Sequence[_Run], options: TrainOptions) -> list[_R
     for config, checked in runs:
         folder = config.folder(options.out)
         checkpoint = load_resumable(Checkpoints(folder / CHECKPOINTS_FOLDER)).folder if options.resume else None
+        steps_done = step_of(checkpoint) if checkpoint else 0
         try:
-            run_dir.validate_total_steps(folder, config, step_of(checkpoint) if checkpoint else 0)
+            run_dir.validate_total_steps(folder, config, steps_done, _restart_advice(folder, len(runs)))
         except ConfigError as refusal:
             refusals[folder] = refusal
             total_steps = RunConfig.load(folder / CONFIG_FILE).train.total_steps
@@ -175,14 +182,17 @@ def _trainings(runs: Sequence[_Run], options: TrainOptions) -> list[Training]:
     for run in runs:
         groups[run.config.problem, describe_validation(run.config)].append(run)
 
+    labels = run_labels([run.config for run in runs])
+    width = max(map(len, labels))
+    label_by_folder = {run.config.folder(): label.ljust(width) for run, label in zip(runs, labels, strict=True)}
+
     is_alone = len(runs) == 1
     trainings = []
-    for rivals in groups.values():
-        assessor = Assessor([run.config for run in rivals], options.out)
-        trainings += [
-            Training(
-                config, options.out, checked, assessor, options.resume, options.progress, options.callback, is_alone
+    for group in groups.values():
+        rivals = Rivals([run.config for run in group], options.out)
+        for config, checked in group:
+            label = label_by_folder[config.folder()]
+            trainings.append(
+                Training(config, options.out, checked, rivals, label, options.progress, options.callback, is_alone)
             )
-            for config, checked in rivals
-        ]
     return trainings

@@ -9,6 +9,7 @@ from rich.progress import BarColumn, Progress, TaskProgressColumn, TextColumn, T
 
 from allocenv.agents.engines.trainings import Training
 from allocenv.agents.training.progress import TIME_LEFT
+from allocenv.agents.training.run_dir import read_summary
 from allocenv.utils.console import can_erase, print_lines, report_console
 
 
@@ -52,17 +53,17 @@ class Relay:
 
         self._bars = Progress(
             TextColumn("{task.description}", markup=False),
+            TextColumn(" {task.fields[status]}", markup=False),
             BarColumn(),
             TaskProgressColumn(),
             TimeRemainingColumn(),
-            TextColumn("{task.fields[status]}", markup=False),
             console=self._console,
             auto_refresh=False,  # a thread that changes the number of lines during a print could erase a message
             transient=True,
             disable=not (trainings[0].progress and can_erase(self._console)),
         )
         self._tasks = [
-            self._bars.add_task(each.name, total=1.0, visible=False, status="starting") for each in trainings
+            self._bars.add_task(each.label, total=1.0, visible=False, status="starting") for each in trainings
         ]
 
     def __enter__(self) -> "Relay":
@@ -86,8 +87,8 @@ class Relay:
             self._n_lines_read[index] = len(lines)
 
             self._bars.update(self._tasks[index], visible=index not in ended)
-            if (done := files.read_progress()) is not None:
-                self._bars.update(self._tasks[index], completed=done, status="scoring" if done >= 1 else "")
+            if not self._bars.disable and (done := files.read_progress()) is not None:
+                self._bars.update(self._tasks[index], completed=done, status=read_summary(training.folder) or "")
 
             if index in ended:
                 del self._trainings[index]
@@ -105,6 +106,6 @@ class Relay:
             if line in self._shown_notes:
                 return
             self._shown_notes.add(line)
-        elif str(training.folder) not in line:
+        elif str(training.folder) not in line and not line.startswith(f"{training.label}  "):
             line = f"{training.name} | {line}"
         print_lines(self._console, [line])

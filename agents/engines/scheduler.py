@@ -1,21 +1,25 @@
-"""Running the trainings of one call of `train`. This is the only place that divides the cores among them."""
+"""Running the trainings of one call of `train`. Only this module clears them, stops them and divides the cores."""
 
 import logging
 import os
+import threading
 from collections.abc import Generator, Iterator, Sequence
-from contextlib import closing, nullcontext
+from contextlib import ExitStack, closing, nullcontext
 from pathlib import Path
 from typing import NamedTuple
 
 from stable_baselines3.common.utils import get_device
 
 from allocenv.agents.config import TrainConfig
+from allocenv.agents.config.commands import resume_command
 from allocenv.agents.engines.cluster import ray_connection
 from allocenv.agents.engines.options import EngineOptions
+from allocenv.agents.engines.rivals import TrainedRun
 from allocenv.agents.engines.side_by_side import Ending, train_side_by_side
 from allocenv.agents.engines.trainings import Training
+from allocenv.agents.training import run_dir
 from allocenv.agents.training.shared_folder import claim_shared_folder
-from allocenv.agents.verdict.assessment import Assessment
+from allocenv.agents.training.signals import catch_stop_signals
 from allocenv.utils.console import print_lines, report_console
 from allocenv.utils.cores import usable_cores
 from allocenv.utils.errors import ArgumentError, one_line
@@ -35,8 +39,12 @@ class Division(NamedTuple):
     shares: list[EngineOptions]  # what each may use for its own work
 
 
-def run_trainings(trainings: Sequence[Training], engine: EngineOptions) -> tuple[list[Assessment], Exception | None]:
-    """Run all trainings, even if one fails. Return the assessments of the others in their order, and the first error.
+def run_trainings(
+    trainings: Sequence[Training], engine: EngineOptions, resume: bool
+) -> tuple[list[TrainedRun], Exception | None]:
+    """Run all trainings, even if one fails. Return the others in their order, and the first error.
+
+    Without `resume`, all their earlier runs are deleted before the first one starts.
 
     Raises:
         UserError: the engine does not suit the trainings. Nothing has been written.
@@ -46,17 +54,30 @@ def run_trainings(trainings: Sequence[Training], engine: EngineOptions) -> tuple
     if division.pool is not None:
         Parcel(trainings).sealed()  # refuses what cannot be sent to a worker
 
-    with ray_connection(engine.address, engine.processes) if engine.engine == "ray" else nullcontext():
+    connection = ray_connection(engine.address, engine.processes) if engine.engine == "ray" else nullcontext()
+    with connection, catch_stop_signals() as stop_requested:
+        if not resume:
+            _clear_folders(trainings)
         for training in trainings:
-            claim_shared_folder(training.config, training.assessor.baselines_folder)
+            claim_shared_folder(training.config, training.rivals.baselines_folder)
         print_lines(report_console(stderr=True, quiet=not trainings[0].progress), _introduction(trainings))
 
         if division.pool is None:
-            endings = _train_in_turn(trainings, division.shares)
+            endings = _train_in_turn(trainings, division.shares, stop_requested)
         else:
-            endings = train_side_by_side(trainings, division.shares, division.pool)
-        with closing(endings):
-            return _collect(trainings, endings)
+            endings = train_side_by_side(trainings, division.shares, division.pool, stop_requested)
+
+        runs: dict[str, TrainedRun] = {}
+        errors: list[Exception] = []
+        try:
+            with closing(endings):
+                _collect(endings, runs, errors)
+        except KeyboardInterrupt:  # a second Ctrl-C does not wait for the checkpoints
+            stop_requested.set()
+
+    if stop_requested.is_set():
+        raise KeyboardInterrupt(_stop_message(trainings, len(runs), resume))
+    return [runs[training.name] for training in trainings if training.name in runs], errors[0] if errors else None
 
 
 def divide(trainings: Sequence[Training], engine: EngineOptions) -> Division:
@@ -98,38 +119,48 @@ def _validate_use_for_ray(trainings: Sequence[Training]) -> None:
 
 
 def _introduction(trainings: Sequence[Training]) -> Iterator[str]:
-    problem_folders = {training.assessor.problem_folder for training in trainings}
+    problem_folders = {training.rivals.problem_folder for training in trainings}
     yield f"To watch the curves: tensorboard --logdir {command_line(Path(os.path.commonpath(list(problem_folders))))}"
-
-    if len(problem_folders) == 1:  # the table of several problems has no scores
-        yield "A score of 0 is the naive baseline, and 1 is the best rule."
+    yield "Scores are those of the validation instances: 0 is the naive method, and 1 the best heuristic."
 
 
-def _train_in_turn(trainings: Sequence[Training], shares: Sequence[EngineOptions]) -> Generator[Ending, None, None]:
+def _clear_folders(trainings: Sequence[Training]) -> None:
+    """Delete the earlier runs. If one is in use, none is deleted."""
+    folders = [training.folder for training in trainings if training.folder.exists()]
+    with ExitStack() as locks:
+        for folder in folders:
+            locks.enter_context(run_dir.lock_folder(folder))
+        for folder in folders:
+            run_dir.remove_run(folder)
+
+
+def _train_in_turn(
+    trainings: Sequence[Training], shares: Sequence[EngineOptions], stop_requested: threading.Event
+) -> Generator[Ending, None, None]:
     for training, share in zip(trainings, shares, strict=True):
+        if stop_requested.is_set():
+            return
         try:
-            yield training, training.run(share)
+            yield training, training.run(share, stop_requested)
         except Exception as error:
             yield training, error
 
 
-def _collect(trainings: Sequence[Training], endings: Iterator[Ending]) -> tuple[list[Assessment], Exception | None]:
-    assessments = {}
-    errors = []
-    try:
-        for training, outcome in endings:
-            if isinstance(outcome, Assessment):
-                assessments[training.name] = outcome
-                continue
-
+def _collect(endings: Iterator[Ending], runs: dict[str, TrainedRun], errors: list[Exception]) -> None:
+    """Add the outcome of each training to the runs or to the errors, as it ends."""
+    for training, outcome in endings:
+        if isinstance(outcome, TrainedRun):
+            runs[training.name] = outcome
+        elif outcome is not None:
             errors.append(outcome)
-            if len(trainings) > 1:
+            if not training.is_alone:
                 _log.warning("Warning: %s has failed: %s", training.name, one_line(str(outcome) or repr(outcome)))
-    except KeyboardInterrupt:
-        if len(trainings) == 1:
-            raise
-        advice = "The same command resumes them all" + ("" if trainings[0].resume else ", without --no-resume")
-        raise KeyboardInterrupt(f"Stopped: {len(assessments)} of {len(trainings)} runs are done. {advice}.") from None
 
-    in_order = [assessments[training.name] for training in trainings if training.name in assessments]
-    return in_order, errors[0] if errors else None
+
+def _stop_message(trainings: Sequence[Training], n_done: int, resume: bool) -> str:
+    first = trainings[0]
+    if first.is_alone and run_dir.has_record(first.folder):
+        return f"Stopped: {first.folder}. To resume: {resume_command(first.config, first.folder)}"
+
+    advice = "The same command resumes them all" + ("" if resume else ", without --no-resume")
+    return f"Stopped: {n_done} of {len(trainings)} runs are done. {advice}."

@@ -6,6 +6,7 @@ the request to stop are files in a temporary folder.
 
 import os
 import socket
+import threading
 from collections import deque
 from collections.abc import Generator, Iterator, Sequence
 from concurrent.futures import FIRST_COMPLETED, Future, wait
@@ -20,9 +21,9 @@ from allocenv.agents.engines.cluster import ray_connection
 from allocenv.agents.engines.nodes import CodeCheck
 from allocenv.agents.engines.options import EngineOptions
 from allocenv.agents.engines.relay import Relay, RunFiles
+from allocenv.agents.engines.rivals import TrainedRun
 from allocenv.agents.engines.trainings import Training
-from allocenv.agents.training.signals import StopFile, catch_stop_signals
-from allocenv.agents.verdict.assessment import Assessment
+from allocenv.agents.training.signals import StopFile
 from allocenv.problems.registry import PROBLEMS, registrations
 from allocenv.utils.errors import ArgumentError
 from allocenv.utils.io import writing
@@ -33,17 +34,19 @@ from allocenv.utils.workers import Workers
 
 POLL_SECONDS = 0.2
 
-#: A training that has ended, with its assessment or its error.
-Ending: TypeAlias = tuple[Training, Assessment | Exception]
+#: A training that has ended, with its result or its error; None if it was stopped.
+Ending: TypeAlias = tuple[Training, TrainedRun | Exception | None]
 
 
 def train_side_by_side(
-    trainings: Sequence[Training], shares: Sequence[EngineOptions], engine: EngineOptions
+    trainings: Sequence[Training],
+    shares: Sequence[EngineOptions],
+    engine: EngineOptions,
+    stop_requested: threading.Event,
 ) -> Generator[Ending, None, None]:
     """Run the trainings in an engine's workers, each with its share of processes, and yield each as it ends.
 
-    Raises:
-        KeyboardInterrupt: after Ctrl-C or SIGTERM, all that were training have written a checkpoint.
+    After a request to stop, no further one starts, and those that are training write a checkpoint.
     """
     out = trainings[0].out
     with writing(out):
@@ -53,7 +56,6 @@ def train_side_by_side(
         job = RunsJob(trainings, shares, out / Path(temporary_folder.name).name, is_remote=engine.engine == "ray")
         slots = _Slots(job, engine, resources)
         relay = resources.enter_context(Relay(trainings, job.message_folder))
-        stop_requested = resources.enter_context(catch_stop_signals())
 
         waiting = deque(range(len(trainings)))
         while waiting or slots.running:
@@ -62,13 +64,13 @@ def train_side_by_side(
 
             ended = slots.wait()
             relay.update(ended)
-            yield from ((trainings[index], outcome) for index, outcome in ended.items() if outcome is not None)
+            yield from ((trainings[index], outcome) for index, outcome in ended.items())
 
             if stop_requested.is_set():
                 job.stop_file.set()
                 waiting.clear()
                 if not any(job.files(index).log.exists() for index in slots.running):  # those have no worker yet
-                    raise KeyboardInterrupt
+                    return
 
 
 class RunsJob:
@@ -112,8 +114,8 @@ class RunsJob:
         self.trainings.open()
         return self
 
-    def __call__(self, index: int | None) -> Assessment | None:
-        """Run a training, and return its assessment; None if it was stopped. The task None only starts the worker."""
+    def __call__(self, index: int | None) -> TrainedRun | None:
+        """Run a training, and return its result; None if it was stopped. The task None only starts the worker."""
         if index is None:
             return None
 
@@ -127,11 +129,10 @@ class RunsJob:
             files.log.open("a", buffering=1, encoding="utf-8") as log,
             redirect_stderr(log),
             trust_code() if self.is_trusted else nullcontext(),
-            self.stop_file.replacing_signals(),
             suppress(KeyboardInterrupt),
         ):
             if not self.stop_file.is_set():
-                return self.trainings.open()[index].run(self.shares[index], report_steps)
+                return self.trainings.open()[index].run(self.shares[index], self.stop_file, report_steps)
         return None
 
 
@@ -158,11 +159,11 @@ class _Slots:
         pool = self._free.pop()
         self.running[index] = pool, pool.submit([None]), pool.submit([index])
 
-    def wait(self) -> dict[int, Assessment | Exception | None]:
+    def wait(self) -> dict[int, TrainedRun | Exception | None]:
         """Wait for a moment, and return the outcome of each training that has ended; None if it was stopped."""
         wait([training for _, _, training in self.running.values()], POLL_SECONDS, FIRST_COMPLETED)
 
-        outcomes: dict[int, Assessment | Exception | None] = {}
+        outcomes: dict[int, TrainedRun | Exception | None] = {}
         for index, (pool, imports, training) in list(self.running.items()):
             if not (training.done() or (imports.done() and imports.exception())):
                 continue

@@ -1,17 +1,18 @@
-"""A training of one run, with its validation and its baselines, from the first step to its assessment."""
+"""A training of one run, with its validation and its baselines, from the first step to its result."""
 
 import logging
+import threading
 from collections import Counter
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
 from stable_baselines3.common.type_aliases import MaybeCallback
 
 from allocenv.agents.config import RunConfig
-from allocenv.agents.config.commands import resume_command
 from allocenv.agents.engines.builders import agent_builder
 from allocenv.agents.engines.options import EngineOptions
+from allocenv.agents.engines.rivals import Rivals, TrainedRun
 from allocenv.agents.files.checkpoint import Checkpoints, read_header
 from allocenv.agents.files.runs import CHECKPOINTS_FOLDER
 from allocenv.agents.registry import agent_class
@@ -19,10 +20,7 @@ from allocenv.agents.shards.rank import RankLostError
 from allocenv.agents.training import loop
 from allocenv.agents.training.baselines import start_baselines
 from allocenv.agents.training.preflight import Checked
-from allocenv.agents.training.tensorboard import write_verdict
-from allocenv.agents.verdict.assessment import Assessment, Assessor
-from allocenv.agents.verdict.text import verdict_sentences
-from allocenv.utils.console import report_console, spinner
+from allocenv.utils.console import print_lines, report_console, spinner
 from allocenv.utils.workers import default_processes
 
 MAX_RESTARTS = 3  # the most restarts from one checkpoint
@@ -37,11 +35,11 @@ class Training:
     config: RunConfig
     out: Path
     checked: Checked
-    assessor: Assessor  # shared by the runs that have the same validation instances
-    resume: bool = True
+    rivals: Rivals  # shared by the runs that have the same validation instances
+    label: str = ""  # of its progress line; as long as the others of its call
     progress: bool = True
     callback: MaybeCallback = None
-    is_alone: bool = True  # whether it is the only one of its call. Several tables would bury the verdicts
+    is_alone: bool = True  # whether it is the only one of its call. Several tables would bury the results
 
     @property
     def name(self) -> str:
@@ -58,36 +56,36 @@ class Training:
         """Whether the learning itself gains from several processes."""
         return self.config.train.shards > 1 or agent_class(self.config.agent).uses_pool
 
-    def run(self, engine: EngineOptions, iteration_callback: loop.IterationCallback | None = None) -> Assessment:
-        """Train or resume the run on its share of the engine, and assess it.
-
-        Raises:
-            KeyboardInterrupt: the training was interrupted. A checkpoint has been saved.
-        """
-        result = self._run_with_restarts(engine, iteration_callback)
-
-        if not result.finished and not result.stopped_by_callback:
-            raise KeyboardInterrupt(f"Stopped: {self.folder}. To resume: {resume_command(self.config, self.folder)}")
+    def run(
+        self,
+        engine: EngineOptions,
+        stop_requested: threading.Event,
+        iteration_callback: loop.IterationCallback | None = None,
+    ) -> TrainedRun | None:
+        """Train or resume the run on its share of the engine. After a request to stop, save it and return None."""
+        result = self._run_with_restarts(engine, stop_requested, iteration_callback)
+        if result.was_interrupted:
+            return None
         if result.finished and result.best and read_header(result.best).step == 0:
             _log.warning("Warning: no checkpoint beat the initial weights, so the agent of %s has those.", self.name)
 
-        self.assessor.baselines = result.baselines or self.assessor.baselines
-        with spinner(report_console(stderr=True, quiet=not self.progress)) as set_text:
-            set_text("Scoring the agent on fresh instances")
-            assessment = self.assessor.assess(self.folder)
+        self.rivals.baselines = result.baselines or self.rivals.baselines
+        console = report_console(stderr=True, quiet=self.is_alone or not self.progress)
+        with spinner(console) as set_text:
+            set_text("Validating the agent")
+            run = self.rivals.trained_run(self.folder)
 
-        if assessment.n_fresh:
-            write_verdict(self.folder, "\n".join(verdict_sentences(assessment)), result.decisions)
-        return assessment
+        print_lines(console, [f"{self.label}  {run.validation}  done"])
+        return run
 
     def _run_with_restarts(
-        self, engine: EngineOptions, iteration_callback: loop.IterationCallback | None
+        self, engine: EngineOptions, stop_requested: threading.Event, iteration_callback: loop.IterationCallback | None
     ) -> loop.RunResult:
         """On Ray, resume after each loss of a rank, unless that happens again and again before the next checkpoint."""
         n_losses: Counter[Path | None] = Counter()
         while True:
             try:
-                return replace(self, resume=self.resume or bool(n_losses))._run_session(engine, iteration_callback)
+                return self._run_session(engine, stop_requested, iteration_callback)
             except RankLostError:
                 checkpoint = Checkpoints(self.folder / CHECKPOINTS_FOLDER).find("last")
                 n_losses[checkpoint] += 1
@@ -95,24 +93,26 @@ class Training:
                     raise
                 _log.warning("Warning: a worker or a node was lost. The training goes on from its last checkpoint.")
 
-    def _run_session(self, engine: EngineOptions, iteration_callback: loop.IterationCallback | None) -> loop.RunResult:
-        assessor = self.assessor
+    def _run_session(
+        self, engine: EngineOptions, stop_requested: threading.Event, iteration_callback: loop.IterationCallback | None
+    ) -> loop.RunResult:
+        rivals = self.rivals
         n_processes = engine.processes or default_processes()
-        compute_baselines = partial(start_baselines, assessor.validation, assessor.cache_folder, n_processes > 1)
+        compute_baselines = partial(start_baselines, rivals.validation, rivals.cache_folder, n_processes > 1)
 
         with agent_builder(self.config, engine) as build_agent_fn:
             return loop.train(
                 self.config,
                 self.folder,
                 progress=self.progress,
-                resume=self.resume,
-                evaluate_fn=assessor.validation,
-                baselines=assessor.baselines or compute_baselines,
+                evaluate_fn=rivals.validation,
+                baselines=rivals.baselines or compute_baselines,
                 build_agent_fn=build_agent_fn,
-                baselines_folder=assessor.baselines_folder,
+                baselines_folder=rivals.baselines_folder,
                 iteration_callback=iteration_callback,
                 callback=self.callback,
                 processes=n_processes,
                 checked=self.checked,
                 has_table=self.is_alone,
+                stop_requested=stop_requested,
             )

@@ -7,6 +7,7 @@ runs/<problem>/<agent>/<name>/
     checkpoints/     the best and the latest few
     events.out.*     the curves, for TensorBoard
 runs/<problem>/~baselines/    the baselines' curves, shared by all runs with the same validation instances
+runs/<problem>/~evaluations/  the latest results of `allocenv evaluate` on these runs, for each setting
 """
 
 import re
@@ -22,6 +23,7 @@ MANIFEST_FILE = "run.json"
 RESULTS_FILE = "results.json"
 CHECKPOINTS_FOLDER = "checkpoints"
 BASELINES_FOLDER = "~baselines"  # a legend in TensorBoard shows only its first few rows, so this name sorts last
+EVALUATIONS_FOLDER = "~evaluations"
 
 _SEED_SUFFIX = re.compile(r"-seed[0-9]+")
 
@@ -37,6 +39,7 @@ class CheckpointInfo:
     place: str = ""  # the `place_of` its run
     training: str = ""  # a hash of the recipe and of the code that have trained it
     edited_code: tuple[str, ...] = ()  # the names of the parts of that code that have changed since
+    last_weights: str = ""  # a hash of the run's latest weights
 
 
 def is_run(folder: Path) -> bool:

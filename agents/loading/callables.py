@@ -21,6 +21,7 @@ class FunctionAgent(Agent):
     """A function that takes one observation, a dictionary of NumPy arrays, and returns the action as an integer."""
 
     acts_in_batches = False
+    lacks_stop_rule = True
 
     def __init__(self, function: Callable[[Mapping[str, Array]], object], name: str) -> None:
         super().__init__(name)
@@ -51,6 +52,7 @@ class PredictorAgent(Agent):
     """An object with a `predict` method. The agent's state is a list with one predictor state per environment."""
 
     acts_in_batches = False
+    lacks_stop_rule = True
 
     def __init__(self, predictor: Predictor, name: str) -> None:
         super().__init__(name)
@@ -86,6 +88,7 @@ class ModuleAgent(Agent):
     """
 
     acts_in_batches = False
+    lacks_stop_rule = True
 
     def __init__(self, module: nn.Module, name: str) -> None:
         super().__init__(name)

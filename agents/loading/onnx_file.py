@@ -90,7 +90,14 @@ def _trace(agent: TrainedAgent, problem: EpisodeProblem) -> bytes:
     view = problem.checked_view(problem.first_state(problem.validation_instances(1)[0]))
 
     axes_by_group = {LEGAL: ("items", "places"), "pairs": ("items", "places"), "context": ()}
-    axes = {key: axes_by_group.get(group, (group,)) for key in inputs_of_view(view) for group in key.split(".")[:1]}
+
+    # Torch writes the keys into the code that it generates, where a user's name may not be valid. So they are numbered.
+    names = list(inputs_of_view(view))
+    groups = [name.partition(".")[0] for name in names]
+    axes = {
+        group if group == LEGAL else f"{group}.{number}": axes_by_group.get(group, (group,))
+        for number, group in enumerate(groups)
+    }
     example = {key: torch.ones([TRACED_SIZES[axis] for axis in key_axes]) for key, key_axes in axes.items()}
     example[LEGAL] = example[LEGAL].bool()
 
@@ -101,7 +108,7 @@ def _trace(agent: TrainedAgent, problem: EpisodeProblem) -> bytes:
             # `torch.onnx.export` alone would fall back on fixed sizes.
             with _VectorsAsColumns():
                 traced = torch.export.export(policy, (example,), dynamic_shapes=(shapes,))
-            program: Any = torch.onnx.export(traced, input_names=list(example), output_names=OUTPUTS, verbose=False)
+            program: Any = torch.onnx.export(traced, input_names=names, output_names=OUTPUTS, verbose=False)
     except Exception as error:
         reason = f"torch cannot trace its network for all sizes ({one_line(str(error).strip(), 200)})"
         raise UserError(f"{agent.name} cannot be exported: {reason}.") from error

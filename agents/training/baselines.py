@@ -18,7 +18,7 @@ from filelock import FileLock
 
 from allocenv.agents.training.validation import INVALID, OBJECTIVE, RETURN, SCORE, Metrics, Validation
 from allocenv.checker.leakage import describe_warning, own_rule_warnings
-from allocenv.core import Array, Instance, Problem
+from allocenv.core import Instance, Problem
 from allocenv.core.problem.interface import with_interface
 from allocenv.core.reporting.score import Scale
 from allocenv.core.reporting.statistics import means_by_name
@@ -107,17 +107,6 @@ def start_baselines(
                 yield BaselineResults()
             baselines = future.result()
     yield baselines
-
-
-def scale_costs(validation: Validation, cache_folder: Path | None, names: Sequence[str]) -> dict[str, Array]:
-    """Return the costs of the naive method or of rules on each instance, by name; inf for an invalid plan."""
-    if not names:
-        return {}
-
-    solvers_by_kind = _solvers_by_kind(control_of(validation.given_problem))
-    candidates = {**solvers_by_kind["naive"], **solvers_by_kind["rule"]}
-    results = _solve_all(validation, {"scale": {name: candidates[name] for name in names}}, cache_folder)
-    return {name: np.array(_costs(results, name)) for name in names}
 
 
 def play_rule(validation: Validation, name: str) -> tuple[Problem, Solution]:

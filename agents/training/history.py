@@ -9,7 +9,9 @@ from dataclasses import dataclass, field
 import numpy as np
 
 from allocenv.agents.training.baselines import BaselineResults
-from allocenv.agents.training.validation import MeanMetrics, ValidationRank
+from allocenv.agents.training.summary import ValidationSummary
+from allocenv.agents.training.validation import OBJECTIVE, MeanMetrics, ValidationRank
+from allocenv.core.reporting.score import ObjectiveLabel
 from allocenv.core.reporting.statistics import difference_interval
 
 SIGNIFICANCE = 0.05  # at most this often, luck alone makes any earlier validation clearly better than the last
@@ -52,6 +54,26 @@ class ValidationHistory:
         """Return the score of each validation that has one."""
         scores = {int(metrics["decisions"]): self.score(ValidationRank.of(metrics)) for metrics in self.evaluations}
         return {decisions: score for decisions, score in scores.items() if score is not None}
+
+    def summary(self, label: ObjectiveLabel, origin: str) -> ValidationSummary:
+        """Return the first and the chosen validation, beside the baselines. There must be a validation."""
+        assert self.chosen_rank is not None
+        first, chosen = ValidationRank.of(self.evaluations[0]), self.chosen_rank
+        baselines = self.baselines
+
+        return ValidationSummary(
+            origin=origin,
+            step=self.last_step if self.prefer_last else self.best_step,
+            first_objective=label.natural(first.cost) if first.is_valid else None,
+            objective=label.natural(chosen.cost) if chosen.is_valid else None,
+            first_score=self.score(first),
+            score=self.score(chosen),
+            has_baselines=bool(baselines.metrics),
+            naive=baselines.naive,
+            heuristic=baselines.rule,
+            heuristic_objective=label.natural(baselines.metrics[baselines.rule][OBJECTIVE]) if baselines.rule else None,
+            is_heuristic_nearly_optimal=baselines.is_rule_nearly_optimal,
+        )
 
     @property
     def best_rank(self) -> ValidationRank | None:

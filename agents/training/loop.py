@@ -49,13 +49,12 @@ class RunResult:
 
     folder: Path
     step: int
-    decisions: int  # the same point on the axis of the curves
     finished: bool  # False if the training was interrupted; the same call resumes it
     last: Path  # the last checkpoint
     best: Path | None  # the last checkpoint, or an earlier one that is clearly better; None if there was no evaluation
     metrics: dict[str, float]  # metrics from the last evaluation
     baselines: BaselineResults | None  # empty if they have failed; None if this session had no need of them
-    stopped_by_callback: bool = False
+    was_interrupted: bool = False  # whether a stop was requested, even in the last iteration
 
 
 def train(
@@ -74,6 +73,7 @@ def train(
     processes: int = 1,
     checked: Checked | None = None,
     has_table: bool = True,
+    stop_requested: threading.Event | None = None,
 ) -> RunResult:
     """Train the config's agent, or resume its training.
 
@@ -97,6 +97,7 @@ def train(
         processes: with more than one, a slow `Validation` runs in a worker while the training goes on.
         checked: the result of the config's `dry_run`, if the caller has done that.
         has_table: whether `progress` includes the table of baselines and validations.
+        stop_requested: the caller's request to stop. With it, the signals are left to the caller.
 
     Raises:
         ConfigError: a setting is invalid, or the folder holds a run of another config or of more steps.
@@ -139,7 +140,7 @@ def train(
         validator = None if evaluate_fn is None else resources.enter_context(Validator(agent, evaluate_fn, processes))
         schedule = Schedule(agent, validator, saver, reporter, cost_callback)
 
-        stop_requested = resources.enter_context(catch_stop_signals())
+        stop_requested = stop_requested or resources.enter_context(catch_stop_signals())
         messages.print_start(agent, saver.resumed)
         saver.begin_session()
 
@@ -195,13 +196,12 @@ class Trainer:
         return RunResult(
             folder=self.saver.folder,
             step=self.agent.steps_done,
-            decisions=self.agent.decisions_done,
             finished=self.agent.is_finished,
             last=run_dir.find_checkpoint(self.saver.folder, "last"),
             best=self.saver.checkpoints.find("best"),
             metrics=self.reporter.history.last_metrics,
             baselines=self.reporter.history.baselines,
-            stopped_by_callback=self.agent.is_stopped,
+            was_interrupted=stop_requested.is_set(),
         )
 
     def _run_iteration(self) -> None:

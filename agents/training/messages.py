@@ -45,13 +45,6 @@ class TrainingMessages:
     has_table: bool
     computes_baselines: bool
 
-    def show_progress(self, agent: Trainable, steps_per_second: float) -> None:
-        """Redraw the progress bar with the agent's recent metrics."""
-        metrics = dict(agent.metrics())
-        if OBJECTIVE in metrics:
-            metrics[OBJECTIVE] = self.label.natural(metrics[OBJECTIVE])
-        self.progress.update(agent.config.agent_name, agent.steps_done, steps_per_second, metrics)
-
     def print_start(self, agent: Trainable, checkpoint: LoadedCheckpoint) -> None:
         """Say what is left to train from this checkpoint."""
         for error in checkpoint.skipped:

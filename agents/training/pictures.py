@@ -3,10 +3,12 @@
 from allocenv.agents.nn.random_state import preserve_rng_state
 from allocenv.agents.training.baselines import play_rule
 from allocenv.agents.training.validation import Validation
-from allocenv.core import Array, Instance, Problem
+from allocenv.core import Array, Problem
+from allocenv.core.instances.instance_sets import VALIDATION
 from allocenv.core.solving.replay import figures_along
 from allocenv.core.solving.rollout import Rollout
 from allocenv.core.solving.solver import Solution
+from allocenv.problems.origins import origin_of
 from allocenv.utils.plotting import name_figure, to_pixels
 
 
@@ -14,25 +16,25 @@ def draw_agent(validation: Validation, episode: Rollout, name: str, decisions: i
     """Return the picture of the first episode of a validation."""
     title = f"The agent {name}, after {decisions:,} decisions"
     with preserve_rng_state():
-        return _draw(validation.problem, validation.instances[0], episode, title)
+        return _draw(validation, validation.problem, episode, title)
 
 
 def draw_rule(validation: Validation, name: str) -> Array | None:
     """Return the picture of the best rule's episode on the same instance."""
     with preserve_rng_state():
         problem, solution = play_rule(validation, name)
-        return _draw(problem, validation.instances[0], solution, f"The best rule, {name}")
+        return _draw(validation, problem, solution, f"The best rule, {name}")
 
 
-def _draw(problem: Problem, instance: Instance, episode: Rollout | Solution, title: str) -> Array | None:
+def _draw(validation: Validation, problem: Problem, episode: Rollout | Solution, title: str) -> Array | None:
     """Return the end of an episode as an image, [height, width, 3]; None if only its objective is known."""
     measurement = episode.measurement
     if measurement is None or len(episode.actions) > 0:
-        (figure,) = figures_along(problem, instance, episode.actions, max_figures=1)
+        (figure,) = figures_along(problem, validation.instances[0], episode.actions, max_figures=1)
     elif measurement.render_figure is not None:
         figure = measurement.render_figure()
     else:
         return None
 
-    name_figure(figure, title)
+    name_figure(figure, f"{title}; {origin_of(validation.given_problem, VALIDATION)}")
     return to_pixels(figure)

@@ -2,22 +2,19 @@
 
 import math
 import time
-from itertools import islice
 
 from rich.progress import BarColumn, Progress, TextColumn, TimeRemainingColumn
 
 from allocenv.agents.base import is_due
-from allocenv.agents.training.validation import Metrics
 from allocenv.utils.console import LINE_SECONDS, report_console
 
-MAX_METRICS_SHOWN = 2  # more would not fit beside the bar
 LINES_IN_A_LOG = 10
 SECONDS_BETWEEN_ESTIMATES = 120.0
 TIME_LEFT = "Time left:"
 
 
 class TrainingProgress:
-    """A progress bar with the speed, recent metrics and the time left. It is shown inside a `with` block.
+    """A progress bar with the validation score, the speed and the time left. It is shown inside a `with` block.
 
     Args:
         total_steps: the number of steps after which training ends.
@@ -29,6 +26,7 @@ class TrainingProgress:
         self._console = report_console(stderr=True, quiet=not enabled)
         self._bar = Progress(
             TextColumn("{task.description}", markup=False),
+            TextColumn("{task.fields[result]}", markup=False),
             BarColumn(),
             TextColumn("{task.completed:,.0f}/{task.total:,.0f}", markup=False),
             TextColumn("{task.fields[status]}", markup=False),
@@ -37,7 +35,7 @@ class TrainingProgress:
             transient=True,
             disable=not (enabled and self._console.is_terminal),
         )
-        self._task = self._bar.add_task("", total=total_steps, completed=steps_done, status="")
+        self._task = self._bar.add_task("", total=total_steps, completed=steps_done, status="", result="")
         self._total_steps = total_steps
         self._printed_step: int | None = None
         self._first_update: tuple[float, int] | None = None  # its time and step; the work before it may have compiled
@@ -51,15 +49,15 @@ class TrainingProgress:
         if not self._bar.disable:  # otherwise, rich would print an empty line
             self._bar.stop()
 
-    def update(self, label: str, step: int, steps_per_second: float, metrics: Metrics) -> None:
+    def update(self, label: str, step: int, steps_per_second: float) -> None:
         """Redraw the bar. A log gets an estimate of the time instead, early and then now and then."""
-        status = [f"{steps_per_second:,.0f} steps/s"]
-        for name, value in islice(metrics.items(), MAX_METRICS_SHOWN):
-            status.append(f"{name} {value:.4g}")
-
-        self._bar.update(self._task, description=label, completed=step, status="  ".join(status))
+        self._bar.update(self._task, description=label, completed=step, status=f"{steps_per_second:,.0f} steps/s")
         if not self._console.is_terminal:
             self._estimate_if_due(step)
+
+    def show_result(self, result: str) -> None:
+        """Let the bar show the run's result on the validation instances."""
+        self._bar.update(self._task, result=result)
 
     def show_pause(self, label: str) -> None:
         """Let the bar name the work that the training waits for."""

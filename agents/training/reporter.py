@@ -4,6 +4,7 @@ import logging
 import math
 import threading
 from collections.abc import Generator, Iterator
+from functools import cached_property
 from pathlib import Path
 
 from allocenv.agents.base import Trainable, is_due
@@ -12,9 +13,12 @@ from allocenv.agents.training import run_dir
 from allocenv.agents.training.baselines import BaselineResults
 from allocenv.agents.training.messages import TrainingMessages
 from allocenv.agents.training.pictures import draw_agent, draw_rule
+from allocenv.agents.training.summary import ValidationSummary
 from allocenv.agents.training.tensorboard import TensorBoardWriter
 from allocenv.agents.training.validation import MeanMetrics, Validation
 from allocenv.core import Array
+from allocenv.core.instances.instance_sets import VALIDATION
+from allocenv.problems.origins import origin_of
 from allocenv.utils.errors import WriteError, is_bug, one_line
 from allocenv.utils.log import warn_once
 
@@ -57,9 +61,9 @@ class Reporter:
         self.writer.flush(self.agent.decisions_done)
 
     def report_iteration(self, steps_per_second: float) -> None:
-        """Show the speed and the agent's recent metrics, and write what the agent has logged."""
+        """Show the progress, and write what the agent has logged."""
         self._decisions_by_step[self.agent.steps_done] = self.agent.decisions_done
-        self.messages.show_progress(self.agent, steps_per_second)
+        self.messages.progress.update(self.agent.config.agent_name, self.agent.steps_done, steps_per_second)
         self.writer.record("time", {"steps_per_second": steps_per_second})
         self.writer.flush(self.agent.decisions_done)
 
@@ -86,6 +90,8 @@ class Reporter:
         if not self.history.evaluations:  # fall back to training episode metrics in the hyperparameter table
             self.writer.record("final", self.agent.metrics())
             self.writer.record_hparams(self.agent.config.to_dict())
+        else:
+            self.writer.write_summary(self._summary, self.agent.decisions_done)
 
         if self.history.baselines.metrics and self._end_of_lines < self.agent.decisions_done:
             self._draw_baselines()
@@ -168,12 +174,20 @@ class Reporter:
         self._end_of_lines = max(agent.decisions_done, round(decisions_per_step * agent.total_steps))
         self.writer.draw_baselines(self.baselines_folder, self.history.baselines, self._end_of_lines, picture)
 
+    @cached_property
+    def _origin(self) -> str:
+        return origin_of(self.agent.config.make_validation_problem(), VALIDATION)
+
+    @property
+    def _summary(self) -> ValidationSummary:
+        return self.history.summary(self.writer.label, self._origin)
+
     def _record_results(self) -> None:
         """Store the evaluations and the baselines, and record the scores that follow from them."""
         history = self.history
-        run_dir.write_results(
-            self.messages.folder, history.evaluations, history.baselines.metrics, self.writer.setting, self.writer.label
-        )
+        summary = self._summary
+        run_dir.write_results(self.messages.folder, history, summary, self.writer.setting, self.writer.label)
+        self.messages.progress.show_result(str(summary))
 
         self.writer.record_scores(history.score_by_decisions())
         rank = history.chosen_rank

@@ -1,8 +1,9 @@
 """The files of a run folder other than its checkpoints and curves. `agents/files/runs.py` shows the layout."""
 
 import json
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
+from dataclasses import asdict
 from pathlib import Path
 from typing import Any
 
@@ -12,7 +13,7 @@ from allocenv.agents.config import ConfigError, RunConfig
 from allocenv.agents.config.code import Code, changed_parts, code_of
 from allocenv.agents.config.overrides import flatten_tables
 from allocenv.agents.config.toml import parse_toml, read_toml
-from allocenv.agents.files.checkpoint import CheckpointError, Checkpoints
+from allocenv.agents.files.checkpoint import ARRAYS_FILE, CheckpointError, Checkpoints
 from allocenv.agents.files.runs import (
     BASELINES_FOLDER,
     CHECKPOINTS_FOLDER,
@@ -21,6 +22,8 @@ from allocenv.agents.files.runs import (
     RESULTS_FILE,
 )
 from allocenv.agents.training.event_file import remove_curves
+from allocenv.agents.training.history import ValidationHistory
+from allocenv.agents.training.summary import ValidationSummary
 from allocenv.agents.training.validation import OBJECTIVE, Metrics
 from allocenv.core.reporting.score import ObjectiveLabel
 from allocenv.utils.checksums import read_verified, with_checksum
@@ -29,6 +32,7 @@ from allocenv.utils.hashing import checksum
 from allocenv.utils.io import visible_entries, write_atomically, write_together, writing
 from allocenv.utils.ownership import OutputFiles
 from allocenv.utils.provenance import provenance
+from allocenv.utils.validation import convert
 
 #: Keys that may change when a run is resumed. They do not affect what is learned, unless the learning rate decays.
 _CHANGEABLE_KEYS = {
@@ -46,7 +50,8 @@ _CHANGEABLE_KEYS = {
 _RUN_FILES = OutputFiles(MANIFEST_FILE, '"sessions"', (CONFIG_FILE, RESULTS_FILE))
 
 LOCK_FILE = "train.lock"
-RESTART_ADVICE = "or give this run another name, or pass --no-resume or resume=False"
+NO_RESUME = "pass --no-resume or resume=False"  # the way to restart a run that is the only one of its call
+_RENAME = "or give this run another name"
 
 
 @contextmanager
@@ -74,14 +79,17 @@ def validate_not_in_use(folder: Path) -> None:
             pass
 
 
-def validate_folder(folder: Path, config: RunConfig, resume: bool) -> None:
-    """Raise UserError unless the config can resume the folder's run, or may clear the folder. Nothing is written."""
+def validate_folder(folder: Path, config: RunConfig, resume: bool, restart: str = NO_RESUME) -> None:
+    """Raise UserError unless the config can resume the folder's run, or may clear the folder. Nothing is written.
+
+    A refusal advises `restart` as the way to begin anew.
+    """
     if not has_checkpoints(folder):
         if resume:
-            validate_nothing_to_lose(folder)
+            _validate_nothing_to_lose(folder, restart)
         _RUN_FILES.validate_folder(folder)
     elif resume:
-        validate_same_run(folder, config)
+        _validate_same_run(folder, config, restart)
 
 
 def prepare_folder(folder: Path, config: RunConfig, resume: bool) -> None:
@@ -115,7 +123,7 @@ def has_record(folder: Path) -> bool:
     return (folder / CONFIG_FILE).is_file() and bool(_read_if_intact(folder / MANIFEST_FILE))
 
 
-def validate_total_steps(folder: Path, config: RunConfig, steps_done: int) -> None:
+def validate_total_steps(folder: Path, config: RunConfig, steps_done: int, restart: str = NO_RESUME) -> None:
     """Raise ConfigError if the total was changed to fewer steps than the run has already taken."""
     total_steps = config.train.total_steps
     config_file = folder / CONFIG_FILE
@@ -124,25 +132,38 @@ def validate_total_steps(folder: Path, config: RunConfig, steps_done: int) -> No
 
     # The last iteration may overshoot the total, so an unchanged one is always accepted.
     if RunConfig.load(config_file).train.total_steps != total_steps:
-        expected = f"at least the {steps_done} steps that this run has taken ({RESTART_ADVICE})"
+        expected = f"at least the {steps_done} steps that this run has taken ({_RENAME}, or {restart})"
         raise ConfigError(str(folder), "train.total_steps", total_steps, expected)
 
 
 def write_results(
-    folder: Path, evaluations: Sequence[Metrics], baselines: Mapping[str, Metrics], setting: str, label: ObjectiveLabel
+    folder: Path, history: ValidationHistory, summary: ValidationSummary, setting: str, label: ObjectiveLabel
 ) -> None:
-    """Write the step and metrics of each evaluation, the metrics of each baseline, and the name of their charts.
+    """Write the summary, the metrics of each evaluation and each baseline, and the name of their charts.
 
     Objectives are passed and read back as costs. The file has their natural sign.
     """
     results = {
         "objective": label.name,
         "higher_is_better": label.higher_is_better,
-        "evaluations": [label.convert(metrics) for metrics in evaluations],
-        "baselines": {name: label.convert(metrics) for name, metrics in baselines.items()},
+        "summary": asdict(summary),
+        "evaluations": [label.convert(metrics) for metrics in history.evaluations],
+        "baselines": {name: label.convert(metrics) for name, metrics in history.baselines.metrics.items()},
         "setting": setting,
     }
     write_atomically(folder / RESULTS_FILE, _to_json(results))
+
+
+def read_summary(folder: Path) -> ValidationSummary | None:
+    """Return a run's result on its validation instances; None before the first, or if the file is damaged."""
+    summary = _read_if_intact(folder / RESULTS_FILE).get("summary")
+    return None if summary is None else convert(summary, ValidationSummary, str(folder / RESULTS_FILE), "summary")
+
+
+def read_objective_label(folder: Path) -> ObjectiveLabel:
+    """Return the objective of a run. Raises InputError if its results are missing or damaged."""
+    results = read_verified(folder / RESULTS_FILE)
+    return ObjectiveLabel(results["objective"], results["higher_is_better"])
 
 
 def read_evaluations(folder: Path) -> list[Metrics]:
@@ -184,23 +205,29 @@ def find_checkpoint(folder: Path, which: str) -> Path:
     return checkpoint
 
 
+def last_weights(folder: Path) -> str:
+    """Return a hash of a run's latest weights, which any further training changes; empty if there are none."""
+    checkpoint = Checkpoints(folder / CHECKPOINTS_FOLDER).find("last")
+    return checksum(checkpoint / ARRAYS_FILE) if checkpoint and (checkpoint / ARRAYS_FILE).is_file() else ""
+
+
 def has_checkpoints(folder: Path) -> bool:
     """Return whether the run has a checkpoint, intact or not."""
     return Checkpoints(folder / CHECKPOINTS_FOLDER).find("last") is not None
 
 
-def validate_nothing_to_lose(folder: Path) -> None:
+def _validate_nothing_to_lose(folder: Path, restart: str) -> None:
     """Raise CheckpointError if a run without checkpoints had made progress, which a restart would silently discard."""
     evaluations = _read_if_intact(folder / RESULTS_FILE).get("evaluations", [])
     last_step = max((evaluation.get("step", 0) for evaluation in evaluations), default=0)
 
     if last_step > 0:
-        advice = "to restart from step 0, pass --no-resume or resume=False"
+        advice = f"to restart from step 0, {restart}"
         expected = f"one of this run, which had reached step {last_step} ({advice})"
         raise CheckpointError(str(folder / CHECKPOINTS_FOLDER), "checkpoints", None, expected)
 
 
-def validate_same_run(folder: Path, config: RunConfig) -> None:
+def _validate_same_run(folder: Path, config: RunConfig, restart: str) -> None:
     """Raise ConfigError if the folder holds a run that this config cannot resume."""
     config_file = folder / CONFIG_FILE
     if not config_file.is_file():
@@ -212,25 +239,25 @@ def validate_same_run(folder: Path, config: RunConfig) -> None:
 
     # --widen changes several settings that the user has never heard of, so the message names the option instead.
     if config.train.shards != (stored_shards := stored_settings["train.shards"]):
-        expected = f"{stored_shards} as in the run to be resumed ({RESTART_ADVICE})"
+        expected = f"{stored_shards} as in the run to be resumed ({_RENAME}, or {restart})"
         raise ConfigError(str(config_file), "train.shards, which --widen sets", config.train.shards, expected)
 
     key = _first_difference(settings, stored_settings)
     if key is not None:
-        expected = f"{stored_settings.get(key)!r} as in the run to be resumed ({RESTART_ADVICE})"
+        expected = f"{stored_settings.get(key)!r} as in the run to be resumed ({_RENAME}, or {restart})"
         raise ConfigError(str(config_file), key, settings.get(key), expected)
 
     stored_checksums = _read_if_intact(folder / MANIFEST_FILE).get("data")  # None if the manifest is damaged
     if stored_checksums is not None:
         changed_file = _first_difference(_data_checksums(config), stored_checksums)
         if changed_file is not None:
-            expected = f"the same data as in the run to be resumed ({RESTART_ADVICE})"
+            expected = f"the same data as in the run to be resumed ({_RENAME}, or {restart})"
             raise ConfigError(str(config_file), "params.source", f"a change to {changed_file}", expected)
 
     edited_parts = changed_parts(recorded_code(folder), code_of(config))
     if edited_parts:
         statement = f"the code of {', '.join(edited_parts)} has changed since this run began, so it cannot be resumed"
-        advice = f"Undo the edit, {RESTART_ADVICE}. With --init, a new run can start from these weights"
+        advice = f"Undo the edit, {_RENAME}, or {restart}. With --init, a new run can start from these weights"
         raise ConfigError.saying(str(folder), f"{statement}. {advice}")
 
 

@@ -4,13 +4,10 @@ import signal
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from contextvars import ContextVar
 from pathlib import Path
 from types import FrameType
 
 STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM)
-
-_stop_file: ContextVar["StopFile | None"] = ContextVar("stop_file", default=None)
 
 
 class StopFile(threading.Event):
@@ -26,23 +23,10 @@ class StopFile(threading.Event):
     def is_set(self) -> bool:
         return self.path.exists()
 
-    @contextmanager
-    def replacing_signals(self) -> Iterator[None]:
-        """Within this block, `catch_stop_signals` yields this request, and leaves the signals alone."""
-        token = _stop_file.set(self)
-        try:
-            yield
-        finally:
-            _stop_file.reset(token)
-
 
 @contextmanager
 def catch_stop_signals() -> Iterator[threading.Event]:
     """Yield an event that the first stop signal sets. A second signal raises KeyboardInterrupt."""
-    if stop_file := _stop_file.get():
-        yield stop_file
-        return
-
     stop_requested = threading.Event()
 
     def request_stop(signal_number: int, frame: FrameType | None) -> None:

@@ -13,13 +13,12 @@ from allocenv.agents.base import build_for_acting
 from allocenv.agents.config import RunConfig
 from allocenv.agents.config.train import N_EVALUATIONS
 from allocenv.agents.registry import agent_class
-from allocenv.core import Instance, Problem
+from allocenv.core import Problem
 from allocenv.core.instances.instance_sets import INSTANCES_PER_SET, VALIDATION, label_distinct
 from allocenv.core.instances.supply import InstanceList
 from allocenv.core.reporting.statistics import means_by_name
 from allocenv.core.solving.rollout import Policy, Rollout, rollout
 from allocenv.problems.registry import built_in, spec_of
-from allocenv.utils.hashing import fingerprint
 
 OBJECTIVE = "objective"  # the metric to minimise
 SCORE = "score"  # the objective on the scale from the naive method to the best rule
@@ -35,9 +34,6 @@ MAX_DECISIONS = 10_000  # the most decisions of one validation
 MIN_INSTANCES = 4
 CHOICE_DECISIONS = 15_000  # the decisions that each run plays when one of several is chosen
 MAX_CHOICE_INSTANCES = 500
-FRESH_SHARE = 0.2  # the verdict gets this many decisions for each step of the training
-MAX_FRESH_DECISIONS = 50_000
-MAX_FRESH_INSTANCES = 2_000
 
 #: Metric values by name. Evaluation metrics always include `OBJECTIVE`.
 Metrics: TypeAlias = Mapping[str, float]
@@ -64,26 +60,20 @@ class Validation:
 
     Args:
         problem: the problem as it is evaluated.
-        n_instances: how many instances to take, here and in `fresh`; by default the numbers in the problem's spec.
-        excluded: instances to leave out of those. Duplicates are left out too.
+        n_instances: how many instances to take; by default the number in the problem's spec. Duplicates are left out.
 
     Attributes:
-        may_grow: whether nobody has fixed the number of instances, so that a long training may take more.
-        labels: the name of each instance in the set `validation`.
+        may_grow: whether nobody has fixed the number of instances, so that the choice of a run may take more.
     """
 
-    def __init__(self, problem: Problem, n_instances: int | None = None, excluded: Sequence[Instance] = ()) -> None:
-        spec = spec_of(problem)
+    def __init__(self, problem: Problem, n_instances: int | None = None) -> None:
+        has_usual_size = spec_of(problem).n_validation_instances == INSTANCES_PER_SET
         self.given_problem = problem
         self.n_requested = n_instances or self._default_size()
-        self.may_grow = n_instances is None and not built_in(type(problem)) and spec.n_fresh_instances is None
-        self.n_fresh_requested = n_instances or spec.n_fresh_instances or self.n_requested
+        self.may_grow = n_instances is None and not built_in(type(problem)) and has_usual_size
 
-        excluded_keys = {fingerprint(instance) for instance in excluded}
-        candidates = label_distinct(VALIDATION, problem.validation_instances(self.n_requested))
-        members = {label: each for label, each in candidates if not excluded or fingerprint(each) not in excluded_keys}
-        self.labels = list(members)
-        self.instances = list(members.values())
+        members = label_distinct(VALIDATION, problem.validation_instances(self.n_requested))
+        self.instances = [instance for _, instance in members]
 
     @classmethod
     def of(cls, config: RunConfig) -> "Validation":
@@ -100,27 +90,13 @@ class Validation:
         problem = fitted_problem if fitted_problem.sizes == self.given_problem.sizes else self.given_problem
         return problem.without_shaping()
 
-    def fresh(self, training_steps: int = 0) -> "Validation":
-        """Return further instances, which have no part in choosing a checkpoint. A source may not have any.
-
-        Unless their number is fixed, a longer training gets more of them.
-        """
-        n_instances = self.n_fresh_requested
-        if self.may_grow:
-            n_decisions = min(int(FRESH_SHARE * training_steps), MAX_FRESH_DECISIONS)
-            n_instances = max(n_instances, min(n_decisions // self._episode_length, MAX_FRESH_INSTANCES))
-        return Validation(self.given_problem, self.n_requested + n_instances, self.instances)
-
     def for_choosing(self) -> "Validation":
         """Return the validation that chooses among several runs. It has more instances, if the problem draws them."""
         if not self.may_grow or isinstance(self.given_problem.instance_supply, InstanceList):
             return self
 
         n_instances = min(CHOICE_DECISIONS // self._episode_length, MAX_CHOICE_INSTANCES)
-        larger = Validation(self.given_problem, max(n_instances, self.n_requested))
-        larger.may_grow = True
-        larger.n_fresh_requested = self.n_fresh_requested
-        return larger
+        return Validation(self.given_problem, max(n_instances, self.n_requested))
 
     def n_affordable(self, n_decisions: float) -> int:
         """Return how often to validate a training of this many decisions."""

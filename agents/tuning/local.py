@@ -122,9 +122,10 @@ def _run_trial(
         study.tell(trial, state=TrialState.FAIL)
         return
 
-    if not result.finished:
+    if result.finished:
+        study.tell(trial, chosen_cost(result.folder))
+    if result.was_interrupted:
         raise KeyboardInterrupt
-    study.tell(trial, chosen_cost(result.folder))
 
 
 def _summarize(trial: FrozenTrial) -> Trial:

@@ -13,7 +13,7 @@ DEFAULT_REPORT = Path("out/report.html")
 def compare_command(
     runs: Annotated[
         list[Path],
-        typer.Argument(help="Output folders of `allocenv evaluate --out`, `train` or `tune`, or their parents."),
+        typer.Argument(help="Output folders of `allocenv evaluate`, `train` or `tune`, or their parents."),
     ],
     reference: Reference = None,
     html: Annotated[

@@ -18,7 +18,7 @@ def evaluate_episodes(
         list[str] | None, typer.Argument(metavar="[PROBLEM|RUN]...", help="Further problems, runs or folders of runs.")
     ] = None,
     instances: options.Instances = "test",
-    against: options.Against = "main",
+    against: options.Against = None,
     agent: options.Agents = None,
     sampled: options.Sampled = False,
     beam: options.Beam = False,
@@ -62,6 +62,7 @@ def evaluate_episodes(
         samples=samples,
         beam_width=beam_width,
         animate=animate,
+        save=True,
         show=True,
         processes=processes,
         engine=engine,
@@ -69,24 +70,27 @@ def evaluate_episodes(
         params=parse_assignments(set_ or []),
     )
 
-    if out is not None:
-        typer.echo(f"Written: {out}. For a page with charts: {_compare_command(out, problems_or_runs)}")
-    elif isinstance(results, allocenv.ResultsByProblem):
+    evaluations = [results] if isinstance(results, allocenv.Results) else list(results.problems.values())
+    if folders := [out] if out else [each.folder for each in evaluations if each.folder]:
+        where = f"Written: {folders[0]}" if len(folders) == 1 else "The results are saved beside the runs"
+        typer.echo(f"{where}. For a page with charts: {_compare_command(folders, problems_or_runs)}")
+    elif len(evaluations) > 1:
         typer.echo("To keep every baseline's results and the pictures for a report, add --out FOLDER.")
 
-    evaluations = [results] if isinstance(results, allocenv.Results) else results.problems.values()
     if any(map(_has_invalid_results, evaluations)):
         raise typer.Exit(1)
 
 
-def _compare_command(out: Path, problems_or_runs: Sequence[str]) -> str:
+def _compare_command(saved: Sequence[Path], problems_or_runs: Sequence[str]) -> str:
     """Return the command for a report of the results. It names the runs too, which have the learning curves."""
     from allocenv.agents.config.commands import program_words
-    from allocenv.agents.files.runs import find_runs
+    from allocenv.agents.files.runs import find_runs, is_run
     from allocenv.evaluation.inputs.from_runs import names_runs
 
     folders = [name for name in problems_or_runs if names_runs(name) and find_runs(Path(name))]
-    return command_line(*program_words(), "compare", out, *folders)
+    parents = [Path(name).resolve() for name in folders if not is_run(Path(name))]
+    elsewhere = [path for path in saved if not any(map(path.resolve().is_relative_to, parents))]
+    return command_line(*program_words(), "compare", *elsewhere, *folders)
 
 
 def _has_invalid_results(results: "allocenv.Results") -> bool:

@@ -28,8 +28,9 @@ Seeds = Annotated[int, typer.Option(min=1, max=1000, help="Runs of each method o
 Out = Annotated[
     Path | None,
     typer.Option(
-        help="Folder for results.json, rows.csv, table.md and plots. An interrupted evaluation of a built-in problem "
-        "resumes. One of your own problem leaves its finished rows in rows.partial.csv, but never reuses them."
+        help="Folder for results.json, rows.csv, table.md and plots (default for runs: ~evaluations, beside them). "
+        "An interrupted evaluation of a built-in problem resumes. One of your own problem leaves its finished rows in "
+        "rows.partial.csv, but never reuses them."
     ),
 ]
 Reference = Annotated[
@@ -53,11 +54,11 @@ InstanceLimit = Annotated[
     typer.Option(min=1, max=100_000, help="Use the first N instances. A generated set draws more if needed."),
 ]
 Against = Annotated[
-    str,
+    str | None,
     typer.Option(
-        help="Comma-separated baselines from `allocenv list PROBLEM`, or `all`. `main` stands for the naive method, "
-        "the best rule, the best search and the pretrained agent, and `naive,rule` for the first two. A rule of your "
-        "own is module:function."
+        help="Comma-separated baselines from `allocenv list PROBLEM`, or `all`. Your agents meet "
+        "`naive,rule,pretrained` by default. A problem alone gets `main`, which adds the best search, on fewer "
+        "instances. A rule of your own is module:function."
     ),
 ]
 Seconds = Annotated[

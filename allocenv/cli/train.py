@@ -91,42 +91,38 @@ def train_command(
 
 
 def _print_next_step(result: "allocenv.TrainResult") -> None:
-    """Print the command that evaluates the runs. Of one problem, these are the seeds of its best agent."""
+    """Name the runs of a single problem's best agent, and print the command that evaluates all runs."""
+    from allocenv.agents.training_data import why_no_test_data  # `--help` stays fast
+
     if len(result.problems) == 1:
-        folders = _best_seeds(result)
-        for folder in folders:
-            typer.echo(f"Finished: {folder}")
-        _print_command(folders, _why_other_data(result))
-    elif any(map(_why_other_data, result.problems.values())):  # the problems cannot share that data
-        for of_problem in result.problems.values():
-            _print_command(_best_seeds(of_problem), _why_other_data(of_problem))
-    else:
-        _print_command([run.folder for run in result.runs], why_other_data="")
+        for run in result.runs:
+            if run.config.recipe == result.best.config.recipe:
+                typer.echo(f"Finished: {run.folder}")
 
+    testable = []
+    for of_problem in result.problems.values():
+        folders = [run.folder for run in of_problem.runs]
+        if reason := why_no_test_data(of_problem.best.config):
+            typer.echo(f"No verdict, since {reason}. For {OTHER_DATA}, name your test data.")
+            typer.echo(f"Compare it with the baselines: {_evaluate_command(folders)} --instances {OTHER_DATA}")
+        else:
+            testable += folders
 
-def _best_seeds(result: "allocenv.TrainResult") -> list[Path]:
-    return [run.folder for run in result.runs if run.config.recipe == result.best.config.recipe]
-
-
-def _why_other_data(result: "allocenv.TrainResult") -> str:
-    """Return why a problem's best agent must be evaluated on data that the user names; nothing if it need not be."""
-    from allocenv.agents.training_data import has_seen_all_its_data, listed_validation_instances  # `--help` stays fast
-
-    if has_seen_all_its_data(result.best.config):
-        return (
-            f"The agent has seen all of its source. For {OTHER_DATA}, name another file or folder, or make one with "
-            "`allocenv data generate` and another --seed."
+    if testable:
+        purpose = (
+            "Save this evaluation for a report"
+            if len(result.evaluations) == len(result.problems)
+            else "Compare it with the baselines"
         )
-    if listed_validation_instances(result.best.config):
-        return f"Its `source` has chosen the checkpoint. For {OTHER_DATA}, name your test data."
-    return ""
+        typer.echo(f"{purpose}: {_evaluate_command(testable)}")
 
 
-def _print_command(folders: list[Path], why_other_data: str) -> None:
+def _evaluate_command(folders: list[Path]) -> str:
+    """Return the command for these runs. It names their common folder, unless that holds older runs too."""
     from allocenv.agents.config.commands import program_words  # `--help` stays fast
+    from allocenv.agents.files.runs import find_runs
 
-    command = command_line(*program_words(), "evaluate", Path(os.path.commonpath(folders)))
-    if why_other_data:
-        command += f" --instances {OTHER_DATA}"
-        typer.echo(why_other_data)
-    typer.echo(f"Compare it with the baselines: {command}")
+    parent = Path(os.path.commonpath(folders))
+    return command_line(
+        *program_words(), "evaluate", *([parent] if set(find_runs(parent)) <= set(folders) else folders)
+    )

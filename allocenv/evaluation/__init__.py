@@ -5,5 +5,5 @@ An evaluation passes through the folders in this order. `inputs` chooses the pro
 these, and `files` stores them. Users get all of that as `Results`.
 
 `report` brings several evaluations and training runs together on one page. `suite` is the benchmark, which trains
-algorithms on all problems and scores them on one scale.
+algorithms on all problems and scores them on one scale. `conclusion` is the end of `train`.
 """

@@ -3,15 +3,15 @@
 import math
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from allocenv.core import IntArray
-from allocenv.core.reporting.overview import MethodResult, OverviewRow
 from allocenv.core.reporting.statistics import Interval
 from allocenv.core.solving.replay import replay
 from allocenv.evaluation.analysis.result_data import ResultData
-from allocenv.evaluation.analysis.summary import MethodSummary, featured_methods, row_gaps, summarize
-from allocenv.evaluation.tables.overview import markdown_overview, overview_rows, print_evaluations
+from allocenv.evaluation.analysis.summary import MethodSummary, row_gaps, summarize
+from allocenv.evaluation.tables.overview import OverviewRow, markdown_overview, overview_rows, print_evaluations
 from allocenv.evaluation.tables.text import markdown_table, print_table
 from allocenv.utils.console import printed_text
 from allocenv.utils.errors import ArgumentError, UserError
@@ -28,6 +28,8 @@ class Results(ResultData):
     # For `final_state`; result files have neither.
     problem_by_method: Mapping[str, Any] = field(default_factory=dict, compare=False)
     instance_by_label: Mapping[str, Any] = field(default_factory=dict, compare=False)
+
+    folder: Path | None = field(default=None, compare=False)  # where `evaluate` has saved them
 
     def __repr__(self) -> str:
         return _without_padding(printed_text(lambda console: print_table(self, console=console)))
@@ -159,18 +161,15 @@ class ResultsByProblem:
         """Return the table, indexed by `problem` and `agent`. Objectives have their natural sign.
 
         - `measure`, the objective's name and direction, and the number of `instances`.
-        - `naive` and `reference`, the names of the naive method and of the best rule, unless you have chosen another.
-        - `objective`, `naive_objective` and `reference_objective`, the means; NaN after an invalid plan.
+        - `reference`, the name of the best heuristic, unless you have chosen another method.
+        - `objective` and `reference_objective`, the means, and the agent's `score`; NaN after an invalid plan.
         - `percent`, the difference to the reference, with its 95 % interval from `percent_low` to `percent_high`.
         - `verdict` against the reference: `better`, `worse` or `undecided`.
         """
         import pandas
 
-        records = []
-        for name, results in self.problems.items():
-            for summary, row in zip(featured_methods(results), overview_rows(results, name), strict=True):
-                records.append({"problem": name, "agent": summary.method, **_overview_record(row)})
-        return pandas.DataFrame(records).set_index(["problem", "agent"])
+        rows = [row for name, results in self.problems.items() for row in overview_rows(results, name)]
+        return pandas.DataFrame(map(_overview_record, rows)).set_index(["problem", "agent"])
 
 
 def _without_padding(text: str) -> str:
@@ -178,20 +177,18 @@ def _without_padding(text: str) -> str:
 
 
 def _overview_record(row: OverviewRow) -> dict[str, Any]:
-    def objective(method: MethodResult | None) -> float:
-        return row.objective.natural(method.cost) if method and math.isfinite(method.cost) else math.nan
-
     percent = row.percent or Interval(math.nan, math.nan, math.nan)
     return {
-        "measure": str(row.objective),
-        "instances": row.n_instances,
-        "naive": row.naive and row.naive.name,
-        "naive_objective": objective(row.naive),
-        "reference": row.reference and row.reference.name,
-        "reference_objective": objective(row.reference),
-        "objective": objective(row.agent),
+        "problem": row.problem,
+        "agent": row.agent.method,
+        "measure": str(row.results.objective_label),
+        "instances": len(row.results.labels),
+        "reference": row.reference.method,
+        "reference_objective": row.objective_of(row.reference),
+        "objective": row.objective_of(row.agent),
+        "score": row.agent.score.mean if row.agent.score else math.nan,
         "percent": percent.mean,
         "percent_low": percent.low,
         "percent_high": percent.high,
-        "verdict": row.verdict,
+        "verdict": row.agent.verdict,
     }

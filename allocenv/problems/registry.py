@@ -232,7 +232,8 @@ def solvers_of(problem: Problem) -> dict[str, SolverSpec]:
 def scale_methods(problem: Problem) -> tuple[str, list[str]]:
     """Return the name of the naive method, which scores 0, and those of the rules of which the best scores 1.
 
-    They are the ones that the problem's report names. Otherwise they are random play and all rules that take one pass.
+    They are the ones that the problem's report names, and the user's `rules`. Without such a report, they are random
+    play and all rules that take one pass.
     """
     solvers = solvers_of(problem)
     baselines_for = spec_of(problem).report.baselines
@@ -240,7 +241,7 @@ def scale_methods(problem: Problem) -> tuple[str, list[str]]:
 
     naive = baselines.naive if baselines and baselines.naive in solvers else "random"
     if baselines and baselines.rule in solvers:
-        return naive, [baselines.rule]
+        return naive, [name for name in dict.fromkeys([baselines.rule, *spec_of(problem).rules]) if name != naive]
 
     rules = [name for name, spec in solvers.items() if spec.role in ("quick", "start") and not spec.learned]
     return naive, [name for name in rules if name != naive and not name.startswith(ORACLE)]

@@ -111,6 +111,9 @@ def progress_bar(console: Console) -> Iterator[Callable[[str, float], None]]:
 
     If the output is a file or a pipe, a line is written to stderr every `LINE_SECONDS` instead.
     """
+    if console.quiet:
+        yield lambda text, fraction: None
+        return
     if not can_erase(console):
         yield _progress_lines()
         return

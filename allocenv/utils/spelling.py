@@ -1,6 +1,6 @@
-"""Hints for misspelt names."""
+"""Names in messages and tables: hints for misspelt ones, and short forms."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from difflib import get_close_matches
 
 from allocenv.utils.errors import UserError
@@ -44,3 +44,14 @@ def parse_names(text: str, known: Iterable[str], option: str) -> tuple[str, ...]
         if name not in known:
             raise UserError(f"{expected}; got {name!r}{did_you_mean(name, known)}.")
     return names
+
+
+def shortest_names(alternatives: Sequence[Sequence[str]]) -> list[str]:
+    """Return for each entry the first of its names, such as `vm` and `vm-n_pms=20`, that tells it from the others."""
+    chosen = []
+    for names in alternatives:
+        unique_names = (
+            name for level, name in enumerate(names) if sum(other[level] == name for other in alternatives) == 1
+        )
+        chosen.append(next(unique_names, names[-1]))
+    return chosen

@@ -5,7 +5,7 @@
     rllib.register()
     config = (
         PPOConfig()
-        .environment("allocenv/storage", env_config={"source": "prxy_1"})  # problem parameters
+        .environment("allocenv/storage", env_config={"source": "like_prxy_1"})  # problem parameters
         .env_runners(
             num_env_runners=2,
             num_envs_per_env_runner=64,

@@ -11,8 +11,8 @@ import sys
 from pathlib import Path
 
 import allocenv
-from allocenv.agents.verdict.assessment import Assessment
-from allocenv.core.reporting.differences import format_objective, format_percent, in_percent
+from allocenv.core.reporting.differences import format_objective
+from allocenv.evaluation.tables.overview import overview_rows, verdict_text
 from allocenv.utils.errors import is_bug, one_line
 from allocenv.utils.io import write_atomically
 from allocenv.utils.provenance import machine, provenance
@@ -22,10 +22,7 @@ PROBLEMS = ("vm", "storage", "task", "budget")
 AGENTS = ("a2c", "dqn", "ppo")
 PAGE = ROOT / "docs" / "results" / "sb3.md"
 
-HEADER = (
-    "| problem | agent | steps | objective | best rule | difference | verdict |\n"
-    "| --- | --- | ---: | ---: | ---: | ---: | --- |\n"
-)
+HEADER = "| problem | agent | steps | objective | best rule | verdict |\n| --- | --- | ---: | ---: | ---: | --- |\n"
 
 _log = logging.getLogger(__name__)
 
@@ -37,27 +34,23 @@ def trained_row(problem: str, agent: str, out: Path, steps: int | None) -> str:
         run = allocenv.train(f"{problem}/{agent}", overrides=overrides, out=out).best
     except Exception as error:
         _log.warning("%s/%s has failed: %s", problem, agent, error, exc_info=is_bug(error))
-        cells = [problem, agent, "", "", "", "", f"failed: {one_line(str(error))}"]
+        cells = [problem, agent, "", "", "", f"failed: {one_line(str(error))}"]
     else:
         direction = "↑" if run.objective.higher_is_better else "↓"
-        cells = [f"{problem} {direction}", agent, f"{run.config.train.total_steps:,}", *result_cells(run)]
+        cells = [f"{problem} {direction}", agent, f"{run.config.train.total_steps:,}", *result_cells(run.folder)]
     return f"| {' | '.join(cells)} |\n"
 
 
-def result_cells(run: Assessment) -> list[str]:
-    """Return the objective on fresh instances, that of the best rule, their difference and the verdict."""
-    comparison = run.comparison
-    if comparison is None:
-        return ["", "", "", f"failed: {run.n_invalid} of {run.n_fresh} episodes are invalid"]
+def result_cells(run: Path) -> list[str]:
+    """Return the objective on the test instances, that of the best rule, and the verdict."""
+    results = allocenv.evaluate(run, against="rule")
+    (row,) = overview_rows(results, results.problem)
+    if not row.agent.legal:
+        return ["", "", "failed: some episodes are invalid"]
 
-    percent = in_percent(comparison.difference, comparison.opponent_cost, run.objective)
-    has_learned = allocenv.load(run.folder).checkpoint.step > 0
-    return [
-        format_objective(run.cost, run.objective),
-        format_objective(comparison.opponent_cost, run.objective),
-        format_percent(percent) if percent else "",
-        comparison.verdict if has_learned else f"{comparison.verdict}; failed: the initial weights were best",
-    ]
+    objectives = [format_objective(each.objective.mean, results.objective_label) for each in (row.agent, row.reference)]
+    remark = "" if allocenv.load(run).checkpoint.step > 0 else "; failed: the initial weights were best"
+    return [*objectives, verdict_text(row) + remark]
 
 
 def main(folder: Path, steps: int | None) -> None:

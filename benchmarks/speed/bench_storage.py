@@ -37,7 +37,7 @@ def test_observe(benchmark, batch):
 @pytest.mark.parametrize("name", ["lru_p05", "s3fifo"])
 def test_simulation(benchmark, name):
     """Serve a synthetic trace under a compiled policy."""
-    trace = find_trace("prxy_1").part(0, 20_000)
+    trace = find_trace("like_prxy_1").part(0, 20_000)
     system = System.from_names("H&M")
 
     def new_policy():

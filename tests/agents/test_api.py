@@ -192,8 +192,8 @@ def test_a_file_is_evaluated_once_and_leakage_is_flagged(tiny, tmp_path):
 
 
 def test_storage_is_evaluated_on_the_source_that_was_named():
-    results = allocenv.evaluate("storage", against="lru", source="hm_1", **SMALL_PARAMS["storage"])
-    assert {label.split("-")[0] for label in results.labels} == {"hm_1"}
+    results = allocenv.evaluate("storage", against="lru", source="like_hm_1", **SMALL_PARAMS["storage"])
+    assert {label.split("-")[0] for label in results.labels} == {"like_hm_1"}
 
 
 @pytest.mark.parametrize("problem", allocenv.PROBLEMS)

@@ -101,7 +101,7 @@ def test_a_compiled_network_plays_the_episode_that_its_predict_does(config, trac
 @pytest.mark.slow
 def test_other_agents_play_all_replays_in_one_batch(monkeypatch):
     windows = [replay_of(find_trace("workstation", seed).head(120)) for seed in range(3)]
-    config = RunConfig.load("storage/maskable_ppo", {"params.source": "usr_0", "params.max_requests": 200})
+    config = RunConfig.load("storage/maskable_ppo", {"params.source": "like_usr_0", "params.max_requests": 200})
     network = untrained_agent(config)
     draw_weights(network, seed=0)
 
@@ -136,7 +136,7 @@ def test_the_pretrained_migration_agent_acts_without_the_real_traces_of_its_trai
     with pytest.raises(allocenv.MissingData):
         _ = agent.config.make_problem().windows
 
-    obs, _ = allocenv.make("storage", mode="migration", source="usr_0", max_requests=400).reset(seed=0)
+    obs, _ = allocenv.make("storage", mode="migration", source="like_usr_0", max_requests=400).reset(seed=0)
     assert obs["action_mask"][agent.predict(obs)[0]]
 
     results = allocenv.evaluate("storage", {"mine": agent}, against=[], limit=1, mode="migration", max_requests=400)

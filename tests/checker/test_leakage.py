@@ -196,7 +196,7 @@ def let_rewards_see_whole_traces(monkeypatch):
 
 @pytest.mark.parametrize("mode", ["placement", "migration"])
 def test_rewards_that_look_beyond_the_first_half_are_caught(mode, monkeypatch):
-    params = {"mode": mode, "source": "usr_0", "max_requests": 1_000, "episode": 200}
+    params = {"mode": mode, "source": "like_usr_0", "max_requests": 1_000, "episode": 200}
     assert not rewards_read_held_out(make_problem("storage", **params))
 
     let_rewards_see_whole_traces(monkeypatch)
@@ -205,7 +205,7 @@ def test_rewards_that_look_beyond_the_first_half_are_caught(mode, monkeypatch):
 
 @pytest.mark.slow
 def test_an_evaluation_does_not_rank_an_agent_whose_rewards_have_read_the_test_data(monkeypatch):
-    params = {"source": "usr_0", "max_requests": 1_000}
+    params = {"source": "like_usr_0", "max_requests": 1_000}
     config = RunConfig.load("storage/two_stage", {f"params.{name}": value for name, value in params.items()})
     agents = {"mine": TrainedAgent(config, untrained_agent(config).weights(), "mine")}
     assert allocenv.evaluate("storage", agents, against=[], **params).warnings == {}

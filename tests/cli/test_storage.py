@@ -298,7 +298,7 @@ def test_an_evaluation_that_cannot_be_made_is_one_line_and_no_file(fails, trace,
     [
         (("plan", "storage", "--input", "t.csv", "--stack", "magic"), "--stack: expected names among opencas"),
         (("plan", "storage", "--input", "t.csv", "--out", "t.csv"), "--out: expected a folder"),
-        (("data", "generate", "storage", "--out", "x", "--like", "magic"), "--like: expected one of hm_1"),
+        (("data", "generate", "storage", "--out", "x", "--like", "magic"), "--like: expected one of like_hm_1"),
         (("data", "generate", "storage", "--out", "x", "--format", "odd"), "--format: expected one of"),
         (("data", "convert", "t.csv", "x", "--to", "odd"), "--to: expected one of"),
         (("data", "statistics", "nowhere"), "nowhere: there is no such file"),
@@ -318,5 +318,5 @@ def test_a_trace_without_a_clock_has_no_idle_time(fails, tmp_path):
 def test_list_names_policies_traces_and_devices(cli):
     status, out, _ = cli("list", "storage")
     assert status == 0
-    for name in ("oracle_cost_aware", "cloudphysics_writes", "L_SSD"):
+    for name in ("oracle_cost_aware", "like_cloudphysics_writes", "L_SSD"):
         assert name in out

@@ -120,10 +120,11 @@ def generate_command(
 
     validate_format(format, "--format")
     validate_range("--hours", hours, 0.001, 10_000)
-    if like not in PRESETS:
-        raise UserError(f"--like: expected one of {', '.join(PRESETS)}, got {like!r}.")
+    workloads = {name.removeprefix("like_"): workload for name, workload in PRESETS.items()}
+    if like not in workloads:
+        raise UserError(f"--like: expected one of {', '.join(workloads)}, got {like!r}.")
 
-    workload = PRESETS[like]
+    workload = workloads[like]
     if hours is not None:
         workload = workload.with_duration(hours, requests)
     else:

@@ -5,10 +5,12 @@ An action is a pair (slot, placement). A slot is an item as the agent sees it, a
 `lo <= row < hi`, so that `Batch` can divide the rows among threads.
 """
 
+import time
 from abc import ABC, abstractmethod
 from collections.abc import Iterator, Mapping, Sequence
 from functools import cached_property
 from typing import TYPE_CHECKING, Any, ClassVar, Generic, NamedTuple, get_args
+from weakref import WeakKeyDictionary
 
 import numpy as np
 from numpy.typing import ArrayLike
@@ -40,6 +42,9 @@ from allocenv.core.problem.hooks import (
 from allocenv.core.problem.immutable import Immutable
 from allocenv.core.problem.transition import EpisodeState, Transition
 from allocenv.core.types import Array, BoolArray, FloatArray, IntArray, LongArray
+
+#: When each subclass of `Problem` was defined. Its module had been read by then, so any later edit is not running.
+definition_times: WeakKeyDictionary[type, float] = WeakKeyDictionary()
 
 if TYPE_CHECKING:
     from matplotlib.figure import Figure
@@ -120,6 +125,7 @@ class Problem(Immutable, ABC, Generic[StateT, InstanceT]):
 
     def __init_subclass__(cls, **kwargs: Any) -> None:
         super().__init_subclass__(**kwargs)
+        definition_times[cls] = time.time()
 
         def overrides(name: str) -> bool:
             return getattr(cls, name) is not getattr(Problem, name)

@@ -53,6 +53,7 @@ class Comparison:
     Args:
         problem: the problem's name.
         data: a description of the data, for the title of the table.
+        origin: where it comes from, such as `synthetic data`.
         fingerprints: the name of the data, with a hash of its content.
         objective: the name of the objective, which is a cost.
         kinds: the kind of each method by name, such as `rule`.
@@ -70,6 +71,7 @@ class Comparison:
 
     problem: str
     data: str
+    origin: str
     fingerprints: Mapping[str, str]
     objective: str
     kinds: Mapping[str, str]

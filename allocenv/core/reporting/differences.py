@@ -6,8 +6,8 @@ from typing import NamedTuple
 
 import numpy as np
 
-from allocenv.core.reporting.decimals import decimals_for, decimals_to_show, format_number
-from allocenv.core.reporting.score import ObjectiveLabel, verdict
+from allocenv.core.reporting.decimals import decimals_for, format_number
+from allocenv.core.reporting.score import ObjectiveLabel
 from allocenv.core.reporting.statistics import Interval
 from allocenv.core.types import Array
 
@@ -47,12 +47,6 @@ def in_percent(difference: Interval, baseline_cost: float, objective: ObjectiveL
         return None
     mean, *ends = (objective.natural(100 * value / abs(baseline_cost)) for value in difference)
     return Interval(mean, *sorted(ends))
-
-
-def format_percent(percent: Interval) -> str:
-    """Return a text such as `+1.20 % ± 0.30`. A difference that decides a verdict never reads as zero."""
-    decimals = 2 if verdict(percent) == "undecided" else decimals_to_show(percent.mean, 2)
-    return f"{format_number(percent.mean, decimals, '+')} %{format_margin(percent, decimals)}"
 
 
 def format_margin(interval: Interval, decimals: int) -> str:

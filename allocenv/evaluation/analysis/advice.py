@@ -1,4 +1,4 @@
-"""The next step after a verdict of `undecided`: more instances, or more training seeds."""
+"""What follows from the verdicts: which method to use, and what may settle one that is `undecided`."""
 
 from collections.abc import Mapping, Sequence
 
@@ -7,6 +7,7 @@ from allocenv.evaluation.analysis.result_data import ResultData
 from allocenv.evaluation.analysis.summary import (
     MethodSummary,
     choose_reference,
+    default_reference,
     featured_methods,
     margin_over_trainings,
     summarize,
@@ -14,6 +15,24 @@ from allocenv.evaluation.analysis.summary import (
 from allocenv.utils.shell import command_line
 
 INSTANCES_FACTOR = 5  # which more than halves an interval over instances
+
+
+def objection(results: ResultData, method: str | None = None) -> str:
+    """Return why one of the user's agents, by default the best, should not be used; nothing if it may be."""
+    results = results.final()
+    baseline = default_reference(results)
+    agents = [summary for summary in summarize(results, baseline) if summary.kind == kinds.YOURS]
+    agent = next((summary for summary in agents if method in (None, summary.method)), None)
+
+    if agent is None:
+        return ""
+    if not agent.legal:
+        return "Do not use the agent yet, since it has invalid plans."
+    if agent.verdict is None or agent.difference.mean <= 0 or results.kinds.get(baseline) == kinds.ORACLE:
+        return ""
+    return (
+        f"Use {baseline} for now, since it {'beats the agent' if agent.verdict == 'worse' else 'is ahead on average'}."
+    )
 
 
 def advice_on_undecided(results: ResultData, reference: str | None = None, command: Sequence[str] = ()) -> list[str]:
@@ -43,15 +62,11 @@ def advice_on_undecided_agents(
         results = results.final()
         own_reference = choose_reference(results, reference if reference in results.methods else None)
 
-        if undecided := _undecided(featured_methods(results, own_reference)):
+        featured = featured_methods(results, own_reference)
+        if undecided := _undecided([summary for summary in featured if summary.kind == featured[0].kind]):
             undecided_evaluations.append(results)
         if seeds_by_method := _seeds_needed(results, own_reference, undecided):
             seeds_by_problem[label] = max(seeds_by_method.values())
-
-    # The table has neither the searches nor the pretrained agents, which would take long on so many instances.
-    has_own_agents = all(kinds.YOURS in results.kinds.values() for _, results in evaluations)
-    if command and has_own_agents and not any(word.startswith(("--against", "--reference")) for word in command):
-        command = [*command, "--against", "naive,rule"]
 
     return _advice_on_instances(undecided_evaluations, command) + _advice_on_seeds(seeds_by_problem)
 
@@ -67,7 +82,7 @@ def _advice_on_instances(evaluations: Sequence[ResultData], command: Sequence[st
 
     limit = INSTANCES_FACTOR * max(sizes)
     how = _with_limit(command, limit) if command else f"evaluate with --limit {limit}, or limit={limit} in Python."
-    return [f"More instances may settle `undecided`: {how}"]
+    return [f"More instances may show a difference: {how}"]
 
 
 def _seeds_needed(results: ResultData, reference: str, undecided: Sequence[MethodSummary]) -> dict[str, int]:

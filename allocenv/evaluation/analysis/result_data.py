@@ -40,6 +40,8 @@ class ResultData:
     columns: tuple[Column, ...] = ()  # the problem's own, which follow the general ones
     note: str = ""  # an explanation of these columns
     name_ending: str = ""  # the parameters that tell this setting of the problem from others, such as `-n_pms=20`
+    origin: str = ""  # where the instances come from, such as `synthetic data`
+    validated: tuple[str, ...] = ()  # the methods whose checkpoints these instances have chosen; they get no verdict
 
     @property
     def name(self) -> str:

@@ -53,7 +53,8 @@ class MethodSummary:
     objective: Interval  # as a cost
     score: Interval | None  # None if the results have no scale, or the method is not valid
     difference: Interval  # the cost minus the reference method's, paired by instance
-    verdict: Verdict | None  # against the reference method; None for that method itself, and unless both are valid
+    is_compared: bool  # whether that difference counts: both methods are valid, and they are not the same
+    verdict: Verdict | None  # None unless it `is_compared`, on instances that have chosen neither method's checkpoint
     win_rate: float  # the fraction of instances with a lower cost than the reference method's
     gap: float  # the mean of `gaps`
     gap_iqm: float  # the interquartile mean of `gaps`
@@ -107,9 +108,9 @@ def summarize(results: ResultData, reference: str | None = None) -> list[MethodS
 
 
 def featured_methods(results: ResultData, reference: str | None = None) -> list[MethodSummary]:
-    """Return the methods that stand for an evaluation beside the reference, best first.
+    """Return the methods that stand for an evaluation beside the reference.
 
-    They are the user's agents. Without any, it is the pretrained agent, or else the best method that is no oracle.
+    They are the user's agents, best first, and then the pretrained ones. Without any, it is the best that is no oracle.
     """
     reference = choose_reference(results.final(), reference)
     summaries = summarize(results, reference)
@@ -119,7 +120,7 @@ def featured_methods(results: ResultData, reference: str | None = None) -> list[
     pretrained = [summary for summary in others if summary.kind == kinds.PRETRAINED]
     without_oracles = [summary for summary in others if summary.kind != kinds.ORACLE]
     only_reference = [summary for summary in summaries if summary.method == reference]
-    return agents or (pretrained or without_oracles or only_reference)[:1]
+    return agents + pretrained or (without_oracles or only_reference)[:1]
 
 
 def choose_reference(results: ResultData, requested: str | None = None) -> str:
@@ -286,7 +287,8 @@ def _summarize_method(results: ResultData, method: str, reference: str, scale: S
         score = scale.score_interval(_difference(results, method, rule))
 
     difference = _difference(results, method, reference)
-    has_verdict = valid and method != reference and is_valid(results, reference)
+    is_compared = valid and method != reference and is_valid(results, reference)
+    has_verdict = is_compared and {method, reference}.isdisjoint(results.validated)
 
     return MethodSummary(
         method=method,
@@ -297,6 +299,7 @@ def _summarize_method(results: ResultData, method: str, reference: str, scale: S
         objective=objective,
         score=score,
         difference=difference,
+        is_compared=is_compared,
         verdict=verdict(difference) if has_verdict else None,
         win_rate=win_rate(_paired_differences(results, method, reference)),
         gap=mean_gap(method_gaps),

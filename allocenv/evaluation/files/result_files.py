@@ -11,7 +11,7 @@ from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict, fields, replace
 from importlib.util import find_spec
-from pathlib import Path
+from pathlib import Path, PureWindowsPath
 from typing import Any
 
 import numpy as np
@@ -89,6 +89,9 @@ def read_results(path: Path) -> Results:
 
     results = convert(values, Results, source)
     _validate_complete(results.rows, source)
+    for name in results.pictures:
+        if PureWindowsPath(name).name != name or "\0" in name:  # a path of Windows may have either separator
+            raise InputError(source, "pictures", name, "the name of a file beside the results")
 
     # Verify the checksum last, because the other checks can name the faulty field.
     verify_checksum(document, source)
@@ -106,7 +109,7 @@ def _converted(results: Results) -> Results:
 def _to_json(results: Results) -> str:
     """Return the document with one line per row, which keeps it small and its diffs readable."""
     document = asdict(replace(results, problem_by_method={}, instance_by_label={})) | {"format": FORMAT}
-    del document["problem_by_method"], document["instance_by_label"]
+    del document["problem_by_method"], document["instance_by_label"], document["folder"]
     document["rows"] = [_with_nulls(record) for record in document["rows"]]
     for record in document["rows"]:
         del record["traceback"]  # it names the files of this machine

@@ -1,15 +1,17 @@
 """The output folder of an evaluation."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import NamedTuple
 
+from allocenv.core.reporting.comparison import Picture
 from allocenv.evaluation.files.result_files import ANIMATION, FILE, PICTURE, PLANS, REFERENCE_PICTURE, write_results
 from allocenv.evaluation.results import Results
 from allocenv.evaluation.tables.text import markdown_table
 from allocenv.utils.io import write_atomically, write_together
 from allocenv.utils.ownership import OutputFiles
+from allocenv.utils.plotting import name_figure, to_png
 
 TABLE_FILE = "table.md"
 
@@ -24,6 +26,13 @@ class PictureFile(NamedTuple):
     name: str
     caption: str
     content: bytes
+
+
+def chart_files(charts: Mapping[str, Picture], origin: str) -> list[PictureFile]:
+    """Return a problem's own charts as files. Each gets a heading that says where its data comes from."""
+    for chart in charts.values():
+        name_figure(chart.figure, origin.capitalize())
+    return [PictureFile(name, chart.caption, to_png(chart.figure)) for name, chart in charts.items()]
 
 
 def save_results(results: Results, draw_fn: Callable[[Results], Sequence[PictureFile]], folder: Path) -> list[Path]:

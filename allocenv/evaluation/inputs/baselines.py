@@ -22,7 +22,8 @@ from allocenv.utils.imports import is_import_path
 from allocenv.utils.spelling import parse_names
 
 MAIN = "main"  # in `against`: the naive method, the best rule, the best search and the pretrained agent
-ROLES = (MAIN, kinds.NAIVE, kinds.RULE)  # the names in `against` that stand for other methods on each problem
+ROLES = (MAIN, kinds.NAIVE, kinds.RULE, kinds.PRETRAINED)  # in `against`, these stand for methods of each problem
+FOR_VERDICT = ",".join([kinds.NAIVE, kinds.RULE, kinds.PRETRAINED])  # all that the verdict on an agent needs
 PUBLISHED_PREFIX = "published_"  # of the rows with results from the literature
 
 KIND_BY_ROLE = {"anytime": kinds.SEARCH, "external": kinds.SEARCH, "exact": kinds.EXACT}
@@ -52,20 +53,25 @@ def split_own_rules(against: object) -> tuple[str, list[object]]:
     return ",".join(names), [entry for entry in entries if entry not in names]
 
 
-def choose_baselines(problem: Problem, available: Mapping[str, SolverSpec], against: str) -> tuple[str, ...]:
-    """Return the names that `against` stands for: a comma-separated list that may include `ROLES`, or `all`.
+def choose_baselines(problem: Problem, available: Mapping[str, SolverSpec], against: str) -> dict[str, str]:
+    """Return the baselines that `against` stands for, by the names of their rows. It may include `ROLES`, or be `all`.
+
+    Unless the user names the pretrained agent, its row is `pretrained`, since its own name may be taken for a run.
 
     Raises:
         UserError: a name is unknown, or its method does not suit the problem's parameters.
     """
     naive, rules = scale_methods(problem)
-    names_by_role = {kinds.NAIVE: [naive], kinds.RULE: rules}
+    baselines_for = spec_of(problem).report.baselines
+    pretrained = [name for name in available if baselines_for and name == baselines_for(problem).pretrained]
+    names_by_role = {kinds.NAIVE: [naive], kinds.RULE: rules, kinds.PRETRAINED: pretrained}
 
+    words = [word.strip() for word in against.split(",")]
     names = []
-    for name in map(str.strip, against.split(",")):
+    for name in words:
         if name == MAIN:
             names += _main_baselines(problem, available)
-        elif names_by_role.get(name) and name not in available:
+        elif name in names_by_role and (name not in available or against == FOR_VERDICT):
             names += names_by_role[name]
         else:
             names.append(name)
@@ -73,13 +79,19 @@ def choose_baselines(problem: Problem, available: Mapping[str, SolverSpec], agai
         if name not in available:
             _validate_parameters_suit(problem, name)
 
+    if not names:
+        raise ArgumentError(f"`against`: with these parameters, the problem has no method of the kind {against}.")
+
     try:
-        return parse_names(",".join(names), available, "`against`")
+        chosen = parse_names(",".join(names), available, "`against`")
     except UserError as error:
         message = f"{error} The words {', '.join(ROLES)} suit every problem."
         if unusable := pretrained_with_other_features(problem):
             message += f" Not available, because they were trained with other features: {', '.join(unusable)}."
         raise ArgumentError(message) from None
+
+    renamed = set(pretrained) - set(words) if {MAIN, kinds.PRETRAINED} & set(words) else set()
+    return {kinds.PRETRAINED if name in renamed else name: name for name in chosen}
 
 
 def kind_of(problem: Problem, name: str, solver: SolverSpec) -> str:

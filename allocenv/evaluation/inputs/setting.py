@@ -9,7 +9,7 @@ from typing import Any, NamedTuple, TypeAlias
 from allocenv.agents.acting import Agent
 from allocenv.agents.config import build_problem
 from allocenv.core import Instance, Problem
-from allocenv.core.instances.instance_sets import TEST, TEST_SEED, bare_name, full_name, sample_set, take
+from allocenv.core.instances.instance_sets import TEST, TEST_SEED, GeneratedSet, bare_name, full_name, sample_set, take
 from allocenv.core.instances.stored_sets import is_stored_set, read_index, read_members
 from allocenv.core.instances.supply import (
     InstanceFunction,
@@ -22,6 +22,7 @@ from allocenv.core.instances.supply import (
 from allocenv.core.problem.interface import with_interface
 from allocenv.core.solving.room import with_room_for
 from allocenv.evaluation.inputs.instances import validate_params_used
+from allocenv.problems.origins import origin_of
 from allocenv.problems.registry import (
     PROBLEMS,
     built_in,
@@ -38,6 +39,10 @@ from allocenv.wrappers.conversion import as_problem
 
 GIVEN_SET = "given"  # the set name for instances passed as objects
 
+# The verdict on a user's problem gets as many instances as have this many decisions, up to a limit.
+TEST_DECISIONS = 30_000
+MAX_TEST_INSTANCES = 400
+
 #: The name of a set, or anything that a built-in problem takes as its `source`.
 Instances: TypeAlias = str | os.PathLike[str] | Sequence[Instance] | Mapping[str, Instance] | Callable[..., Instance]
 
@@ -53,6 +58,8 @@ class Setting(NamedTuple):
     notes: list[str]  # printed below the table
     training_notes: list[str]  # how the agents' training differed; only files have them
     has_more: bool = False  # whether a higher limit would give more instances
+    origin: str = ""  # where the instances come from, such as `synthetic data`
+    n_for_verdict: int = 0  # to how many instances a generated test set is extended if no search has to play them
 
 
 def choose_setting(
@@ -124,6 +131,8 @@ def choose_setting(
     if limit is not None and len(instance_list) < limit:
         notes.append(f"The limit is {limit} instances, but this set has only {len(instance_list)}.")
 
+    origin = origin_of(problem, set_name)
+    may_extend = limit is None and set_name == TEST and isinstance(members, GeneratedSet) and has_more
     if set_name != GIVEN_SET and stored_set is None:
         set_name = full_name(set_name, spec_of(problem).instance_set_version)
     return Setting(
@@ -135,6 +144,8 @@ def choose_setting(
         notes=notes,
         training_notes=_training_notes(problem, agent_groups),
         has_more=has_more,
+        origin=origin,
+        n_for_verdict=_size_for_verdict(resized_problem, instance_list[0]) if may_extend else 0,
     )
 
 
@@ -151,6 +162,13 @@ def problem_for(agent: Agent, problem: Problem) -> Problem:
         return with_interface(problem, interface).without_shaping()
     except UserError as error:
         raise UserError(f"{agent.name} acts with {_format_params(interface)}. {error}") from None
+
+
+def _size_for_verdict(problem: Problem, example: Instance) -> int:
+    n_instances = spec_of(problem).n_test_instances
+    if n_instances is not None or built_in(type(problem)):
+        return n_instances or 0
+    return min(TEST_DECISIONS // max(problem.expected_steps(example), 1), MAX_TEST_INSTANCES)
 
 
 def _members(problem: Problem, instances: Instances, set_name: str) -> Iterator[tuple[str, Instance]]:

@@ -1,5 +1,6 @@
 """Sorting the problems and runs that `evaluate` is given by their setting. Each setting is evaluated on its own."""
 
+import logging
 import os
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -7,13 +8,17 @@ from pathlib import Path
 from typing import Any
 
 from allocenv.agents.acting import Agent
+from allocenv.agents.files.runs import EVALUATIONS_FOLDER
+from allocenv.agents.files.sources import find_agent_files
 from allocenv.agents.training.shared_folder import changed_settings
 from allocenv.core import Problem
 from allocenv.evaluation.inputs.from_runs import find_sources, names_runs, params_on
 from allocenv.evaluation.inputs.setting import Instances
 from allocenv.problems.registry import PROBLEMS, form_name, resolve_form
 from allocenv.problems.variants import changed_defaults, control_name
-from allocenv.utils.errors import UserError
+from allocenv.utils.errors import UserError, is_bug
+
+_log = logging.getLogger(__name__)
 
 
 @dataclass
@@ -23,7 +28,6 @@ class Subject:
     problem: str | Problem
     params: dict[str, Any]
     runs: dict[str, Agent] = field(default_factory=dict)  # by their paths
-    validation_sizes: set[int | None] = field(default_factory=set)  # the runs' `n_eval_episodes`
 
     @property
     def problem_name(self) -> str:
@@ -31,9 +35,15 @@ class Subject:
         return form_name(self.problem, self.params) if isinstance(self.problem, str) else type(self.problem).__name__
 
     @property
-    def n_validation(self) -> int | None:
-        """The runs' number of validation instances, if they agree on it. `train` has it in the setting's name."""
-        return next(iter(self.validation_sizes)) if len(self.validation_sizes) == 1 else None
+    def evaluations_folder(self) -> Path | None:
+        """The folder for evaluations of the runs: in their problem's folder, or else beside them. None without runs."""
+        for source, agent in self.runs.items():
+            files = find_agent_files(source)
+            if files is not None and files.kind == "run" and agent.training_record is not None:
+                run = files.path if len(files.path.parts) > 2 else files.path.resolve()
+                is_in_place = run.parts[-3:] == agent.training_record.config.folder().parts[-3:]
+                return (run.parents[1] if is_in_place else run.parent) / EVALUATIONS_FOLDER
+        return None
 
     def agent_groups(self, other_groups: Mapping[str, list[Agent]]) -> dict[str, list[Agent]]:
         """Return the runs by the name of their row, and then the other agents. Raises UserError if a name is taken."""
@@ -57,10 +67,12 @@ def find_subjects(problems: object, params: Mapping[str, Any], instances: Instan
         instances: the instances to evaluate on.
 
     Raises:
-        UserError: an entry is neither a problem nor a path with runs.
+        UserError: an entry is neither a problem nor a path with runs, or no run can be read. Otherwise, an unreadable
+            run is named and skipped.
     """
     subjects: list[Subject] = []
-    for subject in _single_subjects(_entries(problems), params, instances):
+    errors: dict[str, Exception] = {}
+    for subject in _single_subjects(_entries(problems), params, instances, errors):
         same = next((other for other in subjects if _setting_of(other) == _setting_of(subject)), None)
         if same is None:
             subjects.append(subject)
@@ -69,25 +81,28 @@ def find_subjects(problems: object, params: Mapping[str, Any], instances: Instan
         if same.problem != subject.problem:
             same.problem, same.params = _setting_of(subject)
         same.runs |= subject.runs
-        same.validation_sizes |= subject.validation_sizes
+
+    if not subjects:
+        raise next(iter(errors.values()))
+    for source, error in errors.items():
+        _log.warning("Skipped: %s", error if source in str(error) else f"{source}: {error}")
     return subjects
 
 
 def _entries(problems: Any) -> list[Any]:
-    """Return the names, paths and problem objects. The result of `train` stands for the best run of each problem."""
+    """Return the names, paths and problem objects."""
     if isinstance(problems, list | tuple):
         if not problems:
             raise UserError("Expected a problem or a run to evaluate, got an empty list.")
         return [entry for part in problems for entry in _entries(part)]
 
-    if isinstance(problems, os.PathLike):
-        paths = problems.problems.values() if hasattr(problems, "problems") else [problems]
-        return [os.fspath(path) for path in paths]
-    return [problems]
+    return [os.fspath(problems) if isinstance(problems, os.PathLike) else problems]
 
 
-def _single_subjects(entries: Sequence[Any], params: Mapping[str, Any], instances: Instances) -> Iterator[Subject]:
-    """Yield a subject for each problem, and for each run. A run that several entries include comes only once."""
+def _single_subjects(
+    entries: Sequence[Any], params: Mapping[str, Any], instances: Instances, errors: dict[str, Exception]
+) -> Iterator[Subject]:
+    """Yield a subject for each problem and readable run. A run that several entries include comes only once."""
     seen_paths: set[Path] = set()
     for entry in entries:
         if not isinstance(entry, str):
@@ -98,9 +113,23 @@ def _single_subjects(entries: Sequence[Any], params: Mapping[str, Any], instance
             yield Subject(problem, all_params)
         else:
             sources = {Path(source).expanduser().resolve(): source for source in find_sources(entry)}
-            runs = [_subject_of_run(sources[path], params, instances) for path in sources if path not in seen_paths]
+            new_sources = [source for path, source in sources.items() if path not in seen_paths]
+            runs = list(_readable_runs(new_sources, params, instances, errors))
             seen_paths.update(sources)
             yield from sorted(runs, key=lambda run: run.problem_name)
+
+
+def _readable_runs(
+    sources: Sequence[str], params: Mapping[str, Any], instances: Instances, errors: dict[str, Exception]
+) -> Iterator[Subject]:
+    """Yield the subject of each run that can be read, and add the others to `errors`."""
+    for source in sources:
+        try:
+            yield _subject_of_run(source, params, instances)
+        except (UserError, OSError) as error:
+            if is_bug(error):
+                raise
+            errors[source] = error
 
 
 def _subject_of_run(source: str, params: Mapping[str, Any], instances: Instances) -> Subject:
@@ -111,9 +140,7 @@ def _subject_of_run(source: str, params: Mapping[str, Any], instances: Instances
     agent = load(source)
     assert isinstance(agent, TrainedAgent)
     config = agent.config
-    return Subject(
-        config.problem, params_on(instances, config, params), {source: agent}, {config.train.n_eval_episodes}
-    )
+    return Subject(config.problem, params_on(instances, config, params), {source: agent})
 
 
 def _setting_of(subject: Subject) -> tuple[str | Problem, dict[str, Any]]:

@@ -53,13 +53,12 @@ class LearningCurve:
     decisions: Array  # [n]
     minutes: Array  # [n]  the mean over the seeds
     values: Array  # [n, S]  interpolated where a seed was validated at other points
-    best: Array  # [S]  as measured
-    last: Array  # [S]  as measured
+    chosen: Array  # [S]  that of the checkpoint which stands for each run
 
     @property
     def n_seeds(self) -> int:
         """The number of training runs, S."""
-        return len(self.best)
+        return len(self.chosen)
 
     @property
     def method(self) -> str:
@@ -83,6 +82,7 @@ class CurveGroup:
     rule: str | None = None  # the best rule among them
     scale: Scale | None = None
     trainings: Collection[str] = ()  # the runs' `CheckpointInfo.training`, by which their evaluations are found
+    origin: str = ""  # where the instances come from, such as `synthetic data`
 
 
 def assign_styles(groups: Sequence[CurveGroup], rankings: Sequence[Sequence[MethodSummary]] = ()) -> Styles:
@@ -256,7 +256,7 @@ def _draw_learning_curves(figure: "FigureBase", axes: "Axes", group: CurveGroup,
     if group.scale is not None:
         _add_score_axis(axes, group.scale, label)
 
-    axes.set_xlabel(f"{unit} of training")
+    axes.set_xlabel(f"{unit} of training" + (f"; validated on {chart_text(group.origin)}" if group.origin else ""))
     axes.xaxis.set_major_formatter("{x:,.10g}")
     axes.locator_params(axis="x", nbins=5, integer=unit == "decisions")
     axes.set_ylabel(f"{chart_text(label.name)},\n{label.direction}")

@@ -1,5 +1,6 @@
 """`allocenv compare`: the results of evaluations, training runs and hyperparameter searches, shown together."""
 
+import os
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -7,11 +8,11 @@ from pathlib import Path
 import numpy as np
 from rich.table import Table
 
-from allocenv.agents.files.runs import CONFIG_FILE, place_of
+from allocenv.agents.files.runs import CONFIG_FILE, CheckpointInfo, place_of
+from allocenv.agents.training.run_dir import last_weights
 from allocenv.agents.tuning.report import TRIALS_PLOT, TRIALS_TABLE, read_trials
 from allocenv.core import Array
 from allocenv.core.reporting.decimals import decimals_beside, format_number
-from allocenv.core.reporting.overview import shortest_names
 from allocenv.core.reporting.score import ObjectiveLabel, Scale
 from allocenv.core.reporting.statistics import margin_of_error
 from allocenv.evaluation.analysis.summary import validate_reference
@@ -29,6 +30,7 @@ from allocenv.utils.errors import UserError, is_bug
 from allocenv.utils.escaping import markdown_text
 from allocenv.utils.io import write_together
 from allocenv.utils.ownership import OutputFiles
+from allocenv.utils.spelling import shortest_names
 
 
 @dataclass
@@ -59,14 +61,12 @@ def compare_folders(
         UserError: no folder can be read, a table has no evaluation, or the reference is not among the methods.
     """
     contents = _read_folders(folders)
+    _skip_outdated(contents)
     if not (contents.evaluations or contents.runs or contents.searches):
         raise UserError(contents.errors[0])
 
     if (markdown or latex) and not contents.evaluations:
-        raise UserError("--markdown and --latex need an evaluation. Add the folder of `allocenv evaluate RUN --out`.")
-
-    for evaluation in contents.evaluations:
-        _validate_is_current(evaluation, contents.runs)
+        raise UserError("--markdown and --latex need an evaluation. Run `allocenv evaluate` on these runs first.")
 
     evaluations = merge_comparable(contents.evaluations)
     curves = learning_curves(contents.runs)
@@ -87,7 +87,7 @@ def compare_folders(
         console.print(_training_table(curves))
     if curves and not evaluations:
         print_lines(
-            console, ["A run's best validation may be luck. `allocenv evaluate RUN` tests it on other instances."]
+            console, ["Validation has chosen these checkpoints. `allocenv evaluate` tests them on other instances."]
         )
 
     if len(evaluations) == 1:
@@ -113,18 +113,19 @@ def read_curves(folders: Sequence[Path]) -> list[CurveGroup]:
     return learning_curves(contents.runs)
 
 
-def _validate_is_current(evaluation: SavedEvaluation, runs: Sequence[TrainingRun]) -> None:
-    """Raise UserError if a table would stand beside the curve of a run that has replaced the evaluated one."""
-    training_by_place = {place_of(run.folder): run.training for run in runs}
+def _skip_outdated(contents: _FolderContents) -> None:
+    """Leave out each evaluation whose table would stand beside the curve of a run that has changed since."""
+    state_by_place = {place_of(run.folder): (run.training, last_weights(run.folder)) for run in contents.runs}
 
-    for method, checkpoints in evaluation.results.checkpoints.items():
-        for checkpoint in checkpoints:
-            training = training_by_place.get(checkpoint.place)
-            if training is not None and training != checkpoint.training:
-                raise UserError(
-                    f"{evaluation.title}: {method} has been trained again since this evaluation, with other code or "
-                    "settings. Evaluate it again, or compare the evaluation without the runs."
-                )
+    def has_changed(info: CheckpointInfo) -> bool:
+        return state_by_place.get(info.place) not in (None, (info.training, info.last_weights), (info.training, ""))
+
+    for evaluation in list(contents.evaluations):
+        if changed := [name for name, infos in evaluation.results.checkpoints.items() if any(map(has_changed, infos))]:
+            contents.evaluations.remove(evaluation)
+            contents.errors.append(
+                f"{evaluation.folder}: {changed[0]} has been trained again since this evaluation. Evaluate it again."
+            )
 
 
 def _read_folders(folders: Sequence[Path]) -> _FolderContents:
@@ -156,14 +157,23 @@ def _read_folder(path: Path, contents: _FolderContents) -> None:
     if not path.exists():
         raise UserError(f"Expected a folder with {RESULTS_FILE} or a run folder, got {path}, which does not exist.")
 
+    folder = path if path.is_dir() else path.parent
+    _validate_links(folder)
+
     if (path / CONFIG_FILE).is_file():
         contents.runs.append(read_training(path))
     elif (path / TRIALS_TABLE).is_file():
         headers, rows = read_trials(path)
         contents.searches.append(TuningTrials(path.name, headers, rows, (path / TRIALS_PLOT).read_bytes()))
     else:
-        folder = path if path.is_dir() else path.parent
         contents.evaluations.append(SavedEvaluation(read_results(path), folder))
+
+
+def _validate_links(folder: Path) -> None:
+    """Raise UserError if a file of the folder is a link to one elsewhere, which a report would pass on."""
+    for entry in folder.iterdir():
+        if os.path.isfile(entry) and not entry.resolve().is_relative_to(folder.resolve()):
+            raise UserError(f"{entry}: found a link that leaves its folder. If you trust it, put a copy in its place.")
 
 
 def _markdown_document(evaluations: Sequence[SavedEvaluation], reference: str | None) -> str:
@@ -188,14 +198,15 @@ def _curve_files(groups: Sequence[CurveGroup], html: Path) -> dict[Path, str | b
 
 
 def _training_table(groups: Sequence[CurveGroup]) -> Table:
-    """Return a table of each config's best and last validation objective, as means over its seeds."""
+    """Return a table of the validation of each config's chosen checkpoints, as means over its seeds."""
     names = shortest_names([(group.setting.partition("-")[0], group.setting) for group in groups])
     rows = [
         _training_row(name, group, curve) for name, group in zip(names, groups, strict=True) for curve in group.curves
     ]
 
-    headers = ("run", "best score", "best objective", "last objective", "best rule", "minutes")
-    return summary_table("Training runs, on their validation instances (↓: lower is better)", headers, rows)
+    headers = ("run", "score", "objective", "best heuristic", "minutes")
+    origins = " and ".join(sorted({group.origin for group in groups}))
+    return summary_table(f"Training runs, validated on {origins} (↓: lower is better)", headers, rows)
 
 
 def _training_row(problem: str, group: CurveGroup, curve: LearningCurve) -> list[str]:
@@ -203,9 +214,8 @@ def _training_row(problem: str, group: CurveGroup, curve: LearningCurve) -> list
     decimals = _decimals_of(group)
     return [
         f"{problem} {label.arrow} {curve.title}",
-        _format_score(curve.best.mean(), group.scale),
-        _format_mean(curve.best, label, decimals, show_margin=curve.n_seeds > 1),
-        _format_mean(curve.last, label, decimals, show_margin=False),
+        _format_score(curve.chosen.mean(), group.scale),
+        _format_mean(curve.chosen, label, decimals),
         format_number(label.natural(group.baselines[group.rule]), decimals) if group.rule else "none",
         f"{curve.minutes[-1]:.1f}",
     ]
@@ -213,18 +223,18 @@ def _training_row(problem: str, group: CurveGroup, curve: LearningCurve) -> list
 
 def _decimals_of(group: CurveGroup) -> int:
     rule_cost = group.baselines[group.rule] if group.rule else 0.0
-    return decimals_beside((curve.best.mean() for curve in group.curves), rule_cost)
+    return decimals_beside((curve.chosen.mean() for curve in group.curves), rule_cost)
 
 
 def _format_score(cost: float, scale: Scale | None) -> str:
     return "none" if scale is None or np.isnan(cost) else f"{scale.score(cost):.2f}"
 
 
-def _format_mean(costs: Array, label: ObjectiveLabel, decimals: int, show_margin: bool) -> str:
+def _format_mean(costs: Array, label: ObjectiveLabel, decimals: int) -> str:
     if np.isnan(costs).any():
         return "no valid plan"
 
     text = format_number(label.natural(costs.mean()), decimals)
-    if show_margin:
+    if len(costs) > 1:
         text += f" ± {format_number(margin_of_error(costs), decimals)}"
     return text

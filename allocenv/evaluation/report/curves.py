@@ -9,13 +9,21 @@ import numpy as np
 
 from allocenv.agents.config import RunConfig
 from allocenv.agents.files.runs import CONFIG_FILE, RESULTS_FILE, group_names, group_seeds
-from allocenv.agents.training.run_dir import read_baselines, read_evaluations, read_setting, recorded_code
+from allocenv.agents.training.run_dir import (
+    read_baselines,
+    read_evaluations,
+    read_objective_label,
+    read_setting,
+    read_summary,
+    recorded_code,
+)
+from allocenv.agents.training.summary import ValidationSummary
 from allocenv.agents.training.tensorboard import read_objectives
 from allocenv.agents.training.validation import INVALID, OBJECTIVE
 from allocenv.core.reporting.score import ObjectiveLabel, Scale
 from allocenv.core.reporting.statistics import mean_interval
 from allocenv.evaluation.report.charts import UNFINISHED, CurveGroup, LearningCurve
-from allocenv.problems.registry import REGISTRY, scale_methods
+from allocenv.problems.registry import REGISTRY
 from allocenv.utils.checksums import read_verified
 from allocenv.utils.errors import InputError
 from allocenv.utils.escaping import spreadsheet_csv
@@ -43,8 +51,7 @@ class TrainingRun(NamedTuple):
     is_finished: bool
     objective: ObjectiveLabel
     baselines: Mapping[str, float]  # name -> cost on the validation instances
-    naive: str
-    rule: str | None  # the best rule among the baselines
+    summary: ValidationSummary
     scale: Scale | None
 
     @property
@@ -59,12 +66,13 @@ class TrainingRun(NamedTuple):
         The results of the naive method and the best rule show that, also for a variant of the problem or after an edit
         of its code. Without them, only the config does.
         """
-        costs = tuple(self.baselines[name] for name in (self.naive, self.rule) if name and name in self.baselines)
+        names = (self.summary.naive, self.summary.heuristic)
+        costs = tuple(self.baselines[name] for name in names if name and name in self.baselines)
         return self.objective, costs or self.config.recipe
 
 
 def read_training(folder: Path) -> TrainingRun:
-    """Read the evaluations and the baselines of a run.
+    """Read the evaluations and the baselines of a run. No data that its config names is opened.
 
     The minutes assume that the training was not interrupted. A run that was stopped early may have only one evaluation.
 
@@ -73,17 +81,16 @@ def read_training(folder: Path) -> TrainingRun:
     """
     config = RunConfig.load(folder / CONFIG_FILE)
     setting = read_setting(folder)
-    if setting is None:
+    summary = read_summary(folder)
+    if setting is None or summary is None:
         raise InputError(str(folder / RESULTS_FILE), "evaluations", 0, "at least one evaluation")
 
-    problem = config.make_validation_problem()
     baselines = read_baselines(folder)
-    naive, rules = scale_methods(problem)
-    rule = min((name for name in rules if name in baselines), key=lambda name: baselines[name], default=None)
+    naive, rule = summary.naive, summary.heuristic
 
     # Training gives the baselines a score only if its instances separate the rule from the naive method.
     scale = None
-    if rule is not None and naive in baselines and "score" in read_verified(folder / RESULTS_FILE)["baselines"][rule]:
+    if naive and rule and "score" in read_verified(folder / RESULTS_FILE)["baselines"][rule]:
         scale = Scale(baselines[naive], baselines[rule])
 
     return TrainingRun(
@@ -93,10 +100,9 @@ def read_training(folder: Path) -> TrainingRun:
         setting=setting,
         evaluations=_read_points(folder, setting),
         is_finished=read_evaluations(folder)[-1]["step"] >= config.train.total_steps,
-        objective=ObjectiveLabel.of(problem),
+        objective=read_objective_label(folder),
         baselines=baselines,
-        naive=naive,
-        rule=rule,
+        summary=summary,
         scale=scale,
     )
 
@@ -151,9 +157,16 @@ def _curve_group(runs: Sequence[TrainingRun]) -> CurveGroup:
     baselines = {
         name: cost for name, cost in first.baselines.items() if all(run.baselines.get(name) == cost for run in runs)
     }
-    rule = first.rule if first.rule in baselines else None
+    rule = first.summary.heuristic if first.summary.heuristic in baselines else None
     return CurveGroup(
-        first.setting, first.objective, curves, baselines, rule, first.scale, {run.training for run in runs}
+        first.setting,
+        first.objective,
+        curves,
+        baselines,
+        rule,
+        first.scale,
+        {run.training for run in runs},
+        first.summary.origin,
     )
 
 
@@ -171,8 +184,7 @@ def _pool(name: str, runs: Sequence[TrainingRun]) -> LearningCurve:
         decisions=grid,
         minutes=np.mean([np.interp(grid, decisions, minutes) for decisions, minutes, _ in series], axis=0),
         values=np.column_stack([np.interp(grid, decisions, costs) for decisions, _, costs in series]),
-        best=np.array([np.fmin.reduce(costs) for _, _, costs in series]),  # ignores NaN
-        last=np.array([costs[-1] for _, _, costs in series]),
+        chosen=shortest.objective.natural(np.array([run.summary.objective for run in runs], np.float64)),
     )
 
 

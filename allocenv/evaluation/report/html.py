@@ -12,7 +12,6 @@ from typing import Literal, NamedTuple
 
 import jinja2
 
-from allocenv.core.reporting.overview import LEGEND, OverviewRow, overview_cells, overview_headers
 from allocenv.core.reporting.statistics import Interval
 from allocenv.evaluation import kinds
 from allocenv.evaluation.analysis.advice import advice_on_undecided
@@ -31,7 +30,14 @@ from allocenv.evaluation.tables.columns import (
     proof_cell,
     without_constant_columns,
 )
-from allocenv.evaluation.tables.overview import overview_rows, problem_labels
+from allocenv.evaluation.tables.overview import (
+    OverviewRow,
+    overview_cells,
+    overview_headers,
+    overview_legend,
+    overview_rows,
+    problem_labels,
+)
 from allocenv.evaluation.tables.text import cautions, describe_warnings, footnotes, legend, table_title
 
 TEMPLATE = "report.html.jinja"
@@ -78,7 +84,7 @@ class _Evaluation(NamedTuple):
     """The template's data for one evaluation."""
 
     description: str
-    overview: list[list[tuple[str, str]]]  # its rows in the table at the top of the page
+    overview: list[list[str]]  # its rows in the table at the top of the page
     warnings: list[str]
     episodes: list[_Picture]
     behaviour: Behaviour | None
@@ -143,9 +149,10 @@ def render_report(
         if owner is None:
             sections.append(section(group.setting, None, [group]))
 
+    all_rows = [row for rows in overviews for row in rows]
     return environment.get_template(TEMPLATE).render(
-        overview_headers=overview_headers([row for rows in overviews for row in rows]) if overviews else [],
-        overview_legend=LEGEND,
+        overview_headers=overview_headers(all_rows) if all_rows else [],
+        overview_legend=" ".join(overview_legend(all_rows)),
         sections=sections,
         searches=searches,
     )
@@ -169,17 +176,19 @@ def _evaluation(
 
     notes = [" ".join(legend(results, reference)), *advice_on_undecided(results, reference)]
     notes += [_explain_kinds(summaries), results.note, *footnotes(results)]
+    all_charts = _score_charts(evaluation, styles) + _gap_charts(results, charts.methods_to_plot(summaries), styles)
+    origin = f" Measured on {results.origin}." if results.origin else ""
     episode_names = [name for name in results.pictures if name in (PICTURE, REFERENCE_PICTURE)]
 
     return _Evaluation(
         description=table_title(results),
-        overview=overview_cells(overview),
+        overview=[overview_cells(row) for row in overview],
         warnings=[*describe_warnings(results), *cautions(results, featured)],
         episodes=_read_pictures(evaluation, episode_names),
         behaviour=compare_behaviour(results, featured[0], reference),
         rows=without_constant_columns([_table_row(summary, results, reference) for summary in summaries]),
         notes=list(filter(None, notes)),
-        charts=_score_charts(evaluation, styles) + _gap_charts(results, charts.methods_to_plot(summaries), styles),
+        charts=[chart._replace(caption=chart.caption + origin) for chart in all_charts],
         pictures=_read_pictures(evaluation, [name for name in results.pictures if name not in episode_names]),
         command=results.command,
         provenance=_provenance(results),

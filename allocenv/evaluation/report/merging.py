@@ -1,20 +1,40 @@
 """Merging the results of separate evaluations on the same instances into one table."""
 
+import math
 from collections.abc import Sequence
 from dataclasses import replace
 
 from allocenv.core.reporting.rows import Row
 from allocenv.evaluation.analysis.result_data import BACKGROUND
+from allocenv.evaluation.kinds import YOURS
 from allocenv.evaluation.report.html import SavedEvaluation
 
 
 def merge_comparable(evaluations: Sequence[SavedEvaluation]) -> list[SavedEvaluation]:
-    """Merge the evaluations that have the same objective, instances, parameters and seeds. Keep the others."""
-    merged: dict[str, SavedEvaluation] = {}
+    """Merge the evaluations of one problem, instances, parameters and seeds, if their shared baselines agree."""
+    merged: list[SavedEvaluation] = []
     for evaluation in evaluations:
-        key = _comparability_key(evaluation)
-        merged[key] = _merge(merged[key], evaluation) if key in merged else evaluation
-    return list(merged.values())
+        index = next((index for index, other in enumerate(merged) if _are_comparable(other, evaluation)), None)
+        if index is None:
+            merged.append(evaluation)
+        else:
+            merged[index] = _merge(merged[index], evaluation)
+    return merged
+
+
+def _are_comparable(first: SavedEvaluation, second: SavedEvaluation) -> bool:
+    """Return whether two evaluations can share a table. An edit of the problem shows only in the baselines' results."""
+    if _comparability_key(first) != _comparability_key(second):
+        return False
+
+    own, other = _baseline_objectives(first), _baseline_objectives(second)
+    return all(math.isclose(own[key], other[key]) for key in own.keys() & other.keys())
+
+
+def _baseline_objectives(evaluation: SavedEvaluation) -> dict[tuple[str, str, int, float], float]:
+    results = evaluation.results
+    rows = [row for row in results.rows if results.kinds.get(row.method) != YOURS]
+    return {(row.method, row.instance, row.seed, row.limit): row.objective for row in rows}
 
 
 def _comparability_key(evaluation: SavedEvaluation) -> str:
@@ -27,7 +47,7 @@ def _comparability_key(evaluation: SavedEvaluation) -> str:
     initial_objectives = sorted({(row.instance, row.start) for row in results.rows})
     instances = sorted(results.fingerprints.items())
     params = sorted(results.params.items())
-    return repr((results.objective, instances, params, results.seeds, initial_objectives))
+    return repr((results.problem, results.objective_label, instances, params, results.seeds, initial_objectives))
 
 
 def _merge(first: SavedEvaluation, second: SavedEvaluation) -> SavedEvaluation:
@@ -39,6 +59,7 @@ def _merge(first: SavedEvaluation, second: SavedEvaluation) -> SavedEvaluation:
     kinds = dict(first.results.kinds)
     warnings = dict(first.results.warnings)
     checkpoints = dict(first.results.checkpoints)
+    validated = list(first.results.validated)
     reused = list(first.results.details.get("reused", ()))
 
     for method in second.results.methods:
@@ -53,6 +74,8 @@ def _merge(first: SavedEvaluation, second: SavedEvaluation) -> SavedEvaluation:
             warnings[name] = second.results.warnings[method]
         if method in second.results.checkpoints:
             checkpoints[name] = second.results.checkpoints[method]
+        if method in second.results.validated:
+            validated.append(name)
         if method in second.results.details.get("reused", ()):
             reused.append(name)
 
@@ -68,6 +91,7 @@ def _merge(first: SavedEvaluation, second: SavedEvaluation) -> SavedEvaluation:
         kinds=kinds,
         warnings=warnings,
         checkpoints=checkpoints,
+        validated=tuple(validated),
         bounds=bounds,
         best_known={**second.results.best_known, **first.results.best_known},
         provenance=provenance,

@@ -12,12 +12,11 @@ from typing import Any, TypeAlias
 from allocenv.core.reporting.comparison import Comparison
 from allocenv.core.reporting.rows import Row
 from allocenv.core.reporting.score import ObjectiveLabel
-from allocenv.evaluation.files.saving import EVALUATION_FILES, PictureFile, save_results
+from allocenv.evaluation.files.saving import EVALUATION_FILES, PictureFile, chart_files, save_results
 from allocenv.evaluation.results import Results
 from allocenv.evaluation.tables.text import print_table
 from allocenv.utils.console import progress_bar, report_console
 from allocenv.utils.hashing import fingerprint
-from allocenv.utils.plotting import to_png
 from allocenv.utils.pool import Pool, TaskName, local_pool
 from allocenv.utils.profiling import Usage
 from allocenv.utils.provenance import code_fingerprint, provenance
@@ -131,6 +130,7 @@ def compare(
         details=comparison.details,
         columns=comparison.columns,
         note=comparison.note,
+        origin=comparison.origin,
     )
 
 
@@ -180,5 +180,4 @@ def _run_method(comparison: Comparison, method: str, seed: int, report_progress:
 
 
 def _draw_pictures(comparison: Comparison, results: Results) -> list[PictureFile]:
-    pictures = comparison.draw(results.rows)
-    return [PictureFile(name, caption, to_png(figure)) for name, (caption, figure) in pictures.items()]
+    return chart_files(comparison.draw(results.rows), results.origin)

@@ -15,7 +15,7 @@ from allocenv.core.solving.solver import SolverOptions
 from allocenv.evaluation import kinds
 from allocenv.evaluation.analysis.summary import best_rule, choose_reference, featured_methods, summarize
 from allocenv.evaluation.files.result_files import ANIMATION, PICTURE, REFERENCE_PICTURE
-from allocenv.evaluation.files.saving import PictureFile
+from allocenv.evaluation.files.saving import PictureFile, chart_files
 from allocenv.evaluation.results import Results
 from allocenv.evaluation.running.runner import MethodRunner
 from allocenv.problems.registry import spec_of
@@ -38,7 +38,7 @@ def draw_pictures(runner: MethodRunner, animate: bool, results: Results) -> list
 
     draw_charts = spec_of(runner.problem).report.draw
     charts = draw_charts(runner.problem, results.rows) if draw_charts else {}
-    return pictures + [PictureFile(name, chart.caption, to_png(chart.figure)) for name, chart in charts.items()]
+    return pictures + chart_files(charts, results.origin)
 
 
 def _draw_episodes(runner: MethodRunner, results: Results, animate: bool) -> list[PictureFile]:
@@ -80,7 +80,7 @@ def _draw_episode(runner: MethodRunner, results: Results, row: Row, file_name: s
     figure = None
     frames = []
     for figure in figures:
-        name_figure(figure, title)
+        name_figure(figure, f"{title}; {results.origin}")
         if animate and row.plan is not None:
             frames.append(to_pixels(figure))
 

@@ -8,7 +8,6 @@ import numpy as np
 
 from allocenv.agents.acting import Agent
 from allocenv.agents.files.runs import CheckpointInfo
-from allocenv.agents.solvers.pretrained import pretrained_solvers
 from allocenv.core.problem.interface import with_interface
 from allocenv.core.solving.clock import counted
 from allocenv.core.solving.room import with_room_for
@@ -45,11 +44,17 @@ class EvaluationJob:
     searches: Mapping[str, int | None] = field(default_factory=dict)
     own_rules: Collection[str] = ()  # the names of those `agents` that the user has given as baselines
     name_ending: str = ""  # see `ResultData.name_ending`
+    progress: bool = True
 
     @property
     def name(self) -> str:
         """The name of the setting, such as `vm-n_pms=20`."""
         return self.setting.problem_name + self.name_ending
+
+    @property
+    def has_searches(self) -> bool:
+        """Whether a method does more than play one episode on each instance."""
+        return bool(self.searches) or any(np.isfinite(method.limit) for method in self.methods.values())
 
     @property
     def cache_key(self) -> str | None:
@@ -107,7 +112,7 @@ class EvaluationJob:
     def objective_notes(self, method_names: Collection[str]) -> list[str]:
         """Return a note about any of these methods that were trained for another kind of objective."""
         problem = self.setting.problem
-        trained_for = {name: spec.trained_for for name, spec in pretrained_solvers(control_of(problem)).items()}
+        trained_for = {name: method.trained_for for name, method in self.methods.items()}
         for name, (agent, *_) in self.agents.items():
             trained_for[name] = agent.training_record.make_problem().minimises if agent.training_record else ""
 
@@ -191,13 +196,19 @@ class EvaluationJob:
         available = available_baselines(problem, [instance for _, instance in self.setting.instances])
 
         baselines = {}
-        for name in choose_baselines(problem, available, self.against):
+        for row, name in choose_baselines(problem, available, self.against).items():
             spec = available[name]
             kind = kind_of(problem, name, spec)
             limit = np.inf if takes_one_pass(problem, name, spec) else self.seconds
             batch_solvers = [spec.batch_solver] if spec.batch_solver else []
-            baselines[name] = Method(
-                [spec.solver], kind, limit, with_interface(problem, spec.interface), batch_solvers, is_baseline=True
+            baselines[row] = Method(
+                [spec.solver],
+                kind,
+                limit,
+                with_interface(problem, spec.interface),
+                batch_solvers,
+                is_baseline=True,
+                trained_for=spec.trained_for,
             )
         return baselines
 

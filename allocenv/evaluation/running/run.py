@@ -11,6 +11,7 @@ from typing import NamedTuple
 
 import numpy as np
 
+from allocenv.agents.acting import Agent, ObservationPolicy
 from allocenv.agents.engines.options import EngineOptions
 from allocenv.checker.future import other_future
 from allocenv.checker.leakage import (
@@ -21,6 +22,7 @@ from allocenv.checker.leakage import (
 )
 from allocenv.checker.views import check_views
 from allocenv.core import Problem
+from allocenv.core.instances.instance_sets import VALIDATION, full_name
 from allocenv.core.problem.episode import EpisodeProblem
 from allocenv.core.reporting.report import BEST_KNOWN
 from allocenv.core.reporting.rows import Row, methods_of
@@ -84,7 +86,7 @@ def run_evaluation(
     """
     job, runner, cautions = prepared
     objective = ObjectiveLabel.of(job.setting.problem)
-    console = report_console(force_jupyter=False)
+    console = report_console(force_jupyter=False, quiet=not job.progress)
 
     cache = None
     if out is not None and (cache_key := job.cache_key) is not None:
@@ -116,7 +118,7 @@ def run_evaluation(
             baseline_cache.write(rows)
 
         results = replace(results, rows=rows, details={**results.details, "reused": methods_of(reused_rows)})
-        results = _with_report(results, job, cautions)
+        results = replace(_with_report(results, job, cautions), folder=out)
         on_failure.pop_all()
 
     on_results(results)
@@ -138,6 +140,7 @@ def _results_without_rows(
     objective = ObjectiveLabel.of(setting.problem)
     source_of = spec_of(setting.problem).report.source
     naive, rules = job.scale_rows()
+    overlaps = _overlap_cautions(job)
 
     return Results(
         problem=setting.problem_name,
@@ -157,11 +160,13 @@ def _results_without_rows(
         params={key: one_line(str(value)) for key, value in setting.params.items()},
         provenance={**provenance(), "seed": job.seed},
         details={
-            "notes": [*setting.notes, *job.objective_notes(methods), *_overlap_cautions(job)],
+            "notes": [*setting.notes, *job.objective_notes(methods), *overlaps.values(), *_stop_rule_cautions(job)],
             BACKGROUND: [*setting.training_notes, *_method_notes(job, methods)],
             "reference": reference,
         },
         name_ending=job.name_ending,
+        origin=setting.origin,
+        validated=tuple(row for name in overlaps for row in (name, *job.search_rows(name))),
     )
 
 
@@ -363,19 +368,40 @@ def _time_notes(job: EvaluationJob, rows: Sequence[Row]) -> list[str]:
     ]
 
 
-def _overlap_cautions(job: EvaluationJob) -> list[str]:
-    """Return a caution for each agent whose checkpoint was chosen on some of the instances."""
-    instances = [instance for _, instance in job.setting.instances]
+def _overlap_cautions(job: EvaluationJob) -> dict[str, str]:
+    """Return a caution for each agent whose checkpoint was chosen on some of the instances, by its name."""
+    setting = job.setting
+    instances = [instance for _, instance in setting.instances]
+    is_validation_set = setting.set_name == full_name(VALIDATION, spec_of(setting.problem).instance_set_version)
 
-    notes = []
-    for name, runs in job.agents.items():
-        record = runs[0].training_record
-        if record and (n_shared := record.count_validated_on(job.setting.problem, instances)):
-            found = (
-                f"{n_shared} of these instances overlap with the validation data of {name}, which chose its checkpoint"
-            )
-            notes.append(f"{CAUTION} {found}. Name your test data with --instances.")
-    return notes
+    cautions = {}
+    for name, (agent, *_) in job.agents.items():
+        record = agent.training_record
+        if record and is_validation_set:
+            cautions[name] = f"{CAUTION} validation has chosen the checkpoint of {name}, and so gives it no verdict."
+        elif record and (n_shared := record.count_validated_on(setting.problem, instances)):
+            found = f"{n_shared} of these instances overlap with the validation data of {name}, so it gets no verdict"
+            cautions[name] = f"{CAUTION} {found}. Name your test data with --instances."
+    return cautions
+
+
+def _stop_rule_cautions(job: EvaluationJob) -> list[str]:
+    """Return a caution about the agents that play under other terms than those which keep the problem's stop rule."""
+    threshold = job.setting.problem.min_stop_probability
+
+    def lacks_rule(agent: Agent) -> bool:
+        policy = agent.policy(problem_for(agent, job.setting.problem))
+        return isinstance(policy, ObservationPolicy) and policy.agent.lacks_stop_rule
+
+    names = [
+        name for name, runs in job.agents.items() if threshold and name not in job.own_rules and lacks_rule(runs[0])
+    ]
+    if not names:
+        return []
+    return [
+        f"{CAUTION} the stop rule cannot apply to {', '.join(names)}, for lack of probabilities of the legal actions. "
+        f"Agents that have them wait or stop only above a probability of {threshold:g}."
+    ]
 
 
 def _method_notes(job: EvaluationJob, methods: Mapping[str, Method]) -> list[str]:

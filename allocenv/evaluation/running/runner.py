@@ -43,6 +43,7 @@ class Method:
     problem: Problem | None = None  # the problem with the method's own `interface_params`, if they differ
     batch_solvers: Sequence[BatchSolver] = ()  # if given, the runner calls them in place of `solvers`
     is_baseline: bool = False  # it belongs to the problem, and is none of the user's agents
+    trained_for: str = ""  # the objective of a pretrained agent
 
 
 class Task(NamedTuple):

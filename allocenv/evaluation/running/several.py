@@ -1,5 +1,7 @@
 """One call of `evaluate`, which has a job for each setting. All of them are checked before the first one runs."""
 
+import logging
+import os
 import re
 import sys
 from collections import Counter
@@ -12,7 +14,7 @@ from allocenv.agents.engines.options import EngineOptions
 from allocenv.agents.training.shared_folder import changed_settings, name_ending
 from allocenv.evaluation.analysis.summary import validate_reference
 from allocenv.evaluation.files.saving import EVALUATION_FILES
-from allocenv.evaluation.inputs.baselines import ROLES
+from allocenv.evaluation.inputs.baselines import FOR_VERDICT
 from allocenv.evaluation.inputs.subjects import Subject
 from allocenv.evaluation.results import Results, ResultsByProblem
 from allocenv.evaluation.running.job import EvaluationJob
@@ -26,6 +28,8 @@ from allocenv.utils.provenance import is_command_line
 
 _NOT_IN_FOLDER_NAME = re.compile(r"[^\w.,=-]")
 
+_log = logging.getLogger(__name__)
+
 
 def plan_jobs(
     subjects: Sequence[Subject], make_job: Callable[[Subject], EvaluationJob], reference: str | None
@@ -37,7 +41,7 @@ def plan_jobs(
         with _naming(subject.problem_name, is_needed=len(subjects) > 1):
             job = make_job(subject)
             problem, _ = split_form(job.setting.problem_name)
-            changes = changed_settings(type(job.setting.problem), job.setting.params, subject.n_validation)
+            changes = changed_settings(type(job.setting.problem), job.setting.params, n_validation=None)
             job = replace(job, name_ending=name_ending(problem, changes))
 
             n_uses[job.name] += 1
@@ -53,12 +57,11 @@ def run_jobs(
     jobs: Sequence[EvaluationJob],
     engine: EngineOptions,
     reference: str | None,
-    out: Path | None,
+    folders: Sequence[Path | None],
     animate: bool,
     show: bool,
 ) -> Results | ResultsByProblem:
-    """Run the jobs one after another. `allocenv.evaluate` describes the arguments."""
-    folders = [None] * len(jobs) if out is None else _folders(jobs, out)
+    """Run the jobs one after another, each with its output folder. `allocenv.evaluate` describes the arguments."""
     prepared_jobs = _prepare(jobs)
 
     console = report_console()
@@ -82,7 +85,7 @@ def run_jobs(
     return finished[0] if len(jobs) == 1 else ResultsByProblem({results.name: results for results in finished})
 
 
-def _folders(jobs: Sequence[EvaluationJob], out: Path) -> Sequence[Path]:
+def folders_in(jobs: Sequence[EvaluationJob], out: Path) -> Sequence[Path]:
     """Return each job's output folder. Raises UserError if its files would replace others, or would not be found."""
     folders = [out]
     if len(jobs) > 1:
@@ -96,9 +99,25 @@ def _folders(jobs: Sequence[EvaluationJob], out: Path) -> Sequence[Path]:
     return folders
 
 
+def folder_beside_runs(subject: Subject, job: EvaluationJob) -> Path | None:
+    """Return the folder in which `compare` finds a job's results with its runs; None if there is none to write to."""
+    parent = subject.evaluations_folder
+    if parent is None:
+        return None
+
+    folder = parent / _NOT_IN_FOLDER_NAME.sub("-", f"{job.name}-{Path(job.setting.set_name).name}")
+    existing = next(path for path in (folder, *folder.parents) if path.exists())
+    if parent.is_symlink() or folder.is_symlink() or not os.access(existing, os.W_OK):
+        _log.warning("Note: the results cannot be saved in %s. To keep them, name a folder with --out.", folder)
+        return None
+
+    EVALUATION_FILES.validate_folder(folder)
+    return folder
+
+
 def _prepare(jobs: Sequence[EvaluationJob]) -> list[PreparedJob]:
     prepared_jobs = []
-    with progress_bar(report_console(force_jupyter=False)) as show_progress:
+    with progress_bar(report_console(force_jupyter=False, quiet=not jobs[0].progress)) as show_progress:
         for job in jobs:
             with _naming(job.name, is_needed=len(jobs) > 1):
                 prepared_jobs.append(prepare_evaluation(job, show_progress))
@@ -106,8 +125,9 @@ def _prepare(jobs: Sequence[EvaluationJob]) -> list[PreparedJob]:
 
 
 def _names_baselines(job: EvaluationJob) -> bool:
-    """Return whether the user has asked for particular baselines, or for all."""
-    return bool(job.own_rules) or any(name.strip() not in ("", *ROLES) for name in job.against.split(","))
+    """Return whether the user has asked for more baselines than a verdict needs."""
+    names = {name.strip() for name in job.against.split(",")}
+    return bool(job.own_rules or names - {"", *FOR_VERDICT.split(",")})
 
 
 @contextmanager

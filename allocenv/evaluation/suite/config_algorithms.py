@@ -74,7 +74,7 @@ class ConfigAlgorithm(Algorithm):
         result = loop.train(
             config, run.folder, progress=False, resume=False, weights_only=True, iteration_callback=report
         )
-        if not result.finished:
+        if result.was_interrupted:
             raise KeyboardInterrupt
 
         return Training(TrainedAgent.from_run(run.folder, "last"), round(result.step * decisions_per_step))

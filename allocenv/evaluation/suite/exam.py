@@ -4,6 +4,7 @@ import numpy as np
 
 from allocenv.agents.acting import Agent, ObservationPolicy
 from allocenv.agents.loading.trained import TrainedAgent
+from allocenv.agents.sb3.model import SB3Model
 from allocenv.core import Array, Problem
 from allocenv.core.instances.instance_sets import VALIDATION
 from allocenv.core.problem.subclasses import changes_observation
@@ -100,7 +101,7 @@ def _problem_for(agent: Agent, part: Part, padded_problem: Problem) -> Problem:
 
 
 def _policy(agent: Agent, problem: Problem) -> Policy:
-    if type(agent) in BUILT_IN_AGENTS:
+    if type(agent) in (*BUILT_IN_AGENTS, SB3Model):  # a model's network gets only observations
         return agent.policy(problem)
 
     if getattr(agent.policy, "__func__", None) is not Agent.policy:

@@ -8,11 +8,12 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from allocenv.core.reporting.decimals import MAX_DECIMALS, decimals_for, decimals_to_show, format_number
-from allocenv.core.reporting.overview import NO_VALUE
 from allocenv.core.reporting.score import score_decimals
 from allocenv.core.reporting.statistics import Interval
 from allocenv.evaluation.analysis.result_data import ResultData
 from allocenv.evaluation.analysis.summary import MethodSummary, gap_unit, mean_gap, row_gaps
+
+NO_VALUE = "–"
 
 
 class Cell(NamedTuple):
@@ -97,7 +98,7 @@ def excess_cells(summary: MethodSummary, results: ResultData) -> list[Cell]:
 def comparison_cells(summary: MethodSummary, results: ResultData, reference: str) -> list[Cell]:
     """Return the paired difference to the reference method, and the verdict that follows from its interval."""
     header = f"difference to {reference}"
-    if summary.verdict is None:
+    if not summary.is_compared:
         text = "" if summary.method == reference else NO_VALUE
         return [Cell(header, text, 0.0 if summary.method == reference else math.nan), Cell("verdict", text)]
 
@@ -109,11 +110,11 @@ def comparison_cells(summary: MethodSummary, results: ResultData, reference: str
     size = abs(mean) + (difference.margin if math.isfinite(difference.margin) else 0.0)
     while 10**-MAX_DECIMALS < size < 10 ** (1 - decimals) and decimals < MAX_DECIMALS:
         decimals += 1
-    if summary.verdict != "undecided":
+    if summary.verdict in ("better", "worse"):
         decimals = decimals_to_show(mean, decimals)
 
     difference_cell = Cell(header, format_number(mean, decimals, "+"), mean, _margin_text(difference, decimals))
-    return [difference_cell, Cell("verdict", summary.verdict)]
+    return [difference_cell, Cell("verdict", summary.verdict or NO_VALUE)]
 
 
 def main_cells(summary: MethodSummary, results: ResultData, reference: str) -> list[Cell]:

@@ -3,11 +3,10 @@
 import textwrap
 from collections.abc import Iterable
 
-from allocenv.core.reporting.overview import NO_VALUE
 from allocenv.evaluation.analysis.result_data import ResultData
 from allocenv.evaluation.analysis.summary import MethodSummary, best_rule, choose_reference, scale_of, summarize
-from allocenv.evaluation.tables.columns import Cell, main_cells, name_cell, without_constant_columns
-from allocenv.evaluation.tables.text import PARTIAL_GAP, count_instances, interval_units, table_title
+from allocenv.evaluation.tables.columns import NO_VALUE, Cell, main_cells, name_cell, without_constant_columns
+from allocenv.evaluation.tables.text import PARTIAL_GAP, count_instances, interval_units, origin_ending, table_title
 from allocenv.utils.errors import printable
 from allocenv.utils.escaping import latex_text
 
@@ -46,7 +45,7 @@ def _row(summary: MethodSummary, results: ResultData, reference: str) -> list[Ce
 
 
 def _note(results: ResultData) -> str:
-    sentences = [f"Objective: {results.objective_label}; mean of {count_instances(results)}."]
+    sentences = [f"Objective: {results.objective_label}; mean of {count_instances(results)}{origin_ending(results)}."]
     if scale_of(results) is not None:
         sentences.append(f"Score: 0 is {results.naive}, and 1 is {best_rule(results)}, with which it is paired.")
     if len(results.methods) > 1 and (units := interval_units(results)):

@@ -17,7 +17,7 @@ from allocenv.core.reporting.decimals import format_number
 from allocenv.core.reporting.differences import WorstInstance
 from allocenv.core.solving.replay import NO_PLAN
 from allocenv.evaluation import kinds
-from allocenv.evaluation.analysis.advice import advice_on_undecided
+from allocenv.evaluation.analysis.advice import advice_on_undecided, objection
 from allocenv.evaluation.analysis.result_data import BACKGROUND, ResultData
 from allocenv.evaluation.analysis.summary import (
     ABSOLUTE,
@@ -75,10 +75,11 @@ def _terminal_notes(results: ResultData, reference: str | None, command: Sequenc
     sentences += [note for note in _result_notes(results) if not note.startswith(CAUTION)]
 
     # Advice is not wrapped, since it holds a command to copy.
-    return [*_wrap(sentences, width), *cautions(results), *advice_on_undecided(results, reference, command)]
+    advice = filter(None, [objection(results), *advice_on_undecided(results, reference, command)])
+    return [*wrap_sentences(sentences, width), *cautions(results), *advice]
 
 
-def _wrap(sentences: Sequence[str], width: int) -> list[str]:
+def wrap_sentences(sentences: Sequence[str], width: int) -> list[str]:
     """Fill lines with whole sentences. Only one that is longer than a line is broken."""
     lines: list[str] = []
     for sentence in sentences:
@@ -109,7 +110,8 @@ def markdown_table(results: ResultData, reference: str | None = None) -> str:
 
     machine_name = results.provenance.get("machine") or machine()
     sentences = [
-        f"{results.instances}; {count_instances(results)}; {results.objective_label}; {machine_name}.",
+        f"{results.instances}; {count_instances(results)}; {results.objective_label}{origin_ending(results)};",
+        f"{machine_name}.",
         *legend(results, reference),
         results.note,
         *footnotes(results),
@@ -127,7 +129,13 @@ def markdown_grid(headers: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
 
 def table_title(results: ResultData) -> str:
     """Return the problem, the instances, the seeds and the objective in one line."""
-    return f"{results.problem}, {results.subject}: {count_instances(results)}; {results.objective_label}"
+    instances = f"{results.subject}: {count_instances(results)}"
+    return f"{results.problem}, {instances}; {results.objective_label}{origin_ending(results)}"
+
+
+def origin_ending(results: ResultData) -> str:
+    """Return the end of a title that says where the data comes from, such as `; synthetic data`."""
+    return f"; {results.origin}" if results.origin else ""
 
 
 def count_instances(results: ResultData) -> str:

@@ -1,5 +1,6 @@
 """The `ProblemSpec` of the rollout budget environment: its solvers, instance sets and report."""
 
+from allocenv.core.instances import origin
 from allocenv.core.spec import ProblemSpec
 from allocenv.problems.budget.instances.sets import INSTANCE_SETS, VERSION
 from allocenv.problems.budget.problem import Budget
@@ -14,7 +15,8 @@ SPEC = ProblemSpec(
     instance_sets=INSTANCE_SETS,
     instance_set_version=VERSION,
     n_validation_instances=6,  # an episode has thousands of steps
-    n_fresh_instances=32,  # for a score within 0.1
+    n_test_instances=200,
+    origins=dict.fromkeys(["boinf", "grpo"], origin.SEMI_SYNTHETIC),
     report=REPORT,
     observation_rules={RULE_NAME: TUNED_RULE},
 )

@@ -1,9 +1,11 @@
 """The solvers and instance sets of `missions`."""
 
+from allocenv.core.instances import origin
 from allocenv.core.reporting.report import Baselines, Report
 from allocenv.core.spec import ProblemSpec
-from allocenv.problems.missions.instances.sets import INSTANCE_SETS, N_HELD_OUT, VERSION
+from allocenv.problems.missions.instances.sets import INSTANCE_SETS, VERSION
 from allocenv.problems.missions.problem import Missions
+from allocenv.problems.missions.readers.aircraft import AIRCRAFT_SETS
 from allocenv.problems.missions.solvers.registry import DESCRIPTIONS, solvers_for
 
 BASELINES = Baselines(naive="earliest_start", rule="linear", search="annealing", pretrained="two_stage")
@@ -15,6 +17,6 @@ SPEC = ProblemSpec(
     instance_sets=INSTANCE_SETS,
     instance_set_version=VERSION,
     n_validation_instances=128,
-    n_fresh_instances=N_HELD_OUT,
+    origins=dict.fromkeys(AIRCRAFT_SETS, origin.REAL),
     report=Report(baselines=lambda problem: BASELINES, published=lambda mission: mission.published),
 )

@@ -130,7 +130,7 @@ def _disk_notes(problem: Storage, rows: Sequence[Row]) -> list[str]:
     """Return a note if the pretrained agent for migration has played with a hard disk."""
     agent = baselines(problem).pretrained
     has_disk = any(device.seek_us > 0 for device in problem.system.devices)
-    if problem.mode == "migration" and has_disk and agent in methods_of(rows):
+    if problem.mode == "migration" and has_disk and {agent, "pretrained"} & set(methods_of(rows)):
         return [f"Caution: the pretrained agent {agent} has trained only with SSDs, and does not fit a hard disk."]
     return []
 

@@ -96,7 +96,6 @@ def step(
     for row in range(lo, hi):
         slot = as_index(actions[row, 0])
         is_legal = actions[row, 1] == slot and (slot == wait or (0 <= slot < wait and proposals.is_legal[row, slot]))
-        start_time = state.now[row]
         reward = 0.0
 
         # Wait, or send the proposed team.
@@ -116,7 +115,6 @@ def step(
 
         state.steps_left[row] -= 1
         state.n_illegal[row] += not is_legal
-        state.elapsed[row] = state.now[row] - start_time
 
         out.rewards[row] = reward / state.reward_scale[row] if is_legal else ILLEGAL_REWARD
         out.illegal[row] = not is_legal

@@ -85,7 +85,6 @@ class State(NamedTuple):
     next_task: Annotated[LongArray, "B"]  # the first task that has not been opened
     n_done: Annotated[LongArray, "B"]
     now: Annotated[Array, "B"]
-    elapsed: Annotated[Array, "B"]  # the duration of the last action
     net_value: Annotated[Array, "B"]  # value minus cost earned so far
     earned_value: Annotated[Array, "B"]  # value earned so far
     value_unit: Annotated[Array, "B"]  # the mean value of the tasks opened so far, in which agents see money
@@ -130,7 +129,6 @@ def start_episode(rules: Rules, state: State, row: int, mission: Mission, max_st
 
     state.n_done[row] = 0
     state.now[row] = 0.0
-    state.elapsed[row] = 0.0
     state.net_value[row] = 0.0
     state.earned_value[row] = 0.0
     state.reward_scale[row] = _mean_value(_total(mission.value), mission.n_tasks)

@@ -2,12 +2,14 @@
 
 from collections.abc import Mapping, Sequence
 
+from allocenv.core.instances import origin
 from allocenv.core.instances.instance_sets import SAMPLED_SETS
 from allocenv.core.reporting.report import Baselines, Report
 from allocenv.core.solving.solver import SolverSpec
 from allocenv.core.spec import ProblemSpec
 from allocenv.problems.vm.cluster import Cluster
-from allocenv.problems.vm.instances.sets import INSTANCE_SETS, VERSION
+from allocenv.problems.vm.instances.sets import INSTANCE_SETS, SETS_FROM_REAL_DATA, VERSION
+from allocenv.problems.vm.instances.sources import REAL_SNAPSHOTS
 from allocenv.problems.vm.problem import VMRescheduling
 from allocenv.problems.vm.solvers.large.divide_and_conquer import divide_if_large, is_large
 from allocenv.problems.vm.solvers.linear import is_tuned_for
@@ -59,6 +61,8 @@ SPEC = ProblemSpec(
     instance_set_params={name: instances.params for name, instances in INSTANCE_SETS.items()},
     instance_set_version=VERSION,
     n_validation_instances=10,  # a step on 100 machines is slow, and the score varies little between clusters
+    n_test_instances=100,
+    origins=dict.fromkeys(SETS_FROM_REAL_DATA, origin.SEMI_SYNTHETIC) | dict.fromkeys(REAL_SNAPSHOTS, origin.REAL),
     report=Report(baselines=baselines, notes=notes),
     observation_rules={"look_ahead": LookAhead()},
 )

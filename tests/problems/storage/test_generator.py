@@ -26,8 +26,8 @@ def test_a_trace_has_the_statistics_of_its_workload(name):
 
 
 def test_the_same_seed_gives_the_same_trace():
-    first = generate("usr_0", np.random.default_rng(3))
-    second = generate("usr_0", np.random.default_rng(3))
+    first = generate("like_usr_0", np.random.default_rng(3))
+    second = generate("like_usr_0", np.random.default_rng(3))
 
     np.testing.assert_equal(first.requests, second.requests)
 
@@ -54,14 +54,14 @@ def test_more_skew_concentrates_the_accesses():
 
 
 def test_the_number_of_requests_can_be_chosen():
-    assert PRESETS["mds_0"].with_requests(5000).requests == pytest.approx(5000, rel=0.01)
+    assert PRESETS["like_mds_0"].with_requests(5000).requests == pytest.approx(5000, rel=0.01)
 
 
 @pytest.mark.parametrize(("hours", "requests", "expected_requests"), [(0.05, None, 18_000), (24, 5_000, 5_000)])
 def test_the_duration_can_be_chosen(hours, requests, expected_requests, tmp_path):
     path = tmp_path / "trace.csv"
 
-    generate_command(path, like="prxy_1", requests=requests, hours=hours, format="table")
+    generate_command(path, like="like_prxy_1", requests=requests, hours=hours, format="table")
 
     measured = statistics(read_trace(path))
     assert measured["requests"] == pytest.approx(expected_requests, rel=0.01)

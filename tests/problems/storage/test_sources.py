@@ -19,12 +19,12 @@ def test_real_traces_are_found_and_cached(name):
 
 
 def test_synthetic_traces_are_cached():
-    assert find_trace("usr_0") is find_trace("usr_0")
+    assert find_trace("like_usr_0") is find_trace("like_usr_0")
 
 
 def test_synthetic_traces_depend_on_the_seed():
-    pages = find_trace("usr_0").requests.first_page
-    other_pages = find_trace("usr_0", seed=1).requests.first_page
+    pages = find_trace("like_usr_0").requests.first_page
+    other_pages = find_trace("like_usr_0", seed=1).requests.first_page
 
     assert (pages[:50] != other_pages[:50]).any()
 
@@ -40,7 +40,7 @@ def test_a_trace_from_a_file_is_named_after_it(tmp_path):
 
 
 def test_the_known_traces_include_real_and_synthetic_ones():
-    assert {"hm_1", "cloudphysics_median", "OLTP"} <= set(known_traces())
+    assert {"like_hm_1", "like_cloudphysics_median", "OLTP"} <= set(known_traces())
 
 
 def test_the_error_for_an_unknown_name_lists_the_known_traces():

@@ -43,8 +43,7 @@ def known_traces() -> dict[str, str]:
     descriptions = dict(REAL_TRACES)
     for name, workload in PRESETS.items():
         descriptions[name] = (
-            f"synthetic, like {name}: {workload.write_fraction:.0%} writes, {workload.mean_kib:g} KiB, "
-            f"{workload.unique_pages} pages"
+            f"synthetic: {workload.write_fraction:.0%} writes, {workload.mean_kib:g} KiB, {workload.unique_pages} pages"
         )
     for name, description in GROUP_DESCRIPTIONS.items():
         descriptions[name] = f"synthetic, with {description}; as a `source`, {TRACES_PER_GROUP} such traces"

@@ -96,15 +96,19 @@ _MSR_STATISTICS = (
     ("web_1", 45.9, 29.5, 1.5, 6095),
 )
 MSR_LIKE = {
-    name: Workload(name, write_percent / 100, mean_kib, accesses_per_page, unique_pages)
+    f"like_{name}": Workload(f"like_{name}", write_percent / 100, mean_kib, accesses_per_page, unique_pages)
     for name, write_percent, mean_kib, accesses_per_page, unique_pages in _MSR_STATISTICS
 }
 
 # The medians of 106 CloudPhysics workloads (same paper) at a twentieth of their length, and the same with their 95 %
 # quantile of writes.
 CLOUDPHYSICS_LIKE = {
-    "cloudphysics_median": Workload("cloudphysics_median", 0.49, 21.5, 9.8, 288_000, sequential_fraction=0.22),
-    "cloudphysics_writes": Workload("cloudphysics_writes", 0.99, 21.5, 9.8, 288_000, sequential_fraction=0.22),
+    "like_cloudphysics_median": Workload(
+        "like_cloudphysics_median", 0.49, 21.5, 9.8, 288_000, sequential_fraction=0.22
+    ),
+    "like_cloudphysics_writes": Workload(
+        "like_cloudphysics_writes", 0.99, 21.5, 9.8, 288_000, sequential_fraction=0.22
+    ),
 }
 
 PRESETS = MSR_LIKE | CLOUDPHYSICS_LIKE

@@ -63,8 +63,7 @@ def _advance(constants: Constants, rules: Rules, state: State, paper: PaperState
         has_left = slot != UNPLACED and state.phase[row, slot] == CLOSED
         paper.target[row, entity] = slot if has_left else NO_SLOT
 
-    start_time = state.now[row]
-    period_end = start_time + max(rules.period, 1.0)
+    period_end = state.now[row] + max(rules.period, 1.0)
     has_event = False
     while not has_event and state.now[row] < period_end and not state.is_over[row]:
         n_opened = paper.next_task[row]
@@ -81,7 +80,6 @@ def _advance(constants: Constants, rules: Rules, state: State, paper: PaperState
                 has_event = True
 
     _copy_to_model(constants, rules, state, paper, row)
-    state.elapsed[row] = state.now[row] - start_time
 
 
 @kernel

@@ -7,6 +7,7 @@ from itertools import cycle
 
 import numpy as np
 
+from allocenv.core.instances import origin
 from allocenv.core.reporting.charts import COLOURS, GREY, add_legend, panels
 from allocenv.core.reporting.comparison import Comparison, Picture, Progress, Run
 from allocenv.core.reporting.rows import Column, Row, methods_of
@@ -21,6 +22,7 @@ from allocenv.problems.voting.evaluation.curves import (
     shuffled_replay,
 )
 from allocenv.problems.voting.instances.generator import generate_recording
+from allocenv.problems.voting.instances.sets import ORIGINS
 from allocenv.problems.voting.readers.recordings import load_recordings
 from allocenv.problems.voting.samples import SYNTHETIC, Recording
 from allocenv.problems.voting.selection import METHODS_WITH_SCORES, Selection
@@ -74,6 +76,7 @@ def compare_methods(source: str, names: str, selection: Selection) -> Comparison
     return Comparison(
         problem="voting",
         data=data,
+        origin=ORIGINS.get(source, origin.SUPPLIED),
         fingerprints={source: fingerprint(recordings)},
         objective=f"error rate at {RANKING_BUDGET} mean samples per question",
         kinds=dict.fromkeys(methods, "rule") | {BASELINE: "naive"},

@@ -4,6 +4,7 @@ from collections.abc import Sequence
 
 import numpy as np
 
+from allocenv.core.instances import origin
 from allocenv.problems.voting.samples import Recording
 
 VERSION = 3  # incremented whenever the content of a set changes
@@ -12,6 +13,7 @@ N_SYNTHETIC_TEST_BATCHES = 800  # for a score within 0.2
 BATCHES_PER_RECORDING = 5  # more would repeat its questions, with other samples
 
 SEEDS = {"validation": 600_001, "test": 600_002, "boinf": 600_003}  # training uses smaller seeds
+ORIGINS = {"synthetic": origin.SYNTHETIC, "boinf": origin.REAL, "math": origin.REAL}
 INSTANCE_SETS = {
     "test": f"{N_SYNTHETIC_TEST_BATCHES} batches of synthetic questions; or batches from the held-out half of `source`",
     "validation": f"{INSTANCES_PER_SET} other batches, for tuning; of a `source`, from its training half",

@@ -46,7 +46,7 @@ def test_the_rule_moves_the_same_pages_as_the_reference(devices, max_pages, seed
 
 
 def test_the_rule_beats_random_admission_on_a_workload_that_it_was_not_tuned_on():
-    trace = find_trace("src1_0", seed=7)
+    trace = find_trace("like_src1_0", seed=7)
     system = System.from_names("H&M")
 
     def latency(name):

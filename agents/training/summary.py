@@ -1,0 +1,56 @@
+"""A run's result on its validation instances. The progress line, TensorBoard, `train` and `compare` all show it."""
+
+from dataclasses import dataclass
+
+from allocenv.core.reporting.differences import format_objective
+from allocenv.core.reporting.score import ObjectiveLabel
+
+
+@dataclass(frozen=True)
+class ValidationSummary:
+    """The validation of the initial weights, and of the checkpoint that stands for the run. It is no verdict.
+
+    Objectives have their natural sign. They are None after an invalid episode, and so are the scores. These also need
+    a heuristic that clearly beats the naive method.
+
+    Attributes:
+        origin: where the instances come from, such as `synthetic data`.
+        step: the step of the chosen validation.
+        first_objective: the mean objective before the training.
+        objective: that of the chosen checkpoint.
+        first_score: the score before the training: 0 is the naive method, and 1 the best heuristic.
+        score: that of the chosen checkpoint.
+        has_baselines: whether the baselines have been played.
+        naive: the name of the naive method.
+        heuristic: the name of the best heuristic.
+        heuristic_objective: its mean objective.
+        is_heuristic_nearly_optimal: whether it is proven to be within 1 % of the optimum.
+    """
+
+    origin: str = ""
+    step: int = 0
+    first_objective: float | None = None
+    objective: float | None = None
+    first_score: float | None = None
+    score: float | None = None
+    has_baselines: bool = False
+    naive: str | None = None
+    heuristic: str | None = None
+    heuristic_objective: float | None = None
+    is_heuristic_nearly_optimal: bool = False
+
+    def __str__(self) -> str:
+        """Return the change that the training has made, such as `score -0.60 → 1.06`."""
+        if self.first_score is None and self.score is None:
+            return f"objective {objective_text(self.first_objective)} → {objective_text(self.objective)}"
+        return f"score {score_text(self.first_score):>5} → {score_text(self.score)}"
+
+
+def score_text(score: float | None) -> str:
+    """Return a score of a `ValidationSummary` as text."""
+    return "invalid" if score is None else f"{round(score, 2) + 0.0:.2f}"  # never -0.00
+
+
+def objective_text(objective: float | None) -> str:
+    """Return an objective of a `ValidationSummary` as text."""
+    return "invalid" if objective is None else format_objective(objective, ObjectiveLabel())

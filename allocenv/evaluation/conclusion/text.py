@@ -1,0 +1,112 @@
+"""The last lines of `train`. Only those that come from an evaluation compare an agent with the heuristic in words."""
+
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from statistics import fmean
+
+from rich.console import Console
+
+from allocenv.agents.config.commands import train_command
+from allocenv.agents.config.resolving import DEFAULT_AGENT
+from allocenv.agents.config.several import SECOND_LEARNER
+from allocenv.agents.engines.rivals import TrainedRun, best_of, run_labels
+from allocenv.agents.files.runs import without_seed
+from allocenv.agents.training.summary import ValidationSummary, objective_text, score_text
+from allocenv.evaluation.analysis.advice import objection
+from allocenv.evaluation.analysis.summary import MethodSummary, summarize
+from allocenv.evaluation.results import Results
+from allocenv.evaluation.tables.text import print_table
+from allocenv.problems.registry import PROBLEMS, built_in
+from allocenv.utils.console import print_lines
+from allocenv.utils.shell import command_line
+
+
+def print_validation(console: Console, runs: Sequence[TrainedRun]) -> None:
+    """Print a line for each config, with the mean and the range of its seeds."""
+    seeds_by_recipe = defaultdict(list)
+    for run in runs:
+        seeds_by_recipe[run.config.recipe, without_seed(run.config.name)].append(run)
+
+    labels = run_labels([replace(seeds[0].config, name=name) for (_, name), seeds in seeds_by_recipe.items()])
+    width = max(map(len, labels))
+    origins = " and ".join(sorted({run.validation.origin for run in runs}))
+
+    print_lines(console, [f"Validation on {origins}, before and after the training:"])
+    for label, seeds in zip(labels, seeds_by_recipe.values(), strict=True):
+        print_lines(console, [f"{label:<{width}}  {_validation_text(seeds)}"])
+
+
+def print_verdict(console: Console, rivals: Sequence[TrainedRun], results: Results | None) -> None:
+    """Print the evaluation of one problem's runs, if there is one, and what to use."""
+    best = best_of(rivals)
+    print_lines(console, best.description.splitlines())
+
+    is_recommended = False
+    if results is not None:
+        print_table(results, console=console)
+        summary = summary_of(best, results)
+        reason = objection(results, summary.method)
+        is_recommended = summary.verdict is not None and not reason
+        if reason and not objection(results):  # the table's own advice is about the agent that leads there
+            print_lines(console, [f"{summary.method}: {reason}"])
+        print_lines(console, _ways_to_improve(rivals, summary))
+
+    if len(rivals) > 1:
+        opening = "Use" if is_recommended else "The best run is"
+        choice = f"{opening} {command_line(best.folder)}. It did best on {best.n_ranked_on:,} validation instances."
+        print_lines(console, [choice])
+
+
+def summary_of(run: TrainedRun, results: Results) -> MethodSummary:
+    """Return the row of an evaluation that a run shares with its other seeds."""
+    method_by_place = {info.place: method for method, infos in results.checkpoints.items() for info in infos}
+    return next(summary for summary in summarize(results) if summary.method == method_by_place[run.place])
+
+
+def _validation_text(seeds: Sequence[TrainedRun]) -> str:
+    summaries = [run.validation for run in seeds]
+    if len(summaries) > 1:
+        return _mean_and_range(summaries)
+
+    (summary,) = summaries
+    text = str(summary)
+    if summary.score is not None:
+        text += f"  objective {objective_text(summary.objective)}"
+    text += f" {seeds[0].objective.arrow}"
+    if summary.heuristic is not None:
+        text += f", and {summary.heuristic} has {objective_text(summary.heuristic_objective)}"
+    return text
+
+
+def _mean_and_range(summaries: Sequence[ValidationSummary]) -> str:
+    def mean_of(name: str) -> float | None:
+        values = [getattr(summary, name) for summary in summaries]
+        return None if None in values else fmean(values)
+
+    mean = ValidationSummary(
+        first_objective=mean_of("first_objective"),
+        objective=mean_of("objective"),
+        first_score=mean_of("first_score"),
+        score=mean_of("score"),
+    )
+    text = f"{mean}  the mean of {len(summaries)} seeds"
+    if mean.objective is None:
+        return text
+
+    name, as_text = ("objective", objective_text) if mean.score is None else ("score", score_text)
+    values = [getattr(summary, name) for summary in summaries]
+    return f"{text}, from {as_text(min(values))} to {as_text(max(values))}"
+
+
+def _ways_to_improve(rivals: Sequence[TrainedRun], summary: MethodSummary) -> Iterator[str]:
+    best = best_of(rivals)
+    if summary.verdict == "better" or built_in(PROBLEMS[best.config.problem]):
+        return
+    if best.validation.is_heuristic_nearly_optimal:
+        yield f"There is little to gain, since {best.validation.heuristic} is within 1 % of the proven optimum."
+        return
+
+    yield "The agent has not clearly beaten the baselines. More --steps may change that."
+    if all(run.config.base_agent == DEFAULT_AGENT for run in rivals):
+        yield f"The other learner may do so too: {train_command(best.config, best.folder, agent=SECOND_LEARNER)}"
