@@ -36,7 +36,7 @@ def state():
     generators = random.getstate(), np.random.get_state()[1].tolist(), torch.get_rng_state().tolist()
     return generators, torch.get_num_threads(), signal.getsignal(signal.SIGINT)
 
-allocenv.register(allocenv.ProblemSpec(Mine, rules={"mine": fastest}, n_validation_instances=5, n_fresh_instances=7))
+allocenv.register(allocenv.ProblemSpec(Mine, rules={"mine": fastest}, n_validation_instances=5))
 torch.set_num_threads(2)
 before = state()
 
@@ -46,7 +46,8 @@ alone, in_workers = (allocenv.train("__main__:Mine", overrides=brief, processes=
 assert state() == before
 assert "torch._dynamo" not in sys.modules
 assert [run.comparison for run in alone.runs] == [run.comparison for run in in_workers.runs]
-assert {(run.baselines.rule, run.n_validation, run.n_fresh) for run in in_workers.runs} == {("mine", 5, 7)}
+assert {(run.validation.heuristic, run.n_ranked_on) for run in in_workers.runs} == {("mine", 5)}
+assert in_workers.verdict is not None
 """
 
 FIRST_WORD = """

@@ -15,6 +15,7 @@ from allocenv.agents.loading.trained import TrainedAgent
 from allocenv.agents.nn.random_state import preserve_rng_state
 from allocenv.core.solving.rollout import rollout
 from tests.support.machines import MACHINES, Machines
+from tests.support.shop import Shop, train
 from tests.support.training import untrained_agent
 
 pytestmark = pytest.mark.slow
@@ -128,6 +129,22 @@ def test_the_onnx_file_decides_as_the_agent_at_any_size(kind, tmp_path):
 
     assert '"context": ["left"]' in session.get_modelmeta().custom_metadata_map["features"]
     assert b"site-packages" not in (tmp_path / "policy.onnx").read_bytes()
+
+
+class WithOddNames(Shop):
+    def view(self, basket):
+        price, postage = basket.offers[basket.now]
+        return replace(super().view(basket), places={"seller's price": price, 'a "b".c\\': postage})
+
+
+@pytest.mark.slow
+def test_the_inputs_of_the_onnx_file_may_have_any_names(tmp_path):
+    onnxruntime = pytest.importorskip("onnxruntime")
+
+    onnx_file.export_onnx(allocenv.load(train(f"{__name__}:WithOddNames", out=tmp_path)), tmp_path / "policy.onnx")
+
+    inputs = onnxruntime.InferenceSession(tmp_path / "policy.onnx").get_inputs()
+    assert [each.name for each in inputs] == ["legal", "places.seller's price", 'places.a "b".c\\']
 
 
 def test_a_file_that_decides_otherwise_is_not_delivered(tmp_path, monkeypatch):

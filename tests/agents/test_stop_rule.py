@@ -89,3 +89,23 @@ def test_a_model_that_the_user_has_made_acts_as_its_own_predict_does():
         expected, _ = agent.model.predict(obs, deterministic=True, action_masks=obs["action_mask"].astype(bool))
 
         assert allocenv.load(agent.model).predict(obs, deterministic=True)[0].tolist() == expected.tolist()
+
+
+@pytest.mark.parametrize("name", ["set_policy", "flat_policy"])
+def test_a_model_and_its_file_are_evaluated_as_their_run_is(name, tmp_path):
+    for agent in agents_with_random_weights(AGENTS[name]):
+        batch, _ = first_states(agent.problem)
+        agent.model.save(tmp_path / "model.zip")
+
+        for source in (agent.model, tmp_path / "model.zip"):
+            assert allocenv.load(source).policy(agent.problem)(batch).tolist() == agent.policy()(batch).tolist()
+
+
+@pytest.mark.slow
+def test_a_table_names_the_agents_to_which_the_rule_cannot_apply():
+    agents = {name: next(agents_with_random_weights({"agent": name})).model for name in ("maskable_ppo", "dqn")}
+    agents["function"] = lambda obs: obs["action_mask"].argmax()
+
+    results = allocenv.evaluate("task", agents, against=[], limit=1, **SMALL_PARAMS["task"])
+
+    assert "the stop rule cannot apply to dqn, function," in str(results)

@@ -8,9 +8,9 @@ import pytest
 
 from allocenv.agents.config import RunConfig
 from allocenv.agents.config.commands import resume_command, train_command
+from allocenv.agents.engines.rivals import TrainedRun
 from allocenv.agents.engines.trainings import Training
-from allocenv.agents.training.baselines import BaselineResults
-from allocenv.agents.verdict.assessment import Assessment
+from allocenv.agents.training.summary import ValidationSummary
 from allocenv.core.reporting.score import ObjectiveLabel
 from allocenv.evaluation.files.result_files import read_results
 from allocenv.evaluation.inputs.from_runs import evaluation_params
@@ -35,11 +35,11 @@ def params_of(run):
 def hint_for(succeeds, monkeypatch):
     """A function that returns the suggested arguments after `train`, which here only writes the run's config."""
 
-    def write_config(training, engine):
+    def write_config(training, engine, stop_requested):
         training.folder.mkdir(parents=True)
         (training.folder / "config.toml").write_text(training.config.to_toml())
-        return Assessment(
-            training.folder, training.config, training.config.problem, ObjectiveLabel(), BaselineResults()
+        return TrainedRun(
+            training.folder, training.config, training.config.problem, ObjectiveLabel(), ValidationSummary()
         )
 
     monkeypatch.setattr(Training, "run", write_config)

@@ -8,6 +8,8 @@ import time
 
 import pytest
 
+from allocenv.agents.config import RunConfig
+from allocenv.agents.config.code import code_of
 from allocenv.utils.edited_modules import edited_modules
 from allocenv.utils.log import warn_once
 from allocenv.utils.pickling import UnpicklableError
@@ -94,3 +96,23 @@ def test_only_an_edit_after_the_start_counts_even_before_allocenv_is_imported(ed
     output = subprocess.check_output([sys.executable, "-c", script], cwd=tmp_path, text=True)
 
     assert output.split() == expected
+
+
+@pytest.mark.parametrize("is_edited", [False, True])
+def test_a_problem_that_was_edited_after_its_import_does_not_pass_for_its_file(is_edited, file, monkeypatch, caplog):
+    name = f"stall_{is_edited}"
+    source = "import tariff\nfrom tests.support.shop import Shop\n\nclass Stall(Shop):\n    tax = tariff.FEE\n"
+    file.with_name(f"{name}.py").write_text(source)  # as a notebook does before it imports the module
+    importlib.invalidate_caches()
+    config = RunConfig.load(f"{name}:Stall/cma_es")
+    time.sleep(TICK_SECONDS)
+    if is_edited:
+        file.write_text(TARIFF.format(fee=400))
+
+    recorded = code_of(config)
+
+    monkeypatch.setattr("allocenv.agents.config.code._first_hashes", {})  # as in a new process
+    monkeypatch.setattr("allocenv.agents.config.code.edited_modules", lambda **options: [])
+    assert (code_of(config) != recorded) == is_edited
+    assert ("tariff was saved while Python ran" in caplog.text) == is_edited
+    del sys.modules[name]

@@ -108,12 +108,12 @@ def _converted(results: Results) -> Results:
 
 def _to_json(results: Results) -> str:
     """Return the document with one line per row, which keeps it small and its diffs readable."""
-    document = asdict(replace(results, problem_by_method={}, instance_by_label={})) | {"format": FORMAT}
+    document = asdict(replace(results, rows=(), problem_by_method={}, instance_by_label={})) | {"format": FORMAT}
     del document["problem_by_method"], document["instance_by_label"], document["folder"]
-    document["rows"] = [_with_nulls(record) for record in document["rows"]]
-    for record in document["rows"]:
-        del record["traceback"]  # it names the files of this machine
-        del record["packed_plan"]
+
+    # A traceback names the files of this machine. `asdict` would take seconds to copy the rows.
+    names = [field.name for field in fields(Row) if field.name not in ("traceback", "packed_plan")]
+    document["rows"] = [_with_nulls({name: getattr(row, name) for name in names}) for row in results.rows]
     document = with_checksum(document)
 
     rows = ",\n".join(f"  {json.dumps(record)}" for record in document.pop("rows"))

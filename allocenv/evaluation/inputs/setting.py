@@ -39,6 +39,8 @@ from allocenv.wrappers.conversion import as_problem
 
 GIVEN_SET = "given"  # the set name for instances passed as objects
 
+BUILT_IN_TEST_INSTANCES = 100  # the fewest for a verdict; with 20, a lead of 10 % on `vm` is not significant
+
 # The verdict on a user's problem gets as many instances as have this many decisions, up to a limit.
 TEST_DECISIONS = 30_000
 MAX_TEST_INSTANCES = 400
@@ -165,9 +167,8 @@ def problem_for(agent: Agent, problem: Problem) -> Problem:
 
 
 def _size_for_verdict(problem: Problem, example: Instance) -> int:
-    n_instances = spec_of(problem).n_test_instances
-    if n_instances is not None or built_in(type(problem)):
-        return n_instances or 0
+    if built_in(type(problem)):
+        return BUILT_IN_TEST_INSTANCES
     return min(TEST_DECISIONS // max(problem.expected_steps(example), 1), MAX_TEST_INSTANCES)
 
 

@@ -13,6 +13,7 @@ import numpy as np
 
 from allocenv.agents.acting import Agent, ObservationPolicy
 from allocenv.agents.engines.options import EngineOptions
+from allocenv.agents.training_record import TrainingRecord
 from allocenv.checker.future import other_future
 from allocenv.checker.leakage import (
     REWARDS_READ_TEST_DATA,
@@ -22,7 +23,8 @@ from allocenv.checker.leakage import (
 )
 from allocenv.checker.views import check_views
 from allocenv.core import Problem
-from allocenv.core.instances.instance_sets import VALIDATION, full_name
+from allocenv.core.instances.instance_sets import TEST, VALIDATION, full_name
+from allocenv.core.instances.origin import SYNTHETIC
 from allocenv.core.problem.episode import EpisodeProblem
 from allocenv.core.reporting.report import BEST_KNOWN
 from allocenv.core.reporting.rows import Row, methods_of
@@ -41,6 +43,7 @@ from allocenv.evaluation.running.reuse import BaselineCache
 from allocenv.evaluation.running.runner import Method, MethodRunner
 from allocenv.evaluation.tables.text import CAUTION, print_table
 from allocenv.heuristics import GENERAL_SOLVERS
+from allocenv.problems.origins import origin_of
 from allocenv.problems.registry import built_in, solvers_of, spec_of
 from allocenv.problems.variants import control_of
 from allocenv.utils.console import progress_bar, report_console
@@ -272,7 +275,8 @@ def _check_leakage(job: EvaluationJob, runner: MethodRunner) -> dict[str, str]:
 
     for name, runs in job.agents.items():
         records = [agent.training_record for agent in runs if agent.training_record]
-        if any(record.was_trained_on(runner.problem, instances) for record in records):
+        suspects = [record for record in records if _may_share_data(record, job.setting)]
+        if any(record.was_trained_on(runner.problem, instances) for record in suspects):
             warning = TRAINED_ON_THESE
         elif records and rewards_read_held_out(records[0].make_problem(), job.seed):
             warning = REWARDS_READ_TEST_DATA
@@ -280,6 +284,12 @@ def _check_leakage(job: EvaluationJob, runner: MethodRunner) -> dict[str, str]:
             continue
         warnings |= dict.fromkeys(methods.keys() & {name, *job.search_rows(name)}, warning)
     return warnings
+
+
+def _may_share_data(record: TrainingRecord, setting: Setting) -> bool:
+    """Return False if both sides have only our generators, whose test seeds no training can have. Checking is slow."""
+    is_generated = setting.origin == SYNTHETIC and "source" not in setting.params and setting.has_more
+    return not (is_generated and origin_of(record.make_problem(), TEST) == SYNTHETIC)
 
 
 def _is_general(problem: Problem, name: str) -> bool:

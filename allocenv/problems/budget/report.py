@@ -34,9 +34,12 @@ CAPTION = (
 
 def table(problem: Budget, instances: Mapping[str, Instance], rows: Sequence[Row]) -> OwnTable:
     """Return the table, with each method's value as a multiple of the mean value of equal groups of 8."""
-    policy = PlannedPolicy(partial(equal_groups, GRPO_GROUP))
-    episodes = rollout(replace(problem, max_group=GRPO_GROUP), list(instances.values()), policy)
-    usual_objective = float(np.mean([episode.cost for episode in episodes])) or np.nan
+    usual_costs = [row.objective for row in rows if row.method == BASELINES.naive]
+    if not usual_costs:
+        policy = PlannedPolicy(partial(equal_groups, GRPO_GROUP))
+        episodes = rollout(replace(problem, max_group=GRPO_GROUP), list(instances.values()), policy)
+        usual_costs = [episode.cost for episode in episodes]
+    usual_objective = float(np.mean(usual_costs)) or np.nan
 
     rows = [replace(row, metrics={**row.metrics, "relative_value": row.objective / usual_objective}) for row in rows]
     return OwnTable(rows, COLUMNS, CAPTION, notes=())

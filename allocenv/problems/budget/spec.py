@@ -15,7 +15,6 @@ SPEC = ProblemSpec(
     instance_sets=INSTANCE_SETS,
     instance_set_version=VERSION,
     n_validation_instances=6,  # an episode has thousands of steps
-    n_test_instances=200,
     origins=dict.fromkeys(["boinf", "grpo"], origin.SEMI_SYNTHETIC),
     report=REPORT,
     observation_rules={RULE_NAME: TUNED_RULE},

@@ -5,7 +5,6 @@ from allocenv.core.spec import ProblemSpec
 from allocenv.problems.storage.catalogue import CATALOGUE
 from allocenv.problems.storage.instances.sets import INSTANCE_SET_PARAMS, INSTANCE_SETS, REAL_SETS, VERSION
 from allocenv.problems.storage.instances.sources import REAL_TRACES
-from allocenv.problems.storage.instances.synthetic import N_MIGRATION_TRACES
 from allocenv.problems.storage.problem import Storage
 from allocenv.problems.storage.report import REPORT
 from allocenv.problems.storage.solvers.online import ONLINE_LEARNERS
@@ -22,7 +21,6 @@ SPEC = ProblemSpec(
     instance_set_params=INSTANCE_SET_PARAMS,
     instance_set_version=VERSION,
     n_validation_instances=21,  # seven of each generator; the score on one trace ranges from 0.7 to 1.7
-    n_test_instances=N_MIGRATION_TRACES,
     origins=dict.fromkeys([*REAL_SETS, *REAL_TRACES], origin.REAL),
     catalogue=CATALOGUE,
     report=REPORT,

@@ -61,7 +61,6 @@ SPEC = ProblemSpec(
     instance_set_params={name: instances.params for name, instances in INSTANCE_SETS.items()},
     instance_set_version=VERSION,
     n_validation_instances=10,  # a step on 100 machines is slow, and the score varies little between clusters
-    n_test_instances=100,
     origins=dict.fromkeys(SETS_FROM_REAL_DATA, origin.SEMI_SYNTHETIC) | dict.fromkeys(REAL_SNAPSHOTS, origin.REAL),
     report=Report(baselines=baselines, notes=notes),
     observation_rules={"look_ahead": LookAhead()},

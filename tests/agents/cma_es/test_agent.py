@@ -14,7 +14,7 @@ from allocenv.agents.cma_es.generation import (
     RoundResult,
     play_episodes,
 )
-from allocenv.agents.cma_es.policy import LinearPolicy, Terms, widen_to_graph
+from allocenv.agents.cma_es.policy import NO_LIMIT, LinearPolicy, Terms, widen_to_graph
 from allocenv.agents.config import RunConfig
 from allocenv.agents.files.weights import match_weights
 from allocenv.core.solving.rollout import rollout
@@ -319,8 +319,7 @@ def test_one_short_instance_does_not_make_the_next_generation_take_the_whole_tra
 
 @pytest.mark.slow
 def test_the_formula_avoids_a_queue_that_is_far_longer_than_any_in_training():
-    agent = untrained_agent(RunConfig.load("benchmarks.learning.problems.queues:Queues/cma_es", {"n_jobs": 50}))
-    agent.standardise_features()
+    agent = queue_agent()
     agent.run_iteration()
 
     # Short queues are preferred, but a little less so the longer they are. Without limits, that reverses in the end.
@@ -334,6 +333,34 @@ def test_the_formula_avoids_a_queue_that_is_far_longer_than_any_in_training():
     episodes = [rollout(agent.problem, [(gaps, sizes)], policy)[0] for policy in (agent.policy(), unlimited)]
 
     assert [np.sum(episode.actions[:, 1] == 0) for episode in episodes] == [1, 50]
+
+
+def queue_agent():
+    agent = untrained_agent(RunConfig.load("benchmarks.learning.problems.queues:Queues/cma_es", {"n_jobs": 50}))
+    agent.standardise_features()
+    return agent
+
+
+def test_only_the_terms_that_the_decisions_change_have_limits():
+    agent = queue_agent()
+
+    agent.run_iteration()
+
+    terms = [*agent.terms.features, *agent.terms.factors]
+    limited = {term.name for term, high in zip(terms, agent.limits[1], strict=True) if high < NO_LIMIT}
+    assert limited == {"backlog", "total backlog"}
+
+
+def test_the_limits_follow_the_best_candidate(monkeypatch):
+    agent = queue_agent()
+    outcomes = agent._play(np.random.default_rng(0).normal(size=(16, *agent.terms.shape)), n_episodes=1, max_steps=50)
+    monkeypatch.setattr(agent, "_play", lambda *arguments: outcomes)
+
+    agent.run_iteration()
+
+    backlog = [term.name for term in agent.terms.features].index("backlog")
+    longest_queues = outcomes.ranges[:, 1, backlog]
+    assert agent.limits[1, backlog] == longest_queues[outcomes.costs.argmin()] < longest_queues[outcomes.costs.argmax()]
 
 
 @dataclass(frozen=True)

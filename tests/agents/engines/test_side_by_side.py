@@ -38,7 +38,7 @@ class Dying(Machines):
 
 def trainings_with(*all_settings):
     configs = [RunConfig("vm", "ppo", train=TrainConfig(**settings)) for settings in all_settings]
-    return [Training(config, Path(), checked=None, assessor=None) for config in configs]
+    return [Training(config, Path(), checked=None, rivals=None) for config in configs]
 
 
 def runs_in(out):

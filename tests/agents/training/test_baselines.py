@@ -4,7 +4,7 @@ import numpy as np
 import pytest
 
 from allocenv import ProblemSpec, register
-from allocenv.agents.training.baselines import BOUND, scale_costs, start_baselines
+from allocenv.agents.training.baselines import BOUND, start_baselines
 from allocenv.agents.training.validation import Validation
 from allocenv.core.solving.solver import Solution, SolverSpec
 from allocenv.problems.registry import make_problem
@@ -128,4 +128,3 @@ def test_the_naive_method_scores_0_and_the_best_rule_1():
 
     assert baselines.metrics["equal_8"]["score"] == 0
     assert baselines.metrics["value_per_token"]["score"] == 1
-    assert len(scale_costs(validation.fresh(), None, ["value_per_token"])["value_per_token"]) == 20

@@ -11,7 +11,7 @@ from allocenv.agents.files.runs import BASELINES_FOLDER
 from allocenv.agents.registry import AGENTS
 from allocenv.agents.training import pictures
 from allocenv.agents.training.baselines import start_baselines
-from allocenv.agents.training.tensorboard import VERDICT_TAG
+from allocenv.agents.training.tensorboard import SUMMARY_TAG
 from allocenv.agents.training.validation import OBJECTIVE, Validation
 from allocenv.core.solving.rollout import rollout
 from allocenv.problems.budget.solvers.value_per_token import TUNED_RULE
@@ -116,7 +116,7 @@ def test_each_length_of_a_run_gets_one_verdict():
     for total_steps in (32, 32, 64):
         result, agent, _ = train("budget", {"train.total_steps": total_steps})
 
-    verdicts = agent.Tensors(f"{VERDICT_TAG}/text_summary")
+    verdicts = agent.Tensors(f"{SUMMARY_TAG}/text_summary")
     shown_lines = verdicts[-1].tensor_proto.string_val[0].decode().splitlines()
 
     assert [verdict.step for verdict in verdicts] == [32, 64]

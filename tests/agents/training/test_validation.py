@@ -8,7 +8,6 @@ from allocenv.agents.training.validation import Validation, with_params_that_fit
 from allocenv.core.batch import Batch
 from allocenv.core.instances.instance_sets import TEST_SEED, VALIDATION_SEED
 from allocenv.heuristics import first_fit, random_legal
-from allocenv.problems.registry import make_problem, spec_of
 from allocenv.problems.vm.problem import VMRescheduling
 from allocenv.utils.hashing import fingerprint
 from tests.support.toy_problem import ITEMS, Toy
@@ -78,29 +77,11 @@ def test_all_policies_are_validated_on_the_same_instances():
     assert validation(random_legal(np.random.default_rng(0)))["placed"] == validation(first_fit)["placed"]
 
 
-def test_fresh_instances_are_as_many_others():
-    problem = VMRescheduling(n_pms=3)
-    validation = Validation(problem, 3)
-
-    keys = {fingerprint(instance) for instance in validation.instances + validation.fresh().instances}
-
-    assert len(keys) == 6
-
-
-def test_the_final_score_has_more_instances_than_the_curve_unless_a_number_is_given():
-    problem = make_problem("budget")
-    validation = Validation(problem)
-
-    assert len(validation.fresh().instances) == spec_of(problem).n_fresh_instances > len(validation.instances)
-    assert len(Validation(problem, 2).fresh().instances) == 2
-
-
-def test_a_single_snapshot_counts_once_and_has_no_fresh_instances():
+def test_a_single_snapshot_counts_once():
     cluster = VMRescheduling(n_pms=3).sample_instance(np.random.default_rng(0))
     validation = Validation(VMRescheduling.on(cluster))
 
     assert len(validation.instances) == 1
-    assert validation.fresh().instances == []
 
 
 def test_a_config_trains_with_its_train_params_and_validates_without_them():

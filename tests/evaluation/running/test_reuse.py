@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 import allocenv
-from allocenv.agents.training.baselines import scale_costs
+from allocenv.agents.training.baselines import start_baselines
 from allocenv.agents.training.validation import Validation
 from allocenv.evaluation.running import reuse
 from allocenv.problems import registry
@@ -88,7 +88,7 @@ def test_a_subclass_or_a_spec_of_the_users_is_evaluated_again(monkeypatch):
 def test_a_training_is_judged_against_todays_baselines():
     def random_costs(price):
         Path("price.txt").write_text(price)
-        return scale_costs(Validation(Priced(), 2), Path("baselines"), ["random"])["random"].tolist()
+        return next(start_baselines(Validation(Priced(), 2), Path("baselines"))).metrics["random"]["objective"]
 
     assert random_costs("2") == [2 * cost for cost in random_costs("1")]
 
@@ -97,7 +97,7 @@ def test_a_training_is_judged_against_todays_baselines():
 def test_the_same_switch_turns_off_the_cache_of_a_training(megabytes, is_stored, monkeypatch):
     monkeypatch.setenv(SIZE_VARIABLE, megabytes)
 
-    scale_costs(Validation(Voting(), 2), Path("baselines"), ["index"])
+    next(start_baselines(Validation(Voting(), 2), Path("baselines")))
 
     assert Path("baselines").exists() == is_stored
 

@@ -6,7 +6,6 @@ import numpy as np
 import pytest
 
 from allocenv.core.reporting.rows import Row
-from allocenv.evaluation.analysis.advice import advice_on_undecided_agents
 from allocenv.evaluation.analysis.behaviour import compare_behaviour
 from allocenv.evaluation.results import Results, ResultsByProblem
 
@@ -40,42 +39,39 @@ TASK = replace(
 def test_each_agent_has_a_row_and_the_legend_and_the_advice_come_once():
     header, _, *lines = lines_of(together(VM, TASK))
 
-    assert header == "problem naive best rule agent difference verdict"
+    assert header == "problem best heuristic agent objective score verdict n"
     assert lines == [
-        "vm greedy rule mine -50.00 % better",
-        "↓ cost 4.000 2.000 1.000 ± 6.35 n = 2",
-        "task greedy rule mine -25.00 % undecided",
-        "↑ value 1.000 4.000 3.000 ± 317.66 n = 2",
-        "↓: lower is better. ± is half the 95 % interval of the agent's difference, on n instances.",
-        "More instances may settle `undecided`: evaluate with --limit 10, or limit=10 in Python.",
+        "vm rule 2.000 mine 1.000 ↓ – 50.0 % ± 6.4 better 2",
+        "task rule 4.000 mine 3.000 ↑ – no clear difference 2",
+        "Score: 0 is the naive method, and 1 the best heuristic. ± is half the 95 % interval.",
+        "The objectives, where ↓ means that lower is better: cost (vm); value (task).",
+        "task: Use rule for now, since it is ahead on average.",
+        "More instances may show a difference: evaluate with --limit 10, or limit=10 in Python.",
     ]
 
 
-@pytest.mark.parametrize(
-    ("options", "suggested"), [([], "--against naive,rule --limit 10"), (["--against=all"], "--against=all --limit 10")]
-)
-def test_the_command_for_more_instances_leaves_out_the_baselines_that_no_one_has_asked_for(options, suggested):
-    command = ["allocenv", "evaluate", "runs", *options]
+def test_the_pretrained_agent_follows_the_users_and_both_have_a_score():
+    results = results_of("vm", greedy=6 * [4], rule=6 * [2], mine=6 * [2.0002], two_stage=6 * [1])
 
-    (advice,) = advice_on_undecided_agents([("vm", VM), ("task", TASK)], None, command)
+    _, _, mine, pretrained, legend, *_ = lines_of(together(replace(results, origin="synthetic data")))
 
-    assert advice.endswith(f": allocenv evaluate runs {suggested}")
+    assert mine == "vm rule 2.000 mine 2.000 ↓ 0.9999 0.01 % ± 0.00 worse 6"
+    assert pretrained == "vm rule 2.000 pretrained two_stage 1.000 ↓ 1.50 50.0 % ± 0.0 better 6"
+    assert "synthetic data" in legend
 
 
 def test_markdown_and_pandas_have_the_same_rows():
     task = together(VM, TASK).to_pandas().loc["task", "mine"]
 
-    assert (task.naive_objective, task.reference_objective, task.objective) == (1, 4, 3)
+    assert (task.reference_objective, task.objective) == (4, 3)
     assert task.percent_low < task.percent == pytest.approx(-25)
-    assert "| task, ↑ value | greedy, 1.000 | rule, 4.000 | mine, 3.000 | -25.00 % ± 317.66 | undecided, n = 2 |" in (
-        together(VM, TASK).to_markdown()
-    )
+    assert "| task | rule 4.000 | mine | 3.000 ↑ | – | no clear difference | 2 |" in (together(VM, TASK).to_markdown())
 
 
 def test_a_problem_shows_its_parameters_only_if_it_has_several_settings():
     evaluations = together(VM, replace(VM, name_ending="-n_pms=20"), replace(TASK, name_ending="-n_tasks=5"))
 
-    assert [line.split()[0] for line in lines_of(evaluations) if "greedy" in line] == ["vm", "vm-n_pms=20", "task"]
+    assert [line.split()[0] for line in lines_of(evaluations) if "mine" in line] == ["vm", "vm-n_pms=20", "task"]
 
 
 def test_without_an_agent_of_the_user_the_row_is_the_pretrained_one():
@@ -85,7 +81,7 @@ def test_without_an_agent_of_the_user_the_row_is_the_pretrained_one():
 
 
 def test_a_difference_to_zero_is_not_in_per_cent():
-    assert "vm – rule mine +1.500 undecided" in lines_of(together(results_of("vm", rule=[0, 0], mine=[1, 2])))
+    assert " 1.5 ± 0.1 worse" in str(together(results_of("vm", rule=[0, 0], mine=[1.49, 1.51])))
 
 
 def test_an_invalid_plan_has_no_objective_and_its_warning_names_the_problem():
@@ -94,7 +90,7 @@ def test_an_invalid_plan_has_no_objective_and_its_warning_names_the_problem():
     lines = lines_of(together(replace(VM, rows=rows), TASK))
 
     assert lines[0] == "vm | Warning: mine: ILLEGAL on 2 of 2 instances."
-    assert "↓ cost 4.000 2.000 invalid plans n = 2" in lines
+    assert "vm rule 2.000 mine (ILLEGAL) invalid ↓ – – 2" in lines
 
 
 def test_only_the_cautions_are_kept_of_a_problems_notes():

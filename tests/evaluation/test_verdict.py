@@ -1,0 +1,186 @@
+"""Validation chooses, and only `evaluate` gives a verdict. All of this is tested on real runs."""
+
+import os
+import pickle
+import re
+from dataclasses import replace
+from pathlib import Path
+
+import numpy as np
+import pytest
+
+import allocenv
+from allocenv.agents.cma_es.agent import CmaEsAgent
+from allocenv.agents.training.tensorboard import BEST_SCORE_TAG, read_scalars
+from allocenv.core.instances.instance_sets import TEST
+from allocenv.utils.hashing import fingerprint
+from tests.support.machines import MACHINES, Machines, fastest
+from tests.support.sales_desk import with_rules
+from tests.support.shop import BRIEFLY, N_PURCHASES, SHOP, Shop, cheapest, train
+
+pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("cli")]
+
+TEST_OFFERS = [offers for _, offers in Shop().instance_set(TEST)]
+
+
+def is_among(offers, instances):
+    return any(np.array_equal(offers, instance) for instance in instances)
+
+
+class WithTrap(Shop):
+    """On three test instances, all but the best plan are dead ends."""
+
+    def view(self, basket):
+        best_cost = basket.offers[:N_PURCHASES].sum(axis=1).min(axis=1).sum()
+        is_stuck = is_among(basket.offers, TEST_OFFERS[:3]) and basket.cost > best_cost + 1e-9
+        return replace(super().view(basket), missing=int(is_stuck))
+
+
+class WithRivals(Shop):
+    """The heuristic that validation prefers is the worse one on the test instances."""
+
+
+def bold(basket, view):
+    return cheapest(basket, view) * (-1 if is_among(basket.offers, TEST_OFFERS) else 1)
+
+
+def careful(basket, view):
+    price, postage = basket.offers[basket.now]
+    return -(price + postage / 2)[None]
+
+
+allocenv.register(allocenv.ProblemSpec(WithRivals, rules={"bold": bold, "careful": careful}))
+
+
+def figures_of(results):
+    return results.to_pandas().drop(columns="seconds")
+
+
+def test_train_has_the_figures_of_evaluate_on_instances_that_chose_nothing():
+    result = train(seeds=2)
+
+    results = result.evaluations[SHOP]
+    chosen_on = Shop().validation_instances(result.best.n_ranked_on)
+
+    assert figures_of(results).equals(figures_of(allocenv.evaluate("runs")))
+    assert set(results.fingerprints.values()).isdisjoint(map(fingerprint, chosen_on))
+    assert "Use cheapest for now" in repr(result)
+
+
+def test_the_agent_meets_every_heuristic_and_not_only_the_best_of_validation():
+    result = train(f"{__name__}:WithRivals")
+
+    assert result.best.validation.heuristic == "bold"
+    assert result.verdict == "worse"
+    assert "Use careful for now, since it beats the agent." in repr(result)
+
+
+def test_an_agent_that_runs_into_a_dead_end_gets_no_verdict():
+    result = train(f"{__name__}:WithTrap")
+
+    assert result.best.validation.score is not None
+    assert result.verdict is None
+    assert "Do not use the agent yet" in repr(result)
+
+
+def test_all_figures_are_those_of_the_chosen_checkpoint_and_not_of_the_last(monkeypatch, succeeds):
+    monkeypatch.setattr(CmaEsAgent, "_find_simpler_weights", lambda agent: np.eye(*agent.terms.shape))  # the dearest
+
+    result = train(seeds=2)
+
+    run = result.best
+    last = allocenv.evaluate(run.folder / "checkpoints/last").to_pandas().query("kind == 'yours'")
+    assert last.score.item() < 0 < result.evaluations[SHOP].to_pandas().score["cma_es"]
+    assert run.rank.cost < 3 * N_PURCHASES  # the cost of random play
+    assert read_scalars(run.folder, BEST_SCORE_TAG)[-1].value == pytest.approx(run.validation.score)
+    assert f" {run.validation.score:.2f} " in succeeds("compare", run.folder)
+
+
+def test_each_training_ends_with_its_score_and_the_seeds_share_a_line(cli):
+    _, _, err = cli("train", f"{SHOP}/cma_es", "--seeds", 2, *BRIEFLY)
+
+    scores = [read_scalars(run, BEST_SCORE_TAG)[-1].value for run in sorted(Path("runs").glob("*/cma_es/*"))]
+    before_second_run = err.partition("cma_es-seed1")[0]
+    assert f"→ {scores[0]:.2f}  done" in before_second_run
+    assert f"→ {np.mean(scores):.2f}  the mean of 2 seeds, from {min(scores):.2f} to {max(scores):.2f}" in err
+
+
+def test_a_built_in_problem_gets_its_verdict_only_from_evaluate(cli):
+    options = ("--steps", 1, "--set", "n_pms=4", "--set", "max_moves=2", "--set", "train.figures=false")
+
+    _, _, err = cli("train", "vm/cma_es", *options)
+    results = allocenv.evaluate("runs")
+
+    assert "Validation on synthetic data" in err
+    assert not re.search("(?<!is )better than|worse|undecided", err.partition("Validation on")[2])
+    assert sorted(results.kinds.values()) == ["naive", "pretrained", "rule", "yours"]
+    assert results.kinds["pretrained"] == "pretrained"
+    assert len(results.labels) == 100
+
+
+@pytest.mark.parametrize(("options", "n_instances"), [({}, 30), ({"limit": 5}, 5), ({"instances": "validation"}, 20)])
+def test_the_length_of_its_episodes_sets_the_test_instances_of_a_users_problem(options, n_instances, monkeypatch):
+    monkeypatch.setattr("allocenv.evaluation.inputs.setting.MAX_TEST_INSTANCES", 400)
+    monkeypatch.setattr("allocenv.evaluation.inputs.setting.TEST_DECISIONS", 30 * N_PURCHASES)
+
+    assert len(allocenv.evaluate(SHOP, against="rule", **options).labels) == n_instances
+
+
+def test_validation_instances_give_a_difference_but_no_verdict():
+    table = allocenv.evaluate(train(), instances="validation").to_pandas()
+
+    assert table.difference_low["cma_es-seed0"] > 0
+    assert table.verdict.dropna().to_dict() == {"random": "worse"}
+
+
+def test_there_is_no_verdict_on_the_training_data():
+    result = train(MACHINES, {"source": "tests.support.machines:NAMED"})
+
+    assert result.verdict is None
+    assert not result.evaluations
+
+
+def test_the_result_is_its_best_run_as_a_path_and_all_its_runs_in_a_comparison():
+    result = train(seeds=2)
+
+    assert str(result) == f"{result}" == os.fspath(result.best.folder)
+    assert not hasattr(result, "exists")
+    assert pickle.loads(pickle.dumps(result)) == result
+    for arguments in ([result], [[result]], [SHOP, result], [SHOP, {"mine": result}]):
+        assert allocenv.evaluate(*arguments, limit=2).to_pandas().seeds.max() == 2
+
+
+def test_an_output_folder_may_begin_with_the_home_folder(monkeypatch, tmp_path):
+    expand = os.path.expanduser
+    monkeypatch.setattr(os.path, "expanduser", lambda path: expand(re.sub("^~.mine", "home", os.fspath(path))))
+
+    allocenv.evaluate(train(out="~/mine/runs"), limit=2, out="~/mine/results")
+
+    assert [folder.name for folder in tmp_path.iterdir()] == ["home"]
+
+
+def test_an_evaluation_names_a_rare_disaster():
+    def risky(state, view):
+        return fastest(state, view) * (-1 if len(state.waits) == 2 else 1)
+
+    instances = {f"{n_jobs} jobs": np.tile([1.0, 100.0], (n_jobs, 1)) for n_jobs in range(2, 9)}
+
+    table = str(
+        allocenv.evaluate(
+            with_rules(Machines, fastest=fastest, risky=risky)(), against="fastest,risky", instances=instances
+        )
+    )
+
+    assert "Caution: on its worst instance, 2 jobs, risky has 200.0, and fastest 2.000." in table
+    assert "For a score, add random to --against." in table
+
+
+def test_a_rule_near_the_optimum_is_named_at_the_start_and_no_more_steps_are_advised(cli):
+    options = ("--steps", 1, "--set", "n_jobs=5", "--set", "train.figures=false")
+
+    _, _, err = cli("train", "allocenv.examples.tardiness:Tardiness/two_stage", *options)
+
+    assert err.index("is proven to be") < err.index("agent at step 0")
+    assert "within 1 % of the proven optimum" in err
+    assert "More --steps" not in err
+    assert "other learner" not in err
