@@ -68,9 +68,11 @@ def named_run(name: str, seed: int, folder: Path) -> Path:
     return Path(run)
 
 
-def percentages(case: Case, agents: dict[str, Any], against: list[str], n_instances: int) -> dict[str, Array]:
+def percentages(
+    case: Case, agents: dict[str, Any], against: list[str], n_instances: int, **params: int
+) -> dict[str, Array]:
     """Return each method's cost minus the rule's on each test instance, in per cent of the rule's mean."""
-    results = allocenv.evaluate(case.problem, agents, against=[case.rule, *against], limit=n_instances)
+    results = allocenv.evaluate(case.problem, agents, against=[case.rule, *against], limit=n_instances, params=params)
     table = results.to_pandas(per_instance=True).pivot(index="instance", columns="method", values="objective")
 
     to_percent = 100 / results.objective_label.natural(abs(table[case.rule].mean()))
