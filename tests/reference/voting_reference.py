@@ -84,6 +84,10 @@ class Episode:
             return []
         return [question for question, samples in enumerate(self.undrawn) if samples]
 
+    def legal_questions(self, first_round: bool) -> list[int]:
+        unasked = [question for question in self.open_questions() if not self.drawn[question]]
+        return unasked if first_round and unasked else self.open_questions()
+
     def draw(self, question: int) -> None:
         self.spent += self.undrawn[question][0].tokens
         if self.spent > self.instance.budget:

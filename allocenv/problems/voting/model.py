@@ -133,7 +133,15 @@ def open_questions(state: State, lo: int, hi: int) -> BoolArray:
 
 @kernel
 def step_rows(
-    state: State, actions: IntArray, price: float, pays_gain: bool, max_steps: int, out: Outcome, lo: int, hi: int
+    state: State,
+    actions: IntArray,
+    price: float,
+    pays_gain: bool,
+    first_round: bool,
+    max_steps: int,
+    out: Outcome,
+    lo: int,
+    hi: int,
 ) -> None:
     """Apply one action in each row: a sample for a question, or with the placement Q, the end of the episode."""
     stop_placement = state.solved.shape[1]
@@ -143,6 +151,8 @@ def step_rows(
         is_legal = actions[row, 0] == 0 and 0 <= placement <= stop_placement and not _is_over(state, row)
         if is_legal and placement < stop_placement:
             is_legal = state.alloc.used[row, SAMPLES, placement] < state.alloc.capacity[row, SAMPLES, placement]
+            if is_legal and first_round and state.alloc.used[row, SAMPLES, placement] > 0:
+                is_legal = _has_asked_all(state, row)
 
         if not is_legal:
             out.rewards[row] = ILLEGAL_REWARD
@@ -159,6 +169,14 @@ def step_rows(
         out.illegal[row] = not is_legal
         out.terminated[row] = _is_over(state, row)
         out.truncated[row] = not out.terminated[row] and state.steps[row] >= max_steps
+
+
+@kernel
+def _has_asked_all(state: State, row: int) -> bool:
+    n_unasked = 0
+    for question in range(state.alloc.n_bins[row]):
+        n_unasked += state.alloc.used[row, SAMPLES, question] == 0
+    return n_unasked == 0
 
 
 @kernel

@@ -70,6 +70,8 @@ class Voting(Problem[State, Questions]):
         min_frequency: the share of the samples that an answer needs for `best_of_majority`.
         reward: `objective` for the change in the objective, or `gain` for what the chosen question's next few samples
             will gain. Gains teach an agent to stop, and need a discount of 0: their sum is not the objective.
+        first_round: whether every question must be asked once before any is asked twice. Without that rule, an agent
+            can spend a whole budget on one unfamiliar question. The oracles do not keep it.
 
     Source: self-consistency (arXiv 2203.11171), Adaptive-Consistency (arXiv 2305.11860), TTSPM (arXiv 2505.20522) and
         Best-of-Majority (arXiv 2510.03199); Best-of-Infinity (arXiv 2509.21091) for the samples.
@@ -79,6 +81,7 @@ class Voting(Problem[State, Questions]):
     instances_share_data = True
     sampling_params = ("source",)
     generator_params = ("questions", "budget", "max_samples")
+    interface_params = ("first_round",)
 
     source: UserSource[Questions] | tuple[Recording, ...] = SYNTHETIC
     questions: int = 30
@@ -89,6 +92,7 @@ class Voting(Problem[State, Questions]):
     pass_at: int = 1
     min_frequency: float = DEFAULT_MIN_FREQUENCY
     reward: str = OBJECTIVE
+    first_round: bool = True
 
     def __post_init__(self) -> None:
         for name, maximum in MAX_VALUES.items():
@@ -182,9 +186,9 @@ class Voting(Problem[State, Questions]):
             return self._generate(rng)
 
         # Each data set is drawn equally often, however many models it has.
-        datasets = list(dict.fromkeys(recording.dataset for recording in self._training_recordings))
+        datasets = list(dict.fromkeys(recording.dataset for recording in self.training_recordings))
         dataset = datasets[rng.integers(len(datasets))]
-        candidates = [recording for recording in self._training_recordings if recording.dataset == dataset]
+        candidates = [recording for recording in self.training_recordings if recording.dataset == dataset]
         return self._draw(candidates[rng.integers(len(candidates))], rng)
 
     def instance_set(self, name: str) -> Iterator[tuple[str, Questions]]:
@@ -229,7 +233,8 @@ class Voting(Problem[State, Questions]):
         return not set(first.question_keys.tolist()).isdisjoint(second.question_keys.tolist())
 
     @cached_property
-    def _training_recordings(self) -> list[Recording]:
+    def training_recordings(self) -> list[Recording]:
+        """The half of each recording that is not held out."""
         return self._half_of_source(held_out=False)
 
     def _half_of_source(self, held_out: bool) -> list[Recording]:
@@ -270,13 +275,18 @@ class Voting(Problem[State, Questions]):
         model.reset_row(state, row, instance, self.selection_settings)
 
     def step(self, state: State, actions: IntArray, out: Outcome, lo: int, hi: int) -> None:
-        model.step_rows(state, actions, float(self.price), self.reward == GAIN, self.max_steps, out, lo, hi)
+        pays_gain = self.reward == GAIN
+        model.step_rows(state, actions, float(self.price), pays_gain, self.first_round, self.max_steps, out, lo, hi)
 
     def is_over(self, state: State, row: int) -> bool:
         return not model.open_questions(state, row, row + 1).any()
 
     def placement_mask(self, state: State, slots: IntArray, out: BoolArray, lo: int, hi: int) -> None:
         is_open = model.open_questions(state, lo, hi) & (slots[lo:hi, None] == 0)
+        if self.first_round:
+            is_unasked = is_open & (state.tally.n_samples[lo:hi] == 0)
+            is_open = np.where(is_unasked.any(axis=1, keepdims=True), is_unasked, is_open)
+
         out[lo:hi, :-1] = is_open
         out[lo:hi, -1] = is_open.any(axis=1)
 

@@ -24,11 +24,18 @@ STOP = N_QUESTIONS
     instance=instances(N_QUESTIONS),
     method=st.sampled_from(SELECTION_METHODS),
     pass_at=st.integers(1, 2),
+    first_round=st.booleans(),
     placements=st.lists(st.sampled_from([0, 0, 0, 0, 1, 1, 2, 3, -1, STOP + 1]), min_size=8, max_size=30),
 )
-def test_random_episodes_match_the_reference(reward, instance, method, pass_at, placements):
+def test_random_episodes_match_the_reference(reward, instance, method, pass_at, first_round, placements):
     problem = Voting(
-        questions=N_QUESTIONS, max_samples=10, price=0.05, selection=method, pass_at=pass_at, reward=reward
+        questions=N_QUESTIONS,
+        max_samples=10,
+        price=0.05,
+        selection=method,
+        pass_at=pass_at,
+        reward=reward,
+        first_round=first_round,
     )
     expected = reference.Episode(instance, problem.selection_settings, problem.price)
     batch = Batch(problem, 1)
@@ -36,7 +43,7 @@ def test_random_episodes_match_the_reference(reward, instance, method, pass_at, 
     batch.load([instance])
 
     for placement in [*placements, STOP]:
-        legal = [*expected.open_questions(), STOP] if expected.open_questions() else []
+        legal = [*expected.legal_questions(first_round), STOP] if expected.open_questions() else []
         assert np.flatnonzero(batch.placement_mask(np.zeros(1))).tolist() == legal
 
         cost_before = expected.cost()

@@ -42,7 +42,9 @@ def policies_for(problem: Voting) -> dict[str, Policy]:
 
 def solvers_for(problem: Voting) -> dict[str, SolverSpec]:
     """Return the solvers by name."""
-    return {
-        name: policy_spec(policy, name, role="none" if name.startswith(ORACLE) else "quick")
-        for name, policy in policies_for(problem).items()
-    }
+    solvers = {}
+    for name, policy in policies_for(problem).items():
+        solvers[name] = policy_spec(policy, name)
+        if name.startswith(ORACLE):  # it knows which questions are not worth a single sample
+            solvers[name] = solvers[name]._replace(role="none", interface={"first_round": False})
+    return solvers
