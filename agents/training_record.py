@@ -2,15 +2,17 @@
 
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
+from functools import cached_property
 from typing import Any
+
+import numpy as np
 
 from allocenv.agents.config import RunConfig
 from allocenv.agents.files.model_cards import ModelCard
-from allocenv.agents.training_data import count_shared, listed_validation_instances, trained_on
+from allocenv.agents.training_data import SeenData, count_seen, count_shared, listed_validation_instances, trained_on
 from allocenv.core import Instance, Problem
 from allocenv.problems.registry import PROBLEMS, are_related, built_in
 from allocenv.utils.errors import UserError
-from allocenv.utils.paths import MissingData
 
 
 @dataclass(frozen=True)
@@ -21,11 +23,13 @@ class TrainingRecord:
         name: the agent's name, for messages.
         config: the training configuration.
         card: the model card of a pretrained agent; None for a user's own.
+        seen: the checksums of the user's files as they were in training.
     """
 
     name: str
     config: RunConfig
     card: ModelCard | None
+    seen: SeenData
 
     @property
     def problem_class(self) -> type[Problem]:
@@ -35,7 +39,7 @@ class TrainingRecord:
     @property
     def params(self) -> dict[str, Any]:
         """The problem's parameters in training. Of a pretrained agent, only those that its weights require."""
-        return self.config.params_in_training if self.card is None else dict(self.card["offer"]["params"])
+        return self.usable_config.params_in_training if self.card is None else dict(self.card["offer"]["params"])
 
     def validate_class(self, problem_class: type[Problem]) -> None:
         """Raise UserError unless the agent was trained on this class, or on a variant of the same problem."""
@@ -49,22 +53,53 @@ class TrainingRecord:
         params = self.config.params_in_training
         return {name: params.get(name, getattr(problem_class, name)) for name in problem_class.interface_params}
 
+    @cached_property
+    def usable_config(self) -> RunConfig:
+        """The config, without the data that it names if that cannot be read here. An agent acts without it."""
+        config = self.config
+        if "source" not in config.params_in_training or _can_read(config):
+            return config
+
+        names = {*self.problem_class.sampling_params, *self.problem_class.generator_params}
+        params, train_params = (
+            {name: value for name, value in table.items() if name not in names}
+            for table in (config.params, config.train_params)
+        )
+        return replace(config, params=params, train_params=train_params)
+
     def make_problem(self) -> Problem:
-        """Return the training problem. A pretrained agent acts without the real data that it has learned on."""
-        problem = self.config.make_problem()
-        if self.card is not None:
-            try:
-                _ = problem.max_steps  # loads the data
-            except MissingData:
-                return replace(self.config, train_params={}).make_problem()
-        return problem
+        """Return the training problem of the `usable_config`."""
+        return self.usable_config.make_problem()
 
     def count_validated_on(self, problem: Problem, instances: Sequence[Instance]) -> int:
         """Return how many of the instances overlap with the user's data that has chosen the agent's checkpoint."""
-        validation_instances = listed_validation_instances(self.config)
-        return count_shared(problem, instances, validation_instances) if validation_instances else 0
+        n_seen = count_seen(problem, instances, self.seen.validation)
+        if self.seen.validation and not _has_own_overlap(problem):
+            return n_seen
+
+        listed = listed_validation_instances(self.usable_config)
+        return max(n_seen, count_shared(problem, instances, listed) if listed else 0)
 
     def was_trained_on(self, problem: Problem, instances: Sequence[Instance]) -> bool:
         """Return whether the agent is known to have been trained on any of these instances."""
         self.validate_class(type(problem))
+        if count_seen(problem, instances, self.seen.training):
+            return True
+        if self.seen.training and not _has_own_overlap(problem):
+            return False
         return trained_on(problem, self.make_problem(), instances, self.config.seed)
+
+
+def _can_read(config: RunConfig) -> bool:
+    try:
+        config.make_problem().sample_instance(np.random.default_rng(0))
+        if "source" in config.params:
+            config.make_validation_problem().sample_instance(np.random.default_rng(0))
+    except UserError:
+        return False
+    return True
+
+
+def _has_own_overlap(problem: Problem) -> bool:
+    """Return whether the user's `overlap` may find more than equal checksums do. It needs the data itself."""
+    return problem.instances_share_data and not built_in(type(problem))

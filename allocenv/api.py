@@ -46,6 +46,7 @@ _log = logging.getLogger(__name__)
 def train(
     config: Config | Sequence[Config],
     *,
+    input: PathLike | None = None,
     seed: int | None = None,
     seeds: int | None = None,
     init: PathLike | None = None,
@@ -59,7 +60,7 @@ def train(
     engine: str = "local",
     address: str | None = None,
 ) -> "TrainResult":
-    """Train agents, or resume their training exactly where it stopped. On your own problem, `evaluate` them too.
+    """Train agents, or resume their training exactly where it stopped. Evaluate those on your own problem or data.
 
     A problem of your own without a named agent trains both `two_stage` and `cma_es`, unless a setting belongs to only
     one of them. Several problems, agents and seeds train side by side if there are several `processes`. If one of
@@ -69,9 +70,12 @@ def train(
         config: a problem name such as `"vm"` (which trains its two-stage agent), a built-in config such as
             `"vm/vmr2l"`, a problem with any agent such as `"vm/dqn"`, several such as
             `"vm/two_stage,maskable_ppo"`, a TOML file, or the equivalent dictionary. Or a list of any of these.
+        input: a file or folder of your own data. The pretrained agent is briefly fine-tuned on one part, and evaluated
+            on the rest. Name any `columns` or `format` among the `overrides`.
         seed: a random seed that overrides the config's (default: 0).
         seeds: the number of consecutive seeds to train, from that one on.
-        init: weights to fine-tune: a pretrained name, a run, a checkpoint, a .safetensors or an SB3 .zip file.
+        init: weights to fine-tune: a pretrained name, a run, a checkpoint, a .safetensors or an SB3 .zip file. The
+            learning rate falls to a fifth, unless you set one.
         overrides: changes to the config, such as `{"train.total_steps": 10_000, "agent_params.algorithm": MyPPO}`.
         widen: lets PPO learn from this many times the data, in about the same time if it has as many `processes`. It
             multiplies the shards, the environments, the minibatch and the steps, and raises the learning rate. That
@@ -107,6 +111,7 @@ def train(
         seed=seed,
         seeds=seeds,
         init=init,
+        input=None if input is None else os.path.expanduser(input),
         widen=widen,
         out=_expanded(out),
         resume=resume,

@@ -175,7 +175,7 @@ def test_an_agent_is_not_tested_on_its_training_list_unnoticed():
     options = {"against": [], "limit": 1, "seconds": 0.01}
 
     assert not allocenv.evaluate(run, **options).warnings
-    assert allocenv.evaluate(run, instances=source, **options).warnings[run.name] == TRAINED_ON_THESE
+    assert allocenv.evaluate(run, instances=source, **options).warnings[Path(run).name] == TRAINED_ON_THESE
 
 
 def test_a_run_stores_a_function_by_its_name():

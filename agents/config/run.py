@@ -7,6 +7,7 @@
     [train_params]  # fields of the problem that have other values in training, such as smaller sizes
     [train]         # fields of TrainConfig
     [agent_params]  # fields of the agent's own Params
+    [own_data]      # changes by dotted key for a user's own data; see `engines/fine_tuning.py`
     [search]        # ranges that `allocenv tune` searches; ignored in training
     "train.learning_rate" = { low = 1e-5, high = 1e-3, log = true }
     "agent_params.batch_size" = { choices = [64, 128, 256] }
@@ -24,7 +25,14 @@ from pathlib import Path
 from typing import Any
 
 from allocenv.agents.config.errors import ConfigError
-from allocenv.agents.config.overrides import apply_override, is_overridden, parse_assignments, to_plain, with_full_keys
+from allocenv.agents.config.overrides import (
+    apply_override,
+    flatten_tables,
+    is_overridden,
+    parse_assignments,
+    to_plain,
+    with_full_keys,
+)
 from allocenv.agents.config.problem_params import (
     build_problem,
     read_problem_params,
@@ -74,6 +82,9 @@ class RunConfig:
         agent_params: the hyperparameters, as an instance of the agent's `Params`; None for the defaults.
         search: the ranges for `allocenv tune` by dotted key. Excluded from equality checks and from `to_dict`.
         init: the weights that training starts from.
+        input: the user's data, if `train --input` has divided it.
+        test_files: the files that it has held out, on which `evaluate` tests the run.
+        own_data: the changes for a user's own data, by dotted key. Excluded as `search` is.
     """
 
     problem: str
@@ -86,6 +97,9 @@ class RunConfig:
     agent_params: Any = None
     search: Mapping[str, SearchRange] = field(default_factory=dict, compare=False)
     init: str | None = None
+    input: str | None = None
+    test_files: tuple[str, ...] = ()
+    own_data: Mapping[str, Any] = field(default_factory=dict, compare=False)
 
     def __post_init__(self) -> None:
         if self.agent_params is None:
@@ -129,6 +143,11 @@ class RunConfig:
 
         top_level_keys = [entry.name for entry in dataclasses.fields(cls)]
         overrides = with_full_keys(overrides, tables, top_level_keys, override_source)
+
+        if is_overridden("params.source", overrides):
+            for dotted_key, value in flatten_tables(get_table(tables, "own_data", source)).items():
+                if dotted_key.startswith("train_params."):
+                    apply_override(tables, dotted_key, value)
 
         for name in list(get_table(tables, "train_params", source)):
             if is_overridden(f"params.{name}", overrides):
@@ -215,6 +234,9 @@ class RunConfig:
             agent_params=agent_params,
             search=search,
             init=read_value(tables["init"], str, source, "init") if "init" in tables else None,
+            input=read_value(tables["input"], str, source, "input") if "input" in tables else None,
+            test_files=read_value(tables.get("test_files", []), tuple[str, ...], source, "test_files"),
+            own_data=flatten_tables(get_table(tables, "own_data", source)),
         )
 
     def to_dict(self) -> dict[str, Any]:
@@ -222,6 +244,10 @@ class RunConfig:
         tables: dict[str, Any] = {"problem": self.problem, "agent": self.agent, "name": self.name, "seed": self.seed}
         if self.init is not None:
             tables["init"] = self.init
+        if self.input is not None:
+            tables["input"] = self.input
+        if self.test_files:
+            tables["test_files"] = list(self.test_files)
 
         tables["params"] = dict(self.params)
         tables["train_params"] = dict(self.train_params)

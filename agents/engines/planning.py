@@ -13,6 +13,7 @@ from stable_baselines3.common.type_aliases import MaybeCallback
 from allocenv.agents.config import ConfigError, RunConfig
 from allocenv.agents.config.several import configs_named
 from allocenv.agents.config.stored_code import validate_init
+from allocenv.agents.engines.fine_tuning import adapt, with_source
 from allocenv.agents.engines.rivals import Rivals, run_labels
 from allocenv.agents.engines.trainings import Training
 from allocenv.agents.files.checkpoint import Checkpoints, step_of
@@ -28,6 +29,7 @@ from allocenv.agents.training.saver import load_resumable
 from allocenv.agents.training.shared_folder import describe_validation
 from allocenv.agents.training.validation import with_params_that_fit
 from allocenv.agents.training_data import overlap_note
+from allocenv.utils.console import print_lines, report_console
 from allocenv.utils.errors import ArgumentError, UserError
 from allocenv.utils.log import warn_once
 
@@ -40,6 +42,7 @@ class TrainOptions:
     seed: int | None = None
     seeds: int | None = None
     init: Any = None
+    input: str | None = None
     widen: int = 1
     out: Path = Path("runs")
     resume: bool = True
@@ -67,9 +70,13 @@ def plan_trainings(configs: Any, options: TrainOptions) -> list[Training]:
 
         # All configs are read before the first is tried, since that may have to compile.
         configs_by_source = []
+        notes: list[str] = []
+        init = None if options.init is None else os.fspath(options.init)
         for source in sources:
             with _naming(source, sources):
-                configs_by_source.append(_configs_by_seed(source, options))
+                adapted = adapt(source, options.overrides, options.input, init)
+                configs_by_source.append(_configs_by_seed(source, replace(options, overrides=adapted.overrides)))
+                notes += adapted.notes
         all_configs = [config for by_seed in configs_by_source for config in by_seed]
         _validate_together(all_configs, options)
 
@@ -77,7 +84,10 @@ def plan_trainings(configs: Any, options: TrainOptions) -> list[Training]:
         for source, by_seed in zip(sources, configs_by_source, strict=True):
             with _naming(source, sources):
                 runs += _checked_runs(by_seed, options, n_runs=len(all_configs))
-        return _trainings(_keeping_longer_runs(runs, options), options)
+        trainings = _trainings(_keeping_longer_runs(runs, options), options)
+
+    print_lines(report_console(stderr=True, quiet=not options.progress), dict.fromkeys(notes))
+    return trainings
 
 
 def _sources(configs: Any, options: TrainOptions) -> list[Any]:
@@ -89,7 +99,8 @@ def _sources(configs: Any, options: TrainOptions) -> list[Any]:
         raise UserError(f"init: expected a name or a path, got {type(options.init).__name__}. Save the model first.")
 
     needs_ppo = options.callback is not None or options.widen > 1
-    return [source for config in given for source in configs_named(config, options.overrides, options.init, needs_ppo)]
+    overrides = with_source(options.overrides, options.input)
+    return [source for config in given for source in configs_named(config, overrides, options.init, needs_ppo)]
 
 
 @contextmanager
@@ -110,9 +121,7 @@ def _configs_by_seed(source: Any, options: TrainOptions) -> list[RunConfig]:
         seeds = range(configs[0].seed, configs[0].seed + options.seeds)
         configs = [RunConfig.load(source, options.overrides, seed) for seed in seeds]
 
-    if options.init is not None:
-        configs = [replace(config, init=os.fspath(options.init)) for config in configs]
-    elif not isinstance(source, Mapping) and not all(map(options.resumes, configs)):  # those do not read it again
+    if not isinstance(source, Mapping) and not all(map(options.resumes, configs)):  # those do not read it again
         validate_init(configs[0].init, os.fspath(source), options.overrides)
     return [widened(config, options.widen) for config in configs]
 

@@ -39,6 +39,7 @@ class CheckpointInfo:
     place: str = ""  # the `place_of` its run
     training: str = ""  # a hash of the recipe and of the code that have trained it
     edited_code: tuple[str, ...] = ()  # the names of the parts of that code that have changed since
+    has_init: bool = False  # whether the weights of step 0 had been trained before
     last_weights: str = ""  # a hash of the run's latest weights
 
 

@@ -55,7 +55,7 @@ def export_onnx(agent: TrainedAgent, file: Path) -> int:
         require(module, extra="onnx", purpose="The export to ONNX")
     OutputFiles(file.name, PRODUCER).validate_folder(file.parent)
 
-    problem = agent.config.make_validation_problem()
+    problem = agent.training_record.usable_config.make_validation_problem()
     if not isinstance(problem, EpisodeProblem):
         reason = f"the file takes a `View`, and {agent.config.problem} is no EpisodeProblem"
         raise UserError(f"{agent.name} cannot be exported: {reason}. Use `allocenv export weights`.")

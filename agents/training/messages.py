@@ -121,7 +121,9 @@ class TrainingMessages:
         if baselines.naive is None and baselines.rule is not None:
             self.progress.print(f"The table has no scores: {NO_NAIVE_PLANS}.")
         elif baselines.scale is None:
-            self.progress.print("The table has no scores, since no rule clearly beats the naive baseline here.")
+            self.progress.print(
+                "The table has no scores, since these instances do not prove a rule better than the naive one."
+            )
 
     def _row(self, policy: str, metrics: Metrics, remark: str) -> str:
         score = self.history.score(ValidationRank.of(metrics))

@@ -25,6 +25,7 @@ from allocenv.agents.training.event_file import remove_curves
 from allocenv.agents.training.history import ValidationHistory
 from allocenv.agents.training.summary import ValidationSummary
 from allocenv.agents.training.validation import OBJECTIVE, Metrics
+from allocenv.agents.training_data import SeenData
 from allocenv.core.reporting.score import ObjectiveLabel
 from allocenv.utils.checksums import read_verified, with_checksum
 from allocenv.utils.errors import InputError, UserError
@@ -115,6 +116,7 @@ def record_session(folder: Path, config: RunConfig, code: Code, resumed_from: Pa
 
     settings = _fixed_settings(parse_toml(config.to_toml()))
     manifest = {"sessions": sessions, "settings": settings, "data": _data_checksums(config), "code": code}
+    manifest["seen"] = asdict(SeenData.of(config))
     write_together({folder / MANIFEST_FILE: _to_json(manifest), folder / CONFIG_FILE: config.to_toml()})
 
 
@@ -264,6 +266,12 @@ def _validate_same_run(folder: Path, config: RunConfig, restart: str) -> None:
 def recorded_code(folder: Path) -> Code:
     """Return the fingerprint of the code that has trained a run; empty if that is not known."""
     return dict(_read_if_intact(folder / MANIFEST_FILE).get("code", {}))
+
+
+def recorded_data(folder: Path) -> SeenData:
+    """Return the checksums of the user's data that a run has met."""
+    file = folder / MANIFEST_FILE
+    return convert(_read_if_intact(file).get("seen", {}), SeenData, str(file), "seen")
 
 
 def remove_run(folder: Path) -> None:

@@ -14,6 +14,7 @@ from typing import Any
 
 from allocenv.agents.config import RunConfig
 from allocenv.agents.files.runs import BASELINES_FOLDER
+from allocenv.core.instances.supply import source_names
 from allocenv.problems.registry import PROBLEMS, form_name, spec_of, split_form
 from allocenv.utils.io import read_text, write_atomically
 
@@ -49,9 +50,16 @@ def setting_name(problem: str, baselines_folder: Path) -> str:
 def name_ending(problem: str, changes: Mapping[str, Any]) -> str:
     """Return what a setting's name has after its problem's, such as `-n_pms=20`. A form's name has its parameters."""
     _, form_params = split_form(form_name(problem, changes))
-    parts = [f"{name}={Path(str(value)).name}" for name, value in changes.items() if name not in form_params]
+    parts = [f"{name}={_short_text(value)}" for name, value in changes.items() if name not in form_params]
     ending = _UNSAFE_CHARACTERS.sub("_", f"-{','.join(parts)}") if parts else ""
     return ending[: MAX_NAME_LENGTH - len(BASELINES_FOLDER)]
+
+
+def _short_text(value: object) -> str:
+    """Return a value without the folders of its paths. A list of files is named by its folder."""
+    if isinstance(value, list | tuple) and source_names(value) and Path(value[0]).parent.name:
+        return Path(value[0]).parent.name
+    return Path(str(value)).name
 
 
 def changed_settings(problem_class: Any, params: Mapping[str, Any], n_validation: int | None) -> dict[str, Any]:

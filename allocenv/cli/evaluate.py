@@ -18,6 +18,8 @@ def evaluate_episodes(
         list[str] | None, typer.Argument(metavar="[PROBLEM|RUN]...", help="Further problems, runs or folders of runs.")
     ] = None,
     instances: options.Instances = "test",
+    columns: options.Columns = None,
+    file_format: options.Format = None,
     against: options.Against = None,
     agent: options.Agents = None,
     sampled: options.Sampled = False,
@@ -67,7 +69,7 @@ def evaluate_episodes(
         processes=processes,
         engine=engine,
         address=address,
-        params=parse_assignments(set_ or []),
+        params=parse_assignments(options.with_reading_options(set_, columns, file_format)),
     )
 
     evaluations = [results] if isinstance(results, allocenv.Results) else list(results.problems.values())

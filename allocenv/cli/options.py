@@ -17,6 +17,8 @@ Overrides = Annotated[
 Params = Annotated[
     list[str] | None, typer.Option("--set", help="Override a problem parameter, such as n_pms=20. Repeatable.")
 ]
+Columns = Annotated[str | None, typer.Option(help="The columns of your trace or rollout log, as for `plan`.")]
+Format = Annotated[str | None, typer.Option("--format", help="The format of your trace, as for `plan`.")]
 Engine = Annotated[str, typer.Option(help='local, or ray for a Ray cluster (pip install ".[ray]").')]
 Address = Annotated[str | None, typer.Option(help="Address of a Ray cluster (default: start one on this machine).")]
 Processes = Annotated[
@@ -79,3 +81,9 @@ BeamWidth = Annotated[int | None, typer.Option(min=1, help="As --beam, with this
 Animate = Annotated[
     bool, typer.Option("--animate", help="With --out: also animate your best agent's first episode (GIF).")
 ]
+
+
+def with_reading_options(assignments: list[str] | None, columns: str | None, file_format: str | None) -> list[str]:
+    """Return the values of `--set`, with the parameters for which `--columns` and `--format` stand."""
+    values = {"columns": columns, "format": file_format}
+    return [*(assignments or []), *(f"{name}={value}" for name, value in values.items() if value is not None)]

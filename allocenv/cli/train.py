@@ -7,7 +7,7 @@ from typing import Annotated
 import typer
 
 import allocenv
-from allocenv.cli.options import Address, Engine, Overrides, Processes
+from allocenv.cli.options import Address, Columns, Engine, Format, Overrides, Processes, with_reading_options
 from allocenv.utils.shell import command_line
 
 OTHER_DATA = "OTHER_DATA"  # a placeholder in the suggested command
@@ -24,6 +24,15 @@ def train_command(
             "or a TOML file. Your own module:Class trains both two_stage and cma_es, and names the better.",
         ),
     ],
+    input: Annotated[
+        str | None,
+        typer.Option(
+            metavar="PATH",
+            help="Your own file or folder. The pretrained agent is fine-tuned on one part, and evaluated on the rest.",
+        ),
+    ] = None,
+    columns: Columns = None,
+    file_format: Format = None,
     overrides: Overrides = None,
     steps: Annotated[
         int | None, typer.Option(min=1, help="Length of the training; short for --set train.total_steps=N.")
@@ -47,7 +56,7 @@ def train_command(
         typer.Option(
             metavar="WEIGHTS",
             help="Fine-tune these weights: a pretrained name, a run, a checkpoint, a .safetensors file, or an SB3 .zip "
-            "(it holds pickles, which can run any code).",
+            "(it holds pickles, which can run any code). The learning rate falls to a fifth, unless you set one.",
         ),
     ] = None,
     out: Annotated[Path, typer.Option(help="Parent folder of the run folders.")] = Path("runs"),
@@ -65,12 +74,15 @@ def train_command(
     """
     if progress:
         typer.echo("Loading the libraries, and checking the settings.")
+
+    overrides = with_reading_options(overrides, columns, file_format)
     if steps is not None:
-        overrides = [*(overrides or []), f"train.total_steps={steps}"]
+        overrides.append(f"train.total_steps={steps}")
 
     try:
         result = allocenv.train(
             configs,
+            input=input,
             seed=seed,
             seeds=seeds,
             init=init,

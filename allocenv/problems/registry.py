@@ -81,7 +81,7 @@ REGISTRY = {
     "voting": BuiltInProblem(
         class_path="allocenv.problems.voting.problem:Voting",
         spec_path="allocenv.problems.voting.spec:SPEC",
-        env_name="Voting-v2",
+        env_name="Voting-v3",
         summary="Choose the questions for which a language model samples another answer.",
     ),
 }
@@ -241,7 +241,8 @@ def scale_methods(problem: Problem) -> tuple[str, list[str]]:
 
     naive = baselines.naive if baselines and baselines.naive in solvers else "random"
     if baselines and baselines.rule in solvers:
-        return naive, [name for name in dict.fromkeys([baselines.rule, *spec_of(problem).rules]) if name != naive]
+        names = dict.fromkeys([baselines.rule, baselines.second_rule, *spec_of(problem).rules])
+        return naive, [name for name in names if name and name != naive]
 
     rules = [name for name, spec in solvers.items() if spec.role in ("quick", "start") and not spec.learned]
     return naive, [name for name in rules if name != naive and not name.startswith(ORACLE)]

@@ -2,6 +2,7 @@
 
 import pickle
 from dataclasses import replace
+from pathlib import Path
 
 import numpy as np
 import pytest
@@ -174,9 +175,9 @@ def test_an_evaluation_ignores_the_training_parameters_but_mentions_them(tiny, t
 
     results = allocenv.evaluate("vm", run, against=[], limit=1, max_moves=4)
 
-    assert results.methods == [run.name]
+    assert results.methods == [Path(run).name]
     assert results.params == {"max_moves": "4"}
-    assert f"The training episodes of {run.name} had n_pms=3." in results.to_markdown().replace("\\", "")
+    assert f"The training episodes of {Path(run).name} had n_pms=3." in results.to_markdown().replace("\\", "")
 
 
 @pytest.mark.slow

@@ -1,6 +1,7 @@
 """Storage agents train on the first half of a trace, and are compared on its second half."""
 
 from dataclasses import replace
+from pathlib import Path
 
 import numpy as np
 import pytest
@@ -40,7 +41,7 @@ def test_a_papers_agent_trains_with_curves_and_keeps_what_it_has_learned(name, t
     settings = {"train.total_steps": 2 * N_REQUESTS, "train.eval_every": N_REQUESTS, "agent_params.learning_rate": 0.05}
     run = train(f"storage/{name}", trace_file, tmp_path, **settings)
 
-    events = EventAccumulator(str(next(run.rglob("events.*")).parent)).Reload()
+    events = EventAccumulator(str(next(Path(run).rglob("events.*")).parent)).Reload()
     assert any(tag.endswith("placement_loss") for tag in events.Tags()["scalars"])
 
     trained = allocenv.load(run / "checkpoints" / "last")

@@ -90,10 +90,10 @@ def test_a_run_on_a_trace_is_evaluated_on_its_held_out_half(hint_for):
 def test_a_run_on_a_snapshot_is_evaluated_on_other_data(hint_for):
     shutil.copy(DATA / "vm" / "bytedance.json", "snapshot.json")
 
-    arguments = hint_for("vm/maskable_ppo", "--set", "params.source=snapshot.json", "--set", "params.n_pms=20")
+    arguments = hint_for("vm/maskable_ppo", "--set", "params.source=snapshot.json")
 
     assert arguments[2:] == ["--instances", "OTHER_DATA"]
-    assert params_of(arguments[1]) == {}  # `n_pms` has no effect on a file, so `evaluate` would refuse it
+    assert params_of(arguments[1]) == {}
 
 
 def test_the_command_for_the_other_learner_keeps_the_data_the_seed_and_the_folder(hint_for):

@@ -36,6 +36,16 @@ def is_stored_set(path: str | os.PathLike[str]) -> bool:
     return os.path.isfile(Path(path, INDEX_FILE))
 
 
+def is_stored_member(path: str | os.PathLike[str]) -> bool:
+    """Return whether this is the file of one instance in such a folder."""
+    return Path(path).match("instance-*.json") and os.path.isfile(path) and is_stored_set(Path(path).parent)
+
+
+def member_files(folder: Path) -> list[Path]:
+    """Return the file of each instance of a stored set."""
+    return [_member_file(folder, position) for position in range(len(read_index(folder).members))]
+
+
 def write_set(
     folder: Path, problem: str, name: str, params: Mapping[str, Any], members: Sequence[tuple[str, Instance]]
 ) -> None:
@@ -65,8 +75,8 @@ def read_index(folder: Path) -> SetIndex:
     return convert(read_verified(folder / INDEX_FILE), SetIndex, str(folder / INDEX_FILE))
 
 
-def read_members(folder: Path, instance_class: type) -> Iterator[tuple[str, Instance]]:
-    """Yield the label and the instance of each member of a stored set.
+def read_members(folder: Path, instance_class: type, only: Path | None = None) -> Iterator[tuple[str, Instance]]:
+    """Yield the label and the instance of each member of a stored set, or `only` of the one with this file.
 
     Raises:
         InputError: a file is missing or has changed, or it holds no instance of this class.
@@ -75,6 +85,9 @@ def read_members(folder: Path, instance_class: type) -> Iterator[tuple[str, Inst
 
     for position, (label, stored_checksum) in enumerate(read_index(folder).members):
         file = _member_file(folder, position)
+        if only not in (None, file):
+            continue
+
         text = read_text(file)
         if checksum(text) != stored_checksum:
             expected = f"{stored_checksum}: the file is damaged or was edited, so write the set again"

@@ -3,7 +3,8 @@
 - a list of instances, or a dictionary of them by name;
 - a function that returns an instance, given a random generator;
 - the `module:name` of such a list or function;
-- a folder that `allocenv data generate --instances` has written, which stands for the list of its instances;
+- a folder that `allocenv data generate --instances` has written, which stands for the list of its instances, or a list
+  of some files in it;
 - any other file, folder or list of them, which the problem reads in its own formats.
 """
 
@@ -19,7 +20,7 @@ from typing import Any, Generic, TypeAlias, TypeVar
 import numpy as np
 
 from allocenv.core.instances.instance_sets import TEST, label_distinct
-from allocenv.core.instances.stored_sets import is_stored_set, read_members
+from allocenv.core.instances.stored_sets import is_stored_member, is_stored_set, read_members
 from allocenv.core.types import Array
 from allocenv.utils.errors import InputError, UserError
 from allocenv.utils.hashing import fingerprint
@@ -144,13 +145,20 @@ class InstanceFunction(Generic[T]):
 Supply: TypeAlias = InstanceList[T] | InstanceFunction[T]
 
 
+def is_stored(source: object) -> bool:
+    """Return whether a source is a stored set, or a list of the files of its instances."""
+    if isinstance(source, str | os.PathLike):
+        return is_stored_set(source)
+    return bool(names := source_names(source)) and all(map(is_stored_member, names))
+
+
 def is_supplied(source: object) -> bool:
     """Return whether a source is a list of instances, a function, the `module:name` of either, or a stored set."""
     if isinstance(source, str | os.PathLike):
         return is_stored_set(source) if os.path.exists(source) else is_import_path(os.fspath(source))
 
     is_internal = source is None or hasattr(source, "sample_instance")  # as `Problem.for_instances` makes them
-    return not is_internal and not source_names(source)
+    return not is_internal and (not source_names(source) or is_stored(source))
 
 
 def find_supply(
@@ -177,6 +185,9 @@ def find_supply(
         if is_stored_set(source):
             return InstanceList([instance for _, instance in read_members(Path(source), stored_class or types[0])])
         source = import_object(os.fspath(source))
+    elif is_stored(source):
+        members = (read_members(file.parent, stored_class or types[0], only=file) for file in map(Path, source))
+        return InstanceList([instance for member in members for _, instance in member])
 
     if callable(source):
         _validate_takes_rng(source)
@@ -266,7 +277,7 @@ def expand_folders(names: Sequence[str], built_in_names: Container[str] = ()) ->
 def describe_source(source: object) -> str:
     """Return a source in a few words, for tables and messages."""
     if names := source_names(source):
-        return ",".join(names)
+        return ",".join(names) if len(names) <= 2 else f"{names[0]} and {len(names) - 1} more"
     if type(source) in (list, tuple):
         return "a list"
     return str(getattr(source, "__name__", f"a {type(source).__name__}"))

@@ -4,7 +4,6 @@ An item is a slot, and a place is a bin with one variant. A step unpacks a row's
 stores both results. All other methods only read what is stored.
 """
 
-import os
 from abc import abstractmethod
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -21,13 +20,13 @@ import numpy as np
 from typing_extensions import Self
 
 from allocenv.core.arrays import allocate_arrays
-from allocenv.core.instances.stored_sets import is_stored_set
 from allocenv.core.instances.supply import (
     PROBE_SEED,
     InstanceFunction,
     Supply,
     UserSource,
     find_supply,
+    is_stored,
     read_files,
     source_names,
 )
@@ -251,8 +250,8 @@ class EpisodeProblem(Problem[Episodes, Any]):
         if self.source is None:
             return None
 
-        is_stored = isinstance(self.source, str | os.PathLike) and is_stored_set(self.source)
-        supply = find_supply(self.source, (), self._room_for, stored_class=self.instance_class if is_stored else None)
+        stored_class = self.instance_class if is_stored(self.source) else None
+        supply = find_supply(self.source, (), self._room_for, stored_class=stored_class)
         if supply is not None:
             return supply
 

@@ -18,12 +18,14 @@ class Baselines(NamedTuple):
         rule: the best rule, which scores 1.
         search: the best search or, where the future is hidden, an oracle or a nearly optimal policy.
         pretrained: the pretrained agent.
+        second_rule: a rule that is better than `rule` on some data, where it then scores 1.
     """
 
     naive: str
     rule: str
     search: str | None = None
     pretrained: str | None = None
+    second_rule: str | None = None
 
 
 class OwnTable(NamedTuple):

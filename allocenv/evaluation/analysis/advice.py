@@ -21,6 +21,10 @@ def objection(results: ResultData, method: str | None = None) -> str:
     """Return why one of the user's agents, by default the best, should not be used; nothing if it may be."""
     results = results.final()
     baseline = default_reference(results)
+    if "source" in results.params:  # on their own data, users want the best method, and not a claim about a learner
+        rivals = (each for each in summarize(results) if each.method == baseline or each.kind == kinds.PRETRAINED)
+        baseline = next(rivals).method
+
     agents = [summary for summary in summarize(results, baseline) if summary.kind == kinds.YOURS]
     agent = next((summary for summary in agents if method in (None, summary.method)), None)
 
@@ -28,11 +32,15 @@ def objection(results: ResultData, method: str | None = None) -> str:
         return ""
     if not agent.legal:
         return "Do not use the agent yet, since it has invalid plans."
-    if agent.verdict is None or agent.difference.mean <= 0 or results.kinds.get(baseline) == kinds.ORACLE:
-        return ""
-    return (
-        f"Use {baseline} for now, since it {'beats the agent' if agent.verdict == 'worse' else 'is ahead on average'}."
+
+    is_fair = (
+        agent.is_compared and agent.method not in results.validated and results.kinds.get(baseline) != kinds.ORACLE
     )
+    if not is_fair or agent.difference.mean <= 0:
+        return ""
+
+    name = "the pretrained agent" if baseline == kinds.PRETRAINED else baseline
+    return f"Use {name} for now, since it {'beats the agent' if agent.verdict == 'worse' else 'is ahead on average'}."
 
 
 def advice_on_undecided(results: ResultData, reference: str | None = None, command: Sequence[str] = ()) -> list[str]:

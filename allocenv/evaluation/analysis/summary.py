@@ -54,7 +54,7 @@ class MethodSummary:
     score: Interval | None  # None if the results have no scale, or the method is not valid
     difference: Interval  # the cost minus the reference method's, paired by instance
     is_compared: bool  # whether that difference counts: both methods are valid, and they are not the same
-    verdict: Verdict | None  # None unless it `is_compared`, on instances that have chosen neither method's checkpoint
+    verdict: Verdict | None  # None unless it `is_compared`, on several instances that chose neither checkpoint
     win_rate: float  # the fraction of instances with a lower cost than the reference method's
     gap: float  # the mean of `gaps`
     gap_iqm: float  # the interquartile mean of `gaps`
@@ -288,7 +288,8 @@ def _summarize_method(results: ResultData, method: str, reference: str, scale: S
 
     difference = _difference(results, method, reference)
     is_compared = valid and method != reference and is_valid(results, reference)
-    has_verdict = is_compared and {method, reference}.isdisjoint(results.validated)
+    has_interval = len(_paired_differences(results, method, reference)) > 1
+    has_verdict = is_compared and has_interval and {method, reference}.isdisjoint(results.validated)
 
     return MethodSummary(
         method=method,

@@ -20,7 +20,7 @@ _log = logging.getLogger(__name__)
 def conclude(
     runs: Sequence[TrainedRun], evaluate: Callable[[list[Path]], Results | ResultsByProblem], console: Console
 ) -> TrainResult:
-    """Print the runs' validation, evaluate those on a problem of the user's, and print their verdicts."""
+    """Print the runs' validation, evaluate those on a problem or data of the user's, and print their verdicts."""
     print_validation(console, runs)
 
     evaluations = {}
@@ -42,5 +42,5 @@ def conclude(
 
 
 def _is_tested(run: TrainedRun) -> bool:
-    is_users_problem = not built_in(PROBLEMS[run.config.problem])
-    return is_users_problem and run.validation.has_baselines and not why_no_test_data(run.config)
+    is_users_own = run.config.input is not None or not built_in(PROBLEMS[run.config.problem])
+    return is_users_own and run.validation.has_baselines and not why_no_test_data(run.config)

@@ -47,7 +47,7 @@ def print_verdict(console: Console, rivals: Sequence[TrainedRun], results: Resul
         print_table(results, console=console)
         summary = summary_of(best, results)
         reason = objection(results, summary.method)
-        is_recommended = summary.verdict is not None and not reason
+        is_recommended = summary.is_compared and not reason
         if reason and not objection(results):  # the table's own advice is about the agent that leads there
             print_lines(console, [f"{summary.method}: {reason}"])
         print_lines(console, _ways_to_improve(rivals, summary))
@@ -56,6 +56,8 @@ def print_verdict(console: Console, rivals: Sequence[TrainedRun], results: Resul
         opening = "Use" if is_recommended else "The best run is"
         choice = f"{opening} {command_line(best.folder)}. It did best on {best.n_ranked_on:,} validation instances."
         print_lines(console, [choice])
+    elif is_recommended and best.config.input is not None:
+        print_lines(console, [f"Use {command_line(best.folder)}, since no other method is ahead on the held-out data."])
 
 
 def summary_of(run: TrainedRun, results: Results) -> MethodSummary:

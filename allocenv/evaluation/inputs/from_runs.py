@@ -2,6 +2,7 @@
 
 import os
 from collections.abc import Mapping
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -9,11 +10,12 @@ from allocenv.agents.config import RunConfig
 from allocenv.agents.files.runs import find_runs
 from allocenv.agents.files.sources import find_agent_files
 from allocenv.agents.training_data import has_seen_all_its_data
-from allocenv.core.instances.instance_sets import SAMPLED_SETS, full_name
+from allocenv.agents.training_record import TrainingRecord
+from allocenv.core.instances.instance_sets import SAMPLED_SETS, TEST, full_name
 from allocenv.core.instances.supply import is_supplied
-from allocenv.evaluation.inputs.instances import is_ignored_by_source
 from allocenv.evaluation.inputs.setting import Instances
 from allocenv.problems.registry import PROBLEMS, spec_of, split_form
+from allocenv.problems.unused_params import is_ignored_by_source
 from allocenv.problems.variants import added_params, changed_defaults
 from allocenv.utils.errors import UserError
 from allocenv.utils.spelling import did_you_mean
@@ -41,7 +43,7 @@ def evaluation_params(config: RunConfig) -> dict[str, Any]:
         if name in params and is_ignored_by_source(problem, name, params[name]):
             del params[name]
 
-    if has_seen_all_its_data(config):
+    if not config.test_files and has_seen_all_its_data(config):
         del params["source"]
     return params
 
@@ -69,15 +71,21 @@ def _similar_path(path: Path) -> str:
     return did_you_mean(path.as_posix(), siblings)
 
 
-def params_on(instances: Instances, config: RunConfig, user_params: Mapping[str, Any]) -> dict[str, Any]:
+def params_on(instances: Instances, record: TrainingRecord, user_params: Mapping[str, Any]) -> dict[str, Any]:
     """Return a run's parameters under the user's. Its way of sampling is left out if the user names other data."""
-    problem_class = PROBLEMS[config.problem]
+    problem_class = record.problem_class
+    config = record.config
     version = spec_of(problem_class).instance_set_version
     sampled_sets = [*SAMPLED_SETS, *(full_name(name, version) for name in SAMPLED_SETS)]
 
-    params = evaluation_params(config)
     if not isinstance(instances, str) or instances not in sampled_sets or "source" in user_params:
+        params = evaluation_params(record.usable_config)
         params = {name: value for name, value in params.items() if name not in problem_class.sampling_params}
+    elif config.test_files and instances.startswith(TEST):
+        params = evaluation_params(replace(config, params={**config.params, "source": config.test_files}))
+    else:
+        params = evaluation_params(config)
+
     if is_supplied(user_params.get("source")) or is_supplied(instances):
         params = {name: value for name, value in params.items() if name not in problem_class.generator_params}
     return params | dict(user_params)

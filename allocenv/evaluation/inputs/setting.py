@@ -21,7 +21,6 @@ from allocenv.core.instances.supply import (
 )
 from allocenv.core.problem.interface import with_interface
 from allocenv.core.solving.room import with_room_for
-from allocenv.evaluation.inputs.instances import validate_params_used
 from allocenv.problems.origins import origin_of
 from allocenv.problems.registry import (
     PROBLEMS,
@@ -32,6 +31,7 @@ from allocenv.problems.registry import (
     split_form,
     validate_generator_params,
 )
+from allocenv.problems.unused_params import validate_params_used
 from allocenv.problems.variants import added_params, as_variant, control_class
 from allocenv.utils.errors import UserError, one_line
 from allocenv.utils.imports import import_path, is_import_path

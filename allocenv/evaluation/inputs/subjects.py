@@ -139,8 +139,7 @@ def _subject_of_run(source: str, params: Mapping[str, Any], instances: Instances
 
     agent = load(source)
     assert isinstance(agent, TrainedAgent)
-    config = agent.config
-    return Subject(config.problem, params_on(instances, config, params), {source: agent})
+    return Subject(agent.config.problem, params_on(instances, agent.training_record, params), {source: agent})
 
 
 def _setting_of(subject: Subject) -> tuple[str | Problem, dict[str, Any]]:

@@ -85,7 +85,7 @@ def _problem_for(agent: Agent, part: Part, padded_problem: Problem) -> Problem:
     if type(agent) not in BUILT_IN_AGENTS:
         return padded_problem
 
-    training_problem = agent.config.make_problem() if isinstance(agent, TrainedAgent) else part.problem
+    training_problem = agent.training_record.make_problem() if isinstance(agent, TrainedAgent) else part.problem
     problem = padded_problem if agent.has_fixed_sizes(training_problem) else part.problem
 
     interface = agent.training_record.interface(type(problem)) if agent.training_record else {}

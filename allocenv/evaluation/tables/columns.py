@@ -38,7 +38,7 @@ def name_cell(summary: MethodSummary, results: ResultData, warning: str | None, 
     remarks = []
     if with_seeds and summary.n_runs > 1:
         remarks.append(f"{summary.n_runs} seeds")
-    if n_untrained := sum(checkpoint.step == 0 for checkpoint in checkpoints):
+    if n_untrained := sum(checkpoint.step == 0 and not checkpoint.has_init for checkpoint in checkpoints):
         remarks.append("UNTRAINED" if n_untrained == len(checkpoints) else f"{n_untrained} UNTRAINED")
     if any(checkpoint.edited_code for checkpoint in checkpoints):
         remarks.append("file changed")

@@ -55,28 +55,26 @@ BEST_KNOWN_ROUNDING = 1e-4  # of published values, as a gap
 def print_table(
     results: ResultData, reference: str | None = None, console: Console | None = None, command: Sequence[str] = ()
 ) -> None:
-    """Print the table, its main notes, and all warnings. `command` is for `advice_on_undecided`."""
+    """Print the table, its main notes, all warnings and the advice. `command` is for `advice_on_undecided`."""
     console = console or report_console()
     console.print(terminal_table(results, reference, console.width))
-    print_lines(console, _terminal_notes(results, reference, command, console.width))
+    print_lines(console, _terminal_notes(results, console.width))
     if results.columns:
         console.print(_metrics_table(results))
         console.print(results.note, highlight=False)
 
     for warning in describe_warnings(results):
         console.print(f"Warning: {warning}", soft_wrap=True)
+    print_lines(console, filter(None, [objection(results), *advice_on_undecided(results, reference, command)]))
 
 
-def _terminal_notes(results: ResultData, reference: str | None, command: Sequence[str], width: int) -> list[str]:
-    """Return the lines under the table: the legend, what could be misread, and the advice. Files have more notes."""
+def _terminal_notes(results: ResultData, width: int) -> list[str]:
+    """Return the lines under the table: the legend, and what could be misread. Files have more notes."""
     results = results.final()
     sentences = [_describe_scale(results)] if len(results.methods) > 1 else []
     sentences.append("± is half the 95 % interval." if len(results.labels) > 1 else _describe_intervals(results))
     sentences += [note for note in _result_notes(results) if not note.startswith(CAUTION)]
-
-    # Advice is not wrapped, since it holds a command to copy.
-    advice = filter(None, [objection(results), *advice_on_undecided(results, reference, command)])
-    return [*wrap_sentences(sentences, width), *cautions(results), *advice]
+    return [*wrap_sentences(sentences, width), *cautions(results)]
 
 
 def wrap_sentences(sentences: Sequence[str], width: int) -> list[str]:
@@ -335,7 +333,7 @@ def _describe_scale(results: ResultData) -> str:
 def _describe_intervals(results: ResultData) -> str:
     units = interval_units(results)
     if not units:
-        return "A single instance gives no interval."
+        return "A single instance gives no interval, and so no verdict."
 
     scope = "" if len(results.labels) > 1 else ", so verdicts hold only for this instance"
     sentence = f"±: half the 95 % interval (Student's t) over {' and '.join(units)}{scope}."

@@ -75,6 +75,7 @@ class Budget(Problem[State, Instance]):
         saturation: how little a larger group adds once it has both outcomes. Lower it for a learner that gains more
             from large groups.
         repeat_discount: how quickly a prompt wears out.
+        columns: the log's names for our fields, as for `plan budget`, such as `prompt_id=uid,reward=accuracy`.
 
     Source: Knapsack RL (arXiv 2509.25849) for the problem; see `value.py` for the value.
     """
@@ -82,7 +83,7 @@ class Budget(Problem[State, Instance]):
     may_stop = True
     instances_share_data = True
     sampling_params = ("source",)
-    generator_params = ("prompts", "passes")
+    generator_params = ("prompts", "passes", "columns")
     interface_params = ("max_group",)
 
     maximises = f"value per {OBJECTIVE_ROLLOUTS} rollouts"
@@ -94,6 +95,7 @@ class Budget(Problem[State, Instance]):
     max_group: int = 8
     saturation: float = DEFAULT_SATURATION
     repeat_discount: float = DEFAULT_REPEAT_DISCOUNT
+    columns: str | None = None
 
     def __post_init__(self) -> None:
         for name, (minimum, maximum) in PARAMETER_RANGES.items():
@@ -104,6 +106,8 @@ class Budget(Problem[State, Instance]):
         lowest, highest = self.passes_range
         if not 0 < lowest <= highest <= MAX_PASSES:
             raise UserError(f"Expected passes above 0 and up to {MAX_PASSES}, or a range of such; got {self.passes}.")
+        if self.columns is not None and self.source in (SYNTHETIC, *PUBLISHED_FILES):
+            raise UserError(f"columns has no effect on the source {self.source}. Name your log, or leave it out.")
 
         if self.instance_supply is not None:
             for name, value in self._room_for(self.instance_supply.examples).items():
@@ -153,7 +157,7 @@ class Budget(Problem[State, Instance]):
         if self.source == SYNTHETIC:
             pool = generate_pool(rng, self.prompts)
         else:
-            pool = self._training_pools[rng.integers(len(self._training_pools))]
+            pool = self.training_pools[rng.integers(len(self.training_pools))]
         return draw_instance(pool, rng, self.prompts, self.passes_range)
 
     def instance_set(self, name: str) -> Iterator[tuple[str, Instance]]:
@@ -163,7 +167,8 @@ class Budget(Problem[State, Instance]):
         if name in PUBLISHED_FILES:
             return GeneratedSet(partial(self._recorded_set, load_pools(name)), INSTANCES_PER_SET)
         if name == TEST and self.instance_supply is None and self.source != SYNTHETIC:
-            return self._recorded_set(half_of(self._source_pools, held_out=True), INSTANCES_PER_SET)
+            held_out = half_of(self.source_pools, held_out=True)
+            return GeneratedSet(partial(self._recorded_set, held_out), INSTANCES_PER_SET)
         return super().instance_set(name)
 
     def for_instances(self, instances: Sequence[Instance]) -> Self:
@@ -200,15 +205,17 @@ class Budget(Problem[State, Instance]):
         return {"prompts": n_prompts, "passes": self.passes if most_passes <= highest else (lowest, most_passes)}
 
     @cached_property
-    def _source_pools(self) -> dict[str, Pool]:
+    def source_pools(self) -> dict[str, Pool]:
+        """All prompts of the published data or the logs that `source` names."""
         names = source_names(self.source)
         if len(names) == 1:
-            return load_pools(names[0])
-        return {f"{name}-{key}": pool for name in names for key, pool in load_pools(name).items()}
+            return load_pools(names[0], self.columns)
+        return {f"{name}-{key}": pool for name in names for key, pool in load_pools(name, self.columns).items()}
 
     @cached_property
-    def _training_pools(self) -> list[Pool]:
-        return list(half_of(self._source_pools, held_out=False).values())
+    def training_pools(self) -> list[Pool]:
+        """The half of each that is not held out."""
+        return list(half_of(self.source_pools, held_out=False).values())
 
     def _recorded_set(self, pools: Mapping[str, Pool], size: int) -> Iterator[tuple[str, Instance]]:
         for index, (name, pool) in enumerate(islice(cycle(pools.items()), size)):

@@ -3,6 +3,7 @@
 from allocenv.core.instances import origin
 from allocenv.core.spec import ProblemSpec
 from allocenv.problems.budget.instances.sets import INSTANCE_SETS, VERSION
+from allocenv.problems.budget.own_data import OWN_DATA
 from allocenv.problems.budget.problem import Budget
 from allocenv.problems.budget.report import REPORT
 from allocenv.problems.budget.solvers.registry import DESCRIPTIONS, RULE_NAME, solvers_for
@@ -16,6 +17,7 @@ SPEC = ProblemSpec(
     instance_set_version=VERSION,
     n_validation_instances=6,  # an episode has thousands of steps
     origins=dict.fromkeys(["boinf", "grpo"], origin.SEMI_SYNTHETIC),
+    own_data=OWN_DATA,
     report=REPORT,
     observation_rules={RULE_NAME: TUNED_RULE},
 )

@@ -1,6 +1,9 @@
 """The solvers and instance sets of `missions`."""
 
+from pathlib import Path
+
 from allocenv.core.instances import origin
+from allocenv.core.instances.own_data import DataSplit, OwnData, split_files
 from allocenv.core.reporting.report import Baselines, Report
 from allocenv.core.spec import ProblemSpec
 from allocenv.problems.missions.instances.sets import INSTANCE_SETS, VERSION
@@ -10,6 +13,12 @@ from allocenv.problems.missions.solvers.registry import DESCRIPTIONS, solvers_fo
 
 BASELINES = Baselines(naive="earliest_start", rule="linear", search="annealing", pretrained="two_stage")
 
+
+def split_missions(problem: Missions) -> DataSplit:
+    """Divide a folder by its missions. Each is named after its first file, and may have two."""
+    return split_files([Path(str(problem.source), mission.name) for mission in problem.missions])
+
+
 SPEC = ProblemSpec(
     Missions,
     solvers=solvers_for,
@@ -18,5 +27,6 @@ SPEC = ProblemSpec(
     instance_set_version=VERSION,
     n_validation_instances=128,
     origins=dict.fromkeys(AIRCRAFT_SETS, origin.REAL),
+    own_data=OwnData(split=split_missions),
     report=Report(baselines=lambda problem: BASELINES, published=lambda mission: mission.published),
 )

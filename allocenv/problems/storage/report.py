@@ -25,7 +25,9 @@ def baselines(problem: Storage) -> Baselines:
     """Return the main baselines of the problem's mode. Its oracle has the agent's own actions."""
     if problem.mode == "migration":
         rule = "linear" if linear_weights_for(problem) else "heat"
-        return Baselines(naive="no_prefetch", rule=rule, search="oracle_prefetch", pretrained="migration")
+        return Baselines(
+            naive="no_prefetch", rule=rule, search="oracle_prefetch", pretrained="migration", second_rule="heat"
+        )
     return Baselines(naive="slow_only", rule="heat", search="oracle_placement", pretrained="two_stage")
 
 

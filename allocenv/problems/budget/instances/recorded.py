@@ -2,7 +2,7 @@
 
 import os
 from collections.abc import Iterable
-from functools import cache
+from functools import cache, lru_cache
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -12,6 +12,8 @@ from allocenv.core import Array, LongArray
 from allocenv.problems.budget.instances.pool import CORRECT, N_LENGTHS, N_STAGES, WRONG, Pool, as_lengths
 from allocenv.utils.errors import InputError
 from allocenv.utils.hashing import checksum
+from allocenv.utils.io import FileVersion
+from allocenv.utils.log import warn_once
 from allocenv.utils.paths import data_file
 from allocenv.utils.spelling import did_you_mean
 
@@ -36,15 +38,13 @@ PRIOR_BETA = 0.45
 KEY_DIGITS = 15  # hexadecimal digits that fit into a signed 64-bit integer
 
 
-def load_pools(source: str | os.PathLike[str]) -> dict[str, Pool]:
+def load_pools(source: str | os.PathLike[str], columns: str | None = None) -> dict[str, Pool]:
     """Return the pools of a published data set or of a rollout log, by name. `boinf` has one for each model.
 
     Raises:
         MissingData: the published data set has not been downloaded.
         InputError: the log is missing or invalid.
     """
-    from allocenv.problems.budget.readers.history import read_history
-
     name = os.fspath(source)
     if name in PUBLISHED_FILES:
         return _published_pools(name, data_file(PUBLISHED_FILES[name]))
@@ -52,7 +52,17 @@ def load_pools(source: str | os.PathLike[str]) -> dict[str, Pool]:
     if not Path(name).exists():
         names = (SYNTHETIC, *PUBLISHED_FILES)
         raise InputError(name, "source", name, f"{', '.join(names)} or a rollout log{did_you_mean(name, names)}")
-    return {"log": pool_from_history(read_history(name))}
+    return {"log": _pool_of_log(FileVersion.of(Path(name)), columns)}
+
+
+@lru_cache(maxsize=4)  # a training builds its problem many times
+def _pool_of_log(version: FileVersion, columns: str | None) -> Pool:
+    from allocenv.problems.budget.readers.history import read_history
+
+    history = read_history(version.path, columns)
+    for note in history.notes:
+        warn_once(note)
+    return pool_from_history(history)
 
 
 def pool_from_history(history: "History") -> Pool:

@@ -84,8 +84,8 @@ def match_columns(source: str, line: int, columns: list[str], overrides: Mapping
         if column not in columns:
             raise InputError(source, location, ", ".join(columns), f"{column}, which --columns names")
 
-    # If the user maps any outcome field, the other outcome fields are not matched by name.
-    ignored_fields = OUTCOME_FIELDS if _outcomes(overrides) else ()
+    # Of the other outcome fields, only those that complete the user's are matched by name.
+    ignored_fields = set(OUTCOME_FIELDS) - _completed(_outcomes(overrides), columns)
     column_of = {field: field for field in FIELDS if field in columns and field not in ignored_fields}
     column_of.update(overrides)
 
@@ -161,6 +161,12 @@ def reward_column_notes(source: str, headers: Sequence[Header]) -> list[str]:
 
 def _outcomes(column_of: Mapping[str, str]) -> set[str]:
     return column_of.keys() & set(OUTCOME_FIELDS)
+
+
+def _completed(named: set[str], columns: Sequence[str]) -> set[str]:
+    """Return the first valid set of outcome fields that has the user's, and columns for the rest; or else all."""
+    fitting = (fields for fields in VALID_OUTCOME_SETS if named and named <= fields <= {*named, *columns})
+    return next(fitting, set(OUTCOME_FIELDS))
 
 
 def _suggestion(columns: Sequence[str], column_of: Mapping[str, str]) -> str:

@@ -26,6 +26,7 @@ If a log has `acc` as well as a reward, `acc` is used, because the reward may in
 """
 
 import os
+import re
 from collections import Counter
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
@@ -44,12 +45,13 @@ from allocenv.problems.budget.readers.columns import (
 )
 from allocenv.problems.budget.readers.formats import SUFFIXES, read_lines
 from allocenv.problems.budget.readers.questions import Question, merged_group_notes, name_questions
-from allocenv.problems.budget.readers.record import Record
+from allocenv.problems.budget.readers.record import EMPTY_CELLS, Record
 from allocenv.problems.budget.rewards import RewardScale, summarise_groups
-from allocenv.utils.errors import InputError
+from allocenv.utils.errors import InputError, one_line
 from allocenv.utils.graders import GraderCheck, response_key
 
 NO_SOURCE = ""
+MODEL_COLUMN = re.compile(r"(model|policy|checkpoint)(_(name|id|path|name_or_path))?", re.IGNORECASE)
 MIN_DISTINCT_RESPONSES = 5  # fewer, such as the letters of a multiple choice, repeat by chance
 NOISY_REWARDS_NOTE = (
     "Warning: the rewards vary within nearly every group, with no clear step between wrong and right. Success rates "
@@ -93,7 +95,7 @@ def read_history(path: str | os.PathLike[str], columns: str | None = None) -> Hi
 
     Raises:
         InputError: a file cannot be read, lacks a column, has an invalid number, has fractions instead of counts,
-            or holds a response once for each of several graders.
+            holds several models, or holds a response once for each of several graders.
         UserError: `columns` is invalid.
     """
     reader = _HistoryReader(os.fspath(path), parse_columns_option(columns))
@@ -146,6 +148,7 @@ class _HistoryReader:
         self.visits: dict[_VisitKey, _Visit] = {}
         self.distinct_rewards: set[float] = set()
         self.n_unscored = 0
+        self.model_by_step: dict[tuple[str, float], object] = {}  # for each column that names one
 
         # Used to detect responses that are logged more than once
         self.grader_check = GraderCheck()
@@ -204,6 +207,7 @@ class _HistoryReader:
     def _add(self, record: Record) -> None:
         question = self.question_index.setdefault(record.question(), len(self.question_index))
         step = self._read_step(record)
+        self._validate_one_model(record, step)
         self.source_of.setdefault(question, str(record.fields["source"]) if record.has_value("source") else NO_SOURCE)
 
         if "rollouts" in record.fields:
@@ -237,6 +241,14 @@ class _HistoryReader:
             value = record.fields["step"] if has_step else None
             raise record.error("step", value, "a step on every line, or on none")
         return record.step() if has_step else 0.0
+
+    def _validate_one_model(self, record: Record, step: float) -> None:
+        """Raise InputError if a step has several models. From step to step, a checkpoint may change its name."""
+        for column in filter(MODEL_COLUMN.fullmatch, record.cells):
+            model = record.cells[column]
+            if model not in EMPTY_CELLS and model != (first := self.model_by_step.setdefault((column, step), model)):
+                reason = "Several models would be read as one that is partly right, so keep only the lines of one model"
+                raise record.error(column, model, f"{one_line(str(first), 40)!r}, as earlier. {reason}")
 
     def _read_group(self, record: Record) -> tuple[float, int]:
         """Return the correct and total rollouts of a line that describes a whole group."""

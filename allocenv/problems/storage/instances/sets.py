@@ -207,12 +207,13 @@ def windows_overlap(first: Window, second: Window) -> bool:
     end = min(first.offset + first.end, second.offset + second.end)
     if begin >= end:
         return False
+    return all(map(np.array_equal, content_of(first, begin, end), content_of(second, begin, end)))
 
-    def content(window: Window) -> tuple[Array, ...]:
-        requests = window.trace.part(begin - window.offset, end - window.offset).requests
-        return requests.address[requests.first_page], requests.n_pages, requests.is_write
 
-    return all(map(np.array_equal, content(first), content(second)))
+def content_of(window: Window, begin: int, end: int) -> tuple[Array, ...]:
+    """Return the address, the size and the direction of some requests, which are counted in the whole recording."""
+    requests = window.trace.part(begin - window.offset, end - window.offset).requests
+    return requests.address[requests.first_page], requests.n_pages, requests.is_write
 
 
 def real_replays(set_name: str) -> Iterator[Window]:

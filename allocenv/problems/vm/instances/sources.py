@@ -151,6 +151,11 @@ def openb_snapshot() -> Cluster:
     return _read_cached(data_file("vm/openb/openb_pod_list_default.csv.gz"))
 
 
+def snapshot_paths(path: Path) -> list[Path]:
+    """Return the snapshots in a folder of them, or else the path itself."""
+    return visible_entries(path) if _holds_snapshots(path) else [path]
+
+
 def _find_pending_source(name: str, n_pms: int) -> Source:
     if name == "calibrated":
         return OverfullSource(n_pms)
@@ -170,7 +175,7 @@ def _read_source(paths: Sequence[Path]) -> FixedSource:
     if len(paths) == 1 and not _holds_snapshots(paths[0]):
         return FixedSource((_read_cached(paths[0]),))
 
-    entries = [entry for path in paths for entry in (visible_entries(path) if _holds_snapshots(path) else [path])]
+    entries = [entry for path in paths for entry in snapshot_paths(path)]
     clusters = tuple(_read_cached(entry) for entry in entries)
 
     first_resources = _describe_resources(clusters[0])

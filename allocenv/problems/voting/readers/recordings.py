@@ -46,7 +46,7 @@ def load_recordings(source: str | os.PathLike[str]) -> tuple[Recording, ...]:
         names = (SYNTHETIC, *PUBLISHED_FILES)
         raise InputError(name, "source", name, f"{', '.join(names)} or a file of samples{did_you_mean(name, names)}")
 
-    return _read_recordings(FileVersion.of(path.absolute()))
+    return _read_recordings(FileVersion.of(path.absolute()), is_published=name in PUBLISHED_FILES)
 
 
 def default_source() -> str:
@@ -55,7 +55,7 @@ def default_source() -> str:
 
 
 @lru_cache(maxsize=4)
-def _read_recordings(version: FileVersion) -> tuple[Recording, ...]:
+def _read_recordings(version: FileVersion, is_published: bool) -> tuple[Recording, ...]:
     source = str(version.path)
     default_dataset = version.path.name.partition(".")[0]
 
@@ -68,7 +68,12 @@ def _read_recordings(version: FileVersion) -> tuple[Recording, ...]:
 
     if not groups:
         raise InputError(source, "samples", 0, "a line for each sample, with question, answer and tokens")
-    return tuple(_to_recording(source, dataset, model, questions) for (dataset, model), questions in groups.items())
+
+    # A user's question has one key, and so one half, whichever file holds it. Published data keeps its halves.
+    prefix = default_dataset if is_published else ""
+    return tuple(
+        _to_recording(source, dataset, model, questions, prefix) for (dataset, model), questions in groups.items()
+    )
 
 
 def _from_published_format(fields: Mapping[str, object]) -> Mapping[str, object]:
@@ -80,7 +85,9 @@ def _from_published_format(fields: Mapping[str, object]) -> Mapping[str, object]
     return fields
 
 
-def _to_recording(source: str, dataset: str, model: str, questions: Mapping[str, list[SampleRecord]]) -> Recording:
+def _to_recording(
+    source: str, dataset: str, model: str, questions: Mapping[str, list[SampleRecord]], default_prefix: str
+) -> Recording:
     answered = [record for records in questions.values() for record in records if record.answer is not None]
     has_labels = _is_given(source, answered, "correct")
     has_scores = _is_given(source, answered, "score")
@@ -92,7 +99,8 @@ def _to_recording(source: str, dataset: str, model: str, questions: Mapping[str,
     else:
         records_by_question = [_labelled_by_majority(records) for records in records_by_question]
 
-    question_keys = np.array([int(checksum(f"{dataset}/{question}")[:KEY_DIGITS], 16) for question in questions])
+    names = [f"{records[0].dataset or default_prefix}/{question}" for question, records in questions.items()]
+    question_keys = np.array([int(checksum(name)[:KEY_DIGITS], 16) for name in names])
     return Recording(dataset, model, _to_samples(records_by_question), question_keys, has_scores, has_labels)
 
 

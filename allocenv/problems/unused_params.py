@@ -1,4 +1,4 @@
-"""Refusing parameters that have no effect on the instances of an evaluation."""
+"""Refusing parameters that have no effect on the instances of an evaluation or a training."""
 
 from collections.abc import Mapping
 from dataclasses import fields, replace

@@ -1,0 +1,77 @@
+"""How a problem divides a user's files into training and test data, and how it recognises that data later."""
+
+import math
+import re
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from allocenv.core.instances.instance_sets import TEST
+from allocenv.core.instances.supply import expand_folders
+from allocenv.core.types import Instance
+from allocenv.utils.hashing import fingerprint
+
+TEST_SHARE = 1 / 3
+VALIDATION_SHARE = 1 / 4  # of the files that are not for the test
+
+
+class DataSplit(NamedTuple):
+    """The division of the data of `train --input`.
+
+    Args:
+        description: a sentence that says which part is held out.
+        settings: the entries of the config that make the division, by dotted key.
+    """
+
+    description: str
+    settings: Mapping[str, Any] = {}
+
+
+def split_files(files: Sequence[str | Path]) -> DataSplit:
+    """Hold out the last third of the files by name, with day2 before day10. If enough are left, some only validate."""
+    names = sorted((Path(file).as_posix() for file in files), key=_natural_order)
+    if len(names) < 2:
+        return DataSplit(
+            "Nothing can be held out, so there will be no verdict. For one, give a folder of several files."
+        )
+
+    n_test = math.ceil(TEST_SHARE * len(names))
+    seen, test = names[:-n_test], names[-n_test:]
+    settings = {"params.source": seen, "test_files": test}
+    description = f"Held out for the test: the last {n_test} of {len(names)} files, from {test[0]} on."
+
+    if n_validation := int(VALIDATION_SHARE * len(seen)):
+        settings |= {"train_params.source": seen[:-n_validation], "params.source": seen[-n_validation:]}
+        description += f" Validation has the {n_validation} before those."
+    return DataSplit(description, settings)
+
+
+def split_folder(problem: Any) -> DataSplit:
+    """Divide a source in which each file stands for itself."""
+    pattern = getattr(problem, "file_pattern", "*")
+    patterns = [pattern] if isinstance(pattern, str) else pattern
+    return split_files([file for file in expand_folders([problem.source]) if any(map(Path(file).match, patterns))])
+
+
+def all_instances(problem: Any) -> Iterable[Instance]:
+    """Return the instances of a source of which training holds out no part by itself."""
+    return (instance for _, instance in problem.instance_set(TEST))
+
+
+class OwnData(NamedTuple):
+    """A problem's ways with a user's files. The defaults suit files of whole instances.
+
+    Args:
+        split: (a problem with one file or folder as its `source`) -> its division.
+        training_data: (a problem with files as its `source`) -> all that training may meet, as `checksums` takes it.
+        checksums: (instance) -> a checksum of each piece of data that it may share with others, such as a question.
+            A run stores them, so they must not depend on the name of a file.
+    """
+
+    split: Callable[[Any], DataSplit] = split_folder
+    training_data: Callable[[Any], Iterable[Any]] = all_instances
+    checksums: Callable[[Any], Iterable[str]] = lambda instance: [fingerprint(instance)]
+
+
+def _natural_order(name: str) -> list[str | int]:
+    return [int(part) if index % 2 else part for index, part in enumerate(re.split("([0-9]+)", name))]

@@ -1,0 +1,55 @@
+"""A user's traces in `train --input`: the later half of each is held out."""
+
+from collections.abc import Iterable, Iterator
+from dataclasses import replace
+
+from allocenv.core.instances.own_data import DataSplit, OwnData
+from allocenv.problems.storage.instances.sets import FixedWindows, Window, content_of
+from allocenv.problems.storage.problem import Storage
+from allocenv.utils.hashing import fingerprint
+
+# By default, only the start of a long trace is read. Warming up takes time for each earlier request, and each
+# environment takes 33 bytes for each page.
+MAX_REQUESTS = {"placement": 120_000, "migration": 60_000}
+MAX_PAGES = 800_000
+
+BLOCK_REQUESTS = 25  # the requests behind one checksum
+
+
+def split(problem: Storage) -> DataSplit:
+    """Choose how much of the traces is read, unless the user has, and describe the halves."""
+    if problem.max_requests is None:
+        problem = replace(problem, max_requests=MAX_REQUESTS[problem.mode])
+        while (largest := max(problem.windows.traces, key=lambda trace: trace.n_pages)).n_pages > MAX_PAGES:
+            problem = replace(problem, max_requests=len(largest) // 2)
+
+    traces = problem.windows.traces
+    part = f"the later half of each of {len(traces)} traces"
+    if len(traces) == 1:
+        part = f"the requests from {len(traces[0]) // 2 + 1:,} to {len(traces[0]):,}"
+
+    description = f"Held out for the test: {part}."
+    if max(map(len, traces)) != problem.max_requests:
+        return DataSplit(description)
+
+    limit = f"Only the first {problem.max_requests:,} requests are read; --set max_requests=N changes that."
+    return DataSplit(f"{description} {limit}", {"params.max_requests": problem.max_requests})
+
+
+def training_data(problem: Storage) -> Iterable[Window]:
+    """Return the first half of each trace, or the windows of a stored set."""
+    if isinstance(problem.windows, FixedWindows):
+        return problem.windows.windows
+    return [Window(trace, 0, len(trace) // 2) for trace in problem.windows.traces]
+
+
+def checksums(window: Window) -> Iterator[str]:
+    """Yield a checksum for each whole block of measured requests. It has their position, since traces loop."""
+    begin, end = window.offset + window.measure_from, window.offset + window.end
+    first_block = begin + -begin % BLOCK_REQUESTS
+
+    for position in range(first_block, end - BLOCK_REQUESTS + 1, BLOCK_REQUESTS):
+        yield fingerprint((position, content_of(window, position, position + BLOCK_REQUESTS)))
+
+
+OWN_DATA = OwnData(split, training_data, checksums)

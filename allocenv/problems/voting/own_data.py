@@ -1,0 +1,32 @@
+"""A user's samples in `train --input`: half of their questions are held out."""
+
+from collections.abc import Iterable
+
+from allocenv.core.instances.own_data import DataSplit, OwnData, all_instances
+from allocenv.problems.voting.problem import Voting
+from allocenv.problems.voting.samples import Questions, Recording
+
+
+def split(problem: Voting) -> DataSplit:
+    """Describe the halves. The problem makes them by itself."""
+    n_all, n_training = map(_count_questions, (problem.recordings, problem.training_recordings))
+    return DataSplit(
+        f"Held out for the test: {n_all - n_training:,} of {n_all:,} questions, chosen by a hash of their texts."
+    )
+
+
+def training_data(problem: Voting) -> Iterable[Questions | Recording]:
+    """Return the training half of the samples, or all instances of a stored set."""
+    return all_instances(problem) if problem.instance_supply else problem.training_recordings
+
+
+def checksums(data: Questions | Recording) -> Iterable[str]:
+    """Return the key of each question."""
+    return map(str, data.question_keys.tolist())
+
+
+def _count_questions(recordings: Iterable[Recording]) -> int:
+    return len({key for recording in recordings for key in checksums(recording)})
+
+
+OWN_DATA = OwnData(split, training_data, checksums)
