@@ -225,7 +225,7 @@ def test_a_function_with_randomness_of_its_own_is_refused():
 @pytest.mark.slow
 def test_the_guide_to_recorded_data_keeps_the_three_parts_apart_and_an_overlap_is_reported(cli, monkeypatch, caplog):
     page = (DOCS / "how_to" / "recorded_data.md").read_text("utf-8")
-    code, commands = re.findall(r"```\w+\n(.*?)```", page, re.S)
+    _, code, commands = re.findall(r"```\w+\n(.*?)```", page, re.S)
     Path("demands.py").write_text(f"{code}\nmixed = validation[:3] + training[:2]\n")
     monkeypatch.syspath_prepend(Path.cwd())
     export, train, evaluate = (line.split()[1:] for line in commands.splitlines())

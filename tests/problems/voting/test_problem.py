@@ -60,7 +60,7 @@ def test_generated_samples_have_the_traits_of_recorded_ones():
 
 def test_the_margin_shows_a_lead_that_only_the_weighted_vote_has():
     instance = make_instance(["ab", "a"], budget=1000, tokens=[[4, 196], [10]])
-    batch, _ = play(Voting(questions=2), instance, [0, 0])
+    batch, _ = play(Voting(questions=2, first_round=False), instance, [0, 0])
     features = batch.observe().bins[0, 0]
 
     margin = 10 / 2 - 10 / 14  # the weights are the roots of 100 / 4 and 100 / 196
@@ -70,7 +70,7 @@ def test_the_margin_shows_a_lead_that_only_the_weighted_vote_has():
 
 def test_the_features_of_a_question():
     instance = make_instance(["bab-cb", "a"], budget=1000, tokens=[[30] * 6, [10]])
-    batch, _ = play(Voting(questions=3), instance, [0] * 6)
+    batch, _ = play(Voting(questions=3, first_round=False), instance, [0] * 6)
     sampled, unsampled, padding, stop = batch.observe().bins[0]
 
     assert sampled[observation.LOG_UPSET] == pytest.approx(np.log(6 / 32) / 4)
