@@ -67,6 +67,11 @@ class TrainingRecord:
         )
         return replace(config, params=params, train_params=train_params)
 
+    @property
+    def has_its_data(self) -> bool:
+        """Whether all that the config names as a source can be read here."""
+        return self.usable_config is self.config
+
     def make_problem(self) -> Problem:
         """Return the training problem of the `usable_config`."""
         return self.usable_config.make_problem()
@@ -85,7 +90,7 @@ class TrainingRecord:
         self.validate_class(type(problem))
         if count_seen(problem, instances, self.seen.training):
             return True
-        if self.seen.training and not _has_own_overlap(problem):
+        if not self.has_its_data or (self.seen.training and not _has_own_overlap(problem)):
             return False
         return trained_on(problem, self.make_problem(), instances, self.config.seed)
 

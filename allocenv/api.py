@@ -21,7 +21,7 @@ from allocenv.core.solving.clock import validate_seconds
 from allocenv.evaluation.inputs.baselines import FOR_VERDICT, MAIN, split_own_rules
 from allocenv.evaluation.inputs.setting import Instances, choose_setting
 from allocenv.evaluation.inputs.subjects import Subject, find_subjects
-from allocenv.evaluation.inputs.train_results import all_runs
+from allocenv.evaluation.inputs.train_results import all_runs, runs_apart
 from allocenv.evaluation.kinds import BEAM, SAMPLED
 from allocenv.evaluation.results import Results, ResultsByProblem
 from allocenv.evaluation.running.job import EvaluationJob
@@ -413,7 +413,7 @@ def benchmark(
 
         changes = overrides if isinstance(overrides, Mapping) else parse_assignments(overrides or ())
         job = SuiteJob(
-            algorithms=name_algorithms(algorithms, agents, changes, chosen_tasks),
+            algorithms=name_algorithms(algorithms, runs_apart(agents), changes, chosen_tasks),
             tasks={task.name: task for task in chosen_tasks},
             tracks=(SYNTHETIC, REAL) if real else (SYNTHETIC,),
             out=folder.resolve(),

@@ -16,7 +16,7 @@ from allocenv.checker.leakage import TRAINED_ON_THESE
 from allocenv.core.instances.own_data import split_files
 from allocenv.problems.budget.readers.history import read_history
 from allocenv.problems.registry import REGISTRY
-from tests.support.machines import MACHINES
+from tests.support.machines import Machines
 
 pytestmark = pytest.mark.usefixtures("cli")
 
@@ -115,14 +115,25 @@ def test_every_problem_is_fine_tuned_and_judged_on_data_that_it_has_not_seen(pro
     agent.predict(agent.make_env().reset(seed=0)[0])
 
 
+class OnlyRecorded(Machines):
+    def sample_instance(self, rng):
+        return allocenv.EpisodeProblem.sample_instance(self, rng)
+
+
 @pytest.mark.slow
-def test_a_users_problem_holds_out_files_too():
+def test_a_users_problem_holds_out_files_too_and_is_evaluated_without_the_others():
     for number in range(3):
         write(f"jobs/{number}.txt", [f"{number + 1} 2", "3 4"])
 
-    result = allocenv.train(f"{MACHINES}/cma_es", input="jobs", overrides=["train.total_steps=1"], progress=False)
+    result = allocenv.train(
+        f"{__name__}:OnlyRecorded/cma_es", input="jobs", overrides=["train.total_steps=1"], progress=False
+    )
 
     assert [results.labels for results in result.evaluations.values()] == [["2"]]
+
+    os.rename("jobs", "moved")
+    assert not allocenv.evaluate(result, instances="moved/2.txt").warnings
+    assert allocenv.evaluate(result, instances="moved/1.txt").warnings
 
 
 def test_the_last_files_by_number_are_held_out():

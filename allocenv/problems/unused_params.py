@@ -39,8 +39,11 @@ def is_ignored_by_source(problem: Any, name: str, value: object) -> bool:
     if name == "source" or has_default_source or value == defaults[name]:
         return False
 
-    with_default = replace(problem, **{name: defaults[name]})
-    return _sample_fingerprint(problem) == _sample_fingerprint(with_default)
+    own_fingerprint = _sample_fingerprint(problem)
+    try:
+        return own_fingerprint == _sample_fingerprint(replace(problem, **{name: defaults[name]}))
+    except UserError:  # the files cannot be read without it
+        return False
 
 
 def _sample_fingerprint(problem: Problem) -> str:

@@ -13,6 +13,7 @@ import allocenv
 from allocenv.agents.cma_es.agent import CmaEsAgent
 from allocenv.agents.training.tensorboard import BEST_SCORE_TAG, read_scalars
 from allocenv.core.instances.instance_sets import TEST
+from allocenv.evaluation.inputs.train_results import runs_apart
 from allocenv.utils.hashing import fingerprint
 from tests.support.machines import MACHINES, Machines, fastest
 from tests.support.sales_desk import with_rules
@@ -148,6 +149,7 @@ def test_the_result_is_its_best_run_as_a_path_and_all_its_runs_in_a_comparison()
     assert pickle.loads(pickle.dumps(result)) == result
     for arguments in ([result], [[result]], [SHOP, result], [SHOP, {"mine": result}]):
         assert allocenv.evaluate(*arguments, limit=2).to_pandas().seeds.max() == 2
+    assert list(runs_apart({"mine": result})) == ["mine-cma_es-seed0", "mine-cma_es-seed1"]  # for the benchmark
 
 
 def test_an_output_folder_may_begin_with_the_home_folder(monkeypatch, tmp_path):

@@ -66,11 +66,13 @@ class OwnData(NamedTuple):
         training_data: (a problem with files as its `source`) -> all that training may meet, as `checksums` takes it.
         checksums: (instance) -> a checksum of each piece of data that it may share with others, such as a question.
             A run stores them, so they must not depend on the name of a file.
+        reading_params: the parameters that say how files are read. A run does not take them along to a named set.
     """
 
     split: Callable[[Any], DataSplit] = split_folder
     training_data: Callable[[Any], Iterable[Any]] = all_instances
     checksums: Callable[[Any], Iterable[str]] = lambda instance: [fingerprint(instance)]
+    reading_params: tuple[str, ...] = ()
 
 
 def _natural_order(name: str) -> list[str | int]:

@@ -75,12 +75,15 @@ def params_on(instances: Instances, record: TrainingRecord, user_params: Mapping
     """Return a run's parameters under the user's. Its way of sampling is left out if the user names other data."""
     problem_class = record.problem_class
     config = record.config
-    version = spec_of(problem_class).instance_set_version
-    sampled_sets = [*SAMPLED_SETS, *(full_name(name, version) for name in SAMPLED_SETS)]
+    spec = spec_of(problem_class)
+    sampled_sets = [*SAMPLED_SETS, *(full_name(name, spec.instance_set_version) for name in SAMPLED_SETS)]
 
     if not isinstance(instances, str) or instances not in sampled_sets or "source" in user_params:
-        params = evaluation_params(record.usable_config)
-        params = {name: value for name, value in params.items() if name not in problem_class.sampling_params}
+        is_named_set = isinstance(instances, str) and instances in spec.instance_sets.keys() - SAMPLED_SETS
+        left_out = {*problem_class.sampling_params, *(spec.own_data.reading_params if is_named_set else ())}
+        params = {
+            name: value for name, value in evaluation_params(record.usable_config).items() if name not in left_out
+        }
     elif config.test_files and instances.startswith(TEST):
         params = evaluation_params(replace(config, params={**config.params, "source": config.test_files}))
     else:

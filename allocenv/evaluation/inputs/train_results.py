@@ -16,6 +16,18 @@ def all_runs(sources: Any) -> Any:
     return [run.folder for run in _runs_of(sources)] or sources
 
 
+def runs_apart(sources: Any) -> Any:
+    """Return the sources as `all_runs` does, but with a name of its own for each run of a named result."""
+    if not isinstance(sources, Mapping):
+        return all_runs(sources)
+
+    entries = {}
+    for name, source in sources.items():
+        runs = _runs_of(source)
+        entries |= {f"{name}-{run.folder.name}": run.folder for run in runs} if len(runs) > 1 else {name: source}
+    return entries
+
+
 def _named_rows(name: str, source: Any) -> dict[str, Any]:
     """Return the row of a named source. A result of `train` with several agents has one for each."""
     rows: dict[str, Any] = {}

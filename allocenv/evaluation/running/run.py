@@ -163,7 +163,13 @@ def _results_without_rows(
         params={key: one_line(str(value)) for key, value in setting.params.items()},
         provenance={**provenance(), "seed": job.seed},
         details={
-            "notes": [*setting.notes, *job.objective_notes(methods), *overlaps.values(), *_stop_rule_cautions(job)],
+            "notes": [
+                *setting.notes,
+                *job.objective_notes(methods),
+                *overlaps.values(),
+                *_lost_data_cautions(job),
+                *_stop_rule_cautions(job),
+            ],
             BACKGROUND: [*setting.training_notes, *_method_notes(job, methods)],
             "reference": reference,
         },
@@ -278,7 +284,7 @@ def _check_leakage(job: EvaluationJob, runner: MethodRunner) -> dict[str, str]:
         suspects = [record for record in records if _may_share_data(record, job.setting)]
         if any(record.was_trained_on(runner.problem, instances) for record in suspects):
             warning = TRAINED_ON_THESE
-        elif records and rewards_read_held_out(records[0].make_problem(), job.seed):
+        elif records and records[0].has_its_data and rewards_read_held_out(records[0].make_problem(), job.seed):
             warning = REWARDS_READ_TEST_DATA
         else:
             continue
@@ -289,7 +295,7 @@ def _check_leakage(job: EvaluationJob, runner: MethodRunner) -> dict[str, str]:
 def _may_share_data(record: TrainingRecord, setting: Setting) -> bool:
     """Return False if both sides have only our generators, whose test seeds no training can have. Checking is slow."""
     is_generated = setting.origin == SYNTHETIC and "source" not in setting.params and setting.has_more
-    return not (is_generated and origin_of(record.make_problem(), TEST) == SYNTHETIC)
+    return not is_generated or bool(record.seen.training) or origin_of(record.make_problem(), TEST) != SYNTHETIC
 
 
 def _is_general(problem: Problem, name: str) -> bool:
@@ -393,6 +399,15 @@ def _overlap_cautions(job: EvaluationJob) -> dict[str, str]:
             found = f"{n_shared} of these instances overlap with the validation data of {name}, so it gets no verdict"
             cautions[name] = f"{CAUTION} {found}. Name your test data with --instances."
     return cautions
+
+
+def _lost_data_cautions(job: EvaluationJob) -> list[str]:
+    """Return a caution for each agent whose training data is neither here nor known by its checksums."""
+    return [
+        f"{CAUTION} the training data of {name} cannot be read, so nothing shows that these instances are new to it."
+        for name, (agent, *_) in job.agents.items()
+        if (record := agent.training_record) and not (record.card or record.seen.training or record.has_its_data)
+    ]
 
 
 def _stop_rule_cautions(job: EvaluationJob) -> list[str]:

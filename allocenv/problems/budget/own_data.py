@@ -32,4 +32,4 @@ def _count_prompts(pools: Iterable[Pool]) -> int:
     return len(np.unique(np.concatenate([pool.keys for pool in pools])))
 
 
-OWN_DATA = OwnData(split, training_data, checksums)
+OWN_DATA = OwnData(split, training_data, checksums, reading_params=("columns",))

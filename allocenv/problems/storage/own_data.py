@@ -52,4 +52,4 @@ def checksums(window: Window) -> Iterator[str]:
         yield fingerprint((position, content_of(window, position, position + BLOCK_REQUESTS)))
 
 
-OWN_DATA = OwnData(split, training_data, checksums)
+OWN_DATA = OwnData(split, training_data, checksums, reading_params=Storage.generator_params)
