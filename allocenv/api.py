@@ -22,7 +22,7 @@ from allocenv.evaluation.inputs.baselines import FOR_VERDICT, MAIN, split_own_ru
 from allocenv.evaluation.inputs.setting import Instances, choose_setting
 from allocenv.evaluation.inputs.subjects import Subject, find_subjects
 from allocenv.evaluation.inputs.train_results import all_runs, runs_apart
-from allocenv.evaluation.kinds import BEAM, SAMPLED
+from allocenv.evaluation.kinds import BEAM, PRETRAINED, SAMPLED
 from allocenv.evaluation.results import Results, ResultsByProblem
 from allocenv.evaluation.running.job import EvaluationJob
 from allocenv.evaluation.running.several import folder_beside_runs, folders_in, plan_jobs, run_jobs
@@ -282,11 +282,14 @@ def evaluate(
 
     requests = ((SAMPLED, sampled, samples), (BEAM, beam, beam_width))
     searches = {search: size for search, is_asked, size in requests if is_asked or size}
+    asks_for_verdicts = agent_groups or subjects[0].runs or len(subjects) > 1
     if against is None:
-        asks_for_verdicts = agent_groups or subjects[0].runs or len(subjects) > 1
         against = FOR_VERDICT if asks_for_verdicts and not searches else MAIN
 
     baseline_names, own_rules = split_own_rules(against)
+    if asks_for_verdicts and MAIN in baseline_names.split(","):
+        baseline_names += f",{PRETRAINED}"  # its own name, such as `two_stage`, could be taken for the user's run
+
     rule_groups = {}
     if own_rules:
         from allocenv.evaluation.inputs.grouping import load_agent_groups

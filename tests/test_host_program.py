@@ -45,7 +45,7 @@ alone, in_workers = (allocenv.train("__main__:Mine", overrides=brief, processes=
 
 assert state() == before
 assert "torch._dynamo" not in sys.modules
-assert [run.comparison for run in alone.runs] == [run.comparison for run in in_workers.runs]
+assert [run.validation for run in alone.runs] == [run.validation for run in in_workers.runs]
 assert {(run.validation.heuristic, run.n_ranked_on) for run in in_workers.runs} == {("mine", 5)}
 assert in_workers.verdict is not None
 """

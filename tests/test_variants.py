@@ -2,6 +2,7 @@
 
 import pickle
 from dataclasses import dataclass, replace
+from pathlib import Path
 
 import numpy as np
 import pytest
@@ -38,7 +39,7 @@ def _in_temporary_folder(tmp_path, monkeypatch):
 def train(config, name):
     n_envs = getattr(RunConfig.load(config).agent_params, "group_size", None) or 1
     overrides = SMALL_PARAMS[name] | SHORT_TRAINING | {"train.n_envs": 2 * n_envs}
-    return allocenv.train(config, overrides=overrides, progress=False)
+    return Path(allocenv.train(config, overrides=overrides, progress=False))
 
 
 def objectives(results, method):

@@ -145,7 +145,7 @@ def test_a_run_its_checkpoint_its_export_and_its_pickle_are_the_same_agent(tiny,
     agents = {
         "run": run,
         "checkpoint": run / "checkpoints" / "best",
-        "export": export_run(run, "best", "exported", tmp_path),
+        "export": export_run(Path(run), "best", "exported", tmp_path),
         "pickle": pickle.loads(pickle.dumps(allocenv.load(run))),  # as Ray sends it
     }
     results = allocenv.evaluate("vm", agents, against=[], n_pms=3, max_moves=4)

@@ -12,7 +12,9 @@ from matplotlib import pyplot
 from matplotlib.figure import Figure
 
 import allocenv
+from allocenv.agents.training.baselines import BaselineResults
 from allocenv.agents.training.loop import train
+from allocenv.agents.training.summary import ValidationSummary
 from allocenv.core.reporting.score import ObjectiveLabel, Scale
 from allocenv.evaluation.report.curves import CurvePoint, TrainingRun, curves_csv, learning_curves, read_training
 from allocenv.evaluation.report.html import render_report
@@ -59,15 +61,16 @@ def test_seeds_of_one_config_share_a_curve_and_other_configs_have_their_own(tiny
 @pytest.mark.slow
 def test_the_table_of_training_runs_names_the_problem_and_the_best_rule(tiny, tmp_path, succeeds):
     costs = {"greedy": 0.5, "look_ahead": 0.375, "oracle_x": 0.125, "bound": 0.1}
-    baselines = {name: {"objective": cost, "score": (0.5 - cost) / 0.125} for name, cost in costs.items()}
+    metrics = {name: {"objective": cost, "score": (0.5 - cost) / 0.125} for name, cost in costs.items()}
+    baselines = BaselineResults(metrics, naive="greedy", rule="look_ahead")
     run = tmp_path / "mine"
     train(tiny(total_steps=16), run, progress=False, evaluate_fn=constant_objective(0.25), baselines=baselines)
 
     out = succeeds("compare", run)
 
-    assert re.search(r"run +score +objective +objective +rule +minutes", out)
-    assert re.search(r"vm ↓ mine +2\.00 +0\.2500 +0\.2500 +0\.3750", out)
-    assert "may be luck" in out
+    assert re.search(r"run +score +objective +heuristic +minutes", out)
+    assert re.search(r"vm ↓ mine +2\.00 +0\.2500 +0\.3750", out)
+    assert "Validation has chosen" in out
     assert "no evaluation" in Path("out/report.html").read_text("utf-8")
 
 
@@ -76,7 +79,7 @@ def test_only_runs_with_the_same_baselines_share_a_chart(tiny, tmp_path):
     runs = []
     for seed, rule_cost in enumerate([0.4, 0.4, 0.3]):
         config = replace(tiny(total_steps=16), seed=seed)
-        baselines = {"look_ahead": {"objective": rule_cost}}
+        baselines = BaselineResults({"look_ahead": {"objective": rule_cost}}, rule="look_ahead")
         train(config, tmp_path / str(seed), progress=False, evaluate_fn=constant_objective(0.25), baselines=baselines)
         runs.append(read_training(tmp_path / str(seed)))
 
@@ -96,8 +99,7 @@ def run_with(config, seed, gain_by_decisions, is_finished=True, **other_baseline
         is_finished=is_finished,
         objective=ObjectiveLabel("value", higher_is_better=True),
         baselines={"naive": 0.0, "rule": -10.0, **other_baselines},
-        naive="naive",
-        rule="rule",
+        summary=ValidationSummary(objective=max(gain_by_decisions.values()), naive="naive", heuristic="rule"),
         scale=Scale(0.0, -10.0),
     )
 
@@ -111,8 +113,7 @@ def test_seeds_are_interpolated_but_their_best_results_are_those_measured(tiny):
     assert [(line["decisions"], float(line["objective"])) for line in lines] == [("0", 1), ("10", 5), ("30", 8)]
     assert float(lines[1]["score"]) == pytest.approx(0.5)
     assert float(lines[1]["objective_margin"]) == pytest.approx(12.706, abs=1e-3)  # Student's t for two seeds
-    assert group.curves[0].best.tolist() == [-12, -6]
-    assert group.curves[0].last.tolist() == [-8, -6]
+    assert group.curves[0].chosen.tolist() == [-12, -6]
 
 
 def test_an_unfinished_seed_does_not_cut_the_others_short(tiny):
@@ -155,10 +156,10 @@ def test_pooled_seeds_score_the_mean_of_their_trainings(succeeds):
     first, second = (json.loads((run / "results.json").read_text())["evaluations"] for run in runs)
     assert first[-1]["decisions"] != second[-1]["decisions"]
 
-    best_cost = np.mean([min(point["objective"] for point in points) for points in (first, second)])
-    score = read_training(runs[0]).scale.score(best_cost)
+    chosen_cost = np.mean([read_training(run).summary.objective for run in runs])
+    score = read_training(runs[0]).scale.score(chosen_cost)
 
-    assert re.search(rf"base, 2 seeds +{score:.2f} +{best_cost:.4f}", succeeds("compare", "runs"))
+    assert re.search(rf"base, 2 seeds +{score:.2f} +{chosen_cost:.4f}", succeeds("compare", "runs"))
     assert len(Path("out/report_curves.csv").read_text().splitlines()) > 2
     assert b"/FontFile2" in Path("out/report_curves.pdf").read_bytes()  # an embedded TrueType font
 

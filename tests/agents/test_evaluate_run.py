@@ -10,6 +10,7 @@ import allocenv
 from allocenv.agents.config import RunConfig
 from allocenv.agents.files.runs import CONFIG_FILE, CheckpointInfo, place_of
 from allocenv.agents.training.loop import train
+from allocenv.agents.training.run_dir import last_weights
 from allocenv.evaluation.files.result_files import read_results
 from allocenv.evaluation.inputs.from_runs import evaluation_params
 
@@ -60,7 +61,11 @@ def test_an_unfinished_run_gets_a_warning_but_is_ranked(train_run):
 
     results = allocenv.evaluate(run / "checkpoints" / "last", {"best": run}, **QUICK)
 
-    origin = {"place": place_of(run), "training": allocenv.load(run).checkpoint.training}
+    origin = {
+        "place": place_of(run),
+        "training": allocenv.load(run).checkpoint.training,
+        "last_weights": last_weights(run),
+    }
     assert results.checkpoints == {
         "mine@last": (CheckpointInfo(is_best=False, step=16, last_step=16, total_steps=64, **origin),),
         "best": (CheckpointInfo(is_best=True, step=0, last_step=16, total_steps=64, **origin),),

@@ -146,13 +146,13 @@ def test_a_run_is_evaluated_and_compared_on_the_problem_and_its_subclass(run, pa
     out = succeeds("evaluate", FIT_PACKING, *evaluation, "--against", "best_fit", "--out", "subclass")
     assert "test-v1: 2 instances" in out
 
-    # Both evaluations have the same instances, so they share a table.
+    # The instances are the same, but a subclass is another problem, and keeps its own table.
     out = succeeds("compare", "base", "subclass", run, "--latex", "table.tex")
-    methods = re.findall(r"^ +(\w+) +(?:naive|rule|oracle) +\d", out, re.M)
-    assert sorted(methods) == ["best_fit", "first_fit", "random"]
-    assert out.count("instances; bins used, lower is better") == 1
+    assert "first_fit" in out
+    assert "best_fit" in out
 
     latex = Path("table.tex").read_text()
+    assert latex.count(r"\begin{tabular}") == 2
     assert latex.startswith(f"% {PACKING}, test-v1: 2 instances")
     assert "\nfirst\\_fit &  & $" in latex
 

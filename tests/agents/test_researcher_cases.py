@@ -29,7 +29,7 @@ def table_in(folder):
 
 @pytest.mark.slow
 def test_a_function_is_compared_with_the_baselines(succeeds):
-    succeeds(*EVALUATE, "--agent", "own_rule:rule", "--out", "out")
+    succeeds(*EVALUATE, "--agent", "own_rule:rule", "--limit", 20, "--out", "out")
 
     assert table_in("out").objective.round(4).to_dict() == {"own_rule:rule": 0.2484, "greedy": 0.4732}
 

@@ -38,8 +38,9 @@ def test_train_judges_by_neither_that_rule_nor_an_oracle(cli, caplog):
     _, _, err = cli("train", f"{__name__}:Cheated/cma_es", *BRIEF)
 
     assert "Warning: peek reads the future" in caplog.text
-    assert " optimal" in err.partition("fresh instances, ")[2]
-    assert "peek" not in err[err.index("  baseline ") :].replace("oracle_peek", "")
+    assert "1 is the best rule, optimal" in err
+    assert "peek (NOT RANKED)" in err
+    assert "peek" not in err[err.index("  baseline ") : err.index("test-v1")].replace("oracle_peek", "")
 
 
 @pytest.mark.slow

@@ -298,7 +298,7 @@ def test_an_evaluation_that_cannot_be_made_is_one_line_and_no_file(fails, trace,
     [
         (("plan", "storage", "--input", "t.csv", "--stack", "magic"), "--stack: expected names among opencas"),
         (("plan", "storage", "--input", "t.csv", "--out", "t.csv"), "--out: expected a folder"),
-        (("data", "generate", "storage", "--out", "x", "--like", "magic"), "--like: expected one of like_hm_1"),
+        (("data", "generate", "storage", "--out", "x", "--like", "magic"), "--like: expected one of hm_1"),
         (("data", "generate", "storage", "--out", "x", "--format", "odd"), "--format: expected one of"),
         (("data", "convert", "t.csv", "x", "--to", "odd"), "--to: expected one of"),
         (("data", "statistics", "nowhere"), "nowhere: there is no such file"),

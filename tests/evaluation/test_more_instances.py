@@ -62,13 +62,13 @@ def test_a_file_has_no_more_instances(succeeds):
     out = succeeds("evaluate", "vm", "--instances", "one.json", "--against", "greedy,look_ahead", "--limit", 30)
 
     assert "The limit is 30 instances, but this set has only 1." in out
-    assert "undecided" in out
+    assert "and so no verdict" in out
     assert "--limit" not in out
 
 
 @pytest.mark.parametrize("limit", [["--limit", "1"], ["--limit=1"]])
 def test_an_undecided_verdict_prints_a_command_with_more_instances(succeeds, limit):
-    _, *arguments = shlex.split(re.search("may settle `undecided`: (.*)", succeeds(*EVALUATE, *limit))[1])
+    _, *arguments = shlex.split(re.search("may show a difference: (.*)", succeeds(*EVALUATE, *limit))[1])
 
     assert arguments == [*EVALUATE, "--limit", "5"]
     assert "5 instances" in succeeds(*arguments)
@@ -86,7 +86,7 @@ def test_seeds_that_vary_too_much_get_their_own_advice(spread, n_sentences):
     advice = advice_on_undecided(Results("vm", "test", "cost", rows, {}, details={"has_more_instances": True}), "rule")
 
     expected = [
-        "More instances may settle `undecided`: evaluate with --limit 40, or limit=40 in Python.",
+        "More instances may show a difference: evaluate with --limit 40, or limit=40 in Python.",
         "For mine, the training seeds vary too much: train with --seeds 4.",
     ]
     assert advice == expected[:n_sentences]

@@ -63,15 +63,17 @@ def test_runs_are_grouped_by_their_setting_under_the_names_that_train_gives(trai
     results = allocenv.evaluate(runs, **QUICK)
     budget, _, migration, vm = results.problems.values()
 
-    assert list(results.problems) == list(trained.problems)
+    assert list(results.problems) == [name.removesuffix(",instances=2") for name in trained.problems]
     assert budget.n_runs("maskable_ppo") == 2
     assert migration.problem == "storage/migration"
     assert set(vm.methods) == {"maskable_ppo-seed0", "ppo-seed0", "greedy", "look_ahead"}
     assert len(results.to_pandas()) == 5
 
 
-def test_the_result_of_train_stands_for_its_best_runs(trained):
-    assert list(allocenv.evaluate(trained, against=[], limit=1).problems) == list(trained.problems)
+def test_the_result_of_train_stands_for_all_its_runs(trained):
+    evaluations = allocenv.evaluate(trained, against=[], limit=1).problems.values()
+
+    assert [len(results.rows) for results in evaluations] == [2, 1, 1, 2]
 
 
 def test_a_list_with_one_setting_gives_its_results_and_has_each_run_once(runs):
@@ -94,12 +96,12 @@ def test_the_command_prints_one_table_and_its_report_opens_with_that(runs, succe
     out = succeeds("evaluate", runs, *QUICK_OPTIONS, "--out", "out")
 
     assert out.count("verdict") == out.count("95 %") == 1
-    assert len(re.findall(r"^(?:budget|storage|storage/migration|vm) +\w+ +\w+ +\w*ppo", out, re.M)) == 5
+    assert len(re.findall(r"^(?:budget|storage|vm)\S* .*ppo.* 2$", out, re.M)) == 5
     assert "value_per_token" in out
     assert "look_ahead" in out
 
     _, *arguments = shlex.split(out.rpartition("charts: ")[2])
-    table = re.search(r"^problem .*n instances\.$", out, re.M | re.S)[0]
+    table = re.search(r"^problem .*instances are synthetic data", out, re.M | re.S)[0]
     assert table in succeeds(*arguments)
 
     unfolded = re.sub(r"<details.*?</details>", "", Path("out/report.html").read_text("utf-8"), flags=re.S)
@@ -161,15 +163,15 @@ def test_the_picture_and_every_frame_show_the_users_agent_although_an_oracle_is_
 
     assert results.to_pandas().index[0] != "maskable_ppo"
     assert len(of_agent) > 1
-    assert set(of_agent) == {"maskable_ppo (your agent) on test-0"}
-    assert of_rule == "value_per_token (best rule) on test-0"
+    assert set(of_agent) == {"maskable_ppo (your agent) on test-0; synthetic data"}
+    assert of_rule == "value_per_token (best rule) on test-0; synthetic data"
     assert list(read_results(tmp_path).pictures) == ["picture.png", "episode.gif", "reference.png"]
 
 
 def test_an_oracle_that_is_drawn_says_so(tmp_path, titles):
     allocenv.evaluate("budget", against="oracle_rates", limit=1, out=tmp_path, **SMALL_PARAMS["budget"])
 
-    assert titles == ["oracle_rates (oracle) on test-0"]
+    assert titles == ["oracle_rates (oracle) on test-0; synthetic data"]
 
 
 def test_storage_draws_its_compiled_agent_and_its_rule_which_takes_no_actions(runs, tmp_path, titles):
@@ -177,4 +179,7 @@ def test_storage_draws_its_compiled_agent_and_its_rule_which_takes_no_actions(ru
     (label,) = results.labels
 
     assert len(results.plan("maskable_ppo-seed0", label)) > 0
-    assert titles == [f"maskable_ppo-seed0 (your agent) on {label}", f"heat (best rule) on {label}"]
+    assert titles == [
+        f"maskable_ppo-seed0 (your agent) on {label}; synthetic data",
+        f"heat (best rule) on {label}; synthetic data",
+    ]

@@ -57,8 +57,8 @@ def make_evaluator(config: RunConfig) -> PolicyEvaluator:
 
 def assert_same_weights(first_run: Path, second_run: Path) -> None:
     """Assert that the last checkpoints of two runs hold exactly the same weights."""
-    first = TrainedAgent.from_run(first_run, "last").weights
-    second = TrainedAgent.from_run(second_run, "last").weights
+    first = TrainedAgent.from_run(Path(first_run), "last").weights
+    second = TrainedAgent.from_run(Path(second_run), "last").weights
     torch.testing.assert_close(first, second, rtol=0, atol=0)
 
 

@@ -2,6 +2,7 @@
 
 from collections.abc import Mapping, Sequence
 
+from allocenv.core.reporting.score import verdict
 from allocenv.evaluation import kinds
 from allocenv.evaluation.analysis.result_data import ResultData
 from allocenv.evaluation.analysis.summary import (
@@ -80,7 +81,7 @@ def advice_on_undecided_agents(
 
 
 def _undecided(summaries: Sequence[MethodSummary]) -> list[MethodSummary]:
-    return [summary for summary in summaries if summary.verdict == "undecided"]
+    return [summary for summary in summaries if summary.is_compared and verdict(summary.difference) == "undecided"]
 
 
 def _advice_on_instances(evaluations: Sequence[ResultData], command: Sequence[str]) -> list[str]:

@@ -56,7 +56,7 @@ def split_own_rules(against: object) -> tuple[str, list[object]]:
 def choose_baselines(problem: Problem, available: Mapping[str, SolverSpec], against: str) -> dict[str, str]:
     """Return the baselines that `against` stands for, by the names of their rows. It may include `ROLES`, or be `all`.
 
-    Unless the user names the pretrained agent, its row is `pretrained`, since its own name may be taken for a run.
+    The role `pretrained` gives its row that name, unless the agent's own name is given too.
 
     Raises:
         UserError: a name is unknown, or its method does not suit the problem's parameters.
@@ -90,7 +90,7 @@ def choose_baselines(problem: Problem, available: Mapping[str, SolverSpec], agai
             message += f" Not available, because they were trained with other features: {', '.join(unusable)}."
         raise ArgumentError(message) from None
 
-    renamed = set(pretrained) - set(words) if {MAIN, kinds.PRETRAINED} & set(words) else set()
+    renamed = set(pretrained) - set(words) if kinds.PRETRAINED in words else set()
     return {kinds.PRETRAINED if name in renamed else name: name for name in chosen}
 
 

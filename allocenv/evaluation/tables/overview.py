@@ -63,7 +63,7 @@ def overview_rows(results: ResultData, label: str, reference: str | None = None)
 
 def overview_headers(rows: Sequence[OverviewRow]) -> list[str]:
     """Return the names of the columns."""
-    are_heuristics = all(row.reference.method in row.results.rules for row in rows)
+    are_heuristics = all(row.reference.method in (*row.results.rules, row.agent.method) for row in rows)
     return [
         "problem",
         "best heuristic" if are_heuristics else "compared with",
@@ -83,13 +83,13 @@ def overview_cells(row: OverviewRow) -> list[str]:
     def objective(method: MethodSummary) -> str:
         return format_number(row.objective_of(method), decimals) if method.legal else "invalid"
 
-    name = name_cell(agent, results, "NOT RANKED" if agent.method in results.warnings else None).text
+    name = name_cell(agent, results, results.warnings.get(agent.method)).text
     if agent.kind == kinds.PRETRAINED != agent.method:
         name = f"{kinds.PRETRAINED} {name}"
 
     return [
         row.problem,
-        f"{row.reference.method} {objective(row.reference)}",
+        NO_VALUE if row.reference.method == agent.method else f"{row.reference.method} {objective(row.reference)}",
         name,
         f"{objective(agent)} {results.objective_label.arrow}",
         score_cell(agent, results).text,

@@ -122,7 +122,7 @@ def test_after_an_edit_of_allocenv_a_run_still_loads_but_is_not_resumed(edit_all
 
 
 @pytest.mark.slow
-def test_an_old_table_is_not_put_beside_the_curves_of_edited_code(succeeds, fails):
+def test_an_old_table_is_not_put_beside_the_curves_of_edited_code(succeeds):
     train_briefly(OWN_NETWORK)
     succeeds("evaluate", "runs", "--against", "greedy", "--limit", 1, "--out", "runs/test")
     succeeds("compare", "runs")
@@ -130,7 +130,7 @@ def test_an_old_table_is_not_put_beside_the_curves_of_edited_code(succeeds, fail
     write_parts(factor=2)
     train_briefly(OWN_NETWORK, resume=False)
 
-    assert "has been trained again since this evaluation" in fails("compare", "runs")
+    assert "has been trained again since this evaluation" in succeeds("compare", "runs")
 
 
 def test_a_search_is_not_resumed_after_an_edit_to_one_of_its_choices(tmp_path):

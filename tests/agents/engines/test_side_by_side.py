@@ -95,7 +95,7 @@ def test_the_others_are_finished_if_one_training_fails(name, processes, message,
     assert status == 2
     assert message in err.splitlines()[-1]
     assert f"{name}/cma_es/cma_es-seed0 has failed" in caplog.text
-    assert len(re.findall(r"  (?:better|worse|undecided)$", err, re.MULTILINE)) == 2  # the table's last column
+    assert len(re.findall(r" yours .* (?:better|worse|undecided) ", err)) == 2
 
 
 @pytest.mark.slow
@@ -122,7 +122,8 @@ def test_a_training_among_several_has_the_weights_and_the_verdict_that_it_has_al
         torch.testing.assert_close(
             *(allocenv.load(run / "checkpoints/last").weights for run in (alone, among_several)), rtol=0, atol=0
         )
-        assert alone.best.comparison == among_several.best.comparison
+        assert alone.best.validation == among_several.best.validation
+        assert alone.verdict == among_several.verdict
         assert Path(f"{alone}/config.toml").is_file()
     with pytest.raises(UserError, match=r"Take one, as in result\.problems"):
         allocenv.load(together)

@@ -1,4 +1,4 @@
-"""TensorBoard shows the best rule wherever it shows the agent, and has the verdict."""
+"""TensorBoard shows the best rule wherever it shows the agent, and has the summary."""
 
 from dataclasses import dataclass
 from pathlib import Path
@@ -43,7 +43,7 @@ def train(name, settings):
     small_params = SMALL_PARAMS[name.partition("/")[0]]
     result = allocenv.train(name, overrides=small_params | SHORT_TRAINING | settings, progress=False)
 
-    (rule_folder,) = Path("runs").glob(f"**/{BASELINES_FOLDER}*/best_rule-{result.best.baselines.rule}")
+    (rule_folder,) = Path("runs").glob(f"**/{BASELINES_FOLDER}*/best_rule-{result.best.validation.heuristic}")
     return result, EventAccumulator(str(result.best.folder)).Reload(), EventAccumulator(str(rule_folder)).Reload()
 
 
@@ -70,8 +70,8 @@ def test_the_rule_is_in_every_chart_of_behaviour_and_has_a_picture(name, monkeyp
     assert behaviour_tags(rule) == behaviour_tags(agent) != set()
     assert rule.Tags()["images"] == agent.Tags()["images"]
     assert [picture.step for picture in only_pictures(agent)] == [0, 64, 128]
-    assert titles[0] == f"The best rule, {result.best.baselines.rule}"
-    assert titles[-1] == f"The agent {result.best.config.name}, after 128 decisions"
+    assert titles[0] == f"The best rule, {result.best.validation.heuristic}; synthetic data"
+    assert titles[-1] == f"The agent {result.best.config.name}, after 128 decisions; synthetic data"
 
 
 def test_an_agent_that_plays_as_the_rule_has_its_metrics_and_its_picture(monkeypatch):
@@ -112,16 +112,16 @@ def test_a_run_without_pictures_leaves_the_rules_picture_to_the_others():
     assert only_pictures(after)[0].encoded_image_string == only_pictures(before)[0].encoded_image_string
 
 
-def test_each_length_of_a_run_gets_one_verdict():
+def test_each_length_of_a_run_gets_one_summary():
     for total_steps in (32, 32, 64):
         result, agent, _ = train("budget", {"train.total_steps": total_steps})
 
-    verdicts = agent.Tensors(f"{SUMMARY_TAG}/text_summary")
-    shown_lines = verdicts[-1].tensor_proto.string_val[0].decode().splitlines()
+    summaries = agent.Tensors(f"{SUMMARY_TAG}/text_summary")
+    shown_lines = summaries[-1].tensor_proto.string_val[0].decode().splitlines()
 
-    assert [verdict.step for verdict in verdicts] == [32, 64]
-    assert "value_per_token" in shown_lines[0]
-    assert all(line.strip() in str(result) for line in shown_lines)
+    assert [summary.step for summary in summaries] == [32, 64]
+    assert "value_per_token" in shown_lines[1]
+    assert str(result.best.validation) in shown_lines[0]
 
 
 def test_the_agents_come_before_the_baselines_in_a_legend():

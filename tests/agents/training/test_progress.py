@@ -31,19 +31,18 @@ def test_the_validations_and_the_baselines_are_rows_of_one_table(cli):
 
 
 @pytest.mark.slow
-def test_each_of_several_runs_gets_one_line(cli, tiny_file):
+def test_each_of_several_runs_gets_a_line_at_its_start_and_at_its_end(cli, tiny_file):
     _, _, err = cli("train", tiny_file(total_steps=16, n_eval_episodes=1), "--seeds", 2, "--processes", 1)
 
     lines = [line for line in err.splitlines() if not line.startswith(("Compiling", "Warning"))]
-    first_words = [line.partition(" ")[0] for line in lines[:5]]
-    assert first_words == ["To", "A", "Training", "Note:", "Training"]  # on three machines, the rule is optimal
-    assert "fresh instance" in lines[5]
+    first_words = [line.partition(" ")[0] for line in lines[:8]]
+    assert first_words == ["To", "Scores", "Training", "Note:", "vm", "Training", "vm", "Validation"]
 
 
 def test_a_log_tells_early_how_long_the_training_will_take(capsys, monkeypatch):
     progress = TrainingProgress(total_steps=1_000, steps_done=0, enabled=True)
     for step in range(1, 100):
         monkeypatch.setattr("time.monotonic", lambda step=step: float(step))
-        progress.update("agent", step, 1.0, {})
+        progress.update("agent", step, 1.0)
 
     assert capsys.readouterr().err == "Time left: about 16 minutes, at step 22 of 1,000.\n"

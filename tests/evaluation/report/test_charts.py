@@ -68,7 +68,7 @@ def test_an_axis_of_gaps_has_several_plain_numbers(best, other):
 @pytest.mark.parametrize("higher_is_better", [False, True])
 def test_a_learning_curve_rises_as_the_agent_improves(higher_is_better):
     steps = np.arange(2.0)
-    curve = LearningCurve("mine", steps, steps, np.array([[0.5], [0.3]]), steps[:1], steps[:1])
+    curve = LearningCurve("mine", steps, steps, np.array([[0.5], [0.3]]), steps[:1])
     group = CurveGroup("vm", ObjectiveLabel(higher_is_better=higher_is_better), [curve])
 
     chart = plot_learning_curves(group, "decisions", assign_styles([group]))
@@ -79,7 +79,7 @@ def test_a_learning_curve_rises_as_the_agent_improves(higher_is_better):
 
 def curves_of(names, **baselines):
     points = np.arange(2.0)
-    curves = [LearningCurve(name, points, points, points[:, None], points[:1], points[1:]) for name in names]
+    curves = [LearningCurve(name, points, points, points[:, None], points[:1]) for name in names]
     return CurveGroup("vm", ObjectiveLabel(), curves, baselines)
 
 

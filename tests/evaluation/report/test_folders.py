@@ -41,14 +41,14 @@ def test_compare_finds_the_evaluation_of_its_runs_until_they_train_on(succeeds):
 @pytest.mark.parametrize(
     "damage", [lambda run: shutil.rmtree(run / "checkpoints"), lambda run: (run / "config.toml").write_text("[")]
 )
-def test_evaluate_names_and_skips_an_unreadable_run(damage, cli):
+def test_evaluate_names_and_skips_an_unreadable_run(damage, cli, caplog):
     damage(train(seeds=2).runs[0].folder)
 
-    status, out, err = cli("evaluate", "runs", "--limit", 2)
+    status, out, _ = cli("evaluate", "runs", "--limit", 2)
 
     assert status == 0
     assert "cma_es-seed1" in out
-    assert "cma_es-seed0" in err.partition("Skipped: ")[2]
+    assert "cma_es-seed0" in caplog.text.partition("Skipped: ")[2]
 
 
 @pytest.mark.parametrize("name", ["../private", "/etc/hostname", r"..\private", "C:private", "link/private"])

@@ -125,7 +125,7 @@ def report(tmp_path_factory):
 
     evaluations = [SavedEvaluation(random_results(problem, seed), folder) for seed, problem in enumerate(PROBLEMS)]
     costs = np.array([[0.5], [0.4], [0.35]])
-    curve = LearningCurve("two_stage", 50_000 * np.arange(3), np.arange(3.0), costs, best=costs[-1], last=costs[-1])
+    curve = LearningCurve("two_stage", 50_000 * np.arange(3), np.arange(3.0), costs, chosen=costs[-1])
     group = CurveGroup("vm", ObjectiveLabel("fragment rate"), [curve], {"greedy": 0.42}, scale=Scale(0.42, 0.36))
 
     file = folder / "report.html"
@@ -221,53 +221,59 @@ def test_the_summary_shows_the_users_agent_beside_the_best_rule(summary_of):
 
     assert summary_of(results) == [
         {
-            "problem": "vm ↓ fragment rate",
-            "naive": "greedy 0.5000",
-            "best rule": "best_fit 0.3000",
-            "agent": "mine 0.4000",
-            "difference": "+33.33 % ± 4.24",
-            "verdict": "worse n = 2",
+            "problem": "vm",
+            "best heuristic": "best_fit 0.3000",
+            "agent": "mine",
+            "objective": "0.4000 ↓",
+            "score": "0.50",
+            "verdict": "33.3 % ± 4.2 worse",
+            "n": "2",
         }
     ]
 
 
 @pytest.mark.parametrize(
     ("objectives", "verdict"),
-    [([0.1, 0.401], "better"), ([0.3, 0.601], "worse"), ([0.1, 0.45], "undecided"), ([0.2, 0.5], "undecided")],
+    [
+        ([0.1, 0.401], "28.4 % ± 1.8 better"),
+        ([0.3, 0.601], "28.7 % ± 1.8 worse"),
+        ([0.1, 0.45], "no clear difference"),
+        ([0.2, 0.5], "no clear difference"),
+    ],
 )
 def test_the_verdict_follows_the_interval_of_the_paired_difference(summary_of, objectives, verdict):
     (row,) = summary_of(results_of(best_fit=[0.2, 0.5], mine=objectives))
-    assert row["verdict"] == f"{verdict} n = 2"
+    assert row["verdict"] == verdict
 
 
 def test_the_users_agents_are_not_compared_with_each_other(summary_of):
     rows = summary_of(results_of(mine=[0.2], mine_sampled=[0.1], annealing=[0.3]))
 
-    assert [row["agent"] for row in rows] == ["mine_sampled 0.1000", "mine 0.2000"]
+    assert [row["agent"] for row in rows] == ["mine_sampled", "mine"]
     assert [row["compared with"] for row in rows] == ["annealing 0.3000"] * 2
 
 
 def test_a_method_with_a_warning_neither_wins_nor_is_the_one_to_beat(summary_of):
-    results = results_of(mine=[0.1], best_fit=[0.2], greedy=[0.3])
+    results = results_of(mine=2 * [0.1], best_fit=2 * [0.2], greedy=2 * [0.3])
     (row,) = summary_of(replace(results, warnings=dict.fromkeys(["mine", "best_fit"], "READS THE FUTURE")))
 
-    assert row["agent"] == "mine (READS THE FUTURE) 0.1000"
+    assert row["agent"] == "mine (READS THE FUTURE)"
     assert row["compared with"] == "greedy 0.3000"
-    assert row["verdict"] == "– n = 1"
+    assert row["verdict"] == "–"
 
 
 @pytest.mark.parametrize("others", [{}, {"oracle_x": [0.05]}])
 def test_an_agent_without_baselines_gets_no_verdict(summary_of, others):
     (row,) = summary_of(results_of(mine=[0.1], **others))
-    assert row["best rule"] == row["difference"] == "–"
-    assert row["verdict"] == "– n = 1"
+    assert row["best heuristic"] == "–"
+    assert row["verdict"] == "–"
 
 
 def test_without_an_agent_the_summary_shows_the_best_method_beside_the_reference(summary_of):
     results = results_of(oracle_x=[0.1], annealing=[0.2], best_fit=[0.3], greedy=[0.4])
     (row,) = summary_of(results, reference="greedy")
 
-    assert row["agent"] == "annealing 0.2000"
+    assert row["agent"] == "annealing"
     assert row["compared with"] == "greedy 0.4000"
 
 

@@ -22,6 +22,7 @@ def run_method(name, seed, progress):
 COMPARISON = Comparison(
     problem="toy",
     data="a trace",
+    origin="synthetic data",
     fingerprints={"trace": "ab12"},
     objective="cost",
     kinds={"good": "rule", "bad": "naive"},

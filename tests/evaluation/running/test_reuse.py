@@ -90,7 +90,7 @@ def test_a_training_is_judged_against_todays_baselines():
         Path("price.txt").write_text(price)
         return next(start_baselines(Validation(Priced(), 2), Path("baselines"))).metrics["random"]["objective"]
 
-    assert random_costs("2") == [2 * cost for cost in random_costs("1")]
+    assert random_costs("2") == 2 * random_costs("1")
 
 
 @pytest.mark.parametrize(("megabytes", "is_stored"), [("0", False), ("1", True)])

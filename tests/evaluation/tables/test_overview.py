@@ -51,11 +51,11 @@ def test_each_agent_has_a_row_and_the_legend_and_the_advice_come_once():
 
 
 def test_the_pretrained_agent_follows_the_users_and_both_have_a_score():
-    results = results_of("vm", greedy=6 * [4], rule=6 * [2], mine=6 * [2.0002], two_stage=6 * [1])
+    results = results_of("vm", greedy=6 * [4], rule=6 * [2], mine=6 * [2.0006], two_stage=6 * [1])
 
     _, _, mine, pretrained, legend, *_ = lines_of(together(replace(results, origin="synthetic data")))
 
-    assert mine == "vm rule 2.000 mine 2.000 ↓ 0.9999 0.01 % ± 0.00 worse 6"
+    assert mine == "vm rule 2.000 mine 2.001 ↓ 0.9997 0.03 % ± 0.00 worse 6"
     assert pretrained == "vm rule 2.000 pretrained two_stage 1.000 ↓ 1.50 50.0 % ± 0.0 better 6"
     assert "synthetic data" in legend
 
