@@ -55,10 +55,10 @@ def test_the_files_of_an_evaluation_hold_gains(tmp_path, bound):
 @pytest.mark.slow
 def test_the_files_of_a_run_and_its_card_hold_gains(tmp_path):
     settings = {"train.total_steps": 64, "train.n_eval_episodes": 4, "train.figures": False}
-    run = allocenv.train("budget", overrides=PARAMS | settings, out=tmp_path, progress=False)
+    run = allocenv.train("budget", overrides=PARAMS | settings, out=tmp_path, progress=False).best.folder
 
     results = json.loads((run / "results.json").read_text())
-    card = json.loads(export_run(run.best.folder, "last", "mine", tmp_path).with_suffix(".json").read_text())
+    card = json.loads(export_run(run, "last", "mine", tmp_path).with_suffix(".json").read_text())
 
     assert results["evaluations"][-1]["objective"] == -read_evaluations(run)[-1]["objective"] > 0
     assert results["baselines"]["value_per_token"]["objective"] == -read_baselines(run)["value_per_token"] > 0

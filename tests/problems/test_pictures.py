@@ -137,7 +137,7 @@ def test_the_last_group_of_rollouts_is_outlined():
 
 
 def test_the_question_that_got_the_last_sample_is_outlined():
-    batch = start("voting")
+    batch = start("voting", first_round=False)
     for question in (3, 7, 7, 7, 3):
         batch.step(np.array([[0, question]], np.int32))
 

@@ -54,8 +54,8 @@ def print_verdict(console: Console, rivals: Sequence[TrainedRun], results: Resul
 
     if len(rivals) > 1:
         opening = "Use" if is_recommended else "The best run is"
-        choice = f"{opening} {command_line(best.folder)}. It did best on {best.n_ranked_on:,} validation instances."
-        print_lines(console, [choice])
+        basis = f"{best.n_ranked_on:,} validation instances" if best.n_ranked_on > 1 else "the validation instance"
+        print_lines(console, [f"{opening} {command_line(best.folder)}. It did best on {basis}."])
     elif is_recommended and best.config.input is not None:
         print_lines(console, [f"Use {command_line(best.folder)}, since no other method is ahead on the held-out data."])
 

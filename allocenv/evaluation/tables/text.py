@@ -335,7 +335,7 @@ def _describe_intervals(results: ResultData) -> str:
     if not units:
         return "A single instance gives no interval, and so no verdict."
 
-    scope = "" if len(results.labels) > 1 else ", so verdicts hold only for this instance"
+    scope = "" if len(results.labels) > 1 else ", which holds only for this instance"
     sentence = f"±: half the 95 % interval (Student's t) over {' and '.join(units)}{scope}."
     if len(units) > 1:
         sentence += " That of an objective with several training seeds is over these alone."

@@ -162,4 +162,9 @@ def test_the_linear_entry_trains_as_two_stage_does(task):
 def test_the_anchors_are_those_of_every_other_table(task):
     problem = make_problem(task.problem, **task.test_sets[SYNTHETIC].params)
 
-    assert scale_methods(problem) == (task.naive, [task.rule])
+    naive, (rule, *other_rules) = scale_methods(problem)
+
+    assert (naive, rule) == (task.naive, task.rule)
+    for other_rule in other_rules:  # elsewhere, the best of the rules scores 1
+        parts = replace(task.test_sets[SYNTHETIC], size=N_PROBES).load(task.problem)
+        assert baseline_objectives(parts, rule).mean() < baseline_objectives(parts, other_rule).mean()

@@ -223,7 +223,7 @@ def test_a_gain_has_its_natural_sign_wherever_it_is_shown():
 
 def test_seeds_that_only_repeat_a_result_give_no_verdict():
     rows = [row(method, "i", cost, seed=seed) for method, cost in {"a": 0.1, "b": 0.2}.items() for seed in range(10)]
-    assert summaries_by_method(results_of(*rows), "b")["a"].verdict == "undecided"
+    assert summaries_by_method(results_of(*rows), "b")["a"].verdict is None
 
 
 @pytest.mark.slow

@@ -61,7 +61,7 @@ def test_the_number_of_requests_can_be_chosen():
 def test_the_duration_can_be_chosen(hours, requests, expected_requests, tmp_path):
     path = tmp_path / "trace.csv"
 
-    generate_command(path, like="like_prxy_1", requests=requests, hours=hours, format="table")
+    generate_command(path, like="prxy_1", requests=requests, hours=hours, format="table")
 
     measured = statistics(read_trace(path))
     assert measured["requests"] == pytest.approx(expected_requests, rel=0.01)
