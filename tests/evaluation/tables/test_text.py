@@ -92,7 +92,7 @@ def test_a_method_with_an_illegal_plan_is_not_ranked():
     assert honest.best_fraction == 1
     assert slow.difference.mean == pytest.approx(0.1)
     assert np.isnan(cheat.gap)
-    assert "| cheat (ILLEGAL) | rule | – | – | – |" in markdown_table(results)
+    assert "| cheat (ILLEGAL) | rule | – | – | 0.25 |" in markdown_table(results)
 
 
 def test_a_method_with_a_warning_is_marked_and_does_not_set_the_best_known_objective():
@@ -288,9 +288,7 @@ def test_a_column_that_is_the_same_in_every_row_is_left_out():
     rows = [row("a", "i", 0.1, metrics={"same": 1, "own": 1}), row("b", "i", 0.2, metrics={"same": 1, "own": 2})]
     results = replace(results_of(*rows), columns=(Column("same", "same"), Column("own", "own")))
 
-    assert markdown_table(results).startswith(
-        "| method | kind | objective | difference to a | verdict | time (s) | own |"
-    )
+    assert markdown_table(results).startswith("| method | kind | objective | difference to a | time (s) | own |")
     assert "method own" in words_of(results)
 
 
