@@ -97,12 +97,17 @@ class TrainingRecord:
 
 def _can_read(config: RunConfig) -> bool:
     try:
-        config.make_problem().sample_instance(np.random.default_rng(0))
+        _read_data(config.make_problem())
         if "source" in config.params:
-            config.make_validation_problem().sample_instance(np.random.default_rng(0))
+            _read_data(config.make_validation_problem())
     except UserError:
         return False
     return True
+
+
+def _read_data(problem: Problem) -> None:
+    problem.sample_instance(np.random.default_rng(0))
+    _ = problem.max_steps  # reads all traces, whereas an instance needs only one
 
 
 def _has_own_overlap(problem: Problem) -> bool:

@@ -21,7 +21,7 @@ def runs_apart(sources: Any) -> Any:
     if not isinstance(sources, Mapping):
         return all_runs(sources)
 
-    entries = {}
+    entries: dict[str, Any] = {}
     for name, source in sources.items():
         runs = _runs_of(source)
         entries |= {f"{name}-{run.folder.name}": run.folder for run in runs} if len(runs) > 1 else {name: source}
