@@ -13,6 +13,7 @@ from allocenv.agents.training_data import SeenData, count_seen, count_shared, li
 from allocenv.core import Instance, Problem
 from allocenv.problems.registry import PROBLEMS, are_related, built_in
 from allocenv.utils.errors import UserError
+from allocenv.utils.paths import MissingData
 
 
 @dataclass(frozen=True)
@@ -97,17 +98,12 @@ class TrainingRecord:
 
 def _can_read(config: RunConfig) -> bool:
     try:
-        _read_data(config.make_problem())
+        config.make_problem().sample_instance(np.random.default_rng(0))
         if "source" in config.params:
-            _read_data(config.make_validation_problem())
-    except UserError:
+            config.make_validation_problem().sample_instance(np.random.default_rng(0))
+    except (UserError, MissingData):
         return False
     return True
-
-
-def _read_data(problem: Problem) -> None:
-    problem.sample_instance(np.random.default_rng(0))
-    _ = problem.max_steps  # reads all traces, whereas an instance needs only one
 
 
 def _has_own_overlap(problem: Problem) -> bool:

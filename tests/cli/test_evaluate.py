@@ -43,12 +43,12 @@ def test_an_evaluation_repeats_exactly_with_any_number_of_processes(cli, tmp_pat
 
 
 def test_compare_shows_what_evaluations_wrote(cli, fails, tmp_path):
-    quick = ("evaluate", "vm", "--limit", 1, "--set", "n_pms=12", "--set", "max_moves=3", "--against", "greedy,random")
+    quick = ("evaluate", "vm", "--limit", 2, "--set", "n_pms=12", "--set", "max_moves=3", "--against", "greedy,random")
     cli(*quick, "--out", "found")
     status, out, _ = cli("compare", "found", "--markdown", "all.md", "--reference", "random")
 
     assert status == 0
-    assert "objective to random (s)" in " ".join(out.split())
+    assert "objective to random verdict" in " ".join(out.split())
     assert "a difference to random" in (tmp_path / "all.md").read_text("utf-8")
     assert "greedy" in (tmp_path / "out" / "report.html").read_text("utf-8")
 

@@ -59,7 +59,9 @@ def test_the_table_has_the_problems_columns_and_the_best_method_first():
     assert good.startswith("| good | rule |")
     assert good.endswith("| 1.5 ± 6.4 | 15 |")  # 12.706 / 2, by Student's t with one degree of freedom
     assert bad.endswith("| 3.5 ± 6.4 | 35 |")
-    assert footer.startswith("`allocenv evaluate toy`; a trace; 1 instance, 2 seeds; cost, lower is better; a machine.")
+    assert footer.startswith(
+        "`allocenv evaluate toy`; a trace; 1 instance, 2 seeds; cost, lower is better; synthetic data; a machine."
+    )
     assert footer.endswith("Cheap is good.")
 
 
