@@ -48,7 +48,7 @@ def test_compare_shows_what_evaluations_wrote(cli, fails, tmp_path):
     status, out, _ = cli("compare", "found", "--markdown", "all.md", "--reference", "random")
 
     assert status == 0
-    assert "objective to random verdict" in " ".join(out.split())
+    assert "objective random verdict" in " ".join(out.split())
     assert "a difference to random" in (tmp_path / "all.md").read_text("utf-8")
     assert "greedy" in (tmp_path / "out" / "report.html").read_text("utf-8")
 
