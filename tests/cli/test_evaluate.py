@@ -49,7 +49,7 @@ def test_compare_shows_what_evaluations_wrote(cli, fails, tmp_path):
 
     assert status == 0
     assert "objective random verdict" in " ".join(out.split())
-    assert "a difference to random" in (tmp_path / "all.md").read_text("utf-8")
+    assert "| better |" in (tmp_path / "all.md").read_text("utf-8")  # greedy, against random
     assert "greedy" in (tmp_path / "out" / "report.html").read_text("utf-8")
 
     table = (tmp_path / "found" / "table.md").read_text("utf-8")
