@@ -16,13 +16,13 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, NamedTuple
 
-import zstandard
 from safetensors import SafetensorError
 from safetensors.numpy import load, save
 from torch import Tensor
 
 from allocenv.agents.files.serialization import decode, encode
 from allocenv.core import Array, Sizes
+from allocenv.utils.compressed import zstd
 from allocenv.utils.errors import InputError
 from allocenv.utils.hashing import checksum
 from allocenv.utils.io import append, rename, writing
@@ -125,7 +125,7 @@ def _write_files(folder: Path, header: Header, tree: dict[str, Any], arrays: dic
     folder.mkdir(parents=True)
     append(folder / ARRAYS_FILE, save(weights))
     if other_arrays:
-        append(folder / RESUME_FILE, zstandard.compress(save(other_arrays), COMPRESSION_LEVEL))
+        append(folder / RESUME_FILE, zstd().compress(save(other_arrays), COMPRESSION_LEVEL))
 
     contents = {
         **header._asdict(),
@@ -180,8 +180,8 @@ def _read_arrays(file: Path, expected_checksum: str) -> dict[str, Array]:
         raise CheckpointError(str(file), "checksum", actual_checksum, expected)
 
     try:
-        arrays: dict[str, Array] = load(zstandard.decompress(content) if file.name == RESUME_FILE else content)
-    except (SafetensorError, zstandard.ZstdError) as error:
+        arrays: dict[str, Array] = load(zstd().decompress(content) if file.name == RESUME_FILE else content)
+    except (SafetensorError, zstd().ZstdError) as error:
         raise CheckpointError(str(file), "the file", str(error), "a complete safetensors file") from None
     return arrays
 

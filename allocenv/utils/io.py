@@ -1,36 +1,30 @@
 """Reading input files in common encodings and compression formats, and writing files atomically."""
 
-import gzip
 import json
-import lzma
 import os
 import re
 import secrets
 import time
-import zlib
 from codecs import BOM_UTF16_BE, BOM_UTF16_LE
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
-from io import BytesIO
 from pathlib import Path
 from typing import Any, NamedTuple
 
+from allocenv.utils.compressed import MAX_BYTES, decompress, is_decompression_error
 from allocenv.utils.errors import InputError, WriteError, reason_of
 
-MAX_BYTES = 1 << 30  # limit on decompressed size, to guard against decompression bombs
 RETRY_SECONDS = (0.01, 0.05, 0.2, 0.5, 1.0)  # the pauses between attempts to rename a file that is in use
 
 #: The temporary name of a file that is being written. A killed process leaves it behind.
 PARTIAL_NAME = re.compile(r"\.[0-9]+\.[0-9a-f]{8}\.partial")
 
-_GZIP_MAGIC = b"\x1f\x8b"
-_XZ_MAGIC = b"\xfd7zXZ\x00"
 _ZIP_MAGIC = b"PK"
 _CONTROL_CHARACTERS = re.compile(rb"[\x00-\x08\x0e-\x1f]")  # such characters indicate binary data
 
 
 def read_content(path: str | os.PathLike[str]) -> bytes:
-    """Return the content of a file. gzip and xz data is detected by its magic bytes and decompressed.
+    """Return the content of a file, decompressed if need be.
 
     Raises:
         InputError: the file is missing, unreadable, truncated, or larger than `MAX_BYTES`.
@@ -38,10 +32,12 @@ def read_content(path: str | os.PathLike[str]) -> bytes:
     source = os.fspath(path)
     try:
         data = decompress(Path(source).read_bytes())
-    except (EOFError, gzip.BadGzipFile, zlib.error, lzma.LZMAError) as error:
-        raise InputError(source, "compressed data", str(error), "a complete gzip or xz file") from None
-    except (OSError, ValueError) as error:
-        raise unreadable(source, error) from None
+    except Exception as error:
+        if is_decompression_error(error):
+            raise InputError(source, "compressed data", str(error), "a complete gzip, bzip2, xz or zstd file") from None
+        if isinstance(error, OSError | ValueError):
+            raise unreadable(source, error) from None
+        raise
 
     if len(data) > MAX_BYTES:
         raise InputError(source, "size", f"over {MAX_BYTES} bytes", f"at most {MAX_BYTES} bytes of text")
@@ -95,28 +91,6 @@ def decode_text(source: str, data: bytes) -> str:
     if data.startswith(_ZIP_MAGIC):
         raise InputError(source, "content", "a workbook or archive", "text: save a sheet as CSV")
     raise InputError(source, f"byte {position}", data[position : position + 1], "UTF-8 text")
-
-
-def decompress(data: bytes) -> bytes:
-    """Decompress gzip or xz data, up to `MAX_BYTES` + 1 bytes. Other data is returned unchanged."""
-    if data.startswith(_GZIP_MAGIC):
-        with gzip.open(BytesIO(data)) as gzip_file:
-            return gzip_file.read(MAX_BYTES + 1)
-    if data.startswith(_XZ_MAGIC):
-        with lzma.open(BytesIO(data)) as xz_file:
-            return xz_file.read(MAX_BYTES + 1)
-    return data
-
-
-def compress(name: str, content: bytes) -> bytes:
-    """Compress the content of a file whose name ends with .gz or .xz, unless it is compressed already."""
-    if content.startswith((_GZIP_MAGIC, _XZ_MAGIC)):
-        return content
-    if name.endswith(".gz"):
-        return gzip.compress(content, compresslevel=6, mtime=0)
-    if name.endswith(".xz"):
-        return lzma.compress(content, preset=1)
-    return content
 
 
 @contextmanager

@@ -1,6 +1,7 @@
-"""Reader for tables exported from spreadsheets: CSV with commas, semicolons or tabs."""
+"""Readers of records: CSV as spreadsheets export it, with commas, semicolons or tabs; and JSON Lines."""
 
 import csv
+import json
 import re
 from collections import Counter
 from collections.abc import Iterator
@@ -114,3 +115,25 @@ def _validate_unambiguous_numbers(source: str, text: str) -> None:
         if match and match["mark"] == suspect_mark:
             readings = f"{cell.replace(suspect_mark, '')} or {cell}0"
             raise InputError(source, f"line {line}", cell, f"a number that has only one reading: write {readings}")
+
+
+def read_json_lines(source: str, text: str, may_be_unfinished: bool = False) -> Iterator[tuple[int, dict[str, object]]]:
+    """Yield the line number and the object of each line. Raises InputError for a line that holds no JSON object.
+
+    With `may_be_unfinished`, an unfinished last line is skipped, such as a running or killed writer leaves.
+    """
+    lines = text.split("\n")  # `splitlines` would also split at characters that JSON allows within strings
+    for number, line in enumerate(lines, start=1):
+        if not line.strip():
+            continue
+
+        try:
+            fields = json.loads(line)
+        except (ValueError, RecursionError):
+            if may_be_unfinished and number == len(lines) and line.startswith("{"):
+                return
+            fields = None
+
+        if not isinstance(fields, dict):
+            raise InputError(source, f"line {number}", line, "one JSON object per line")
+        yield number, fields

@@ -8,8 +8,7 @@ from allocenv.problems.missions.instances.generators import MissionGenerator
 from allocenv.problems.missions.routing.annealing import anneal
 from allocenv.problems.task.problem import TaskAllocation
 from allocenv.problems.task.solvers.heuristics import RULES, TeamPolicy
-from allocenv.problems.task.solvers.linear.policy import LinearPolicy
-from allocenv.problems.task.solvers.linear.weights import pretrained_weights
+from allocenv.problems.task.solvers.linear import BestProposal, pretrained_weights
 
 ROWS = [1, 256]
 
@@ -54,7 +53,7 @@ def test_observe_after_a_step(benchmark, n):
 
 
 def test_episode_of_the_learnt_policy(benchmark):
-    batch, policy = Batch(TaskAllocation(action="entity"), 64), LinearPolicy(pretrained_weights())
+    batch, policy = Batch(TaskAllocation(), 64), BestProposal(pretrained_weights())
     benchmark.pedantic(lambda: played(batch, policy), rounds=5, warmup_rounds=1)
 
 

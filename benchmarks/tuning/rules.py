@@ -20,7 +20,7 @@ from allocenv.problems.storage.simulator.simulation import measure_second_half
 from allocenv.problems.storage.solvers.frequency import FrequencyReplayer, Settings
 from allocenv.problems.task.instances.sets import TUNING_SEED
 from allocenv.problems.task.problem import TaskAllocation
-from allocenv.problems.task.solvers.tuned_patience import TunedPatience
+from allocenv.problems.task.solvers.linear import TunedPatience
 from allocenv.problems.vm.problem import VMRescheduling
 from allocenv.problems.vm.solvers.look_ahead import LookAhead
 

@@ -61,9 +61,9 @@ def test_text_is_read_in_the_encodings_of_windows(tmp_path: Path, encoding: str)
     ("content", "expected"),
     [
         (None, "there is no such file"),
-        (gzip.compress(b"x" * 1000, mtime=0)[:-9], "a complete gzip or xz file"),
-        (b"\x1f\x8b", "a complete gzip or xz file"),
-        (b"\x1f\x8b\x08\x00\x00\x00\x00\x00\x00\x03\xff\xff\xff", "a complete gzip or xz file"),
+        (gzip.compress(b"x" * 1000, mtime=0)[:-9], "a complete gzip, bzip2, xz or zstd file"),
+        (b"\x1f\x8b", "a complete gzip, bzip2, xz or zstd file"),
+        (b"\x1f\x8b\x08\x00\x00\x00\x00\x00\x00\x03\xff\xff\xff", "a complete gzip, bzip2, xz or zstd file"),
         (b"abc\xff\x00def", "byte 3"),
         ("Müller, Hô".encode()[:-1], "byte 10"),
     ],

@@ -21,7 +21,6 @@ class MethodSpec(NamedTuple):
     make: Callable[..., Any]  # builds the method for one run; the arguments depend on the problem
     description: str
     learned: bool = False
-    trained_before: bool = False  # trained on the first half of the data, so evaluated only on the second
 
     def kind(self, name: str) -> str:
         """Return the kind of the method that is registered under this name: `oracle`, `learned` or `rule`."""

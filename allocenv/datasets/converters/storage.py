@@ -3,6 +3,7 @@
 import numpy as np
 
 from allocenv.datasets.converters.common import Originals, to_csv
+from allocenv.utils.compressed import decompress
 
 VSCSI_RECORD = np.dtype(
     [
@@ -76,10 +77,8 @@ def hpl_trace(originals: Originals) -> list[bytes]:
 
 def arc_trace(originals: Originals) -> list[bytes]:
     """Convert a zstd-compressed trace from the ARC paper. Only the first two of its four columns are used."""
-    import zstandard
-
     (content,) = originals.values()
-    text = zstandard.ZstdDecompressor().decompressobj().decompress(content).decode()
+    text = decompress(content).decode()
 
     rows = (line.split()[:2] for line in text.splitlines())
     return [to_csv("start_block,num_blocks", rows)]

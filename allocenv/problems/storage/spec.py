@@ -2,14 +2,32 @@
 
 from allocenv.core.instances import origin
 from allocenv.core.spec import ProblemSpec
-from allocenv.problems.storage.catalogue import CATALOGUE
 from allocenv.problems.storage.instances.sets import INSTANCE_SET_PARAMS, INSTANCE_SETS, REAL_SETS, VERSION
-from allocenv.problems.storage.instances.sources import REAL_TRACES
+from allocenv.problems.storage.instances.sources import REAL_TRACES, known_traces
 from allocenv.problems.storage.own_data import OWN_DATA
 from allocenv.problems.storage.problem import Storage
 from allocenv.problems.storage.report import REPORT
+from allocenv.problems.storage.simulator.devices import DEVICES, Device
 from allocenv.problems.storage.solvers.online import ONLINE_LEARNERS
 from allocenv.problems.storage.solvers.registry import DESCRIPTIONS, OPEN_LOOP_POLICIES, solvers_for
+
+
+def _describe_device(device: Device) -> str:
+    latencies = f"read {device.read_us:g} us, write {device.write_us:g} us per page"
+    return f"{latencies}, moving head" if device.seek_us else latencies
+
+
+#: The tables that `allocenv list storage --details` prints.
+CATALOGUE = {
+    "Further environments": {
+        "allocenv/StorageMigration-v4": "mode `migration`: choose the extents to promote while the devices are idle",
+        "allocenv.wrappers.multi_agent.MultiAgentEnv": (
+            "PettingZoo: one agent places requests, and another prefetches, in turn; its docstring has an example"
+        ),
+    },
+    "Traces": known_traces(),
+    "Devices": {name: _describe_device(device) for name, device in DEVICES.items()},
+}
 
 SPEC = ProblemSpec(
     Storage,

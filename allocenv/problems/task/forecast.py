@@ -1,18 +1,34 @@
-"""A forecast of what the unserved tasks will still earn. With teams as actions, rewards are measured against it.
+"""The rewards of task allocation, in units of the mean task value.
 
-A reward is the net value of the team that was sent, plus the change in the forecast. Rewards therefore add up to the
-net value minus a constant (potential-based shaping: Ng et al., ICML 1999). They also come when the damage is done:
-waiting costs something at once, because values decay and the remaining tasks have less time. If that loss came only at
-the horizon, an agent that discounts it would learn to wait for ever.
+With `action="entity"`, a task's net value is paid when the task is done. With teams as actions, a reward is the net
+value of the team that was sent, plus the change in a forecast of what the unserved tasks will still earn.
+
+Both add up to the net value, the second minus a constant (potential-based shaping: Ng et al., ICML 1999). The second
+comes when the damage is done: waiting costs something at once, because values decay and the remaining tasks have less
+time. If that loss came only at the horizon, an agent that discounts it would learn to wait for ever.
 """
 
 import numpy as np
 
-from allocenv.core import Array
+from allocenv.core import Array, Outcome
 from allocenv.jit import kernel
 from allocenv.problems.task.mission import Mission
 from allocenv.problems.task.rules import Rules, travel_times
 from allocenv.problems.task.state import CLOSED, EPSILON, OPEN, State
+
+
+@kernel
+def write_reward(state: State, row: int, net_before: float, out: Outcome) -> None:
+    """With `action="entity"`, write the reward for the time that has just passed, and whether the episode is over."""
+    out.rewards[row] = (state.net_value[row] - net_before) / state.reward_scale[row]
+    out.terminated[row] = state.is_over[row]
+
+
+@kernel
+def team_reward(state: State, row: int, team_net_value: float, forecast_before: float, forecast_after: float) -> float:
+    """Return the reward for sending a team that will earn this net value, which is 0 for waiting."""
+    reward: float = (team_net_value - forecast_before + forecast_after) / state.reward_scale[row]
+    return reward
 
 
 def service_time(rules: Rules, mission: Mission) -> float:

@@ -14,7 +14,7 @@ from allocenv.core.arrays import allocate_arrays
 from allocenv.core.problem.base import ILLEGAL_REWARD
 from allocenv.jit import by_address, kernel
 from allocenv.jit.indices import as_index
-from allocenv.problems.task.forecast import forecast
+from allocenv.problems.task.forecast import forecast, team_reward
 from allocenv.problems.task.model import advance, commit, value_at
 from allocenv.problems.task.rules import Rules
 from allocenv.problems.task.state import NO_SLOT, OPEN, Shape, State
@@ -88,10 +88,7 @@ def step(
     lo: int,
     hi: int,
 ) -> None:
-    """Apply one action in each row, then advance time until a team can be proposed. See `Problem.step`.
-
-    The reward is the net value of the team that is sent, plus the change in the forecast of `forecast.py`.
-    """
+    """Apply one action in each row, then advance time until a team can be proposed. See `Problem.step`."""
     wait = proposals.is_legal.shape[1]
     for row in range(lo, hi):
         slot = as_index(actions[row, 0])
@@ -100,23 +97,26 @@ def step(
 
         # Wait, or send the proposed team.
         if is_legal and not state.is_over[row]:
-            reward -= forecast(rules, state, proposals.task_bound, proposals.service_time[row], row)
+            forecast_before = forecast(rules, state, proposals.task_bound, proposals.service_time[row], row)
+            net_value = 0.0
             if slot == wait:
                 slot = as_index(NO_SLOT)
                 advance(rules, state, row)
             else:
-                reward += _send_team(rules, state, scratch, row, slot)
+                net_value = _send_team(rules, state, scratch, row, slot)
 
             # Skip ahead to the next decision.
             while not propose(rules, state, lp, scratch, proposals, coefficients, row, slot) and not state.is_over[row]:
                 slot = as_index(NO_SLOT)
                 advance(rules, state, row)
-            reward += forecast(rules, state, proposals.task_bound, proposals.service_time[row], row)
+
+            forecast_after = forecast(rules, state, proposals.task_bound, proposals.service_time[row], row)
+            reward = team_reward(state, row, net_value, forecast_before, forecast_after)
 
         state.steps_left[row] -= 1
         state.n_illegal[row] += not is_legal
 
-        out.rewards[row] = reward / state.reward_scale[row] if is_legal else ILLEGAL_REWARD
+        out.rewards[row] = reward if is_legal else ILLEGAL_REWARD
         out.illegal[row] = not is_legal
         out.terminated[row] = state.is_over[row]
         out.truncated[row] = state.steps_left[row] <= 0

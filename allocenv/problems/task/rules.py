@@ -30,7 +30,6 @@ class Rules(NamedTuple):
     decay_needs: bool = False  # needs shrink by the same factor (rounded up) until the team is complete
     metric: int = NO_TRAVEL
     speed: float = 1.0
-    gamma: float = 1.0  # rewards earned at time t are multiplied by gamma ** t
     step_function: int = EVENT_DRIVEN
 
 

@@ -3,11 +3,12 @@
 The environment, the searches and the plan checker all use `permits`, so they agree on what is legal.
 """
 
-from typing import NamedTuple
+from typing import Annotated, NamedTuple
 
 import numpy as np
 
 from allocenv.core import BoolArray, IntArray
+from allocenv.core.arrays import allocate_arrays
 from allocenv.jit import by_address, inlined, kernel
 from allocenv.problems.vm.cluster import NO_GROUP, Cluster
 
@@ -18,30 +19,29 @@ RACK = 1
 
 @by_address
 class Constraints(NamedTuple):
-    """The constraints of B clusters, each with M VMs, N machines and G anti-affinity groups."""
+    """The constraints of B clusters, each with M VMs in C classes, and N machines.
 
-    class_of: IntArray  # [B, M]  VMs of one class have the same permitted machines; class 0 may run anywhere
-    allowed: BoolArray  # [B, classes, N]  the active machines on which a class may run
-    group_of: IntArray  # [B, M, groups per VM]  padded with NO_GROUP
-    group_scope: IntArray  # [B, G]  HOST, RACK or a further scope
-    group_limit: IntArray  # [B, G]  the maximum number of members in one domain
-    group_count: IntArray  # [B, G, N]  the current number of members in each domain
-    domain_of: IntArray  # [B, scopes, N]  the domain of each machine, by scope
+    There are G anti-affinity groups with Z scopes, and a VM is in at most H of them.
+    """
+
+    class_of: Annotated[IntArray, "B M"]  # VMs of one class have the same permitted machines; class 0 may run anywhere
+    allowed: Annotated[BoolArray, "B C N"]  # the active machines on which a class may run
+    group_of: Annotated[IntArray, "B M H"]  # padded with NO_GROUP
+    group_scope: Annotated[IntArray, "B G"]  # HOST, RACK or a further scope
+    group_limit: Annotated[IntArray, "B G"]  # the maximum number of members in one domain
+    group_count: Annotated[IntArray, "B G N"]  # the current number of members in each domain
+    domain_of: Annotated[IntArray, "B Z N"]  # the domain of each machine, by scope
 
 
 def allocate_constraints(
     n_rows: int, n_vms: int, n_pms: int, n_classes: int, n_groups: int, groups_per_vm: int, n_scopes: int
 ) -> Constraints:
     """Return constraints with room for `n_rows` clusters."""
-    return Constraints(
-        class_of=np.zeros((n_rows, n_vms), np.int32),
-        allowed=np.zeros((n_rows, n_classes, n_pms), np.bool_),
-        group_of=np.full((n_rows, n_vms, groups_per_vm), NO_GROUP, np.int32),
-        group_scope=np.zeros((n_rows, n_groups), np.int32),
-        group_limit=np.zeros((n_rows, n_groups), np.int32),
-        group_count=np.zeros((n_rows, n_groups, n_pms), np.int32),
-        domain_of=np.zeros((n_rows, n_scopes, n_pms), np.int32),
+    constraints = allocate_arrays(
+        Constraints, B=n_rows, M=n_vms, N=n_pms, C=n_classes, G=n_groups, H=groups_per_vm, Z=n_scopes
     )
+    constraints.group_of[:] = NO_GROUP
+    return constraints
 
 
 def load_constraints(constraints: Constraints, row: int, cluster: Cluster) -> None:

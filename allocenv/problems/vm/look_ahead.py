@@ -18,11 +18,12 @@ the VMs of a bundle may count on the same target. Only the first MAX_KINDS kinds
 Axes: B rows, M VMs, N machines, R resources and K kinds. VMs of one *kind* have the same shape and permitted machines.
 """
 
-from typing import NamedTuple
+from typing import Annotated, NamedTuple
 
 import numpy as np
 
 from allocenv.core import Array, BoolArray, IntArray
+from allocenv.core.arrays import allocate_arrays
 from allocenv.core.resource_state import NO_ITEM, ResourceState, fits, has_room
 from allocenv.jit import by_address, inlined, kernel
 from allocenv.problems.vm.cluster import Cluster
@@ -56,60 +57,39 @@ class Outlook(NamedTuple):
     """The gains that lie ahead in B episodes."""
 
     # Constant during an episode. The kinds of waiting VMs come first, then the others by their number of VMs.
-    kind_of: IntArray  # [B, M]  or NO_KIND
-    example_vm: IntArray  # [B, K]
-    n_kinds: IntArray  # [B]
+    kind_of: Annotated[IntArray, "B M"]  # or NO_KIND
+    example_vm: Annotated[IntArray, "B K"]
+    n_kinds: Annotated[IntArray, "B"]
 
     # These depend on one machine only.
-    value: Array  # [B, N]  see `value_after`
-    arrival_gain: Array  # [B, K, N]  of the kind's best variant on the machine
-    vacancy_gain: Array  # [B, MAX_VACANCY_KINDS, M]  the same on the VM's machine, once the VM has left
-    leave_gain: Array  # [B, M]
-    switch_gain: Array  # [B, M]  of the best move to other cells of the same machine
-    offer: Array  # [B, M]
+    value: Annotated[Array, "B N"]  # see `value_after`
+    arrival_gain: Annotated[Array, "B K N"]  # of the kind's best variant on the machine
+    vacancy_gain: Annotated[Array, "B J M"]  # the same for the first J kinds, on the VM's machine once it has left
+    leave_gain: Annotated[Array, "B M"]
+    switch_gain: Annotated[Array, "B M"]  # of the best move to other cells of the same machine
+    offer: Annotated[Array, "B M"]
 
     # These depend on the whole cluster.
-    price: Array  # [B, M]
-    bundle_gain: Array  # [B, M]  per move
-    bundle_size: IntArray  # [B, M]
-    room_made: Array  # [B, M]
-    room_for_blocker: Array  # [B, M]  the same for the offers of blockers
-    best_offer: Array  # [B, K]  among the VMs of the kind that have yet to migrate
+    price: Annotated[Array, "B M"]
+    bundle_gain: Annotated[Array, "B M"]  # per move
+    bundle_size: Annotated[IntArray, "B M"]
+    room_made: Annotated[Array, "B M"]
+    room_for_blocker: Annotated[Array, "B M"]  # the same for the offers of blockers
+    best_offer: Annotated[Array, "B K"]  # among the VMs of the kind that have yet to migrate
 
     # Scratch space
-    leaders: Array  # [B, K, 2]  the best value of each kind, and the best on any other machine
-    leading_pm: IntArray  # [B, K]
-    partners: IntArray  # [B, M]  the VMs of one machine that may join a bundle
-    saved_used: IntArray  # [B, R]
-    is_repriced: BoolArray  # [B, N]
+    leaders: Annotated[Array, "B K 2"]  # the best value of each kind, and the best on any other machine
+    leading_pm: Annotated[IntArray, "B K"]
+    partners: Annotated[IntArray, "B M"]  # the VMs of one machine that may join a bundle
+    saved_used: Annotated[IntArray, "B R"]
+    is_repriced: Annotated[BoolArray, "B N"]
 
 
 def allocate_outlook(n_rows: int, dims: Dimensions) -> Outlook:
     """Return an outlook with room for `n_rows` episodes."""
     n_kinds = min(dims.shapes * dims.classes, dims.vms, MAX_KINDS)
-    per_vm = (n_rows, dims.vms)
-    return Outlook(
-        kind_of=np.zeros(per_vm, np.int32),
-        example_vm=np.zeros((n_rows, n_kinds), np.int32),
-        n_kinds=np.zeros(n_rows, np.int32),
-        value=np.zeros((n_rows, dims.pms)),
-        arrival_gain=np.zeros((n_rows, n_kinds, dims.pms)),
-        vacancy_gain=np.zeros((n_rows, min(n_kinds, MAX_VACANCY_KINDS), dims.vms)),
-        leave_gain=np.zeros(per_vm),
-        switch_gain=np.zeros(per_vm),
-        offer=np.zeros(per_vm),
-        price=np.zeros(per_vm),
-        bundle_gain=np.zeros(per_vm),
-        bundle_size=np.zeros(per_vm, np.int32),
-        room_made=np.zeros(per_vm),
-        room_for_blocker=np.zeros(per_vm),
-        best_offer=np.zeros((n_rows, n_kinds)),
-        leaders=np.zeros((n_rows, n_kinds, 2)),
-        leading_pm=np.zeros((n_rows, n_kinds), np.int32),
-        partners=np.zeros(per_vm, np.int32),
-        saved_used=np.zeros((n_rows, dims.resources), np.int32),
-        is_repriced=np.zeros((n_rows, dims.pms), np.bool_),
-    )
+    n_vacancy_kinds = min(n_kinds, MAX_VACANCY_KINDS)
+    return allocate_arrays(Outlook, B=n_rows, M=dims.vms, N=dims.pms, R=dims.resources, K=n_kinds, J=n_vacancy_kinds)
 
 
 def reset_outlook(outlook: Outlook, row: int, cluster: Cluster) -> None:

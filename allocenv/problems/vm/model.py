@@ -14,15 +14,16 @@ In terms of `core/resource_state.py`, a VM is an item and a machine is a bin. VM
   a sum over machines, so a step only recounts the two machines that it changes.
 
 Axes: B rows, M VMs, N machines, R resources, S shapes, V variants, T terms of the objective, L balanced resources and
-Y sizes of typical pods.
+Y sizes of typical pods, whose table has C columns.
 """
 
 from copy import deepcopy
-from typing import NamedTuple
+from typing import Annotated, NamedTuple
 
 import numpy as np
 
 from allocenv.core import Array, BoolArray, FloatArray, IntArray, LongArray, Outcome
+from allocenv.core.arrays import allocate_arrays
 from allocenv.core.problem.base import ILLEGAL_REWARD
 from allocenv.core.resource_state import ResourceState, empty_resource_state, fits, has_room, move, place_all, room_mask
 from allocenv.jit import by_address, inlined, kernel
@@ -78,38 +79,40 @@ class State(NamedTuple):
     constraints: Constraints
 
     # Constant during an episode
-    active: BoolArray  # [B, N]
-    movable: BoolArray  # [B, M]
-    cost: FloatArray  # [B, M]  the VM's migration cost
-    home_bin: IntArray  # [B, M]  the VM's machine at the start
-    home_variant: IntArray  # [B, M]  its variant at the start
-    start_objective: Array  # [B]
+    active: Annotated[BoolArray, "B N"]
+    movable: Annotated[BoolArray, "B M"]
+    cost: Annotated[FloatArray, "B M"]  # the VM's migration cost
+    home_bin: Annotated[IntArray, "B M"]  # the VM's machine at the start
+    home_variant: Annotated[IntArray, "B M"]  # its variant at the start
+    start_objective: Annotated[Array, "B"]
 
     # The objective's coefficients, which are constant too; see `objective.Coefficients`
-    base: Array  # [B]
-    chunk_value: Array  # [B, T]
-    emptied_value: Array  # [B]
-    load_value: Array  # [B, L]
-    typical: LongArray  # [B, Y, columns]  the table of typical pods; see `fill.py`
-    fill_value: Array  # [B]
-    unit: Array  # [B]  the decrease in the objective that earns a reward of 1
+    base: Annotated[Array, "B"]
+    chunk_value: Annotated[Array, "B T"]
+    emptied_value: Annotated[Array, "B"]
+    load_value: Annotated[Array, "B L"]
+    typical: Annotated[LongArray, "B Y C"]  # the table of typical pods; see `fill.py`
+    fill_value: Annotated[Array, "B"]
+    unit: Annotated[Array, "B"]  # the decrease in the objective that earns a reward of 1
 
     # Totals over the active machines, which every migration updates
-    n_chunks: LongArray  # [B, T]  chunks that fit
-    n_emptied: LongArray  # [B]  machines without a VM
-    loads: LongArray  # [B, L]  see `objective.loads_of`
-    fill: LongArray  # [B]  see `fill.py`
-    n_room: IntArray  # [B, S]  placements with room for one more VM of the shape
-    objective: Array  # [B]
+    n_chunks: Annotated[LongArray, "B T"]  # chunks that fit
+    n_emptied: Annotated[LongArray, "B"]  # machines without a VM
+    loads: Annotated[LongArray, "B L"]  # see `objective.loads_of`
+    fill: Annotated[LongArray, "B"]  # see `fill.py`
+    n_room: Annotated[IntArray, "B S"]  # placements with room for one more VM of the shape
+    objective: Annotated[Array, "B"]
 
     # The progress of the episode
-    steps_left: IntArray  # [B]
-    n_moves: IntArray  # [B]  migrations so far
-    last_move: IntArray  # [B, 3]  the VM that moved last, and the machine and variant that it left; for pictures
-    n_illegal: IntArray  # [B]  illegal actions so far
-    changed: BoolArray  # [B, N]  machines that have changed since the last observation, which clears this
+    steps_left: Annotated[IntArray, "B"]
+    n_moves: Annotated[IntArray, "B"]  # migrations so far
+    last_move: Annotated[
+        IntArray, "B 3"
+    ]  # the VM that moved last, and the machine and variant that it left; for pictures
+    n_illegal: Annotated[IntArray, "B"]  # illegal actions so far
+    changed: Annotated[BoolArray, "B N"]  # machines that have changed since the last observation, which clears this
 
-    trial_free: LongArray  # [B, R]  scratch space for the free resources of one machine
+    trial_free: Annotated[LongArray, "B R"]  # scratch space for the free resources of one machine
 
 
 # Starting an episode
@@ -141,36 +144,13 @@ def dimensions_of(cluster: Cluster, vms: int | None = None, terms: int = 0, load
 
 def allocate_state(n_rows: int, dims: Dimensions) -> State:
     """Return a state with room for `n_rows` episodes."""
-    return State(
+    sizes = {"B": n_rows, "M": dims.vms, "N": dims.pms, "R": dims.resources, "S": dims.shapes}
+    state = allocate_arrays(State, **sizes, T=dims.terms, L=dims.loads, Y=dims.typical, C=DEMAND + dims.resources)
+    return state._replace(
         alloc=empty_resource_state(n_rows, dims.vms, dims.pms, dims.resources, dims.shapes, dims.variants),
         constraints=allocate_constraints(
             n_rows, dims.vms, dims.pms, dims.classes, dims.groups, dims.groups_per_vm, dims.scopes
         ),
-        active=np.zeros((n_rows, dims.pms), np.bool_),
-        movable=np.zeros((n_rows, dims.vms), np.bool_),
-        cost=np.zeros((n_rows, dims.vms), np.float32),
-        home_bin=np.zeros((n_rows, dims.vms), np.int32),
-        home_variant=np.zeros((n_rows, dims.vms), np.int32),
-        start_objective=np.zeros(n_rows),
-        base=np.zeros(n_rows),
-        chunk_value=np.zeros((n_rows, dims.terms)),
-        emptied_value=np.zeros(n_rows),
-        load_value=np.zeros((n_rows, dims.loads)),
-        typical=np.zeros((n_rows, dims.typical, DEMAND + dims.resources), np.int64),
-        fill_value=np.zeros(n_rows),
-        unit=np.zeros(n_rows),
-        n_chunks=np.zeros((n_rows, dims.terms), np.int64),
-        n_emptied=np.zeros(n_rows, np.int64),
-        loads=np.zeros((n_rows, dims.loads), np.int64),
-        fill=np.zeros(n_rows, np.int64),
-        n_room=np.zeros((n_rows, dims.shapes), np.int32),
-        objective=np.zeros(n_rows),
-        steps_left=np.zeros(n_rows, np.int32),
-        n_moves=np.zeros(n_rows, np.int32),
-        last_move=np.zeros((n_rows, 3), np.int32),
-        n_illegal=np.zeros(n_rows, np.int32),
-        changed=np.zeros((n_rows, dims.pms), np.bool_),
-        trial_free=np.zeros((n_rows, dims.resources), np.int64),
     )
 
 

@@ -20,12 +20,12 @@ such as a search that replays its plan, pays almost nothing.
 """
 
 from copy import deepcopy
-from typing import NamedTuple
+from typing import Annotated, NamedTuple
 
 import numpy as np
 
 from allocenv.core import BoolArray, FeatureNames, FloatArray, IntArray, Observation, Sizes
-from allocenv.core.arrays import named_arrays
+from allocenv.core.arrays import allocate_arrays, named_arrays
 from allocenv.core.observation import FeatureTable
 from allocenv.core.resource_state import NO_ITEM, ResourceState
 from allocenv.jit import by_address, kernel
@@ -164,10 +164,12 @@ class Scale(NamedTuple):
 class FeatureCache(NamedTuple):
     """The features of VMs and machines, and the values from which they are computed."""
 
-    slots: FloatArray  # [B, M + 1, F]
-    bins: FloatArray  # [B, N, G]
-    remainder: IntArray  # [B, K, N]  or NO_REMAINDER if the cell does not count
-    n_exact_fits: IntArray  # [B, S]  the cells whose remainder a VM of the shape fills exactly, modulo a chunk
+    slots: Annotated[FloatArray, "B M+1 F"]
+    bins: Annotated[FloatArray, "B N G"]
+    remainder: Annotated[IntArray, "B K N"]  # or NO_REMAINDER if the cell does not count
+    n_exact_fits: Annotated[
+        IntArray, "B S"
+    ]  # the cells whose remainder a VM of the shape fills exactly, modulo a chunk
     outlook: Outlook
 
     @property
@@ -201,16 +203,12 @@ def sizes_of(dims: Dimensions, names: FeatureNames) -> Sizes:
 
 def allocate_cache(n_rows: int, dims: Dimensions, scale: Scale, names: FeatureNames) -> FeatureCache:
     """Return a cache with room for `n_rows` episodes."""
-    slots = np.zeros((n_rows, dims.vms + 1, len(names.slots)), np.float32)
-    slots[:, -1, IS_STOP_SLOT] = 1.0
+    sizes = {"B": n_rows, "M": dims.vms, "N": dims.pms, "K": scale.n_cells, "S": dims.shapes}
+    cache = allocate_arrays(FeatureCache, **sizes, F=len(names.slots), G=len(BIN_FEATURES))
 
-    return FeatureCache(
-        slots=slots,
-        bins=np.zeros((n_rows, dims.pms, len(BIN_FEATURES)), np.float32),
-        remainder=np.full((n_rows, scale.n_cells, dims.pms), NO_REMAINDER, np.int32),
-        n_exact_fits=np.zeros((n_rows, dims.shapes), np.int32),
-        outlook=allocate_outlook(n_rows, dims),
-    )
+    cache.slots[:, -1, IS_STOP_SLOT] = 1.0
+    cache.remainder[:] = NO_REMAINDER
+    return cache._replace(outlook=allocate_outlook(n_rows, dims))
 
 
 def reset_cache(cache: FeatureCache, row: int, cluster: Cluster) -> None:

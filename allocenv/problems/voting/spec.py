@@ -1,12 +1,34 @@
 """The `ProblemSpec` for voting: solvers and instance sets."""
 
+from collections.abc import Sequence
+
+import numpy as np
+
+from allocenv.core.reporting.report import Baselines, Report
 from allocenv.core.spec import ProblemSpec
 from allocenv.problems.voting.evaluation.curves import METHODS
 from allocenv.problems.voting.instances.sets import INSTANCE_SETS, ORIGINS, VERSION
 from allocenv.problems.voting.own_data import OWN_DATA
 from allocenv.problems.voting.problem import Voting
-from allocenv.problems.voting.report import REPORT
+from allocenv.problems.voting.samples import Questions
 from allocenv.problems.voting.solvers.registry import DESCRIPTIONS, solvers_for
+
+BASELINES = Baselines(naive="self_consistency", rule="index", search="gittins", pretrained="two_stage")
+
+
+def notes(problem: Voting, instances: Sequence[Questions]) -> list[str]:
+    """Return a caution if the batches have questions in common."""
+    keys = np.concatenate([instance.question_keys for instance in instances])
+    n_distinct = len(np.unique(keys))
+    if n_distinct == len(keys):
+        return []
+
+    half = " (of a source, only the held-out half is used)" if problem.recordings else ""
+    return [
+        f"Caution: these batches repeat {n_distinct:,} questions{half}. The intervals hold for these questions, "
+        "and would be wider for new ones."
+    ]
+
 
 SPEC = ProblemSpec(
     Voting,
@@ -17,6 +39,6 @@ SPEC = ProblemSpec(
     n_validation_instances=200,  # on fewer, luck can hide the rule's lead over the naive method, and there is no score
     origins=ORIGINS,
     own_data=OWN_DATA,
-    report=REPORT,
+    report=Report(baselines=lambda problem: BASELINES, notes=notes),
     catalogue={"Methods of `evaluate voting-curves`": {name: method.description for name, method in METHODS.items()}},
 )

@@ -9,11 +9,12 @@ from threading import Lock
 
 from filelock import FileLock, Timeout
 
-from allocenv.problems.voting.readers.records import parse_record, read_json_lines
+from allocenv.problems.voting.readers.records import parse_record
 from allocenv.tools.voting.sampling import Question, Sample
 from allocenv.utils.errors import InputError, UserError
 from allocenv.utils.hashing import checksum
 from allocenv.utils.io import append, decode_text, writing
+from allocenv.utils.tables import read_json_lines
 
 
 class SampleLog:
@@ -60,7 +61,7 @@ class SampleLog:
 
         samples: dict[str, list[Sample]] = {}
         n_last_line = 0
-        for n_last_line, fields in read_json_lines(source, decode_text(source, content)):
+        for n_last_line, fields in read_json_lines(source, decode_text(source, content), may_be_unfinished=True):
             record = parse_record(source, n_last_line, fields)
             if record.question in questions_by_id:
                 self._validate_origin(n_last_line, fields, questions_by_id[record.question])

@@ -3,12 +3,11 @@
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
-from allocenv.problems.voting.readers.records import read_json_lines
 from allocenv.tools.voting.answers import normalise
 from allocenv.tools.voting.sampling import Question
 from allocenv.utils.errors import InputError
 from allocenv.utils.io import read_text
-from allocenv.utils.tables import read_records
+from allocenv.utils.tables import read_json_lines, read_records
 
 # The accepted names of each field, in order of preference.
 TEXT_FIELDS = ("question", "problem", "prompt")
@@ -53,7 +52,7 @@ def _read_fields(path: Path) -> Iterator[tuple[int, Mapping[str, object]]]:
     if ".txt" in path.suffixes:
         numbered_lines = enumerate(text.split("\n"), start=1)
         return ((number, {TEXT_FIELDS[0]: line.strip()}) for number, line in numbered_lines if line.strip())
-    return read_json_lines(str(path), text + "\n")  # with the line break, a damaged last line is not skipped
+    return read_json_lines(str(path), text)
 
 
 def _first_value(fields: Mapping[str, object], names: Sequence[str]) -> str | None:

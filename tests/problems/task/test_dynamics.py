@@ -193,14 +193,6 @@ def test_the_bound_covers_a_peak_just_after_the_decay_begins():
     assert 99_995 <= upper_bound(PRESET_RULES["rbf"], mission) <= 100_000
 
 
-def test_rewards_can_be_discounted_by_the_time_that_has_passed():
-    batch = start(task_for_two(), gamma_per_time=0.9, period=0.0)
-    commit(batch, 0)
-    commit(batch, 1)
-
-    assert wait(batch).reward == pytest.approx(0.7 * 0.9**4)
-
-
 def test_a_task_that_the_fleet_cannot_cover_is_reported_and_keeps_its_slot():
     mission = build_mission(cost=[1], ability=[[3]], value=[10], need=[[6]], slots=1)
     batch = start(mission)
@@ -237,7 +229,6 @@ def test_a_task_opens_at_the_first_refill_after_its_arrival():
         {"n_tasks": (5, 2)},
         {"n_slots": (1, 2, 3)},
         {"horizon": -1.0},
-        {"gamma_per_time": 1.5},
         {"arrivals": -1.0},
         {"preset": "almighty", "n_entities": 3},
         {"step_limit": 0},

@@ -14,8 +14,11 @@ from allocenv.problems.registry import solvers_of
 from allocenv.problems.task.mission import build_mission
 from allocenv.problems.task.observation.teams import EXTRA_COST, TEAM_OVERLAP
 from allocenv.problems.task.problem import TaskAllocation
-from allocenv.problems.task.solvers.linear.policy import BestProposal, LinearPolicy
-from allocenv.problems.task.solvers.linear.weights import greedy_weights, patience_weights, pretrained_weights
+from allocenv.problems.task.solvers.linear import (
+    UNLIMITED_TOLERANCE,
+    BestProposal,
+    patience_weights,
+)
 from tests.reference import task_proposal_features as reference
 from tests.support.task_rules import earned_by_policy, sample_missions
 
@@ -125,12 +128,11 @@ def test_every_wait_costs_something_while_tasks_are_open():
     assert (episode.rewards < 0).all()
 
 
-@pytest.mark.parametrize("params", [{"gamma_per_time": 0.9}, {"mode": "paper"}])
-def test_teams_are_refused_where_only_entity_actions_are_supported(params):
+def test_paper_mode_has_only_entity_actions():
     with pytest.raises(ValueError, match="action 'team'"):
-        TaskAllocation(action="team", **params)
+        TaskAllocation(action="team", mode="paper")
 
-    assert TaskAllocation(**params).action == "entity"
+    assert TaskAllocation(mode="paper").action == "entity"
 
 
 @pytest.mark.parametrize("preset", [*TIMED_PRESETS, "almighty"])
@@ -138,10 +140,13 @@ def test_teams_are_the_default_action(preset):
     problem = TaskAllocation(preset)
 
     assert problem == TaskAllocation(preset, action="team")
-    assert earned_by_policy(problem, sample_missions(problem, 1), BestProposal(greedy_weights(preset)))[0] > 0
+    assert (
+        earned_by_policy(problem, sample_missions(problem, 1), BestProposal(patience_weights(UNLIMITED_TOLERANCE)))[0]
+        > 0
+    )
 
 
-@pytest.mark.parametrize("name", ["linear_cma", "greedy", "round_genetic"])
+@pytest.mark.parametrize("name", ["greedy", "round_genetic"])
 def test_policies_that_form_their_own_teams_refuse_team_actions(name):
     rng = np.random.default_rng(0)
     solver = solvers_of(TaskAllocation(action="entity"))[name].solver
@@ -157,14 +162,3 @@ def test_the_pretrained_network_beats_the_patience_rule():
     verdicts = results.to_pandas().verdict
 
     assert verdicts["two_stage"] == "better"
-
-
-@pytest.mark.slow
-def test_the_linear_policy_earns_as_much_by_teams_as_by_entities_on_small_fleets():
-    problem = TaskAllocation(n_entities=20, n_slots=3)
-    missions = sample_missions(problem, 100)
-    weights = pretrained_weights()
-
-    by_teams = earned_by_policy(problem, missions, BestProposal(weights))
-    by_entities = earned_by_policy(replace(problem, action="entity"), missions, LinearPolicy(weights))
-    assert by_teams.mean() == pytest.approx(by_entities.mean(), rel=0.01)

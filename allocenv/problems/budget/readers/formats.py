@@ -7,7 +7,7 @@ from typing import TypeAlias
 from allocenv.utils.errors import InputError
 from allocenv.utils.imports import require
 from allocenv.utils.io import decode_text, read_content
-from allocenv.utils.tables import read_records
+from allocenv.utils.tables import read_json_lines, read_records
 
 SUFFIXES = (".parquet", ".jsonl", ".json", ".csv", ".gz")  # the file types that are read from a folder
 PARQUET_MAGIC = b"PAR1"
@@ -28,7 +28,7 @@ def read_lines(source: str) -> Lines:
     text = decode_text(source, data)
     first_character = text.lstrip()[:1]
     if first_character == "{":
-        return _json_lines(source, text)
+        return read_json_lines(source, text)
     if first_character == "[":
         return _json_list(source, text)
     return read_records(source, text)
@@ -46,29 +46,14 @@ def _parquet_rows(source: str, data: bytes) -> Lines:
     return enumerate(rows, 1)
 
 
-def _json_lines(source: str, text: str) -> Lines:
-    for line, line_text in enumerate(text.split("\n"), 1):
-        if line_text.strip():
-            yield line, _validate_object(source, line, _parse_json(source, line, line_text))
-
-
 def _json_list(source: str, text: str) -> Lines:
     """Yield the entries of a JSON list, numbered as if each had a line of its own."""
-    entries = _parse_json(source, 1, text)
-    assert isinstance(entries, list)  # the text starts with a bracket
+    try:
+        entries = json.loads(text)
+    except (ValueError, RecursionError) as error:
+        raise InputError(source, "content", str(error), "a JSON list") from None
 
     for line, entry in enumerate(entries, 1):
-        yield line, _validate_object(source, line, entry)
-
-
-def _parse_json(source: str, line: int, text: str) -> object:
-    try:
-        return json.loads(text)
-    except (ValueError, RecursionError) as error:
-        raise InputError(source, f"line {line}", str(error), "a JSON object") from None
-
-
-def _validate_object(source: str, line: int, entry: object) -> Mapping[str, object]:
-    if not isinstance(entry, dict):
-        raise InputError(source, f"line {line}", entry, "a JSON object")
-    return entry
+        if not isinstance(entry, dict):
+            raise InputError(source, f"line {line}", entry, "a JSON object")
+        yield line, entry

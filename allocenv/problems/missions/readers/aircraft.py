@@ -15,8 +15,8 @@ from typing import Any
 from allocenv.core.reporting.report import BEST_KNOWN
 from allocenv.problems.missions.instance import MissionInstance
 from allocenv.problems.missions.routing.model import Routing
+from allocenv.utils.compressed import decompress
 from allocenv.utils.errors import InputError
-from allocenv.utils.io import decompress
 from allocenv.utils.paths import data_file
 
 FILE = "task/aircraft_disassembly.json.gz"

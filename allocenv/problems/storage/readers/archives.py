@@ -3,28 +3,21 @@
 Both are detected from the first bytes, not from the name. Nothing is extracted to the disk.
 """
 
-import bz2
-import gzip
-import lzma
 import re
 import tarfile
 import zipfile
-import zlib
 from collections.abc import Iterator
 from contextlib import contextmanager
-from io import BufferedReader, RawIOBase
+from io import BufferedReader
 from pathlib import PurePath
-from typing import IO, Any, cast
+from typing import IO, cast
 
+from allocenv.utils.compressed import is_decompression_error, open_decompressed
 from allocenv.utils.errors import InputError
 from allocenv.utils.io import unreadable
 
 READ_BYTES = 1 << 16
 
-GZIP_MAGIC = b"\x1f\x8b"
-BZIP2_MAGIC = b"BZh"
-XZ_MAGIC = b"\xfd7zXZ\x00"
-ZSTD_MAGIC = b"\x28\xb5\x2f\xfd"
 ZIP_MAGIC = b"PK\x03\x04"
 TAR_MAGICS = (b"ustar\x00", b"ustar  \x00")  # POSIX and GNU
 TAR_MAGIC_POSITION = 257
@@ -34,8 +27,6 @@ COMPANION_NAME = re.compile(
     r"\..*|(readme|licen[cs]e|copying|disclaimer|notice|(md5|sha\d+)(sums?)?)(\..*)?|.*\.(md|pdf|md5|sha\d+)",
     re.IGNORECASE,
 )
-
-DAMAGE_ERRORS = (EOFError, gzip.BadGzipFile, zlib.error, lzma.LZMAError, tarfile.TarError, zipfile.BadZipFile)
 
 
 @contextmanager
@@ -64,7 +55,7 @@ def validate_single_trace(path: str) -> None:
 @contextmanager
 def _open_traces(path: str) -> Iterator[Iterator[tuple[str, IO[bytes]]]]:
     """Give the name and content of each trace in a file. A content is readable until the next one is taken."""
-    with open(path, "rb") as file, _decompressed(file) as content:
+    with open(path, "rb") as file, open_decompressed(file) as content:
         head = cast(BufferedReader, content).peek(tarfile.BLOCKSIZE)
         if head.startswith(ZIP_MAGIC) and content is file:
             with zipfile.ZipFile(file) as zip_archive:
@@ -85,13 +76,13 @@ def _zip_members(archive: zipfile.ZipFile) -> Iterator[tuple[str, IO[bytes]]]:
             file = archive.open(member.filename)
         except RuntimeError as error:  # it is encrypted, or compressed by a method that Python lacks
             raise zipfile.BadZipFile(error) from None
-        yield member.filename, _decompressed(file)
+        yield member.filename, open_decompressed(file)
 
 
 def _tar_members(archive: tarfile.TarFile, content: IO[bytes]) -> Iterator[tuple[str, IO[bytes]]]:
     for member in archive:
         if member.isfile() and not _is_companion(member.name):
-            yield member.name, _decompressed(cast(IO[bytes], archive.extractfile(member)))
+            yield member.name, open_decompressed(cast(IO[bytes], archive.extractfile(member)))
 
     # The checksum of the compressed data follows the end of the archive.
     while content.read(READ_BYTES):
@@ -102,59 +93,6 @@ def _is_companion(name: str) -> bool:
     return COMPANION_NAME.fullmatch(PurePath(name).name) is not None
 
 
-def _decompressed(file: IO[bytes]) -> IO[bytes]:
-    head = cast(BufferedReader, file).peek(len(XZ_MAGIC))
-    if head.startswith(GZIP_MAGIC):
-        return cast(IO[bytes], gzip.GzipFile(fileobj=file, mode="rb"))
-    if head.startswith(BZIP2_MAGIC):
-        return bz2.BZ2File(file)
-    if head.startswith(XZ_MAGIC):
-        return lzma.LZMAFile(file)
-    if head.startswith(ZSTD_MAGIC):
-        return BufferedReader(_ZstdFile(file))
-    return file
-
-
-class _ZstdFile(RawIOBase):
-    """Reads a zstd file of one or more frames. Like `gzip`, it raises EOFError if the file is truncated."""
-
-    def __init__(self, file: IO[bytes]) -> None:
-        import zstandard
-
-        self._file = file
-        self._decompressor = zstandard.ZstdDecompressor()
-        self._frame = self._decompressor.decompressobj()
-        self._inside_frame = False
-        self._buffer = bytearray()
-
-    def readable(self) -> bool:
-        return True
-
-    def readinto(self, output: Any) -> int:
-        while len(self._buffer) < len(output):
-            compressed = self._file.read(READ_BYTES)
-            if not compressed:
-                if self._inside_frame:
-                    raise EOFError("the file ends inside a zstd frame")
-                break
-            self._decompress(compressed)
-
-        size = min(len(output), len(self._buffer))
-        output[:size] = memoryview(self._buffer)[:size]
-        del self._buffer[:size]
-        return size
-
-    def _decompress(self, compressed: bytes) -> None:
-        while compressed:
-            self._buffer += self._frame.decompress(compressed)
-            self._inside_frame = not self._frame.eof
-            if self._inside_frame:
-                return
-
-            compressed = self._frame.unused_data
-            self._frame = self._decompressor.decompressobj()
-
-
 @contextmanager
 def _as_input_errors(path: str) -> Iterator[None]:
     """Turn read and decompression errors into an InputError that names the file."""
@@ -163,15 +101,9 @@ def _as_input_errors(path: str) -> Iterator[None]:
     except InputError:
         raise
     except Exception as error:
-        if _is_decompression_error(error):
+        if is_decompression_error(error) or isinstance(error, tarfile.TarError | zipfile.BadZipFile):
             expected = "a whole, undamaged gzip, bzip2, xz, zstd, tar or zip file"
             raise InputError(path, "compressed data", str(error), expected) from None
         if isinstance(error, OSError | ValueError):
             raise unreadable(path, error) from None
         raise
-
-
-def _is_decompression_error(error: Exception) -> bool:
-    is_zstd_error = type(error).__name__ == "ZstdError"  # zstandard is imported only for files that need it
-    is_bzip2_error = type(error) is OSError and error.errno is None  # bz2 has no class of its own
-    return is_zstd_error or is_bzip2_error or isinstance(error, DAMAGE_ERRORS)

@@ -14,8 +14,9 @@ from allocenv.core import Array, BoolArray, LongArray
 from allocenv.problems.storage.readers.raw import SECTOR_BYTES
 from allocenv.problems.storage.readers.records import NO_NEXT_ACCESS, ORACLE_DTYPE
 from allocenv.problems.storage.simulator.trace import Trace
+from allocenv.utils.compressed import compress
 from allocenv.utils.errors import UserError
-from allocenv.utils.io import compress, write_atomically
+from allocenv.utils.io import write_atomically
 
 MSR_START_TIME = 128_166_372_000_000_000  # the start of the MSR traces, 22 February 2007, as a Windows file time
 UINT32_LIMIT = 2**32
@@ -72,7 +73,8 @@ def write_trace(trace: Trace, path: str | os.PathLike[str], format: str) -> tupl
         raise UserError(f"Expected sizes and times that {format} can hold, below {writer.size_limit}.")
 
     content = writer.encode(byte_requests)
-    _write_compressed(os.fspath(path), content.encode() if isinstance(content, str) else content)
+    data = content.encode() if isinstance(content, str) else content
+    write_atomically(path, compress(os.fspath(path), data))
 
     has_writes = bool(requests.is_write.any())
     lost_information = []
@@ -144,12 +146,3 @@ WRITERS = {
     ),
     "table": Writer(time_ns=1, encode=_encode_table),
 }
-
-
-def _write_compressed(path: str, content: bytes) -> None:
-    if path.endswith(".zst"):
-        import zstandard
-
-        write_atomically(path, zstandard.ZstdCompressor().compress(content))
-    else:
-        write_atomically(path, compress(path, content))

@@ -139,12 +139,6 @@ def forward_from(sizes: LongArray, weights: Array, preactivations: Array, activa
 
 
 @kernel
-def forward(sizes: LongArray, weights: Array, preactivations: Array, activations: Array) -> None:
-    """Run all layers on the inputs in `activations`."""
-    forward_from(sizes, weights, preactivations, activations, 0)
-
-
-@kernel
 def first_output(network: Network) -> int:
     """Return the index of the first output in the per-unit arrays."""
     n_outputs: int = network.sizes[network.sizes.size - 1]

@@ -52,7 +52,7 @@ def step(
         if apply_action(rules, state, row, as_index(actions[row, 0]), as_index(actions[row, 1]), out):
             net_before = state.net_value[row]
             _advance(constants, rules, state, paper, row)
-            write_reward(rules, state, row, net_before, out)
+            write_reward(state, row, net_before, out)
 
 
 @kernel

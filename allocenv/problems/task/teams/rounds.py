@@ -1,7 +1,7 @@
 """The steps of a round, in which a team is built for each open task.
 
 A round starts with `begin_round` and `prices.round_prices`. Then `offer_team` and `reserve_team` alternate until there
-are no more teams to send. The environment's proposals and the `linear_cma` policy both work this way.
+are no more teams to send.
 """
 
 import numpy as np

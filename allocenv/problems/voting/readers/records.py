@@ -1,12 +1,11 @@
 """The records of a file of samples, one per sample: CSV, or JSON Lines as in the log of `allocenv.vote`."""
 
-import json
 import math
 from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
 from allocenv.utils.errors import InputError
-from allocenv.utils.tables import read_records
+from allocenv.utils.tables import read_json_lines, read_records
 
 REQUIRED_FIELDS = ("question", "answer", "tokens")
 MAX_SAMPLE_TOKENS = 10**8
@@ -32,30 +31,8 @@ class SampleRecord(NamedTuple):
 def read_fields(source: str, text: str) -> Iterator[tuple[int, Mapping[str, object]]]:
     """Yield the line number and the fields of each record in a file's text. Raises InputError for a damaged line."""
     if text.lstrip().startswith("{"):
-        return read_json_lines(source, text)
+        return read_json_lines(source, text, may_be_unfinished=True)
     return read_records(source, text)
-
-
-def read_json_lines(source: str, text: str) -> Iterator[tuple[int, dict[str, object]]]:
-    """Yield the line number and the object of each line. Raises InputError for a line that holds no JSON object.
-
-    An unfinished last line is skipped, because a running or killed `allocenv.vote` may leave one.
-    """
-    lines = text.split("\n")  # `splitlines` would also split at characters that JSON allows within strings
-    for number, line in enumerate(lines, start=1):
-        if not line.strip():
-            continue
-
-        try:
-            fields = json.loads(line)
-        except (ValueError, RecursionError):
-            if number == len(lines) and line.startswith("{"):
-                return
-            fields = None
-
-        if not isinstance(fields, dict):
-            raise InputError(source, f"line {number}", line, "one JSON object per line")
-        yield number, fields
 
 
 def parse_record(source: str, line: int, fields: Mapping[str, object]) -> SampleRecord:

@@ -156,7 +156,7 @@ def test_a_share_is_never_taken_for_a_count_nor_a_count_for_a_share(tmp_path, te
         ('{"prompt_id": "a", "correct": NaN, "rollouts": 8}', "field correct: found nan"),
         ('{"prompt_id": "a", "correct": true, "rollouts": 8}', "found True"),
         ('{"prompt_id": "a", "correct": 1, "rollouts": 8}\n[1]', "line 2: found"),
-        ('{"prompt_id": "a", "correct": 1,', "a JSON object"),
+        ('{"prompt_id": "a", "correct": 1,', "one JSON object per line"),
         ('{"prompt_id": ["a"], "correct": 1, "rollouts": 8}', "field prompt_id"),
         ('{"prompt_id": "a", "correct": null, "rollouts": 8}', "field correct: found None"),
         (b"\xff\x00", "UTF-8"),

@@ -1,7 +1,5 @@
 """A trace that is written and read again is unchanged, in every format and with every compression."""
 
-import importlib.util
-
 import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
@@ -55,7 +53,6 @@ def test_reading_stops_after_max_requests(format, tmp_path):
     assert len(read_trace(path, max_requests=17)) == 17
 
 
-@pytest.mark.skipif(not importlib.util.find_spec("zstandard"), reason="needs zstandard")
 def test_a_trace_survives_a_round_trip_through_zstd(tmp_path):
     trace = example_trace()
     path = tmp_path / "trace.csv.zst"

@@ -4,7 +4,14 @@ import numpy as np
 import pytest
 import torch
 
-from allocenv.problems.storage.solvers.mlp import adam_step, backward, fast_exp, forward, glorot_weights, new_network
+from allocenv.problems.storage.solvers.mlp import (
+    adam_step,
+    backward,
+    fast_exp,
+    forward_from,
+    glorot_weights,
+    new_network,
+)
 from tests.reference.sibyl_reference import perceptron, split_layers
 
 
@@ -29,7 +36,7 @@ def test_outputs_and_gradients_match_autograd(sizes):
 
     network.preactivations[:n_inputs] = inputs
     network.activations[:n_inputs] = inputs
-    forward(sizes, weights, network.preactivations, network.activations)
+    forward_from(sizes, weights, network.preactivations, network.activations, 0)
     assert np.allclose(network.activations[-n_outputs:], torch_outputs.detach().numpy(), atol=1e-9)
 
     network.deltas[-n_outputs:][in_loss] = slopes

@@ -1,35 +1,46 @@
 """The linear policy: the teams that it sends, and what its pretrained weights earn."""
 
 from dataclasses import replace
+from unittest import mock
 
 import numpy as np
 import pytest
 
+import allocenv
 from allocenv.core.batch import Batch
-from allocenv.core.solving.solver import SolverOptions
 from allocenv.problems.registry import solvers_of
 from allocenv.problems.task.mission import build_mission
 from allocenv.problems.task.problem import TaskAllocation
 from allocenv.problems.task.solvers.heuristics import RULES
-from allocenv.problems.task.solvers.linear.policy import LinearPolicy
-from allocenv.problems.task.solvers.linear.weights import greedy_weights, patience_weights, pretrained_weights
+from allocenv.problems.task.solvers.linear import (
+    UNLIMITED_TOLERANCE,
+    BestProposal,
+    patience_weights,
+    pretrained_weights,
+)
 from allocenv.problems.task.teams.features import SAVING_NEXT
+from allocenv.problems.task.teams.prices import N_COEFFICIENTS, PRESET_COEFFICIENTS, SLOT_TIME_PRICE
 from tests.support.task_rules import earned_by_policy, earned_by_rule, sample_missions
 
 pytestmark = pytest.mark.slow
 
-NEVER_WAITS = 9.0  # a tolerance
+NEVER_WAITS = patience_weights(UNLIMITED_TOLERANCE)
 HIGH_PRICE = 10.0
 NEGLIGIBLE_PRICE = 1e-9
 
 
-def earned(mission, weights, problem=None):
-    problem = replace(problem or TaskAllocation(), action="entity")
-    return earned_by_policy(problem, [mission], LinearPolicy(weights))[0]
+def earned(mission, weights, problem=None, slot_time_price=0.0):
+    """Return the net value if the teams are built with no other surcharge."""
+    problem = problem or TaskAllocation()
+    coefficients = np.zeros(N_COEFFICIENTS)
+    coefficients[SLOT_TIME_PRICE] = slot_time_price
+
+    with mock.patch.dict(PRESET_COEFFICIENTS, {problem.preset: coefficients}):
+        return earned_by_policy(problem, [mission], BestProposal(weights))[0]
 
 
 def earned_by_pretrained(problem, missions):
-    return earned_by_policy(problem, missions, LinearPolicy(pretrained_weights()))
+    return earned_by_policy(problem, missions, BestProposal(pretrained_weights()))
 
 
 def far_and_near():
@@ -55,16 +66,12 @@ def test_branch_and_bound_improves_on_the_greedy_team():
     ("price", "expected"), [(HIGH_PRICE, 2 * (10 - 5) + (10 - 1)), (NEGLIGIBLE_PRICE, 3 * (10 - 1))]
 )
 def test_a_price_of_slot_time_sends_the_near_entity_while_tasks_queue(price, expected):
-    weights = patience_weights(NEVER_WAITS, slot_time=price)
-
-    assert earned(far_and_near(), weights, TaskAllocation("material")) == pytest.approx(expected)
+    assert earned(far_and_near(), NEVER_WAITS, TaskAllocation("material"), price) == pytest.approx(expected)
 
 
 @pytest.mark.parametrize(("price", "expected"), [(NEGLIGIBLE_PRICE, 3 * (10 - 5)), (0.0, 0.0)])
 def test_only_with_a_price_of_slot_time_is_an_entity_that_would_be_late_replaced(price, expected):
-    weights = patience_weights(NEVER_WAITS, slot_time=price)
-
-    assert earned(far_and_near(), weights, TaskAllocation("material", horizon=30)) == pytest.approx(expected)
+    assert earned(far_and_near(), NEVER_WAITS, TaskAllocation("material", horizon=30), price) == pytest.approx(expected)
 
 
 def test_a_policy_can_wait_for_a_cheap_entity_that_is_about_to_return():
@@ -85,19 +92,18 @@ def test_a_task_that_the_fleet_cannot_cover_is_left_alone():
 
 
 def test_missions_earn_the_same_in_a_batch_as_alone():
-    problem = TaskAllocation(n_entities=(10, 40), n_slots=(2, 6), n_tasks=(5, 12), n_abilities=(1, 4), action="entity")
+    problem = TaskAllocation(n_entities=(10, 40), n_slots=(2, 6), n_tasks=(5, 12), n_abilities=(1, 4))
     missions = sample_missions(problem, 4)
-    weights = pretrained_weights()
     together = earned_by_pretrained(problem, missions)
 
-    np.testing.assert_allclose([earned(mission, weights, problem) for mission in missions], together)
+    np.testing.assert_allclose([earned_by_pretrained(problem, [mission])[0] for mission in missions], together)
 
 
 def test_a_second_episode_in_the_same_row_starts_afresh():
-    problem = TaskAllocation(n_tasks=6, action="entity")
+    problem = TaskAllocation(n_tasks=6)
     missions = sample_missions(problem, 2)
     batch = Batch(problem, 1)
-    policy = LinearPolicy(pretrained_weights())
+    policy = BestProposal(pretrained_weights())
 
     for mission, expected in zip(missions, earned_by_pretrained(problem, missions), strict=True):
         batch.load([mission])
@@ -106,14 +112,14 @@ def test_a_second_episode_in_the_same_row_starts_afresh():
         assert -batch.costs()[0] == pytest.approx(expected)
 
 
-def test_the_solver_reports_what_the_policy_earns():
-    problem = TaskAllocation(n_tasks=6, action="entity")
-    (mission,) = sample_missions(problem, 1)
-    solver = solvers_of(problem)["linear_cma"].solver
+def test_the_same_policy_plays_beside_methods_that_form_their_own_teams():
+    by_teams, by_entities = (
+        allocenv.evaluate("task", params={"n_tasks": 6, "action": action}, against="linear_cma", limit=2).rows
+        for action in ("team", "entity")
+    )
 
-    solution = solver(problem, mission, SolverOptions(10.0, np.random.default_rng(0)))
-
-    assert -solution.objective == pytest.approx(earned_by_pretrained(problem, [mission])[0])
+    assert all(row.legal for row in by_entities)
+    assert [row.objective for row in by_entities] == [row.objective for row in by_teams]
 
 
 @pytest.mark.long
@@ -121,35 +127,35 @@ def test_the_solver_reports_what_the_policy_earns():
     ("preset", "weights", "rule_name", "factor"),
     [
         ("rbf", pretrained_weights(), "patience", 1.0),
-        ("material", greedy_weights("material"), "rate", 7 / 6),
-        ("electric", greedy_weights("electric"), "greedy", 1.0),
+        ("material", NEVER_WAITS, "rate", 7 / 6),
+        ("electric", NEVER_WAITS, "greedy", 1.0),
     ],
 )
 def test_teams_built_at_the_presets_prices_earn_more_than_the_best_rule(preset, weights, rule_name, factor):
-    problem = TaskAllocation(preset, action="entity")
+    problem = TaskAllocation(preset)
     missions = [mission for _, mission in problem.instance_set("test")]
 
-    by_rule = earned_by_rule(problem, missions, RULES[rule_name])
-    assert earned_by_policy(problem, missions, LinearPolicy(weights)).mean() > factor * by_rule.mean()
+    by_rule = earned_by_rule(replace(problem, action="entity"), missions, RULES[rule_name])
+    assert earned_by_policy(problem, missions, BestProposal(weights)).mean() > factor * by_rule.mean()
 
 
 @pytest.mark.data
-@pytest.mark.parametrize("mode", ["paper", "fixed"])
-def test_the_prices_of_material_beat_the_best_rule_on_its_published_mission(mode):
+def test_the_prices_of_material_beat_the_best_rule_on_its_published_mission():
     best_by_a_rule = 485
-    problem = TaskAllocation("material", mode, "published", action="entity")
+    problem = TaskAllocation("material", source="published")
     missions = [mission for _, mission in problem.instance_set("published")]
 
-    assert earned_by_policy(problem, missions, LinearPolicy(greedy_weights("material")))[0] >= best_by_a_rule
+    assert earned_by_policy(problem, missions, BestProposal(NEVER_WAITS))[0] >= best_by_a_rule
 
 
 def test_the_prices_of_almighty_reach_its_optimum():
     problem = TaskAllocation("almighty")
     (mission,) = sample_missions(problem, 1)
 
-    assert earned(mission, greedy_weights("almighty"), problem) == 35.0
+    assert earned_by_policy(problem, [mission], BestProposal(NEVER_WAITS))[0] == 35.0
 
 
 def test_the_pretrained_weights_are_offered_only_for_their_preset():
     assert "linear_cma" in solvers_of(TaskAllocation("rbf"))
     assert "linear_cma" not in solvers_of(TaskAllocation("material"))
+    assert "linear_cma" not in solvers_of(TaskAllocation(mode="paper"))

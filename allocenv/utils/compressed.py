@@ -1,0 +1,63 @@
+"""Compressed data: gzip, bzip2, xz and zstd. A reader tells them by their first bytes, and a writer by the name."""
+
+import bz2
+import gzip
+import lzma
+import sys
+import zlib
+from importlib import import_module
+from io import BufferedReader, BytesIO
+from typing import IO, Any, cast
+
+MAX_BYTES = 1 << 30  # limit on decompressed size, to guard against decompression bombs
+
+_GZIP_MAGIC = b"\x1f\x8b"
+_BZIP2_MAGICS = tuple(b"BZh%d" % level for level in range(1, 10))
+_XZ_MAGIC = b"\xfd7zXZ\x00"
+_ZSTD_MAGIC = b"\x28\xb5\x2f\xfd"
+
+
+def zstd() -> Any:
+    """Return the module `compression.zstd` or its backport. The light installation lacks it, and never asks."""
+    return import_module("compression.zstd" if sys.version_info >= (3, 14) else "backports.zstd")
+
+
+def open_decompressed(file: IO[bytes]) -> IO[bytes]:
+    """Return the decompressed content of a buffered file, or the file itself if it is not compressed."""
+    head = cast(BufferedReader, file).peek(len(_XZ_MAGIC))
+    if head.startswith(_GZIP_MAGIC):
+        return cast(IO[bytes], gzip.GzipFile(fileobj=file, mode="rb"))
+    if head.startswith(_BZIP2_MAGICS):
+        return bz2.BZ2File(file)
+    if head.startswith(_XZ_MAGIC):
+        return lzma.LZMAFile(file)
+    if head.startswith(_ZSTD_MAGIC):
+        return cast(IO[bytes], zstd().ZstdFile(file))
+    return file
+
+
+def decompress(data: bytes) -> bytes:
+    """Decompress data, up to `MAX_BYTES` + 1 bytes. Other data is returned unchanged."""
+    with BufferedReader(BytesIO(data)) as file, open_decompressed(file) as content:
+        return data if content is file else content.read(MAX_BYTES + 1)
+
+
+def compress(name: str, content: bytes) -> bytes:
+    """Compress the content of a file whose name ends with .gz, .xz or .zst, unless it is compressed already."""
+    if content.startswith((_GZIP_MAGIC, _XZ_MAGIC, _ZSTD_MAGIC)):
+        return content
+    if name.endswith(".gz"):
+        return gzip.compress(content, compresslevel=6, mtime=0)
+    if name.endswith(".xz"):
+        return lzma.compress(content, preset=1)
+    if name.endswith(".zst"):
+        return cast(bytes, zstd().compress(content))
+    return content
+
+
+def is_decompression_error(error: Exception) -> bool:
+    """Return whether the error says that compressed data is truncated or damaged."""
+    is_zstd_error = type(error).__name__ == "ZstdError"  # its module is imported only for data that needs it
+    is_bzip2_error = type(error) is OSError and error.errno is None  # bz2 has no class of its own
+    is_other = isinstance(error, EOFError | gzip.BadGzipFile | zlib.error | lzma.LZMAError)
+    return is_zstd_error or is_bzip2_error or is_other
