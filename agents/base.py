@@ -5,7 +5,7 @@ from collections.abc import Callable, Collection
 from contextlib import AbstractContextManager
 from typing import TYPE_CHECKING, Any, ClassVar, TypeAlias
 
-from allocenv.agents.acting import Agent
+from allocenv.agents.acting.agent import Agent
 from allocenv.agents.config import RunConfig
 from allocenv.agents.config.search import SearchRange
 from allocenv.agents.files.weights import Weights
@@ -13,7 +13,7 @@ from allocenv.agents.registry import agent_class
 from allocenv.core import Problem
 from allocenv.core.solving.rollout import Policy
 from allocenv.utils.errors import UserError
-from allocenv.utils.pool import Job, Pool
+from allocenv.utils.processes.pool import Job, Pool
 
 if TYPE_CHECKING:
     from stable_baselines3.common.logger import Logger  # imports torch

@@ -12,7 +12,7 @@ import torch
 from msgspec import Meta
 from stable_baselines3.common.logger import Logger
 
-from allocenv.agents.acting import Agent
+from allocenv.agents.acting.agent import Agent
 from allocenv.agents.base import Trainable
 from allocenv.agents.config import ConfigError, RunConfig
 from allocenv.agents.config.bounds import Size, UnitInterval

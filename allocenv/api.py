@@ -11,7 +11,7 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, SupportsInt, TypeAlias
 
-from allocenv.agents.acting import Agent
+from allocenv.agents.acting.agent import Agent
 from allocenv.agents.config import parse_assignments
 from allocenv.agents.config.overrides import PARAMS_PREFIX
 from allocenv.agents.config.run import MAX_SEED
@@ -26,9 +26,9 @@ from allocenv.evaluation.kinds import BEAM, PRETRAINED, SAMPLED
 from allocenv.evaluation.results import Results, ResultsByProblem
 from allocenv.evaluation.running.job import EvaluationJob
 from allocenv.evaluation.running.several import folder_beside_runs, folders_in, plan_jobs, run_jobs
-from allocenv.evaluation.suite.results import BenchmarkResults
+from allocenv.evaluation.suite.scoring.results import BenchmarkResults
 from allocenv.tools.registry import find_planner
-from allocenv.utils.console import report_console
+from allocenv.utils.display.console import report_console
 from allocenv.utils.errors import ArgumentError
 
 if TYPE_CHECKING:

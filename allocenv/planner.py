@@ -21,9 +21,9 @@ from allocenv.core import Instance, Problem
 from allocenv.core.solving import clock
 from allocenv.core.solving.replay import replay
 from allocenv.core.solving.solver import BOUND_TOLERANCE, Solution, Solver, SolverOptions, SolverSpec
-from allocenv.utils.cores import usable_cores
 from allocenv.utils.errors import UserError, is_bug, one_line
-from allocenv.utils.workers import default_processes, spare_workers
+from allocenv.utils.processes.cores import usable_cores
+from allocenv.utils.processes.workers import default_processes, spare_workers
 
 MIN_EXACT_SECONDS = 0.5  # with a shorter time limit, an exact solver is not worth starting...
 MIN_EXACT_SECONDS_WITH_STARTS = 0.1  # ...unless `start` solvers give a good plan without any search

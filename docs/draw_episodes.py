@@ -8,8 +8,8 @@ import gymnasium as gym
 from PIL import Image
 
 import allocenv
-from allocenv.utils.io import write_atomically
-from allocenv.utils.plotting import to_gif
+from allocenv.utils.display.plotting import to_gif
+from allocenv.utils.files.io import write_atomically
 
 PICTURES = Path(__file__).parent / "pictures"
 N_COLOURS = 128

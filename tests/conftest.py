@@ -15,8 +15,8 @@ from hypothesis import HealthCheck, settings
 
 from allocenv.cli.app import main
 from allocenv.core.solving.clock import counted
-from allocenv.utils.console import WIDTH
-from allocenv.utils.paths import MissingData, data_folder
+from allocenv.utils.display.console import WIDTH
+from allocenv.utils.files.paths import MissingData, data_folder
 
 PROBLEM_TESTS = Path(__file__).parent / "problems"
 FIRST_SPACE_SEED = 1_000_000  # far from the seeds that tests choose
@@ -100,7 +100,7 @@ def _fixed_width(monkeypatch):
 @pytest.fixture(autouse=True)
 def _modules_count_as_unedited(monkeypatch):
     """Let workers start although tests have written the modules that they import. A user would do that beforehand."""
-    monkeypatch.setattr("allocenv.utils.edited_modules.process_start_time", lambda: math.inf)
+    monkeypatch.setattr("allocenv.utils.code.edited_modules.process_start_time", lambda: math.inf)
 
 
 @pytest.fixture(autouse=True)
@@ -130,8 +130,12 @@ def _seeded_spaces(monkeypatch):
 def cli(monkeypatch, capsys, tmp_path):
     """Run the command line in an empty folder: exit status, standard output, standard error."""
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr("allocenv.utils.console.LINE_SECONDS", math.inf)  # or a slow machine tells of its progress
-    monkeypatch.setattr("allocenv.utils.workers.usable_cores", lambda: 1)  # a worker would not see a test's patches
+    monkeypatch.setattr(
+        "allocenv.utils.display.console.LINE_SECONDS", math.inf
+    )  # or a slow machine tells of its progress
+    monkeypatch.setattr(
+        "allocenv.utils.processes.workers.usable_cores", lambda: 1
+    )  # a worker would not see a test's patches
 
     def call(*arguments):
         words = [os.fspath(word) if isinstance(word, os.PathLike) else str(word) for word in arguments]

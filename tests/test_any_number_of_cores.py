@@ -13,7 +13,7 @@ import psutil
 import pytest
 
 from allocenv.evaluation.files.result_files import read_results
-from allocenv.utils.workers import THREAD_VARIABLES
+from allocenv.utils.processes.workers import THREAD_VARIABLES
 from tests.support.paths import ROOT
 from tests.support.training import assert_same_weights
 from tests.support.waiting import HUNG

@@ -57,7 +57,7 @@ def test_a_bug_at_the_top_of_a_module_keeps_its_traceback(cli, line):
 
 
 def test_a_bug_of_ours_keeps_its_traceback(cli, monkeypatch):
-    monkeypatch.setattr("allocenv.tools.vm.outputs.to_png", lambda figure: np.zeros(2) + np.zeros(3))
+    monkeypatch.setattr("allocenv.tools.vm.output.outputs.to_png", lambda figure: np.zeros(2) + np.zeros(3))
     with pytest.raises(ValueError, match="could not be broadcast"):
         cli("plan", "vm", "--input", DATA / "cases" / "vm" / "shared_gpus_hami.json", "--out", "out")
 

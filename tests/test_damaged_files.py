@@ -23,10 +23,10 @@ from allocenv.core.reporting.rows import Row
 from allocenv.evaluation.files.result_files import read_results, write_results
 from allocenv.evaluation.results import Results
 from allocenv.tools.missions.current import read_current_plan
-from allocenv.tools.vm.files import read_plan, write_plan
-from allocenv.utils.checksums import read_verified, with_checksum
-from allocenv.utils.pool import local_pool
-from allocenv.utils.task_cache import ResultCache, run_resumable
+from allocenv.tools.vm.output.files import read_plan, write_plan
+from allocenv.utils.files.checksums import read_verified, with_checksum
+from allocenv.utils.processes.pool import local_pool
+from allocenv.utils.processes.task_cache import ResultCache, run_resumable
 from tests.support.paths import DATA
 
 Written = tuple[list[Path], Callable[[], object]]  # the files, and a function that reads them

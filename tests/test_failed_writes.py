@@ -11,9 +11,9 @@ from matplotlib.figure import Figure
 from allocenv.agents.files.checkpoint import read_checkpoint
 from allocenv.agents.training.tensorboard import read_scalars
 from allocenv.evaluation.files.result_files import read_results
-from allocenv.utils import provenance
+from allocenv.utils.code import provenance
 from allocenv.utils.errors import WriteError
-from allocenv.utils.io import append, write_together
+from allocenv.utils.files.io import append, write_together
 from tests.support.chat_server import chat_server, completion
 from tests.support.full_disk import disk
 from tests.support.own_files import copy_own_files

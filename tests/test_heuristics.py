@@ -5,8 +5,8 @@ import pytest
 
 from allocenv.core.batch import Batch
 from allocenv.heuristics import HEURISTICS, first_fit, greedy
-from allocenv.problems.vm.builder import build_cluster
-from allocenv.problems.vm.cluster import PM, VM
+from allocenv.problems.vm.cluster.builder import build_cluster
+from allocenv.problems.vm.cluster.cluster import PM, VM
 from allocenv.problems.vm.problem import VMRescheduling
 from tests.support.toy_problem import Toy
 

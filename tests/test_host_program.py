@@ -16,7 +16,7 @@ spec.loader = importlib.util.LazyLoader(spec.loader)
 sys.modules["backend"] = importlib.util.module_from_spec(spec)
 spec.loader.exec_module(sys.modules["backend"])
 
-from allocenv.utils.edited_modules import edited_modules
+from allocenv.utils.code.edited_modules import edited_modules
 
 assert edited_modules() == []
 own_finders = {finder.__module__ for finder in sys.meta_path if finder.__module__.startswith("allocenv")}

@@ -23,13 +23,13 @@ from matplotlib.lines import Line2D
 import allocenv
 from allocenv.evaluation.files.result_files import read_results
 from allocenv.problems.vm.readers.registry import read_cluster
-from allocenv.tools.vm.document import Move, Plan
-from allocenv.tools.vm.export import export_commands
-from allocenv.tools.vm.files import read_plan, write_plan
+from allocenv.tools.vm.output.export import export_commands
+from allocenv.tools.vm.output.files import read_plan, write_plan
+from allocenv.tools.vm.plan.document import Move, Plan
 from allocenv.tools.vm.planner import plan_snapshot
+from allocenv.utils.display.escaping import chart_text, latex_text, markdown_text, spreadsheet_csv
+from allocenv.utils.display.plotting import to_png
 from allocenv.utils.errors import printable
-from allocenv.utils.escaping import chart_text, latex_text, markdown_text, spreadsheet_csv
-from allocenv.utils.plotting import to_png
 from tests.support.own_files import copy_own_files
 from tests.support.paths import DATA
 

@@ -12,7 +12,7 @@ def hide_package(monkeypatch):
 
     def hide(package):
         monkeypatch.setattr(
-            "allocenv.utils.imports.find_spec", lambda name: None if name == package else find_spec(name)
+            "allocenv.utils.code.imports.find_spec", lambda name: None if name == package else find_spec(name)
         )
 
     return hide

@@ -9,9 +9,9 @@ import numpy as np
 import pytest
 
 import allocenv
+from allocenv.agents.acting.training_data import overlap_note
 from allocenv.agents.config import RunConfig
 from allocenv.agents.engines.fine_tuning import adapt
-from allocenv.agents.training_data import overlap_note
 from allocenv.checker.leakage import TRAINED_ON_THESE
 from allocenv.core.instances.own_data import split_files
 from allocenv.problems.budget.readers.history import read_history

@@ -10,7 +10,7 @@ from contextlib import redirect_stdout
 import pytest
 
 from allocenv.problems.registry import PROBLEMS
-from allocenv.utils.console import report_console
+from allocenv.utils.display.console import report_console
 from tests.support.paths import ROOT
 
 

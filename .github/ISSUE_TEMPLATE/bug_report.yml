@@ -30,7 +30,7 @@ body:
       label: Versions
       description: |
         Name your operating system, and paste what this prints:
-        `python -c "from allocenv.utils.provenance import provenance; print(provenance())"`
+        `python -c "from allocenv.utils.code.provenance import provenance; print(provenance())"`
       render: text
     validations:
       required: true

@@ -4,9 +4,9 @@ from typing import cast
 
 import numpy as np
 
-from allocenv.agents.acting import Agent, AgentState, Observations
+from allocenv.agents.acting.agent import Agent, AgentState, Observations
+from allocenv.agents.acting.masks import one_hot
 from allocenv.agents.cma_es.policy import Decisions, LinearPolicy
-from allocenv.agents.masks import one_hot
 from allocenv.core import Array, Problem
 from allocenv.core.graph.graph import GRAPH, Graph
 from allocenv.core.solving.rollout import Policy

@@ -18,7 +18,7 @@ from msgspec import Meta
 from stable_baselines3.common.logger import Logger
 from torch import nn
 
-from allocenv.agents.acting import Agent
+from allocenv.agents.acting.agent import Agent
 from allocenv.agents.base import Trainable
 from allocenv.agents.cma_es.actor import LinearActor
 from allocenv.agents.cma_es.generation import GenerationJob, Outcomes, Round
@@ -34,8 +34,8 @@ from allocenv.core import Array, Problem
 from allocenv.core.instances.supply import PROBE_SEED
 from allocenv.core.problem.episode import EpisodeProblem
 from allocenv.core.problem.graph_variants import observed_schema, why_no_graph
-from allocenv.utils.log import warn_once
-from allocenv.utils.pool import Pool, local_pool
+from allocenv.utils.display.log import warn_once
+from allocenv.utils.processes.pool import Pool, local_pool
 
 TOTAL_STEPS = 1_000_000
 N_SHOWN_TERMS = 10

@@ -10,8 +10,8 @@ from allocenv.agents.config.run import RunConfig
 from allocenv.agents.files.runs import CONFIG_FILE, without_seed
 from allocenv.agents.registry import agent_class
 from allocenv.problems.registry import REGISTRY
-from allocenv.utils.shell import command_line
-from allocenv.utils.trust import is_code_trusted
+from allocenv.utils.code.trust import is_code_trusted
+from allocenv.utils.display.shell import command_line
 
 DEFAULT_OUT = Path("runs")
 

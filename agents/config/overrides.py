@@ -17,9 +17,9 @@ from allocenv.agents.config.toml import format_value, parse_value
 from allocenv.agents.config.train import TrainConfig
 from allocenv.agents.registry import agent_class
 from allocenv.problems.registry import PROBLEMS, split_form
+from allocenv.utils.code.imports import import_path
+from allocenv.utils.display.spelling import closest_name, spelt_out
 from allocenv.utils.errors import UserError
-from allocenv.utils.imports import import_path
-from allocenv.utils.spelling import closest_name, spelt_out
 
 PARAMS_PREFIX = "params."
 

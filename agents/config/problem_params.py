@@ -18,8 +18,8 @@ from allocenv.agents.config.tables import read_value, validate_keys
 from allocenv.core import Problem
 from allocenv.core.instances.supply import describe_source
 from allocenv.problems.registry import PROBLEMS, resolve_form
+from allocenv.utils.code.imports import import_path, validate_arguments
 from allocenv.utils.errors import UserError
-from allocenv.utils.imports import import_path, validate_arguments
 
 _PLAIN_TYPES = (NoneType, bool, int, float, str, date, time, list, tuple, dict)
 

@@ -18,9 +18,9 @@ from allocenv.agents.config.stored_code import read_config_file
 from allocenv.agents.registry import AGENTS, agent_class, base_agent
 from allocenv.problems.registry import PROBLEMS, REGISTRY, built_in, split_form
 from allocenv.problems.variants import changed_defaults
-from allocenv.utils.imports import import_object, is_import_path
-from allocenv.utils.log import warn_once
-from allocenv.utils.spelling import did_you_mean
+from allocenv.utils.code.imports import import_object, is_import_path
+from allocenv.utils.display.log import warn_once
+from allocenv.utils.display.spelling import did_you_mean
 
 DEFAULT_AGENT = "two_stage"
 LENDING_AGENT = "maskable_ppo"  # every built-in problem has a config for it

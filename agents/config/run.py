@@ -56,8 +56,8 @@ from allocenv.core import Problem
 from allocenv.core.instances.supply import source_names
 from allocenv.problems.registry import PROBLEMS, form_name, resolve_form, validate_generator_params
 from allocenv.problems.variants import changed_defaults
+from allocenv.utils.display.spelling import did_you_mean
 from allocenv.utils.errors import UserError
-from allocenv.utils.spelling import did_you_mean
 
 DEFAULT_NAME = "default"
 MAX_SEED = 499_999  # evaluation instances use the seeds from 500,000; see `TEST_SEED`

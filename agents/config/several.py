@@ -14,8 +14,8 @@ from allocenv.agents.files.runs import CONFIG_FILE
 from allocenv.agents.files.sources import find_agent_files
 from allocenv.agents.registry import agent_class
 from allocenv.problems.registry import PROBLEMS, built_in, split_form
+from allocenv.utils.display.log import warn_once
 from allocenv.utils.errors import UserError
-from allocenv.utils.log import warn_once
 
 SECOND_LEARNER = "cma_es"
 

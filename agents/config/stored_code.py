@@ -9,8 +9,8 @@ from allocenv.agents.config.errors import ConfigError
 from allocenv.agents.config.overrides import flatten_tables, parse_assignments
 from allocenv.agents.config.toml import read_toml
 from allocenv.agents.files.runs import is_run
-from allocenv.utils.imports import files_run_by_import, is_import_path, package_folders
-from allocenv.utils.trust import is_code_trusted
+from allocenv.utils.code.imports import files_run_by_import, is_import_path, package_folders
+from allocenv.utils.code.trust import is_code_trusted
 
 _ADVICE = "If you trust it, write `allocenv --trust-code COMMAND`, or in Python `with allocenv.trust_code():`"
 

@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from typing import Any, TypeVar
 
 from allocenv.agents.config.errors import ConfigError
-from allocenv.utils.spelling import did_you_mean
+from allocenv.utils.display.spelling import did_you_mean
 from allocenv.utils.validation import convert
 
 T = TypeVar("T")

@@ -8,7 +8,7 @@ from typing import Any
 import tomli_w
 
 from allocenv.agents.config.errors import ConfigError
-from allocenv.utils.io import read_text
+from allocenv.utils.files.io import read_text
 
 if sys.version_info >= (3, 11):
     import tomllib

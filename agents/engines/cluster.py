@@ -16,10 +16,10 @@ from types import ModuleType
 from typing import TYPE_CHECKING, NamedTuple
 
 from allocenv.agents.engines.nodes import CodeCheck, reserve_cpus
-from allocenv.utils.cores import usable_cores
 from allocenv.utils.errors import ArgumentError, one_line
-from allocenv.utils.pickling import Parcel, sendable_errors
-from allocenv.utils.pool import ChunkResult, Job, Pool, Task, Work, run_chunk
+from allocenv.utils.processes.cores import usable_cores
+from allocenv.utils.processes.pickling import Parcel, sendable_errors
+from allocenv.utils.processes.pool import ChunkResult, Job, Pool, Task, Work, run_chunk
 
 if TYPE_CHECKING:
     from ray import ObjectRef

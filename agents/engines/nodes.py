@@ -8,12 +8,12 @@ from typing import Any
 from allocenv.agents.config import RunConfig
 from allocenv.agents.config.code import changed_parts, code_of
 from allocenv.core import Problem
-from allocenv.utils.edited_modules import edited_modules
+from allocenv.utils.code.edited_modules import edited_modules
+from allocenv.utils.code.provenance import code_fingerprint
+from allocenv.utils.code.source_files import LIBRARY, imported_files, top_level
+from allocenv.utils.display.log import warn_once
 from allocenv.utils.errors import ArgumentError
-from allocenv.utils.log import warn_once
-from allocenv.utils.pickling import refuse_edited
-from allocenv.utils.provenance import code_fingerprint
-from allocenv.utils.source_files import LIBRARY, imported_files, top_level
+from allocenv.utils.processes.pickling import refuse_edited
 
 QUIET_SECONDS = 3.0  # a shorter wait for resources is not announced
 

@@ -5,10 +5,10 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 
+from allocenv.utils.code.imports import require
 from allocenv.utils.errors import ArgumentError
-from allocenv.utils.imports import require
-from allocenv.utils.pool import Job, Pool, PreparedJob, Work, local_pool
-from allocenv.utils.workers import default_processes
+from allocenv.utils.processes.pool import Job, Pool, PreparedJob, Work, local_pool
+from allocenv.utils.processes.workers import default_processes
 
 ENGINES = ("local", "ray")
 

@@ -10,6 +10,7 @@ from typing import Any, NamedTuple
 
 from stable_baselines3.common.type_aliases import MaybeCallback
 
+from allocenv.agents.acting.training_data import overlap_note
 from allocenv.agents.config import ConfigError, RunConfig
 from allocenv.agents.config.several import configs_named
 from allocenv.agents.config.stored_code import validate_init
@@ -28,10 +29,9 @@ from allocenv.agents.training.reward_scale import with_reward_scale
 from allocenv.agents.training.saver import load_resumable
 from allocenv.agents.training.shared_folder import describe_validation
 from allocenv.agents.training.validation import with_params_that_fit
-from allocenv.agents.training_data import overlap_note
-from allocenv.utils.console import print_lines, report_console
+from allocenv.utils.display.console import print_lines, report_console
+from allocenv.utils.display.log import warn_once
 from allocenv.utils.errors import ArgumentError, UserError
-from allocenv.utils.log import warn_once
 
 
 @dataclass(frozen=True, kw_only=True)

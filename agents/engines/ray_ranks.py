@@ -12,7 +12,7 @@ from allocenv.agents.shards.rank import Rank, rank_count
 from allocenv.agents.shards.ranks import Ranks, RankWork, call_workers
 from allocenv.agents.training.signals import handle_stop_signals
 from allocenv.core import Problem
-from allocenv.utils.pickling import Parcel, sendable_errors
+from allocenv.utils.processes.pickling import Parcel, sendable_errors
 
 
 @contextmanager

@@ -10,7 +10,7 @@ from rich.progress import BarColumn, Progress, TaskProgressColumn, TextColumn, T
 from allocenv.agents.engines.trainings import Training
 from allocenv.agents.training.progress import TIME_LEFT
 from allocenv.agents.training.run_dir import read_summary
-from allocenv.utils.console import can_erase, print_lines, report_console
+from allocenv.utils.display.console import can_erase, print_lines, report_console
 
 
 class RunFiles(NamedTuple):

@@ -17,7 +17,7 @@ from allocenv.agents.training.summary import ValidationSummary
 from allocenv.agents.training.validation import Validation, ValidationRank
 from allocenv.agents.training.validator import validated_policy
 from allocenv.core.reporting.score import ObjectiveLabel
-from allocenv.utils.spelling import shortest_names
+from allocenv.utils.display.spelling import shortest_names
 
 
 @dataclass(frozen=True)

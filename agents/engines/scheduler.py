@@ -20,12 +20,12 @@ from allocenv.agents.engines.trainings import Training
 from allocenv.agents.training import run_dir
 from allocenv.agents.training.shared_folder import claim_shared_folder
 from allocenv.agents.training.signals import catch_stop_signals
-from allocenv.utils.console import print_lines, report_console
-from allocenv.utils.cores import usable_cores
+from allocenv.utils.display.console import print_lines, report_console
+from allocenv.utils.display.shell import command_line
 from allocenv.utils.errors import ArgumentError, one_line
-from allocenv.utils.pickling import Parcel
-from allocenv.utils.shell import command_line
-from allocenv.utils.workers import allowed_processes, default_processes
+from allocenv.utils.processes.cores import usable_cores
+from allocenv.utils.processes.pickling import Parcel
+from allocenv.utils.processes.workers import allowed_processes, default_processes
 
 ONE_PROCESS = EngineOptions(processes=1)
 

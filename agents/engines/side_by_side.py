@@ -25,12 +25,12 @@ from allocenv.agents.engines.rivals import TrainedRun
 from allocenv.agents.engines.trainings import Training
 from allocenv.agents.training.signals import StopFile
 from allocenv.problems.registry import PROBLEMS, registrations
+from allocenv.utils.code.trust import is_code_trusted, trust_code
 from allocenv.utils.errors import ArgumentError
-from allocenv.utils.io import writing
-from allocenv.utils.pickling import Parcel
-from allocenv.utils.pool import ChunkResult, Pool, PreparedJob, run_chunk
-from allocenv.utils.trust import is_code_trusted, trust_code
-from allocenv.utils.workers import Workers
+from allocenv.utils.files.io import writing
+from allocenv.utils.processes.pickling import Parcel
+from allocenv.utils.processes.pool import ChunkResult, Pool, PreparedJob, run_chunk
+from allocenv.utils.processes.workers import Workers
 
 POLL_SECONDS = 0.2
 

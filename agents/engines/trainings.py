@@ -20,8 +20,8 @@ from allocenv.agents.shards.rank import RankLostError
 from allocenv.agents.training import loop
 from allocenv.agents.training.baselines import start_baselines
 from allocenv.agents.training.preflight import Checked
-from allocenv.utils.console import print_lines, report_console, spinner
-from allocenv.utils.workers import default_processes
+from allocenv.utils.display.console import print_lines, report_console, spinner
+from allocenv.utils.processes.workers import default_processes
 
 MAX_RESTARTS = 3  # the most restarts from one checkpoint
 

@@ -22,11 +22,11 @@ from torch import Tensor
 
 from allocenv.agents.files.serialization import decode, encode
 from allocenv.core import Array, Sizes
-from allocenv.utils.compressed import zstd
 from allocenv.utils.errors import InputError
+from allocenv.utils.files.compressed import zstd
+from allocenv.utils.files.io import append, rename, writing
+from allocenv.utils.files.ownership import own_entries, remove_if_empty, set_aside
 from allocenv.utils.hashing import checksum
-from allocenv.utils.io import append, rename, writing
-from allocenv.utils.ownership import own_entries, remove_if_empty, set_aside
 from allocenv.utils.validation import convert
 
 FORMAT_VERSION = 3

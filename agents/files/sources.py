@@ -5,7 +5,7 @@ from typing import Literal, NamedTuple
 
 from allocenv.agents.files.model_cards import model_cards, weights_file
 from allocenv.agents.files.runs import CHECKPOINTS_FOLDER, find_runs, is_run
-from allocenv.utils.spelling import did_you_mean
+from allocenv.utils.display.spelling import did_you_mean
 
 
 class AgentFiles(NamedTuple):

@@ -7,10 +7,10 @@ from typing import TYPE_CHECKING, TypeAlias
 from safetensors import SafetensorError
 
 from allocenv.agents.files.model_cards import OUTSIDE_DATA, ModelCard
-from allocenv.utils.checksums import read_verified
 from allocenv.utils.errors import InputError, UserError
+from allocenv.utils.files.checksums import read_verified
+from allocenv.utils.files.io import read_content
 from allocenv.utils.hashing import checksum
-from allocenv.utils.io import read_content
 
 if TYPE_CHECKING:
     from torch import Tensor

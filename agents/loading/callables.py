@@ -8,8 +8,8 @@ import numpy as np
 import torch
 from torch import Tensor, nn
 
-from allocenv.agents.acting import Agent, AgentState, Observations
-from allocenv.agents.shapes import HasShape, describe_shapes
+from allocenv.agents.acting.agent import Agent, AgentState, Observations
+from allocenv.agents.acting.shapes import HasShape, describe_shapes
 from allocenv.core import Array
 from allocenv.core.graph.graph import GRAPH
 from allocenv.utils.errors import UserError

@@ -6,11 +6,11 @@ Torch takes seconds to import, so only the functions that need it import it.
 import os
 from typing import TYPE_CHECKING, Any
 
-from allocenv.agents.acting import Agent
+from allocenv.agents.acting.agent import Agent
 from allocenv.agents.files.sources import AgentFiles, find_agent_files, source_hint
 from allocenv.agents.loading.rules import EpisodeRuleAgent, is_episode_rule, load_rule, rule_problems
+from allocenv.utils.code.imports import import_object, is_import_path
 from allocenv.utils.errors import UserError
-from allocenv.utils.imports import import_object, is_import_path
 
 if TYPE_CHECKING:
     from allocenv.agents.sb3.model import SB3Model

@@ -29,10 +29,10 @@ from allocenv.agents.two_stage.graph.base_network import BaseGraphNetwork
 from allocenv.core import Array
 from allocenv.core.problem.episode import EpisodeProblem
 from allocenv.core.problem.view import GROUPS, View
+from allocenv.utils.code.imports import require
 from allocenv.utils.errors import UserError, one_line
-from allocenv.utils.imports import require
-from allocenv.utils.io import write_atomically
-from allocenv.utils.ownership import OutputFiles
+from allocenv.utils.files.io import write_atomically
+from allocenv.utils.files.ownership import OutputFiles
 
 OUTPUTS = ("item", "place")
 PRODUCER = "allocenv export onnx"

@@ -5,9 +5,9 @@ from typing import Any
 
 import numpy as np
 
-from allocenv.agents.acting import Agent, AgentState, Observations
-from allocenv.agents.masks import one_hot
-from allocenv.agents.shapes import describe_problem_shapes, describe_shapes, feature_counts, shape_mismatch
+from allocenv.agents.acting.agent import Agent, AgentState, Observations
+from allocenv.agents.acting.masks import one_hot
+from allocenv.agents.acting.shapes import describe_problem_shapes, describe_shapes, feature_counts, shape_mismatch
 from allocenv.core import Array, Problem
 from allocenv.core.solving.episode_rule import EpisodeRule, EpisodeRulePolicy
 from allocenv.core.solving.rollout import Policy

@@ -13,7 +13,7 @@ from torch.nn.modules.module import _has_any_global_hook
 
 from allocenv.agents.files.weights import FEATURE_INPUTS
 from allocenv.agents.nn.definitions import Definition
-from allocenv.utils.log import warn_once
+from allocenv.utils.display.log import warn_once
 
 
 def is_unchanged(network: nn.Module, definition: Definition, build_original: Callable[[], nn.Module]) -> bool:

@@ -27,7 +27,7 @@ from allocenv.checker.features import FeatureSurvey
 from allocenv.core import BoolArray, FloatArray, LongArray, Problem
 from allocenv.core.graph.graph import Graph
 from allocenv.problems.registry import built_in
-from allocenv.utils.log import warn_once
+from allocenv.utils.display.log import warn_once
 
 FeaturesT = TypeVar("FeaturesT", FloatArray, Tensor)
 

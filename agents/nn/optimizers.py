@@ -6,9 +6,9 @@ from typing import Any, NamedTuple
 import torch
 
 from allocenv.agents.nn.soap import SOAP
+from allocenv.utils.code.imports import import_subclass, is_import_path
+from allocenv.utils.display.spelling import did_you_mean
 from allocenv.utils.errors import UserError
-from allocenv.utils.imports import import_subclass, is_import_path
-from allocenv.utils.spelling import did_you_mean
 
 ADAM_LEARNING_RATE = 1e-3  # also for an algorithm's own optimiser, and for a user's
 

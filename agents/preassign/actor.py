@@ -6,7 +6,7 @@ from typing import NamedTuple
 import numpy as np
 import torch
 
-from allocenv.agents.acting import Agent, Observations
+from allocenv.agents.acting.agent import Agent, Observations
 from allocenv.agents.preassign.network import PreassignNetwork
 from allocenv.agents.preassign.observation import RawObservation, Rounds
 from allocenv.agents.preassign.plans import Plans

@@ -9,7 +9,7 @@ import numpy as np
 import torch
 from torch import Tensor
 
-from allocenv.agents.acting import Observations
+from allocenv.agents.acting.agent import Observations
 from allocenv.core import LongArray
 
 NO_TASK = -1

@@ -8,8 +8,8 @@ from stable_baselines3.common.base_class import BaseAlgorithm
 
 from allocenv.agents.sb3.params import algorithm_parameters, is_from_sb3
 from allocenv.agents.sb3.ppo import LOSS_METHODS, PPO, MaskablePPO, PPOUpdate
+from allocenv.utils.code.imports import import_path, import_subclass
 from allocenv.utils.errors import UserError
-from allocenv.utils.imports import import_path, import_subclass
 
 #: A subclass of SB3's own class may take the place of ours, since both train alike.
 _SB3_CLASSES: dict[type, type] = {PPO: stable_baselines3.PPO, MaskablePPO: sb3_contrib.MaskablePPO}

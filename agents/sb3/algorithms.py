@@ -14,8 +14,8 @@ from allocenv.agents.sb3.off_policy import OffPolicyAgent
 from allocenv.agents.sb3.on_policy import OnPolicyAgent
 from allocenv.agents.sb3.params import SetPPOParams, make_params_class
 from allocenv.agents.sb3.ppo import LOSS_METHODS, PPO, MaskablePPO
+from allocenv.utils.code.imports import import_subclass
 from allocenv.utils.errors import UserError
-from allocenv.utils.imports import import_subclass
 
 
 class PPOAgent(OnPolicyAgent):

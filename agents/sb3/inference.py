@@ -11,12 +11,12 @@ import numpy as np
 import torch
 from torch import nn
 
+from allocenv.agents.acting.stop_rule import mask_unlikely_stop
 from allocenv.agents.nn.changes import is_unchanged
 from allocenv.agents.nn.definitions import SET_EXTRACTOR
 from allocenv.agents.nn.layers import ONE, ZERO, add, dot, linear, relu
 from allocenv.agents.nn.live_features import refusing_non_finite
 from allocenv.agents.sb3.extractor import FORBIDDEN, SetExtractor
-from allocenv.agents.stop_rule import mask_unlikely_stop
 from allocenv.core import BoolArray, FloatArray, IntArray, Observation, Sizes
 from allocenv.core.batch import Batch
 from allocenv.core.observation import validate_finite
@@ -41,7 +41,7 @@ class FrozenSetNetwork(NamedTuple):
     placement_in: FloatArray  # P -> W
     placement_head: FloatArray  # [3, W + 1, W]  from the placement, the chosen slot and the summary
     placement_score: FloatArray  # [W + 1]
-    has_stop_rule: bool  # whether its policy keeps the problem's; see `stop_rule.py`
+    has_stop_rule: bool  # whether its policy keeps the problem's; see `acting/stop_rule.py`
 
     @classmethod
     def of(cls, extractor: SetExtractor, has_stop_rule: bool = False) -> "FrozenSetNetwork":

@@ -16,8 +16,8 @@ from allocenv.agents.nn.optimizers import find_optimizer
 from allocenv.agents.sb3.params import PolicyParams
 from allocenv.agents.sb3.policies import SetPolicy, SetQPolicy, SetQuantilePolicy
 from allocenv.agents.sb3.trial_pass import build_extractor
+from allocenv.utils.code.imports import import_subclass, is_import_path
 from allocenv.utils.errors import UserError
-from allocenv.utils.imports import import_subclass, is_import_path
 
 #: Each algorithm's "MlpPolicy" class -> the set policy with the same interface.
 SET_POLICIES: dict[type[BasePolicy], type[BasePolicy]] = {

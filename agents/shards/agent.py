@@ -13,7 +13,7 @@ from typing import Any, TypeAlias
 
 from stable_baselines3.common.logger import Logger
 
-from allocenv.agents.acting import Agent
+from allocenv.agents.acting.agent import Agent
 from allocenv.agents.base import Trainable, build_agent
 from allocenv.agents.config import RunConfig
 from allocenv.agents.files.weights import Weights

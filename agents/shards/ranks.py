@@ -18,9 +18,9 @@ from allocenv.agents.config import RunConfig
 from allocenv.agents.shards.rank import Rank, RankLostError, rank_count
 from allocenv.core import Problem
 from allocenv.problems.registry import registrations
+from allocenv.utils.display.log import warn_once
 from allocenv.utils.errors import ArgumentError
-from allocenv.utils.log import warn_once
-from allocenv.utils.workers import Workers, allowed_processes
+from allocenv.utils.processes.workers import Workers, allowed_processes
 
 #: `ranks(function, *arguments)` calls `function(rank, *arguments)` on each `Rank` at once, and returns the results.
 Ranks: TypeAlias = Callable[..., list[Any]]

@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from allocenv.agents.acting import Agent, ObservationPolicy
+from allocenv.agents.acting.agent import Agent, ObservationPolicy
 from allocenv.agents.nn.threads import one_thread
 from allocenv.agents.two_stage import TwoStagePolicy, TwoStageSolver
 from allocenv.agents.two_stage.beam import MAX_WIDTH, BeamSolver

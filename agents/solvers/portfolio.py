@@ -4,7 +4,7 @@ import logging
 from collections.abc import Mapping
 from functools import partial
 
-from allocenv.agents.acting import Agent
+from allocenv.agents.acting.agent import Agent
 from allocenv.agents.solvers.pretrained import pretrained_starts
 from allocenv.core import Instance, Problem
 from allocenv.core.solving.solver import Solution, Solver, SolverOptions, SolverSpec

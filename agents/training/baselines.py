@@ -29,12 +29,12 @@ from allocenv.core.solving.solver import BOUND_TOLERANCE, ORACLE, Solution, Solv
 from allocenv.heuristics import GENERAL_SOLVERS, ORACLE_GREEDY
 from allocenv.problems.registry import registrations, reuse_key, scale_methods, solvers_of, spec_of
 from allocenv.problems.variants import control_class, control_of
+from allocenv.utils.files.io import writing
 from allocenv.utils.hashing import fingerprint
-from allocenv.utils.io import writing
-from allocenv.utils.pickling import UnpicklableError
-from allocenv.utils.pool import local_pool
-from allocenv.utils.task_cache import ResultCache, cache_bytes, run_resumable
-from allocenv.utils.workers import Workers
+from allocenv.utils.processes.pickling import UnpicklableError
+from allocenv.utils.processes.pool import local_pool
+from allocenv.utils.processes.task_cache import ResultCache, cache_bytes, run_resumable
+from allocenv.utils.processes.workers import Workers
 
 #: The kinds of solvers, in the order in which they run. The first two make the scale.
 KINDS = ("naive", "rule", "learned", "ceiling", "search", "exact")

@@ -14,8 +14,8 @@ from tensorboard.plugins.hparams.metadata import EXPERIMENT_TAG
 from tensorboard.summary.writer.record_writer import RecordWriter
 from torch.utils.tensorboard import FileWriter, SummaryWriter
 
-from allocenv.utils.io import append, writing
-from allocenv.utils.ownership import own_entries, remove_if_empty
+from allocenv.utils.files.io import append, writing
+from allocenv.utils.files.ownership import own_entries, remove_if_empty
 
 FILE_VERSION = "brain.Event:2"
 

@@ -9,7 +9,7 @@ from allocenv.core.solving.replay import figures_along
 from allocenv.core.solving.rollout import Rollout
 from allocenv.core.solving.solver import Solution
 from allocenv.problems.origins import origin_of
-from allocenv.utils.plotting import name_figure, to_pixels
+from allocenv.utils.display.plotting import name_figure, to_pixels
 
 
 def draw_agent(validation: Validation, episode: Rollout, name: str, decisions: int) -> Array | None:

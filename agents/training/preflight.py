@@ -22,8 +22,8 @@ from allocenv.checker.features import feature_notes
 from allocenv.core import Problem
 from allocenv.core.problem.subclasses import changes_observation
 from allocenv.problems.registry import PROBLEMS, built_in, is_user_defined
+from allocenv.utils.display.log import warn_once
 from allocenv.utils.errors import UserError
-from allocenv.utils.log import warn_once
 
 # The quick part of `allocenv check`
 CHECKED_EPISODES = 12

@@ -6,7 +6,7 @@ import time
 from rich.progress import BarColumn, Progress, TextColumn, TimeRemainingColumn
 
 from allocenv.agents.base import is_due
-from allocenv.utils.console import LINE_SECONDS, report_console
+from allocenv.utils.display.console import LINE_SECONDS, report_console
 
 LINES_IN_A_LOG = 10
 SECONDS_BETWEEN_ESTIMATES = 120.0

@@ -19,8 +19,8 @@ from allocenv.agents.training.validation import MeanMetrics, Validation
 from allocenv.core import Array
 from allocenv.core.instances.instance_sets import VALIDATION
 from allocenv.problems.origins import origin_of
+from allocenv.utils.display.log import warn_once
 from allocenv.utils.errors import WriteError, is_bug, one_line
-from allocenv.utils.log import warn_once
 
 _log = logging.getLogger(__name__)
 

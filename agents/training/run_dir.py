@@ -9,6 +9,7 @@ from typing import Any
 
 from filelock import FileLock, Timeout
 
+from allocenv.agents.acting.training_data import SeenData
 from allocenv.agents.config import ConfigError, RunConfig
 from allocenv.agents.config.code import Code, changed_parts, code_of
 from allocenv.agents.config.overrides import flatten_tables
@@ -25,14 +26,13 @@ from allocenv.agents.training.event_file import remove_curves
 from allocenv.agents.training.history import ValidationHistory
 from allocenv.agents.training.summary import ValidationSummary
 from allocenv.agents.training.validation import OBJECTIVE, Metrics
-from allocenv.agents.training_data import SeenData
 from allocenv.core.reporting.score import ObjectiveLabel
-from allocenv.utils.checksums import read_verified, with_checksum
+from allocenv.utils.code.provenance import provenance
 from allocenv.utils.errors import InputError, UserError
+from allocenv.utils.files.checksums import read_verified, with_checksum
+from allocenv.utils.files.io import visible_entries, write_atomically, write_together, writing
+from allocenv.utils.files.ownership import OutputFiles
 from allocenv.utils.hashing import checksum
-from allocenv.utils.io import visible_entries, write_atomically, write_together, writing
-from allocenv.utils.ownership import OutputFiles
-from allocenv.utils.provenance import provenance
 from allocenv.utils.validation import convert
 
 #: Keys that may change when a run is resumed. They do not affect what is learned, unless the learning rate decays.

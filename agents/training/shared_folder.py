@@ -16,7 +16,7 @@ from allocenv.agents.config import RunConfig
 from allocenv.agents.files.runs import BASELINES_FOLDER
 from allocenv.core.instances.supply import source_names
 from allocenv.problems.registry import PROBLEMS, form_name, spec_of, split_form
-from allocenv.utils.io import read_text, write_atomically
+from allocenv.utils.files.io import read_text, write_atomically
 
 SETTING_FILE = "setting.json"  # tells settings apart whose short names are equal
 MAX_NAME_LENGTH = 60

@@ -14,8 +14,8 @@ from allocenv.agents.sb3.inference import without_torch
 from allocenv.agents.training.validation import MeanMetrics, PolicyEvaluator, Validation
 from allocenv.core.solving.rollout import Policy
 from allocenv.problems.registry import registrations
-from allocenv.utils.pickling import UnpicklableError
-from allocenv.utils.workers import Workers
+from allocenv.utils.processes.pickling import UnpicklableError
+from allocenv.utils.processes.workers import Workers
 
 # A validation is slow if it takes this share of the time between two. Only then does a worker save time.
 SLOW_SHARE = 0.05

@@ -13,10 +13,10 @@ from rich.table import Table
 from allocenv.agents.config import RunConfig
 from allocenv.agents.tuning.trials import COMPLETE, PRUNED, Trial, best_trial, rank_trials, trial_config
 from allocenv.core.reporting.score import ObjectiveLabel
-from allocenv.utils.console import report_console
-from allocenv.utils.escaping import chart_text, spreadsheet_csv
-from allocenv.utils.io import read_text, write_atomically
-from allocenv.utils.plotting import to_png
+from allocenv.utils.display.console import report_console
+from allocenv.utils.display.escaping import chart_text, spreadsheet_csv
+from allocenv.utils.display.plotting import to_png
+from allocenv.utils.files.io import read_text, write_atomically
 
 TRIALS_TABLE = "trials.csv"
 TRIALS_PLOT = "trials.png"

@@ -12,7 +12,7 @@ from allocenv.agents.training.validation import Validation, with_params_that_fit
 from allocenv.agents.tuning.local import tune_locally
 from allocenv.agents.tuning.report import BEST_CONFIG, TRIALS_TABLE, print_trials, write_trials
 from allocenv.agents.tuning.trials import Trial, best_trial
-from allocenv.utils.io import read_json_object, read_text, write_atomically
+from allocenv.utils.files.io import read_json_object, read_text, write_atomically
 
 SEARCH_FILE = "search.json"
 

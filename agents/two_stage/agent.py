@@ -15,7 +15,7 @@ from msgspec import Meta
 from stable_baselines3.common.logger import Logger
 from stable_baselines3.common.on_policy_algorithm import OnPolicyAlgorithm
 
-from allocenv.agents.acting import Agent
+from allocenv.agents.acting.agent import Agent
 from allocenv.agents.base import is_due
 from allocenv.agents.config import ConfigError, RunConfig
 from allocenv.agents.config.bounds import Coefficient, Size, UnitInterval
@@ -50,9 +50,9 @@ from allocenv.core.graph.graph import GraphSchema
 from allocenv.core.problem.graph_variants import observed_schema, why_features_are_lost, why_no_graph
 from allocenv.core.solving.rollout import Policy
 from allocenv.problems.registry import PROBLEMS, built_in, is_user_defined
+from allocenv.utils.code.imports import validate_arguments
+from allocenv.utils.display.log import warn_once
 from allocenv.utils.errors import FieldError, UserError
-from allocenv.utils.imports import validate_arguments
-from allocenv.utils.log import warn_once
 from allocenv.wrappers.sb3 import AllocVecEnv
 
 #: The methods that the agent calls, by built-in network.

@@ -15,7 +15,7 @@ from typing import NamedTuple
 
 import numpy as np
 
-from allocenv.agents.stop_rule import mask_unlikely_stop
+from allocenv.agents.acting.stop_rule import mask_unlikely_stop
 from allocenv.agents.two_stage.compiled.kernels import FORBIDDEN
 from allocenv.agents.two_stage.decoding import Scores, TwoStagePolicy
 from allocenv.agents.two_stage.solver import SECONDS_PER_STEP, Trajectory, row_seconds

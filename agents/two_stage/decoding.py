@@ -10,9 +10,9 @@ from typing import Any, NamedTuple, Protocol, TypeAlias, cast
 
 import numpy as np
 
-from allocenv.agents.acting import Agent, Observations
-from allocenv.agents.masks import softmax
-from allocenv.agents.stop_rule import mask_unlikely_stop, stop_action
+from allocenv.agents.acting.agent import Agent, Observations
+from allocenv.agents.acting.masks import softmax
+from allocenv.agents.acting.stop_rule import mask_unlikely_stop, stop_action
 from allocenv.agents.two_stage.compiled.inference import FrozenNetwork
 from allocenv.agents.two_stage.compiled.kernels import FORBIDDEN
 from allocenv.core import Array, BoolArray, FloatArray, IntArray, Observation, Problem, Sizes
@@ -78,7 +78,7 @@ class TwoStagePolicy:
     """A policy that decodes a two-stage network's logits into actions.
 
     Sampling implements risk-seeking decoding: as in VMR2L (EuroSys 2025, section 4.4), improbable actions are pruned,
-    and because simulation is exact, the caller can keep the best row. All rows keep the rule of `stop_rule.py`.
+    and because simulation is exact, the caller can keep the best row. All rows keep the rule of `acting/stop_rule.py`.
 
     Args:
         network: the network that scores the actions.

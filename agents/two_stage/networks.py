@@ -8,9 +8,9 @@ from allocenv.agents.two_stage.graph.linear_network import LinearGraphNetwork
 from allocenv.agents.two_stage.graph.network import GraphNetwork
 from allocenv.agents.two_stage.linear_network import LinearNetwork
 from allocenv.agents.two_stage.network import TwoStageNetwork
+from allocenv.utils.code.imports import import_subclass, is_import_path
+from allocenv.utils.display.spelling import did_you_mean
 from allocenv.utils.errors import UserError
-from allocenv.utils.imports import import_subclass, is_import_path
-from allocenv.utils.spelling import did_you_mean
 
 Network: TypeAlias = BaseTwoStageNetwork | BaseGraphNetwork
 

@@ -20,7 +20,7 @@ from allocenv.checker.views import check_views
 from allocenv.core import Instance, Problem
 from allocenv.core.problem.episode import EpisodeProblem
 from allocenv.problems.registry import built_in, is_user_defined, make_problem, validate_subclass
-from allocenv.utils.console import report_console
+from allocenv.utils.display.console import report_console
 
 EPISODES_PER_DIRECT_CHECK = 50  # for every so many, the methods of an `EpisodeProblem` are checked on one instance
 

@@ -21,8 +21,8 @@ from allocenv.cli.train import train_command
 from allocenv.cli.tune import tune_command
 from allocenv.cli.vote import vote_command
 from allocenv.core.solving.clock import ended_by_interrupt
+from allocenv.utils.code.trust import trust_code
 from allocenv.utils.errors import ArgumentError, UserError, WriteError, is_bug, one_line, reason_of
-from allocenv.utils.trust import trust_code
 
 USER_ERROR = 2  # the same exit status as for an invalid option
 MAX_ERROR_LENGTH = 1000

@@ -61,9 +61,9 @@ def benchmark_command(
     runs. The exit status is 1 if a run of the named algorithms has failed.
     """
     from allocenv.evaluation.suite.files import results_folder
-    from allocenv.evaluation.suite.tables import print_results, tasks_grid
+    from allocenv.evaluation.suite.scoring.tables import print_results, tasks_grid
     from allocenv.evaluation.suite.tasks import VERSION, choose_tasks
-    from allocenv.utils.console import report_console, summary_table
+    from allocenv.utils.display.console import report_console, summary_table
 
     console = report_console()
     if list_:

@@ -7,7 +7,7 @@ import typer
 import allocenv
 from allocenv.checker.time_limit import CHECK_SECONDS
 from allocenv.cli import options
-from allocenv.utils.shell import command_line
+from allocenv.utils.display.shell import command_line
 
 
 def check_problem_command(

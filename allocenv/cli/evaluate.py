@@ -8,8 +8,8 @@ import typer
 
 import allocenv
 from allocenv.cli import options
+from allocenv.utils.display.shell import command_line
 from allocenv.utils.errors import UserError
-from allocenv.utils.shell import command_line
 
 
 def evaluate_episodes(

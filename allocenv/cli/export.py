@@ -8,7 +8,7 @@ import typer
 
 import allocenv
 from allocenv.utils.errors import UserError
-from allocenv.utils.io import write_atomically
+from allocenv.utils.files.io import write_atomically
 
 
 class Example(NamedTuple):

@@ -10,9 +10,9 @@ import typer
 
 from allocenv.cli import options
 from allocenv.problems.registry import built_in
+from allocenv.utils.code.imports import import_path
+from allocenv.utils.display.shell import command_line
 from allocenv.utils.errors import UserError
-from allocenv.utils.imports import import_path
-from allocenv.utils.shell import command_line
 
 SetName = Annotated[
     str | None, typer.Option(help="Write this instance set, such as test, into the folder --out, for `evaluate`.")

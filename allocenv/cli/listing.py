@@ -18,7 +18,7 @@ from allocenv.core.solving.resampling import RESAMPLING
 from allocenv.core.solving.rollout import PolicySolver
 from allocenv.heuristics import GENERAL_DESCRIPTIONS, GENERAL_SOLVERS
 from allocenv.problems.registry import PROBLEMS, REGISTRY, built_in, scale_methods, solvers_of, spec_of
-from allocenv.utils.console import report_console
+from allocenv.utils.display.console import report_console
 from allocenv.wrappers.page import environment_page, feature_lists
 
 

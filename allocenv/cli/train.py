@@ -8,7 +8,7 @@ import typer
 
 import allocenv
 from allocenv.cli.options import Address, Columns, Engine, Format, Overrides, Processes, with_reading_options
-from allocenv.utils.shell import command_line
+from allocenv.utils.display.shell import command_line
 
 OTHER_DATA = "OTHER_DATA"  # a placeholder in the suggested command
 EXIT_INTERRUPTED = 130  # the shell's exit status for Ctrl-C
@@ -104,7 +104,7 @@ def train_command(
 
 def _print_next_step(result: "allocenv.TrainResult") -> None:
     """Name the runs of a single problem's best agent, and print the command that evaluates all runs."""
-    from allocenv.agents.training_data import why_no_test_data  # `--help` stays fast
+    from allocenv.agents.acting.training_data import why_no_test_data  # `--help` stays fast
 
     if len(result.problems) == 1:
         for run in result.runs:

@@ -7,7 +7,7 @@ import typer
 
 from allocenv.cli.options import Address, Engine, Overrides
 from allocenv.cli.train import EXIT_INTERRUPTED
-from allocenv.utils.imports import require
+from allocenv.utils.code.imports import require
 
 
 def tune_command(

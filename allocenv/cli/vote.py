@@ -11,8 +11,8 @@ from urllib.parse import urlsplit
 
 import typer
 
+from allocenv.utils.code.imports import require
 from allocenv.utils.errors import UserError
-from allocenv.utils.imports import require
 
 #: Request fields that would break the budget or the vote.
 RESERVED_FIELDS = ("max_tokens", "max_completion_tokens", "n", "best_of", "stream", "model", "messages")

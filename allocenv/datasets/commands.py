@@ -13,9 +13,9 @@ from rich.table import Table
 from allocenv.datasets.download import download, is_downloaded
 from allocenv.datasets.fetch import DownloadError, HostError
 from allocenv.datasets.registry import DATASETS, Dataset
-from allocenv.utils.console import report_console
+from allocenv.utils.display.console import report_console
 from allocenv.utils.errors import UserError
-from allocenv.utils.paths import data_folder, has_data
+from allocenv.utils.files.paths import data_folder, has_data
 
 
 def print_datasets() -> None:

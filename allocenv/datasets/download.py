@@ -11,8 +11,8 @@ from urllib.parse import quote
 
 from allocenv.datasets.fetch import DownloadError, HostError, ProgressCallback, fetch_url
 from allocenv.datasets.registry import Dataset, Source
-from allocenv.utils.compressed import compress, decompress
-from allocenv.utils.io import write_atomically
+from allocenv.utils.files.compressed import compress, decompress
+from allocenv.utils.files.io import write_atomically
 
 FILE_HOST = "https://raw.githubusercontent.com"
 ARCHIVE_HOST = "https://github.com"

@@ -13,8 +13,8 @@ from typing import TypeAlias
 from urllib.error import HTTPError, URLError
 from urllib.parse import urlsplit
 
-from allocenv.utils.compressed import MAX_BYTES
 from allocenv.utils.errors import UserError
+from allocenv.utils.files.compressed import MAX_BYTES
 
 MAX_ATTEMPTS = 3
 TIMEOUT_SECONDS = 30.0

@@ -13,9 +13,9 @@ from allocenv.evaluation.analysis.result_data import ResultData
 from allocenv.evaluation.analysis.summary import MethodSummary, row_gaps, summarize
 from allocenv.evaluation.tables.overview import OverviewRow, markdown_overview, overview_rows, print_evaluations
 from allocenv.evaluation.tables.text import markdown_table, print_table
-from allocenv.utils.console import printed_text
+from allocenv.utils.display.console import printed_text
+from allocenv.utils.display.spelling import did_you_mean
 from allocenv.utils.errors import ArgumentError, UserError
-from allocenv.utils.spelling import did_you_mean
 
 if TYPE_CHECKING:
     import pandas

@@ -25,9 +25,9 @@ from numba.core.runtime import rtsys
 from numba.core.typing import Signature
 
 from allocenv.jit.cache_key import entry_key, source_digest
-from allocenv.utils.io import write_atomically
-from allocenv.utils.kernel_folder import announce_compiling, cache_folder, is_open_to_strangers, warn_once
-from allocenv.utils.ownership import own_entries
+from allocenv.utils.files.io import write_atomically
+from allocenv.utils.files.kernel_folder import announce_compiling, cache_folder, is_open_to_strangers, warn_once
+from allocenv.utils.files.ownership import own_entries
 
 CHECKSUM_BYTES = 16
 UNUSED_SECONDS = 30 * 24 * 3600.0  # entries that were not loaded for this long are removed

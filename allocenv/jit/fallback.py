@@ -16,11 +16,11 @@ from typing import Any
 import numba
 from numba.core import event
 
+from allocenv.utils.code.provenance import code_fingerprint
+from allocenv.utils.files.io import write_atomically
+from allocenv.utils.files.kernel_folder import announce_compiling, cache_folder, is_open_to_strangers, warn_once
 from allocenv.utils.hashing import checksum
-from allocenv.utils.io import write_atomically
-from allocenv.utils.kernel_folder import announce_compiling, cache_folder, is_open_to_strangers, warn_once
 from allocenv.utils.pause import paused
-from allocenv.utils.provenance import code_fingerprint
 
 ENTRIES = "*/*.nb[ic]"  # numba's index and data files
 

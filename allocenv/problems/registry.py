@@ -28,12 +28,12 @@ from allocenv.core.solving.resampling import RESAMPLING, Resampling
 from allocenv.core.solving.solver import ORACLE, SolverSpec
 from allocenv.core.spec import ProblemSpec
 from allocenv.heuristics import GENERAL_SOLVERS, ORACLE_GREEDY
+from allocenv.utils.code.imports import import_object, import_path
+from allocenv.utils.code.provenance import code_fingerprint, is_edited_since_import
+from allocenv.utils.code.source_files import has_source_file
+from allocenv.utils.display.spelling import did_you_mean
 from allocenv.utils.errors import UserError
 from allocenv.utils.hashing import checksum, fingerprint
-from allocenv.utils.imports import import_object, import_path
-from allocenv.utils.provenance import code_fingerprint, is_edited_since_import
-from allocenv.utils.source_files import has_source_file
-from allocenv.utils.spelling import did_you_mean
 
 
 class BuiltInProblem(NamedTuple):

@@ -5,8 +5,8 @@ from collections.abc import Callable, Collection
 from pkgutil import resolve_name
 from typing import Any
 
+from allocenv.utils.display.spelling import did_you_mean
 from allocenv.utils.errors import UserError
-from allocenv.utils.spelling import did_you_mean
 
 #: Each function takes a file, and the options of `allocenv plan PROBLEM` as keyword arguments.
 PLANNERS = {

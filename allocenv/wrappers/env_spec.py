@@ -9,7 +9,7 @@ from gymnasium.envs.registration import EnvSpec
 
 from allocenv.core import Problem
 from allocenv.problems.registry import ENTRY_POINTS, REGISTRY, built_in, is_user_defined
-from allocenv.utils.imports import import_path
+from allocenv.utils.code.imports import import_path
 
 
 def env_spec(problem: Problem, **options: Any) -> EnvSpec:

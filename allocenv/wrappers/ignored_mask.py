@@ -1,6 +1,6 @@
 """The warning about a policy that ignores the action mask. An illegal action raises no error, and is easily missed."""
 
-from allocenv.utils.log import warn_once
+from allocenv.utils.display.log import warn_once
 
 MAX_ILLEGAL_ACTIONS = 100  # the checkers of Gymnasium and Stable-Baselines3 take fewer random actions than this
 

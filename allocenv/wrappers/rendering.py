@@ -5,9 +5,9 @@ from collections.abc import Sequence
 
 from allocenv.core import Array
 from allocenv.core.batch import Batch
+from allocenv.utils.display.escaping import encodable_text
+from allocenv.utils.display.plotting import to_pixels
 from allocenv.utils.errors import UserError
-from allocenv.utils.escaping import encodable_text
-from allocenv.utils.plotting import to_pixels
 
 HUMAN = "human"
 VECTOR_RENDER_MODES = ["ansi", "rgb_array"]

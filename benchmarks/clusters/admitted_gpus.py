@@ -16,13 +16,13 @@ from allocenv.core import LongArray
 from allocenv.core.reporting.statistics import margin_of_error
 from allocenv.core.solving.clock import counted
 from allocenv.core.solving.solver import SolverOptions
-from allocenv.problems.vm.cluster import Cluster, Move
+from allocenv.problems.vm.cluster.cluster import Cluster, Move
 from allocenv.problems.vm.problem import VMRescheduling
 from allocenv.problems.vm.solvers.actions import moves_of
-from allocenv.tools.vm.gpu_models import keep_gpu_models
+from allocenv.tools.vm.plan.stranding import measure_gpus
+from allocenv.tools.vm.plan.transfers import replay_transfers
 from allocenv.tools.vm.planner import plan_snapshot
-from allocenv.tools.vm.stranding import measure_gpus
-from allocenv.tools.vm.transfers import replay_transfers
+from allocenv.tools.vm.search.gpu_models import keep_gpu_models
 from benchmarks.clusters.gpu_trace import CPU, MEMORY, admitted_gpus, churned_cluster, draw_pods, gpus_of, trace_pods
 
 N_CLUSTERS = 10

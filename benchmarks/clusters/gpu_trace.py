@@ -7,9 +7,9 @@ import numpy as np
 import pandas as pd
 
 from allocenv.core import Array, LongArray
-from allocenv.problems.vm.builder import build_cluster
-from allocenv.problems.vm.cluster import PM, VM, Cluster
-from allocenv.utils.paths import data_file
+from allocenv.problems.vm.cluster.builder import build_cluster
+from allocenv.problems.vm.cluster.cluster import PM, VM, Cluster
+from allocenv.utils.files.paths import data_file
 
 WHOLE_GPU = 1000
 MAX_GPUS = 8

@@ -26,13 +26,13 @@ from allocenv.agents.solvers.pretrained import pretrained_starts
 from allocenv.core.reporting.charts import COLOURS, add_legend, panels
 from allocenv.core.solving.clock import FOREVER
 from allocenv.core.solving.solver import SolverOptions
-from allocenv.problems.vm.cluster import Cluster
+from allocenv.problems.vm.cluster.cluster import Cluster
 from allocenv.problems.vm.instances.calibrated import calibrated_cluster
 from allocenv.problems.vm.problem import VMRescheduling
 from allocenv.problems.vm.readers.bytedance import write_bytedance
 from allocenv.problems.vm.solvers.large.divide_and_conquer import Divided
-from allocenv.utils.io import write_atomically
-from allocenv.utils.plotting import to_png
+from allocenv.utils.display.plotting import to_png
+from allocenv.utils.files.io import write_atomically
 from benchmarks.pages.marks import ROOT
 
 T = TypeVar("T")

@@ -22,7 +22,7 @@ from allocenv.evaluation.suite.packing import pack
 from allocenv.evaluation.suite.task import Part, Task
 from allocenv.evaluation.suite.tasks import TASKS, choose_tasks
 from allocenv.problems.registry import spec_of
-from allocenv.utils.io import read_json_object, write_atomically
+from allocenv.utils.files.io import read_json_object, write_atomically
 
 SEARCH_SECONDS = 0.5  # of the counted clock, for each instance
 ROLES = ("handwritten", "usual", "search", "oracle")

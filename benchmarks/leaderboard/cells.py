@@ -20,9 +20,9 @@ from allocenv.evaluation.suite.records import Record
 from allocenv.evaluation.suite.task import Task
 from allocenv.evaluation.suite.tasks import TASKS, VERSION
 from allocenv.problems.registry import REGISTRY, make_problem
-from allocenv.utils.io import read_json_object, write_atomically
-from allocenv.utils.provenance import machine
-from allocenv.utils.source_files import file_fingerprint
+from allocenv.utils.code.provenance import machine
+from allocenv.utils.code.source_files import file_fingerprint
+from allocenv.utils.files.io import read_json_object, write_atomically
 from allocenv.utils.validation import convert
 
 #: The published algorithms by name, as `allocenv.benchmark` takes them.

@@ -14,14 +14,14 @@ from pathlib import Path
 
 from allocenv.evaluation.suite.anchors import stored_anchors
 from allocenv.evaluation.suite.files import leaderboard_records
-from allocenv.evaluation.suite.results import BenchmarkResults
-from allocenv.evaluation.suite.tables import NO_VALUE, markdown_results
+from allocenv.evaluation.suite.scoring.results import BenchmarkResults
+from allocenv.evaluation.suite.scoring.tables import NO_VALUE, markdown_results
 from allocenv.evaluation.suite.task import SYNTHETIC
 from allocenv.evaluation.suite.tasks import TASKS, choose_tasks
 from allocenv.evaluation.tables.text import markdown_grid
-from allocenv.utils.io import write_atomically
-from allocenv.utils.plotting import to_png
-from allocenv.utils.provenance import provenance
+from allocenv.utils.code.provenance import provenance
+from allocenv.utils.display.plotting import to_png
+from allocenv.utils.files.io import write_atomically
 from benchmarks.leaderboard.cells import ALGORITHMS, Board, fresh_seeds, run_cell
 from benchmarks.pages import front_page
 from benchmarks.pages.marks import ROOT, replace_table

@@ -23,8 +23,8 @@ from allocenv.core import Array
 from allocenv.core.reporting.statistics import difference_interval, margin_of_error
 from allocenv.evaluation.tables.text import markdown_grid
 from allocenv.problems.registry import make_problem, solvers_of
-from allocenv.utils.io import read_json_object, write_atomically
-from allocenv.utils.provenance import machine, provenance
+from allocenv.utils.code.provenance import machine, provenance
+from allocenv.utils.files.io import read_json_object, write_atomically
 from benchmarks.leaderboard.cells import fresh_seeds
 from benchmarks.pages.marks import ROOT, STORED, replace_table
 

@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 import allocenv
 from allocenv.agents.loading.trained import TrainedAgent
-from allocenv.utils.io import write_atomically
+from allocenv.utils.files.io import write_atomically
 from benchmarks.pages import front_page
 
 

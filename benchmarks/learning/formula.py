@@ -14,8 +14,8 @@ from typing import Any, NamedTuple
 
 import allocenv
 from allocenv.evaluation.tables.text import markdown_grid
-from allocenv.utils.io import read_text, write_atomically
-from allocenv.utils.provenance import machine, provenance
+from allocenv.utils.code.provenance import machine, provenance
+from allocenv.utils.files.io import read_text, write_atomically
 from benchmarks.leaderboard.cells import fresh_seeds
 from benchmarks.learning.classical import CASES, PAGE, Case, mean_and_margin, percentages
 from benchmarks.pages.marks import replace_table

@@ -18,8 +18,8 @@ import allocenv
 from allocenv.evaluation.analysis.summary import best_rule, summarize, values_by_run
 from allocenv.evaluation.kinds import PRETRAINED, YOURS
 from allocenv.evaluation.tables.text import markdown_grid
-from allocenv.utils.io import read_text, write_atomically
-from allocenv.utils.provenance import machine, provenance
+from allocenv.utils.code.provenance import machine, provenance
+from allocenv.utils.files.io import read_text, write_atomically
 from benchmarks.leaderboard.cells import fresh_seeds
 from benchmarks.pages.marks import ROOT, replace_table
 

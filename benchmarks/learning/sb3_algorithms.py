@@ -13,9 +13,9 @@ from pathlib import Path
 import allocenv
 from allocenv.core.reporting.differences import format_objective
 from allocenv.evaluation.tables.overview import overview_rows, verdict_text
+from allocenv.utils.code.provenance import machine, provenance
 from allocenv.utils.errors import is_bug, one_line
-from allocenv.utils.io import write_atomically
-from allocenv.utils.provenance import machine, provenance
+from allocenv.utils.files.io import write_atomically
 from benchmarks.pages.marks import ROOT, replace_table
 
 PROBLEMS = ("vm", "storage", "task", "budget")

@@ -27,9 +27,9 @@ from allocenv.agents.shards.settings import widened
 from allocenv.agents.training.reward_scale import with_reward_scale
 from allocenv.evaluation.suite.config_algorithms import ConfigAlgorithm
 from allocenv.evaluation.suite.task import SYNTHETIC
-from allocenv.utils.io import read_json_object, write_atomically
-from allocenv.utils.plotting import to_png
-from allocenv.utils.provenance import provenance
+from allocenv.utils.code.provenance import provenance
+from allocenv.utils.display.plotting import to_png
+from allocenv.utils.files.io import read_json_object, write_atomically
 from benchmarks.leaderboard.cells import TASKS_BY_NAME, fresh_seeds, run_cell
 from benchmarks.leaderboard.run import PICTURES, stored_results
 from benchmarks.pages.marks import STORED

@@ -11,8 +11,8 @@ from typing import NamedTuple
 from allocenv.core.reporting.score import ObjectiveLabel
 from allocenv.evaluation.files.result_files import read_results
 from allocenv.evaluation.suite.files import leaderboard_records
-from allocenv.evaluation.suite.results import BenchmarkResults
-from allocenv.evaluation.suite.tables import NO_VALUE, objectives_grid, ranking_grid
+from allocenv.evaluation.suite.scoring.results import BenchmarkResults
+from allocenv.evaluation.suite.scoring.tables import NO_VALUE, objectives_grid, ranking_grid
 from allocenv.evaluation.suite.task import REAL
 from allocenv.evaluation.suite.tasks import TASKS
 from allocenv.evaluation.tables.text import markdown_grid

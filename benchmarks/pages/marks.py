@@ -3,7 +3,7 @@
 import re
 from pathlib import Path
 
-from allocenv.utils.io import write_atomically
+from allocenv.utils.files.io import write_atomically
 
 ROOT = Path(__file__).parents[2]
 STORED = ROOT / "benchmarks" / "results"

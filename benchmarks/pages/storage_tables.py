@@ -18,7 +18,7 @@ from allocenv.problems.storage.instances.sets import excerpt_of, replay_of
 from allocenv.problems.storage.instances.sources import find_trace
 from allocenv.problems.storage.problem import Storage
 from allocenv.problems.storage.solvers.registry import replay_policy
-from allocenv.utils.provenance import machine
+from allocenv.utils.code.provenance import machine
 
 SEEDS = (0, 1, 2)
 RANDOM_POLICIES = ("lru_p05", "sibyl", "harmonia")

@@ -16,7 +16,7 @@ from dataclasses import replace
 
 from allocenv.evaluation.files.result_files import read_results
 from allocenv.evaluation.tables.text import interval_units, legend, markdown_table
-from allocenv.utils.escaping import markdown_text
+from allocenv.utils.display.escaping import markdown_text
 from benchmarks.pages import front_page
 from benchmarks.pages.marks import ROOT, STORED, page_of, replace_table
 

@@ -14,7 +14,7 @@ from scipy.stats import sem
 from allocenv import Allocator
 from allocenv.core import Array
 from allocenv.problems.budget.instances.recorded import load_pools
-from allocenv.problems.budget.value import GRPO_GROUP
+from allocenv.problems.budget.reward import GRPO_GROUP
 
 PASSES = (1, 2, 4, 8, 15, 30, 60, 100)
 GROUP_SIZES = (3, 8)

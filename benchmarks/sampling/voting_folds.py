@@ -24,13 +24,13 @@ from allocenv.problems.voting.evaluation.curves import (
     play_method,
     shuffled_replay,
 )
+from allocenv.problems.voting.instances.samples import Recording
 from allocenv.problems.voting.problem import Voting
 from allocenv.problems.voting.readers.recordings import load_recordings
-from allocenv.problems.voting.samples import Recording
 from allocenv.problems.voting.selection import Selection
 from allocenv.problems.voting.solvers import rules
 from allocenv.problems.voting.solvers.replay import Replay
-from allocenv.utils.provenance import machine
+from allocenv.utils.code.provenance import machine
 
 #: The other models are Qwen3, or fine-tuned from Qwen2.5 or QwQ, so they all count as one family.
 FAMILY_GROUPS = {"EXAONE-Deep-32B": 1, "Phi-4-reasoning": 2, "gpt-oss-20b": 2}

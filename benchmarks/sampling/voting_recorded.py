@@ -16,9 +16,9 @@ from allocenv.core import Array
 from allocenv.core.reporting.score import Scale
 from allocenv.core.reporting.statistics import difference_interval
 from allocenv.core.solving.rollout import rollout
+from allocenv.problems.voting.instances.samples import Questions, draw_questions
 from allocenv.problems.voting.problem import Voting
 from allocenv.problems.voting.readers.recordings import load_recordings
-from allocenv.problems.voting.samples import Questions, draw_questions
 from allocenv.problems.voting.solvers.registry import policies_for
 
 SEED = 600_004

@@ -18,7 +18,7 @@ from allocenv.problems.budget.solvers.greso import TUNED_GRESO, Greso
 from allocenv.problems.budget.solvers.mopps import TUNED_MOPPS, Mopps
 from allocenv.problems.budget.solvers.selector import Selector
 from allocenv.tools.budget.allocator.selection import ShuffledRows
-from allocenv.utils.io import write_atomically
+from allocenv.utils.files.io import write_atomically
 from benchmarks.tiny_grpo.arithmetic import KINDS, Questions, Splits, answer_mask, draw_rows, is_correct
 from benchmarks.tiny_grpo.model import Transformer
 

@@ -14,9 +14,9 @@ from scipy.stats import spearmanr
 from allocenv.core import Array
 from allocenv.core.reporting.charts import COLOURS, panels
 from allocenv.core.reporting.statistics import margin_of_error
-from allocenv.problems.budget.value import DEFAULT_REPEAT_DISCOUNT, DEFAULT_SATURATION, first_value, freshness
-from allocenv.utils.io import write_atomically
-from allocenv.utils.plotting import to_png
+from allocenv.problems.budget.reward import DEFAULT_REPEAT_DISCOUNT, DEFAULT_SATURATION, first_value, freshness
+from allocenv.utils.display.plotting import to_png
+from allocenv.utils.files.io import write_atomically
 from benchmarks.pages.marks import ROOT
 from benchmarks.tiny_grpo.arithmetic import KINDS
 from benchmarks.tiny_grpo.grpo import ONE_EPOCH, POOL, ROLLOUTS_PER_STEP, SMALL_POOL, Outcome, Run

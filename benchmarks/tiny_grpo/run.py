@@ -18,7 +18,7 @@ from pathlib import Path
 import numpy as np
 import torch
 
-from allocenv.utils.io import write_atomically
+from allocenv.utils.files.io import write_atomically
 from benchmarks.tiny_grpo import grpo
 from benchmarks.tiny_grpo.arithmetic import make_splits
 from benchmarks.tiny_grpo.grpo import ONE_EPOCH, POOL, SMALL_POOL, Outcome, Run

@@ -15,13 +15,13 @@ from allocenv.agents.cma_es.strategy import EvolutionStrategy
 from allocenv.core import Array
 from allocenv.core.batch import Batch
 from allocenv.problems.budget.problem import Budget
+from allocenv.problems.budget.reward import GRPO_GROUP, MIN_GROUP
 from allocenv.problems.budget.solvers.greso import Greso, GresoParams
 from allocenv.problems.budget.solvers.mopps import Mopps, MoppsParams
 from allocenv.problems.budget.solvers.planned import PlannedPolicy
 from allocenv.problems.budget.solvers.registry import RULE_NAME
 from allocenv.problems.budget.solvers.selector import SelectedGroups
 from allocenv.problems.budget.solvers.value_per_token import ValuePerToken
-from allocenv.problems.budget.value import GRPO_GROUP, MIN_GROUP
 
 GENERATIONS = 60
 POPULATION = 16

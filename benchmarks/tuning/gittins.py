@@ -14,12 +14,12 @@ import numpy as np
 from safetensors.numpy import save
 
 from allocenv.core import Array, FloatArray
+from allocenv.problems.voting.instances.samples import Questions
 from allocenv.problems.voting.problem import Voting
-from allocenv.problems.voting.samples import Questions
 from allocenv.problems.voting.selection import Selection, submission_history
 from allocenv.problems.voting.solvers.gittins import MAX_LEAD, TABLE_FILE, capped_lead, quadratic_terms
 from allocenv.problems.voting.tally import Tally, tally_history
-from allocenv.utils.io import write_atomically
+from allocenv.utils.files.io import write_atomically
 
 SEED = 0  # the sets for validation and testing have other seeds
 N_INSTANCES = 20_000

@@ -29,7 +29,7 @@ from allocenv.evaluation.suite.tasks import choose_tasks
 from allocenv.problems.missions.solvers.registry import LINEAR_WEIGHTS
 from allocenv.problems.storage.solvers.registry import MIGRATION_WEIGHTS
 from allocenv.problems.vm.solvers.linear import LINEAR_WEIGHTS as VM_WEIGHTS
-from allocenv.utils.io import write_atomically
+from allocenv.utils.files.io import write_atomically
 
 CHUNKS, GPUS = choose_tasks("vm-chunks,vm-gpus")
 MIGRATION, ROBOTS, TECHNICIANS, PROJECTS = choose_tasks("storage-migration,missions")

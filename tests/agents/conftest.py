@@ -5,7 +5,7 @@ import math
 import pytest
 
 from allocenv.agents.config import RunConfig
-from allocenv.utils.log import warn_once
+from allocenv.utils.display.log import warn_once
 from tests.support.training import untrained_agent
 
 # With two environments, an iteration of any of these agents takes 16 steps.
@@ -57,7 +57,7 @@ def tiny_agent(tiny):
 def log(caplog, monkeypatch):
     """The captured log, which also gets the messages that earlier tests have had."""
     warn_once.cache_clear()
-    monkeypatch.setattr("allocenv.utils.kernel_folder.QUIET_SECONDS", math.inf)  # or a cold cache adds a message
+    monkeypatch.setattr("allocenv.utils.files.kernel_folder.QUIET_SECONDS", math.inf)  # or a cold cache adds a message
     return caplog
 
 

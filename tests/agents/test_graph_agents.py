@@ -9,12 +9,12 @@ import torch
 from stable_baselines3.common.evaluation import evaluate_policy
 
 import allocenv
-from allocenv.agents.acting import ObservationPolicy
+from allocenv.agents.acting.agent import ObservationPolicy
 from allocenv.agents.config import RunConfig
 from allocenv.agents.solvers.pretrained import pretrained_solvers
 from allocenv.agents.training.validation import Validation
 from allocenv.core.solving.rollout import rollout
-from allocenv.problems.vm.graph.schema import SCHEMA
+from allocenv.problems.vm.observation.graph.schema import SCHEMA
 from tests.support.graph_knapsack import GraphKnap
 from tests.support.training import SHORT_TRAINING, train_briefly, untrained_agent
 

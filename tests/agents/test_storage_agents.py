@@ -9,7 +9,7 @@ import torch
 from tensorboard.backend.event_processing.event_accumulator import EventAccumulator
 
 import allocenv
-from allocenv.agents.acting import ObservationPolicy
+from allocenv.agents.acting.agent import ObservationPolicy
 from allocenv.agents.config import RunConfig
 from allocenv.agents.loading.trained import TrainedAgent
 from allocenv.agents.sb3.model import SB3Model

@@ -7,9 +7,9 @@ import numpy as np
 import pytest
 
 import allocenv
+from allocenv.agents.acting.training_data import trained_on
 from allocenv.agents.config import RunConfig
 from allocenv.agents.loading.trained import TrainedAgent
-from allocenv.agents.training_data import trained_on
 from allocenv.checker.leakage import (
     NOT_REPRODUCIBLE,
     READS_THE_FUTURE,

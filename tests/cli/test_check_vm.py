@@ -6,7 +6,7 @@ from dataclasses import replace
 import pytest
 
 import allocenv
-from allocenv.tools.vm.files import read_plan, write_plan
+from allocenv.tools.vm.output.files import read_plan, write_plan
 from tests.support.paths import DATA
 
 SNAPSHOT = DATA / "vm" / "bytedance.json"

@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 from allocenv.problems.vm.readers.registry import read_cluster
-from allocenv.tools.vm.check import check_plan
-from allocenv.tools.vm.files import read_plan
+from allocenv.tools.vm.check.replay import check_plan
+from allocenv.tools.vm.output.files import read_plan
 from tests.support.paths import DATA
 
 SAMPLES = DATA / "vm"

@@ -9,7 +9,7 @@ import pytest
 
 from allocenv.datasets.converters import budget, common, storage, task, voting
 from allocenv.datasets.converters.safe_pickle import load_pickle
-from allocenv.utils.compressed import zstd
+from allocenv.utils.files.compressed import zstd
 
 
 def only_text(contents):

@@ -16,8 +16,8 @@ from allocenv.datasets.commands import select_datasets
 from allocenv.datasets.download import content_checksum, download, is_downloaded, joined_checksum
 from allocenv.datasets.fetch import DownloadError, HostError
 from allocenv.datasets.registry import DATASETS, Dataset, Source
-from allocenv.utils.io import write_atomically
-from allocenv.utils.paths import data_file
+from allocenv.utils.files.io import write_atomically
+from allocenv.utils.files.paths import data_file
 
 CONTENT = {f"{name}.txt": f"{name} {'x' * 1000}\n".encode() for name in "abcd"}
 COMMIT_PATH = "/owner/name/c0ffee"

@@ -13,7 +13,7 @@ import pytest
 
 from allocenv.core.instances.instance_sets import TEST, VALIDATION, bare_name, full_name
 from allocenv.problems.registry import PROBLEMS, make_problem, spec_of
-from allocenv.utils.io import write_atomically
+from allocenv.utils.files.io import write_atomically
 from tests.support.paths import DATA
 
 STORED_FILE = DATA / "instance_sets.json"

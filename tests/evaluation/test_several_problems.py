@@ -9,7 +9,7 @@ import pytest
 import allocenv
 from allocenv.evaluation.files.result_files import read_results
 from allocenv.evaluation.running import drawing, several
-from allocenv.utils.plotting import name_figure
+from allocenv.utils.display.plotting import name_figure
 from tests.support.training import SHORT_TRAINING, SMALL_PARAMS
 
 pytestmark = pytest.mark.slow

@@ -9,8 +9,8 @@ import allocenv
 from allocenv.core.batch import Batch
 from allocenv.core.reporting.charts import DECIDED, GAINED
 from allocenv.heuristics import random_legal
-from allocenv.problems.budget.value import MIN_GROUP
-from allocenv.utils.plotting import to_pixels
+from allocenv.problems.budget.reward import MIN_GROUP
+from allocenv.utils.display.plotting import to_pixels
 
 
 def start(name, **params):

@@ -1,8 +1,8 @@
 """Greedy search that tries every legal move at every step."""
 
-from allocenv.problems.vm.cluster import Cluster
-from allocenv.problems.vm.objective import Rules
-from allocenv.problems.vm.placement import Placement
+from allocenv.problems.vm.cluster.cluster import Cluster
+from allocenv.problems.vm.mutable_cluster import Placement
+from allocenv.problems.vm.reward.objective import Rules
 from tests.reference.vm_reference import all_moves
 
 MIN_GAIN = 1e-12

@@ -1,6 +1,6 @@
 """Hybrid storage the slow and obvious way: dicts and lists, one page at a time.
 
-Written from the docstring of `problems/storage/simulator/model.py` and Sibyl (ISCA 2022, sections 2 and 5), not from
+Written from the docstring of `storage/simulator/serving.py` and Sibyl (ISCA 2022, sections 2 and 5), not from
 the kernels. All times are in microseconds.
 """
 

@@ -2,7 +2,7 @@
 
 import numpy as np
 
-from allocenv.problems.task.rules import CHEBYSHEV, MANHATTAN, NO_TRAVEL
+from allocenv.problems.task.params import CHEBYSHEV, MANHATTAN, NO_TRAVEL
 from allocenv.problems.task.state import CLOSED, EMPTY, OPEN
 
 NORMS = {MANHATTAN: 1, CHEBYSHEV: np.inf}

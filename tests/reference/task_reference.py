@@ -6,7 +6,7 @@ An entity is free, committed to a task, or kept back by a task that it owns. Tim
 import math
 from dataclasses import dataclass, field
 
-from allocenv.problems.task.rules import CHEBYSHEV, EUCLIDEAN, MANHATTAN, NO_TRAVEL
+from allocenv.problems.task.params import CHEBYSHEV, EUCLIDEAN, MANHATTAN, NO_TRAVEL
 
 NEVER = math.inf
 TOLERANCE = 1e-9

@@ -6,7 +6,7 @@ recomputes everything else on demand.
 
 from itertools import combinations
 
-from allocenv.problems.vm.builder import build_cluster
+from allocenv.problems.vm.cluster.builder import build_cluster
 from tests.reference import vm_fill_reference
 
 TYPICAL_MOVE = 0.05  # the typical change of a machine's squared use in one move

@@ -5,7 +5,7 @@ from collections import Counter
 
 import numpy as np
 
-from allocenv.problems.vm.graph.schema import GAIN_COLUMNS, REMAINDER_STEPS
+from allocenv.problems.vm.observation.graph.schema import GAIN_COLUMNS, REMAINDER_STEPS
 
 LEAVES = 1
 ARRIVES = -1

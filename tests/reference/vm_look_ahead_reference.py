@@ -4,8 +4,8 @@ from functools import cache
 
 import numpy as np
 
-from allocenv.problems.vm.look_ahead import MAX_BUNDLE_SIZE, MIN_PARTNER_PRICE
-from allocenv.problems.vm.objective import chunks_of, coefficients_of, loads_of, machine_fills, machine_gains
+from allocenv.problems.vm.observation.look_ahead import MAX_BUNDLE_SIZE, MIN_PARTNER_PRICE
+from allocenv.problems.vm.reward.objective import chunks_of, coefficients_of, loads_of, machine_fills, machine_gains
 from tests.reference.vm_reference import home, may_run_on
 
 IMPOSSIBLE = -np.inf

@@ -11,8 +11,8 @@ from typing import NamedTuple
 
 import numpy as np
 
-from allocenv.problems.vm.cluster import Cluster
-from allocenv.problems.vm.objective import TYPICAL_MOVE, Rules
+from allocenv.problems.vm.cluster.cluster import Cluster
+from allocenv.problems.vm.reward.objective import TYPICAL_MOVE, Rules
 from tests.reference import vm_fill_reference
 
 Places = tuple[tuple[int, int], ...]  # (machine, variant) of each VM

@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from scipy.special import betainc
 
-from allocenv.problems.voting.samples import NO_ANSWER, Questions
+from allocenv.problems.voting.instances.samples import NO_ANSWER, Questions
 from allocenv.problems.voting.selection import Selection
 
 

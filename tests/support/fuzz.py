@@ -29,17 +29,17 @@ from allocenv.agents.solvers.portfolio import default_portfolio
 from allocenv.core.batch import Batch
 from allocenv.core.solving.solver import Solution, SolverOptions
 from allocenv.planner import run_portfolio
-from allocenv.problems.vm.cluster import Cluster
+from allocenv.problems.vm.cluster.cluster import Cluster
+from allocenv.problems.vm.cluster.units import UNITS
 from allocenv.problems.vm.problem import VMRescheduling
 from allocenv.problems.vm.readers.registry import FORMATS, read_cluster
 from allocenv.problems.vm.solvers.actions import moves_of
 from allocenv.problems.vm.solvers.registry import SOLVERS
-from allocenv.problems.vm.units import UNITS
-from allocenv.tools.vm.assembly import make_plan
-from allocenv.tools.vm.check import check_plan
-from allocenv.tools.vm.document import Plan
-from allocenv.tools.vm.export import STYLES, export_commands
-from allocenv.tools.vm.files import plan_json, read_plan
+from allocenv.tools.vm.check.replay import check_plan
+from allocenv.tools.vm.output.export import STYLES, export_commands
+from allocenv.tools.vm.output.files import plan_json, read_plan
+from allocenv.tools.vm.plan.assembly import make_plan
+from allocenv.tools.vm.plan.document import Plan
 from allocenv.utils.errors import InputError, UserError
 from tests.support.fuzz_clusters import odd_cluster
 from tests.support.fuzz_configs import mutated_config

@@ -3,8 +3,8 @@
 import random
 from collections.abc import Sequence
 
-from allocenv.problems.vm.builder import build_cluster
-from allocenv.problems.vm.cluster import INT_MAX, PM, VM, Cluster, Group
+from allocenv.problems.vm.cluster.builder import build_cluster
+from allocenv.problems.vm.cluster.cluster import INT_MAX, PM, VM, Cluster, Group
 
 CELL_RESOURCES = [
     ("cpu", "memory"),

@@ -16,19 +16,19 @@ from pathlib import Path
 import numpy as np
 
 from allocenv.core.solving.clock import counted
-from allocenv.problems.vm.cluster import Cluster
+from allocenv.problems.vm.cluster.cluster import Cluster
+from allocenv.problems.vm.mutable_cluster import Placement
 from allocenv.problems.vm.pending import is_placeholder, place_waiting_last
-from allocenv.problems.vm.placement import Placement
 from allocenv.problems.vm.problem import planning_problem
 from allocenv.problems.vm.readers.kubernetes.reader import read_kubernetes
 from allocenv.problems.vm.solvers.ruin_recreate import ruin_and_recreate
-from allocenv.tools.vm.assembly import make_plan
-from allocenv.tools.vm.check import check_plan
-from allocenv.tools.vm.document import Plan
-from allocenv.tools.vm.gangs import keep_startable
-from allocenv.tools.vm.gpu_models import keep_gpu_models
+from allocenv.tools.vm.check.replay import check_plan
+from allocenv.tools.vm.plan.assembly import make_plan
+from allocenv.tools.vm.plan.document import Plan
 from allocenv.tools.vm.planner import plan_snapshot
-from allocenv.tools.vm.scenarios import close_machines, evacuate, prepare_for_objective
+from allocenv.tools.vm.search.gangs import keep_startable
+from allocenv.tools.vm.search.gpu_models import keep_gpu_models
+from allocenv.tools.vm.search.scenarios import close_machines, evacuate, prepare_for_objective
 from tests.reference.kubernetes_scheduler import ReferenceScheduler
 from tests.support.fuzz_documents import mutated_json
 from tests.support.kubernetes_clusters import random_cluster, random_gangs

@@ -2,8 +2,8 @@
 
 import numpy as np
 
-from allocenv.problems.vm.builder import build_cluster
-from allocenv.problems.vm.cluster import PM, VM, Cluster, Group
+from allocenv.problems.vm.cluster.builder import build_cluster
+from allocenv.problems.vm.cluster.cluster import PM, VM, Cluster, Group
 from tests.reference import vm_reference as reference
 from tests.support.vm_examples import CORE, GIB
 

@@ -9,7 +9,7 @@ from allocenv.problems.storage.problem import Storage
 from allocenv.problems.storage.simulator.heat import (
     choose_target,
 )
-from allocenv.problems.storage.simulator.model import STAY
+from allocenv.problems.storage.simulator.serving import STAY
 from allocenv.problems.storage.solvers.heat import PREFETCH_SETTINGS, _choose_by_rule
 
 

@@ -4,9 +4,9 @@ from contextlib import suppress
 
 import numpy as np
 
-from allocenv.problems.vm.builder import ClusterError, build_cluster
-from allocenv.problems.vm.cluster import PM, VM, Cluster, Group
-from allocenv.problems.vm.objective import Objective, Rules, compile_rules
+from allocenv.problems.vm.cluster.builder import ClusterError, build_cluster
+from allocenv.problems.vm.cluster.cluster import PM, VM, Cluster, Group
+from allocenv.problems.vm.reward.objective import Objective, Rules, compile_rules
 
 CORE = 1000  # in millicores
 GIB = 1024  # in MiB

@@ -3,7 +3,7 @@
 import numpy as np
 from hypothesis import strategies as st
 
-from allocenv.problems.vm.cluster import PM, VM, Group
+from allocenv.problems.vm.cluster.cluster import PM, VM, Group
 
 HALF_CORE = 500
 GIB = 1024

@@ -3,7 +3,7 @@
 import numpy as np
 from hypothesis import strategies as st
 
-from allocenv.problems.voting.samples import Questions, from_lists, stack_padded
+from allocenv.problems.voting.instances.samples import Questions, from_lists, stack_padded
 
 CORRECT_ANSWER = "a"
 NO_ANSWER_MARK = "-"

@@ -4,7 +4,7 @@ import numpy as np
 import pytest
 
 import allocenv
-from allocenv.utils.log import warn_once
+from allocenv.utils.display.log import warn_once
 from allocenv.wrappers.ignored_mask import MAX_ILLEGAL_ACTIONS, WARNING
 from tests.support.training import SMALL_PARAMS
 

@@ -42,7 +42,7 @@ def plan_command(
 ) -> None:
     """Choose the prompts of the next batch from a trainer's log, and report the gain over equal groups."""
     from allocenv.tools.budget.plan.pipeline import plan_budget
-    from allocenv.utils.console import report_console, spinner
+    from allocenv.utils.display.console import report_console, spinner
 
     console = report_console()
     with spinner(console) as show_progress:

@@ -13,8 +13,8 @@ import typer
 
 from allocenv.cli.options import AGENT_SOURCES
 from allocenv.problems.missions.readers.fields import ENTITY_FIELDS, MISSION_FIELDS, TASK_FIELDS, Field
-from allocenv.utils.io import write_atomically
-from allocenv.utils.shell import command_line
+from allocenv.utils.display.shell import command_line
+from allocenv.utils.files.io import write_atomically
 
 DEFAULT_OUT = Path("out/missions-plan")
 
@@ -93,7 +93,7 @@ def plan_command(
 ) -> None:
     """Assign and schedule the tasks of a mission."""
     from allocenv.tools.missions.pipeline import plan_missions
-    from allocenv.utils.console import report_console, spinner
+    from allocenv.utils.display.console import report_console, spinner
 
     console = report_console()
     with spinner(console) as show_progress:

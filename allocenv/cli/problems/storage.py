@@ -70,7 +70,7 @@ def plan_command(
     Settings are chosen on each half of the trace and compared with "off" and the default on the other half.
     """
     from allocenv.tools.storage.plan.pipeline import plan_storage
-    from allocenv.utils.console import progress_bar, report_console
+    from allocenv.utils.display.console import progress_bar, report_console
 
     console = report_console()
     with progress_bar(console) as show_progress:

@@ -6,7 +6,7 @@ from typing import Annotated
 import numpy as np
 import typer
 
-from allocenv.utils.io import write_atomically
+from allocenv.utils.files.io import write_atomically
 
 DEFAULT_PRESET = "rbf"
 

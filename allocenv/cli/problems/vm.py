@@ -11,7 +11,7 @@ import typer
 
 from allocenv.cli.options import AGENT_SOURCES
 from allocenv.utils.errors import UserError
-from allocenv.utils.io import write_atomically
+from allocenv.utils.files.io import write_atomically
 
 EXIT_MOVE_FAILS = 1
 EXIT_INCOMPLETE = 3
@@ -108,7 +108,7 @@ def plan_command(
     goal is missed, a VM stays pending or no room is found, and 2 if there is an error.
     """
     from allocenv.tools.vm.pipeline import plan_vm
-    from allocenv.utils.console import report_console, spinner
+    from allocenv.utils.display.console import report_console, spinner
 
     console = report_console()
     with spinner(console) as show_progress:
@@ -163,7 +163,7 @@ def check_command(
     The exit status is 0 if the plan still holds, 1 if a move fails, 3 if a machine to empty keeps VMs or a gang can no
     longer start, and 2 if there is an error.
     """
-    from allocenv.tools.vm.check_report import check_vm
+    from allocenv.tools.vm.check.report import check_vm
 
     report = check_vm(plan, input, out=out, export=export, allow=allow, overcommit=overcommit, format=format)
     typer.echo(report)

@@ -7,7 +7,7 @@ import numpy as np
 import typer
 
 from allocenv.cli import options
-from allocenv.utils.io import write_atomically
+from allocenv.utils.files.io import write_atomically
 
 
 def curves_command(

@@ -12,9 +12,9 @@ from itertools import islice
 import numpy as np
 
 from allocenv.core.types import Instance
+from allocenv.utils.display.spelling import did_you_mean
 from allocenv.utils.errors import UserError
 from allocenv.utils.hashing import fingerprint
-from allocenv.utils.spelling import did_you_mean
 
 TEST = "test"  # held out: used for neither training, tuning nor the choice of a checkpoint
 VALIDATION = "validation"

@@ -10,13 +10,13 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Any
 
+from allocenv.core.instances.exact_json import from_json, record_classes, to_json
 from allocenv.core.types import Instance
-from allocenv.utils.checksums import read_verified, with_checksum
 from allocenv.utils.errors import InputError
-from allocenv.utils.exact_json import from_json, record_classes, to_json
+from allocenv.utils.files.checksums import read_verified, with_checksum
+from allocenv.utils.files.io import read_text, write_together, writing
+from allocenv.utils.files.ownership import OutputFiles
 from allocenv.utils.hashing import checksum
-from allocenv.utils.io import read_text, write_together, writing
-from allocenv.utils.ownership import OutputFiles
 
 INDEX_FILE = "instance_set.json"
 

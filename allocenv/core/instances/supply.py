@@ -22,10 +22,10 @@ import numpy as np
 from allocenv.core.instances.instance_sets import TEST, label_distinct
 from allocenv.core.instances.stored_sets import is_stored_member, is_stored_set, read_members
 from allocenv.core.types import Array
+from allocenv.utils.code.imports import import_object, is_import_path
 from allocenv.utils.errors import InputError, UserError
+from allocenv.utils.files.io import visible_entries
 from allocenv.utils.hashing import fingerprint
-from allocenv.utils.imports import import_object, is_import_path
-from allocenv.utils.io import visible_entries
 
 N_PROBES = 128  # the instances of a function by which the arrays are sized
 PROBE_SEED = 800_000  # neither training nor any instance set uses it

@@ -9,8 +9,8 @@ from typing import Any
 from allocenv.core.problem.base import Problem
 from allocenv.core.problem.hooks import FEATURE_HOOKS, REWARD_HOOK
 from allocenv.core.problem.transition import Transition
+from allocenv.utils.display.spelling import closest_name
 from allocenv.utils.errors import UserError
-from allocenv.utils.spelling import closest_name
 
 HOOKS = (REWARD_HOOK, *FEATURE_HOOKS.values())
 OBSERVING_MEMBERS = ("observe", "placement_features", "sizes", "feature_names", "graph_schema", "write_graph")

@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 from allocenv.core.arrays import named_arrays
 from allocenv.core.types import Array, State
-from allocenv.utils.spelling import did_you_mean
+from allocenv.utils.display.spelling import did_you_mean
 
 MODEL = "model"  # the field in which some states keep their dynamics, apart from caches
 

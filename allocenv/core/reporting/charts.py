@@ -8,8 +8,8 @@ from numpy.typing import ArrayLike
 
 from allocenv.core.solving.solver import ORACLE
 from allocenv.core.types import Array, BoolArray
-from allocenv.utils.escaping import chart_text
-from allocenv.utils.plotting import DPI
+from allocenv.utils.display.escaping import chart_text
+from allocenv.utils.display.plotting import DPI
 
 if TYPE_CHECKING:
     from matplotlib.artist import Artist

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any
 
 from allocenv.core.solving import clock
 from allocenv.core.types import Array
-from allocenv.utils.workers import is_worker
+from allocenv.utils.processes.workers import is_worker
 
 if TYPE_CHECKING:
     from ortools.sat.python.cp_model import CpModel, CpSolver

@@ -18,8 +18,8 @@ from allocenv.core.solving.compiled import CompilablePolicy, CompiledNetwork
 from allocenv.core.solving.plain_episode import PlainEpisode
 from allocenv.core.solving.solver import Measurement, Replay, Solution, SolverOptions, SolverSpec, never
 from allocenv.core.types import Array, BoolArray, FloatArray, Instance, IntArray, State
+from allocenv.utils.code.source_files import is_library_code
 from allocenv.utils.errors import UserError
-from allocenv.utils.source_files import is_library_code
 
 BATCH_INSTANCES = 32  # the instances that a `BatchSolver` gets at a time
 # The most slots in all rows of a batch. A larger graph takes more memory, and saves little more time.

@@ -3,7 +3,7 @@
 import numpy as np
 
 from allocenv.datasets.converters.common import Originals, to_csv
-from allocenv.utils.compressed import decompress
+from allocenv.utils.files.compressed import decompress
 
 VSCSI_RECORD = np.dtype(
     [

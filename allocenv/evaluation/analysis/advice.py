@@ -13,7 +13,7 @@ from allocenv.evaluation.analysis.summary import (
     margin_over_trainings,
     summarize,
 )
-from allocenv.utils.shell import command_line
+from allocenv.utils.display.shell import command_line
 
 INSTANCES_FACTOR = 5  # which more than halves an interval over instances
 

@@ -6,8 +6,8 @@ from pathlib import Path
 
 from rich.console import Console
 
+from allocenv.agents.acting.training_data import why_no_test_data
 from allocenv.agents.engines.rivals import TrainedRun
-from allocenv.agents.training_data import why_no_test_data
 from allocenv.evaluation.conclusion.result import TrainResult
 from allocenv.evaluation.conclusion.text import print_validation
 from allocenv.evaluation.results import Results, ResultsByProblem

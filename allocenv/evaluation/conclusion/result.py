@@ -11,7 +11,7 @@ from allocenv.agents.engines.rivals import TrainedRun, best_of
 from allocenv.core.reporting.score import Verdict
 from allocenv.evaluation.conclusion.text import print_validation, print_verdict, summary_of
 from allocenv.evaluation.results import Results
-from allocenv.utils.console import printed_text
+from allocenv.utils.display.console import printed_text
 from allocenv.utils.errors import UserError
 
 

@@ -18,8 +18,8 @@ from allocenv.evaluation.analysis.summary import MethodSummary, summarize
 from allocenv.evaluation.results import Results
 from allocenv.evaluation.tables.text import print_table
 from allocenv.problems.registry import PROBLEMS, built_in
-from allocenv.utils.console import print_lines
-from allocenv.utils.shell import command_line
+from allocenv.utils.display.console import print_lines
+from allocenv.utils.display.shell import command_line
 
 
 def print_validation(console: Console, runs: Sequence[TrainedRun]) -> None:

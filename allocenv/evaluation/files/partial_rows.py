@@ -8,7 +8,7 @@ from allocenv.core.reporting.rows import Row
 from allocenv.core.reporting.score import ObjectiveLabel
 from allocenv.evaluation.files.result_files import rows_csv
 from allocenv.utils.errors import WriteError
-from allocenv.utils.io import write_atomically
+from allocenv.utils.files.io import write_atomically
 
 PARTIAL_FILE = "rows.partial.csv"
 MIN_PAUSE_SECONDS = 1.0

@@ -20,10 +20,10 @@ from allocenv.core.reporting.rows import Row
 from allocenv.core.reporting.score import ObjectiveLabel
 from allocenv.evaluation.analysis.summary import row_gaps
 from allocenv.evaluation.results import Results
-from allocenv.utils.checksums import CHECKSUM, verify_checksum, with_checksum
+from allocenv.utils.display.escaping import spreadsheet_csv
 from allocenv.utils.errors import InputError
-from allocenv.utils.escaping import spreadsheet_csv
-from allocenv.utils.io import read_json_object, write_together
+from allocenv.utils.files.checksums import CHECKSUM, verify_checksum, with_checksum
+from allocenv.utils.files.io import read_json_object, write_together
 from allocenv.utils.validation import convert
 
 FORMAT = "allocenv-results-4"

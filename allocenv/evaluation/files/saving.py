@@ -9,9 +9,9 @@ from allocenv.core.reporting.comparison import Picture
 from allocenv.evaluation.files.result_files import ANIMATION, FILE, PICTURE, PLANS, REFERENCE_PICTURE, write_results
 from allocenv.evaluation.results import Results
 from allocenv.evaluation.tables.text import markdown_table
-from allocenv.utils.io import write_atomically, write_together
-from allocenv.utils.ownership import OutputFiles
-from allocenv.utils.plotting import name_figure, to_png
+from allocenv.utils.display.plotting import name_figure, to_png
+from allocenv.utils.files.io import write_atomically, write_together
+from allocenv.utils.files.ownership import OutputFiles
 
 TABLE_FILE = "table.md"
 

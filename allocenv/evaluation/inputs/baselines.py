@@ -17,9 +17,9 @@ from allocenv.evaluation.kinds import RANDOM
 from allocenv.heuristics import GENERAL_SOLVERS, ORACLE_GREEDY, random_legal
 from allocenv.planner import as_solver
 from allocenv.problems.registry import built_in, scale_methods, solvers_of, spec_of
+from allocenv.utils.code.imports import is_import_path
+from allocenv.utils.display.spelling import parse_names
 from allocenv.utils.errors import ArgumentError, UserError
-from allocenv.utils.imports import is_import_path
-from allocenv.utils.spelling import parse_names
 
 MAIN = "main"  # in `against`: the naive method, the best rule, the best search and the pretrained agent
 ROLES = (MAIN, kinds.NAIVE, kinds.RULE, kinds.PRETRAINED)  # in `against`, these stand for methods of each problem

@@ -6,19 +6,19 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+from allocenv.agents.acting.training_data import has_seen_all_its_data
+from allocenv.agents.acting.training_record import TrainingRecord
 from allocenv.agents.config import RunConfig
 from allocenv.agents.files.runs import find_runs
 from allocenv.agents.files.sources import find_agent_files
-from allocenv.agents.training_data import has_seen_all_its_data
-from allocenv.agents.training_record import TrainingRecord
 from allocenv.core.instances.instance_sets import SAMPLED_SETS, TEST, full_name
 from allocenv.core.instances.supply import is_supplied
 from allocenv.evaluation.inputs.setting import Instances
 from allocenv.problems.registry import PROBLEMS, spec_of, split_form
 from allocenv.problems.unused_params import is_ignored_by_source
 from allocenv.problems.variants import added_params, changed_defaults
+from allocenv.utils.display.spelling import did_you_mean
 from allocenv.utils.errors import UserError
-from allocenv.utils.spelling import did_you_mean
 
 
 def names_runs(name: str) -> bool:

@@ -4,7 +4,7 @@ import os
 from collections.abc import Hashable, Iterator, Mapping, Sequence
 from pathlib import Path
 
-from allocenv.agents.acting import Agent
+from allocenv.agents.acting.agent import Agent
 from allocenv.agents.files.runs import find_runs, group_names, group_seeds
 from allocenv.agents.loading.load import load
 from allocenv.agents.loading.trained import TrainedAgent

@@ -6,7 +6,7 @@ from dataclasses import fields, replace
 from pathlib import Path
 from typing import Any, NamedTuple, TypeAlias
 
-from allocenv.agents.acting import Agent
+from allocenv.agents.acting.agent import Agent
 from allocenv.agents.config import build_problem
 from allocenv.core import Instance, Problem
 from allocenv.core.instances.instance_sets import TEST, TEST_SEED, GeneratedSet, bare_name, full_name, sample_set, take
@@ -33,8 +33,8 @@ from allocenv.problems.registry import (
 )
 from allocenv.problems.unused_params import validate_params_used
 from allocenv.problems.variants import added_params, as_variant, control_class
+from allocenv.utils.code.imports import import_path, is_import_path
 from allocenv.utils.errors import UserError, one_line
-from allocenv.utils.imports import import_path, is_import_path
 from allocenv.wrappers.conversion import as_problem
 
 GIVEN_SET = "given"  # the set name for instances passed as objects

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from allocenv.agents.acting import Agent
+from allocenv.agents.acting.agent import Agent
 from allocenv.agents.files.runs import EVALUATIONS_FOLDER
 from allocenv.agents.files.sources import find_agent_files
 from allocenv.agents.training.shared_folder import changed_settings

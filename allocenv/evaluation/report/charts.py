@@ -22,7 +22,7 @@ from allocenv.core.reporting.score import LOWEST_DRAWN_SCORE, ObjectiveLabel, Sc
 from allocenv.core.reporting.statistics import Interval, margin_of_error, performance_profile
 from allocenv.evaluation.analysis.summary import PERCENT, MethodSummary, gap_unit, gaps, mean_gap, row_gaps
 from allocenv.evaluation.results import Results
-from allocenv.utils.escaping import chart_text
+from allocenv.utils.display.escaping import chart_text
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes

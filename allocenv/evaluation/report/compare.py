@@ -25,12 +25,12 @@ from allocenv.evaluation.report.merging import merge_comparable
 from allocenv.evaluation.tables.latex import latex_table
 from allocenv.evaluation.tables.overview import print_evaluations
 from allocenv.evaluation.tables.text import markdown_table, print_table
-from allocenv.utils.console import print_lines, report_console, summary_table
+from allocenv.utils.display.console import print_lines, report_console, summary_table
+from allocenv.utils.display.escaping import markdown_text
+from allocenv.utils.display.spelling import shortest_names
 from allocenv.utils.errors import UserError, is_bug
-from allocenv.utils.escaping import markdown_text
-from allocenv.utils.io import write_together
-from allocenv.utils.ownership import OutputFiles
-from allocenv.utils.spelling import shortest_names
+from allocenv.utils.files.io import write_together
+from allocenv.utils.files.ownership import OutputFiles
 
 
 @dataclass

@@ -24,9 +24,9 @@ from allocenv.core.reporting.score import ObjectiveLabel, Scale
 from allocenv.core.reporting.statistics import mean_interval
 from allocenv.evaluation.report.charts import UNFINISHED, CurveGroup, LearningCurve
 from allocenv.problems.registry import REGISTRY
-from allocenv.utils.checksums import read_verified
+from allocenv.utils.display.escaping import spreadsheet_csv
 from allocenv.utils.errors import InputError
-from allocenv.utils.escaping import spreadsheet_csv
+from allocenv.utils.files.checksums import read_verified
 from allocenv.utils.hashing import fingerprint
 
 CSV_HEADER = "setting,run,seeds,decisions,minutes,objective,objective_margin,score,score_margin"

@@ -14,14 +14,14 @@ from allocenv.core.reporting.rows import Row
 from allocenv.core.reporting.score import ObjectiveLabel
 from allocenv.evaluation.files.saving import EVALUATION_FILES, PictureFile, chart_files, save_results
 from allocenv.evaluation.results import Results
+from allocenv.evaluation.running.profiling import Usage
 from allocenv.evaluation.tables.text import print_table
-from allocenv.utils.console import progress_bar, report_console
+from allocenv.utils.code.provenance import code_fingerprint, provenance
+from allocenv.utils.display.console import progress_bar, report_console
 from allocenv.utils.hashing import fingerprint
-from allocenv.utils.pool import Pool, TaskName, local_pool
-from allocenv.utils.profiling import Usage
-from allocenv.utils.provenance import code_fingerprint, provenance
-from allocenv.utils.task_cache import SHARDS_FOLDER, ResultCache, run_resumable
-from allocenv.utils.workers import default_processes
+from allocenv.utils.processes.pool import Pool, TaskName, local_pool
+from allocenv.utils.processes.task_cache import SHARDS_FOLDER, ResultCache, run_resumable
+from allocenv.utils.processes.workers import default_processes
 
 ShowProgress: TypeAlias = Callable[[str, float], None]  # called with a description and the fraction completed
 RowListener: TypeAlias = Callable[[Row], None]

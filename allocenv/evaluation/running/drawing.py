@@ -19,7 +19,7 @@ from allocenv.evaluation.files.saving import PictureFile, chart_files
 from allocenv.evaluation.results import Results
 from allocenv.evaluation.running.runner import MethodRunner
 from allocenv.problems.registry import spec_of
-from allocenv.utils.plotting import name_figure, to_gif, to_pixels, to_png
+from allocenv.utils.display.plotting import name_figure, to_gif, to_pixels, to_png
 
 if TYPE_CHECKING:
     from matplotlib.figure import Figure

@@ -6,7 +6,7 @@ from functools import cached_property
 
 import numpy as np
 
-from allocenv.agents.acting import Agent
+from allocenv.agents.acting.agent import Agent
 from allocenv.agents.files.runs import CheckpointInfo
 from allocenv.core.problem.interface import with_interface
 from allocenv.core.solving.clock import counted
@@ -21,8 +21,8 @@ from allocenv.problems.registry import registrations, reuse_key, scale_methods, 
 from allocenv.problems.variants import control_of
 from allocenv.utils.errors import ArgumentError
 from allocenv.utils.hashing import fingerprint
-from allocenv.utils.pickling import Parcel
-from allocenv.utils.pool import TaskName, TaskResult
+from allocenv.utils.processes.pickling import Parcel
+from allocenv.utils.processes.pool import TaskName, TaskResult
 
 BUILT_IN_PREFIX = "built-in "  # of a baseline whose name one of the agents has taken
 

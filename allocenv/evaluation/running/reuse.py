@@ -12,11 +12,11 @@ from platformdirs import user_cache_path
 from allocenv.core.reporting.rows import Row
 from allocenv.evaluation.running.runner import MethodRunner
 from allocenv.problems.registry import reuse_key
+from allocenv.utils.code.provenance import machine
 from allocenv.utils.errors import WriteError
+from allocenv.utils.files.paths import APP_NAME
 from allocenv.utils.hashing import fingerprint, ignored_fields
-from allocenv.utils.paths import APP_NAME
-from allocenv.utils.provenance import machine
-from allocenv.utils.task_cache import ResultCache, cache_bytes, trim_caches
+from allocenv.utils.processes.task_cache import ResultCache, cache_bytes, trim_caches
 
 
 class BaselineCache:

@@ -11,9 +11,9 @@ from typing import NamedTuple
 
 import numpy as np
 
-from allocenv.agents.acting import Agent, ObservationPolicy
+from allocenv.agents.acting.agent import Agent, ObservationPolicy
+from allocenv.agents.acting.training_record import TrainingRecord
 from allocenv.agents.engines.options import EngineOptions
-from allocenv.agents.training_record import TrainingRecord
 from allocenv.checker.future import other_future
 from allocenv.checker.leakage import (
     REWARDS_READ_TEST_DATA,
@@ -46,12 +46,12 @@ from allocenv.heuristics import GENERAL_SOLVERS
 from allocenv.problems.origins import origin_of
 from allocenv.problems.registry import built_in, solvers_of, spec_of
 from allocenv.problems.variants import control_of
-from allocenv.utils.console import progress_bar, report_console
+from allocenv.utils.code.provenance import provenance
+from allocenv.utils.display.console import progress_bar, report_console
 from allocenv.utils.errors import one_line
 from allocenv.utils.hashing import fingerprint
-from allocenv.utils.pool import local_pool
-from allocenv.utils.provenance import provenance
-from allocenv.utils.task_cache import SHARDS_FOLDER, ResultCache
+from allocenv.utils.processes.pool import local_pool
+from allocenv.utils.processes.task_cache import SHARDS_FOLDER, ResultCache
 
 # A search that takes longer than this multiple of its limit, plus the slack, gets a caution.
 MAX_OVERRUN = 2.0

@@ -24,11 +24,11 @@ from allocenv.core.solving.rollout import BATCH_INSTANCES, PolicySolver, graph_b
 from allocenv.core.solving.solver import BatchSolver, Replay, Solution, Solver, SolverOptions
 from allocenv.evaluation import kinds
 from allocenv.evaluation.running.comparisons import RowListener, collect_rows
+from allocenv.evaluation.running.profiling import Usage
 from allocenv.problems.registry import spec_of
+from allocenv.utils.code.source_files import is_library_code
 from allocenv.utils.errors import is_bug, one_line
-from allocenv.utils.pool import TaskName, local_pool
-from allocenv.utils.profiling import Usage
-from allocenv.utils.source_files import is_library_code
+from allocenv.utils.processes.pool import TaskName, local_pool
 
 MAX_ERROR_LENGTH = 600  # the longest exception message stored in a row, in characters
 

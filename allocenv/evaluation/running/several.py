@@ -22,9 +22,9 @@ from allocenv.evaluation.running.run import PreparedJob, prepare_evaluation, run
 from allocenv.evaluation.tables.overview import print_evaluations
 from allocenv.evaluation.tables.text import print_table, terminal_table
 from allocenv.problems.registry import split_form
-from allocenv.utils.console import progress_bar, report_console
+from allocenv.utils.code.provenance import is_command_line
+from allocenv.utils.display.console import progress_bar, report_console
 from allocenv.utils.errors import ArgumentError, UserError
-from allocenv.utils.provenance import is_command_line
 
 _NOT_IN_FOLDER_NAME = re.compile(r"[^\w.,=-]")
 

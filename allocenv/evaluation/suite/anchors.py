@@ -19,12 +19,12 @@ from allocenv.evaluation.inputs.baselines import available_baselines, takes_one_
 from allocenv.evaluation.running.runner import Method, run_methods
 from allocenv.evaluation.suite.packing import pack, unpack
 from allocenv.evaluation.suite.task import SYNTHETIC, Part, Task
+from allocenv.utils.code.provenance import code_fingerprint
 from allocenv.utils.errors import UserError
+from allocenv.utils.files.io import read_json_object
 from allocenv.utils.hashing import fingerprint
-from allocenv.utils.io import read_json_object
-from allocenv.utils.pool import local_pool
-from allocenv.utils.provenance import code_fingerprint
-from allocenv.utils.task_cache import ResultCache, run_resumable
+from allocenv.utils.processes.pool import local_pool
+from allocenv.utils.processes.task_cache import ResultCache, run_resumable
 from allocenv.utils.validation import convert
 
 ANCHORS_FILE = Path(__file__).with_name("anchors.json")

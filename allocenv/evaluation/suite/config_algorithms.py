@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from allocenv.agents.acting import Agent
+from allocenv.agents.acting.agent import Agent
 from allocenv.agents.base import Trainable
 from allocenv.agents.config import RunConfig
 from allocenv.agents.config.catalog import find_config

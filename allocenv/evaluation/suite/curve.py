@@ -6,7 +6,7 @@ from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
 
-from allocenv.agents.acting import Agent
+from allocenv.agents.acting.agent import Agent
 from allocenv.agents.nn.random_state import preserve_rng_state
 from allocenv.agents.training.event_file import EventWriter, remove_curves
 from allocenv.evaluation.suite.exam import Exam

@@ -12,9 +12,9 @@ from allocenv.evaluation.kinds import RANDOM
 from allocenv.evaluation.suite.algorithms import Algorithm, FunctionAlgorithm, RandomPlay
 from allocenv.evaluation.suite.config_algorithms import LINEAR_POLICY, ConfigAlgorithm, LinearPolicy
 from allocenv.evaluation.suite.fair_configs import validate_overrides
+from allocenv.utils.code.imports import import_object, import_path, is_import_path, validate_arguments
+from allocenv.utils.display.spelling import did_you_mean
 from allocenv.utils.errors import ArgumentError, InputError, UserError
-from allocenv.utils.imports import import_object, import_path, is_import_path, validate_arguments
-from allocenv.utils.spelling import did_you_mean
 
 
 def as_algorithm(source: Any, overrides: Mapping[str, Any]) -> Algorithm:

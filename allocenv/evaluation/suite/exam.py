@@ -2,7 +2,7 @@
 
 import numpy as np
 
-from allocenv.agents.acting import Agent, ObservationPolicy
+from allocenv.agents.acting.agent import Agent, ObservationPolicy
 from allocenv.agents.loading.trained import TrainedAgent
 from allocenv.agents.sb3.model import SB3Model
 from allocenv.core import Array, Problem

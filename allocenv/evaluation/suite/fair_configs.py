@@ -12,8 +12,8 @@ from allocenv.evaluation.suite.algorithms import Algorithm
 from allocenv.evaluation.suite.config_algorithms import ConfigAlgorithm
 from allocenv.evaluation.suite.task import Task
 from allocenv.problems.registry import PROBLEMS
+from allocenv.utils.code.imports import import_object, is_import_path
 from allocenv.utils.errors import ArgumentError, UserError
-from allocenv.utils.imports import import_object, is_import_path
 
 #: The entries of a config that belong to the task, or to the benchmark.
 FIXED_KEYS = ("problem", "params", "train_params", "name", "seed", "train.total_steps")

@@ -13,15 +13,15 @@ import numpy as np
 from allocenv.core.instances.instance_sets import VALIDATION
 from allocenv.evaluation.suite.anchors import anchors_of, stored_anchors
 from allocenv.evaluation.suite.records import Record, read_record, record_files
-from allocenv.evaluation.suite.results import BenchmarkResults
-from allocenv.evaluation.suite.tables import markdown_objectives, markdown_results
+from allocenv.evaluation.suite.scoring.results import BenchmarkResults
+from allocenv.evaluation.suite.scoring.tables import markdown_objectives, markdown_results
 from allocenv.evaluation.suite.task import REAL, Task
 from allocenv.evaluation.suite.tasks import VERSION
+from allocenv.utils.code.provenance import provenance
+from allocenv.utils.display.plotting import to_png
 from allocenv.utils.errors import ArgumentError, InputError
-from allocenv.utils.io import read_json_object, write_together
-from allocenv.utils.ownership import OutputFiles
-from allocenv.utils.plotting import to_png
-from allocenv.utils.provenance import provenance
+from allocenv.utils.files.io import read_json_object, write_together
+from allocenv.utils.files.ownership import OutputFiles
 from allocenv.utils.validation import convert
 
 RESULTS_FILE = "results.json"

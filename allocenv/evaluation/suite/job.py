@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 
 from stable_baselines3.common.utils import set_random_seed
 
-from allocenv.agents.acting import Agent
+from allocenv.agents.acting.agent import Agent
 from allocenv.agents.config.run import MAX_SEED
 from allocenv.agents.nn.random_state import preserve_rng_state
 from allocenv.agents.nn.threads import one_thread

@@ -2,7 +2,7 @@
 
 import numpy as np
 
-from allocenv.agents.acting import Agent, AgentState, Observations
+from allocenv.agents.acting.agent import Agent, AgentState, Observations
 from allocenv.core import Array, Problem
 from allocenv.core.solving.rollout import Policy
 from allocenv.evaluation.kinds import RANDOM

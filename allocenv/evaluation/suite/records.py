@@ -14,8 +14,8 @@ from allocenv.core import Array
 from allocenv.core.reporting.score import ObjectiveLabel
 from allocenv.evaluation.suite.anchors import Anchors
 from allocenv.evaluation.suite.packing import unpack
-from allocenv.utils.checksums import read_verified, with_checksum
-from allocenv.utils.io import write_atomically
+from allocenv.utils.files.checksums import read_verified, with_checksum
+from allocenv.utils.files.io import write_atomically
 from allocenv.utils.validation import convert
 
 TRAINING = "training"  # in `Record.errors`, beside the tracks

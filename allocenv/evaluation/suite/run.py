@@ -13,10 +13,10 @@ from allocenv.evaluation.suite.fair_configs import validate_configs
 from allocenv.evaluation.suite.job import Run, SuiteJob
 from allocenv.evaluation.suite.records import Record, read_record, record_files, write_record
 from allocenv.evaluation.suite.task import REAL, SYNTHETIC, Task
-from allocenv.utils.console import progress_bar, report_console
+from allocenv.utils.display.console import progress_bar, report_console
 from allocenv.utils.errors import ArgumentError, InputError, UserError, one_line
-from allocenv.utils.ownership import set_aside
-from allocenv.utils.pool import run_tasks
+from allocenv.utils.files.ownership import set_aside
+from allocenv.utils.processes.pool import run_tasks
 
 _FOLDER_NAME = re.compile(r"\w[\w.+-]{0,59}")
 

@@ -5,8 +5,8 @@ from dataclasses import replace
 
 from allocenv.evaluation.suite.task import REAL, SYNTHETIC, Task, TestSet
 from allocenv.problems.registry import form_name
+from allocenv.utils.display.spelling import parse_names
 from allocenv.utils.errors import ArgumentError, UserError
-from allocenv.utils.spelling import parse_names
 
 VERSION = 5  # it rises when a training task changes; the test instances and the anchors are those of version 4
 QUICK_FRACTION = 0.02  # of each budget, in a smoke test

@@ -7,8 +7,8 @@ from allocenv.evaluation.analysis.result_data import ResultData
 from allocenv.evaluation.analysis.summary import MethodSummary, best_rule, choose_reference, scale_of, summarize
 from allocenv.evaluation.tables.columns import NO_VALUE, Cell, main_cells, name_cell, without_constant_columns
 from allocenv.evaluation.tables.text import PARTIAL_GAP, count_instances, interval_units, origin_ending, table_title
+from allocenv.utils.display.escaping import latex_text
 from allocenv.utils.errors import printable
-from allocenv.utils.escaping import latex_text
 
 NOTE_WIDTH = 80  # characters; a longer line would widen the table
 

@@ -17,9 +17,9 @@ from allocenv.evaluation.analysis.result_data import ResultData
 from allocenv.evaluation.analysis.summary import MethodSummary, choose_reference, featured_methods, summarize
 from allocenv.evaluation.tables.columns import NO_VALUE, name_cell, score_cell
 from allocenv.evaluation.tables.text import cautions, describe_warnings, markdown_grid, wrap_sentences
-from allocenv.utils.console import print_lines
-from allocenv.utils.escaping import markdown_text
-from allocenv.utils.spelling import shortest_names
+from allocenv.utils.display.console import print_lines
+from allocenv.utils.display.escaping import markdown_text
+from allocenv.utils.display.spelling import shortest_names
 
 
 class OverviewRow(NamedTuple):

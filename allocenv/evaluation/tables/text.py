@@ -43,9 +43,9 @@ from allocenv.evaluation.tables.columns import (
     proof_cell,
     without_constant_columns,
 )
-from allocenv.utils.console import WIDTH, print_lines, report_console, summary_table
-from allocenv.utils.escaping import markdown_code, markdown_text
-from allocenv.utils.provenance import machine
+from allocenv.utils.code.provenance import machine
+from allocenv.utils.display.console import WIDTH, print_lines, report_console, summary_table
+from allocenv.utils.display.escaping import markdown_code, markdown_text
 
 CAUTION = "Caution:"  # a note that starts with this is also shown beside the table of several problems
 PARTIAL_GAP = "A gap with (k/n) covers only the k valid plans of n."

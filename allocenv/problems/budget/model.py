@@ -5,15 +5,12 @@ offers the next prompts of the pool. An action gives one of them a group of roll
 group is expected to take. The update ends when all its tokens are reserved, or when the agent stops. Only then does the
 agent see outcomes and lengths, as in a real trainer. What was left or overspent carries over to the next update.
 
-A group earns its value (`value.py`), and pays for its tokens. The price of each token of the budget is fixed in
-advance, and unused tokens are paid for too. So all policies pay the same, and the return ranks them exactly as the
-value does. Without prices, a discounted return would favour large groups, merely because they need fewer steps.
+A group earns its value, and pays for its tokens; `reward.py` defines both.
 
 In `ResourceState` terms, the offered prompts are items, the update is the only bin, group sizes are variants, and
 tokens are the resource. An update's last group may overdraw the bin.
 """
 
-import math
 from typing import Annotated, NamedTuple
 
 import numpy as np
@@ -35,7 +32,14 @@ from allocenv.problems.budget.instances.pool import (
     Pool,
     as_lengths,
 )
-from allocenv.problems.budget.value import GRPO_GROUP, MIN_GROUP, first_value, first_value_at_rates, freshness
+from allocenv.problems.budget.reward import (
+    GRPO_GROUP,
+    MIN_GROUP,
+    first_value,
+    first_value_at_rates,
+    freshness,
+    price_of_tokens,
+)
 
 N_RECENT_REWARDS = 16  # as many as Knapsack RL remembers of each prompt
 PRICED_GROUP = 3  # the best size of equal groups
@@ -290,13 +294,9 @@ def _add_to_totals(totals: Array, value: float, n_correct: int, n_rollouts: int)
 def _pay_up_to(state: State, row: int, tokens: int) -> float:
     """Return the price of those of the budget's first `tokens` that have not been paid for, and count them as paid."""
     unpaid = max(min(tokens, state.budget[row]) - state.paid[row], 0)
-    wear = 1.0 + state.price_decay[row] * state.paid[row]
+    price = price_of_tokens(state.first_price[row], state.price_decay[row], state.paid[row], unpaid)
     state.paid[row] += unpaid
-
-    # The integral of the falling price, so that the sum does not depend on how the tokens are divided into groups
-    added_wear = state.price_decay[row] * unpaid / wear
-    mean_share = math.log1p(added_wear) / added_wear if added_wear > 0.0 else 1.0
-    return float(state.first_price[row] / wear * unpaid * mean_share)
+    return price
 
 
 @kernel

@@ -13,7 +13,7 @@ from allocenv.core.observation import FeatureTable
 from allocenv.jit import kernel
 from allocenv.problems.budget.beliefs import Beliefs, estimate, mean_length, wear
 from allocenv.problems.budget.model import TOKENS, UPDATE, Rules, State, is_legal, is_over
-from allocenv.problems.budget.value import GRPO_GROUP, MIN_GROUP, expected_first_value, freshness
+from allocenv.problems.budget.reward import GRPO_GROUP, MIN_GROUP, expected_first_value, freshness
 
 MAX_VARIANCE = 0.25  # the largest variance of a reward that is 0 or 1
 MAX_LOGARITHM = 8.0  # logarithms of ratios are clipped to plus or minus this

@@ -21,7 +21,7 @@ from allocenv.problems.budget.instances.pool import Instance, Pool, draw_instanc
 from allocenv.problems.budget.instances.recorded import PUBLISHED_FILES, SYNTHETIC, load_pools
 from allocenv.problems.budget.instances.sets import INSTANCE_SETS, half_of
 from allocenv.problems.budget.model import Rules, State
-from allocenv.problems.budget.value import DEFAULT_REPEAT_DISCOUNT, DEFAULT_SATURATION, GRPO_GROUP, MIN_GROUP
+from allocenv.problems.budget.reward import DEFAULT_REPEAT_DISCOUNT, DEFAULT_SATURATION, GRPO_GROUP, MIN_GROUP
 from allocenv.utils.errors import UserError
 
 if TYPE_CHECKING:
@@ -77,7 +77,7 @@ class Budget(Problem[State, Instance]):
         repeat_discount: how quickly a prompt wears out.
         columns: the log's names for our fields, as for `plan budget`, such as `prompt_id=uid,reward=accuracy`.
 
-    Source: Knapsack RL (arXiv 2509.25849) for the problem; see `value.py` for the value.
+    Source: Knapsack RL (arXiv 2509.25849) for the problem; see `reward.py` for the value.
     """
 
     may_stop = True

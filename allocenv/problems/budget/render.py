@@ -16,7 +16,7 @@ from allocenv.core.reporting.charts import (
 )
 from allocenv.core.resource_state import NO_ITEM
 from allocenv.problems.budget.model import GROUPS, MIXED_GROUPS, TOKENS, UPDATE, VALUE, State
-from allocenv.problems.budget.value import MIN_GROUP
+from allocenv.problems.budget.reward import MIN_GROUP
 
 if TYPE_CHECKING:
     from matplotlib.artist import Artist

@@ -11,9 +11,9 @@ from allocenv.core.reporting.rows import Column, Row
 from allocenv.core.solving.rollout import rollout
 from allocenv.problems.budget.instances.pool import Instance
 from allocenv.problems.budget.problem import Budget
+from allocenv.problems.budget.reward import GRPO_GROUP
 from allocenv.problems.budget.solvers.planned import PlannedPolicy, equal_groups
 from allocenv.problems.budget.solvers.registry import RULE_NAME
-from allocenv.problems.budget.value import GRPO_GROUP
 
 BASELINES = Baselines(naive="equal_8", rule=RULE_NAME, search="oracle_rates", pretrained="two_stage")
 

@@ -4,14 +4,14 @@ An episode builds a schedule for the planner's model of a mission (`routing/mode
 generation scheme of project scheduling (Kolisch, European Journal of Operational Research 90, 1996).
 
 - An action is (task, team). It appends the task to the route of each member, and starts it as early as possible.
-- The teams are those of the task's offers (`offers.py`). Each covers its needs and satisfies all windows, shifts and
-  precedences, so every sequence of legal actions gives a valid plan.
+- The teams are those of the task's offers (`offers/offers.py`). Each covers its needs and satisfies all windows, shifts
+  and precedences, so every sequence of legal actions gives a valid plan.
 - Agents choose among the tasks that have offers. Solvers may serve any ready task with its default team.
 - The episode ends when no remaining task has a team. These tasks are left out.
 - In the core's `ResourceState`, an entity is an item, a place is a bin and a skill is a resource. An entity is held by
   the last place of its route. As in `task`, `capacity` is a need, which `used` must reach.
 
-The arrays are described in `state.py`, and the rewards in `reward.py`.
+The arrays are described in `state.py`, and the rewards in `reward/reward.py`.
 """
 
 import numpy as np
@@ -21,10 +21,10 @@ from allocenv.core.problem.base import ILLEGAL_REWARD
 from allocenv.core.resource_state import clear, move, place
 from allocenv.jit import kernel
 from allocenv.jit.indices import as_index
-from allocenv.problems.missions.default_team import default_team
-from allocenv.problems.missions.objective import objective
-from allocenv.problems.missions.offers import update_offers
-from allocenv.problems.missions.reward import charge_team, clear_parts, update_forecast
+from allocenv.problems.missions.offers.default_team import default_team
+from allocenv.problems.missions.offers.offers import update_offers
+from allocenv.problems.missions.reward.objective import objective
+from allocenv.problems.missions.reward.reward import charge_team, clear_parts, update_forecast
 from allocenv.problems.missions.state import N_TEAMS, READY, State
 
 DEFAULT_TEAM = 0

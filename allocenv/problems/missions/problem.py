@@ -17,15 +17,16 @@ from allocenv.core.instances.instance_sets import TEST, VALIDATION, sample_set
 from allocenv.core.instances.size_ranges import Range, as_range
 from allocenv.core.instances.supply import InstanceList, Supply, UserSource, find_supply, is_supplied, source_names
 from allocenv.core.resource_state import check_links
-from allocenv.problems.missions import model, reward
+from allocenv.problems.missions import model
 from allocenv.problems.missions.instance import MissionInstance, Shape, largest_shape
 from allocenv.problems.missions.instances.generators import PRESETS, MissionGenerator
 from allocenv.problems.missions.instances.sets import HELD_OUT_SEED, N_HELD_OUT, named_set
 from allocenv.problems.missions.loading import load_mission
-from allocenv.problems.missions.objective import end_of_day
 from allocenv.problems.missions.observation import arrays, graph
 from allocenv.problems.missions.observation.columns import FEATURE_NAMES
 from allocenv.problems.missions.render import render_figure
+from allocenv.problems.missions.reward import reward
+from allocenv.problems.missions.reward.objective import end_of_day
 from allocenv.problems.missions.routing.model import Objective, Schedule
 from allocenv.problems.missions.state import N_TEAMS, READY, State, empty_state, to_schedule
 from allocenv.utils.errors import UserError

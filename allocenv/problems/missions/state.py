@@ -120,7 +120,7 @@ class ScheduleArrays(NamedTuple):
 
 @by_address
 class Forecast(NamedTuple):
-    """The forecast of the final objective; see `reward.py`."""
+    """The forecast of the final objective; see `reward/reward.py`."""
 
     total: Annotated[Array, "B"]
     pending: Annotated[Array, "B T"]  # the likely cost of an open task, or the penalty of a lost one
@@ -129,7 +129,7 @@ class Forecast(NamedTuple):
 
 @by_address
 class Crews(NamedTuple):
-    """The groups of equal entities at one place; see `crews.py`."""
+    """The groups of equal entities at one place; see `offers/crews.py`."""
 
     length: Annotated[LongArray, "B"]
     entity: Annotated[Indices, "B M"]  # the crew's first member, which stands for all
@@ -159,7 +159,7 @@ class Tasks(NamedTuple):
 
 @by_address
 class Candidates(NamedTuple):
-    """The teams of each open task, in the order of their starts; see `teams.py`."""
+    """The teams of each open task, in the order of their starts; see `offers/teams.py`."""
 
     length: Annotated[LongArray, "B T"]
     lead: Annotated[Indices, "B T C"]  # with `n_first`, the arguments from which `form_team` gives the members
@@ -170,7 +170,7 @@ class Candidates(NamedTuple):
 
 @by_address
 class Offers(NamedTuple):
-    """The tasks with teams that an agent can choose from; see `offers.py`."""
+    """The tasks with teams that an agent can choose from; see `offers/offers.py`."""
 
     length: Annotated[LongArray, "B"]
     task: Annotated[Indices, "B O"]

@@ -34,7 +34,6 @@ from allocenv.core.solving.compiled import CompiledNetwork, LiveObservation
 from allocenv.core.solving.rollout import Rollout
 from allocenv.core.solving.solver import Measurement
 from allocenv.jit import direct
-from allocenv.problems.storage.dynamics import open_window
 from allocenv.problems.storage.episode import (
     Episode,
     EpisodeParams,
@@ -60,10 +59,11 @@ from allocenv.problems.storage.instances.sources import REAL_TRACES, TraceOption
 from allocenv.problems.storage.instances.supplied import GeneratedWindows, ListedWindows, as_replay
 from allocenv.problems.storage.instances.synthetic import N_MIGRATION_TRACES, SET_SIZES, synthetic_traces
 from allocenv.problems.storage.invariants import check_episode
+from allocenv.problems.storage.model import open_window
 from allocenv.problems.storage.modes import migration, placement
 from allocenv.problems.storage.modes.mode import StepKernel, Tables
 from allocenv.problems.storage.render import render_figure, render_text
-from allocenv.problems.storage.reward import GAIN, REWARDS
+from allocenv.problems.storage.reward.reward import GAIN, REWARDS
 from allocenv.problems.storage.simulator.devices import find_devices, idle_latency_us
 from allocenv.problems.storage.simulator.guard import allocate_guard
 from allocenv.problems.storage.simulator.heat import Prices
@@ -133,7 +133,7 @@ class Storage(Problem[Episode, Window]):
             `guard.py`. Training windows are never guarded, so that an agent sees what its mistakes cost.
         reward: `gain` is what a decision will gain on the later requests of the trace, so that each decision stands
             alone (gamma 0). `saving` is the time saved during the step; replays always give it. Both are in units of
-            a random page read on the slowest device; see `reward.py`.
+            a random page read on the slowest device; see `reward/reward.py`.
         episode: the most requests in a training window. A validation replay of a source has up to ten times as many.
         min_episode: the fewest, unless `episode` or the trace allows fewer. Each window draws its length log-uniformly
             between the two, so that parallel episodes end at different times.

@@ -11,8 +11,8 @@ import numpy as np
 from allocenv.core.batch import Batch
 from allocenv.problems.storage.episode import AWAITED, REQUEST_SLOT
 from allocenv.problems.storage.instances.sets import Window
-from allocenv.problems.storage.modes import placement_features
-from allocenv.problems.storage.modes.migration_features import STOP_SLOT
+from allocenv.problems.storage.observation import placement as placement_features
+from allocenv.problems.storage.observation.migration import STOP_SLOT
 from allocenv.problems.storage.problem import Storage
 from allocenv.problems.storage.simulator.heat import target_of
 from allocenv.utils.errors import UserError

@@ -1,5 +1,5 @@
 """Multi-entity task allocation: teams of entities travel to tasks that need their combined abilities.
 
-Start reading at `model.py`. With whole teams as actions, `proposals.py` has the dynamics and `forecast.py` the reward.
+Start reading at `model.py`. With whole teams as actions, `proposals.py` has the dynamics and `reward.py` the reward.
 `teams/` builds the teams, and `paper/` reproduces the published environments step by step.
 """

@@ -14,9 +14,9 @@ from allocenv.core.arrays import allocate_arrays
 from allocenv.core.problem.base import ILLEGAL_REWARD
 from allocenv.jit import by_address, kernel
 from allocenv.jit.indices import as_index
-from allocenv.problems.task.forecast import forecast, team_reward
 from allocenv.problems.task.model import advance, commit, value_at
-from allocenv.problems.task.rules import Rules
+from allocenv.problems.task.params import Rules
+from allocenv.problems.task.reward import forecast, team_reward
 from allocenv.problems.task.state import NO_SLOT, OPEN, Shape, State
 from allocenv.problems.task.teams.features import N_FEATURES
 from allocenv.problems.task.teams.prices import round_prices
@@ -32,7 +32,7 @@ class Proposals(NamedTuple):
     is_legal: Annotated[BoolArray, "B T"]  # a team is proposed: it is profitable and finishes within the horizon
     features: Annotated[FloatArray, "B T F"]  # see `teams/features.py`; 0 where no team is proposed
     task_bound: Annotated[Array, "B Q"]  # the most that each task can earn before it decays
-    service_time: Annotated[Array, "B"]  # see `forecast.py`
+    service_time: Annotated[Array, "B"]  # see `reward.py`
 
 
 def empty_proposals(n_rows: int, shape: Shape) -> Proposals:

@@ -22,7 +22,7 @@ from allocenv.core.reporting.charts import (
 )
 from allocenv.core.resource_state import UNPLACED
 from allocenv.problems.task.model import service_cost, travel_time
-from allocenv.problems.task.rules import Rules
+from allocenv.problems.task.params import Rules
 from allocenv.problems.task.state import CLOSED, EMPTY, NO_TASK, OPEN, State, count_impossible_tasks
 
 if TYPE_CHECKING:

@@ -11,8 +11,8 @@ from allocenv.core import Array, BoolArray, IntArray, LongArray
 from allocenv.core.arrays import allocate_arrays
 from allocenv.core.resource_state import ResourceState, clear, empty_resource_state
 from allocenv.jit import by_address
-from allocenv.problems.task.mission import NO_OWNER, Mission, find_impossible_tasks
-from allocenv.problems.task.rules import Rules
+from allocenv.problems.task.instance import NO_OWNER, Mission, find_impossible_tasks
+from allocenv.problems.task.params import Rules
 
 # The phases of a slot.
 EMPTY = 0

@@ -10,7 +10,7 @@ import numpy as np
 from allocenv.core import BoolArray, IntArray
 from allocenv.core.arrays import allocate_arrays
 from allocenv.jit import by_address, inlined, kernel
-from allocenv.problems.vm.cluster import NO_GROUP, Cluster
+from allocenv.problems.vm.cluster.cluster import NO_GROUP, Cluster
 
 # The first scopes of anti-affinity groups, in which a domain is one host or one rack. Further ones may follow.
 HOST = 0

@@ -10,7 +10,7 @@ In terms of `core/resource_state.py`, a VM is an item and a machine is a bin. VM
 - `State` holds B episodes, and `reset_row` starts one of them on a `Cluster`.
 - `is_legal` decides whether a migration is allowed: the target must have room and satisfy `constraints.py`. Inactive
   machines accept no VMs, keep the ones they have, and do not count in the objective.
-- `step` carries out an action and rewards the decrease in the objective, which `objective.py` defines. The objective is
+- `step` carries out an action and rewards the decrease in the objective, as `reward/` defines it. The objective is
   a sum over machines, so a step only recounts the two machines that it changes.
 
 Axes: B rows, M VMs, N machines, R resources, S shapes, V variants, T terms of the objective, L balanced resources and
@@ -27,7 +27,7 @@ from allocenv.core.arrays import allocate_arrays
 from allocenv.core.problem.base import ILLEGAL_REWARD
 from allocenv.core.resource_state import ResourceState, empty_resource_state, fits, has_room, move, place_all, room_mask
 from allocenv.jit import by_address, inlined, kernel
-from allocenv.problems.vm.cluster import Cluster
+from allocenv.problems.vm.cluster.cluster import Cluster
 from allocenv.problems.vm.constraints import (
     Constraints,
     allocate_constraints,
@@ -37,8 +37,8 @@ from allocenv.problems.vm.constraints import (
     permits,
     recount_members,
 )
-from allocenv.problems.vm.fill import DEMAND, machine_fill, typical_table
-from allocenv.problems.vm.objective import (
+from allocenv.problems.vm.reward.fill import DEMAND, machine_fill, typical_table
+from allocenv.problems.vm.reward.objective import (
     LOAD_SCALE,
     ON_HOST,
     Rules,
@@ -48,6 +48,7 @@ from allocenv.problems.vm.objective import (
     machine_fills,
     objective_from_totals,
 )
+from allocenv.problems.vm.reward.reward import migration_reward
 
 NO_VARIANT = -1  # passed as a leaving or arriving variant when no VM leaves or arrives
 ANY_SHAPE = 0  # a dummy shape for when both variants are NO_VARIANT
@@ -91,7 +92,7 @@ class State(NamedTuple):
     chunk_value: Annotated[Array, "B T"]
     emptied_value: Annotated[Array, "B"]
     load_value: Annotated[Array, "B L"]
-    typical: Annotated[LongArray, "B Y C"]  # the table of typical pods; see `fill.py`
+    typical: Annotated[LongArray, "B Y C"]  # the table of typical pods; see `reward/fill.py`
     fill_value: Annotated[Array, "B"]
     unit: Annotated[Array, "B"]  # the decrease in the objective that earns a reward of 1
 
@@ -99,7 +100,7 @@ class State(NamedTuple):
     n_chunks: Annotated[LongArray, "B T"]  # chunks that fit
     n_emptied: Annotated[LongArray, "B"]  # machines without a VM
     loads: Annotated[LongArray, "B L"]  # see `objective.loads_of`
-    fill: Annotated[LongArray, "B"]  # see `fill.py`
+    fill: Annotated[LongArray, "B"]  # see `reward/fill.py`
     n_room: Annotated[IntArray, "B S"]  # placements with room for one more VM of the shape
     objective: Annotated[Array, "B"]
 
@@ -351,8 +352,8 @@ def step(rules: Rules, state: State, actions: IntArray, out: Outcome, lo: int, h
         objective_before = state.objective[row]
         migrate(rules, state, row, vm, pm, variant)
 
-        gain = (objective_before - state.objective[row]) / state.unit[row]
-        out.rewards[row] = gain - rules.move_price * state.cost[row, vm]
+        decrease = objective_before - state.objective[row]
+        out.rewards[row] = migration_reward(rules, decrease, state.unit[row], state.cost[row, vm])
         if state.objective[row] <= rules.goal:
             out.terminated[row] = True
 

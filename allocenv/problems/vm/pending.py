@@ -15,9 +15,9 @@ from dataclasses import replace
 import numpy as np
 
 from allocenv.core import BoolArray
-from allocenv.problems.vm.builder import build_cluster
-from allocenv.problems.vm.cluster import PM, VM, Cluster, Group, Move, Waiting
-from allocenv.problems.vm.objective import placeholder_resource
+from allocenv.problems.vm.cluster.builder import build_cluster
+from allocenv.problems.vm.cluster.cluster import PM, VM, Cluster, Group, Move, Waiting
+from allocenv.problems.vm.reward.objective import placeholder_resource
 
 PLACEHOLDER_PREFIX = "(waiting) "  # a placeholder's id is this prefix plus its VM's id
 MAX_PRIORITY_WEIGHT = 10**7  # priorities whose weights would exceed this count the same

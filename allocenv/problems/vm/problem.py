@@ -25,22 +25,25 @@ from allocenv.core.graph.graph_writer import GraphWriter
 from allocenv.core.instances.instance_sets import SAMPLED_SETS, TEST
 from allocenv.core.instances.supply import Supply, UserSource, find_supply, source_names
 from allocenv.jit import interpreted
-from allocenv.problems.vm import look_ahead, model, observation, render
-from allocenv.problems.vm.cluster import MAX_COST, Cluster
-from allocenv.problems.vm.fragmentation import view_of_row
-from allocenv.problems.vm.graph.migrations import allocate_directory
-from allocenv.problems.vm.graph.plain import PLAIN_SCHEMA, write_plain_graph
-from allocenv.problems.vm.graph.schema import SCHEMA
-from allocenv.problems.vm.graph.survey import allocate_survey
-from allocenv.problems.vm.graph.writing import write_graph
+from allocenv.problems.vm import model
+from allocenv.problems.vm.cluster.cluster import MAX_COST, Cluster
+from allocenv.problems.vm.cluster.workload import MAX_TYPICAL_SIZES
 from allocenv.problems.vm.instances.sets import named_set
 from allocenv.problems.vm.instances.sources import SOURCE_NAMES, FixedSource, Source, find_source
-from allocenv.problems.vm.objective import Objective, Rules, coefficients_of, compile_rules, term_rows
-from allocenv.problems.vm.observation import FEATURES_BY_OBSERVATION, FULL, Scale
+from allocenv.problems.vm.mutable_cluster import Placement
+from allocenv.problems.vm.observation import arrays as observation
+from allocenv.problems.vm.observation import look_ahead
+from allocenv.problems.vm.observation.arrays import FEATURES_BY_OBSERVATION, FULL, Scale
+from allocenv.problems.vm.observation.graph.migrations import allocate_directory
+from allocenv.problems.vm.observation.graph.plain import PLAIN_SCHEMA, write_plain_graph
+from allocenv.problems.vm.observation.graph.schema import SCHEMA
+from allocenv.problems.vm.observation.graph.survey import allocate_survey
+from allocenv.problems.vm.observation.graph.writing import write_graph
+from allocenv.problems.vm.observation.shortlist import counts_one_chunk_size
 from allocenv.problems.vm.pending import waiting_mask
-from allocenv.problems.vm.placement import Placement
-from allocenv.problems.vm.shortlist import counts_one_chunk_size
-from allocenv.problems.vm.workload import MAX_TYPICAL_SIZES
+from allocenv.problems.vm.render import figure as render
+from allocenv.problems.vm.render.fragmentation import view_of_row
+from allocenv.problems.vm.reward.objective import Objective, Rules, coefficients_of, compile_rules, term_rows
 from allocenv.utils.errors import UserError
 
 if TYPE_CHECKING:
@@ -91,7 +94,7 @@ class VMRescheduling(Problem[Episode, Cluster]):
             of `rng` that returns one.
             For the objective `pending`, `calibrated` has pending pods, and files are limited to a single snapshot.
         n_pms: the number of machines of a synthetic cluster; the largest number where it varies.
-        objective: what to minimise, such as `cpu:16` or, for GPUs, `fill`; see `objective.py`.
+        objective: what to minimise, such as `cpu:16` or, for GPUs, `fill`; see `reward/objective.py`.
         max_moves: the maximum number of migrations per episode.
         goal: the value of the objective at which the episode ends early.
         move_price: the reward lost per migration and unit of the VM's cost, in chunks.

@@ -9,7 +9,7 @@ from allocenv.core.instances.own_data import OwnData, split_files
 from allocenv.core.reporting.report import Baselines, Report
 from allocenv.core.solving.solver import SolverSpec
 from allocenv.core.spec import ProblemSpec
-from allocenv.problems.vm.cluster import Cluster
+from allocenv.problems.vm.cluster.cluster import Cluster
 from allocenv.problems.vm.instances.sets import INSTANCE_SETS, SETS_FROM_REAL_DATA, VERSION
 from allocenv.problems.vm.instances.sources import REAL_SNAPSHOTS, snapshot_paths
 from allocenv.problems.vm.problem import VMRescheduling

@@ -19,7 +19,7 @@ from allocenv.core.problem.base import ILLEGAL_REWARD, Outcome
 from allocenv.core.resource_state import ResourceState, clear, empty_resource_state, place
 from allocenv.jit import by_address, kernel
 from allocenv.problems.voting import reward
-from allocenv.problems.voting.samples import Questions
+from allocenv.problems.voting.instances.samples import Questions
 from allocenv.problems.voting.selection import Selection, submission_history
 from allocenv.problems.voting.tally import Tally, tally_history, value_after
 from allocenv.utils.errors import UserError

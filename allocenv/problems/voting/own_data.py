@@ -3,8 +3,8 @@
 from collections.abc import Iterable
 
 from allocenv.core.instances.own_data import DataSplit, OwnData, all_instances
+from allocenv.problems.voting.instances.samples import Questions, Recording
 from allocenv.problems.voting.problem import Voting
-from allocenv.problems.voting.samples import Questions, Recording
 
 
 def split(problem: Voting) -> DataSplit:

@@ -15,6 +15,7 @@ from allocenv.core.problem.transition import EpisodeState
 from allocenv.core.resource_state import check
 from allocenv.problems.voting import model, observation
 from allocenv.problems.voting.instances.generator import generate_recording
+from allocenv.problems.voting.instances.samples import PUBLISHED_FILES, SYNTHETIC, Questions, Recording, draw_questions
 from allocenv.problems.voting.instances.sets import (
     BATCHES_PER_RECORDING,
     INSTANCES_PER_SET,
@@ -25,7 +26,6 @@ from allocenv.problems.voting.instances.sets import (
 from allocenv.problems.voting.model import SAMPLES, TOKENS, State
 from allocenv.problems.voting.render import render_figure
 from allocenv.problems.voting.reward import GAIN, OBJECTIVE, REWARDS
-from allocenv.problems.voting.samples import PUBLISHED_FILES, SYNTHETIC, Questions, Recording, draw_questions
 from allocenv.problems.voting.selection import DEFAULT_MIN_FREQUENCY, METHODS_WITH_SCORES, SELECTION_METHODS, Selection
 from allocenv.problems.voting.tally import MAX_SAMPLES
 from allocenv.utils.errors import UserError

@@ -16,7 +16,7 @@ import numpy as np
 
 from allocenv.core import Array, BoolArray, IntArray
 from allocenv.jit import by_address, kernel
-from allocenv.problems.voting.samples import NO_ANSWER, Samples
+from allocenv.problems.voting.instances.samples import NO_ANSWER, Samples
 from allocenv.problems.voting.tally import first_occurrence, vote_weight
 
 SELECTION_METHODS = ("weighted", "majority", "best_of_n", "best_of_majority")

@@ -7,10 +7,10 @@ import numpy as np
 from allocenv.core.reporting.report import Baselines, Report
 from allocenv.core.spec import ProblemSpec
 from allocenv.problems.voting.evaluation.curves import METHODS
+from allocenv.problems.voting.instances.samples import Questions
 from allocenv.problems.voting.instances.sets import INSTANCE_SETS, ORIGINS, VERSION
 from allocenv.problems.voting.own_data import OWN_DATA
 from allocenv.problems.voting.problem import Voting
-from allocenv.problems.voting.samples import Questions
 from allocenv.problems.voting.solvers.registry import DESCRIPTIONS, solvers_for
 
 BASELINES = Baselines(naive="self_consistency", rule="index", search="gittins", pretrained="two_stage")

@@ -7,7 +7,7 @@ import numpy as np
 from allocenv.core import Array, FloatArray, IntArray
 from allocenv.core.arrays import allocate_arrays
 from allocenv.jit import by_address, kernel
-from allocenv.problems.voting.samples import NO_ANSWER, Samples
+from allocenv.problems.voting.instances.samples import NO_ANSWER, Samples
 
 MAX_SAMPLES = 1000  # per question; with more, `log_upset_probability` could overflow
 

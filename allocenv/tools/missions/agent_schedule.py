@@ -2,7 +2,7 @@
 
 import numpy as np
 
-from allocenv.agents.acting import Agent
+from allocenv.agents.acting.agent import Agent
 from allocenv.agents.solvers.pretrained import pretrained_solvers
 from allocenv.core.batch import Batch
 from allocenv.core.solving import clock

@@ -5,8 +5,8 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from allocenv.tools.missions.document import EDITABLE_FIELDS, Journey
-from allocenv.utils.checksums import read_verified
 from allocenv.utils.errors import InputError
+from allocenv.utils.files.checksums import read_verified
 
 NO_TASK_ID = ""  # the destination of a journey home
 

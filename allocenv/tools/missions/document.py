@@ -27,9 +27,9 @@ from typing import NamedTuple
 from typing_extensions import Self
 
 from allocenv.problems.missions.readers.to_routing import RoutingMission
-from allocenv.utils.checksums import with_checksum
-from allocenv.utils.escaping import spreadsheet_csv
-from allocenv.utils.io import write_together
+from allocenv.utils.display.escaping import spreadsheet_csv
+from allocenv.utils.files.checksums import with_checksum
+from allocenv.utils.files.io import write_together
 
 VERSION = 1
 EDITABLE_FIELDS = ("absent",)  # plan.json fields that the checksum excludes

@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING, TypeAlias
 import numpy as np
 
 from allocenv.tools.missions.document import Plan, Service, format_time
+from allocenv.utils.display.escaping import chart_text
 from allocenv.utils.errors import one_line
-from allocenv.utils.escaping import chart_text
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes

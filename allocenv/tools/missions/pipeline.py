@@ -21,12 +21,12 @@ from allocenv.tools.missions.figure import plan_figure
 from allocenv.tools.missions.planner import plan_day
 from allocenv.tools.missions.replan import replan
 from allocenv.tools.missions.terminal import plan_table, summary_lines
-from allocenv.utils.console import print_lines, printed_text, written_lines
+from allocenv.utils.display.console import print_lines, printed_text, written_lines
+from allocenv.utils.display.plotting import prepare_drawing, to_png
 from allocenv.utils.errors import UserError
-from allocenv.utils.io import write_atomically
+from allocenv.utils.files.io import write_atomically
+from allocenv.utils.files.ownership import OutputFiles
 from allocenv.utils.options import comma_separated, repeated_option, validate_range
-from allocenv.utils.ownership import OutputFiles
-from allocenv.utils.plotting import prepare_drawing, to_png
 
 PRESETS = ("dcmrta", "heteromrta")
 MIN_SEARCH_FRACTION = 0.5  # the search gets at least this much of the time limit, however long reading took

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import numpy as np
 
-from allocenv.agents.acting import Agent
+from allocenv.agents.acting.agent import Agent
 from allocenv.core.solving import clock
 from allocenv.problems.missions.readers.to_routing import RoutingMission
 from allocenv.problems.missions.routing.bound import max_served_value

@@ -17,8 +17,8 @@ from allocenv.tools.missions.progress import DayProgress
 from allocenv.tools.missions.schedule import schedule_to_plan, sort_returns, sort_services
 from allocenv.tools.missions.terminal import short_name
 from allocenv.tools.missions.violations import find_violations
+from allocenv.utils.display.spelling import did_you_mean
 from allocenv.utils.errors import InputError, UserError, one_line
-from allocenv.utils.spelling import did_you_mean
 
 ALTERNATIVE_FRACTION = 0.1  # of the time limit, for a search that may change all that has not started
 

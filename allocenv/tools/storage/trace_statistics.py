@@ -5,7 +5,7 @@ import math
 import numpy as np
 
 from allocenv.problems.storage.simulator.trace import Trace
-from allocenv.utils.console import report_console, summary_table
+from allocenv.utils.display.console import report_console, summary_table
 
 # The label and the number format of each statistic
 LABELS_AND_FORMATS = {

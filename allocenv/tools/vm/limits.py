@@ -6,14 +6,14 @@ from typing import Any, NamedTuple, Protocol
 import numpy as np
 
 from allocenv.planner import OutOfTimeError
-from allocenv.problems.vm.cluster import Cluster
+from allocenv.problems.vm.cluster.cluster import Cluster
+from allocenv.problems.vm.cluster.text import count_of
 from allocenv.problems.vm.readers.pinning import GPU_MODELS
-from allocenv.problems.vm.text import count_of
-from allocenv.tools.vm.document import Plan
-from allocenv.tools.vm.gpu_models import KEEPS_MODEL, count_model_changes
-from allocenv.tools.vm.gpus import gpu_count
+from allocenv.tools.vm.output.summary import achievement, is_complete
+from allocenv.tools.vm.plan.document import Plan
+from allocenv.tools.vm.plan.gpus import gpu_count
 from allocenv.tools.vm.planner import SnapshotPlan
-from allocenv.tools.vm.summary import achievement, is_complete
+from allocenv.tools.vm.search.gpu_models import KEEPS_MODEL, count_model_changes
 
 MIN_GAIN = 1e-6  # the least that another plan has to gain to be worth mentioning
 

@@ -13,12 +13,12 @@ from typing import TYPE_CHECKING
 from allocenv.agents.loading.load import load
 from allocenv.core.solving import clock
 from allocenv.problems.vm.readers.registry import read_cluster
-from allocenv.tools.vm.document import HOST_CAP, WAVE_CAP
-from allocenv.tools.vm.export import validate_style
-from allocenv.tools.vm.files import PLAN_FILES
+from allocenv.tools.vm.output.export import validate_style
+from allocenv.tools.vm.output.files import PLAN_FILES
+from allocenv.tools.vm.plan.document import HOST_CAP, WAVE_CAP
+from allocenv.utils.display.plotting import prepare_drawing
 from allocenv.utils.errors import ArgumentError, UserError
 from allocenv.utils.options import repeated_option, validate_range
-from allocenv.utils.plotting import prepare_drawing
 
 if TYPE_CHECKING:
     from allocenv.tools.vm.result import VMPlan
@@ -85,11 +85,11 @@ def plan_vm(
     reading_seconds = clock.now() - start_time
 
     from allocenv.tools.vm.limits import gain_of_other_models, limiting_option
-    from allocenv.tools.vm.outputs import write_outputs
+    from allocenv.tools.vm.output.outputs import write_outputs
+    from allocenv.tools.vm.output.summary import agent_line
     from allocenv.tools.vm.planner import plan_snapshot
     from allocenv.tools.vm.result import VMPlan
     from allocenv.tools.vm.suggestion import suggest_fill
-    from allocenv.tools.vm.summary import agent_line
 
     search_seconds = max(seconds - reading_seconds, MIN_SEARCH_FRACTION * seconds)
     on_progress(f"{snapshot.n_pms} machines, {snapshot.n_vms} VMs: planning, at most {search_seconds:g} s")

@@ -7,38 +7,44 @@ from typing import NamedTuple
 
 import numpy as np
 
-from allocenv.agents.acting import Agent
+from allocenv.agents.acting.agent import Agent
 from allocenv.core import BoolArray
 from allocenv.core.solving import clock
 from allocenv.core.solving.solver import SolverSpec
 from allocenv.planner import PlanResult
-from allocenv.problems.vm.cluster import Cluster
-from allocenv.problems.vm.objective import Rules
+from allocenv.problems.vm.cluster.cluster import Cluster
+from allocenv.problems.vm.cluster.text import count_of, resolve_machine_names, vm_noun
 from allocenv.problems.vm.pending import placeholder_mask
 from allocenv.problems.vm.problem import VMRescheduling, planning_problem
+from allocenv.problems.vm.reward.objective import Rules
 from allocenv.problems.vm.solvers.bounds import lower_bound
 from allocenv.problems.vm.solvers.packing.savings import SavingsPlan
-from allocenv.problems.vm.text import count_of, resolve_machine_names, vm_noun
-from allocenv.tools.vm.assembly import make_plan
-from allocenv.tools.vm.consolidation import empty_by_price, empty_by_size, machine_sizes
-from allocenv.tools.vm.document import DRAIN_PREFIX, HOST_CAP, WAVE_CAP, Pending, Plan
-from allocenv.tools.vm.drain import remaining_vms, search_drain
-from allocenv.tools.vm.gangs import GangSearch
-from allocenv.tools.vm.goals import default_objective, goal_value, validate_chunks, validate_fill
-from allocenv.tools.vm.gpu_models import keep_gpu_models
-from allocenv.tools.vm.gpus import gpu_change, machines_with_gpu_shares
-from allocenv.tools.vm.preferences import retarget_for_preferences
-from allocenv.tools.vm.repair import Repair, after_repairs, find_repairs, with_real_limits
-from allocenv.tools.vm.replicas import keep_replicas_apart
-from allocenv.tools.vm.scenarios import avoid_machines, close_machines, evacuate, prepare_for_objective, request_room
-from allocenv.tools.vm.search import (
+from allocenv.tools.vm.plan.assembly import make_plan
+from allocenv.tools.vm.plan.document import DRAIN_PREFIX, HOST_CAP, WAVE_CAP, Pending, Plan
+from allocenv.tools.vm.plan.gpus import gpu_change, machines_with_gpu_shares
+from allocenv.tools.vm.plan.preferences import retarget_for_preferences
+from allocenv.tools.vm.plan.transfers import Transfer
+from allocenv.tools.vm.search.consolidation import empty_by_price, empty_by_size, machine_sizes
+from allocenv.tools.vm.search.drain import remaining_vms, search_drain
+from allocenv.tools.vm.search.gangs import GangSearch
+from allocenv.tools.vm.search.goals import default_objective, goal_value, validate_chunks, validate_fill
+from allocenv.tools.vm.search.gpu_models import keep_gpu_models
+from allocenv.tools.vm.search.repair import Repair, after_repairs, find_repairs, with_real_limits
+from allocenv.tools.vm.search.replicas import keep_replicas_apart
+from allocenv.tools.vm.search.scenarios import (
+    avoid_machines,
+    close_machines,
+    evacuate,
+    prepare_for_objective,
+    request_room,
+)
+from allocenv.tools.vm.search.search import (
     PortfolioSearch,
     ProgressListener,
     SearchOutcome,
     solution_without_actions,
     without_proofs,
 )
-from allocenv.tools.vm.transfers import Transfer
 from allocenv.utils.errors import UserError
 
 # Fractions of the time limit, and minimum durations that apply however short the limit is.

@@ -8,12 +8,12 @@ from rich.console import Console
 
 from allocenv.core.solving.solver import Solution
 from allocenv.problems.vm.solvers.actions import actions_of
-from allocenv.tools.vm import report, summary
-from allocenv.tools.vm.document import Plan
-from allocenv.tools.vm.gpus import gpu_lines
-from allocenv.tools.vm.outputs import reported_cluster
+from allocenv.tools.vm.output import report, summary
+from allocenv.tools.vm.output.outputs import reported_cluster
+from allocenv.tools.vm.plan.document import Plan
+from allocenv.tools.vm.plan.gpus import gpu_lines
 from allocenv.tools.vm.planner import SnapshotPlan
-from allocenv.utils.console import print_lines, printed_text, written_lines
+from allocenv.utils.display.console import print_lines, printed_text, written_lines
 
 
 @dataclass(frozen=True, repr=False)

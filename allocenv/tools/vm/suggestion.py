@@ -1,13 +1,13 @@
 """Finding out whether the objective `fill` would free GPUs that a plan leaves stranded, by planning again for it."""
 
 from allocenv.planner import OutOfTimeError
-from allocenv.problems.vm.objective import Objective
+from allocenv.problems.vm.cluster.text import count_of
+from allocenv.problems.vm.reward.objective import Objective
 from allocenv.problems.vm.solvers.bounds import lower_bound
-from allocenv.problems.vm.text import count_of
-from allocenv.tools.vm.gpus import gpu_count
 from allocenv.tools.vm.limits import Replanner
+from allocenv.tools.vm.plan.gpus import gpu_count
+from allocenv.tools.vm.plan.transfers import rules_for
 from allocenv.tools.vm.planner import SnapshotPlan
-from allocenv.tools.vm.transfers import rules_for
 
 MIN_FREED_GPUS = 0.1  # a smaller gain would not show in the report
 

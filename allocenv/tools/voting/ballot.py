@@ -4,7 +4,7 @@ from collections.abc import Sequence
 
 import numpy as np
 
-from allocenv.problems.voting.samples import Samples, from_lists
+from allocenv.problems.voting.instances.samples import Samples, from_lists
 from allocenv.problems.voting.selection import NO_SAMPLE, Selection, submission_history
 from allocenv.problems.voting.solvers.rules import FIRST, STOP, Rule
 from allocenv.problems.voting.tally import tally_after, tally_history

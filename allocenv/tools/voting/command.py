@@ -8,9 +8,9 @@ from pathlib import Path
 from rich.console import Console
 
 from allocenv.tools.voting.vote import VoteResult
-from allocenv.utils.console import progress_bar, report_console
-from allocenv.utils.io import write_atomically
-from allocenv.utils.ownership import OutputFiles
+from allocenv.utils.display.console import progress_bar, report_console
+from allocenv.utils.files.io import write_atomically
+from allocenv.utils.files.ownership import OutputFiles
 
 LOG_FILE = "samples.jsonl"
 ANSWERS_FILE = "answers.jsonl"

@@ -12,9 +12,9 @@ from filelock import FileLock, Timeout
 from allocenv.problems.voting.readers.records import parse_record
 from allocenv.tools.voting.sampling import Question, Sample
 from allocenv.utils.errors import InputError, UserError
+from allocenv.utils.files.io import append, decode_text, writing
+from allocenv.utils.files.tables import read_json_lines
 from allocenv.utils.hashing import checksum
-from allocenv.utils.io import append, decode_text, writing
-from allocenv.utils.tables import read_json_lines
 
 
 class SampleLog:

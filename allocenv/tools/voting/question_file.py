@@ -6,8 +6,8 @@ from pathlib import Path
 from allocenv.tools.voting.answers import normalise
 from allocenv.tools.voting.sampling import Question
 from allocenv.utils.errors import InputError
-from allocenv.utils.io import read_text
-from allocenv.utils.tables import read_json_lines, read_records
+from allocenv.utils.files.io import read_text
+from allocenv.utils.files.tables import read_json_lines, read_records
 
 # The accepted names of each field, in order of preference.
 TEXT_FIELDS = ("question", "problem", "prompt")

@@ -10,7 +10,7 @@ from allocenv.agents.config import RunConfig, code
 from allocenv.agents.config.code import changed_parts, code_of, named_code
 from allocenv.agents.tuning.run import validate_same_search
 from allocenv.evaluation.inputs.grouping import load_agent_groups
-from allocenv.utils.source_files import imported_files
+from allocenv.utils.code.source_files import imported_files
 from tests.support.training import train_briefly
 
 PARTS = """

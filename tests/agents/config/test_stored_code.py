@@ -9,7 +9,7 @@ import pytest
 
 import allocenv
 from allocenv.agents.config import RunConfig
-from allocenv.utils.io import write_atomically
+from allocenv.utils.files.io import write_atomically
 from tests.support.training import train_briefly
 
 MARKER = Path("code_was_run")

@@ -7,7 +7,7 @@ from sb3_contrib import QRDQN, TRPO, RecurrentPPO
 from stable_baselines3 import A2C, DQN, PPO
 
 import allocenv
-from allocenv.agents.acting import ObservationPolicy
+from allocenv.agents.acting.agent import ObservationPolicy
 from allocenv.agents.config import RunConfig
 from allocenv.agents.registry import agent_class
 from allocenv.core.batch import Batch

@@ -12,7 +12,7 @@ from allocenv.agents.config import RunConfig
 from allocenv.evaluation.suite.entries import as_algorithm
 from allocenv.evaluation.suite.fair_configs import validate_configs
 from allocenv.evaluation.suite.tasks import TASKS
-from allocenv.utils.imports import import_path
+from allocenv.utils.code.imports import import_path
 from tests.support.training import SHORT_TRAINING, assert_same_weights, train_briefly, untrained_agent
 
 

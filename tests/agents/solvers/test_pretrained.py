@@ -16,7 +16,7 @@ from allocenv.core.solving.solver import SolverOptions
 from allocenv.heuristics import GENERAL_SOLVERS
 from allocenv.problems.registry import PROBLEMS, make_problem, spec_of
 from allocenv.problems.task.problem import TaskAllocation
-from allocenv.problems.vm import observation
+from allocenv.problems.vm.observation import arrays as observation
 
 N_INSTANCES = 4
 

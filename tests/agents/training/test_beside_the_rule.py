@@ -18,7 +18,7 @@ from allocenv.problems.budget.solvers.value_per_token import TUNED_RULE
 from allocenv.problems.registry import make_problem
 from allocenv.problems.storage.solvers.registry import replay_policy
 from allocenv.problems.vm.problem import VMRescheduling
-from allocenv.utils.plotting import name_figure
+from allocenv.utils.display.plotting import name_figure
 from tests.support.training import SHORT_TRAINING, SMALL_PARAMS
 
 pytestmark = pytest.mark.slow

@@ -21,8 +21,8 @@ from allocenv.agents.training.baselines import BaselineResults
 from allocenv.agents.training.loop import train
 from allocenv.core.batch import Batch
 from allocenv.problems.registry import make_problem
+from allocenv.utils.display.shell import command_line
 from allocenv.utils.errors import InputError
-from allocenv.utils.shell import command_line
 from tests.support.training import assert_same_weights, make_evaluator
 
 BASELINES = {"greedy": {"objective": 0.5}}

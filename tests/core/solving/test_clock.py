@@ -10,11 +10,11 @@ import pytest
 
 from allocenv.core.solving import clock
 from allocenv.core.solving.solver import SolverOptions
+from allocenv.evaluation.running.profiling import Usage
 from allocenv.planner import as_solver
 from allocenv.problems.registry import solvers_of
 from allocenv.problems.vm.problem import VMRescheduling
 from allocenv.utils.pause import paused
-from allocenv.utils.profiling import Usage
 
 
 @pytest.mark.wall_clock

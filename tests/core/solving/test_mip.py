@@ -11,7 +11,7 @@ from scipy.optimize import Bounds, LinearConstraint
 
 from allocenv.core.solving import clock
 from allocenv.core.solving.mip import NODES_PER_SECOND, run_milp
-from allocenv.utils.workers import Workers
+from allocenv.utils.processes.workers import Workers
 
 # A knapsack with a capacity of 14. The best choice is all items but the first.
 KNAPSACK = {

@@ -8,7 +8,7 @@ from allocenv.core.reporting.comparison import Comparison, Run
 from allocenv.core.reporting.rows import Column
 from allocenv.evaluation.running.comparisons import compare
 from allocenv.evaluation.tables.text import markdown_table
-from allocenv.utils.task_cache import ResultCache
+from allocenv.utils.processes.task_cache import ResultCache
 
 COST_AT_SEED_0 = {"good": 1.0, "bad": 3.0}
 

@@ -35,7 +35,7 @@ def test_a_worker_imports_torch_only_for_its_first_agent():
 
 def test_a_long_evaluation_uses_more_cores_unasked_but_a_users_object_stays_here(monkeypatch):
     monkeypatch.setattr("allocenv.agents.engines.options.default_processes", lambda: 2)
-    monkeypatch.setattr("allocenv.utils.pool._LazyPool._has_ready_worker", lambda self: True)
+    monkeypatch.setattr("allocenv.utils.processes.pool._LazyPool._has_ready_worker", lambda self: True)
     pids = set()
 
     def agent(obs):

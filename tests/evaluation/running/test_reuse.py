@@ -13,7 +13,7 @@ from allocenv.evaluation.running import reuse
 from allocenv.problems import registry
 from allocenv.problems.storage.simulator.devices import DEVICES, write_device
 from allocenv.problems.voting.problem import Voting
-from allocenv.utils.task_cache import SIZE_VARIABLE, ResultCache, trim_caches
+from allocenv.utils.processes.task_cache import SIZE_VARIABLE, ResultCache, trim_caches
 from tests.support.machines import Machines
 
 

@@ -12,10 +12,10 @@ from allocenv.core.solving.solver import Solution, SolverOptions
 from allocenv.evaluation.running.comparisons import collect_rows
 from allocenv.evaluation.running.runner import Method, MethodRunner, run_methods
 from allocenv.heuristics import GENERAL_SOLVERS
+from allocenv.utils.code.provenance import machine
 from allocenv.utils.errors import UserError
-from allocenv.utils.pool import local_pool
-from allocenv.utils.provenance import machine
-from allocenv.utils.task_cache import ResultCache
+from allocenv.utils.processes.pool import local_pool
+from allocenv.utils.processes.task_cache import ResultCache
 from tests.support.toy_problem import Toy
 
 ROOM_FOR_ONE = np.array([1, 0])

@@ -6,8 +6,8 @@ import pytest
 
 from allocenv.agents.two_stage.agent import TwoStageParams
 from allocenv.evaluation.suite.anchors import stored_anchors
-from allocenv.evaluation.suite.results import BenchmarkResults
-from allocenv.evaluation.suite.tables import STALE, markdown_results
+from allocenv.evaluation.suite.scoring.results import BenchmarkResults
+from allocenv.evaluation.suite.scoring.tables import STALE, markdown_results
 from allocenv.evaluation.suite.tasks import VERSION, choose_tasks
 from benchmarks.leaderboard.cells import Board
 

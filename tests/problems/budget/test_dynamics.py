@@ -12,7 +12,7 @@ from allocenv.problems.budget import observation
 from allocenv.problems.budget.beliefs import allocate_beliefs, estimate, record_group, reset_beliefs
 from allocenv.problems.budget.instances.pool import CORRECT, N_LENGTHS, N_STAGES, Instance, Pool
 from allocenv.problems.budget.problem import Budget
-from allocenv.problems.budget.value import MIN_GROUP, expected_first_value, first_value_at_rates
+from allocenv.problems.budget.reward import MIN_GROUP, expected_first_value, first_value_at_rates
 from tests.reference import budget_reference as reference
 
 seeds = st.integers(0, 2**32)

@@ -19,8 +19,8 @@ from allocenv.problems.missions.solvers.first_schedule import best_rule_schedule
 from allocenv.problems.missions.solvers.priority import CRITICAL_PATH
 from allocenv.problems.missions.solvers.registry import LINEAR_WEIGHTS, linear
 from allocenv.tools.missions.planner import search_from_rules
-from allocenv.utils.compressed import decompress
-from allocenv.utils.paths import data_file
+from allocenv.utils.files.compressed import decompress
+from allocenv.utils.files.paths import data_file
 from tests.support.mission_episodes import start
 
 

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from allocenv.core import resource_state
 from allocenv.jit import kernel
 from allocenv.problems.storage.simulator.devices import DEVICES, Device
-from allocenv.problems.storage.simulator.model import STAY, migrate, serve
+from allocenv.problems.storage.simulator.serving import STAY, migrate, serve
 from allocenv.problems.storage.simulator.simulation import Simulation
 from allocenv.problems.storage.simulator.state import current_time, empty_state, reset_state
 from allocenv.problems.storage.simulator.system import System

@@ -9,11 +9,11 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from allocenv.core.batch import Batch
-from allocenv.problems.task.bounds import upper_bound
-from allocenv.problems.task.mission import build_mission, find_impossible_tasks
+from allocenv.problems.task.instance import build_mission, find_impossible_tasks
+from allocenv.problems.task.params import PRESET_RULES
 from allocenv.problems.task.problem import TaskAllocation
-from allocenv.problems.task.rules import PRESET_RULES
 from allocenv.problems.task.state import CLOSED, OPEN
+from allocenv.problems.task.teams.bounds import upper_bound
 from tests.reference.task_reference import Twin
 
 SMALL_SIZES = {"n_entities": (3, 9), "n_slots": (1, 4), "n_tasks": (2, 7), "n_abilities": (1, 4)}

@@ -11,7 +11,7 @@ from allocenv.core.solving.rollout import rollout
 from allocenv.core.solving.solver import SolverOptions
 from allocenv.heuristics import random_legal
 from allocenv.problems.registry import solvers_of
-from allocenv.problems.task.mission import build_mission
+from allocenv.problems.task.instance import build_mission
 from allocenv.problems.task.observation.teams import EXTRA_COST, TEAM_OVERLAP
 from allocenv.problems.task.problem import TaskAllocation
 from allocenv.problems.task.solvers.linear import (

@@ -9,10 +9,9 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from allocenv.core.batch import Batch
-from allocenv.problems.vm.builder import build_cluster
-from allocenv.problems.vm.cluster import PM, VM, Group
-from allocenv.problems.vm.objective import Objective
-from allocenv.problems.vm.observation import (
+from allocenv.problems.vm.cluster.builder import build_cluster
+from allocenv.problems.vm.cluster.cluster import PM, VM, Group
+from allocenv.problems.vm.observation.arrays import (
     PM_FREE,
     PM_MAX_REMAINDER,
     PM_MEAN_REMAINDER,
@@ -21,6 +20,7 @@ from allocenv.problems.vm.observation import (
     VM_REMAINDER,
 )
 from allocenv.problems.vm.problem import VMRescheduling
+from allocenv.problems.vm.reward.objective import Objective
 from tests.reference.vm_episode_reference import ReferenceEpisode
 from tests.support.vm_examples import CORE
 from tests.support.vm_small_clusters import OBJECTIVES, snapshots

@@ -7,10 +7,10 @@ import pytest
 
 from allocenv.core.solving.replay import replay
 from allocenv.core.solving.solver import SolverOptions
-from allocenv.problems.vm.builder import ClusterError, build_cluster
-from allocenv.problems.vm.cluster import INT_MAX, PM, VM, Group
-from allocenv.problems.vm.objective import Objective, compile_rules
+from allocenv.problems.vm.cluster.builder import ClusterError, build_cluster
+from allocenv.problems.vm.cluster.cluster import INT_MAX, PM, VM, Group
 from allocenv.problems.vm.problem import VMRescheduling
+from allocenv.problems.vm.reward.objective import Objective, compile_rules
 from allocenv.problems.vm.solvers.registry import SOLVERS
 
 CORES = {"cpu": 16_000}

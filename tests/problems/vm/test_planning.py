@@ -10,8 +10,8 @@ from allocenv.core.batch import Batch
 from allocenv.core.solving.replay import replay
 from allocenv.core.solving.solver import Solution, SolverOptions, SolverSpec
 from allocenv.planner import run_portfolio
-from allocenv.problems.vm.builder import build_cluster
-from allocenv.problems.vm.cluster import PM, VM
+from allocenv.problems.vm.cluster.builder import build_cluster
+from allocenv.problems.vm.cluster.cluster import PM, VM
 from allocenv.problems.vm.problem import VMRescheduling
 from allocenv.problems.vm.solvers.actions import moves_of, target_of
 from allocenv.problems.vm.solvers.registry import SOLVERS, as_solver

@@ -6,8 +6,8 @@ import pytest
 from allocenv.core.batch import Batch
 from allocenv.problems.voting import observation
 from allocenv.problems.voting.instances.generator import generate_recording
+from allocenv.problems.voting.instances.samples import NO_ANSWER
 from allocenv.problems.voting.problem import Voting
-from allocenv.problems.voting.samples import NO_ANSWER
 from tests.support.voting import make_instance
 
 

@@ -8,8 +8,8 @@ from dataclasses import replace
 import pytest
 
 from allocenv.problems.vm.readers.registry import read_cluster
-from allocenv.tools.vm.check import check_plan
-from allocenv.tools.vm.export import TAINT, export_commands
+from allocenv.tools.vm.check.replay import check_plan
+from allocenv.tools.vm.output.export import TAINT, export_commands
 from allocenv.tools.vm.planner import plan_snapshot
 from benchmarks.clusters.kubernetes_objects import ZONE, node
 from tests.support.control_plane import INSTALLED, PROGRAMS, control_plane, disruption_budget, wait_for, workload

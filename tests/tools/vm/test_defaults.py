@@ -10,14 +10,14 @@ import pytest
 
 from allocenv.core.solving.clock import counted
 from allocenv.problems.vm.readers.registry import read_cluster
-from allocenv.tools.vm.check import check_plan
-from allocenv.tools.vm.check_report import check_vm
-from allocenv.tools.vm.document import Plan
-from allocenv.tools.vm.files import read_plan
-from allocenv.tools.vm.picture import draw_small_plan
+from allocenv.tools.vm.check.replay import check_plan
+from allocenv.tools.vm.check.report import check_vm
+from allocenv.tools.vm.output.files import read_plan
+from allocenv.tools.vm.output.picture import draw_small_plan
+from allocenv.tools.vm.output.report import remarks
 from allocenv.tools.vm.pipeline import plan_vm
+from allocenv.tools.vm.plan.document import Plan
 from allocenv.tools.vm.planner import plan_snapshot
-from allocenv.tools.vm.report import remarks
 from benchmarks.clusters.kubernetes_objects import HOST, cluster, node, pod
 from tests.reference.kubernetes_scheduler import ReferenceScheduler
 from tests.support.kubernetes_clusters import random_cluster

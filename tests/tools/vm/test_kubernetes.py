@@ -11,15 +11,15 @@ import pytest
 from allocenv.problems.vm.readers.kubernetes.reader import read_kubernetes
 from allocenv.problems.vm.readers.registry import read_cluster
 from allocenv.problems.vm.solvers.registry import PENDING_SOLVERS, SOLVERS
-from allocenv.tools.vm.check import DONE, VM_ELSEWHERE, VM_GONE, check_plan
-from allocenv.tools.vm.check_report import check_vm
-from allocenv.tools.vm.document import Plan
-from allocenv.tools.vm.files import read_plan
-from allocenv.tools.vm.overview import draw_overview
+from allocenv.tools.vm.check.replay import DONE, VM_ELSEWHERE, VM_GONE, check_plan
+from allocenv.tools.vm.check.report import check_vm
+from allocenv.tools.vm.output.files import read_plan
+from allocenv.tools.vm.output.overview import draw_overview
+from allocenv.tools.vm.output.report import snapshot_lines
+from allocenv.tools.vm.output.summary import missed_goal_text
 from allocenv.tools.vm.pipeline import plan_vm
+from allocenv.tools.vm.plan.document import Plan
 from allocenv.tools.vm.planner import plan_snapshot
-from allocenv.tools.vm.report import snapshot_lines
-from allocenv.tools.vm.summary import missed_goal_text
 from allocenv.utils.errors import InputError
 from benchmarks.clusters.kubernetes_objects import DRIVER, ZONE, budget, claim, cluster, disk, node, pod, volume
 from tests.reference.kubernetes_scheduler import ReferenceScheduler

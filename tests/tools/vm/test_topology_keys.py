@@ -7,7 +7,7 @@ import pytest
 import allocenv
 from allocenv.core.solving.clock import counted
 from allocenv.problems.vm.readers.kubernetes.reader import read_kubernetes
-from allocenv.tools.vm.check import check_plan
+from allocenv.tools.vm.check.replay import check_plan
 from allocenv.tools.vm.planner import plan_snapshot
 from benchmarks.clusters.kubernetes_objects import ZONE, cluster, node, pod
 from tests.reference.kubernetes_scheduler import ReferenceScheduler

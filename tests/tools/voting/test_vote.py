@@ -14,8 +14,8 @@ import pytest
 import allocenv
 from allocenv import Question, Sample
 from allocenv.core.solving.rollout import rollout
+from allocenv.problems.voting.instances.samples import NO_ANSWER
 from allocenv.problems.voting.problem import Voting
-from allocenv.problems.voting.samples import NO_ANSWER
 from allocenv.problems.voting.solvers.registry import policies_for
 from allocenv.tools.voting.answers import extract_answer
 from allocenv.tools.voting.log import SampleLog

@@ -8,8 +8,8 @@ import numpy as np
 
 from allocenv.problems.budget.instances.generator import generate_pool
 from allocenv.problems.budget.instances.pool import N_LENGTHS, N_STAGES
-from allocenv.problems.budget.value import GRPO_GROUP
-from allocenv.utils.io import write_atomically
+from allocenv.problems.budget.reward import GRPO_GROUP
+from allocenv.utils.files.io import write_atomically
 
 PROMPTS_PER_STEP = 64
 

@@ -10,12 +10,12 @@ import numpy as np
 
 from allocenv.core import Array, LongArray
 from allocenv.problems.budget.instances.pool import CORRECT, N_LENGTHS, N_STAGES, WRONG, Pool, as_lengths
+from allocenv.utils.display.log import warn_once
+from allocenv.utils.display.spelling import did_you_mean
 from allocenv.utils.errors import InputError
+from allocenv.utils.files.io import FileVersion
+from allocenv.utils.files.paths import data_file
 from allocenv.utils.hashing import checksum
-from allocenv.utils.io import FileVersion
-from allocenv.utils.log import warn_once
-from allocenv.utils.paths import data_file
-from allocenv.utils.spelling import did_you_mean
 
 if TYPE_CHECKING:  # a reader is imported only when a file is read
     from allocenv.problems.budget.readers.history import History

@@ -7,9 +7,9 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
+from allocenv.utils.display.shell import command_line
+from allocenv.utils.display.spelling import closest_name
 from allocenv.utils.errors import InputError, UserError, one_line
-from allocenv.utils.shell import command_line
-from allocenv.utils.spelling import closest_name
 
 OUTCOME_FIELDS = ("correct", "pass_rate", "rollouts", "reward")
 FIELDS = ("prompt_id", *OUTCOME_FIELDS, "step", "tokens", "source")

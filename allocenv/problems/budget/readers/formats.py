@@ -4,10 +4,10 @@ import json
 from collections.abc import Iterator, Mapping
 from typing import TypeAlias
 
+from allocenv.utils.code.imports import require
 from allocenv.utils.errors import InputError
-from allocenv.utils.imports import require
-from allocenv.utils.io import decode_text, read_content
-from allocenv.utils.tables import read_json_lines, read_records
+from allocenv.utils.files.io import decode_text, read_content
+from allocenv.utils.files.tables import read_json_lines, read_records
 
 SUFFIXES = (".parquet", ".jsonl", ".json", ".csv", ".gz")  # the file types that are read from a folder
 PARQUET_MAGIC = b"PAR1"

@@ -43,12 +43,12 @@ from allocenv.problems.budget.readers.columns import (
     parse_columns_option,
     reward_column_notes,
 )
+from allocenv.problems.budget.readers.correctness import RewardScale, summarise_groups
 from allocenv.problems.budget.readers.formats import SUFFIXES, read_lines
 from allocenv.problems.budget.readers.questions import Question, merged_group_notes, name_questions
 from allocenv.problems.budget.readers.record import EMPTY_CELLS, Record
-from allocenv.problems.budget.rewards import RewardScale, summarise_groups
 from allocenv.utils.errors import InputError, one_line
-from allocenv.utils.graders import GraderCheck, response_key
+from allocenv.utils.files.graders import GraderCheck, response_key
 
 NO_SOURCE = ""
 MODEL_COLUMN = re.compile(r"(model|policy|checkpoint)(_(name|id|path|name_or_path))?", re.IGNORECASE)

@@ -13,10 +13,10 @@ import numpy as np
 
 from allocenv.core import BoolArray, LongArray
 from allocenv.problems.budget.readers.history import NO_SOURCE, History
-from allocenv.problems.budget.value import GRPO_GROUP
+from allocenv.problems.budget.reward import GRPO_GROUP
 from allocenv.utils.errors import InputError
-from allocenv.utils.io import read_text
-from allocenv.utils.tables import read_records
+from allocenv.utils.files.io import read_text
+from allocenv.utils.files.tables import read_records
 
 SAMPLE_COLUMNS = np.dtype(
     [

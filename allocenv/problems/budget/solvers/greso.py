@@ -13,7 +13,7 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.core import Array, LongArray
-from allocenv.problems.budget.value import GRPO_GROUP
+from allocenv.problems.budget.reward import GRPO_GROUP
 
 # The authors' limits
 MIN_EXPLORATION = 0.05

@@ -3,9 +3,9 @@
 import numpy as np
 
 from allocenv.core import FloatArray, LongArray
+from allocenv.problems.budget.reward import MIN_GROUP
 from allocenv.problems.budget.solvers.apportion import largest_remainder
 from allocenv.problems.budget.solvers.knapsack_rl import estimate_rates
-from allocenv.problems.budget.value import MIN_GROUP
 
 # Regularisation constants from the paper's formula
 ALPHA = 1e-3

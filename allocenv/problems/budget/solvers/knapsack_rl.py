@@ -8,8 +8,8 @@ concave, so greedy finds the same optimum as the published dynamic program.
 import numpy as np
 
 from allocenv.core import Array, BoolArray, FloatArray, LongArray
+from allocenv.problems.budget.reward import MIN_GROUP
 from allocenv.problems.budget.solvers.apportion import spread_evenly
-from allocenv.problems.budget.value import MIN_GROUP
 
 MAX_ROLLOUTS = 128
 MIN_REWARDS = 8  # a prompt with fewer has no estimate yet

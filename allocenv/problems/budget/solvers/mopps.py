@@ -9,7 +9,7 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.core import Array, LongArray
-from allocenv.problems.budget.value import GRPO_GROUP
+from allocenv.problems.budget.reward import GRPO_GROUP
 
 
 class MoppsParams(NamedTuple):

@@ -11,7 +11,7 @@ from allocenv.jit import interpreted
 from allocenv.problems.budget.instances.pool import expected_lengths
 from allocenv.problems.budget.model import TOKENS, UPDATE, State, current_stage
 from allocenv.problems.budget.problem import Budget
-from allocenv.problems.budget.value import GRPO_GROUP, MIN_GROUP, first_value_at_rates, freshness
+from allocenv.problems.budget.reward import GRPO_GROUP, MIN_GROUP, first_value_at_rates, freshness
 
 #: The slot and the number of rollouts of each group, in the order in which they are started.
 Groups: TypeAlias = list[tuple[int, int]]

@@ -3,10 +3,10 @@
 import numpy as np
 
 from allocenv.jit import kernel
-from allocenv.problems.missions.objective import end_of_day, weighted_end
 from allocenv.problems.missions.observation import columns
 from allocenv.problems.missions.observation.outlook import LIKELY_WAY_HOME
 from allocenv.problems.missions.observation.scales import FAR, in_step, in_units, team_time
+from allocenv.problems.missions.reward.objective import end_of_day, weighted_end
 from allocenv.problems.missions.state import State
 
 # Larger missions look like the largest ones of the presets.

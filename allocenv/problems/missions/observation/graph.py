@@ -25,7 +25,7 @@ from allocenv.problems.missions.observation.consequences import next_start
 from allocenv.problems.missions.observation.describe import describe, write_squashed
 from allocenv.problems.missions.observation.outlook import work_share
 from allocenv.problems.missions.observation.scales import TASK_RADIUS, crew_nearness, in_step, nearness
-from allocenv.problems.missions.reward import return_bound, stake
+from allocenv.problems.missions.reward.reward import return_bound, stake
 from allocenv.problems.missions.state import MAX_EDGES, State, list_member_crews, offer_end
 
 SCHEMA = GraphSchema(

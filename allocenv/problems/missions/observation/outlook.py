@@ -12,11 +12,11 @@ import numpy as np
 
 from allocenv.jit import inlined, kernel
 from allocenv.jit.indices import as_index
-from allocenv.problems.missions.objective import earliest_makespan
 from allocenv.problems.missions.observation.shares import update_shares
+from allocenv.problems.missions.reward.objective import earliest_makespan
+from allocenv.problems.missions.reward.workload import ANY_SKILL, end_of_work, first_start, skill_end
 from allocenv.problems.missions.routing.model import NO_TASK
 from allocenv.problems.missions.state import SERVED, State, is_open
-from allocenv.problems.missions.workload import ANY_SKILL, end_of_work, first_start, skill_end
 
 LIKELY_WAY_HOME = 0.6  # as a fraction of the mean travel time
 MIN_ROOM = 1e-3  # in units of time; keeps a load finite

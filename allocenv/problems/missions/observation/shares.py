@@ -6,8 +6,8 @@ Each unit of a skill has a *share*. The shares of the fleet add up to 1, and the
 from allocenv.jit import inlined, kernel
 from allocenv.problems.missions.observation import columns
 from allocenv.problems.missions.observation.scales import in_units
+from allocenv.problems.missions.reward.workload import skill_end
 from allocenv.problems.missions.state import READY, State
-from allocenv.problems.missions.workload import skill_end
 
 BOTTLENECK_EXPONENT = 4  # a skill with half the work of the busiest counts a sixteenth as much
 SHARE_SCALE = 5.0

@@ -15,9 +15,9 @@ from typing import Any
 from allocenv.core.reporting.report import BEST_KNOWN
 from allocenv.problems.missions.instance import MissionInstance
 from allocenv.problems.missions.routing.model import Routing
-from allocenv.utils.compressed import decompress
 from allocenv.utils.errors import InputError
-from allocenv.utils.paths import data_file
+from allocenv.utils.files.compressed import decompress
+from allocenv.utils.files.paths import data_file
 
 FILE = "task/aircraft_disassembly.json.gz"
 CERTIFICATES = ("B1", "B2")

@@ -13,7 +13,7 @@ from allocenv.core import Array
 from allocenv.problems.missions.instance import MissionInstance
 from allocenv.problems.missions.routing.model import Routing
 from allocenv.utils.errors import InputError, UserError
-from allocenv.utils.paths import data_file
+from allocenv.utils.files.paths import data_file
 
 BENCHMARK_FILES = {"dcmrta": "task/dcmrta_20a50t.json", "heteromrta": "task/heteromrta_15r20t.json"}
 

@@ -9,7 +9,7 @@ from allocenv.problems.missions.readers.mission import read_mission_file
 from allocenv.problems.missions.readers.tables import TABLE_SUFFIXES, is_table
 from allocenv.problems.missions.readers.to_routing import to_routing_mission
 from allocenv.utils.errors import InputError
-from allocenv.utils.io import visible_entries
+from allocenv.utils.files.io import visible_entries
 
 # Two tables form one mission if their names differ only in these words: monday_entities.csv and monday_tasks.csv.
 ENTITIES_WORD = "entities"

@@ -25,7 +25,7 @@ from allocenv.problems.missions.readers.tables import (
 from allocenv.problems.missions.readers.unknown_fields import find_field, is_custom_field, validate_carried
 from allocenv.problems.missions.readers.values import is_clock_time, parse_duration, parse_time, parse_window
 from allocenv.utils.errors import InputError
-from allocenv.utils.io import read_text
+from allocenv.utils.files.io import read_text
 
 MAX_LONGITUDE = 180
 MAX_LATITUDE = 90

@@ -12,8 +12,8 @@ from typing import Any, NamedTuple
 from allocenv.problems.missions.readers.fields import ENTITY_FIELDS, LONLAT_ALIASES, TASK_FIELDS, Field
 from allocenv.problems.missions.readers.values import parse_amount, parse_amounts, parse_names, parse_text, parse_window
 from allocenv.utils.errors import InputError
-from allocenv.utils.io import read_text
-from allocenv.utils.tables import read_cells, read_records, separator_of, with_decimal_point
+from allocenv.utils.files.io import read_text
+from allocenv.utils.files.tables import read_cells, read_records, separator_of, with_decimal_point
 
 MAX_RECORDS = 100_000
 TABLE_SUFFIXES = (".csv", ".tsv", ".txt")

@@ -10,9 +10,9 @@ from collections.abc import Iterable, Mapping, Sequence
 
 from allocenv.problems.missions.readers.fields import ENTITY_FIELDS, LONLAT_ALIASES, MISSION_FIELDS, TASK_FIELDS, Field
 from allocenv.problems.missions.readers.records import Record
+from allocenv.utils.display.shell import command_line
+from allocenv.utils.display.spelling import closest_name
 from allocenv.utils.errors import InputError
-from allocenv.utils.shell import command_line
-from allocenv.utils.spelling import closest_name
 
 # our field -> what other tools call it
 _SYNONYMS_BY_FIELD = {

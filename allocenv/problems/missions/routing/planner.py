@@ -9,8 +9,8 @@ from allocenv.core.solving.clock import is_counted
 from allocenv.core.solving.solver import never
 from allocenv.problems.missions.routing.annealing import anneal
 from allocenv.problems.missions.routing.model import Routing, Schedule
-from allocenv.utils.cores import usable_cores
 from allocenv.utils.errors import UserError
+from allocenv.utils.processes.cores import usable_cores
 
 # The last pass, which swaps tasks for more valuable ones, may exceed the time limit by the larger of these.
 SWAP_FRACTION = 0.2

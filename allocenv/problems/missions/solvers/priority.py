@@ -14,11 +14,11 @@ from allocenv.core import IntArray
 from allocenv.core.batch import Batch
 from allocenv.jit import kernel
 from allocenv.jit.indices import as_index
-from allocenv.problems.missions.default_team import default_team, fleet_of, layout_of
 from allocenv.problems.missions.model import DEFAULT_TEAM, clear_schedule, serve
-from allocenv.problems.missions.objective import objective
 from allocenv.problems.missions.observation.scales import MIN_TEAM_TIME
+from allocenv.problems.missions.offers.default_team import default_team, fleet_of, layout_of
 from allocenv.problems.missions.problem import Missions
+from allocenv.problems.missions.reward.objective import objective
 from allocenv.problems.missions.routing.dispatch import earliest_team
 from allocenv.problems.missions.routing.model import NO_TASK
 from allocenv.problems.missions.state import State, is_served

@@ -16,7 +16,7 @@ from allocenv.problems.storage.instances.workloads import PRESETS
 from allocenv.problems.storage.instances.workstation import generate_workstation
 from allocenv.problems.storage.simulator.trace import Trace
 from allocenv.utils.errors import UserError, one_line
-from allocenv.utils.paths import data_file
+from allocenv.utils.files.paths import data_file
 
 if TYPE_CHECKING:  # a reader is imported only when a file is read
     from allocenv.problems.storage.readers.registry import ReadResult

@@ -1,1 +1,1 @@
-"""The two forms of the storage environment. Each module holds the features and the step of one; see `mode.py`."""
+"""The two forms of the storage environment. Each module holds the step of one; see `mode.py`."""

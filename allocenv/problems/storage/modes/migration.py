@@ -12,9 +12,10 @@ import numpy as np
 from allocenv.core import IntArray, Outcome
 from allocenv.core.observation import NO_BIN
 from allocenv.jit import by_address, kernel
-from allocenv.problems.storage.dynamics import begin_step, end_step, record_request
 from allocenv.problems.storage.episode import AWAITED, BY_HEAT, Episode, EpisodeParams
-from allocenv.problems.storage.modes.migration_features import (
+from allocenv.problems.storage.model import begin_step, end_step, record_request
+from allocenv.problems.storage.modes.mode import Mode
+from allocenv.problems.storage.observation.migration import (
     FEATURES,
     IS_STOP,
     STOP_SLOT,
@@ -22,8 +23,9 @@ from allocenv.problems.storage.modes.migration_features import (
     observe,
     request_features,
 )
-from allocenv.problems.storage.modes.mode import Mode
-from allocenv.problems.storage.reward import time_saved_us
+from allocenv.problems.storage.reward.prefetch_gain import NO_INDEX, AccessIndex, index_accesses, prefetch_gain_us
+from allocenv.problems.storage.reward.reward import time_saved_us
+from allocenv.problems.storage.reward.urgency import COST_WEIGHT, last_offers, urgency_of
 from allocenv.problems.storage.simulator.heat import (
     HeatSettings,
     choose_target,
@@ -40,10 +42,8 @@ from allocenv.problems.storage.simulator.prefetch import (
     prefetch,
     withdraw_candidates,
 )
-from allocenv.problems.storage.simulator.prefetch_gain import NO_INDEX, AccessIndex, index_accesses, prefetch_gain_us
 from allocenv.problems.storage.simulator.system import Rules
 from allocenv.problems.storage.simulator.trace import Requests, Trace
-from allocenv.problems.storage.simulator.urgency import COST_WEIGHT, last_offers, urgency_of
 
 
 @by_address

@@ -10,11 +10,12 @@ from typing import NamedTuple
 
 from allocenv.core import FloatArray, IntArray, Outcome
 from allocenv.jit import by_address, kernel
-from allocenv.problems.storage.dynamics import begin_step, end_step, record_request
 from allocenv.problems.storage.episode import Episode, EpisodeParams
+from allocenv.problems.storage.model import begin_step, end_step, record_request
 from allocenv.problems.storage.modes.mode import Mode
-from allocenv.problems.storage.modes.placement_features import FEATURES, observe, request_features
-from allocenv.problems.storage.reward import pay_out_us, time_saved_us
+from allocenv.problems.storage.observation.placement import FEATURES, observe, request_features
+from allocenv.problems.storage.reward.placement_gain import NO_VALUES, PageValues, page_values, placement_gain_us
+from allocenv.problems.storage.reward.reward import pay_out_us, time_saved_us
 from allocenv.problems.storage.simulator.heat import (
     HeatSettings,
     choose_target,
@@ -25,7 +26,6 @@ from allocenv.problems.storage.simulator.heat import (
     tuned_settings,
 )
 from allocenv.problems.storage.simulator.history import History, history_of
-from allocenv.problems.storage.simulator.placement_gain import NO_VALUES, PageValues, page_values, placement_gain_us
 from allocenv.problems.storage.simulator.system import Rules
 from allocenv.problems.storage.simulator.trace import Requests, Trace
 

@@ -12,9 +12,9 @@ from io import BufferedReader
 from pathlib import PurePath
 from typing import IO, cast
 
-from allocenv.utils.compressed import is_decompression_error, open_decompressed
 from allocenv.utils.errors import InputError
-from allocenv.utils.io import unreadable
+from allocenv.utils.files.compressed import is_decompression_error, open_decompressed
+from allocenv.utils.files.io import unreadable
 
 READ_BYTES = 1 << 16
 

@@ -14,8 +14,8 @@ from allocenv.problems.storage.readers.records import detect_vscsi_version
 from allocenv.problems.storage.readers.sampling import SAMPLE_LINES
 from allocenv.problems.storage.readers.text import MSR, SPC, table_columns
 from allocenv.problems.storage.readers.time_order import MAX_DECREASE_FRACTION
+from allocenv.utils.display.shell import command_line
 from allocenv.utils.errors import InputError
-from allocenv.utils.shell import command_line
 
 IOLOG_HEADERS = {"fio version 2 iolog": "fio_iolog2", "fio version 3 iolog": "fio_iolog3"}
 OPERATION_COLUMN = 3  # in both MSR and SPC

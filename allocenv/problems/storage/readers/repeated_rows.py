@@ -9,7 +9,7 @@ from collections.abc import Sequence
 
 from allocenv.problems.storage.readers.columns import SKIPPED, parse_columns
 from allocenv.problems.storage.readers.sampling import read_sample
-from allocenv.utils.shell import command_line
+from allocenv.utils.display.shell import command_line
 
 # The names of events, as in blkparse's `D` and the kernel's `block:block_rq_issue:`
 ISSUE_EVENT = re.compile(r"d|(.*_)?(issued?|dispatch(ed)?|submit(ted)?|start(ed)?|begin):?", re.IGNORECASE)

@@ -10,8 +10,8 @@ from allocenv.problems.storage.readers.columns import SKIPPED, Columns, parse_co
 from allocenv.problems.storage.readers.files import read_first_lines
 from allocenv.problems.storage.readers.notation import parse_float, readings, with_notation
 from allocenv.problems.storage.readers.parsing import OTHER_OPERATION, pack_code
+from allocenv.utils.display.shell import command_line
 from allocenv.utils.errors import InputError, UserError
-from allocenv.utils.shell import command_line
 
 SAMPLE_LINES = 50
 

@@ -14,9 +14,9 @@ from allocenv.core import Array, BoolArray, LongArray
 from allocenv.problems.storage.readers.raw import SECTOR_BYTES
 from allocenv.problems.storage.readers.records import NO_NEXT_ACCESS, ORACLE_DTYPE
 from allocenv.problems.storage.simulator.trace import Trace
-from allocenv.utils.compressed import compress
 from allocenv.utils.errors import UserError
-from allocenv.utils.io import write_atomically
+from allocenv.utils.files.compressed import compress
+from allocenv.utils.files.io import write_atomically
 
 MSR_START_TIME = 128_166_372_000_000_000  # the start of the MSR traces, 22 February 2007, as a Windows file time
 UINT32_LIMIT = 2**32

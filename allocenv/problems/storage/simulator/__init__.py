@@ -1,1 +1,1 @@
-"""The simulator of a hybrid storage system, which the environment and all policies share. Start with `model.py`."""
+"""The simulator of a hybrid storage system, which the environment and all policies share. Start with `serving.py`."""

@@ -12,7 +12,7 @@ from allocenv.core import Array
 from allocenv.jit import by_address
 from allocenv.problems.storage.simulator.trace import Requests
 from allocenv.utils.errors import InputError, UserError
-from allocenv.utils.io import read_text, write_atomically
+from allocenv.utils.files.io import read_text, write_atomically
 
 # Operations, which index the first axis of `Timing`'s arrays
 READ = 0

@@ -19,7 +19,7 @@ from allocenv.core.arrays import allocate_arrays
 from allocenv.jit import by_address, kernel
 from allocenv.problems.storage.simulator.device_io import seek_us
 from allocenv.problems.storage.simulator.devices import READ, WRITE
-from allocenv.problems.storage.simulator.model import read_through, serve_on_tiers
+from allocenv.problems.storage.simulator.serving import read_through, serve_on_tiers
 from allocenv.problems.storage.simulator.simulation import Simulation
 from allocenv.problems.storage.simulator.state import State, current_time
 from allocenv.problems.storage.simulator.system import Rules

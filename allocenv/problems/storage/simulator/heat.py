@@ -26,8 +26,8 @@ from allocenv.problems.storage.simulator.devices import WRITE
 from allocenv.problems.storage.simulator.guard import Guard, allows_admission, allows_idle_moves, serve_guarded
 from allocenv.problems.storage.simulator.history import TIME_CONSTANTS, History, heat_at
 from allocenv.problems.storage.simulator.idle import idle_from, next_arrival
-from allocenv.problems.storage.simulator.model import STAY
 from allocenv.problems.storage.simulator.moves import can_admit, count_elsewhere, make_room
+from allocenv.problems.storage.simulator.serving import STAY
 from allocenv.problems.storage.simulator.state import NEVER, State
 from allocenv.problems.storage.simulator.system import CHARGED, Rules
 from allocenv.problems.storage.simulator.trace import Requests

@@ -19,7 +19,7 @@ NEVER = -1  # a request index for something that has not happened yet
 
 @by_address
 class State(NamedTuple):
-    """The state of B storage systems that replay a trace. Policies change it through the kernels of `model.py`."""
+    """The state of B storage systems that replay a trace. Policies change it through the kernels of `serving.py`."""
 
     # Pages are the items and devices are the bins. Each device lists its pages from most to least recently used.
     alloc: ResourceState

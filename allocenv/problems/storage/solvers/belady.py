@@ -12,8 +12,8 @@ import numpy as np
 
 from allocenv.core import Array, IntArray, LongArray
 from allocenv.jit import by_address, kernel
-from allocenv.problems.storage.simulator.model import STAY, serve_by_page
 from allocenv.problems.storage.simulator.moves import first_large_enough
+from allocenv.problems.storage.simulator.serving import STAY, serve_by_page
 from allocenv.problems.storage.simulator.simulation import Simulation, measure
 from allocenv.problems.storage.simulator.state import State
 from allocenv.problems.storage.simulator.system import Rules, System

@@ -11,7 +11,7 @@ import numpy as np
 
 from allocenv.core import Array, IntArray
 from allocenv.jit import kernel
-from allocenv.problems.storage.simulator.model import STAY, serve
+from allocenv.problems.storage.simulator.serving import STAY, serve
 from allocenv.problems.storage.simulator.simulation import Simulation, measure
 from allocenv.problems.storage.simulator.state import State
 from allocenv.problems.storage.simulator.system import Rules, System

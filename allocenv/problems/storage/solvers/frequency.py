@@ -13,8 +13,8 @@ from allocenv.core import Array, LongArray
 from allocenv.core.resource_state import NO_ITEM
 from allocenv.jit import by_address, kernel
 from allocenv.jit.indices import as_index
-from allocenv.problems.storage.simulator.model import STAY, serve_on_tiers
 from allocenv.problems.storage.simulator.moves import can_admit, count_elsewhere
+from allocenv.problems.storage.simulator.serving import STAY, serve_on_tiers
 from allocenv.problems.storage.simulator.simulation import Simulation
 from allocenv.problems.storage.simulator.state import State
 from allocenv.problems.storage.simulator.system import Rules

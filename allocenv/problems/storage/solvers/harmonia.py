@@ -25,7 +25,7 @@ from allocenv.jit import by_address, kernel
 from allocenv.jit.random import KernelRng, make_rng, next_bits, uniform
 from allocenv.problems.storage.simulator.devices import READ
 from allocenv.problems.storage.simulator.idle import idle_from, next_arrival
-from allocenv.problems.storage.simulator.model import STAY, migrate, serve
+from allocenv.problems.storage.simulator.serving import STAY, migrate, serve
 from allocenv.problems.storage.simulator.simulation import Simulation
 from allocenv.problems.storage.simulator.state import NEVER, State, current_time
 from allocenv.problems.storage.simulator.system import Rules, System

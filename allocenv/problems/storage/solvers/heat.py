@@ -13,7 +13,8 @@ from allocenv.core import Array
 from allocenv.core.arrays import allocate_arrays
 from allocenv.jit import kernel
 from allocenv.jit.random import KernelRng, next_bits
-from allocenv.problems.storage.modes.migration_features import STOP_SLOT
+from allocenv.problems.storage.observation.migration import STOP_SLOT
+from allocenv.problems.storage.reward.prefetch_gain import NO_INDEX, AccessIndex, index_accesses, prefetch_gain_us
 from allocenv.problems.storage.simulator.costs import access_us, page_saving_us, wear_us
 from allocenv.problems.storage.simulator.devices import READ
 from allocenv.problems.storage.simulator.guard import Guard, allocate_guard, follow_simulation
@@ -38,7 +39,6 @@ from allocenv.problems.storage.simulator.prefetch import (
     prefetch,
     source_of,
 )
-from allocenv.problems.storage.simulator.prefetch_gain import NO_INDEX, AccessIndex, index_accesses, prefetch_gain_us
 from allocenv.problems.storage.simulator.simulation import Simulation
 from allocenv.problems.storage.simulator.state import State
 from allocenv.problems.storage.simulator.system import Rules, System

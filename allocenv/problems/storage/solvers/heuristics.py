@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from allocenv.core import Array
 from allocenv.jit import kernel
 from allocenv.jit.random import KernelRng, uniform
-from allocenv.problems.storage.simulator.model import STAY, serve
+from allocenv.problems.storage.simulator.serving import STAY, serve
 from allocenv.problems.storage.simulator.simulation import Simulation
 from allocenv.problems.storage.simulator.state import State
 from allocenv.problems.storage.simulator.system import Rules

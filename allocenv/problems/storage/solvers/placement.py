@@ -4,6 +4,7 @@ from allocenv.core import Array
 from allocenv.core.arrays import allocate_arrays
 from allocenv.jit import kernel
 from allocenv.jit.random import KernelRng, next_bits
+from allocenv.problems.storage.reward.placement_gain import NO_VALUES, PageValues, page_values, placement_gain_us
 from allocenv.problems.storage.simulator.guard import Guard, allocate_guard, follow_simulation
 from allocenv.problems.storage.simulator.heat import (
     HeatSettings,
@@ -15,7 +16,6 @@ from allocenv.problems.storage.simulator.heat import (
     tuned_settings,
 )
 from allocenv.problems.storage.simulator.history import History, history_of
-from allocenv.problems.storage.simulator.placement_gain import NO_VALUES, PageValues, page_values, placement_gain_us
 from allocenv.problems.storage.simulator.simulation import Simulation
 from allocenv.problems.storage.simulator.state import State
 from allocenv.problems.storage.simulator.system import Rules, System

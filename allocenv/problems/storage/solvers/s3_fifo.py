@@ -17,8 +17,8 @@ from allocenv.core import Array, IntArray, LongArray
 from allocenv.core.arrays import allocate_arrays
 from allocenv.core.resource_state import NO_ITEM
 from allocenv.jit import by_address, kernel
-from allocenv.problems.storage.simulator.model import STAY, serve_by_page
 from allocenv.problems.storage.simulator.moves import first_large_enough
+from allocenv.problems.storage.simulator.serving import STAY, serve_by_page
 from allocenv.problems.storage.simulator.simulation import Simulation
 from allocenv.problems.storage.simulator.state import State
 from allocenv.problems.storage.simulator.system import Rules

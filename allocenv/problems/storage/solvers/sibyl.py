@@ -19,7 +19,7 @@ from allocenv.core import Array
 from allocenv.jit import by_address, kernel
 from allocenv.jit.random import KernelRng, make_rng, next_bits, uniform
 from allocenv.problems.storage.simulator.devices import READ
-from allocenv.problems.storage.simulator.model import serve
+from allocenv.problems.storage.simulator.serving import serve
 from allocenv.problems.storage.simulator.simulation import Simulation
 from allocenv.problems.storage.simulator.state import State
 from allocenv.problems.storage.simulator.system import Rules, System

@@ -3,7 +3,7 @@
 import json
 from typing import TYPE_CHECKING
 
-from allocenv.problems.task.mission import NO_OWNER, Mission, build_mission
+from allocenv.problems.task.instance import NO_OWNER, Mission, build_mission
 from allocenv.utils.errors import InputError
 
 if TYPE_CHECKING:  # a reader is imported only when a file is read

@@ -5,7 +5,7 @@ from dataclasses import replace
 import numpy as np
 
 from allocenv.core import Array
-from allocenv.problems.task.mission import Mission
+from allocenv.problems.task.instance import Mission
 
 FACTOR_RANGE = (0.5, 1.5)
 

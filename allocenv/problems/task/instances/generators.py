@@ -9,7 +9,7 @@ from collections.abc import Callable
 import numpy as np
 
 from allocenv.core import Array
-from allocenv.problems.task.mission import Mission, build_mission
+from allocenv.problems.task.instance import Mission, build_mission
 from allocenv.problems.task.paper.published import almighty_mission
 from allocenv.problems.task.state import Shape
 

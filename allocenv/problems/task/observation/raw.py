@@ -16,7 +16,7 @@ import numpy as np
 
 from allocenv.core import Array, BoolArray, FeatureNames, Observation
 from allocenv.core.resource_state import UNPLACED
-from allocenv.problems.task.rules import CHEBYSHEV, EUCLIDEAN, MANHATTAN, Rules
+from allocenv.problems.task.params import CHEBYSHEV, EUCLIDEAN, MANHATTAN, Rules
 from allocenv.problems.task.state import OPEN, State
 
 METRICS = (MANHATTAN, CHEBYSHEV, EUCLIDEAN)

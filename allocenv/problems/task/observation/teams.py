@@ -13,12 +13,12 @@ from allocenv.core.resource_state import UNPLACED
 from allocenv.jit import kernel
 from allocenv.jit.indices import as_index
 from allocenv.problems.task.model import distance, service_cost, travel_time
+from allocenv.problems.task.params import Rules
 from allocenv.problems.task.proposals import Proposals
-from allocenv.problems.task.rules import Rules
-from allocenv.problems.task.scaling import TIME_UNIT, clip
 from allocenv.problems.task.state import CLOSED, EMPTY, EPSILON, OPEN, State
 from allocenv.problems.task.teams.building import refill_time
 from allocenv.problems.task.teams.features import FEATURES, N_FEATURES, N_ROUND_FEATURES, ROUND_FEATURES
+from allocenv.problems.task.teams.scaling import TIME_UNIT, clip
 from allocenv.problems.task.teams.scratch import Scratch
 
 _team = FeatureTable(FEATURES)

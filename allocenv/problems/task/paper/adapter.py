@@ -19,7 +19,7 @@ from allocenv.problems.task.model import (
 )
 from allocenv.problems.task.paper.dynamics import PaperState, published_reset, published_step
 from allocenv.problems.task.paper.published import MONEY, Constants, X, Y
-from allocenv.problems.task.rules import Rules
+from allocenv.problems.task.params import Rules
 from allocenv.problems.task.state import CLOSED, EMPTY, NO_SLOT, NO_TASK, OPEN, State
 
 

@@ -21,7 +21,7 @@ import numpy as np
 from allocenv.core import Array, BoolArray, IntArray
 from allocenv.core.arrays import allocate_arrays
 from allocenv.jit import by_address, kernel
-from allocenv.problems.task.mission import NO_OWNER
+from allocenv.problems.task.instance import NO_OWNER
 from allocenv.problems.task.paper.published import MONEY, POWER, Constants, X, Y
 from allocenv.problems.task.state import NO_SLOT, NO_TASK
 

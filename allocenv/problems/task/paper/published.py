@@ -12,9 +12,9 @@ import numpy as np
 
 from allocenv.core import Array, IntArray
 from allocenv.jit import by_address
-from allocenv.problems.task.mission import NO_OWNER, Mission, build_mission
-from allocenv.utils.io import read_text
-from allocenv.utils.paths import data_file
+from allocenv.problems.task.instance import NO_OWNER, Mission, build_mission
+from allocenv.utils.files.io import read_text
+from allocenv.utils.files.paths import data_file
 
 PRESETS_FILE = "task/taskalloc_presets.json"
 

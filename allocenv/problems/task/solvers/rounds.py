@@ -7,8 +7,8 @@ import numpy as np
 from allocenv.core import BoolArray, FloatArray, IntArray, LongArray
 from allocenv.core.batch import Batch
 from allocenv.core.resource_state import UNPLACED
+from allocenv.problems.task.params import travel_times
 from allocenv.problems.task.problem import TaskAllocation
-from allocenv.problems.task.rules import travel_times
 from allocenv.problems.task.solvers.execution import needs_plan, next_actions
 from allocenv.problems.task.state import EPSILON, NO_SLOT, OPEN, State
 from allocenv.problems.task.teams.scratch import empty_scratch

@@ -8,7 +8,7 @@ import numpy as np
 from allocenv.jit import kernel
 from allocenv.jit.indices import as_index
 from allocenv.problems.task.model import travel_time
-from allocenv.problems.task.rules import Rules
+from allocenv.problems.task.params import Rules
 from allocenv.problems.task.state import EPSILON, State
 from allocenv.problems.task.teams.branch_and_bound import find_cheaper_team
 from allocenv.problems.task.teams.greedy import NO_TEAM, drop_redundant, greedy_cover

@@ -8,7 +8,7 @@ import numpy as np
 from allocenv.core import Array
 from allocenv.jit import kernel
 from allocenv.jit.indices import as_index
-from allocenv.problems.task.mission import Mission
+from allocenv.problems.task.instance import Mission
 from allocenv.problems.task.model import service_cost
 from allocenv.problems.task.state import STALE, State
 from allocenv.problems.task.teams.simplex import Workspace, solve_relaxation

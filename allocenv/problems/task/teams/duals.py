@@ -3,9 +3,9 @@
 import numpy as np
 
 from allocenv.jit import kernel
-from allocenv.problems.task.mission import NO_OWNER
+from allocenv.problems.task.instance import NO_OWNER
 from allocenv.problems.task.model import service_cost
-from allocenv.problems.task.rules import NO_TRAVEL, Rules
+from allocenv.problems.task.params import NO_TRAVEL, Rules
 from allocenv.problems.task.state import EPSILON, STALE, State
 from allocenv.problems.task.teams.cover import slot_cover_cost
 from allocenv.problems.task.teams.scratch import Scratch

@@ -8,10 +8,10 @@ from typing import NamedTuple
 from allocenv.core import Array
 from allocenv.core.observation import FeatureTable
 from allocenv.jit import kernel
-from allocenv.problems.task.rules import Rules
-from allocenv.problems.task.scaling import TIME_UNIT
+from allocenv.problems.task.params import Rules
 from allocenv.problems.task.state import State
 from allocenv.problems.task.teams.features import LOAD, OPEN_SLOTS, PRESSURE, QUEUE
+from allocenv.problems.task.teams.scaling import TIME_UNIT
 from allocenv.problems.task.teams.scratch import Scratch
 
 _columns = FeatureTable()

@@ -8,7 +8,7 @@ import numpy as np
 
 from allocenv.jit import kernel
 from allocenv.problems.task.model import is_free, service_cost, travel_time
-from allocenv.problems.task.rules import Rules
+from allocenv.problems.task.params import Rules
 from allocenv.problems.task.state import EPSILON, NO_SLOT, OPEN, State
 from allocenv.problems.task.teams.building import build_nearby_team, build_team
 from allocenv.problems.task.teams.duals import update_duals

@@ -11,9 +11,9 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.core import IntArray, LongArray
-from allocenv.problems.vm.cluster import NO_GROUP, Cluster
+from allocenv.problems.vm.cluster.cluster import NO_GROUP, Cluster
+from allocenv.problems.vm.cluster.units import UNITS
 from allocenv.problems.vm.instances.best_fit import Arrivals, Machines, fill
-from allocenv.problems.vm.units import UNITS
 from allocenv.utils.errors import UserError
 
 # The benchmark is based on ByteDance's Medium snapshot, and starts at the fragment rate of VMR2L (EuroSys 2025).

@@ -13,14 +13,14 @@ import numpy as np
 from allocenv.core import Array, IntArray, LongArray
 from allocenv.core.resource_state import UNPLACED
 from allocenv.jit import kernel
-from allocenv.problems.vm.cluster import NO_GROUP, Cluster
+from allocenv.problems.vm.cluster.cluster import NO_GROUP, Cluster
+from allocenv.problems.vm.cluster.units import UNITS
 from allocenv.problems.vm.instances.calibrated import (
     CHUNK_CORES,
     PMS_PER_RACK,
     numbered_ids,
 )
 from allocenv.problems.vm.model import Dimensions
-from allocenv.problems.vm.units import UNITS
 
 FAMILY_SOURCE = "synthetic family"  # in `Cluster.source`
 PODS_SOURCE = "synthetic pods"

@@ -16,10 +16,10 @@ import numpy as np
 from allocenv.core import BoolArray, IntArray, LongArray
 from allocenv.core.resource_state import UNPLACED
 from allocenv.jit import kernel
-from allocenv.problems.vm.cluster import Cluster
+from allocenv.problems.vm.cluster.cluster import Cluster
+from allocenv.problems.vm.cluster.units import UNITS
 from allocenv.problems.vm.instances.calibrated import PMS_PER_RACK
 from allocenv.problems.vm.model import Dimensions
-from allocenv.problems.vm.units import UNITS
 
 WHOLE_GPU = UNITS["gpu"]
 MAX_GPUS = 8

@@ -11,7 +11,7 @@ from math import ceil, comb
 
 import numpy as np
 
-from allocenv.problems.vm.cluster import Cluster
+from allocenv.problems.vm.cluster.cluster import Cluster
 from allocenv.problems.vm.instances.families import MAX_NODES, RESOURCES, VariedSource
 from allocenv.problems.vm.instances.gpu_clusters import GPU, MAX_GPUS, WHOLE_GPU, GpuSource
 from allocenv.problems.vm.instances.scheduled import CHUNK, ScheduledSource

@@ -10,8 +10,8 @@ import numpy as np
 
 from allocenv.core import LongArray
 from allocenv.core.resource_state import UNPLACED
-from allocenv.problems.vm.builder import build_cluster
-from allocenv.problems.vm.cluster import PM, VM, Cluster, Waiting
+from allocenv.problems.vm.cluster.builder import build_cluster
+from allocenv.problems.vm.cluster.cluster import PM, VM, Cluster, Waiting
 from allocenv.problems.vm.model import Dimensions
 from allocenv.problems.vm.pending import MAX_PRIORITY_WEIGHT, add_placeholders
 

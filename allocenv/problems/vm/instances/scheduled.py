@@ -12,7 +12,8 @@ from functools import cached_property
 import numpy as np
 
 from allocenv.core import Array, IntArray
-from allocenv.problems.vm.cluster import Cluster
+from allocenv.problems.vm.cluster.cluster import Cluster
+from allocenv.problems.vm.cluster.units import UNITS
 from allocenv.problems.vm.instances.best_fit import fill
 from allocenv.problems.vm.instances.calibrated import (
     CHUNK_CORES,
@@ -24,7 +25,6 @@ from allocenv.problems.vm.instances.calibrated import (
 )
 from allocenv.problems.vm.instances.families import MAX_VMS_PER_PM, to_units
 from allocenv.problems.vm.model import Dimensions, dimensions_of
-from allocenv.problems.vm.units import UNITS
 
 CHUNK = CHUNK_CORES * UNITS["cpu"]
 

@@ -8,7 +8,7 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.core.instances.instance_sets import SAMPLED_SETS, TEST_SEED, GeneratedSet, unknown_set
-from allocenv.problems.vm.cluster import Cluster
+from allocenv.problems.vm.cluster.cluster import Cluster
 from allocenv.problems.vm.instances.calibrated import churned_cluster
 from allocenv.problems.vm.instances.families import ODD, PODS, family_cluster
 from allocenv.problems.vm.instances.overfull import OverfullSource

@@ -8,7 +8,7 @@ from typing import Protocol
 
 import numpy as np
 
-from allocenv.problems.vm.cluster import Cluster
+from allocenv.problems.vm.cluster.cluster import Cluster
 from allocenv.problems.vm.instances.calibrated import CALIBRATIONS, calibrated_cluster, churned_cluster
 from allocenv.problems.vm.instances.families import FAMILIES, VariedSource, family_cluster
 from allocenv.problems.vm.instances.gpu_clusters import GpuSource
@@ -17,8 +17,8 @@ from allocenv.problems.vm.instances.overfull import OverfullSource
 from allocenv.problems.vm.instances.scheduled import ScheduledSource
 from allocenv.problems.vm.model import Dimensions, dimensions_of
 from allocenv.utils.errors import InputError, UserError
-from allocenv.utils.io import FileVersion, visible_entries
-from allocenv.utils.paths import data_file
+from allocenv.utils.files.io import FileVersion, visible_entries
+from allocenv.utils.files.paths import data_file
 
 REAL_SNAPSHOTS = ("medium", "large")
 SOURCE_NAMES = (*CALIBRATIONS, "varied", "scheduled", "mixed", *FAMILIES, "gpus", "gridlocked", "t1", *REAL_SNAPSHOTS)

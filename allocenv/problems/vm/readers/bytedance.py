@@ -13,11 +13,11 @@ from decimal import Decimal
 from pathlib import Path
 from typing import NamedTuple, SupportsInt
 
-from allocenv.problems.vm.builder import build_cluster
-from allocenv.problems.vm.cluster import PM, VM, Cluster, Group
+from allocenv.problems.vm.cluster.builder import build_cluster
+from allocenv.problems.vm.cluster.cluster import PM, VM, Cluster, Group
+from allocenv.problems.vm.cluster.units import UNITS
 from allocenv.problems.vm.readers.fields import Field
 from allocenv.problems.vm.readers.parsing import memoized, read_json
-from allocenv.problems.vm.units import UNITS
 
 MAX_NUMA_INDEX = 1000
 

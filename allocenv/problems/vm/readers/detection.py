@@ -9,7 +9,7 @@ from allocenv.problems.vm.readers.openb import is_openb
 from allocenv.problems.vm.readers.parsing import read_header
 from allocenv.problems.vm.readers.table import is_table
 from allocenv.utils.errors import InputError
-from allocenv.utils.io import decode_text, read_content
+from allocenv.utils.files.io import decode_text, read_content
 
 _FORMAT_BY_FILE_NAME = {
     "hypervisors.json": "openstack",

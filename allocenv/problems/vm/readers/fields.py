@@ -4,7 +4,7 @@ import re
 from decimal import ROUND_CEILING, ROUND_FLOOR, Decimal
 from typing import Any
 
-from allocenv.problems.vm.cluster import INT_MAX
+from allocenv.problems.vm.cluster.cluster import INT_MAX
 from allocenv.utils.errors import InputError
 
 MAX_NAME_LENGTH = 500

@@ -12,12 +12,12 @@ from dataclasses import dataclass, replace
 from math import ceil
 from typing import NamedTuple
 
-from allocenv.problems.vm.builder import build_cluster
-from allocenv.problems.vm.cluster import PM, VM, Cluster, Group, Overcommit
-from allocenv.problems.vm.placement_rules import Overload, PlacementRule, not_all_together
+from allocenv.problems.vm.cluster.builder import build_cluster
+from allocenv.problems.vm.cluster.cluster import PM, VM, Cluster, Group, Overcommit
+from allocenv.problems.vm.cluster.placement_rules import Overload, PlacementRule, not_all_together
+from allocenv.problems.vm.cluster.text import resolve_machine_names
+from allocenv.problems.vm.cluster.units import MEASURED_CPU
 from allocenv.problems.vm.readers.overcommit import exclude_small_hosts, millicores_of, raise_overloaded_capacity
-from allocenv.problems.vm.text import resolve_machine_names
-from allocenv.problems.vm.units import MEASURED_CPU
 
 MEMORY_RESERVE = 0.05  # fraction of host memory reserved for the operating system and hypervisor
 CPU_TARGET = 0.8  # fraction of host CPU that plans may fill; a drain lifts this limit in its cluster

@@ -17,12 +17,12 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.core import BoolArray
-from allocenv.problems.vm.builder import build_cluster
-from allocenv.problems.vm.cluster import INT_MAX, PM, VM, Cluster
+from allocenv.problems.vm.cluster.builder import build_cluster
+from allocenv.problems.vm.cluster.cluster import INT_MAX, PM, VM, Cluster
 from allocenv.problems.vm.readers.fields import Row
 from allocenv.problems.vm.readers.parsing import read_rows
 from allocenv.utils.errors import InputError
-from allocenv.utils.io import read_text
+from allocenv.utils.files.io import read_text
 
 NODE_COLUMNS = ("sn", "cpu_milli", "memory_mib", "gpu", "model")
 POD_COLUMNS = ("name", "cpu_milli", "memory_mib", "num_gpu", "gpu_milli", "gpu_spec", "creation_time")

@@ -20,9 +20,11 @@ from itertools import chain
 from os.path import isfile
 from pathlib import Path
 
-from allocenv.problems.vm.cluster import PM, VM, Cluster, Group, Waiting
+from allocenv.problems.vm.cluster.cluster import PM, VM, Cluster, Group, Waiting
+from allocenv.problems.vm.cluster.placement_rules import PlacementRule, on_one_machine
+from allocenv.problems.vm.cluster.text import short_list, singular
+from allocenv.problems.vm.cluster.units import UNITS
 from allocenv.problems.vm.pending import build_with_waiting
-from allocenv.problems.vm.placement_rules import PlacementRule, on_one_machine
 from allocenv.problems.vm.readers.fields import Field
 from allocenv.problems.vm.readers.openstack_lists import (
     AGGREGATES_FILE,
@@ -44,8 +46,6 @@ from allocenv.problems.vm.readers.overcommit import (
     raise_overloaded_capacity,
 )
 from allocenv.problems.vm.readers.pinning import SHUT_OFF, ignored_pin_reasons
-from allocenv.problems.vm.text import short_list, singular
-from allocenv.problems.vm.units import UNITS
 
 LIVE_STATUSES = ("ACTIVE", "PAUSED")  # statuses that allow live migration
 PENDING_STATUSES = ("BUILD", "ERROR")  # other servers without a host are deleted or shelved

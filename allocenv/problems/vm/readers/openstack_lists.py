@@ -7,10 +7,10 @@ from os.path import isfile
 from pathlib import Path
 from typing import NamedTuple
 
-from allocenv.problems.vm.cluster import INT_MAX
+from allocenv.problems.vm.cluster.cluster import INT_MAX
+from allocenv.problems.vm.cluster.units import UNITS
 from allocenv.problems.vm.readers.fields import Field
 from allocenv.problems.vm.readers.parsing import read_json
-from allocenv.problems.vm.units import UNITS
 from allocenv.utils.errors import InputError
 
 COMMANDS = {  # file name -> the command that writes it

@@ -4,9 +4,9 @@ from collections import Counter, defaultdict
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
-from allocenv.problems.vm.cluster import PM, VM
-from allocenv.problems.vm.placement_rules import Overload
-from allocenv.problems.vm.units import amount_text
+from allocenv.problems.vm.cluster.cluster import PM, VM
+from allocenv.problems.vm.cluster.placement_rules import Overload
+from allocenv.problems.vm.cluster.units import amount_text
 
 MAX_RATIO = 1000  # vCPUs per core
 MIB_PER_TIB = 2**20

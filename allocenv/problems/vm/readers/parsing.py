@@ -20,8 +20,8 @@ from msgspec.msgpack import encode
 
 from allocenv.problems.vm.readers.fields import Field, Row
 from allocenv.utils.errors import InputError, UserError
-from allocenv.utils.io import decode_text, read_content, read_text
-from allocenv.utils.tables import read_cells, read_records
+from allocenv.utils.files.io import decode_text, read_content, read_text
+from allocenv.utils.files.tables import read_cells, read_records
 
 T = TypeVar("T")
 Schema: TypeAlias = "Mapping[str, Schema] | Sequence[Schema] | type[Raw] | None"

@@ -23,15 +23,15 @@ from dataclasses import dataclass, field, replace
 from os.path import isdir, isfile
 from pathlib import Path
 
-from allocenv.problems.vm.cluster import INT_MAX, VM, Cluster, Group, Overcommit
-from allocenv.problems.vm.placement_rules import PlacementRule, on_one_machine, only_on
+from allocenv.problems.vm.cluster.cluster import INT_MAX, VM, Cluster, Group, Overcommit
+from allocenv.problems.vm.cluster.placement_rules import PlacementRule, on_one_machine, only_on
+from allocenv.problems.vm.cluster.text import resolve_machine_names
+from allocenv.problems.vm.cluster.units import UNITS
 from allocenv.problems.vm.readers.fields import Field
 from allocenv.problems.vm.readers.hosts import Host, build_from_hosts
 from allocenv.problems.vm.readers.overcommit import migration_cost
 from allocenv.problems.vm.readers.parsing import read_json
 from allocenv.problems.vm.readers.pinning import CONTAINER, ignored_pin_reasons
-from allocenv.problems.vm.text import resolve_machine_names
-from allocenv.problems.vm.units import UNITS
 from allocenv.utils.errors import InputError
 
 RESOURCES_FILE = "resources.json"

@@ -11,7 +11,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import NamedTuple
 
-from allocenv.problems.vm.cluster import Cluster, Overcommit, broken_groups
+from allocenv.problems.vm.cluster.cluster import Cluster, Overcommit, broken_groups
 from allocenv.problems.vm.readers.bytedance import read_bytedance
 from allocenv.problems.vm.readers.detection import detect_format
 from allocenv.problems.vm.readers.kubernetes.reader import read_kubernetes

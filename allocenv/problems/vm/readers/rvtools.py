@@ -16,8 +16,10 @@ from dataclasses import replace
 from pathlib import Path
 from typing import NamedTuple
 
-from allocenv.problems.vm.cluster import INT_MAX, VM, Cluster, Group, Overcommit
-from allocenv.problems.vm.placement_rules import PlacementRule, on_one_machine
+from allocenv.problems.vm.cluster.cluster import INT_MAX, VM, Cluster, Group, Overcommit
+from allocenv.problems.vm.cluster.placement_rules import PlacementRule, on_one_machine
+from allocenv.problems.vm.cluster.text import short_list
+from allocenv.problems.vm.cluster.units import UNITS
 from allocenv.problems.vm.readers.fields import Row
 from allocenv.problems.vm.readers.hosts import Host, build_from_hosts
 from allocenv.problems.vm.readers.overcommit import migration_cost
@@ -28,8 +30,6 @@ from allocenv.problems.vm.readers.rvtools_sheets import (
     parse_percentage,
     read_sheets,
 )
-from allocenv.problems.vm.text import short_list
-from allocenv.problems.vm.units import UNITS
 
 RULE_KINDS_COLUMN = "Cluster rule(s)"
 RULE_NAMES_COLUMN = "Cluster rule name(s)"

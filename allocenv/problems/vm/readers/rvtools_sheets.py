@@ -8,12 +8,12 @@ from os.path import isdir
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from allocenv.problems.vm.cluster import INT_MAX
+from allocenv.problems.vm.cluster.cluster import INT_MAX
 from allocenv.problems.vm.readers.fields import Field, Row
+from allocenv.utils.code.imports import require
 from allocenv.utils.errors import InputError
-from allocenv.utils.imports import require
-from allocenv.utils.io import read_content, read_text
-from allocenv.utils.tables import read_cells
+from allocenv.utils.files.io import read_content, read_text
+from allocenv.utils.files.tables import read_cells
 
 MAX_PERCENTAGE = 200  # with turbo, CPU usage exceeds 100
 

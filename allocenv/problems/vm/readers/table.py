@@ -41,13 +41,13 @@ from os.path import exists, isdir
 from pathlib import Path
 from typing import NamedTuple
 
-from allocenv.problems.vm.cluster import INT_MAX, MAX_VARIANTS, PM, VM, Cluster, Group, Waiting
+from allocenv.problems.vm.cluster.cluster import INT_MAX, MAX_VARIANTS, PM, VM, Cluster, Group, Waiting
+from allocenv.problems.vm.cluster.placement_rules import PlacementRule, only_on
+from allocenv.problems.vm.cluster.units import UNITS
 from allocenv.problems.vm.pending import build_with_waiting
-from allocenv.problems.vm.placement_rules import PlacementRule, only_on
 from allocenv.problems.vm.readers.fields import Row
 from allocenv.problems.vm.readers.overcommit import MAX_RATIO, raise_overloaded_capacity
 from allocenv.problems.vm.readers.parsing import read_rows
-from allocenv.problems.vm.units import UNITS
 from allocenv.utils.errors import InputError
 
 PM_COLUMNS = ("id", "cpu", "memory_gib", "numa", "rack", "status", "price", "overcommit")

@@ -4,7 +4,7 @@ import numpy as np
 
 from allocenv.core import IntArray
 from allocenv.core.solving.solver import Solution
-from allocenv.problems.vm.cluster import Cluster
+from allocenv.problems.vm.cluster.cluster import Cluster
 from allocenv.problems.vm.problem import VMRescheduling
 
 

@@ -11,10 +11,10 @@ import numpy as np
 from allocenv.core import Array, BoolArray, IntArray, LongArray
 from allocenv.core.resource_state import UNPLACED
 from allocenv.core.solving import clock
-from allocenv.problems.vm.cluster import Cluster, Move
+from allocenv.problems.vm.cluster.cluster import Cluster, Move
 from allocenv.problems.vm.constraints import HOST
-from allocenv.problems.vm.objective import Rules, chunks_of, machine_gains, term_rows
-from allocenv.problems.vm.placement import Placement
+from allocenv.problems.vm.mutable_cluster import Placement
+from allocenv.problems.vm.reward.objective import Rules, chunks_of, machine_gains, term_rows
 from allocenv.problems.vm.solvers.exact.solver import solve_exact
 from allocenv.problems.vm.solvers.moves import EPSILON, N_MOVE_COLUMNS
 from allocenv.problems.vm.solvers.ordering import order_moves

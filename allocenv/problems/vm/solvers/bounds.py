@@ -8,9 +8,9 @@ which VMs leave it. Every price gives a bound; a few are tried and the tightest 
 import numpy as np
 
 from allocenv.core import IntArray, LongArray
-from allocenv.problems.vm.cluster import Cluster
-from allocenv.problems.vm.fill import AMOUNT, DEMAND, N_CELLS, N_PODS
-from allocenv.problems.vm.objective import (
+from allocenv.problems.vm.cluster.cluster import Cluster
+from allocenv.problems.vm.reward.fill import AMOUNT, DEMAND, N_CELLS, N_PODS
+from allocenv.problems.vm.reward.objective import (
     LOAD_SCALE,
     Rules,
     chunks_of,

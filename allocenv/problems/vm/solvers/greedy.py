@@ -11,10 +11,10 @@ import numpy as np
 from allocenv.core import Array, BoolArray, IntArray, LongArray
 from allocenv.core.resource_state import NO_ITEM, UNPLACED, has_room_in
 from allocenv.jit import by_address, kernel
-from allocenv.problems.vm.cluster import Cluster
+from allocenv.problems.vm.cluster.cluster import Cluster
 from allocenv.problems.vm.constraints import HOST, permits
 from allocenv.problems.vm.model import NO_VARIANT
-from allocenv.problems.vm.objective import Rules
+from allocenv.problems.vm.reward.objective import Rules
 from allocenv.problems.vm.solvers.layout import (
     ACTIVE,
     BIN,

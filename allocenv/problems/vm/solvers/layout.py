@@ -15,10 +15,10 @@ import numpy as np
 from allocenv.core import Array, BoolArray, IntArray, LongArray
 from allocenv.core.resource_state import NO_ITEM, links_of
 from allocenv.jit import by_address
-from allocenv.problems.vm.cluster import Cluster
+from allocenv.problems.vm.cluster.cluster import Cluster
 from allocenv.problems.vm.constraints import Constraints, constraints_of
-from allocenv.problems.vm.fill import DEMAND
-from allocenv.problems.vm.objective import Rules, coefficients_of, term_rows
+from allocenv.problems.vm.reward.fill import DEMAND
+from allocenv.problems.vm.reward.objective import Rules, coefficients_of, term_rows
 from allocenv.utils.errors import UserError
 
 MAX_TABLE_SIZE = 2**24
@@ -76,7 +76,7 @@ class Layout(NamedTuple):
     load_rows: IntArray  # [L, cells]  see `Rules`
     load_loss: Array  # [L]  the loss per unit of load
     emptied_value: float
-    typical: LongArray  # the table of typical pods; see `fill.py`
+    typical: LongArray  # the table of typical pods; see `reward/fill.py`
     fill_value: float  # the value of one unit of fill
     n_cells: int
     n_cell_resources: int

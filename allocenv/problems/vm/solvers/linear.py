@@ -8,7 +8,7 @@ from pathlib import Path
 
 from allocenv.core.solving.graph_rule import read_graph_rule
 from allocenv.core.solving.solver import Solution, SolverOptions
-from allocenv.problems.vm.cluster import Cluster
+from allocenv.problems.vm.cluster.cluster import Cluster
 from allocenv.problems.vm.instances.families import FAMILY_SOURCE, PODS_SOURCE
 from allocenv.problems.vm.instances.sources import FixedSource
 from allocenv.problems.vm.problem import VMRescheduling

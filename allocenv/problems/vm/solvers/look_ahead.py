@@ -15,8 +15,8 @@ from allocenv.core.solving import clock
 from allocenv.core.solving.replay import best_solution
 from allocenv.core.solving.rollout import Policy, rollout
 from allocenv.core.solving.solver import Solution, SolverOptions
-from allocenv.problems.vm import observation as columns
-from allocenv.problems.vm.cluster import Cluster
+from allocenv.problems.vm.cluster.cluster import Cluster
+from allocenv.problems.vm.observation import arrays as columns
 from allocenv.problems.vm.problem import VMRescheduling
 from allocenv.problems.vm.solvers.actions import actions_of, moves_of
 from allocenv.utils.errors import UserError

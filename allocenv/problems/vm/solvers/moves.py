@@ -12,9 +12,9 @@ from allocenv.core import Array, IntArray, LongArray
 from allocenv.core.resource_state import has_room_in
 from allocenv.jit import kernel
 from allocenv.problems.vm.constraints import count_member, permits
-from allocenv.problems.vm.fill import machine_fill
 from allocenv.problems.vm.model import ANY_SHAPE, NO_VARIANT
-from allocenv.problems.vm.objective import LOAD_SCALE
+from allocenv.problems.vm.reward.fill import machine_fill
+from allocenv.problems.vm.reward.objective import LOAD_SCALE
 from allocenv.problems.vm.solvers.layout import (
     ACTIVE,
     BIN,

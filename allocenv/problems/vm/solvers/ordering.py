@@ -16,9 +16,9 @@ import numpy as np
 from allocenv.core import BoolArray, IntArray, LongArray
 from allocenv.jit import by_address, kernel
 from allocenv.jit.random import KernelRng, make_rng, next_bits
-from allocenv.problems.vm.cluster import Cluster
+from allocenv.problems.vm.cluster.cluster import Cluster
 from allocenv.problems.vm.model import NO_VARIANT
-from allocenv.problems.vm.objective import Rules
+from allocenv.problems.vm.reward.objective import Rules
 from allocenv.problems.vm.solvers.layout import BIN, KIND, SHAPE, VARIANT, Layout, build_layout, copy_layout
 from allocenv.problems.vm.solvers.moves import (
     MOVE_PM,

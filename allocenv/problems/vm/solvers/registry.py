@@ -10,10 +10,10 @@ from allocenv.core import IntArray
 from allocenv.core.solving import clock
 from allocenv.core.solving.replay import best_solution, replay
 from allocenv.core.solving.solver import Solution, Solver, SolverOptions, SolverSpec
-from allocenv.problems.vm.cluster import Cluster
-from allocenv.problems.vm.objective import Objective, Rules
+from allocenv.problems.vm.cluster.cluster import Cluster
 from allocenv.problems.vm.pending import placeholder_mask, waiting_mask
 from allocenv.problems.vm.problem import VMRescheduling
+from allocenv.problems.vm.reward.objective import Objective, Rules
 from allocenv.problems.vm.solvers.actions import actions_of, moves_of, target_of
 from allocenv.problems.vm.solvers.baselines import filter_score, pop, vector_packing
 from allocenv.problems.vm.solvers.exact.solver import TOLERANCE, solve_exact

@@ -18,9 +18,9 @@ from allocenv.core import Array, IntArray, LongArray
 from allocenv.core.solving import clock
 from allocenv.core.solving.solver import never
 from allocenv.jit import kernel
-from allocenv.problems.vm.cluster import Cluster
-from allocenv.problems.vm.fill import N_PODS
-from allocenv.problems.vm.objective import Rules, coefficients_of, machine_fills
+from allocenv.problems.vm.cluster.cluster import Cluster
+from allocenv.problems.vm.reward.fill import N_PODS
+from allocenv.problems.vm.reward.objective import Rules, coefficients_of, machine_fills
 from allocenv.problems.vm.solvers.greedy import greedy_moves
 from allocenv.problems.vm.solvers.layout import Layout, build_layout, copy_layout
 from allocenv.problems.vm.solvers.moves import (

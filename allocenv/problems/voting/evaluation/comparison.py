@@ -22,14 +22,14 @@ from allocenv.problems.voting.evaluation.curves import (
     shuffled_replay,
 )
 from allocenv.problems.voting.instances.generator import generate_recording
+from allocenv.problems.voting.instances.samples import SYNTHETIC, Recording
 from allocenv.problems.voting.instances.sets import ORIGINS
 from allocenv.problems.voting.readers.recordings import load_recordings
-from allocenv.problems.voting.samples import SYNTHETIC, Recording
 from allocenv.problems.voting.selection import METHODS_WITH_SCORES, Selection
+from allocenv.utils.display.escaping import chart_text
+from allocenv.utils.display.spelling import parse_names
 from allocenv.utils.errors import UserError
-from allocenv.utils.escaping import chart_text
 from allocenv.utils.hashing import fingerprint
-from allocenv.utils.spelling import parse_names
 
 BASELINE = "self_consistency"  # always run, because it sets the accuracy that the others must reach
 BEST_RULE = "index"

@@ -12,7 +12,7 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.core import Array, LongArray
-from allocenv.problems.voting.samples import Recording, as_one_batch
+from allocenv.problems.voting.instances.samples import Recording, as_one_batch
 from allocenv.problems.voting.selection import Selection
 from allocenv.problems.voting.solvers import rules
 from allocenv.problems.voting.solvers.gittins import gittins

@@ -10,7 +10,7 @@ answer is correct, unless the question is misleading: then the commonest of the 
 import numpy as np
 
 from allocenv.core import Array, BoolArray, FloatArray
-from allocenv.problems.voting.samples import NO_ANSWER, Recording, Samples
+from allocenv.problems.voting.instances.samples import NO_ANSWER, Recording, Samples
 
 USUAL_ANSWER = 0
 COMMONEST_OTHER_ANSWER = 1

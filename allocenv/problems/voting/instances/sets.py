@@ -5,7 +5,7 @@ from collections.abc import Sequence
 import numpy as np
 
 from allocenv.core.instances import origin
-from allocenv.problems.voting.samples import Recording
+from allocenv.problems.voting.instances.samples import Recording
 
 VERSION = 3  # incremented whenever the content of a set changes
 INSTANCES_PER_SET = 100  # a batch has few questions, so its accuracy is noisy

@@ -8,8 +8,7 @@ from pathlib import Path
 
 import numpy as np
 
-from allocenv.problems.voting.readers.records import SampleRecord, parse_record, read_fields
-from allocenv.problems.voting.samples import (
+from allocenv.problems.voting.instances.samples import (
     NO_ANSWER,
     PUBLISHED_FILES,
     SYNTHETIC,
@@ -18,12 +17,13 @@ from allocenv.problems.voting.samples import (
     from_lists,
     stack_padded,
 )
+from allocenv.problems.voting.readers.records import SampleRecord, parse_record, read_fields
+from allocenv.utils.display.spelling import did_you_mean
 from allocenv.utils.errors import InputError
-from allocenv.utils.graders import GraderCheck
+from allocenv.utils.files.graders import GraderCheck
+from allocenv.utils.files.io import FileVersion, read_text
+from allocenv.utils.files.paths import data_file, has_data
 from allocenv.utils.hashing import checksum
-from allocenv.utils.io import FileVersion, read_text
-from allocenv.utils.paths import data_file, has_data
-from allocenv.utils.spelling import did_you_mean
 
 #: The columns of `boinf`. It numbers the answers, and -1 means that a sample has none.
 BOINF_COLUMNS = ("dataset", "model", "question", "answer", "correct", "tokens", "cut")

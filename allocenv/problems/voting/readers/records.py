@@ -5,7 +5,7 @@ from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
 from allocenv.utils.errors import InputError
-from allocenv.utils.tables import read_json_lines, read_records
+from allocenv.utils.files.tables import read_json_lines, read_records
 
 REQUIRED_FIELDS = ("question", "answer", "tokens")
 MAX_SAMPLE_TOKENS = 10**8

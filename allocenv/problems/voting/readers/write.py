@@ -3,7 +3,7 @@
 import csv
 import io
 
-from allocenv.problems.voting.samples import NO_ANSWER, Recording
+from allocenv.problems.voting.instances.samples import NO_ANSWER, Recording
 
 
 def recording_csv(recording: Recording) -> str:

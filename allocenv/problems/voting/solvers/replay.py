@@ -13,7 +13,7 @@ import numpy as np
 
 from allocenv.core import Array, BoolArray, IntArray, LongArray
 from allocenv.jit import kernel
-from allocenv.problems.voting.samples import Questions, Samples, stack_padded
+from allocenv.problems.voting.instances.samples import Questions, Samples, stack_padded
 from allocenv.problems.voting.selection import Selection, submission_history
 from allocenv.problems.voting.solvers.rules import STOP, Rule
 from allocenv.problems.voting.tally import Tally, tally_history

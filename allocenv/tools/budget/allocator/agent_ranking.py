@@ -11,7 +11,7 @@ from allocenv.problems.budget.model import UPDATE
 from allocenv.problems.budget.problem import Budget
 
 if TYPE_CHECKING:
-    from allocenv.agents.acting import Agent
+    from allocenv.agents.acting.agent import Agent
 
 #: The allocator does not know when training ends, so the agent always sees the middle of an episode of one pass.
 ASSUMED_PASSES_LEFT = 0.5

@@ -26,10 +26,10 @@ from allocenv.jit import kernel
 from allocenv.problems.budget.beliefs import Beliefs, allocate_beliefs, estimate, record_group, reset_beliefs
 from allocenv.problems.budget.model import N_RECENT_REWARDS
 from allocenv.problems.budget.observation import SLOT_FEATURES, describe_prompt
-from allocenv.problems.budget.rewards import Groups, RewardScale, summarise_groups
+from allocenv.problems.budget.readers.correctness import Groups, RewardScale, summarise_groups
+from allocenv.problems.budget.reward import DEFAULT_REPEAT_DISCOUNT, MIN_GROUP
 from allocenv.problems.budget.solvers.knapsack_rl import MAX_ROLLOUTS, knapsack_rl
 from allocenv.problems.budget.solvers.value_per_token import TUNED_RULE
-from allocenv.problems.budget.value import DEFAULT_REPEAT_DISCOUNT, MIN_GROUP
 from allocenv.tools.budget.allocator import serialization, validation
 from allocenv.tools.budget.allocator.agent_ranking import agent_priorities, load_agent
 from allocenv.tools.budget.allocator.diagnosis import Counts, Diagnosis

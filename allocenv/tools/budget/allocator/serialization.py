@@ -12,7 +12,7 @@ import numpy as np
 
 from allocenv.core import Array
 from allocenv.utils.errors import InputError, UserError
-from allocenv.utils.io import unreadable, write_atomically
+from allocenv.utils.files.io import unreadable, write_atomically
 
 SavedState: TypeAlias = dict[str, Array | str]
 

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 import numpy as np
 
 from allocenv.tools.budget.plan.planner import CREDIBLE_INTERVAL, Plan
-from allocenv.utils.escaping import spreadsheet_csv
+from allocenv.utils.display.escaping import spreadsheet_csv
 
 FORMAT_VERSION = 2
 PROBABILITY_DECIMALS = 6

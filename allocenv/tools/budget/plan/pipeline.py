@@ -13,10 +13,10 @@ from allocenv.tools.budget.plan import report
 from allocenv.tools.budget.plan.files import plan_to_csv, plan_to_json
 from allocenv.tools.budget.plan.planner import Plan, PlanOptions, make_plan
 from allocenv.tools.budget.plan.plot import plot_plan
-from allocenv.utils.console import print_lines, printed_text, written_lines
-from allocenv.utils.io import write_together
-from allocenv.utils.ownership import OutputFiles
-from allocenv.utils.plotting import to_png
+from allocenv.utils.display.console import print_lines, printed_text, written_lines
+from allocenv.utils.display.plotting import to_png
+from allocenv.utils.files.io import write_together
+from allocenv.utils.files.ownership import OutputFiles
 
 PLAN_FILES = OutputFiles("allocation.json", '"allocenv_budget_plan"', ("allocation.csv", "rollouts_by_rate.png"))
 

@@ -8,8 +8,7 @@ from scipy.special import betainc, betaincinv, betaln
 
 from allocenv.core import Array, BoolArray, LongArray
 from allocenv.problems.budget.readers.history import History
-from allocenv.problems.budget.solvers.knapsack_rl import MAX_ROLLOUTS
-from allocenv.problems.budget.value import (
+from allocenv.problems.budget.reward import (
     DEFAULT_REPEAT_DISCOUNT,
     DEFAULT_SATURATION,
     GRPO_GROUP,
@@ -17,6 +16,7 @@ from allocenv.problems.budget.value import (
     expected_first_value,
     freshness,
 )
+from allocenv.problems.budget.solvers.knapsack_rl import MAX_ROLLOUTS
 from allocenv.tools.budget.allocator.allocator import DEFAULT_GROUP_SIZE, KNAPSACK_RL, RULES, Allocator
 from allocenv.utils.errors import UserError
 from allocenv.utils.options import validate_range
@@ -69,7 +69,7 @@ class Forecast(NamedTuple):
 
     groups: float
     mixed_groups: float  # groups with both outcomes, which give a gradient
-    value: float  # the sum over the groups; see `problems/budget/value.py`
+    value: float  # the sum over the groups; see `budget/reward.py`
     rollouts: int
     tokens: float | None  # None if the history has no tokens
 

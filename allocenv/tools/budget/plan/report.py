@@ -7,7 +7,7 @@ from rich.table import Table
 
 from allocenv.core import BoolArray
 from allocenv.problems.budget.readers.history import History
-from allocenv.problems.budget.value import GRPO_GROUP
+from allocenv.problems.budget.reward import GRPO_GROUP
 from allocenv.tools.budget.plan.planner import (
     HOPELESS_THRESHOLD,
     SOLVED_THRESHOLD,

@@ -15,7 +15,7 @@ from typing import Any, NamedTuple
 from allocenv.problems.storage.readers.raw import SECTOR_BYTES
 from allocenv.problems.storage.simulator.trace import PAGE_BYTES
 from allocenv.utils.errors import InputError, one_line
-from allocenv.utils.io import read_text
+from allocenv.utils.files.io import read_text
 
 DEFAULT_ENGINE = "psync"
 SYNCHRONOUS_ENGINES = {"sync", "psync", "vsync", "pvsync", "pvsync2", "mmap"}  # engines that ignore iodepth

@@ -10,7 +10,7 @@ from rich.table import Table
 from allocenv.problems.storage.simulator.devices import write_device
 from allocenv.problems.storage.simulator.trace import PAGE_BYTES
 from allocenv.tools.storage.fit.fitting import Fit, Prediction, TooFewJobs, fit_device
-from allocenv.utils.console import report_console
+from allocenv.utils.display.console import report_console
 from allocenv.utils.errors import UserError, one_line
 
 MAX_MEAN_ERROR = 0.3  # a fit with a larger relative error is only written with --force

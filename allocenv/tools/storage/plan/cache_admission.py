@@ -10,8 +10,8 @@ import numpy as np
 from allocenv.core import Array, IntArray, LongArray
 from allocenv.jit import by_address, kernel
 from allocenv.problems.storage.simulator.devices import READ, WRITE
-from allocenv.problems.storage.simulator.model import STAY, serve
 from allocenv.problems.storage.simulator.moves import CACHE
+from allocenv.problems.storage.simulator.serving import STAY, serve
 from allocenv.problems.storage.simulator.simulation import Simulation
 from allocenv.problems.storage.simulator.state import State
 from allocenv.problems.storage.simulator.system import Rules

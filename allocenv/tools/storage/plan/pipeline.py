@@ -16,12 +16,12 @@ from allocenv.problems.storage.simulator.trace import Trace
 from allocenv.tools.storage.plan.planner import advise
 from allocenv.tools.storage.plan.report import Plan, print_plan, to_document
 from allocenv.tools.storage.plan.stacks import NOT_SIMULATED, STACK_NAMES, STACKS
-from allocenv.utils.console import print_lines, printed_text, written_lines
+from allocenv.utils.display.console import print_lines, printed_text, written_lines
+from allocenv.utils.display.spelling import parse_names
 from allocenv.utils.errors import UserError
-from allocenv.utils.io import write_atomically
+from allocenv.utils.files.io import write_atomically
+from allocenv.utils.files.ownership import OutputFiles
 from allocenv.utils.options import comma_separated, validate_range
-from allocenv.utils.ownership import OutputFiles
-from allocenv.utils.spelling import parse_names
 
 PLAN_FILES = OutputFiles("plan.json", '"allocenv_advice"')
 

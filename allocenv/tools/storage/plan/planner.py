@@ -21,8 +21,8 @@ from typing import NamedTuple
 
 import numpy as np
 
-from allocenv.problems.storage.simulator.model import STAY
 from allocenv.problems.storage.simulator.moves import BACKING, CACHE
+from allocenv.problems.storage.simulator.serving import STAY
 from allocenv.problems.storage.simulator.simulation import Summary, measure
 from allocenv.problems.storage.simulator.system import System
 from allocenv.problems.storage.simulator.trace import Trace

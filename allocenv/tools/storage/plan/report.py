@@ -14,7 +14,7 @@ from allocenv.problems.storage.simulator.system import DAY_US, System
 from allocenv.problems.storage.simulator.trace import Trace
 from allocenv.tools.storage.plan.planner import TIE_TOLERANCE, Advice
 from allocenv.tools.storage.plan.stacks import admission_rule, format_size, setting_label
-from allocenv.utils.console import summary_table
+from allocenv.utils.display.console import summary_table
 
 FORMAT_VERSION = 3  # of plan.json
 

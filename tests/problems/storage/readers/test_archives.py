@@ -10,8 +10,8 @@ import zipfile
 import pytest
 
 from allocenv.problems.storage.readers import read_trace
-from allocenv.utils.compressed import zstd
 from allocenv.utils.errors import InputError
+from allocenv.utils.files.compressed import zstd
 
 FIU = b"10000000241000 77 worker 9920 8 R 8 0 00\n10000050490000 77 worker 5056 8 W 8 0 01\n"
 

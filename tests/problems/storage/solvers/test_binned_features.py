@@ -3,7 +3,7 @@
 import numpy as np
 import pytest
 
-from allocenv.problems.storage.simulator.model import serve
+from allocenv.problems.storage.simulator.serving import serve
 from allocenv.problems.storage.simulator.state import NEVER, empty_state, reset_state
 from allocenv.problems.storage.simulator.system import System
 from allocenv.problems.storage.solvers.binned_features import (

@@ -7,7 +7,7 @@ from hypothesis import strategies as st
 
 from allocenv.core import resource_state
 from allocenv.problems.storage.instances.sources import find_trace
-from allocenv.problems.storage.simulator.model import STAY
+from allocenv.problems.storage.simulator.serving import STAY
 from allocenv.problems.storage.simulator.simulation import Simulation, measure_second_half
 from allocenv.problems.storage.simulator.system import System
 from allocenv.problems.storage.solvers.frequency import FrequencyReplayer, Settings

@@ -5,7 +5,7 @@ from dataclasses import replace
 import numpy as np
 import pytest
 
-from allocenv.problems.storage.simulator.model import serve
+from allocenv.problems.storage.simulator.serving import serve
 from allocenv.problems.storage.simulator.simulation import Simulation
 from allocenv.problems.storage.simulator.state import empty_state, reset_state
 from allocenv.problems.storage.simulator.system import System

@@ -6,8 +6,8 @@ import numpy as np
 import pytest
 
 from allocenv.problems.missions.instances.example import example_mission
+from allocenv.problems.task.instance import build_mission, find_impossible_tasks
 from allocenv.problems.task.instances.files import read_mission
-from allocenv.problems.task.mission import build_mission, find_impossible_tasks
 from allocenv.problems.task.problem import TaskAllocation
 from allocenv.utils.errors import InputError
 

@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from allocenv.problems.task.mission import build_mission
+from allocenv.problems.task.instance import build_mission
 from allocenv.problems.task.problem import TaskAllocation
 from allocenv.problems.task.solvers import genetic
 from allocenv.problems.task.solvers.genetic import GeneticPolicy, evolve_assignment, prune_assignment

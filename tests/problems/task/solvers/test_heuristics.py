@@ -6,7 +6,7 @@ import pytest
 from allocenv.core.batch import Batch
 from allocenv.core.solving.solver import Solution, SolverOptions
 from allocenv.problems.registry import solvers_of
-from allocenv.problems.task.mission import build_mission
+from allocenv.problems.task.instance import build_mission
 from allocenv.problems.task.problem import TaskAllocation
 from allocenv.problems.task.solvers.heuristics import PATIENCE, RULES, TOLERANCES, Rule, TeamPolicy, tune_patience
 from tests.support.task_rules import earned_by_rule, sample_missions

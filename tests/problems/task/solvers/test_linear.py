@@ -9,7 +9,7 @@ import pytest
 import allocenv
 from allocenv.core.batch import Batch
 from allocenv.problems.registry import solvers_of
-from allocenv.problems.task.mission import build_mission
+from allocenv.problems.task.instance import build_mission
 from allocenv.problems.task.problem import TaskAllocation
 from allocenv.problems.task.solvers.heuristics import RULES
 from allocenv.problems.task.solvers.linear import (

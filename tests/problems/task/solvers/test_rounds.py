@@ -4,8 +4,8 @@ import numpy as np
 import pytest
 
 from allocenv.core.batch import Batch
+from allocenv.problems.task.params import travel_times
 from allocenv.problems.task.problem import TaskAllocation
-from allocenv.problems.task.rules import travel_times
 from allocenv.problems.task.solvers.rounds import RoundTracker, observe_rounds
 from allocenv.problems.task.state import EPSILON, NO_SLOT, OPEN
 

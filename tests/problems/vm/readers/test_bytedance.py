@@ -7,12 +7,12 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from allocenv.problems.vm.cluster import Cluster
+from allocenv.problems.vm.cluster.cluster import Cluster
 from allocenv.problems.vm.readers.bytedance import read_bytedance, write_bytedance
 from allocenv.problems.vm.readers.registry import read_cluster
 from allocenv.utils.errors import InputError
+from allocenv.utils.files.paths import data_file
 from allocenv.utils.hashing import fingerprint
-from allocenv.utils.paths import data_file
 from tests.support.paths import DATA
 from tests.support.vm_examples import CORE, assert_same_cluster
 

@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from allocenv.problems.vm.cluster import Cluster
+from allocenv.problems.vm.cluster.cluster import Cluster
 from allocenv.problems.vm.readers.registry import read_cluster
 from allocenv.utils.errors import InputError
 from benchmarks.clusters.kubernetes_objects import budget, node, pod

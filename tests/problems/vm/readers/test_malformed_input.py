@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from allocenv.problems.vm.cluster import Cluster
+from allocenv.problems.vm.cluster.cluster import Cluster
 from allocenv.problems.vm.readers.detection import detect_format
 from allocenv.problems.vm.readers.registry import FORMATS, read_cluster
 from allocenv.utils.errors import InputError

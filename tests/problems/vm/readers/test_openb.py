@@ -8,7 +8,7 @@ import pytest
 
 from allocenv.problems.vm.readers.registry import read_cluster
 from allocenv.utils.errors import InputError
-from allocenv.utils.paths import data_file
+from allocenv.utils.files.paths import data_file
 from tests.support.paths import DATA
 
 SAMPLE = DATA / "vm" / "openb"

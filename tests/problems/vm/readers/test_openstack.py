@@ -8,9 +8,9 @@ import pytest
 from allocenv.problems.vm.readers import openstack_lists
 from allocenv.problems.vm.readers.parsing import read_json
 from allocenv.problems.vm.readers.registry import read_cluster
-from allocenv.tools.vm.export import export_commands
-from allocenv.tools.vm.goals import default_objective
+from allocenv.tools.vm.output.export import export_commands
 from allocenv.tools.vm.planner import plan_snapshot
+from allocenv.tools.vm.search.goals import default_objective
 from allocenv.utils.errors import InputError
 from tests.support.paths import DOCS
 from tests.support.troubled_clusters import write_json

@@ -6,9 +6,9 @@ import subprocess
 import pytest
 
 from allocenv.problems.vm.readers.registry import read_cluster
-from allocenv.tools.vm.check import check_plan
-from allocenv.tools.vm.document import Move, Plan
-from allocenv.tools.vm.export import export_commands
+from allocenv.tools.vm.check.replay import check_plan
+from allocenv.tools.vm.output.export import export_commands
+from allocenv.tools.vm.plan.document import Move, Plan
 from allocenv.tools.vm.planner import plan_snapshot
 from allocenv.utils.errors import InputError
 from tests.support.troubled_clusters import GIB, write_json

@@ -5,7 +5,7 @@ from openpyxl import Workbook
 
 from allocenv.problems.vm.readers.registry import read_cluster
 from allocenv.problems.vm.readers.rvtools_sheets import Columns, parse_percentage, read_sheets
-from allocenv.tools.vm.export import validate_style
+from allocenv.tools.vm.output.export import validate_style
 from allocenv.tools.vm.planner import plan_snapshot
 
 HOST_HEADER = "Host;Datacenter;Cluster;in Maintenance Mode;# Cores;# Memory"

@@ -4,10 +4,10 @@ from pathlib import Path
 
 import pytest
 
-from allocenv.problems.vm.cluster import Cluster
+from allocenv.problems.vm.cluster.cluster import Cluster
 from allocenv.problems.vm.readers.registry import read_cluster
 from allocenv.tools.vm.planner import plan_snapshot
-from allocenv.tools.vm.scenarios import close_machines
+from allocenv.tools.vm.search.scenarios import close_machines
 from allocenv.utils.errors import InputError
 from tests.support.paths import DATA
 from tests.support.vm_examples import assert_same_cluster

@@ -3,10 +3,10 @@
 import numpy as np
 import pytest
 
-from allocenv.problems.vm.builder import build_cluster
-from allocenv.problems.vm.cluster import PM, Cluster
+from allocenv.problems.vm.cluster.builder import build_cluster
+from allocenv.problems.vm.cluster.cluster import PM, Cluster
 from allocenv.problems.vm.instances.calibrated import calibrated_cluster
-from allocenv.problems.vm.objective import objective_of
+from allocenv.problems.vm.reward.objective import objective_of
 from allocenv.problems.vm.solvers.baselines import ScoredPlacement, filter_score, pop, vector_packing
 from tests.reference import vm_reference as reference
 from tests.support.vm_crowded_clusters import crowded_cluster

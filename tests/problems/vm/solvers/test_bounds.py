@@ -4,7 +4,7 @@ import numpy as np
 import pytest
 
 from allocenv.problems.vm.instances.calibrated import calibrated_cluster
-from allocenv.problems.vm.objective import objective_of
+from allocenv.problems.vm.reward.objective import objective_of
 from allocenv.problems.vm.solvers.bounds import lower_bound
 from allocenv.problems.vm.solvers.exact.solver import solve_exact
 from allocenv.problems.vm.solvers.greedy import greedy

@@ -1,15 +1,15 @@
-"""The planner's search. `test_fill.py` and `test_balance.py` compare it with brute force."""
+"""The planner's search. `reward/test_fill.py` and `reward/test_balance.py` compare it with brute force."""
 
 import numpy as np
 
 from allocenv.core.solving import clock
 from allocenv.core.solving.solver import SolverOptions
-from allocenv.problems.vm.builder import build_cluster
-from allocenv.problems.vm.cluster import PM, VM
+from allocenv.problems.vm.cluster.builder import build_cluster
+from allocenv.problems.vm.cluster.cluster import PM, VM
 from allocenv.problems.vm.problem import VMRescheduling
 from allocenv.problems.vm.solvers.registry import SOLVERS
 from allocenv.problems.vm.solvers.ruin_recreate import ruin_and_recreate
-from allocenv.tools.vm.goals import default_objective
+from allocenv.tools.vm.search.goals import default_objective
 from tests.support.vm_examples import CORE, rules_of
 
 

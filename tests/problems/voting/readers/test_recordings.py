@@ -4,9 +4,9 @@ import json
 
 import pytest
 
+from allocenv.problems.voting.instances.samples import NO_ANSWER
 from allocenv.problems.voting.problem import Voting
 from allocenv.problems.voting.readers.recordings import load_recordings
-from allocenv.problems.voting.samples import NO_ANSWER
 from allocenv.utils.errors import InputError
 
 

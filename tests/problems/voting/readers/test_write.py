@@ -3,9 +3,9 @@
 import numpy as np
 
 from allocenv.problems.voting.instances.generator import generate_recording
+from allocenv.problems.voting.instances.samples import NO_ANSWER
 from allocenv.problems.voting.readers.recordings import load_recordings
 from allocenv.problems.voting.readers.write import recording_csv
-from allocenv.problems.voting.samples import NO_ANSWER
 
 
 def write_and_read(seed, folder):

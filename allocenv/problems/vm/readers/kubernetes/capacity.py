@@ -4,8 +4,9 @@ from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from math import gcd
 
-from allocenv.problems.vm.cluster import INT_MAX, PM, VM
-from allocenv.problems.vm.placement_rules import Overload
+from allocenv.problems.vm.cluster.cluster import INT_MAX, PM, VM
+from allocenv.problems.vm.cluster.placement_rules import Overload
+from allocenv.problems.vm.cluster.units import amount_text, in_mib
 from allocenv.problems.vm.readers.fields import Field
 from allocenv.problems.vm.readers.kubernetes.labels import GPU_SHARE_KEYS, ZONE, label_scope
 from allocenv.problems.vm.readers.kubernetes.objects import (
@@ -32,7 +33,6 @@ from allocenv.problems.vm.readers.kubernetes.quantities import (
 )
 from allocenv.problems.vm.readers.kubernetes.requests import Requests, requests_of
 from allocenv.problems.vm.readers.kubernetes.volumes import Volumes
-from allocenv.problems.vm.units import amount_text, in_mib
 
 CELL_RESOURCES = ("cpu", "memory")  # all others are host-level
 MAX_AMOUNT = INT_MAX // 2  # leaves room for sums in 32 bits

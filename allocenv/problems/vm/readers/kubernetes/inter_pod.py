@@ -21,8 +21,8 @@ from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
 
-from allocenv.problems.vm.cluster import Group
-from allocenv.problems.vm.placement_rules import PlacementRule
+from allocenv.problems.vm.cluster.cluster import Group
+from allocenv.problems.vm.cluster.placement_rules import PlacementRule
 from allocenv.problems.vm.readers.kubernetes.labels import HOSTNAME, ZONE, label_scope
 from allocenv.problems.vm.readers.kubernetes.objects import Pod
 from allocenv.problems.vm.readers.kubernetes.pod_rules import (

@@ -5,7 +5,7 @@ from dataclasses import replace
 from enum import Enum
 from typing import NamedTuple
 
-from allocenv.problems.vm.placement_rules import PlacementRule, not_all_together
+from allocenv.problems.vm.cluster.placement_rules import PlacementRule, not_all_together
 from allocenv.problems.vm.readers.kubernetes.labels import PREFERRED, ZONE
 from allocenv.problems.vm.readers.kubernetes.objects import Node, Pod, Template
 from allocenv.problems.vm.readers.kubernetes.pod_rules import AffinityTerm, parse_affinity_term

@@ -11,8 +11,8 @@ from fractions import Fraction
 from functools import lru_cache
 from math import ceil
 
+from allocenv.problems.vm.cluster.units import UNITS, exact_resource_name
 from allocenv.problems.vm.readers.fields import Field
-from allocenv.problems.vm.units import UNITS, exact_resource_name
 
 BILLION = 10**9
 MIB = 2**20  # bytes

@@ -17,9 +17,10 @@ from pathlib import Path
 
 import numpy as np
 
-from allocenv.problems.vm.cluster import VM, Cluster, Waiting
+from allocenv.problems.vm.cluster.cluster import VM, Cluster, Waiting
+from allocenv.problems.vm.cluster.placement_rules import PlacementRule, only_on
+from allocenv.problems.vm.cluster.text import resolve_machine_names, short_list
 from allocenv.problems.vm.pending import build_with_waiting
-from allocenv.problems.vm.placement_rules import PlacementRule, only_on
 from allocenv.problems.vm.readers.kubernetes import eviction
 from allocenv.problems.vm.readers.kubernetes.budgets import Budgets
 from allocenv.problems.vm.readers.kubernetes.capacity import CELL_RESOURCES, NodeCapacity
@@ -51,7 +52,6 @@ from allocenv.problems.vm.readers.kubernetes.prices import Prices, read_prices
 from allocenv.problems.vm.readers.kubernetes.topology import Topology
 from allocenv.problems.vm.readers.kubernetes.volumes import Volumes
 from allocenv.problems.vm.readers.pinning import OTHER_SCHEDULERS, POD_NOT_READY, UNEVEN_SPREAD
-from allocenv.problems.vm.text import resolve_machine_names, short_list
 from allocenv.utils.errors import InputError
 
 KINDS = "nodes,pods,pvc,pv,pdb,csinodes,storageclasses,namespaces"

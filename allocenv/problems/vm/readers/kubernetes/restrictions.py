@@ -8,7 +8,7 @@ from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from itertools import product
 
-from allocenv.problems.vm.cluster import Group
+from allocenv.problems.vm.cluster.cluster import Group
 from allocenv.problems.vm.readers.kubernetes.objects import NodeSet, Pod
 from allocenv.problems.vm.readers.kubernetes.topology import Topology
 

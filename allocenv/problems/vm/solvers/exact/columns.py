@@ -22,13 +22,13 @@ import numpy as np
 from allocenv.core import Array, BoolArray, LongArray
 from allocenv.core.solving import clock
 from allocenv.core.solving.mip import limit_highs_threads, run_milp
-from allocenv.problems.vm.cluster import Cluster
+from allocenv.problems.vm.cluster.cluster import Cluster
 from allocenv.problems.vm.constraints import HOST, constraints_of
-from allocenv.problems.vm.objective import Coefficients, Rules, chunks_of, machine_gains
+from allocenv.problems.vm.reward.objective import Coefficients, Rules, chunks_of, machine_gains
 from allocenv.problems.vm.solvers.exact.full_model import common_step
-from allocenv.problems.vm.solvers.exact.kinds import Kinds
 from allocenv.problems.vm.solvers.exact.lattice import N_PARTS, NO_PART, Lattice
 from allocenv.problems.vm.solvers.exact.pricing import best_changes
+from allocenv.problems.vm.solvers.exact.vm_classes import Kinds
 
 if TYPE_CHECKING:
     from scipy.sparse import csr_matrix

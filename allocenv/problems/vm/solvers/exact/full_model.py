@@ -1,6 +1,6 @@
 """The complete problem as one CP-SAT model, for any machines, resources and groups. It is slower than `columns.py`.
 
-There is one integer variable for each kind of VM, machine and variant; see `kinds.py`. CP-SAT needs integer
+There is one integer variable for each kind of VM, machine and variant; see `vm_classes.py`. CP-SAT needs integer
 coefficients, so gains are counted in steps. OR-Tools is slow to import, and is imported on first use.
 """
 
@@ -14,9 +14,9 @@ from numba.core.compiler_lock import global_compiler_lock
 from allocenv.core import Array, LongArray
 from allocenv.core.solving import clock
 from allocenv.core.solving.mip import run_cp_sat
-from allocenv.problems.vm.cluster import Cluster
-from allocenv.problems.vm.objective import Coefficients, Rules, chunks_of, term_rows
-from allocenv.problems.vm.solvers.exact.kinds import FEW_PLACES, FIXED, Kinds
+from allocenv.problems.vm.cluster.cluster import Cluster
+from allocenv.problems.vm.reward.objective import Coefficients, Rules, chunks_of, term_rows
+from allocenv.problems.vm.solvers.exact.vm_classes import FEW_PLACES, FIXED, Kinds
 from allocenv.utils.pause import paused
 
 if TYPE_CHECKING:

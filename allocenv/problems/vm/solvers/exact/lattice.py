@@ -7,7 +7,7 @@ same proportion follow from the level. The others are relaxed: plans are checked
 Terms:
 
 - A *cell* is a NUMA node. A *part* is what a VM occupies on a machine: cell 0, cell 1 or both.
-- A *kind* is a class of interchangeable VMs (see `kinds.py`). A *type* is a class of interchangeable machines.
+- A *kind* is a class of interchangeable VMs (see `vm_classes.py`). A *type* is a class of interchangeable machines.
 """
 
 from typing import NamedTuple
@@ -16,9 +16,9 @@ import numpy as np
 
 from allocenv.core import Array, BoolArray, LongArray
 from allocenv.jit import by_address
-from allocenv.problems.vm.cluster import Cluster
-from allocenv.problems.vm.objective import ON_HOST, Coefficients, Rules, chunks_of, machine_gains
-from allocenv.problems.vm.solvers.exact.kinds import FIXED, Kinds
+from allocenv.problems.vm.cluster.cluster import Cluster
+from allocenv.problems.vm.reward.objective import ON_HOST, Coefficients, Rules, chunks_of, machine_gains
+from allocenv.problems.vm.solvers.exact.vm_classes import FIXED, Kinds
 
 MAX_POINTS = 6_000  # level combinations per machine
 MAX_WORK = 2e8  # levels times kinds times machines; about a second for each round of pricing

@@ -11,11 +11,12 @@ import numpy as np
 
 from allocenv.core import IntArray, LongArray
 from allocenv.core.solving import clock
-from allocenv.problems.vm.cluster import Cluster
-from allocenv.problems.vm.objective import Coefficients, Rules, coefficients_of, objective_of
+from allocenv.problems.vm.cluster.cluster import Cluster
+from allocenv.problems.vm.reward.objective import Coefficients, Rules, coefficients_of, objective_of
 from allocenv.problems.vm.solvers.exact.columns import ColumnGeneration, Prices
 from allocenv.problems.vm.solvers.exact.full_model import BUILD_SECONDS_PER_PLACE, COST_SCALE, ModelResult, solve_model
-from allocenv.problems.vm.solvers.exact.kinds import (
+from allocenv.problems.vm.solvers.exact.lattice import lattice_of
+from allocenv.problems.vm.solvers.exact.vm_classes import (
     FEW_PLACES,
     FIXED,
     Kinds,
@@ -24,7 +25,6 @@ from allocenv.problems.vm.solvers.exact.kinds import (
     moves_between,
     placement_of,
 )
-from allocenv.problems.vm.solvers.exact.lattice import lattice_of
 from allocenv.utils.errors import UserError
 
 TOLERANCE = 1e-9  # values that are closer than this count as equal

@@ -25,15 +25,15 @@ from allocenv.core import Array, IntArray, LongArray
 from allocenv.core.solving import clock
 from allocenv.core.solving.replay import best_solution, replay
 from allocenv.core.solving.solver import Solution, Solver, SolverOptions, SolverSpec, never
-from allocenv.problems.vm.cluster import Cluster
+from allocenv.problems.vm.cluster.cluster import Cluster
 from allocenv.problems.vm.problem import VMRescheduling
 from allocenv.problems.vm.solvers.actions import actions_of, moves_of
 from allocenv.problems.vm.solvers.large.division import Divider, Part, chains_of, indices_by_label
 from allocenv.problems.vm.solvers.large.reunion import RatedMoves, best_moves, rate_moves
+from allocenv.utils.display.log import warn_once
 from allocenv.utils.errors import UserError, is_bug, one_line
-from allocenv.utils.log import warn_once
-from allocenv.utils.pickling import UnpicklableError
-from allocenv.utils.workers import Workers, spare_workers
+from allocenv.utils.processes.pickling import UnpicklableError
+from allocenv.utils.processes.workers import Workers, spare_workers
 
 PMS_PER_PART = 250
 MIN_MOVES_PER_PART = 25  # with fewer, a part could not afford the chains that take several moves

@@ -14,7 +14,7 @@ import numpy as np
 
 from allocenv.core import BoolArray, IntArray, LongArray
 from allocenv.core.resource_state import room_mask
-from allocenv.problems.vm.cluster import Cluster
+from allocenv.problems.vm.cluster.cluster import Cluster
 from allocenv.problems.vm.constraints import HOST, RACK
 
 MAX_POOL_FRACTION = 0.25  # VMs that may run on more of the machines find enough targets in a random part

@@ -10,7 +10,7 @@ import numpy as np
 
 from allocenv.core import Array, BoolArray, IntArray, LongArray
 from allocenv.core.solving.replay import replay
-from allocenv.problems.vm.cluster import Cluster
+from allocenv.problems.vm.cluster.cluster import Cluster
 from allocenv.problems.vm.problem import VMRescheduling
 from allocenv.problems.vm.solvers.actions import actions_of
 from allocenv.problems.vm.solvers.large.division import chains_of

@@ -5,9 +5,9 @@ import numpy as np
 from allocenv.core import IntArray, LongArray
 from allocenv.core.resource_state import room_mask
 from allocenv.core.solving import clock
-from allocenv.problems.vm.cluster import Cluster, Move
-from allocenv.problems.vm.objective import Rules
-from allocenv.problems.vm.placement import Placement
+from allocenv.problems.vm.cluster.cluster import Cluster, Move
+from allocenv.problems.vm.mutable_cluster import Placement
+from allocenv.problems.vm.reward.objective import Rules
 
 
 def drain(cluster: Cluster, rules: Rules, max_moves: int, seconds: float = np.inf) -> IntArray:

@@ -13,10 +13,10 @@ from allocenv.core import Array, IntArray, LongArray
 from allocenv.core.resource_state import NO_ITEM
 from allocenv.core.solving import clock
 from allocenv.jit import by_address, kernel
-from allocenv.problems.vm.cluster import Cluster, Move
+from allocenv.problems.vm.cluster.cluster import Cluster, Move
 from allocenv.problems.vm.model import NO_VARIANT
-from allocenv.problems.vm.objective import Rules
 from allocenv.problems.vm.pending import waiting_mask
+from allocenv.problems.vm.reward.objective import Rules
 from allocenv.problems.vm.solvers.layout import (
     ACTIVE,
     BIN,

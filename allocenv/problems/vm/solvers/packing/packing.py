@@ -16,8 +16,8 @@ from allocenv.core import Array, BoolArray, LongArray
 from allocenv.core.solving import clock
 from allocenv.core.solving.solver import never
 from allocenv.jit.random import make_rng
-from allocenv.problems.vm.cluster import Cluster, Move
-from allocenv.problems.vm.objective import Rules
+from allocenv.problems.vm.cluster.cluster import Cluster, Move
+from allocenv.problems.vm.reward.objective import Rules
 from allocenv.problems.vm.solvers.layout import BIN, HOME_BIN, HOME_VARIANT, VARIANT, build_layout, copy_layout
 from allocenv.problems.vm.solvers.moves import EPSILON, N_LOG_COLUMNS, N_MOVE_COLUMNS, relocate
 from allocenv.problems.vm.solvers.packing.overload import (

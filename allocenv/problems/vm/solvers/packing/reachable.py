@@ -13,9 +13,9 @@ from allocenv.core import Array, IntArray, LongArray
 from allocenv.core.solving import clock
 from allocenv.jit import by_address, kernel
 from allocenv.jit.random import scramble
-from allocenv.problems.vm.cluster import Cluster
-from allocenv.problems.vm.objective import Rules
+from allocenv.problems.vm.cluster.cluster import Cluster
 from allocenv.problems.vm.pending import waiting_mask
+from allocenv.problems.vm.reward.objective import Rules
 from allocenv.problems.vm.solvers.layout import BIN, HOME_BIN, KIND, Layout, build_layout
 from allocenv.problems.vm.solvers.moves import EPSILON, N_MOVE_COLUMNS, NO_PM, is_legal, leave_gain, relocate
 

@@ -7,9 +7,9 @@ import numpy as np
 from allocenv.core import IntArray
 from allocenv.core.solving import clock
 from allocenv.core.solving.solver import never
-from allocenv.problems.vm.cluster import Cluster, Move
-from allocenv.problems.vm.objective import Rules
+from allocenv.problems.vm.cluster.cluster import Cluster, Move
 from allocenv.problems.vm.pending import waiting_mask
+from allocenv.problems.vm.reward.objective import Rules
 from allocenv.problems.vm.solvers.layout import BIN, HOME_BIN, HOME_VARIANT, SHAPE, VARIANT
 from allocenv.problems.vm.solvers.moves import N_MOVE_COLUMNS, leave_gain, relocate
 from allocenv.problems.vm.solvers.packing.packing import Packing

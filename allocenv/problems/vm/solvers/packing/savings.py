@@ -15,10 +15,10 @@ from allocenv.core import Array, BoolArray, IntArray, LongArray
 from allocenv.core.solving import clock
 from allocenv.core.solving.mip import run_milp
 from allocenv.core.solving.solver import never
-from allocenv.problems.vm.cluster import Cluster
-from allocenv.problems.vm.objective import Rules, coefficients_of
+from allocenv.problems.vm.cluster.cluster import Cluster
+from allocenv.problems.vm.reward.objective import Rules, coefficients_of
 from allocenv.problems.vm.solvers.exact.full_model import solve_model
-from allocenv.problems.vm.solvers.exact.kinds import counts_of, kinds_of, placement_of
+from allocenv.problems.vm.solvers.exact.vm_classes import counts_of, kinds_of, placement_of
 from allocenv.problems.vm.solvers.layout import BIN
 from allocenv.problems.vm.solvers.moves import EPSILON, MOVE_PM, MOVE_VM, N_MOVE_COLUMNS
 from allocenv.problems.vm.solvers.ordering import order_moves

@@ -9,7 +9,7 @@ from unittest.mock import Mock
 import numpy as np
 import pytest
 
-from allocenv.problems.vm.cluster import Cluster
+from allocenv.problems.vm.cluster.cluster import Cluster
 from allocenv.problems.vm.readers.fields import Field
 from allocenv.problems.vm.readers.kubernetes import dump
 from allocenv.problems.vm.readers.kubernetes.quantities import BILLION, billionths

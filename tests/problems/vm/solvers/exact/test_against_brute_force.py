@@ -5,13 +5,13 @@ from typing import NamedTuple
 import numpy as np
 import pytest
 
-from allocenv.problems.vm.cluster import Cluster
-from allocenv.problems.vm.objective import coefficients_of, objective_of
+from allocenv.problems.vm.cluster.cluster import Cluster
+from allocenv.problems.vm.reward.objective import coefficients_of, objective_of
 from allocenv.problems.vm.solvers.exact import solver
 from allocenv.problems.vm.solvers.exact.columns import ColumnGeneration
-from allocenv.problems.vm.solvers.exact.kinds import kinds_of
 from allocenv.problems.vm.solvers.exact.lattice import lattice_of
 from allocenv.problems.vm.solvers.exact.solver import solve_exact
+from allocenv.problems.vm.solvers.exact.vm_classes import kinds_of
 from tests.reference import vm_reference as reference
 from tests.support.vm_crowded_clusters import crowded_cluster
 from tests.support.vm_examples import random_cluster, rules_of

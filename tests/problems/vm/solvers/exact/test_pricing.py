@@ -5,10 +5,10 @@ from itertools import product
 import numpy as np
 import pytest
 
-from allocenv.problems.vm.objective import coefficients_of
+from allocenv.problems.vm.reward.objective import coefficients_of
 from allocenv.problems.vm.solvers.exact.columns import ColumnGeneration, Prices
-from allocenv.problems.vm.solvers.exact.kinds import kinds_of
 from allocenv.problems.vm.solvers.exact.lattice import lattice_of
+from allocenv.problems.vm.solvers.exact.vm_classes import kinds_of
 from tests.support.vm_crowded_clusters import crowded_cluster
 from tests.support.vm_examples import rules_of
 

@@ -4,16 +4,16 @@ import numpy as np
 import pytest
 
 from allocenv.core.solving import clock
-from allocenv.problems.vm.builder import build_cluster
-from allocenv.problems.vm.cluster import PM, VM, Cluster, Group
+from allocenv.problems.vm.cluster.builder import build_cluster
+from allocenv.problems.vm.cluster.cluster import PM, VM, Cluster, Group
 from allocenv.problems.vm.instances.calibrated import calibrated_cluster, churned_cluster
 from allocenv.problems.vm.instances.sources import real_snapshot
 from allocenv.problems.vm.model import allocate_state, dimensions_of, reset_row
-from allocenv.problems.vm.objective import coefficients_of, objective_of
+from allocenv.problems.vm.reward.objective import coefficients_of, objective_of
 from allocenv.problems.vm.solvers.exact.full_model import BUILD_SECONDS_PER_PLACE, common_step, solve_model
-from allocenv.problems.vm.solvers.exact.kinds import kinds_of, moves_between, placement_of
 from allocenv.problems.vm.solvers.exact.lattice import lattice_of
 from allocenv.problems.vm.solvers.exact.solver import solve_exact
+from allocenv.problems.vm.solvers.exact.vm_classes import kinds_of, moves_between, placement_of
 from allocenv.problems.vm.solvers.ordering import order_moves
 from tests.support.vm_examples import CORE, rules_of
 

@@ -12,8 +12,8 @@ from allocenv.agents.solvers.portfolio import default_portfolio
 from allocenv.core.solving.clock import FOREVER
 from allocenv.core.solving.solver import Solution, SolverOptions
 from allocenv.planner import run_portfolio
-from allocenv.problems.vm.builder import build_cluster
-from allocenv.problems.vm.cluster import PM, VM, Group
+from allocenv.problems.vm.cluster.builder import build_cluster
+from allocenv.problems.vm.cluster.cluster import PM, VM, Group
 from allocenv.problems.vm.instances.calibrated import calibrated_cluster
 from allocenv.problems.vm.problem import VMRescheduling
 from allocenv.problems.vm.solvers.actions import actions_of, moves_of
@@ -22,7 +22,7 @@ from allocenv.problems.vm.solvers.large.divide_and_conquer import Divided
 from allocenv.problems.vm.solvers.large.division import Divider
 from allocenv.problems.vm.solvers.large.reunion import best_moves, rate_moves
 from allocenv.problems.vm.solvers.registry import PENDING_SOLVERS, SOLVERS, as_solver
-from allocenv.tools.vm.scenarios import close_machines, evacuate
+from allocenv.tools.vm.search.scenarios import close_machines, evacuate
 from allocenv.utils.errors import UserError
 from tests.reference import vm_reference as reference
 from tests.support.vm_examples import CORE, random_cluster

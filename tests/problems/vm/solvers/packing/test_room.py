@@ -10,21 +10,21 @@ import numpy as np
 import pytest
 
 from allocenv.core.solving.solver import SolverOptions
-from allocenv.problems.vm.builder import build_cluster
-from allocenv.problems.vm.cluster import PM, VM, Cluster, Waiting
+from allocenv.problems.vm.cluster.builder import build_cluster
+from allocenv.problems.vm.cluster.cluster import PM, VM, Cluster, Waiting
+from allocenv.problems.vm.mutable_cluster import Placement
 from allocenv.problems.vm.pending import build_with_waiting, is_placeholder
-from allocenv.problems.vm.placement import Placement
 from allocenv.problems.vm.problem import VMRescheduling, planning_problem
 from allocenv.problems.vm.readers.kubernetes.reader import read_kubernetes
 from allocenv.problems.vm.readers.registry import read_cluster
 from allocenv.problems.vm.solvers.packing import packing
 from allocenv.problems.vm.solvers.packing.room import make_room
 from allocenv.problems.vm.solvers.registry import PENDING_SOLVERS
-from allocenv.tools.vm.check import check_plan
-from allocenv.tools.vm.export import export_commands
+from allocenv.tools.vm.check.replay import check_plan
+from allocenv.tools.vm.output.export import export_commands
 from allocenv.tools.vm.planner import plan_snapshot
-from allocenv.tools.vm.scenarios import request_room
-from allocenv.tools.vm.shortening import shorten_plan
+from allocenv.tools.vm.search.scenarios import request_room
+from allocenv.tools.vm.search.shortening import shorten_plan
 from benchmarks.clusters.kubernetes_objects import cluster as kubernetes_list
 from benchmarks.clusters.kubernetes_objects import node, pod
 from benchmarks.clusters.priority_matters import Cell, Scheduled, drawn, scheduled, snapshot

@@ -7,9 +7,9 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from allocenv.problems.vm.builder import build_cluster
-from allocenv.problems.vm.cluster import PM
-from allocenv.problems.vm.placement import Placement
+from allocenv.problems.vm.cluster.builder import build_cluster
+from allocenv.problems.vm.cluster.cluster import PM
+from allocenv.problems.vm.mutable_cluster import Placement
 from allocenv.problems.vm.problem import planning_problem
 from allocenv.problems.vm.readers.kubernetes.prices import read_prices
 from allocenv.problems.vm.readers.kubernetes.reader import read_kubernetes

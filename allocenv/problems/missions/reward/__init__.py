@@ -1,0 +1,1 @@
+"""The reward (`reward.py`), and the objective that it forecasts (`objective.py`)."""

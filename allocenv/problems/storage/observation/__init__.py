@@ -1,0 +1,1 @@
+"""What agents observe: `placement.py` and `migration.py` each have the features and the mask of one mode."""

@@ -1,0 +1,76 @@
+"""The rewards of task allocation, in units of the mean task value.
+
+With `action="entity"`, a task's net value is paid when the task is done. With teams as actions, a reward is the net
+value of the team that was sent, plus the change in a forecast of what the unserved tasks will still earn.
+
+Both add up to the net value, the second minus a constant (potential-based shaping: Ng et al., ICML 1999). The second
+comes when the damage is done: waiting costs something at once, because values decay and the remaining tasks have less
+time. If that loss came only at the horizon, an agent that discounts it would learn to wait for ever.
+"""
+
+import numpy as np
+
+from allocenv.core import Array, Outcome
+from allocenv.jit import kernel
+from allocenv.problems.task.instance import Mission
+from allocenv.problems.task.params import Rules, travel_times
+from allocenv.problems.task.state import CLOSED, EPSILON, OPEN, State
+
+
+@kernel
+def write_reward(state: State, row: int, net_before: float, out: Outcome) -> None:
+    """With `action="entity"`, write the reward for the time that has just passed, and whether the episode is over."""
+    out.rewards[row] = (state.net_value[row] - net_before) / state.reward_scale[row]
+    out.terminated[row] = state.is_over[row]
+
+
+@kernel
+def team_reward(state: State, row: int, team_net_value: float, forecast_before: float, forecast_after: float) -> float:
+    """Return the reward for sending a team that will earn this net value, which is 0 for waiting."""
+    reward: float = (team_net_value - forecast_before + forecast_after) / state.reward_scale[row]
+    return reward
+
+
+def service_time(rules: Rules, mission: Mission) -> float:
+    """Return how long a task typically occupies its slot: travel from another task, work, and the wait for a refill."""
+    travel = travel_times(rules, mission.task_xy[:, None] - mission.task_xy)
+    return max(float(travel.mean() + mission.work.mean()) + rules.refill_interval / 2, EPSILON)
+
+
+@kernel
+def forecast(rules: Rules, state: State, task_bound: Array, typical_time: float, row: int) -> float:
+    """Return the net value that the tasks without a team are expected to earn.
+
+    It is a fraction of their upper bounds: the chance that a service of exponential duration fits into the time that
+    the slots have left for each task.
+
+    Args:
+        rules: the rules of the mission.
+        state: the running missions.
+        task_bound: the most that each task can earn before it decays, [B, Q].
+        typical_time: the mission's `service_time`.
+        row: the row of the mission.
+    """
+    n_unserved = state.n_tasks[row] - state.next_task[row]
+    total_bound = 0.0
+    for task in range(state.next_task[row], state.n_tasks[row]):
+        total_bound += task_bound[row, task]
+
+    time_left = rules.horizon - state.now[row]
+    slot_time_left = 0.0
+    for slot in range(state.n_slots[row]):
+        is_closed = state.phase[row, slot] == CLOSED
+        slot_time_left += rules.horizon - state.finish_time[row, slot] if is_closed else time_left
+
+        if state.phase[row, slot] == OPEN:
+            task = state.slot_task[row, slot]
+            value_left = state.slot_value[row, slot] / max(state.task_value[row, task], EPSILON)
+            total_bound += value_left * task_bound[row, task]
+            n_unserved += 1
+
+    if state.is_over[row] or n_unserved == 0:
+        return 0.0
+
+    time_per_task = max(min(slot_time_left / n_unserved, time_left), 0.0)
+    expected_net: float = total_bound * (1.0 - np.exp(-time_per_task / typical_time))
+    return expected_net

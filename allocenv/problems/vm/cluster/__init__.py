@@ -1,0 +1,1 @@
+"""A snapshot of a cluster, which is an instance of this problem. Start with `cluster.py`."""

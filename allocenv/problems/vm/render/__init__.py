@@ -1,0 +1,1 @@
+"""Text and pictures of a cluster. Start with `figure.py`."""

@@ -1,0 +1,1 @@
+"""`allocenv check vm`: a plan is replayed on a newer snapshot."""

@@ -1,0 +1,1 @@
+"""A plan as a record (`document.py`), and how a solver's moves become one (`assembly.py`)."""

@@ -1,0 +1,160 @@
+"""Transfers (moves given as indices, as solvers return them): replaying, costing and pruning."""
+
+from collections import defaultdict, deque
+from collections.abc import Collection, Iterable, Sequence
+from math import ceil
+
+import numpy as np
+
+from allocenv.core import IntArray
+from allocenv.problems.vm.cluster.cluster import Cluster
+from allocenv.problems.vm.cluster.units import in_mib
+from allocenv.problems.vm.constraints import HOST
+from allocenv.problems.vm.mutable_cluster import Placement
+from allocenv.problems.vm.reward.objective import PLACEHOLDER_RESOURCE, Objective, Rules, compile_rules
+from allocenv.problems.vm.solvers.large.division import chains_of
+
+Transfer = tuple[int, int, int]  # the indices of a VM, its target machine, and its variant there
+
+MIN_GAIN = 1e-9  # smaller gains are rounding errors
+EQUALITY_TOLERANCE = 1e-12  # objective values this close count as equal
+
+
+def to_transfers(moves: IntArray) -> list[Transfer]:
+    """Convert a solver's array of moves [n, 3] to a list."""
+    return [(int(vm), int(pm), int(variant)) for vm, pm, variant in moves]
+
+
+def total_cost(cluster: Cluster, transfers: Iterable[Transfer]) -> float:
+    """Return the sum of the migration costs."""
+    return float(sum(cluster.cost[vm] for vm, _, _ in transfers))
+
+
+def touched_machines(cluster: Cluster, transfers: Iterable[Transfer]) -> set[int]:
+    """Return the machines that the VMs start on or move to."""
+    machines = set()
+    for vm, target, _ in transfers:
+        machines.add(int(cluster.bin_of[vm]))
+        machines.add(int(target))
+    return machines
+
+
+def total_demand(cluster: Cluster, vm: int) -> dict[str, int]:
+    """Return a VM's demand over all its cells: millicores, MiB, milli-GPUs, others as counted."""
+    shape = cluster.shape_of[vm]
+    amounts = cluster.shape_demand[shape].astype(np.int64)
+    amounts[: len(cluster.cell_resources)] *= cluster.shape_nodes[shape]
+
+    demand = {}
+    for resource, amount in zip(cluster.cell_resources + cluster.host_resources, amounts.tolist(), strict=True):
+        if amount and not resource.startswith(PLACEHOLDER_RESOURCE):
+            name, plain_amount = in_mib(resource, amount)
+            demand[name] = ceil(plain_amount)  # an exact amount comes later, and replaces the rounded one
+    return demand
+
+
+def rules_for(cluster: Cluster, objective: Objective) -> Rules:
+    """Compile the objective for this cluster, without a goal or a move price."""
+    return compile_rules(objective, cluster.n_cells, cluster.cell_resources, cluster.host_resources)
+
+
+def replay_transfers(cluster: Cluster, rules: Rules, transfers: Iterable[Transfer]) -> Placement | None:
+    """Return the placement after the transfers, or None if one of them is not legal."""
+    placement = Placement(cluster, rules)
+    for transfer in transfers:
+        if placement.obstacle(*transfer) is not None:
+            return None
+        placement.move(*transfer)
+    return placement
+
+
+def drop_useless(
+    cluster: Cluster, rules: Rules, transfers: Sequence[Transfer], keep: Collection[int] = ()
+) -> list[Transfer]:
+    """Drop every transfer without which the plan stays legal and ends at no higher objective.
+
+    Args:
+        keep: VMs whose transfers are never dropped.
+    """
+    kept_transfers = list(transfers)
+    while True:  # dropping one transfer may make others useless
+        pruned_transfers = _drop_useless_once(cluster, rules, kept_transfers, keep)
+        if len(pruned_transfers) == len(kept_transfers):
+            return pruned_transfers
+        kept_transfers = pruned_transfers
+
+
+def _drop_useless_once(
+    cluster: Cluster, rules: Rules, transfers: Sequence[Transfer], keep: Collection[int]
+) -> list[Transfer]:
+    """Try to drop each transfer, the last one first."""
+    final = Placement(cluster, rules)
+    origins = [_move(final, transfer) for transfer in transfers]
+
+    # This one is wound back to just before the transfer that is tried.
+    before = Placement(cluster.with_placement(final.bin_of, final.variant_of), rules)
+    chain_of = _independent_chains(cluster, transfers)
+
+    kept_transfers = []
+    kept_by_chain = defaultdict[int, deque[Transfer]](deque)
+    objective = final.objective()
+    for transfer, origin, chain in reversed(list(zip(transfers, origins, chain_of, strict=True))):
+        vm, pm, variant = transfer
+        before.move(*origin)
+
+        if vm not in keep:
+            # Only the last transfer of a VM changes the final placement.
+            is_last = final.bin_of[vm] == pm and final.variant_of[vm] == variant
+            if is_last:
+                final.move(*origin)
+
+            is_as_good = final.objective() <= objective + EQUALITY_TOLERANCE
+            if is_as_good and _are_legal_without(before, vm, kept_by_chain[chain]):
+                objective = final.objective()
+                continue
+            if is_last:
+                final.move(*transfer)
+
+        kept_transfers.append(transfer)
+        kept_by_chain[chain].appendleft(transfer)
+    return kept_transfers[::-1]
+
+
+def _independent_chains(cluster: Cluster, transfers: Sequence[Transfer]) -> list[int]:
+    """Return a label for each transfer. Those with different labels cannot make each other legal or illegal."""
+    moves = np.array(transfers, np.int32).reshape(-1, 3)
+    chain_of = chains_of(cluster, moves)[moves[:, 1]]
+
+    in_rack_group = np.isin(cluster.group_of[moves[:, 0]], np.flatnonzero(cluster.group_scope != HOST)).any(axis=1)
+    in_spread = np.isin(moves[:, 0], list(cluster.spreads_of))
+    is_linked = np.isin(chain_of, chain_of[in_rack_group | in_spread])
+    labels: list[int] = np.where(is_linked, -1, chain_of).tolist()
+    return labels
+
+
+def _are_legal_without(placement: Placement, vm: int, later_transfers: Sequence[Transfer]) -> bool:
+    """Return whether the later transfers are legal if `vm` does not move first. The placement is left as it was."""
+    cluster = placement.cluster
+    source = placement.bin_of[vm]
+    has_rules = bool((cluster.group_scope[placement.groups(vm)] != HOST).any()) or vm in cluster.spreads_of
+    affects_later = any(later_vm == vm or target == source for later_vm, target, _ in later_transfers)
+    if not has_rules and not affects_later:
+        return True
+
+    origins = []
+    for transfer in later_transfers:
+        if placement.obstacle(*transfer) is not None:
+            break
+        origins.append(_move(placement, transfer))
+
+    for origin in reversed(origins):
+        placement.move(*origin)
+    return len(origins) == len(later_transfers)
+
+
+def _move(placement: Placement, transfer: Transfer) -> Transfer:
+    """Make a transfer, and return the one that undoes it."""
+    vm = transfer[0]
+    origin = (vm, int(placement.bin_of[vm]), int(placement.variant_of[vm]))
+    placement.move(*transfer)
+    return origin

@@ -1,0 +1,161 @@
+"""Draining machines for maintenance."""
+
+from collections.abc import Collection, Sequence
+from dataclasses import replace
+from typing import NamedTuple
+
+import numpy as np
+
+from allocenv.core import BoolArray
+from allocenv.core.resource_state import room_mask
+from allocenv.problems.vm.cluster.cluster import Cluster
+from allocenv.problems.vm.cluster.text import singular
+from allocenv.problems.vm.cluster.units import amount_text, in_mib
+from allocenv.problems.vm.mutable_cluster import Placement
+from allocenv.problems.vm.pending import placeholder_mask
+from allocenv.problems.vm.problem import planning_problem
+from allocenv.problems.vm.reward.objective import BALANCED_RESOURCES, Objective
+from allocenv.problems.vm.solvers.greedy import greedy
+from allocenv.tools.vm.plan.transfers import Transfer, replay_transfers, rules_for, total_demand
+from allocenv.tools.vm.search.gpu_models import SEE_SWITCH, other_model_mask
+from allocenv.tools.vm.search.search import PortfolioSearch, SearchOutcome
+
+N_ATTEMPTS = 4  # searches that share the time limit, each trying to move fewer other VMs
+BALANCING_MOVES_PER_VM = 4  # load-balancing move budget for each VM that leaves a drained machine
+
+UNKNOWN_PLACE = "found no place under simplified rules between pods; whether the real ones leave it one is not known"
+
+
+class _DrainScore(NamedTuple):
+    """The quality of a plan; lower is better."""
+
+    n_remaining: int  # VMs left on the drained machines
+    n_other_moves: int  # moves that only make room
+
+
+def search_drain(
+    search: PortfolioSearch, cluster: Cluster, evacuated: Cluster, max_moves: int, seconds: float, seed: int
+) -> SearchOutcome:
+    """Search for moves that empty the drained machines, retrying to reduce the number of other VMs moved.
+
+    Args:
+        evacuated: `cluster` after `scenarios.evacuate`, in which the VMs that have to leave are pending.
+        max_moves: the maximum number of moves for the other VMs.
+    """
+    has_to_leave = placeholder_mask(evacuated)[evacuated.bin_of]
+    n_leaving = int(has_to_leave.sum())
+
+    best = None
+    best_score = _DrainScore(n_leaving + 1, 0)
+    for attempt in range(N_ATTEMPTS):
+        problem = planning_problem(evacuated, "pending", max_moves)
+        outcome = search.run(problem, evacuated, max_moves, seconds / N_ATTEMPTS, seed + attempt)
+
+        n_placed = sum(bool(has_to_leave[vm]) for vm, _, _ in outcome.transfers)
+        score = _DrainScore(n_leaving - n_placed, len(outcome.transfers) - n_placed)
+        if score < best_score:
+            best = outcome
+            best_score = score
+
+        if outcome.result.solution.optimal or best_score == _DrainScore(0, 0):
+            break
+        if best_score.n_remaining == 0 and best_score.n_other_moves > 1:
+            max_moves = best_score.n_other_moves - 1
+
+    assert best is not None
+    return best._replace(transfers=_balance_targets(cluster, best.transfers, has_to_leave))
+
+
+def _balance_targets(cluster: Cluster, transfers: list[Transfer], has_to_leave: BoolArray) -> list[Transfer]:
+    """Retarget the VMs that have to leave, to even out the load.
+
+    These VMs move last, so any set of targets with room for all of them is reachable.
+    """
+    leaving_vms = [vm for vm, _, _ in transfers if has_to_leave[vm]]
+    can_balance = not set(BALANCED_RESOURCES).isdisjoint(cluster.cell_resources + cluster.host_resources)
+    if not leaving_vms or not can_balance:
+        return transfers
+
+    after = replace(cluster.after_moves(transfers), movable=np.isin(np.arange(cluster.n_vms), leaving_vms))
+    rules = planning_problem(after, "balance", max_moves=1).rules._replace(move_price=0.0)
+    balanced_layout = greedy(after, rules, BALANCING_MOVES_PER_VM * len(leaving_vms))
+
+    candidate = transfers[: -len(leaving_vms)]
+    candidate += [(vm, int(balanced_layout.bin_of[vm]), int(balanced_layout.variant_of[vm])) for vm in leaving_vms]
+    return transfers if replay_transfers(cluster, rules, candidate) is None else candidate
+
+
+def remaining_vms(
+    cluster: Cluster, machines: Collection[str], transfers: Sequence[Transfer], is_open: BoolArray, default_reason: str
+) -> dict[str, dict[str, str]]:
+    """Return the VMs that the transfers leave on the drained machines, as machine id -> VM id -> reason.
+
+    Reasons are worded to follow "it".
+
+    Args:
+        machines: the ids of the drained machines.
+        is_open: whether each machine accepts VMs, [N].
+        default_reason: the reason to give if no rule keeps the VM in place.
+    """
+    stay_reasons: dict[str, dict[str, str]] = {name: {} for name in machines}
+    if not machines:
+        return stay_reasons
+
+    final = Placement(cluster, rules_for(cluster, Objective(())))
+    for transfer in transfers:
+        final.move(*transfer)
+
+    is_drained = np.isin(cluster.pm_ids, list(machines))
+    for vm in np.flatnonzero(is_drained[final.bin_of]).tolist():
+        machine = cluster.pm_ids[final.bin_of[vm]]
+        stay_reasons[machine][cluster.vm_ids[vm]] = _why_it_remains(final, vm, is_drained, is_open, default_reason)
+    return stay_reasons
+
+
+def _why_it_remains(final: Placement, vm: int, is_drained: BoolArray, is_open: BoolArray, default_reason: str) -> str:
+    """Return why a VM has to stay, naming the rule or resource if a single one excludes all other machines."""
+    cluster = final.cluster
+    if pin_reason := cluster.pin_reasons.get(cluster.vm_ids[vm]):
+        return singular(pin_reason)
+
+    shape = cluster.shape_of[vm]
+    demands = cluster.demand[shape, : cluster.n_variants[shape]]
+    has_room = room_mask(demands, final.free).any(axis=0) & ~is_drained
+
+    allowed = cluster.allowed[cluster.class_of[vm]]
+    if not allowed.any():
+        return _qualified("may run on no other machine", cluster, vm, has_room, is_drained)
+
+    excluded_by = {  # reason -> mask of the machines that it excludes
+        "has room only on machines that take no VMs now": ~is_open,
+        "may not run on the machines with room": ~allowed,
+    }
+    for group in final.groups(vm):
+        reason = f"may not join others on the machines with room ({cluster.group_names[group]})"
+        excluded_by[reason] = final.other_members(group, vm) >= cluster.group_limit[group]
+    is_excluded = np.logical_or.reduce(list(excluded_by.values()))
+
+    if has_room.any() and is_excluded[has_room].all():
+        sufficient_reasons = (reason for reason, excluded in excluded_by.items() if excluded[has_room].all())
+        reason = next(sufficient_reasons, "may run on no machine with room")
+        return _qualified(reason, cluster, vm, has_room, is_drained) if is_open[has_room].any() else reason
+
+    is_candidate = ~is_drained & is_open & allowed
+    for resource, amount in total_demand(cluster, vm).items():
+        rows = [row for row, row_name in enumerate(cluster.row_names) if in_mib(row_name, 0)[0] == resource]
+        if not (room_mask(demands[:, rows], final.free[rows]) & is_candidate).any():
+            return f"{default_reason}: no machine open to it has {amount_text(resource, amount)} free"
+    return default_reason
+
+
+def _qualified(reason: str, cluster: Cluster, vm: int, has_room: BoolArray, is_drained: BoolArray) -> str:
+    """Return a reason that blames rules, put right where these may be the plan's own rather than the cluster's."""
+    if cluster.vm_ids[vm] in cluster.tightened_vms:
+        return UNKNOWN_PLACE
+    if (other_model_mask(cluster, vm) & ~is_drained).any():
+        return f"found no place while it keeps its model of GPU {SEE_SWITCH}"
+
+    is_overloaded = np.isin(cluster.pm_ids, [overload.pm for overload in cluster.overloads])
+    if (has_room & is_overloaded).any():
+        return "found no place on the machines that are not overloaded"
+    return reason

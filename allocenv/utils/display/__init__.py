@@ -1,0 +1,1 @@
+"""What users see: the console, figures, and names and commands in messages."""

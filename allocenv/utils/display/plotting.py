@@ -1,0 +1,77 @@
+"""Titles for matplotlib figures, and their conversion to images, without a window or global state."""
+
+import io
+import warnings
+from collections.abc import Sequence
+from importlib import import_module
+from threading import Thread
+from typing import TYPE_CHECKING
+
+import numpy as np
+from numpy.typing import NDArray
+
+from allocenv.utils.display.escaping import chart_text
+
+if TYPE_CHECKING:
+    from matplotlib.figure import Figure
+
+DPI = 110
+GIF_COLOURS = 128
+LAST_FRAME_MILLISECONDS = 3000
+TITLE_INCHES = 0.4
+
+
+def name_figure(figure: "Figure", title: str) -> None:
+    """Write a title, such as the method that played an episode, into a new band above all that the figure shows."""
+    width, height = figure.get_size_inches()
+    figure.set_size_inches(width, height + TITLE_INCHES)
+
+    if figure.get_layout_engine() is not None:  # it makes room by itself
+        figure.suptitle(f"{chart_text(title)}\n{figure.get_suptitle()}".strip(), weight="bold")
+        return
+
+    # Positions are shares of the figure, so they must shrink for everything to stay where it was.
+    share = height / (height + TITLE_INCHES)
+    for axes in figure.axes:
+        box = axes.get_position(original=True)
+        axes.set_position((box.x0, box.y0 * share, box.width, box.height * share))
+    for text in figure.texts:
+        text.set_y(text.get_position()[1] * share)
+
+    figure.text(0.02, (1 + share) / 2, chart_text(title), fontsize=14, weight="bold", va="center")
+
+
+def to_png(figure: "Figure") -> bytes:
+    """Return the figure as the content of a PNG file."""
+    buffer = io.BytesIO()
+    with warnings.catch_warnings():
+        warnings.simplefilter("ignore")  # names may have characters that the font lacks
+        figure.savefig(buffer, format="png", dpi=DPI)
+    return buffer.getvalue()
+
+
+def to_pixels(figure: "Figure") -> NDArray[np.uint8]:
+    """Return the figure as an RGB image, [height, width, 3]."""
+    from matplotlib.backends.backend_agg import FigureCanvasAgg
+
+    canvas = FigureCanvasAgg(figure)
+    canvas.draw()  # type: ignore[no-untyped-call]
+    rgba = np.asarray(canvas.buffer_rgba())  # type: ignore[no-untyped-call]
+    return rgba[..., :3].copy()
+
+
+def to_gif(frames: Sequence[NDArray[np.uint8]], milliseconds: int) -> bytes:
+    """Return the frames, each [height, width, 3], as a looping GIF that rests on the last one."""
+    from PIL import Image
+
+    first, *others = [Image.fromarray(frame).quantize(GIF_COLOURS) for frame in frames]
+    durations = [milliseconds] * len(others) + [LAST_FRAME_MILLISECONDS]
+
+    buffer = io.BytesIO()
+    first.save(buffer, "GIF", save_all=True, append_images=others, duration=durations, loop=0, optimize=True)
+    return buffer.getvalue()
+
+
+def prepare_drawing() -> None:
+    """Import matplotlib in the background, so that the one-second import overlaps with a compiled search."""
+    Thread(target=import_module, args=("matplotlib.figure",), daemon=True).start()

@@ -1,0 +1,196 @@
+"""Reading input files in common encodings and compression formats, and writing files atomically."""
+
+import json
+import os
+import re
+import secrets
+import time
+from codecs import BOM_UTF16_BE, BOM_UTF16_LE
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from allocenv.utils.errors import InputError, WriteError, reason_of
+from allocenv.utils.files.compressed import MAX_BYTES, decompress, is_decompression_error
+
+RETRY_SECONDS = (0.01, 0.05, 0.2, 0.5, 1.0)  # the pauses between attempts to rename a file that is in use
+
+#: The temporary name of a file that is being written. A killed process leaves it behind.
+PARTIAL_NAME = re.compile(r"\.[0-9]+\.[0-9a-f]{8}\.partial")
+
+_ZIP_MAGIC = b"PK"
+_CONTROL_CHARACTERS = re.compile(rb"[\x00-\x08\x0e-\x1f]")  # such characters indicate binary data
+
+
+def read_content(path: str | os.PathLike[str]) -> bytes:
+    """Return the content of a file, decompressed if need be.
+
+    Raises:
+        InputError: the file is missing, unreadable, truncated, or larger than `MAX_BYTES`.
+    """
+    source = os.fspath(path)
+    try:
+        data = decompress(Path(source).read_bytes())
+    except Exception as error:
+        if is_decompression_error(error):
+            raise InputError(source, "compressed data", str(error), "a complete gzip, bzip2, xz or zstd file") from None
+        if isinstance(error, OSError | ValueError):
+            raise unreadable(source, error) from None
+        raise
+
+    if len(data) > MAX_BYTES:
+        raise InputError(source, "size", f"over {MAX_BYTES} bytes", f"at most {MAX_BYTES} bytes of text")
+    return data
+
+
+def unreadable(source: str, error: OSError | ValueError) -> InputError:
+    """Return the error for a file that cannot be opened or read. Python raises ValueError for a name with a NUL."""
+    if isinstance(error, FileNotFoundError):
+        return InputError.saying(source, "there is no such file")
+    if isinstance(error, IsADirectoryError) or (os.name == "nt" and os.path.isdir(source)):  # Windows denies access
+        return InputError.saying(source, "this is a folder, not a file")
+    return InputError.saying(source, f"the file cannot be read: {reason_of(error)}")
+
+
+def read_text(path: str | os.PathLike[str]) -> str:
+    """Return the text of a file. Raises InputError as `read_content` and `decode_text` do."""
+    return decode_text(os.fspath(path), read_content(path))
+
+
+def read_json_object(path: str | os.PathLike[str]) -> dict[str, Any]:
+    """Return the JSON object in a file written by allocenv. Raises InputError if the file is missing or invalid."""
+    text = read_text(path)
+    try:
+        document = json.loads(text)
+    except (ValueError, RecursionError) as error:
+        raise InputError(os.fspath(path), "content", str(error), "complete JSON: the file is damaged") from None
+
+    if not isinstance(document, dict):
+        raise InputError(os.fspath(path), "content", document, "a JSON object")
+    return document
+
+
+def decode_text(source: str, data: bytes) -> str:
+    """Decode the content of the file `source`: UTF-8, UTF-16 with a byte order mark, or Windows-1252.
+
+    Raises:
+        InputError: the data is not text, or is corrupt.
+    """
+    is_utf16 = data.startswith((BOM_UTF16_LE, BOM_UTF16_BE))
+    try:
+        return data.decode("utf-16" if is_utf16 else "utf-8-sig")
+    except UnicodeDecodeError as error:
+        position = error.start
+
+    # Valid non-ASCII characters before the error would indicate corrupt UTF-8 rather than another encoding.
+    if data[:position].isascii() and not _CONTROL_CHARACTERS.search(data):
+        with suppress(UnicodeDecodeError):
+            return data.decode("cp1252")
+
+    if data.startswith(_ZIP_MAGIC):
+        raise InputError(source, "content", "a workbook or archive", "text: save a sheet as CSV")
+    raise InputError(source, f"byte {position}", data[position : position + 1], "UTF-8 text")
+
+
+@contextmanager
+def writing(path: str | os.PathLike[str]) -> Iterator[None]:
+    """Report any error of the system inside the block as a WriteError for this path, not for a temporary one."""
+    try:
+        yield
+    except OSError as error:
+        is_file_in_path = isinstance(error, FileExistsError | NotADirectoryError)
+        reason = "a file is in the place of one of its folders" if is_file_in_path else reason_of(error)
+        raise WriteError(error.errno, reason, os.fspath(path)) from None
+
+
+def write_atomically(path: str | os.PathLike[str], content: str | bytes, mode: int | None = None) -> None:
+    """Write a file via a temporary name, so that readers never see partial content. Creates the parent folder.
+
+    A `mode`, such as 0o644, restricts the file's permissions further than the umask does.
+
+    Raises:
+        WriteError: the file cannot be written. It keeps its previous content.
+    """
+    write_together({Path(path): content}, mode)
+
+
+def write_together(contents: Mapping[Path, str | bytes], mode: int | None = None) -> None:
+    """Write files that belong together, each atomically. None is replaced until all of them are on the disk.
+
+    Raises:
+        WriteError: a file cannot be written.
+    """
+    temporaries = {path: path.parent / f".{os.getpid()}.{secrets.token_hex(4)}.partial" for path in contents}
+    try:
+        for path, content in contents.items():
+            with writing(path):
+                path.parent.mkdir(parents=True, exist_ok=True)
+                if mode is not None:
+                    temporaries[path].touch(mode)
+                append(temporaries[path], content)
+
+        for path, temporary in temporaries.items():
+            with writing(path):
+                rename(temporary, path)
+    except BaseException:
+        for temporary in temporaries.values():
+            with suppress(OSError):  # the temporary file was never created, or has been renamed
+                temporary.unlink()
+        raise
+
+
+def rename(source: Path, target: Path) -> None:
+    """Rename a file or folder, in place of any file of that name.
+
+    Windows refuses that while a reader or a virus scanner has one of them open, so it is tried for two seconds.
+    """
+    for seconds in RETRY_SECONDS:
+        with suppress(PermissionError):
+            os.replace(source, target)
+            return
+        time.sleep(seconds)
+
+    os.replace(source, target)
+
+
+def append(path: Path, content: str | bytes, sync: bool = True) -> None:
+    """Add to the end of a file, completely or not at all. With `sync`, wait until it has reached the disk.
+
+    Raises:
+        WriteError: the file cannot be written. It keeps its previous content.
+    """
+    # Names from the command line or from JSON can hold lone surrogates, which UTF-8 cannot express.
+    data = content.encode("utf-8", "backslashreplace") if isinstance(content, str) else content
+
+    with writing(path), open(path, "ab", buffering=0) as file:
+        previous_size = file.tell()
+        try:
+            remaining = memoryview(data)
+            while remaining:
+                remaining = remaining[file.write(remaining) :]
+            if sync:
+                os.fsync(file.fileno())
+        except OSError:
+            file.truncate(previous_size)
+            raise
+
+
+def visible_entries(folder: Path) -> list[Path]:
+    """Return the files and folders in a folder, sorted by name and without hidden ones."""
+    return sorted(entry for entry in folder.iterdir() if not entry.name.startswith("."))
+
+
+class FileVersion(NamedTuple):
+    """The key under which a parsed file or folder is cached. It may be edited or replaced while the process runs."""
+
+    path: Path
+    stamps: tuple[tuple[int, ...], ...]  # the identity, size and times of the path, and of a folder's files
+
+    @classmethod
+    def of(cls, path: Path) -> "FileVersion":
+        """Return the present version. A missing file has one too, so that its reader can report it."""
+        paths = [path, *visible_entries(path)] if os.path.isdir(path) else [path]
+        statuses = [entry.stat() for entry in paths if os.path.exists(entry)]
+        stamps = [(status.st_ino, status.st_size, status.st_mtime_ns, status.st_ctime_ns) for status in statuses]
+        return cls(path, tuple(stamps))

@@ -1,0 +1,83 @@
+"""A plan as commands of the systems that carry it out."""
+
+import json
+
+import pytest
+
+from allocenv.tools.vm.output.export import STYLES, export_commands
+from allocenv.tools.vm.plan.document import Move, Plan
+
+PLAN = Plan(
+    source="x",
+    objective="cpu:16",
+    curve=(0.5, 0.4, 0.3, 0.3),
+    moves=(
+        Move(1, "shop/web-1", "n1", (0,), "n2", (0,), {"cpu": 1500, "memory": 512, "pods": 1}, 0.1, "one", 1),
+        Move(2, "vms/virt-launcher-my-vm-x7k2p", "n1", (0,), "n3", (0,), {"cpu": 2000}, 0.1, "two", 2),
+        Move(3, "shop/web-2", "n2", (0,), "n2", (1,), {"cpu": 1000}, 0.0, "three", 2),
+    ),
+)
+
+
+def test_pods_become_migration_jobs_that_wait_for_their_wave() -> None:
+    text = export_commands(PLAN, "koordinator")
+    first, second = text.split("---\n")[1:]
+    job, later = (json.loads(part[part.index("{") : part.rindex("}") + 1]) for part in (first, second))
+
+    assert job["kind"] == "PodMigrationJob"
+    assert job["spec"]["podRef"] == {"namespace": "shop", "name": "web-1"}
+    assert job["spec"]["paused"] is False
+    assert later["spec"]["paused"] is True
+    assert later["metadata"]["labels"] == {"allocenv/wave": "2"}
+    assert text.endswith("# move 3: shop/web-2 stays on n2, cell 0 -> 1: no command for that\n")
+
+
+def test_the_manifests_are_yaml() -> None:
+    yaml = pytest.importorskip("yaml")
+    jobs = list(yaml.safe_load_all(export_commands(PLAN, "koordinator")))
+    pod = jobs[0]["spec"]["reservationOptions"]["template"]["spec"]["template"]["spec"]
+    affinity = pod["affinity"]["nodeAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"]
+
+    assert affinity == {
+        "nodeSelectorTerms": [{"matchFields": [{"key": "metadata.name", "operator": "In", "values": ["n2"]}]}]
+    }
+    assert pod["containers"][0]["resources"]["requests"] == {"cpu": "1500m", "memory": "512Mi"}
+    assert len({job["metadata"]["name"] for job in jobs}) == len(jobs) == 2
+
+
+def test_virtual_machines_migrate_to_a_named_node() -> None:
+    lines = export_commands(PLAN, "virtctl").splitlines()
+    assert lines[4].startswith("virtctl migrate web-1 -n shop --addedNodeSelector kubernetes.io/hostname=n2  # ")
+    assert lines[6].startswith("virtctl migrate my-vm -n vms --addedNodeSelector kubernetes.io/hostname=n3  # ")
+    assert lines[7].startswith("# move 3: shop/web-2 stays on n2")
+
+
+def test_servers_migrate_wave_by_wave() -> None:
+    text = export_commands(PLAN, "openstack")
+    lines = text[text.index("# wave 1") :].splitlines()
+
+    assert lines[1].startswith("start migrate shop/web-1 n2  # ")
+    assert lines[2] == "finish"
+    assert lines[4].startswith("start migrate vms/virt-launcher-my-vm-x7k2p n3  # ")
+    assert lines[-1] == "finish"
+
+
+@pytest.mark.parametrize("style", sorted(STYLES.keys() - {"kubectl"}))  # that one refuses such names
+def test_names_cannot_break_out_of_a_line(style: str) -> None:
+    evil = Move(1, "a/b'; rm -rf / #", "n1", (0,), 'n"2\\', (0,), {"x:y": 1}, 0.0, "why\nnot", 1)
+    text = export_commands(Plan("x", "cpu:16", (0.0, 0.0), (evil,)), style)
+
+    assert not any(line.startswith("not") for line in text.splitlines())
+
+    if style == "koordinator":
+        assert '"name": " #"' in text  # what follows the last slash is the name of the pod
+
+
+@pytest.mark.parametrize("style", STYLES)
+def test_every_export_begins_with_its_requirements(style: str) -> None:
+    assert "# NEEDS " in "\n".join(export_commands(PLAN, style).splitlines()[:4])
+
+
+def test_an_unknown_style_is_refused() -> None:
+    with pytest.raises(ValueError, match="kubectl, koordinator, virtctl, openstack"):
+        export_commands(PLAN, "telnet")
