@@ -13,7 +13,7 @@ from allocenv.agents.registry import agent_class
 from allocenv.core import Problem
 from allocenv.core.solving.rollout import Policy
 from allocenv.utils.errors import UserError
-from allocenv.utils.processes.pool import Job, Pool
+from allocenv.utils.processes.pool import Job, WorkerPool
 
 if TYPE_CHECKING:
     from stable_baselines3.common.logger import Logger  # imports torch
@@ -38,7 +38,7 @@ class Trainable(ABC):
     #: Whether the agent shares out its own work through `open_pool`.
     uses_pool: ClassVar[bool] = False
     #: Opens a pool for a job and its number of tasks. With None, the agent works in this process.
-    open_pool: Callable[[Job, int], AbstractContextManager[Pool]] | None = None
+    open_pool: Callable[[Job, int], AbstractContextManager[WorkerPool]] | None = None
     #: Whether a callback has asked to end the training before its last step.
     is_stopped: bool = False
 

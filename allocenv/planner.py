@@ -125,7 +125,7 @@ def as_solver(solvers: Mapping[str, SolverSpec], workers: int | None = None) -> 
     return solve
 
 
-class _Job(NamedTuple):
+class _SolverJob(NamedTuple):
     """One run of a solver."""
 
     name: str
@@ -173,7 +173,7 @@ class _Portfolio:
 
     def run(self) -> PlanResult:
         for name in self._solvers_with_role("quick"):
-            self._solve(_Job(name, 0, self._seconds_left(), self.workers))
+            self._solve(_SolverJob(name, 0, self._seconds_left(), self.workers))
 
         exact_solvers = self._solvers_with_role("exact")
         if exact_solvers and self.time_limit >= MIN_EXACT_SECONDS:
@@ -203,13 +203,13 @@ class _Portfolio:
             return
 
         names = itertools.islice(itertools.cycle(searches), max(self.workers, len(searches)))
-        jobs = [_Job(name, stream, seconds) for stream, name in enumerate(names, FIRST_SEARCH_STREAM)]
+        jobs = [_SolverJob(name, stream, seconds) for stream, name in enumerate(names, FIRST_SEARCH_STREAM)]
         self._run_in_threads([partial(self._solve, job) for job in jobs], self.workers)
 
     def _find_starts(self) -> None:
         for name in self._solvers_with_role("start"):
             seconds = min(START_FRACTION * self.time_limit, self._seconds_left())
-            self._solve(_Job(name, 0, seconds, self.workers))
+            self._solve(_SolverJob(name, 0, seconds, self.workers))
 
     def _solve_with_proof(self, exact_solver: str) -> None:
         """Find a good plan, then run the exact solver until the time limit or a proof."""
@@ -217,7 +217,7 @@ class _Portfolio:
 
         if self._solvers_with_role("start"):
             attempt_seconds = min(FIRST_ATTEMPT_FRACTION * self.time_limit, MAX_FIRST_ATTEMPT_SECONDS)
-            self._solve(_Job(exact_solver, 0, min(attempt_seconds, self._seconds_left())))
+            self._solve(_SolverJob(exact_solver, 0, min(attempt_seconds, self._seconds_left())))
             self._find_starts()
 
         # If the quick solvers took longer than the warm start would, the instance is so large that the bound needs all
@@ -237,13 +237,13 @@ class _Portfolio:
 
     def _solve_exactly_then_search(self, exact_solver: str) -> None:
         """Run the exact solver. If its model is too large and it gives up, search for the rest of the time."""
-        self._solve(_Job(exact_solver, 0, self._seconds_left()))
+        self._solve(_SolverJob(exact_solver, 0, self._seconds_left()))
         if self._seconds_left() > MIN_SEARCH_FRACTION * self.time_limit:
             self._search_until_the_end(SEARCH_AFTER_EXACT_STREAM)
 
     def _search_until_the_end(self, stream: int) -> None:
         if searches := self._solvers_with_role("anytime"):
-            self._solve(_Job(searches[0], stream, self._seconds_left()))
+            self._solve(_SolverJob(searches[0], stream, self._seconds_left()))
 
     def _run_in_threads(self, tasks: Sequence[Callable[[], None]], n_threads: int) -> None:
         with ThreadPoolExecutor(n_threads) as pool:
@@ -252,7 +252,7 @@ class _Portfolio:
             for future in futures:
                 future.result()
 
-    def _solve(self, job: _Job) -> None:
+    def _solve(self, job: _SolverJob) -> None:
         if job.seconds <= 0 or self.proven.is_set():
             return
 

@@ -201,7 +201,7 @@ def test_placement_can_fill_the_fast_device_of_a_long_trace():
     windows = [problem.sample_instance(np.random.default_rng(seed)) for seed in range(20)]
 
     n_touched = [len(np.unique(each.trace.part(each.begin - each.warm, each.end).page_accesses)) for each in windows]
-    assert np.median(n_touched) > problem.system.rules(windows[0].trace).capacity[0]
+    assert np.median(n_touched) > problem.system.compile(windows[0].trace).capacity[0]
 
 
 def test_of_a_trace_with_many_pages_only_a_stated_part_is_read(monkeypatch):

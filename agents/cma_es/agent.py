@@ -21,21 +21,21 @@ from torch import nn
 from allocenv.agents.acting.agent import Agent
 from allocenv.agents.base import Trainable
 from allocenv.agents.cma_es.actor import LinearActor
-from allocenv.agents.cma_es.generation import GenerationJob, Outcomes, Round
+from allocenv.agents.cma_es.generation import GenerationJob, Outcomes, Trial
 from allocenv.agents.cma_es.policy import CONTEXT, NO_LIMIT, LinearPolicy, Term, Terms
 from allocenv.agents.cma_es.strategy import EvolutionStrategy
 from allocenv.agents.config import ConfigError, RunConfig
 from allocenv.agents.config.bounds import Count
 from allocenv.agents.config.search import SearchRange
 from allocenv.agents.files.weights import Weights
-from allocenv.agents.nn.feature_inputs import Columns, FeatureInputs, attach_inputs
+from allocenv.agents.nn.feature_inputs import FeatureColumns, FeatureInputs, attach_inputs
 from allocenv.checker.feature_statistics import GRAPH_CONTEXT, ROUNDING
 from allocenv.core import Array, Problem
 from allocenv.core.instances.supply import PROBE_SEED
 from allocenv.core.problem.episode import EpisodeProblem
 from allocenv.core.problem.graph_variants import observed_schema, why_no_graph
 from allocenv.utils.display.log import warn_once
-from allocenv.utils.processes.pool import Pool, local_pool
+from allocenv.utils.processes.pool import WorkerPool, local_pool
 
 TOTAL_STEPS = 1_000_000
 N_SHOWN_TERMS = 10
@@ -233,7 +233,7 @@ class CmaEsAgent(Trainable):
         with ExitStack() as on_error:
             on_error.push(self._resources)  # the pool explains its own failures
             groups = np.array_split(candidates, min(self._pool.n_workers, len(candidates)))
-            tasks = [Round(self.strategy.generation, n_episodes, max_steps, group, self.limits) for group in groups]
+            tasks = [Trial(self.strategy.generation, n_episodes, max_steps, group, self.limits) for group in groups]
             futures = [self._pool.submit([task]) for task in tasks]
             results = [future.result().results[0] for future in futures]
             on_error.pop_all()
@@ -322,7 +322,7 @@ class CmaEsAgent(Trainable):
         return min(max(USUAL_DECISIONS, fewest), most)
 
     @cached_property
-    def _pool(self) -> Pool:
+    def _pool(self) -> WorkerPool:
         job = GenerationJob(self.problem, self._stored_terms, self.config.seed, measures_ranges=self.inputs is not None)
         pool = local_pool(job) if self.open_pool is None else self.open_pool(job, self.params.population_size)
         return self._resources.enter_context(pool)
@@ -429,14 +429,14 @@ class CmaEsAgent(Trainable):
         units = [self._columns_of(term).units[term.column] for term in terms]
         return np.array(centres, np.float64), np.array(units, np.float64)
 
-    def _columns_of(self, term: Term) -> Columns:
+    def _columns_of(self, term: Term) -> FeatureColumns:
         if self.inputs is None:
             return self._plain_columns
         return self.inputs.groups[GRAPH_CONTEXT if term.group == CONTEXT else self.schema.choices]
 
     @cached_property
-    def _plain_columns(self) -> Columns:
-        return Columns([None] * max(len(self.schema.context), len(self.schema.nodes[self.schema.choices])))
+    def _plain_columns(self) -> FeatureColumns:
+        return FeatureColumns([None] * max(len(self.schema.context), len(self.schema.nodes[self.schema.choices])))
 
     # Saving
 

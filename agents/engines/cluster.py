@@ -19,7 +19,7 @@ from allocenv.agents.engines.nodes import CodeCheck, reserve_cpus
 from allocenv.utils.errors import ArgumentError, one_line
 from allocenv.utils.processes.cores import usable_cores
 from allocenv.utils.processes.pickling import Parcel, sendable_errors
-from allocenv.utils.processes.pool import ChunkResult, Job, Pool, Task, Work, run_chunk
+from allocenv.utils.processes.pool import ChunkResult, Job, Task, Work, WorkerPool, run_chunk
 
 if TYPE_CHECKING:
     from ray import ObjectRef
@@ -82,7 +82,7 @@ def _connect(ray: ModuleType, address: str | None, cpus: int | None) -> None:
 
 
 @contextmanager
-def ray_pool(job: Job, address: str | None = None, cpus: int | None = None) -> Iterator[Pool]:
+def ray_pool(job: Job, address: str | None = None, cpus: int | None = None) -> Iterator[WorkerPool]:
     """Open a pool with one worker per CPU of a cluster. `ray_connection` describes `address` and `cpus`.
 
     Raises:

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from allocenv.utils.code.imports import require
 from allocenv.utils.errors import ArgumentError
-from allocenv.utils.processes.pool import Job, Pool, PreparedJob, Work, local_pool
+from allocenv.utils.processes.pool import Job, PreparedJob, Work, WorkerPool, local_pool
 from allocenv.utils.processes.workers import default_processes
 
 ENGINES = ("local", "ray")
@@ -44,7 +44,7 @@ class EngineOptions:
     @contextmanager
     def pool(
         self, job: Job, work: Work | None = None, n_tasks: int = sys.maxsize, is_lazy: bool = False
-    ) -> Iterator[Pool]:
+    ) -> Iterator[WorkerPool]:
         """Open a pool of workers for a job.
 
         Args:

@@ -54,7 +54,7 @@ class TrainOptions:
         return self.resume and run_dir.has_checkpoints(config.folder(self.out))
 
 
-class _Run(NamedTuple):
+class _PlannedRun(NamedTuple):
     config: RunConfig
     checked: Checked
 
@@ -80,7 +80,7 @@ def plan_trainings(configs: Any, options: TrainOptions) -> list[Training]:
         all_configs = [config for by_seed in configs_by_source for config in by_seed]
         _validate_together(all_configs, options)
 
-        runs: list[_Run] = []
+        runs: list[_PlannedRun] = []
         for source, by_seed in zip(sources, configs_by_source, strict=True):
             with _naming(source, sources):
                 runs += _checked_runs(by_seed, options, n_runs=len(all_configs))
@@ -139,7 +139,7 @@ def _validate_together(configs: Sequence[RunConfig], options: TrainOptions) -> N
         validate_callback(options.callback, configs[0])
 
 
-def _checked_runs(by_seed: Sequence[RunConfig], options: TrainOptions, n_runs: int) -> list[_Run]:
+def _checked_runs(by_seed: Sequence[RunConfig], options: TrainOptions, n_runs: int) -> list[_PlannedRun]:
     """Try a config once for all its seeds, and check each one's folder."""
     fitted = with_params_that_fit(by_seed[0])
     configs = [replace(fitted, seed=config.seed, name=config.name) for config in by_seed]
@@ -154,7 +154,7 @@ def _checked_runs(by_seed: Sequence[RunConfig], options: TrainOptions, n_runs: i
         as_stored = with_reward_scale(config, problem, folder) if options.resumes(config) else config
         run_dir.validate_not_in_use(folder)
         run_dir.validate_folder(folder, as_stored, options.resume, _restart_advice(folder, n_runs))
-    return [_Run(config, checked) for config in configs]
+    return [_PlannedRun(config, checked) for config in configs]
 
 
 def _restart_advice(folder: Path, n_runs: int) -> str:
@@ -162,7 +162,7 @@ def _restart_advice(folder: Path, n_runs: int) -> str:
     return run_dir.NO_RESUME if n_runs == 1 else f"delete the folder {folder}, which spares the other runs"
 
 
-def _keeping_longer_runs(runs: Sequence[_Run], options: TrainOptions) -> list[_Run]:
+def _keeping_longer_runs(runs: Sequence[_PlannedRun], options: TrainOptions) -> list[_PlannedRun]:
     """Let the runs that have already taken more steps than asked keep their length. If all have, refuse the call."""
     kept_runs = []
     refusals = {}
@@ -176,7 +176,7 @@ def _keeping_longer_runs(runs: Sequence[_Run], options: TrainOptions) -> list[_R
             refusals[folder] = refusal
             total_steps = RunConfig.load(folder / CONFIG_FILE).train.total_steps
             config = replace(config, train=replace(config.train, total_steps=total_steps))
-        kept_runs.append(_Run(config, checked))
+        kept_runs.append(_PlannedRun(config, checked))
 
     if len(refusals) == len(runs):
         raise next(iter(refusals.values()))
@@ -185,7 +185,7 @@ def _keeping_longer_runs(runs: Sequence[_Run], options: TrainOptions) -> list[_R
     return kept_runs
 
 
-def _trainings(runs: Sequence[_Run], options: TrainOptions) -> list[Training]:
+def _trainings(runs: Sequence[_PlannedRun], options: TrainOptions) -> list[Training]:
     """Return the trainings, grouped by their validation instances."""
     groups = defaultdict(list)
     for run in runs:

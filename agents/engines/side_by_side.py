@@ -29,7 +29,7 @@ from allocenv.utils.code.trust import is_code_trusted, trust_code
 from allocenv.utils.errors import ArgumentError
 from allocenv.utils.files.io import writing
 from allocenv.utils.processes.pickling import Parcel
-from allocenv.utils.processes.pool import ChunkResult, Pool, PreparedJob, run_chunk
+from allocenv.utils.processes.pool import ChunkResult, PreparedJob, WorkerPool, run_chunk
 from allocenv.utils.processes.workers import Workers
 
 POLL_SECONDS = 0.2
@@ -140,8 +140,8 @@ class _Slots:
     """The places in which trainings run. Each local worker is a pool of its own, so that its death ends no other."""
 
     def __init__(self, job: RunsJob, engine: EngineOptions, resources: ExitStack) -> None:
-        self.running: dict[int, tuple[Pool, Future[ChunkResult], Future[ChunkResult]]] = {}
-        self._free: list[Pool]
+        self.running: dict[int, tuple[WorkerPool, Future[ChunkResult], Future[ChunkResult]]] = {}
+        self._free: list[WorkerPool]
 
         if engine.engine == "ray":  # Ray queues the tasks itself, and repeats those of a lost worker
             self._free = len(job.shares) * [resources.enter_context(engine.pool(job))]
@@ -181,7 +181,7 @@ class _Slots:
 
 
 @contextmanager
-def _closing_after_errors(pool: Pool) -> Iterator[None]:
+def _closing_after_errors(pool: WorkerPool) -> Iterator[None]:
     """Let a pool explain an error in its own words. A local one also replaces its worker, which may be dead."""
     try:
         yield

@@ -45,7 +45,7 @@ class CheckpointError(InputError):
     """An unusable checkpoint. The message names the file, the field, the value found and what was expected."""
 
 
-class Header(NamedTuple):
+class CheckpointHeader(NamedTuple):
     """The metadata that identifies a checkpoint. It is checked against the run before any state is loaded."""
 
     problem: str
@@ -66,7 +66,7 @@ class _Envelope:
 
 @dataclass(frozen=True)
 class _Contents:
-    """The `state` entry of `state.json`: the `Header` fields and the training state."""
+    """The `state` entry of `state.json`: the `CheckpointHeader` fields and the training state."""
 
     problem: str
     agent: str
@@ -79,7 +79,7 @@ class _Contents:
     prefer_last: bool = False
 
 
-def write_checkpoint(folder: Path, header: Header, state: Mapping[str, Any]) -> None:
+def write_checkpoint(folder: Path, header: CheckpointHeader, state: Mapping[str, Any]) -> None:
     """Write a nested dictionary of numbers, text, arrays and tensors as the checkpoint `folder`, atomically.
 
     Raises:
@@ -118,7 +118,7 @@ def _hidden_path(checkpoint: Path) -> Path:
     return checkpoint.with_name(f".{checkpoint.name}.{secrets.token_hex(4)}")
 
 
-def _write_files(folder: Path, header: Header, tree: dict[str, Any], arrays: dict[str, Array]) -> None:
+def _write_files(folder: Path, header: CheckpointHeader, tree: dict[str, Any], arrays: dict[str, Array]) -> None:
     weights = {path: array for path, array in arrays.items() if path.startswith(f"/{WEIGHTS}/")}
     other_arrays = {path: array for path, array in arrays.items() if path not in weights}
 
@@ -138,10 +138,10 @@ def _write_files(folder: Path, header: Header, tree: dict[str, Any], arrays: dic
     append(folder / STATE_FILE, json.dumps(document, indent=1))
 
 
-def read_header(folder: Path) -> Header:
+def read_header(folder: Path) -> CheckpointHeader:
     """Return the header of a checkpoint. Raises CheckpointError if it is missing or damaged."""
     contents = _read_contents(folder / STATE_FILE)
-    return Header(
+    return CheckpointHeader(
         problem=contents.problem,
         agent=contents.agent,
         sizes=Sizes(**contents.sizes),
@@ -186,7 +186,7 @@ def _read_arrays(file: Path, expected_checksum: str) -> dict[str, Array]:
     return arrays
 
 
-def validate_header(folder: Path, header: Header, expected: Header) -> None:
+def validate_header(folder: Path, header: CheckpointHeader, expected: CheckpointHeader) -> None:
     """Raise CheckpointError if the checkpoint in the folder belongs to another problem, agent or size."""
     source = str(folder / STATE_FILE)
 
@@ -232,7 +232,7 @@ class Checkpoints:
         self.folder = folder
         self.keep = keep
 
-    def save(self, header: Header, state: Mapping[str, Any], best: bool = False) -> Path:
+    def save(self, header: CheckpointHeader, state: Mapping[str, Any], best: bool = False) -> Path:
         """Write a new last checkpoint, delete those that are no longer needed, and return its folder."""
         checkpoint = self.folder / checkpoint_name(header.step)
         write_checkpoint(checkpoint, header._replace(best=best), state)

@@ -32,10 +32,15 @@ from allocenv.utils.display.log import warn_once
 FeaturesT = TypeVar("FeaturesT", FloatArray, Tensor)
 
 _PADDED_ARRAYS = ("slots", "bins", "placements")  # networks take a row of zeros in these for padding
-_STORED = ("centres", "units", "is_pending", "constants")  # the arrays of `Columns` that are saved with the weights
+_STORED = (
+    "centres",
+    "units",
+    "is_pending",
+    "constants",
+)  # the arrays of `FeatureColumns` that are saved with the weights
 
 
-class Columns:
+class FeatureColumns:
     """The F columns of one array or type of node. All arrays are in the network's order.
 
     Attributes:
@@ -99,7 +104,7 @@ class FeatureInputs(nn.Module):
 
     def __init__(self, names: ColumnNames, reads_graph: bool) -> None:
         super().__init__()
-        self.groups = {group: Columns(group_names) for group, group_names in names.items()}
+        self.groups = {group: FeatureColumns(group_names) for group, group_names in names.items()}
         self.reads_graph = reads_graph
         self.is_standardising = False
         self._watched: dict[str, Moments] = {}

@@ -8,8 +8,8 @@ import torch
 
 from allocenv.agents.acting.agent import Agent, Observations
 from allocenv.agents.preassign.network import PreassignNetwork
-from allocenv.agents.preassign.observation import RawObservation, Rounds
-from allocenv.agents.preassign.plans import Plans
+from allocenv.agents.preassign.observation import Dispatches, RawObservation
+from allocenv.agents.preassign.plans import TeamPlans
 from allocenv.agents.preassign.teams import assign_candidates, select_teams
 from allocenv.core import Array, LongArray
 from allocenv.wrappers.spaces import SLOT
@@ -20,7 +20,7 @@ FIXED_SEED = 0
 class Memory(NamedTuple):
     """The recurrent `state` that `predict` updates in place."""
 
-    plans: Plans
+    plans: TeamPlans
     generators: list[torch.Generator]  # one per row, so that episodes in a batch are independent
     shapes: tuple[tuple[int, ...], ...]  # shapes of the observed slots and bins
 
@@ -46,7 +46,7 @@ class PreassignActor(Agent):
         raw = RawObservation(obs)
         shapes = (obs["slots"].shape, obs["bins"].shape)
         if state is None or state.shapes != shapes:
-            state = Memory(Plans(raw), [torch.Generator().manual_seed(FIXED_SEED) for _ in raw.step], shapes)
+            state = Memory(TeamPlans(raw), [torch.Generator().manual_seed(FIXED_SEED) for _ in raw.step], shapes)
 
         chooses_slot = obs["stage"][:, 0] == SLOT
         is_new_episode = chooses_slot & ((raw.step == 0) | (raw.step < state.plans.step))
@@ -65,7 +65,7 @@ class PreassignActor(Agent):
 
     @torch.inference_mode()
     def _decide(
-        self, generators: list[torch.Generator], deterministic: bool, rows: LongArray, rounds: Rounds
+        self, generators: list[torch.Generator], deterministic: bool, rows: LongArray, rounds: Dispatches
     ) -> LongArray:
         """Return each entity's task in the best attempt at each round, [D, M]."""
         greedy = torch.arange(self.tries) == 0 if deterministic else torch.tensor([False])

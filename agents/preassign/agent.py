@@ -19,8 +19,8 @@ from allocenv.agents.config.bounds import Coefficient, Size, Threshold, UnitInte
 from allocenv.agents.preassign.actor import PreassignActor
 from allocenv.agents.preassign.learner import Learner
 from allocenv.agents.preassign.network import PreassignNetwork
-from allocenv.agents.preassign.observation import N_EXTRA_COLUMNS, RawObservation, Rounds
-from allocenv.agents.preassign.plans import Plans
+from allocenv.agents.preassign.observation import N_EXTRA_COLUMNS, Dispatches, RawObservation
+from allocenv.agents.preassign.plans import TeamPlans
 from allocenv.agents.preassign.replay import ReplayBuffer
 from allocenv.agents.preassign.teams import assign_candidates, select_teams
 from allocenv.core import LongArray, Problem
@@ -119,13 +119,13 @@ class PreassignAgent(Trainable):
         batch.reset()
         losses: list[dict[str, float]] = []
 
-        def decide_and_learn(rows: LongArray, rounds: Rounds) -> LongArray:
+        def decide_and_learn(rows: LongArray, rounds: Dispatches) -> LongArray:
             assignment = self._decide(rounds)
             losses.extend(self._learn(n_new_rounds=len(rows)))
             return assignment
 
         obs = RawObservation(as_dict(batch.observe()))
-        plans = Plans(obs)
+        plans = TeamPlans(obs)
         while not obs.over.all():
             self.n_decisions += int((~obs.over).sum())
             batch.step(plans.actions(obs, decide_and_learn))
@@ -140,7 +140,7 @@ class PreassignAgent(Trainable):
         self._last_metrics = {"objective": episode_metrics["objective"]}
 
     @torch.no_grad()
-    def _decide(self, rounds: Rounds) -> LongArray:
+    def _decide(self, rounds: Dispatches) -> LongArray:
         """Sample the task of each entity [B, M], and store the rounds and draws for replay."""
         greedy = torch.zeros(len(rounds.entities), dtype=torch.bool)
         generator = torch.default_generator  # checkpoints hold the state of this generator

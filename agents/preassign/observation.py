@@ -21,7 +21,7 @@ STEPS_PER_UNIT = 1000
 TIME_TOLERANCE = 1e-6  # fraction of the horizon; keeps float32 rounding from making a just-in-time arrival late
 
 
-class Rounds(NamedTuple):
+class Dispatches(NamedTuple):
     """B team dispatch decisions. A team is complete once its abilities add up to the task's need."""
 
     entities: Tensor  # [B, M, F]  cost, abilities, position
@@ -29,9 +29,9 @@ class Rounds(NamedTuple):
     cost: Tensor  # [B, M, T]  cost of adding the entity to the task's team
     fits: Tensor  # [B, M, T]  the entity is available, helps the open task and arrives in time
 
-    def take(self, indices: LongArray) -> "Rounds":
+    def take(self, indices: LongArray) -> "Dispatches":
         """Return the rounds at these indices, which may repeat."""
-        return Rounds(*(tensor[indices] for tensor in self))
+        return Dispatches(*(tensor[indices] for tensor in self))
 
 
 class RawObservation:
@@ -56,7 +56,7 @@ class RawObservation:
         self.step = np.rint(context[:, -2] * STEPS_PER_UNIT).astype(np.int64)  # [B]
         self.over = context[:, -1] > 0  # [B]
 
-    def rounds(self, rows: LongArray) -> Rounds:
+    def rounds(self, rows: LongArray) -> Dispatches:
         """Return the rounds of these rows, as if no team were forming."""
         entities = self.entities[rows]
         tasks = self.tasks[rows]
@@ -75,4 +75,4 @@ class RawObservation:
         is_instant = ~pace.any(axis=1)
         entities[is_instant, :, POSITION] = 0.0
         tasks[is_instant, :, POSITION] = 0.0
-        return Rounds(*(torch.from_numpy(array) for array in (entities, tasks, cost, helps & in_time)))
+        return Dispatches(*(torch.from_numpy(array) for array in (entities, tasks, cost, helps & in_time)))

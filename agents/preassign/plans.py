@@ -11,15 +11,15 @@ from typing import TypeAlias
 
 import numpy as np
 
-from allocenv.agents.preassign.observation import AMOUNTS, NO_TASK, RawObservation, Rounds
+from allocenv.agents.preassign.observation import AMOUNTS, NO_TASK, Dispatches, RawObservation
 from allocenv.core import Array, BoolArray, IntArray, LongArray
 
 #: A function that maps rows [D] and their rounds to the task of each entity, [D, M].
-DecideFn: TypeAlias = Callable[[LongArray, Rounds], LongArray]
+DecideFn: TypeAlias = Callable[[LongArray, Dispatches], LongArray]
 UNKNOWN = -1  # a step or situation that has not been observed yet
 
 
-class Plans:
+class TeamPlans:
     """The current plans of B running episodes, used in both training and inference."""
 
     def __init__(self, obs: RawObservation) -> None:

@@ -28,7 +28,7 @@ from allocenv.agents.training.progress import TrainingProgress
 from allocenv.agents.training.reporter import Reporter
 from allocenv.agents.training.reward_scale import with_reward_scale
 from allocenv.agents.training.saver import Saver
-from allocenv.agents.training.schedule import CostCallback, Schedule
+from allocenv.agents.training.schedule import CostCallback, TrainingSchedule
 from allocenv.agents.training.shared_folder import setting_name
 from allocenv.agents.training.signals import catch_stop_signals
 from allocenv.agents.training.tensorboard import TensorBoardWriter
@@ -138,7 +138,7 @@ def train(
         reporter = Reporter(agent, writer, messages, baselines_folder, drawn_validation)
         resources.callback(reporter.close)
         validator = None if evaluate_fn is None else resources.enter_context(Validator(agent, evaluate_fn, processes))
-        schedule = Schedule(agent, validator, saver, reporter, cost_callback)
+        schedule = TrainingSchedule(agent, validator, saver, reporter, cost_callback)
 
         stop_requested = stop_requested or resources.enter_context(catch_stop_signals())
         messages.print_start(agent, saver.resumed)
@@ -169,7 +169,7 @@ class Trainer:
 
     agent: Trainable
     saver: Saver
-    schedule: Schedule
+    schedule: TrainingSchedule
     reporter: Reporter
     iteration_callback: IterationCallback | None
 

@@ -6,13 +6,13 @@ from allocenv.agents.training.validation import Validation
 from allocenv.core import Array, Problem
 from allocenv.core.instances.instance_sets import VALIDATION
 from allocenv.core.solving.replay import figures_along
-from allocenv.core.solving.rollout import Rollout
+from allocenv.core.solving.rollout import PlayedEpisode
 from allocenv.core.solving.solver import Solution
 from allocenv.problems.origins import origin_of
 from allocenv.utils.display.plotting import name_figure, to_pixels
 
 
-def draw_agent(validation: Validation, episode: Rollout, name: str, decisions: int) -> Array | None:
+def draw_agent(validation: Validation, episode: PlayedEpisode, name: str, decisions: int) -> Array | None:
     """Return the picture of the first episode of a validation."""
     title = f"The agent {name}, after {decisions:,} decisions"
     with preserve_rng_state():
@@ -26,7 +26,7 @@ def draw_rule(validation: Validation, name: str) -> Array | None:
         return _draw(validation, problem, solution, f"The best rule, {name}")
 
 
-def _draw(validation: Validation, problem: Problem, episode: Rollout | Solution, title: str) -> Array | None:
+def _draw(validation: Validation, problem: Problem, episode: PlayedEpisode | Solution, title: str) -> Array | None:
     """Return the end of an episode as an image, [height, width, 3]; None if only its objective is known."""
     measurement = episode.measurement
     if measurement is None or len(episode.actions) > 0:

@@ -8,8 +8,8 @@ from allocenv.agents.base import Trainable
 from allocenv.agents.config import ConfigError, RunConfig
 from allocenv.agents.config.code import code_of
 from allocenv.agents.files.checkpoint import (
+    CheckpointHeader,
     Checkpoints,
-    Header,
     LoadedCheckpoint,
     read_header,
     validate_header,
@@ -111,5 +111,7 @@ class Saver:
             run_dir.record_session(self.folder, self.config, self.code, self.resumed.folder)
             self._is_recorded = True
 
-    def _header(self, step: int) -> Header:
-        return Header(problem=self.config.problem, agent=self.config.agent, sizes=self.problem.sizes, step=step)
+    def _header(self, step: int) -> CheckpointHeader:
+        return CheckpointHeader(
+            problem=self.config.problem, agent=self.config.agent, sizes=self.problem.sizes, step=step
+        )

@@ -26,7 +26,7 @@ class _PendingStep(NamedTuple):
     later_checkpoint: tuple[int, dict[str, Any]] | None = None  # the step and state of one that fell due meanwhile
 
 
-class Schedule:
+class TrainingSchedule:
     """The validations and checkpoints of one session. None of them affects what the agent learns.
 
     Args:

@@ -17,7 +17,7 @@ from allocenv.core import Problem
 from allocenv.core.instances.instance_sets import INSTANCES_PER_SET, VALIDATION, label_distinct
 from allocenv.core.instances.supply import InstanceList
 from allocenv.core.reporting.statistics import means_by_name
-from allocenv.core.solving.rollout import Policy, Rollout, rollout
+from allocenv.core.solving.rollout import PlayedEpisode, Policy, rollout
 from allocenv.problems.registry import built_in, spec_of
 
 OBJECTIVE = "objective"  # the metric to minimise
@@ -49,7 +49,7 @@ class MeanMetrics(dict[str, float]):
         first_episode: the episode on the first instance, for a picture.
     """
 
-    def __init__(self, means: Metrics, objectives: Sequence[float], first_episode: Rollout | None = None) -> None:
+    def __init__(self, means: Metrics, objectives: Sequence[float], first_episode: PlayedEpisode | None = None) -> None:
         super().__init__({name: float(value) for name, value in means.items()})
         self.objectives = [float(objective) for objective in objectives]
         self.first_episode = first_episode

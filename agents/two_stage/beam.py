@@ -41,7 +41,7 @@ SPARE_STEPS = 0.5  # the time that is held back, since the width can only follow
 RESERVE = 0.1  # the share of a wall-time limit that is held back too, if an unfinished plan is worth nothing
 
 
-class Plans(NamedTuple):
+class PartialPlans(NamedTuple):
     """Partial plans of equal length."""
 
     actions: IntArray  # [B, steps, 2]
@@ -49,8 +49,8 @@ class Plans(NamedTuple):
     gaps: Array  # [B]
     keys: LongArray  # [B]  equal for plans that lead to equivalent states
 
-    def take(self, rows: Array) -> "Plans":
-        return Plans._make(column[rows] for column in self)
+    def take(self, rows: Array) -> "PartialPlans":
+        return PartialPlans._make(column[rows] for column in self)
 
 
 class Beam:
@@ -66,7 +66,7 @@ class Beam:
         self.problem = problem
         self.batch = Batch(problem, 1)
         self.batch.load([instance])
-        self.plans = Plans(np.zeros((1, 0, 2), np.int32), np.zeros(1), np.zeros(1), np.zeros(1, np.int64))
+        self.plans = PartialPlans(np.zeros((1, 0, 2), np.int32), np.zeros(1), np.zeros(1), np.zeros(1, np.int64))
         self.is_finished = False
         self.n_repeats = 0
 
@@ -111,7 +111,7 @@ class Beam:
         self.n_repeats = len(rows) - len(first_rows)
         return np.sort(list(first_rows.values()))
 
-    def _children(self, scores: Scores) -> tuple[Array, Plans, Array]:
+    def _children(self, scores: Scores) -> tuple[Array, PartialPlans, Array]:
         """Return the parent [n] of each child worth a try, the children before their rewards, and their ranks [n]."""
         mask_unlikely_stop(scores.slot_logits, self.problem)
         actions, gaps = likely_actions(scores)
@@ -121,7 +121,7 @@ class Beam:
         actions = actions[parents, columns]
 
         before = self.plans.take(parents)
-        children = Plans(
+        children = PartialPlans(
             actions=np.concatenate([before.actions, actions[:, None]], axis=1),
             returns=before.returns,
             gaps=gaps[parents, columns] + GAP_MEMORY * before.gaps,

@@ -27,7 +27,7 @@ class Trees(NamedTuple):
     bins: Tensor  # [T, D]
 
 
-class Encoding(NamedTuple):
+class FusedEncoding(NamedTuple):
     """Input of the heads."""
 
     grouping: Grouping
@@ -41,7 +41,7 @@ class FusedNetwork:
     def __init__(self, plain: Any) -> None:
         self.plain = plain
 
-    def encode(self, obs: Mapping[str, Tensor]) -> Encoding:
+    def encode(self, obs: Mapping[str, Tensor]) -> FusedEncoding:
         grouping = find_groups(obs["slots"], obs["bins"], obs["slot_bin"])
         slots = obs["slots"].flatten(0, 1).index_select(0, grouping.first_slot)
         bins = obs["bins"].flatten(0, 1).index_select(0, grouping.first_bin)
@@ -49,7 +49,7 @@ class FusedNetwork:
         trees = self._encode_trees(slots, bins, grouping)
         is_real_bin = (bins != 0).any(1)[grouping.tree_of_bin]  # padding is all zeros
         global_view = self._encode_global_view(trees.bins, grouping.tree_of_bin, is_real_bin, obs["context"])
-        return Encoding(grouping, trees, global_view)
+        return FusedEncoding(grouping, trees, global_view)
 
     def _encode_trees(self, slots: Tensor, bins: Tensor, grouping: Grouping) -> Trees:
         """Encode one slot of each group, [K, F], and the bin of each distinct tree, [T, G]."""
@@ -109,7 +109,7 @@ class FusedNetwork:
         global_view: Tensor = self.plain.view(torch.cat([summaries.flatten(1), mean, context], -1))
         return global_view
 
-    def slot_logits(self, encoding: Encoding) -> Tensor:
+    def slot_logits(self, encoding: FusedEncoding) -> Tensor:
         grouping, trees, global_view = encoding
         _, embed_out = _linear_layers(self.plain.embed_slot)
         _, update_out = _linear_layers(self.plain.update_slot)
@@ -125,7 +125,7 @@ class FusedNetwork:
         logits = self.plain.slot_out(hidden.relu_()).squeeze(-1)
         return _gather_rows(logits, grouping.action_of_slot)
 
-    def placement_logits(self, encoding: Encoding, chosen: Tensor, features: Tensor, mask: Tensor) -> Tensor:
+    def placement_logits(self, encoding: FusedEncoding, chosen: Tensor, features: Tensor, mask: Tensor) -> Tensor:
         grouping, trees, global_view = encoding
         _, embed_out = _linear_layers(self.plain.embed_slot)
         _, update_out = _linear_layers(self.plain.update_slot)
@@ -145,7 +145,7 @@ class FusedNetwork:
         logits = self.plain.place_out(self.plain.place_mix(inputs.relu_()).relu_()).squeeze(-1)
         return global_view.new_full(mask.shape, FORBIDDEN).index_put_((rows, placements), logits)
 
-    def value(self, encoding: Encoding) -> Tensor:
+    def value(self, encoding: FusedEncoding) -> Tensor:
         value: Tensor = self.plain.value_out(encoding.global_view).squeeze(-1)
         return value
 

@@ -24,7 +24,7 @@ BOUND_TOLERANCE = 1e-4  # relative to the return
 SLOT_MASK_ADVICE = "Set `out.slot_mask[row, slot]` exactly where `placement_mask` allows a placement of that slot"
 
 
-class Episode:
+class CheckedEpisode:
     """An episode of legal actions, on a state of one row that no other episode has used.
 
     Args:

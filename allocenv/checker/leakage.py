@@ -85,7 +85,7 @@ def leakage_warnings(
 
         rule = (rules or {}).get(name)
         runs = [
-            _Run(problem, instance, solver, rule, (seed, index), seconds) for index, instance in enumerate(instances)
+            _Probe(problem, instance, solver, rule, (seed, index), seconds) for index, instance in enumerate(instances)
         ]
         if not runs[0].is_reproducible():
             warnings[name] = NOT_REPRODUCIBLE
@@ -124,7 +124,7 @@ def describe_warning(name: str, warning: str) -> str:
 
 
 @dataclass(frozen=True)
-class _Run:
+class _Probe:
     """A method on one instance, and on variants of it with other futures."""
 
     problem: Problem

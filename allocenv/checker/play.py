@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 
 import numpy as np
 
-from allocenv.checker.episode import Choice, Episode
+from allocenv.checker.episode import CheckedEpisode, Choice
 from allocenv.checker.findings import ProblemError, defines, dynamics_method, fault, has_default_step, quoted
 from allocenv.checker.global_rng import RANDOMNESS_ADVICE, call_without_global_rng
 from allocenv.checker.graph import graph_arrays
@@ -112,12 +112,12 @@ class Play:
 
     # The start and the end of an episode
 
-    def _start(self, row: int, is_reused: bool) -> Episode:
+    def _start(self, row: int, is_reused: bool) -> CheckedEpisode:
         problem = self.problem
         # Each instance is played twice, to see whether the better episode gets the higher return.
         self._instance_seeds[row] = len(self.instance_hashes) // 2
         instance = self._sample_instance(self._instance_seeds[row])
-        episode = Episode(problem, instance, self._choice(), self._rng)
+        episode = CheckedEpisode(problem, instance, self._choice(), self._rng)
 
         first, second = Rows(problem), Rows(problem)
         first.reset_row(0, instance)
@@ -130,7 +130,7 @@ class Play:
         self._reset_in_batch(row, instance, episode, is_reused)
         return episode
 
-    def _reset_in_batch(self, row: int, instance: Instance, episode: Episode, is_reused: bool) -> None:
+    def _reset_in_batch(self, row: int, instance: Instance, episode: CheckedEpisode, is_reused: bool) -> None:
         """Reset a row, and note the arrays in which it keeps old values. These may be harmless padding."""
         before = {name: array[row].copy() for name, array in self._batch.arrays.items()}
         self._batch.reset_row(row, instance)
@@ -183,7 +183,7 @@ class Play:
             return lambda mask: int(np.flatnonzero(mask)[-1])
         return lambda mask: int(self._rng.choice(np.flatnonzero(mask)))
 
-    def _end(self, row: int, episode: Episode) -> None:
+    def _end(self, row: int, episode: CheckedEpisode) -> None:
         """Make the calls that training and evaluation make once an episode is over."""
         alone = episode.rows
         alone.observe()

@@ -10,7 +10,7 @@ from pathlib import Path
 from urllib.parse import quote
 
 from allocenv.datasets.fetch import DownloadError, HostError, ProgressCallback, fetch_url
-from allocenv.datasets.registry import Dataset, Source
+from allocenv.datasets.registry import Dataset, Repository
 from allocenv.utils.files.compressed import compress, decompress
 from allocenv.utils.files.io import write_atomically
 
@@ -81,11 +81,11 @@ def content_checksum(contents: Iterable[bytes]) -> str:
     return joined_checksum(decompress(content) for content in contents)
 
 
-def _file_url(source: Source, path: str, mirror: str | None) -> str:
+def _file_url(source: Repository, path: str, mirror: str | None) -> str:
     return f"{mirror or FILE_HOST}/{source.repository}/{source.commit}/{quote(path)}"
 
 
-def _fetch_originals(source: Source, mirror: str | None, on_progress: ProgressCallback) -> dict[str, bytes]:
+def _fetch_originals(source: Repository, mirror: str | None, on_progress: ProgressCallback) -> dict[str, bytes]:
     """Return the content of each original by its path, in the source's order."""
     archive_files = {}
     if len(source.originals) > MAX_INDIVIDUAL_DOWNLOADS:
@@ -100,7 +100,7 @@ def _fetch_originals(source: Source, mirror: str | None, on_progress: ProgressCa
     return originals
 
 
-def _fetch_from_archive(source: Source, mirror: str | None, on_progress: ProgressCallback) -> dict[str, bytes]:
+def _fetch_from_archive(source: Repository, mirror: str | None, on_progress: ProgressCallback) -> dict[str, bytes]:
     """Return the originals found in the repository archive, or nothing if it is missing or corrupt."""
     url = f"{mirror or ARCHIVE_HOST}/{source.repository}/archive/{source.commit}.tar.gz"
     try:

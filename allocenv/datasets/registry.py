@@ -5,7 +5,7 @@ from typing import NamedTuple
 from allocenv.datasets.converters import aircraft, bin_packing, budget, common, storage, task, voting
 
 
-class Source(NamedTuple):
+class Repository(NamedTuple):
     """Files in a public GitHub repository, pinned to a commit."""
 
     repository: str  # OWNER/NAME
@@ -28,12 +28,12 @@ class Dataset(NamedTuple):
     content_sha256: str  # checksum of the output files, decompressed and concatenated
     convert: common.Converter = common.copy  # converts the originals to the output files
     opt_in_reason: str = ""  # why the data set is downloaded only when requested by name
-    other_sources: tuple[Source, ...] = ()  # further repositories, whose originals follow and have other paths
+    other_sources: tuple[Repository, ...] = ()  # further repositories, whose originals follow and have other paths
 
     @property
-    def sources(self) -> tuple[Source, ...]:
+    def sources(self) -> tuple[Repository, ...]:
         """All repositories, in order."""
-        return Source(self.repository, self.commit, self.originals), *self.other_sources
+        return Repository(self.repository, self.commit, self.originals), *self.other_sources
 
 
 _ROUTING_IDS = [i for i in range(50) if i % 3 != 2]  # our published results use two of every three problems
@@ -267,7 +267,7 @@ DATASETS: dict[str, Dataset] = {
             for model in ("LexicographicalSearch", "Relaxed")
         ),
         other_sources=(
-            Source(
+            Repository(
                 repository="cftmthomas/AircraftDisassembly",
                 commit="8d44343ecb08fb75747079ec1c1c7dad537557c4",
                 originals=tuple(

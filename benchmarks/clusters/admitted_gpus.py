@@ -73,7 +73,7 @@ def make_moves(cluster: Cluster, objective: str, method: str, model: str = "any"
             moves = moves_of(problem, solution.actions).tolist()
 
     assert len(moves) <= MAX_MOVES
-    assert replay_transfers(cluster, problem.rules, moves) is not None
+    assert replay_transfers(cluster, problem.compiled_objective, moves) is not None
     return moves
 
 

@@ -33,9 +33,11 @@ def main(count: int, seconds: float) -> None:
         for seed in range(count):
             cluster = priced_cluster(seed)
             baseline = balanced(cluster, by_score, best_fit)
-            rules = planning_problem(cluster, "empty", MAX_MOVES).rules
+            objective = planning_problem(cluster, "empty", MAX_MOVES).compiled_objective
             with counted():
-                plan = maximise_savings(cluster, rules, MAX_MOVES, seconds, min_ratio=0.0, budget=baseline.disruption)
+                plan = maximise_savings(
+                    cluster, objective, MAX_MOVES, seconds, min_ratio=0.0, budget=baseline.disruption
+                )
 
             baseline_savings[seed] = baseline.saved
             our_savings[seed] = plan.price

@@ -19,7 +19,7 @@ from allocenv.evaluation.suite.anchors import (
     validate_anchors_hold,
 )
 from allocenv.evaluation.suite.packing import pack
-from allocenv.evaluation.suite.task import Part, Task
+from allocenv.evaluation.suite.task import Task, Variation
 from allocenv.evaluation.suite.tasks import TASKS, choose_tasks
 from allocenv.problems.registry import spec_of
 from allocenv.utils.files.io import read_json_object, write_atomically
@@ -52,7 +52,7 @@ def measure(task: Task, track: str, roles: Sequence[str], is_new_version: bool =
     return replace(anchors, **scores)
 
 
-def _sources(parts: Sequence[Part]) -> tuple[str, ...]:
+def _sources(parts: Sequence[Variation]) -> tuple[str, ...]:
     """Return a name for each episode, which those share that are not independent; no names if all are."""
     _, problem, instances = parts[0]
     sources = tuple(filter(None, map(spec_of(problem).report.source, instances)))

@@ -17,8 +17,8 @@ import numpy as np
 from allocenv.problems.voting.evaluation.curves import (
     METHODS,
     Curve,
-    Method,
     Points,
+    VotingMethod,
     adaptive_consistency_rules,
     mean_curve,
     play_method,
@@ -29,7 +29,7 @@ from allocenv.problems.voting.problem import Voting
 from allocenv.problems.voting.readers.recordings import load_recordings
 from allocenv.problems.voting.selection import Selection
 from allocenv.problems.voting.solvers import rules
-from allocenv.problems.voting.solvers.replay import Replay
+from allocenv.problems.voting.solvers.replay import BudgetSweep
 from allocenv.utils.code.provenance import machine
 
 #: The other models are Qwen3, or fine-tuned from Qwen2.5 or QwQ, so they all count as one family.
@@ -59,13 +59,13 @@ def folds(recordings: Sequence[Recording]) -> Iterator[tuple[list[Recording], li
 
 def tune_index(problem: Voting, rng: np.random.Generator) -> rules.Rule:
     """Return the index with the weights of `INDEX_GRID` that have the highest mean accuracy."""
-    replay = Replay([problem.sample_instance(rng) for _ in range(TUNING_INSTANCES)], Selection())
+    replay = BudgetSweep([problem.sample_instance(rng) for _ in range(TUNING_INSTANCES)], Selection())
     grid = [rules.VOTE_WEIGHTS._replace(samples=samples, length=length) for samples, length in INDEX_GRID]
     candidates = [partial(rules.index, weights=weights) for weights in grid]
     return max(candidates, key=lambda rule: replay.play(rule, TUNING_BUDGETS).solved.mean())
 
 
-def score(recording: Recording, methods: Mapping[str, Method], rng: np.random.Generator) -> dict[str, Points]:
+def score(recording: Recording, methods: Mapping[str, VotingMethod], rng: np.random.Generator) -> dict[str, Points]:
     """Return each method's results, averaged over the same orders of the samples."""
     results = defaultdict(list)
     for seed in rng.integers(2**32, size=N_SEEDS):
@@ -119,7 +119,7 @@ def bootstrap_table(recordings: Sequence[Recording], scores: Sequence[Mapping[st
 
 def main() -> None:
     baselines = {name: METHODS[name] for name in ("self_consistency", "weighted_vote")}
-    baselines |= {f"cap {cap}": Method(adaptive_consistency_rules(cap), "majority") for cap in CAPS}
+    baselines |= {f"cap {cap}": VotingMethod(adaptive_consistency_rules(cap), "majority") for cap in CAPS}
 
     recordings = []
     scores = []
@@ -127,7 +127,7 @@ def main() -> None:
         rng = np.random.default_rng(fold)
         index = tune_index(Voting(source=tuple(training), price=0.0), rng)
 
-        methods = baselines | {"index": Method([index], "weighted")}
+        methods = baselines | {"index": VotingMethod([index], "weighted")}
         recordings += held_out
         scores += [score(recording, methods, rng) for recording in held_out]
         print(f"Fold {fold}: {held_out[0].dataset}, {held_out[0].model}, ...: {index.keywords}", flush=True)

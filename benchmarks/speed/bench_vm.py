@@ -74,7 +74,7 @@ def test_what_placements_mean(benchmark, batch):
 
 
 def test_greedy(benchmark, batch, cluster):
-    benchmark(lambda: greedy(cluster, batch.problem.rules, MOVES))
+    benchmark(lambda: greedy(cluster, batch.problem.compiled_objective, MOVES))
 
 
 def test_a_tenth_of_a_counted_second_of_ruin_and_recreate(benchmark, batch, cluster):
@@ -86,7 +86,9 @@ def test_a_tenth_of_a_counted_second_of_ruin_and_recreate(benchmark, batch, clus
 
 
 def test_the_optimum_and_its_proof(benchmark, batch, cluster):
-    benchmark.pedantic(lambda: solve_exact(cluster, batch.problem.rules, MOVES, 60.0), rounds=3, warmup_rounds=1)
+    benchmark.pedantic(
+        lambda: solve_exact(cluster, batch.problem.compiled_objective, MOVES, 60.0), rounds=3, warmup_rounds=1
+    )
 
 
 @pytest.mark.parametrize(("source", "objective"), [("calibrated", "cpu:16"), ("pods", "cpu:4")])

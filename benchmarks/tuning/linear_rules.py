@@ -23,7 +23,7 @@ from allocenv.agents.two_stage.agent import TwoStageAgent
 from allocenv.agents.two_stage.graph.linear_network import LinearGraphNetwork
 from allocenv.core import FloatArray, Sizes
 from allocenv.core.solving.linear_rule import LinearRule
-from allocenv.evaluation.suite.config_algorithms import LinearPolicy
+from allocenv.evaluation.suite.config_algorithms import LinearPolicyAlgorithm
 from allocenv.evaluation.suite.task import SYNTHETIC, Task
 from allocenv.evaluation.suite.tasks import choose_tasks
 from allocenv.problems.missions.solvers.registry import LINEAR_WEIGHTS
@@ -66,7 +66,7 @@ OVERRIDES = {
 def tuned_rule(task: Task, overrides: Mapping[str, float]) -> Mapping[str, FloatArray]:
     """Train the linear policy on a task, and return the weights of its rule."""
     longer_task = replace(task, decisions=N_BUDGETS * task.decisions)
-    config = LinearPolicy(overrides=overrides).config(longer_task, seed=0)
+    config = LinearPolicyAlgorithm(overrides=overrides).config(longer_task, seed=0)
 
     with tempfile.TemporaryDirectory() as folder:
         loop.train(config, Path(folder), resume=False, weights_only=True)

@@ -16,7 +16,7 @@ from allocenv.agents.training.baselines import BaselineResults
 from allocenv.agents.training.loop import train
 from allocenv.agents.training.summary import ValidationSummary
 from allocenv.core.reporting.score import ObjectiveLabel, Scale
-from allocenv.evaluation.report.curves import CurvePoint, TrainingRun, curves_csv, learning_curves, read_training
+from allocenv.evaluation.report.curves import CurvePoint, StoredRun, curves_csv, learning_curves, read_training
 from allocenv.evaluation.report.html import render_report
 from allocenv.utils.errors import InputError
 from tests.support.training import train_briefly
@@ -90,7 +90,7 @@ def test_only_runs_with_the_same_baselines_share_a_chart(tiny, tmp_path):
 
 
 def run_with(config, seed, gain_by_decisions, is_finished=True, **other_baselines):
-    return TrainingRun(
+    return StoredRun(
         config=replace(config, seed=seed),
         folder=Path(config.problem.replace(":", "."), f"base-seed{seed}"),
         code="",

@@ -93,7 +93,7 @@ def test_arrows_lead_to_the_task_whose_team_has_just_been_sent():
     batch = start("task")
     slot = int(batch.observe().slot_mask[0].argmax())
     model = batch.state.model
-    task = model.slot_task[0, slot]
+    task = model.bin_task[0, slot]
     batch.step(np.array([[slot, slot]], np.int32))
 
     figure = draw(batch)

@@ -1,6 +1,6 @@
 """The published steps of RBF, Material and Electric (arXiv 2407.00496) in plain Python, with all their quirks.
 
-A step takes each entity's task slot, or -1. A task's row is its value, followed by its needs.
+A step takes each entity's task bin, or -1. A task's row is its value, followed by its needs.
 """
 
 import math
@@ -13,7 +13,7 @@ DECAY_AGE = -10  # ages count down
 RBF_START = (3, 3)
 RBF_DECAY = 0.99
 ELECTRIC_DECAY = 0.9
-ELECTRIC_BREAKING_SLOT = 2  # the published loop breaks at this slot if it is empty
+ELECTRIC_BREAKING_SLOT = 2  # the published loop breaks at this bin if it is empty
 
 
 class Step(NamedTuple):
@@ -39,21 +39,21 @@ class GridTwin:
         self.queue = [(list(row[:ROW_LENGTH]), list(cell)) for row, cell in zip(preset["tasks"], cells, strict=True)]
         self.tasks = [None] * N_SLOTS
         self.cells = [None] * N_SLOTS
-        for slot in range(N_SLOTS):
-            self.open_task(slot)
+        for task_bin in range(N_SLOTS):
+            self.open_task(task_bin)
 
         self.ages = [-1] * N_SLOTS
         self.time = 0
 
-    def open_task(self, slot):
-        self.tasks[slot], self.cells[slot] = self.queue.pop(0)
+    def open_task(self, task_bin):
+        self.tasks[task_bin], self.cells[task_bin] = self.queue.pop(0)
 
-    def is_empty(self, slot):
-        return sum(self.tasks[slot]) == 0
+    def is_empty(self, task_bin):
+        return sum(self.tasks[task_bin]) == 0
 
-    def walk_or_work(self, entity, slot):
-        """Move the entity one cell towards the slot's task. Return whether it was there already, and so works."""
-        cell = self.cells[slot]
+    def walk_or_work(self, entity, task_bin):
+        """Move the entity one cell towards the bin's task. Return whether it was there already, and so works."""
+        cell = self.cells[task_bin]
         if all(coordinate <= 0 for coordinate in cell):
             return False
         if cell == self.positions[entity]:
@@ -68,40 +68,46 @@ class GridTwin:
         return False
 
     def team_rows(self, workers):
-        """Return the summed rows of the workers on each slot's cell. In RBF, they work for all tasks on that cell."""
+        """Return the summed rows of the workers on each bin's cell. In RBF, they work for all tasks on that cell."""
         totals = [[0.0] * ROW_LENGTH for _ in range(N_SLOTS)]
         for entity in workers:
-            slots_here = [slot for slot in range(N_SLOTS) if self.cells[slot] == self.positions[entity]]
-            for slot in slots_here[:1] if self.is_material else slots_here:
-                totals[slot] = [total + own for total, own in zip(totals[slot], self.entities[entity], strict=True)]
+            slots_here = [task_bin for task_bin in range(N_SLOTS) if self.cells[task_bin] == self.positions[entity]]
+            for task_bin in slots_here[:1] if self.is_material else slots_here:
+                totals[task_bin] = [
+                    total + own for total, own in zip(totals[task_bin], self.entities[entity], strict=True)
+                ]
         return totals
 
     def step(self, targets):
         self.time += 1
-        workers = [entity for entity, slot in enumerate(targets) if slot >= 0 and self.walk_or_work(entity, slot)]
+        workers = [
+            entity for entity, task_bin in enumerate(targets) if task_bin >= 0 and self.walk_or_work(entity, task_bin)
+        ]
 
         reward = 0.0
         total_value = 0.0
-        for slot, (cost, *abilities) in enumerate(self.team_rows(workers)):
-            value, *needs = self.tasks[slot]
+        for task_bin, (cost, *abilities) in enumerate(self.team_rows(workers)):
+            value, *needs = self.tasks[task_bin]
             is_covered = all(ability >= need for ability, need in zip(abilities, needs, strict=True))
-            if is_covered and not self.is_empty(slot):
+            if is_covered and not self.is_empty(task_bin):
                 reward += value - cost
                 total_value += value
-                self.tasks[slot] = [0.0] * ROW_LENGTH
-                self.cells[slot] = [0, 0] if self.is_material else [-coordinate for coordinate in self.cells[slot]]
-                self.ages[slot] = 1
+                self.tasks[task_bin] = [0.0] * ROW_LENGTH
+                self.cells[task_bin] = (
+                    [0, 0] if self.is_material else [-coordinate for coordinate in self.cells[task_bin]]
+                )
+                self.ages[task_bin] = 1
 
-        for slot in range(N_SLOTS):
-            if self.ages[slot] <= DECAY_AGE and not self.is_material:
-                self.tasks[slot] = [amount * RBF_DECAY for amount in self.tasks[slot]]
-            self.ages[slot] -= 1
+        for task_bin in range(N_SLOTS):
+            if self.ages[task_bin] <= DECAY_AGE and not self.is_material:
+                self.tasks[task_bin] = [amount * RBF_DECAY for amount in self.tasks[task_bin]]
+            self.ages[task_bin] -= 1
 
         is_all_done = not self.queue and all(map(self.is_empty, range(N_SLOTS)))
         if self.time % REFILL_INTERVAL == 0:
-            for slot in range(N_SLOTS):
-                if self.is_empty(slot) and self.queue:
-                    self.open_task(slot)
+            for task_bin in range(N_SLOTS):
+                if self.is_empty(task_bin) and self.queue:
+                    self.open_task(task_bin)
 
         return Step(reward, total_value, is_all_done or self.time >= self.horizon)
 
@@ -125,16 +131,16 @@ class ElectricTwin:
         self.is_idle[area] = False
         return [2 * number for number in self.areas[area]]  # doubles the position too
 
-    def is_empty(self, slot):
-        return sum(self.tasks[slot]) == 0
+    def is_empty(self, task_bin):
+        return sum(self.tasks[task_bin]) == 0
 
-    def cost(self, area, slot):
-        distance = math.dist(self.areas[area][2:], self.tasks[slot][2:])
-        return (self.rates[area] + self.rates[slot]) / 2 * distance  # takes the slot's number for an area's
+    def cost(self, area, task_bin):
+        distance = math.dist(self.areas[area][2:], self.tasks[task_bin][2:])
+        return (self.rates[area] + self.rates[task_bin]) / 2 * distance  # takes the bin's number for an area's
 
-    def most_similar_area(self, slot):
-        """Return the first of the areas that share the most coordinates with the slot's task."""
-        _, _, task_x, task_y = self.tasks[slot]
+    def most_similar_area(self, task_bin):
+        """Return the first of the areas that share the most coordinates with the bin's task."""
+        _, _, task_x, task_y = self.tasks[task_bin]
         n_shared = [(x == task_x) + (y == task_y) for _, _, x, y in self.areas]
         return n_shared.index(max(n_shared))
 
@@ -143,27 +149,27 @@ class ElectricTwin:
 
         reward = 0.0
         total_value = 0.0
-        for slot in range(N_SLOTS):
-            value, need, *_ = self.tasks[slot]
-            team = [area for area, target in enumerate(targets) if target == slot]
-            if not self.is_empty(slot) and sum(self.areas[area][1] for area in team) >= need:
-                reward += value - sum(self.cost(area, slot) for area in team)
+        for task_bin in range(N_SLOTS):
+            value, need, *_ = self.tasks[task_bin]
+            team = [area for area, target in enumerate(targets) if target == task_bin]
+            if not self.is_empty(task_bin) and sum(self.areas[area][1] for area in team) >= need:
+                reward += value - sum(self.cost(area, task_bin) for area in team)
                 total_value += value
-                self.is_idle[self.most_similar_area(slot)] = True
-                self.tasks[slot] = [0.0] * ROW_LENGTH
-                self.ages[slot] = 1
+                self.is_idle[self.most_similar_area(task_bin)] = True
+                self.tasks[task_bin] = [0.0] * ROW_LENGTH
+                self.ages[task_bin] = 1
 
-        for slot in range(N_SLOTS):
-            if self.ages[slot] <= DECAY_AGE:
-                self.tasks[slot] = [number * ELECTRIC_DECAY for number in self.tasks[slot]]
-            self.ages[slot] -= 1
+        for task_bin in range(N_SLOTS):
+            if self.ages[task_bin] <= DECAY_AGE:
+                self.tasks[task_bin] = [number * ELECTRIC_DECAY for number in self.tasks[task_bin]]
+            self.ages[task_bin] -= 1
 
         is_all_done = not self.queue and all(map(self.is_empty, range(N_SLOTS)))
         if self.time % REFILL_INTERVAL == 0:
-            for slot in filter(self.is_empty, range(N_SLOTS)):
-                if slot == ELECTRIC_BREAKING_SLOT:
+            for task_bin in filter(self.is_empty, range(N_SLOTS)):
+                if task_bin == ELECTRIC_BREAKING_SLOT:
                     break
                 if self.queue:
-                    self.tasks[slot] = self.next_request()
+                    self.tasks[task_bin] = self.next_request()
 
         return Step(reward, total_value, is_all_done or self.time >= self.horizon)

@@ -42,14 +42,21 @@ def records(record_class, *columns):
 
 
 class Twin:
-    """One mission under the given `Rules`."""
+    """One instance under the given `Rules`."""
 
-    def __init__(self, mission, rules):
-        self.rules = rules
-        self.entities = records(Entity, mission.cost, mission.ability, mission.xy, mission.rate)
-        task_columns = (mission.value, mission.need, mission.task_xy, mission.work, mission.arrival, mission.task_rate)
-        self.queue = records(Job, *task_columns, mission.owner)
-        self.slots = [None] * mission.slots
+    def __init__(self, instance, params):
+        self.model_params = params
+        self.entities = records(Entity, instance.cost, instance.ability, instance.xy, instance.rate)
+        task_columns = (
+            instance.value,
+            instance.need,
+            instance.task_xy,
+            instance.work,
+            instance.arrival,
+            instance.task_rate,
+        )
+        self.queue = records(Job, *task_columns, instance.owner)
+        self.slots = [None] * instance.slots
 
         self.no_entity = len(self.entities)
         self.wait_placement = len(self.slots)
@@ -65,17 +72,17 @@ class Twin:
         dx = abs(entity.xy[0] - job.xy[0])
         dy = abs(entity.xy[1] - job.xy[1])
         distances = {NO_TRAVEL: 0.0, MANHATTAN: dx + dy, CHEBYSHEV: max(dx, dy), EUCLIDEAN: math.hypot(dx, dy)}
-        return distances[self.rules.metric] / self.rules.speed
+        return distances[self.model_params.metric] / self.model_params.speed
 
     def cost(self, entity, job):
         return entity.cost + (entity.rate + job.rate) / 2 * math.dist(entity.xy, job.xy)
 
     def decay_factor(self, job):
-        return self.rules.decay ** max(0.0, self.now - job.opened_at - self.rules.grace)
+        return self.model_params.decay ** max(0.0, self.now - job.opened_at - self.model_params.grace)
 
     def lacking(self, job):
         """Return how much of each ability the forming team still lacks."""
-        factor = self.decay_factor(job) if self.rules.decay_needs else 1.0
+        factor = self.decay_factor(job) if self.model_params.decay_needs else 1.0
         needs = [math.ceil(need * factor - TOLERANCE) for need in job.need]
         return [need - sum(member.ability[index] for member in job.team) for index, need in enumerate(needs)]
 
@@ -127,17 +134,17 @@ class Twin:
     # Time
 
     def next_event(self):
-        rules = self.rules
-        events = [rules.horizon, *(job.finish_time for job in self.slots if job)]
-        if rules.period:
-            events.append((math.floor(self.now / rules.period + TOLERANCE) + 1) * rules.period)
+        params = self.model_params
+        events = [params.horizon, *(job.finish_time for job in self.slots if job)]
+        if params.period:
+            events.append((math.floor(self.now / params.period + TOLERANCE) + 1) * params.period)
 
         if None in self.slots and self.queue:
             opening = max(self.now, self.queue[0].arrival)
-            if rules.refill_interval:
-                opening = math.ceil(opening / rules.refill_interval - TOLERANCE) * rules.refill_interval
+            if params.refill_interval:
+                opening = math.ceil(opening / params.refill_interval - TOLERANCE) * params.refill_interval
                 if opening <= self.now + TOLERANCE:
-                    opening += rules.refill_interval
+                    opening += params.refill_interval
             events.append(opening)
 
         return max(self.now, min(events))
@@ -145,30 +152,30 @@ class Twin:
     def wait(self):
         self.now = self.next_event()
 
-        for slot, job in enumerate(self.slots):
+        for task_bin, job in enumerate(self.slots):
             if job and job.finish_time <= self.now + TOLERANCE:
                 self.finish(job)
-                self.slots[slot] = None
+                self.slots[task_bin] = None
             elif job and job.finish_time == NEVER:
                 self.leave_if_complete(job)
 
-        interval = self.rules.refill_interval
+        interval = self.model_params.refill_interval
         if not interval or abs(self.now / interval - round(self.now / interval)) < TOLERANCE:
             self.refill()
 
         is_all_done = not self.queue and not any(self.slots)
-        self.is_over = is_all_done or self.now >= self.rules.horizon - TOLERANCE
+        self.is_over = is_all_done or self.now >= self.model_params.horizon - TOLERANCE
 
     def finish(self, job):
         self.net_value += job.value * self.decay_factor(job) - sum(self.cost(member, job) for member in job.team)
 
-        if self.rules.metric != NO_TRAVEL:
+        if self.model_params.metric != NO_TRAVEL:
             for member in job.team:
                 member.xy = job.xy
         self.disband(job)
 
     def refill(self):
-        for slot, job in enumerate(self.slots):
+        for task_bin, job in enumerate(self.slots):
             if job is None and self.queue and self.queue[0].arrival <= self.now + TOLERANCE:
-                self.slots[slot] = self.queue.pop(0)
-                self.slots[slot].opened_at = self.now
+                self.slots[task_bin] = self.queue.pop(0)
+                self.slots[task_bin].opened_at = self.now

@@ -18,15 +18,15 @@ class ReferenceOutlook:
     Args:
         start: the cluster at the start of the episode.
         cluster: the same cluster now.
-        rules: the objective.
+        compiled_objective: the objective.
         kind_of: the kind of each VM, which only breaks ties between partners.
     """
 
-    def __init__(self, start, cluster, rules, kind_of):
+    def __init__(self, start, cluster, objective, kind_of):
         self.cluster = cluster
-        self.rules = rules
+        self.compiled_objective = objective
         self.kind_of = kind_of
-        self.coefficients = coefficients_of(start, rules)
+        self.coefficients = coefficients_of(start, objective)
         self.places = home(cluster)
         self.unmoved_vms = [vm for vm in np.flatnonzero(cluster.can_move) if self.places[vm] == home(start)[vm]]
 
@@ -49,9 +49,11 @@ class ReferenceOutlook:
             return IMPOSSIBLE
 
         coefficients = self.coefficients
-        value = machine_gains(coefficients, chunks_of(self.rules, capacity - used), np.array([len(residents)]))
-        value -= coefficients.load_loss @ loads_of(self.rules, capacity, used)
-        value += coefficients.fill_gain * machine_fills(self.rules, coefficients.typical, capacity - used)
+        value = machine_gains(
+            coefficients, chunks_of(self.compiled_objective, capacity - used), np.array([len(residents)])
+        )
+        value -= coefficients.load_loss @ loads_of(self.compiled_objective, capacity, used)
+        value += coefficients.fill_gain * machine_fills(self.compiled_objective, coefficients.typical, capacity - used)
         return round(float(value[0]), 10)
 
     def arrival_gain(self, vm, pm, leaving=(), excluded_variant=None):
@@ -94,7 +96,7 @@ class ReferenceOutlook:
             return self.price(other)
 
         def rank(other):
-            size = self.cluster.demand[self.cluster.shape_of[other], 0, self.rules.term_resource[0]]
+            size = self.cluster.demand[self.cluster.shape_of[other], 0, self.compiled_objective.term_resource[0]]
             return is_on_same_cell(other), size, self.kind_of[other], self.places[other][1]
 
         neighbours = [other for other in self.unmoved_vms if other != vm and self.places[other][0] == pm]

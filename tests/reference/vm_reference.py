@@ -12,7 +12,7 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.problems.vm.cluster.cluster import Cluster
-from allocenv.problems.vm.reward.objective import TYPICAL_MOVE, Rules
+from allocenv.problems.vm.reward.objective import TYPICAL_MOVE, CompiledObjective
 from tests.reference import vm_fill_reference
 
 Places = tuple[tuple[int, int], ...]  # (machine, variant) of each VM
@@ -74,54 +74,67 @@ def free_resources(cluster: Cluster, places: Places, pm: int, without_vm: int = 
 # The objective
 
 
-def objective(cluster: Cluster, rules: Rules, places: Places) -> float:
+def objective(cluster: Cluster, compiled_objective: CompiledObjective, places: Places) -> float:
     """Return the weighted fragment rates, stranded share and imbalance, minus the share of empty machines."""
     free = _free_on_active_machines(cluster, places)
 
     total = 0.0
-    for term in _terms(rules):
+    for term in _terms(compiled_objective):
         if total_free := _total_free(term, free):
             n_chunks = sum(_count_chunks(term, amounts) for amounts in free.values())
             total += term.weight * (1 - term.part_size * term.n_parts * n_chunks / total_free)
 
-    total += rules.load_weight * sum(_imbalance(cluster, rows, free) for rows in rules.load_rows)
-    if rules.fill_weight:
-        total += rules.fill_weight * vm_fill_reference.stranded_share(cluster, free.values())
+    total += compiled_objective.load_weight * sum(
+        _imbalance(cluster, rows, free) for rows in compiled_objective.load_rows
+    )
+    if compiled_objective.fill_weight:
+        total += compiled_objective.fill_weight * vm_fill_reference.stranded_share(cluster, free.values())
 
     n_empty = len(free.keys() - {host for host, _ in places})
-    return total - rules.empty_weight * n_empty / max(len(free), 1)
+    return total - compiled_objective.empty_weight * n_empty / max(len(free), 1)
 
 
-def value(cluster: Cluster, rules: Rules) -> float:
+def value(cluster: Cluster, compiled_objective: CompiledObjective) -> float:
     """Return the objective of the cluster as it is."""
-    return objective(cluster, rules, home(cluster))
+    return objective(cluster, compiled_objective, home(cluster))
 
 
-def reward_unit(cluster: Cluster, rules: Rules) -> float:
+def reward_unit(cluster: Cluster, compiled_objective: CompiledObjective) -> float:
     """Return by how much the most valuable chunk, emptied machine or balancing move lowers the objective."""
     free = _free_on_active_machines(cluster, home(cluster))
     n_active = max(len(free), 1)
 
-    gains = [rules.empty_weight / n_active, TYPICAL_MOVE * rules.load_weight * len(rules.load_rows) / n_active]
-    for term in _terms(rules):
+    gains = [
+        compiled_objective.empty_weight / n_active,
+        TYPICAL_MOVE * compiled_objective.load_weight * len(compiled_objective.load_rows) / n_active,
+    ]
+    for term in _terms(compiled_objective):
         if total_free := _total_free(term, free):
             gains.append(term.weight * term.part_size * term.n_parts / total_free)
-    if rules.fill_weight:
-        gains.append(rules.fill_weight * vm_fill_reference.gpu_value(cluster, free.values()))
+    if compiled_objective.fill_weight:
+        gains.append(compiled_objective.fill_weight * vm_fill_reference.gpu_value(cluster, free.values()))
     return max(gains) or 1.0
 
 
-def price(cluster: Cluster, rules: Rules, places: Places) -> float:
+def price(cluster: Cluster, compiled_objective: CompiledObjective, places: Places) -> float:
     """Return the cost of the displaced VMs, in the objective's unit."""
     start = home(cluster)
     cost = sum(float(cluster.cost[vm]) for vm, place in enumerate(places) if place != start[vm])
-    return reward_unit(cluster, rules) * rules.move_price * cost
+    return reward_unit(cluster, compiled_objective) * compiled_objective.move_price * cost
 
 
-def _terms(rules: Rules) -> Iterator[Term]:
-    columns = zip(rules.term_resource, rules.term_chunk, rules.term_nodes, rules.term_weight, strict=True)
+def _terms(compiled_objective: CompiledObjective) -> Iterator[Term]:
+    columns = zip(
+        compiled_objective.term_resource,
+        compiled_objective.term_chunk,
+        compiled_objective.term_nodes,
+        compiled_objective.term_weight,
+        strict=True,
+    )
     for resource, part_size, n_nodes, weight in columns:
-        cell_rows = [resource + cell * rules.n_cell_resources for cell in range(rules.n_cells)]
+        cell_rows = [
+            resource + cell * compiled_objective.n_cell_resources for cell in range(compiled_objective.n_cells)
+        ]
         yield Term(cell_rows if n_nodes else [resource], int(part_size), max(int(n_nodes), 1), weight)
 
 
@@ -280,13 +293,20 @@ def after_displacing(cluster: Cluster, max_moves: int) -> dict[Places, Effort]:
     return efforts
 
 
-def lowest_value(cluster: Cluster, rules: Rules, efforts: dict[Places, Effort]) -> float:
+def lowest_value(cluster: Cluster, compiled_objective: CompiledObjective, efforts: dict[Places, Effort]) -> float:
     """Return the lowest sum of objective and move price among the assignments."""
-    price_per_cost = rules.move_price * reward_unit(cluster, rules)
-    return min(objective(cluster, rules, places) + price_per_cost * effort.cost for places, effort in efforts.items())
+    price_per_cost = compiled_objective.move_price * reward_unit(cluster, compiled_objective)
+    return min(
+        objective(cluster, compiled_objective, places) + price_per_cost * effort.cost
+        for places, effort in efforts.items()
+    )
 
 
-def fewest_moves(cluster: Cluster, rules: Rules, efforts: dict[Places, Effort]) -> int | None:
+def fewest_moves(cluster: Cluster, compiled_objective: CompiledObjective, efforts: dict[Places, Effort]) -> int | None:
     """Return the fewest moves to an assignment that reaches the goal, or None if none does."""
-    counts = [effort.n_moves for places, effort in efforts.items() if objective(cluster, rules, places) <= rules.goal]
+    counts = [
+        effort.n_moves
+        for places, effort in efforts.items()
+        if objective(cluster, compiled_objective, places) <= compiled_objective.goal
+    ]
     return min(counts, default=None)

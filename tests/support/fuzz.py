@@ -228,7 +228,7 @@ def _check_solution(problem: VMRescheduling, cluster: Cluster, name: str, soluti
     """Legal, within the budget, no worse than staying, and worth what the environment says."""
     moves = moves_of(problem, solution.actions)
     assert len(moves) <= problem.max_moves, name
-    found = make_plan(cluster, problem.rules, problem.objective, [tuple(map(int, move)) for move in moves])
+    found = make_plan(cluster, problem.compiled_objective, problem.objective, [tuple(map(int, move)) for move in moves])
     assert np.isclose(found.after, solution.objective, atol=1e-9), (name, found.after, solution.objective)
     assert found.after <= found.before + 1e-9, (name, found.before, found.after)
     for (vm, pm, variant), move in zip(moves, found.moves, strict=True):

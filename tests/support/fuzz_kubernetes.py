@@ -17,7 +17,7 @@ import numpy as np
 
 from allocenv.core.solving.clock import counted
 from allocenv.problems.vm.cluster.cluster import Cluster
-from allocenv.problems.vm.mutable_cluster import Placement
+from allocenv.problems.vm.mutable_cluster import MutableCluster
 from allocenv.problems.vm.pending import is_placeholder, place_waiting_last
 from allocenv.problems.vm.problem import planning_problem
 from allocenv.problems.vm.readers.kubernetes.reader import read_kubernetes
@@ -68,18 +68,26 @@ def refused_steps(seed: int, counts: Counter[str], mutated: bool = False) -> lis
     if not search_cluster.movable.any():
         return []
 
-    rules = planning_problem(cluster, objective, MAX_MOVES).rules
-    search_rules = rules if search_cluster is cluster else planning_problem(search_cluster, "pending", MAX_MOVES).rules
+    compiled_objective = planning_problem(cluster, objective, MAX_MOVES).compiled_objective
+    search_objective = (
+        compiled_objective
+        if search_cluster is cluster
+        else planning_problem(search_cluster, "pending", MAX_MOVES).compiled_objective
+    )
     with counted():
-        moves = ruin_and_recreate(search_cluster, search_rules, MAX_MOVES, SEARCH_SECONDS, np.random.default_rng(seed))
+        moves = ruin_and_recreate(
+            search_cluster, search_objective, MAX_MOVES, SEARCH_SECONDS, np.random.default_rng(seed)
+        )
     moves = place_waiting_last(search_cluster, [tuple(move) for move in moves.tolist()])
-    plan = make_plan(cluster, rules, objective, keep_startable(cluster, rules, moves))
+    plan = make_plan(cluster, compiled_objective, objective, keep_startable(cluster, compiled_objective, moves))
     counts["pods drained"] += sum(move.from_pm in drained for move in plan.moves)
 
     try:
         document = json.loads(content, object_hook=_without_nulls)
         refusals = _check_plan(plan, ReferenceScheduler(document, allow), drained, counts)
-        refusals += _check_walk(cluster, Placement(cluster, rules), ReferenceScheduler(document, allow), seed, counts)
+        refusals += _check_walk(
+            cluster, MutableCluster(cluster, compiled_objective), ReferenceScheduler(document, allow), seed, counts
+        )
     except Exception as error:  # the reference expects valid objects, even those that no plan depends on
         if not mutated or "/allocenv/problems/" in traceback.extract_tb(error.__traceback__)[-1].filename:
             raise
@@ -137,7 +145,7 @@ def _check_plan(plan: Plan, reference: ReferenceScheduler, drained: tuple, count
 
 
 def _check_walk(
-    cluster: Cluster, placement: Placement, reference: ReferenceScheduler, seed: int, counts: Counter[str]
+    cluster: Cluster, current: MutableCluster, reference: ReferenceScheduler, seed: int, counts: Counter[str]
 ) -> list[str | None]:
     """Take random steps that the library permits, and return the reference's verdict on each."""
     rng = np.random.default_rng(seed)
@@ -146,13 +154,13 @@ def _check_walk(
 
     refusals = []
     for vm, target in zip(vms, targets, strict=True):
-        source = int(placement.bin_of[vm])
+        source = int(current.bin_of[vm])
         is_pending = is_placeholder(cluster, source)
         was_placed = is_placeholder(cluster, int(cluster.bin_of[vm])) and not is_pending
-        if was_placed or source == target or placement.obstacle(vm, target, 0) is not None:
+        if was_placed or source == target or current.obstacle(vm, target, 0) is not None:
             continue
 
-        placement.move(vm, target, 0)
+        current.move(vm, target, 0)
         if is_pending:
             refusals.append(reference.place(cluster.vm_ids[vm], cluster.pm_ids[target]))
         else:

@@ -20,8 +20,8 @@ def heat_policy(batch: Batch[Storage]) -> IntArray:
     actions = np.empty((batch.n, 2), np.int32)
 
     for row in range(batch.n):
-        trace, _, rules, _, tables = problem.setup_of(state, row)
-        knowledge = (trace.requests, rules, tables.history, tables.settings)
+        trace, _, system, _, tables = problem.setup_of(state, row)
+        knowledge = (trace.requests, system, tables.history, tables.settings)
 
         if problem.steps_left(state, row) <= 0:
             actions[row] = problem.noop_action

@@ -49,7 +49,7 @@ def slow_twin(trace, system):
     twin = SlowStorage(system.devices, system.shares, requests, addresses, system.accounting, system.loop == "open")
 
     if trace.original_footprint:  # the pages that were added for reading ahead do not count for the capacities
-        for device, capacity in zip(twin.devices, system.rules(trace).capacity.tolist(), strict=True):
+        for device, capacity in zip(twin.devices, system.compile(trace).capacity.tolist(), strict=True):
             device.capacity = capacity
     return twin
 

@@ -1,4 +1,4 @@
-"""What policies and rules earn on whole missions of `task`."""
+"""What policies and rules earn on whole instances of `task`."""
 
 import numpy as np
 
@@ -6,18 +6,18 @@ from allocenv.core.solving.rollout import rollout
 from allocenv.problems.task.solvers.heuristics import TeamPolicy
 
 
-def earned_by_policy(problem, missions, policy):
-    """Return the net value of each mission, [n]. Every action must be legal."""
-    episodes = rollout(problem.for_instances(missions), missions, policy)
+def earned_by_policy(problem, instances, policy):
+    """Return the net value of each instance, [n]. Every action must be legal."""
+    episodes = rollout(problem.for_instances(instances), instances, policy)
     assert all(episode.valid for episode in episodes)
     return np.array([-episode.cost for episode in episodes])
 
 
-def earned_by_rule(problem, missions, rule, seed=0):
-    """Return the net value of each mission under a rule that forms its own teams, [n]."""
-    return earned_by_policy(problem, missions, TeamPolicy(rule, np.random.default_rng(seed)))
+def earned_by_rule(problem, instances, rule, seed=0):
+    """Return the net value of each instance under a rule that forms its own teams, [n]."""
+    return earned_by_policy(problem, instances, TeamPolicy(rule, np.random.default_rng(seed)))
 
 
-def sample_missions(problem, n_missions):
-    """Return the missions of the first seeds."""
-    return [problem.sample_instance(np.random.default_rng(seed)) for seed in range(n_missions)]
+def sample_instances(problem, n_instances):
+    """Return the instances of the first seeds."""
+    return [problem.sample_instance(np.random.default_rng(seed)) for seed in range(n_instances)]

@@ -6,7 +6,7 @@ import numpy as np
 
 from allocenv.problems.vm.cluster.builder import ClusterError, build_cluster
 from allocenv.problems.vm.cluster.cluster import PM, VM, Cluster, Group
-from allocenv.problems.vm.reward.objective import Objective, Rules, compile_rules
+from allocenv.problems.vm.reward.objective import CompiledObjective, Objective, compile_objective
 
 CORE = 1000  # in millicores
 GIB = 1024  # in MiB
@@ -16,9 +16,11 @@ DISKS_PER_MACHINE = 12
 ATTEMPTS_PER_VM = 40
 
 
-def rules_of(cluster: Cluster, objective: str = "cpu:16", goal: float | None = None, move_price: float = 0.0) -> Rules:
+def compiled_objective_of(
+    cluster: Cluster, objective: str = "cpu:16", goal: float | None = None, move_price: float = 0.0
+) -> CompiledObjective:
     """Compile an objective for the cluster."""
-    return compile_rules(
+    return compile_objective(
         Objective.parse(objective), cluster.n_cells, cluster.cell_resources, cluster.host_resources, goal, move_price
     )
 

@@ -21,7 +21,7 @@ NEGLIGIBLE = 1e-12  # smaller attention weights are skipped, because subnormal n
 
 
 @by_address
-class Encoding(NamedTuple):
+class CachedEncoding(NamedTuple):
     """The cached activations for a batch's last observation, and scratch space."""
 
     slots: FloatArray  # [B, S, 2 D]  the hidden units of `embed_slot` and of `update_slot`
@@ -38,7 +38,7 @@ class Encoding(NamedTuple):
 
 @kernel
 def score_slots(
-    weights: FusedWeights, encoding: Encoding, last_obs: Observation, obs: Observation, logits: FloatArray
+    weights: FusedWeights, encoding: CachedEncoding, last_obs: Observation, obs: Observation, logits: FloatArray
 ) -> None:
     """Update the encoding from `last_obs` to `obs`, and write the stage-one logits [B, S]."""
     shared = encoding.scratch[0]
@@ -77,7 +77,12 @@ def score_slots(
 
 @kernel
 def score_placements(
-    weights: FusedWeights, encoding: Encoding, chosen: IntArray, features: FloatArray, mask: BoolArray, out: FloatArray
+    weights: FusedWeights,
+    encoding: CachedEncoding,
+    chosen: IntArray,
+    features: FloatArray,
+    mask: BoolArray,
+    out: FloatArray,
 ) -> None:
     """Write the stage-two logits of the chosen slots [B] into `out`, [B, L]."""
     for row in range(len(out)):
@@ -87,7 +92,7 @@ def score_placements(
 @kernel
 def choose_action(
     weights: FusedWeights,
-    encoding: Encoding,
+    encoding: CachedEncoding,
     last_obs: Observation,
     live: LiveObservation,
     slot_logits: FloatArray,
@@ -110,7 +115,7 @@ def choose_action(
 
 
 @kernel
-def predict_values(weights: FusedWeights, encoding: Encoding, out: FloatArray) -> None:
+def predict_values(weights: FusedWeights, encoding: CachedEncoding, out: FloatArray) -> None:
     """Write the predicted returns into `out`, [B]."""
     hidden = encoding.scratch[0]
     for row in range(len(out)):
@@ -122,7 +127,7 @@ def predict_values(weights: FusedWeights, encoding: Encoding, out: FloatArray) -
 @kernel
 def _score_placements(
     weights: FusedWeights,
-    encoding: Encoding,
+    encoding: CachedEncoding,
     row: int,
     slot: int,
     features: FloatArray,
@@ -202,7 +207,7 @@ def _mark_changed(changed: BoolArray, before: FloatArray, after: FloatArray) -> 
 
 
 @kernel
-def _encode_trees(weights: FusedWeights, encoding: Encoding, obs: Observation, row: int) -> None:
+def _encode_trees(weights: FusedWeights, encoding: CachedEncoding, obs: Observation, row: int) -> None:
     """Encode the row's stale bins and slots: a bin attends to its slots, then a slot reads its bin."""
     _embed_bins(weights, encoding, obs, row)
     _embed_and_pool_slots(weights, encoding, obs, row)
@@ -211,7 +216,7 @@ def _encode_trees(weights: FusedWeights, encoding: Encoding, obs: Observation, r
 
 
 @kernel
-def _embed_bins(weights: FusedWeights, encoding: Encoding, obs: Observation, row: int) -> None:
+def _embed_bins(weights: FusedWeights, encoding: CachedEncoding, obs: Observation, row: int) -> None:
     width = encoding.scratch.shape[1]
     for bin_index in range(obs.bins.shape[1]):
         if encoding.stale_bins[row, bin_index]:
@@ -227,7 +232,7 @@ def _embed_bins(weights: FusedWeights, encoding: Encoding, obs: Observation, row
 
 
 @kernel
-def _embed_and_pool_slots(weights: FusedWeights, encoding: Encoding, obs: Observation, row: int) -> None:
+def _embed_and_pool_slots(weights: FusedWeights, encoding: CachedEncoding, obs: Observation, row: int) -> None:
     """Embed each stale slot, and add it to its bin's sum with its attention weight."""
     width = encoding.scratch.shape[1]
     for slot in range(obs.slots.shape[1]):
@@ -248,7 +253,7 @@ def _embed_and_pool_slots(weights: FusedWeights, encoding: Encoding, obs: Observ
 
 
 @kernel
-def _update_bins(weights: FusedWeights, encoding: Encoding, row: int) -> None:
+def _update_bins(weights: FusedWeights, encoding: CachedEncoding, row: int) -> None:
     hidden = encoding.scratch[1]
     width = len(hidden)
     for bin_index in range(encoding.bins.shape[1]):
@@ -272,7 +277,7 @@ def _update_bins(weights: FusedWeights, encoding: Encoding, row: int) -> None:
 
 
 @kernel
-def _update_slots(weights: FusedWeights, encoding: Encoding, obs: Observation, row: int) -> None:
+def _update_slots(weights: FusedWeights, encoding: CachedEncoding, obs: Observation, row: int) -> None:
     hidden = encoding.scratch[1]
     width = len(hidden)
     for slot in range(obs.slots.shape[1]):

@@ -6,7 +6,7 @@ import torch
 from torch import Tensor, nn
 
 from allocenv.agents.nn.layers import DEFAULT_WIDTH
-from allocenv.agents.two_stage.graph.network import Encoding, GraphNetwork, Round
+from allocenv.agents.two_stage.graph.network import GraphEncoding, GraphNetwork, MessageRound
 from allocenv.agents.two_stage.graph.pooling import max_over_edges, sum_over_edges
 from allocenv.core.graph.graph import NO_NODE, Graph, GraphSchema
 from allocenv.core.solving.graph_rule import AS_OPTION, AS_PICK, LABELS, GraphRule, is_picked
@@ -44,7 +44,7 @@ class LinearGraphNetwork(GraphNetwork):
         self.weights = nn.Parameter(INITIAL_SPREAD * torch.randn(1, sum(self.n_features.values())))
         self._remove_neural_policy()
 
-    def scores(self, graph: Graph, encoding: Encoding) -> Tensor:
+    def scores(self, graph: Graph, encoding: GraphEncoding) -> Tensor:
         weights = self._weights_by_key()
         features = self.as_tensor(graph.choices.features)
         scores = features @ weights[AS_OPTION]
@@ -77,7 +77,7 @@ class LinearGraphNetwork(GraphNetwork):
         """Remove or freeze the layers that the critic does not read."""
         del self.score_out, self.shortcut
 
-        only_round = cast(Round, self.rounds[0])
+        only_round = cast(MessageRound, self.rounds[0])
         only_round.update_choices = None
         if not self.schema.has_item_rewards:
             only_round.from_view.requires_grad_(False)

@@ -57,7 +57,7 @@ class RowEdges(NamedTuple):
         return cls(up, down)
 
 
-class Encoding(NamedTuple):
+class GraphEncoding(NamedTuple):
     """Input of the heads."""
 
     nodes: Mapping[str, Tensor]  # [n, D] by type
@@ -95,7 +95,7 @@ class GraphNetwork(BaseGraphNetwork):
 
         self.embed = nn.ModuleList(linear(len(features), width) for features in schema.nodes.values())
         self.embed_context = linear(len(schema.context), width, bias=False)
-        self.rounds = nn.ModuleList(Round(schema, width) for _ in range(n_rounds or schema.rounds))
+        self.rounds = nn.ModuleList(MessageRound(schema, width) for _ in range(n_rounds or schema.rounds))
 
         # The shortcut gives the policy a linear rule to start from, long before the hidden layers are of use.
         self.score_out = mlp(width, width, 1)
@@ -104,7 +104,7 @@ class GraphNetwork(BaseGraphNetwork):
         self.value_out = mlp(2 * width, width, 2)
         self.item_value_out = nn.Linear(width, 2) if schema.has_item_rewards else None
 
-    def encode(self, graph: Graph) -> Encoding:
+    def encode(self, graph: Graph) -> GraphEncoding:
         context = self.as_tensor(graph.context)
         embedded_context = self.embed_context(context)
         row_edges = {name: RowEdges.of(graph.nodes[name]) for name in self.entity_types}
@@ -118,14 +118,14 @@ class GraphNetwork(BaseGraphNetwork):
 
         for layer in self.rounds:
             nodes, global_view = layer(nodes, context, graph.edges, row_edges)
-        return Encoding(nodes, global_view)
+        return GraphEncoding(nodes, global_view)
 
-    def scores(self, graph: Graph, encoding: Encoding) -> Tensor:
+    def scores(self, graph: Graph, encoding: GraphEncoding) -> Tensor:
         scores: Tensor = self.score_out(encoding.nodes[self.schema.choices]).squeeze(1)
         linear_scores = self.as_tensor(graph.choices.features) @ self.shortcut[0]
         return SCORE_SCALE * scores + self.shortcut_scale * linear_scores
 
-    def values(self, graph: Graph, encoding: Encoding, n_items: int) -> Tensor:
+    def values(self, graph: Graph, encoding: GraphEncoding, n_items: int) -> Tensor:
         items = self.item_values(graph, encoding, n_items)
         estimate, margin = self.value_out(encoding.global_view).unbind(1)
 
@@ -134,7 +134,7 @@ class GraphNetwork(BaseGraphNetwork):
         rest = -torch.logaddexp(-estimate, margin.tanh() - BOUND_SHARPNESS * bound) / BOUND_SHARPNESS
         return torch.cat([items, rest[:, None]], dim=1)
 
-    def item_values(self, graph: Graph, encoding: Encoding, n_items: int) -> Tensor:
+    def item_values(self, graph: Graph, encoding: GraphEncoding, n_items: int) -> Tensor:
         """Return the predicted return of each slot, [B, n_items]: a sum over the nodes that answer for it."""
         if self.item_value_out is None:
             return encoding.global_view.new_zeros(graph.n_rows, n_items)
@@ -150,7 +150,7 @@ class GraphNetwork(BaseGraphNetwork):
         return values.view(graph.n_rows, -1)[:, 1:]
 
 
-class Round(nn.Module):
+class MessageRound(nn.Module):
     """One round of messages: among the entities, through the global view, and on to the choices."""
 
     def __init__(self, schema: GraphSchema, width: int) -> None:
@@ -166,7 +166,7 @@ class Round(nn.Module):
 
     def forward(
         self, nodes: dict[str, Tensor], context: Tensor, edges: Mapping[str, Edges], row_edges: Mapping[str, RowEdges]
-    ) -> Encoding:
+    ) -> GraphEncoding:
         nodes = nodes | {
             name: update(nodes, edges) for name, update in zip(self.entity_types, self.update_entities, strict=True)
         }
@@ -185,7 +185,7 @@ class Round(nn.Module):
 
         if self.update_choices is not None:  # a critic alone does without
             nodes[self.choices] = self.update_choices(nodes, edges)
-        return Encoding(nodes, global_view)
+        return GraphEncoding(nodes, global_view)
 
 
 class Update(nn.Module):

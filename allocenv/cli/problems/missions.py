@@ -12,7 +12,7 @@ import numpy as np
 import typer
 
 from allocenv.cli.options import AGENT_SOURCES
-from allocenv.problems.missions.readers.fields import ENTITY_FIELDS, MISSION_FIELDS, TASK_FIELDS, Field
+from allocenv.problems.missions.readers.fields import ENTITY_FIELDS, MISSION_FIELDS, TASK_FIELDS, FieldSpec
 from allocenv.utils.display.shell import command_line
 from allocenv.utils.files.io import write_atomically
 
@@ -21,7 +21,7 @@ DEFAULT_OUT = Path("out/missions-plan")
 Seed = Annotated[int, typer.Option(min=0, help="Random seed.")]
 
 
-def _describe_fields(title: str, fields: Mapping[str, Field]) -> str:
+def _describe_fields(title: str, fields: Mapping[str, FieldSpec]) -> str:
     """Return a help paragraph. The leading backspace line stops Typer from rewrapping it."""
     lines = [f"  {name}: {field.description}" for name, field in fields.items()]
     return "\n".join(["\b", f"{title}:", *lines])

@@ -19,12 +19,12 @@ def generate_command(
     seed: Annotated[int, typer.Option(min=0, help="Random seed.")] = 0,
 ) -> None:
     """Write a random mission with the statistics of a published benchmark."""
-    from allocenv.problems.task.instances.files import mission_json
+    from allocenv.problems.task.instances.files import instance_json
     from allocenv.problems.task.problem import TaskAllocation
 
     problem = TaskAllocation(preset=preset, n_entities=entities, n_tasks=tasks)
     mission = problem.sample_instance(np.random.default_rng(seed))
-    write_atomically(out, mission_json(mission))
+    write_atomically(out, instance_json(mission))
 
     typer.echo(f"Written: {out} ({mission.n_entities} entities, {mission.n_tasks} tasks)")
     if preset != DEFAULT_PRESET:

@@ -41,7 +41,7 @@ class TableFullError(Exception):
 
 
 @by_address
-class Tables(NamedTuple):
+class GraphTables(NamedTuple):
     """K tables that are being filled, with room for n entries each."""
 
     lengths: LongArray  # [K]
@@ -61,9 +61,9 @@ class GraphWriter(NamedTuple):
     context: FloatArray  # [B, C]
     return_bounds: FloatArray  # [B]
     features: FloatArray  # [T, n, F]
-    nodes: Tables
-    edges: Tables
-    decisions: Tables
+    nodes: GraphTables
+    edges: GraphTables
+    decisions: GraphTables
     n_features: IntArray  # [T]
     relations: IntArray  # [R, 3]
     choice_type: int
@@ -214,13 +214,13 @@ def finish_row(out: GraphWriter, row: int) -> None:
 
 
 @kernel
-def _record_lengths(tables: Tables, row: int) -> None:
+def _record_lengths(tables: GraphTables, row: int) -> None:
     for table in range(tables.lengths.size):
         tables.starts[table, row + 1] = tables.lengths[table]
 
 
 @inlined
-def _append(tables: Tables, table: int, first: int, second: int, third: int, number: float) -> int:
+def _append(tables: GraphTables, table: int, first: int, second: int, third: int, number: float) -> int:
     if not 0 <= table < tables.lengths.size:
         raise IndexError("The graph's schema has no node type or relation with this number.")
 
@@ -285,8 +285,8 @@ class GraphBuilder:
             for relation in schema.relations.values()
         ]
 
-        def tables(n_tables: int, room: int) -> Tables:
-            return Tables(
+        def tables(n_tables: int, room: int) -> GraphTables:
+            return GraphTables(
                 lengths=np.zeros(n_tables, np.int64),
                 starts=np.zeros((n_tables, n_rows + 1), np.int32),
                 integers=np.empty((n_tables, N_COLUMNS, room), np.int32),
@@ -308,7 +308,7 @@ class GraphBuilder:
     def _copy_graph(self, n_rows: int) -> Graph:
         writer = self._writer
 
-        def copy(tables: Tables, table: int) -> tuple[IntArray, IntArray, IntArray, IntArray, FloatArray]:
+        def copy(tables: GraphTables, table: int) -> tuple[IntArray, IntArray, IntArray, IntArray, FloatArray]:
             starts = tables.starts[table, : n_rows + 1].copy()
             length = starts.item(-1)
             integers = tables.integers[table, :, :length].copy()
@@ -337,7 +337,7 @@ class GraphBuilder:
         )
 
 
-def _needed_room(tables: Tables) -> int:
+def _needed_room(tables: GraphTables) -> int:
     room: int = tables.floats.shape[1]
     return GROWTH * room if room in tables.lengths else room
 

@@ -29,7 +29,7 @@ class MethodSpec(NamedTuple):
         return "learned" if self.learned else "rule"
 
 
-class Run(NamedTuple):
+class MethodResult(NamedTuple):
     """The result of one method with one seed."""
 
     objective: float  # lower is better
@@ -79,7 +79,7 @@ class Comparison:
     columns: tuple[Column, ...]
     note: str
     details: Mapping[str, Any]
-    run: Callable[[str, int, Progress], Run]
+    run: Callable[[str, int, Progress], MethodResult]
     draw: Callable[[Sequence[Row]], Mapping[str, Picture]] = lambda rows: {}
     prepare: Callable[[str], object] = lambda method: None
     complete: Callable[[Sequence[Row]], Sequence[Row]] = field(default=list)

@@ -51,7 +51,7 @@ class Resampling(NamedTuple):
     rules: Mapping[str, EpisodeRule]
 
     def __call__(self, problem: EpisodeProblem, instance: Instance, options: SolverOptions) -> Solution:
-        search = _Search(problem, instance, self.rules, options)
+        search = _ResamplingSearch(problem, instance, self.rules, options)
         guides = sorted(search.guides(), key=lambda guide: _rank(guide.plan))
         shares = 1.0 / np.arange(1, len(guides) + 1) ** 2
 
@@ -71,7 +71,7 @@ class Resampling(NamedTuple):
         return Solution(actions, objective, found_by=RESAMPLING, seconds=clock.now() - search.start_time)
 
 
-class _Search:
+class _ResamplingSearch:
     """The episodes of one run of `Resampling`."""
 
     def __init__(

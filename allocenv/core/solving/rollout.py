@@ -64,7 +64,7 @@ class EpisodePolicy(ABC):
         """Return the actions, [B, 2]. In a batch of one row, they are those of `decide`."""
 
 
-class Rollout(NamedTuple):
+class PlayedEpisode(NamedTuple):
     """One episode of a policy."""
 
     actions: IntArray  # [n, 2]
@@ -86,7 +86,7 @@ class PlaysCompiled(Protocol):
     def can_play_compiled(self) -> bool:
         """Whether `play_compiled` gives the same episodes as `step` and `observe` do."""
 
-    def play_compiled(self, instance: Instance, network: CompiledNetwork, /) -> Rollout:
+    def play_compiled(self, instance: Instance, network: CompiledNetwork, /) -> PlayedEpisode:
         """Play an episode with the network's most likely actions."""
 
 
@@ -96,7 +96,7 @@ def rollout(
     policy: Policy,
     steps: int | None = None,
     stop: Callable[[], bool] = never,
-) -> list[Rollout]:
+) -> list[PlayedEpisode]:
     """Run a policy for one episode on each instance: side by side in a batch, unless it is an `EpisodePolicy`.
 
     If the policy sets `reads_graph`, a copy of it plays each `graph_batch_size` instances, to limit the memory.
@@ -122,7 +122,9 @@ def rollout(
     return [episode for part in parts for episode in _play_batch(problem, part, copy.copy(policy), steps, stop)]
 
 
-def episode_player(problem: Problem, policy: Policy, steps: int | None = None) -> Callable[[Instance], Rollout] | None:
+def episode_player(
+    problem: Problem, policy: Policy, steps: int | None = None
+) -> Callable[[Instance], PlayedEpisode] | None:
     """Return the function with which the problem plays the policy's episodes itself; None if they need a `Batch`."""
     if isinstance(policy, SimulatedPolicy):
         return lambda instance: _simulated_rollout(policy.simulate(problem, instance))
@@ -144,7 +146,7 @@ def _compiled_network(problem: Problem, policy: Policy) -> CompiledNetwork | Non
 
 def _play_alone(
     problem: EpisodeProblem, instance: Instance, policy: EpisodePolicy, steps: int | None, stop: Callable[[], bool]
-) -> Rollout:
+) -> PlayedEpisode:
     if problem.shapes_reward:  # that hook reads the arrays of a batch
         return _play_batch(problem, [instance], policy, steps, stop)[0]
 
@@ -154,13 +156,13 @@ def _play_alone(
 
     state = episode.batch_state()
     actions = np.array(episode.actions, np.int32).reshape(-1, 2)
-    result = Rollout(actions, episode.rewards, problem.metrics(state, 0), episode.costs[-1], episode.is_valid)
+    result = PlayedEpisode(actions, episode.rewards, problem.metrics(state, 0), episode.costs[-1], episode.is_valid)
     return _with_played(result, episode.costs[0], state)
 
 
 def _play_batch(
     problem: Problem, instances: Sequence[Instance], policy: Policy, steps: int | None, stop: Callable[[], bool]
-) -> list[Rollout]:
+) -> list[PlayedEpisode]:
     batch = Batch(problem, len(instances))
     batch.load(instances)
     max_steps = problem.max_steps if steps is None else steps
@@ -178,7 +180,7 @@ def _play_batch(
 
     indices = np.arange(n_instances)  # the instance in each row of the batch
     running = np.ones(batch.n, np.bool_)
-    episodes: dict[int, Rollout] = {}
+    episodes: dict[int, PlayedEpisode] = {}
 
     @cache
     def may_drop_rows() -> bool:
@@ -188,7 +190,7 @@ def _play_batch(
     def record_episodes(ended: BoolArray) -> None:
         for row in np.flatnonzero(ended).tolist():
             index = int(indices[row])
-            episode = Rollout(
+            episode = PlayedEpisode(
                 actions=np.array([actions[index] for actions in action_history], np.int32).reshape(-1, 2),
                 rewards=np.array([rewards[index] for rewards in reward_history], np.float32),
                 metrics=problem.metrics(batch.state, row),
@@ -231,7 +233,7 @@ def _spread(values: Array, indices: Array, n_instances: int) -> Array:
     return spread
 
 
-def _with_played(episode: Rollout, start_cost: float, state: State) -> Rollout:
+def _with_played(episode: PlayedEpisode, start_cost: float, state: State) -> PlayedEpisode:
     costs = (start_cost, episode.cost)
     if not episode.valid or np.isnan(costs).any():  # only a replay can say what is wrong
         return episode
@@ -266,9 +268,9 @@ def _split(problem: Problem, instances: Sequence[Instance]) -> list[Sequence[Ins
     return [instances[first : first + batch_size] for first in range(0, len(instances), batch_size)]
 
 
-def _simulated_rollout(measurement: Measurement) -> Rollout:
+def _simulated_rollout(measurement: Measurement) -> PlayedEpisode:
     """Return an episode without actions. Its only reward is the sum of all."""
-    return Rollout(
+    return PlayedEpisode(
         actions=np.zeros((0, 2), np.int32),
         rewards=np.array([measurement.total_reward or 0.0], np.float32),
         metrics=measurement.metrics,

@@ -19,7 +19,7 @@ from allocenv.evaluation.analysis.summary import validate_reference
 from allocenv.evaluation.files.result_files import FILE as RESULTS_FILE
 from allocenv.evaluation.files.result_files import read_results
 from allocenv.evaluation.report.charts import CurveGroup, LearningCurve, learning_curves_pdf
-from allocenv.evaluation.report.curves import CSV_HEADER, TrainingRun, curves_csv, learning_curves, read_training
+from allocenv.evaluation.report.curves import CSV_HEADER, StoredRun, curves_csv, learning_curves, read_training
 from allocenv.evaluation.report.html import SavedEvaluation, TuningTrials, render_report
 from allocenv.evaluation.report.merging import merge_comparable
 from allocenv.evaluation.tables.latex import latex_table
@@ -38,7 +38,7 @@ class _FolderContents:
     """The results read from the folders, and error messages for those that could not be read."""
 
     evaluations: list[SavedEvaluation] = field(default_factory=list)
-    runs: list[TrainingRun] = field(default_factory=list)
+    runs: list[StoredRun] = field(default_factory=list)
     searches: list[TuningTrials] = field(default_factory=list)
     errors: list[str] = field(default_factory=list)
 

@@ -40,7 +40,7 @@ class CurvePoint(NamedTuple):
     objective: float  # as a cost; NaN if an episode was invalid
 
 
-class TrainingRun(NamedTuple):
+class StoredRun(NamedTuple):
     """The data from a run folder that is needed to draw its learning curve."""
 
     config: RunConfig
@@ -71,7 +71,7 @@ class TrainingRun(NamedTuple):
         return self.objective, costs or self.config.recipe
 
 
-def read_training(folder: Path) -> TrainingRun:
+def read_training(folder: Path) -> StoredRun:
     """Read the evaluations and the baselines of a run. No data that its config names is opened.
 
     The minutes assume that the training was not interrupted. A run that was stopped early may have only one evaluation.
@@ -93,7 +93,7 @@ def read_training(folder: Path) -> TrainingRun:
     if naive and rule and "score" in read_verified(folder / RESULTS_FILE)["baselines"][rule]:
         scale = Scale(baselines[naive], baselines[rule])
 
-    return TrainingRun(
+    return StoredRun(
         config=config,
         folder=folder,
         code=fingerprint(recorded_code(folder)),
@@ -107,7 +107,7 @@ def read_training(folder: Path) -> TrainingRun:
     )
 
 
-def learning_curves(runs: Sequence[TrainingRun]) -> list[CurveGroup]:
+def learning_curves(runs: Sequence[StoredRun]) -> list[CurveGroup]:
     """Return the curves of each validation set. Finished runs that differ only in name and seed share a curve."""
     runs_by_set = defaultdict(list)
     for run in sorted(runs, key=lambda run: run.config.problem not in REGISTRY):  # a control before its variants
@@ -143,7 +143,7 @@ def _read_points(folder: Path, setting: str) -> list[CurvePoint]:
     return points
 
 
-def _curve_group(runs: Sequence[TrainingRun]) -> CurveGroup:
+def _curve_group(runs: Sequence[StoredRun]) -> CurveGroup:
     """Return the curves of runs with one validation set, and the baselines on which all of them agree."""
     folders = [run.folder for run in runs]
 
@@ -170,7 +170,7 @@ def _curve_group(runs: Sequence[TrainingRun]) -> CurveGroup:
     )
 
 
-def _pool(name: str, runs: Sequence[TrainingRun]) -> LearningCurve:
+def _pool(name: str, runs: Sequence[StoredRun]) -> LearningCurve:
     """Return the curve of these seeds, at the points of the one that ends first. The others are interpolated linearly.
 
     Rollouts may differ in length, so seeds are rarely validated after the same number of decisions.

@@ -19,7 +19,7 @@ from allocenv.evaluation.tables.text import print_table
 from allocenv.utils.code.provenance import code_fingerprint, provenance
 from allocenv.utils.display.console import progress_bar, report_console
 from allocenv.utils.hashing import fingerprint
-from allocenv.utils.processes.pool import Pool, TaskName, local_pool
+from allocenv.utils.processes.pool import TaskName, WorkerPool, local_pool
 from allocenv.utils.processes.task_cache import SHARDS_FOLDER, ResultCache, run_resumable
 from allocenv.utils.processes.workers import default_processes
 
@@ -45,7 +45,7 @@ def progress_listener(show_progress: ShowProgress, n_rows: int, label: Objective
 
 
 def collect_rows(
-    pool: Pool, tasks: Sequence[TaskName], listener: RowListener | None = None, cache: ResultCache | None = None
+    pool: WorkerPool, tasks: Sequence[TaskName], listener: RowListener | None = None, cache: ResultCache | None = None
 ) -> list[Row]:
     """Run tasks that each return a list of `Row.to_dict()`, and return all rows in the order of the tasks.
 

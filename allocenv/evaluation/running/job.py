@@ -16,7 +16,7 @@ from allocenv.evaluation import kinds
 from allocenv.evaluation.inputs.baselines import available_baselines, choose_baselines, kind_of, takes_one_pass
 from allocenv.evaluation.inputs.setting import Setting, problem_for
 from allocenv.evaluation.running.comparisons import ShowProgress, no_progress
-from allocenv.evaluation.running.runner import Method, MethodRunner, Task
+from allocenv.evaluation.running.runner import Method, MethodRunner, WorkItem
 from allocenv.problems.registry import registrations, reuse_key, scale_methods, spec_of
 from allocenv.problems.variants import control_of
 from allocenv.utils.errors import ArgumentError
@@ -236,7 +236,7 @@ class WorkerJob:
         return self
 
     def __call__(self, task_name: TaskName) -> TaskResult:
-        task = Task.parse(task_name)
+        task = WorkItem.parse(task_name)
         for name in task.methods:
             if name not in self._ready_methods:
                 methods = self._baselines if task.of_baselines else self._agents

@@ -60,7 +60,7 @@ SLACK_SECONDS = 0.1
 _log = logging.getLogger(__name__)
 
 
-class PreparedJob(NamedTuple):
+class CheckedJob(NamedTuple):
     """A job that has passed all checks, and whose methods are compiled."""
 
     job: EvaluationJob
@@ -68,14 +68,14 @@ class PreparedJob(NamedTuple):
     cautions: list[str]
 
 
-def prepare_evaluation(job: EvaluationJob, show_progress: ShowProgress) -> PreparedJob:
+def prepare_evaluation(job: EvaluationJob, show_progress: ShowProgress) -> CheckedJob:
     """Compile a job's methods. Raises UserError if an agent does not fit, or if a view shows the future."""
     runner = job.prepare(show_progress)
-    return PreparedJob(job, runner, _check_views(job.setting))
+    return CheckedJob(job, runner, _check_views(job.setting))
 
 
 def run_evaluation(
-    prepared: PreparedJob,
+    prepared: CheckedJob,
     engine: EngineOptions,
     reference: str | None,
     out: Path | None,

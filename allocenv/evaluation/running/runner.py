@@ -46,7 +46,7 @@ class Method:
     trained_for: str = ""  # the objective of a pretrained agent
 
 
-class Task(NamedTuple):
+class WorkItem(NamedTuple):
     """Some methods of a round on consecutive instances, with one seed. As a string, it is a task of a pool."""
 
     round_index: int
@@ -60,7 +60,7 @@ class Task(NamedTuple):
         return json.dumps(self)
 
     @classmethod
-    def parse(cls, text: TaskName) -> "Task":
+    def parse(cls, text: TaskName) -> "WorkItem":
         """Return the task with this string."""
         return cls(*json.loads(text))
 
@@ -86,9 +86,9 @@ class MethodRunner:
 
     def __call__(self, task: TaskName) -> list[dict[str, Any]]:
         """Run a task, and return its rows as dictionaries."""
-        return [row.to_dict() for row in self.run_task(Task.parse(task))]
+        return [row.to_dict() for row in self.run_task(WorkItem.parse(task))]
 
-    def run_task(self, task: Task) -> list[Row]:
+    def run_task(self, task: WorkItem) -> list[Row]:
         """Run a task in this process."""
         instances = self.instances[task.first : task.first + task.n_instances]
 
@@ -119,14 +119,14 @@ class MethodRunner:
                 if method.batch_solvers:
                     batches = _batches(is_missing, min(BATCH_INSTANCES, graph_batch_size(self.problem)))
                     tasks += [
-                        Task(round_index, first, size, seed, [name], method.is_baseline) for first, size in batches
+                        WorkItem(round_index, first, size, seed, [name], method.is_baseline) for first, size in batches
                     ]
                 else:
                     for index in np.flatnonzero(is_missing).tolist():
                         names_by_instance[index, method.is_baseline].append(name)
 
             for (index, of_baselines), missing_names in names_by_instance.items():
-                tasks.append(Task(round_index, index, 1, seed, missing_names, of_baselines))
+                tasks.append(WorkItem(round_index, index, 1, seed, missing_names, of_baselines))
 
         # Slow and quick tasks alternate, so that the first ones tell how long a chunk will take.
         return [str(task) for task in sorted(tasks, key=lambda task: task.first)]

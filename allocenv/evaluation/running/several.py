@@ -18,7 +18,7 @@ from allocenv.evaluation.inputs.baselines import FOR_VERDICT
 from allocenv.evaluation.inputs.subjects import Subject
 from allocenv.evaluation.results import Results, ResultsByProblem
 from allocenv.evaluation.running.job import EvaluationJob
-from allocenv.evaluation.running.run import PreparedJob, prepare_evaluation, run_evaluation
+from allocenv.evaluation.running.run import CheckedJob, prepare_evaluation, run_evaluation
 from allocenv.evaluation.tables.overview import print_evaluations
 from allocenv.evaluation.tables.text import print_table, terminal_table
 from allocenv.problems.registry import split_form
@@ -115,7 +115,7 @@ def folder_beside_runs(subject: Subject, job: EvaluationJob) -> Path | None:
     return folder
 
 
-def _prepare(jobs: Sequence[EvaluationJob]) -> list[PreparedJob]:
+def _prepare(jobs: Sequence[EvaluationJob]) -> list[CheckedJob]:
     prepared_jobs = []
     with progress_bar(report_console(force_jupyter=False, quiet=not jobs[0].progress)) as show_progress:
         for job in jobs:

@@ -18,7 +18,7 @@ from allocenv.core.reporting.statistics import one_per_source
 from allocenv.evaluation.inputs.baselines import available_baselines, takes_one_pass
 from allocenv.evaluation.running.runner import Method, run_methods
 from allocenv.evaluation.suite.packing import pack, unpack
-from allocenv.evaluation.suite.task import SYNTHETIC, Part, Task
+from allocenv.evaluation.suite.task import SYNTHETIC, Task, Variation
 from allocenv.utils.code.provenance import code_fingerprint
 from allocenv.utils.errors import UserError
 from allocenv.utils.files.io import read_json_object
@@ -145,7 +145,7 @@ def anchors_of(task: Task, out: Path) -> dict[str, Anchors]:
     return {SYNTHETIC: Anchors.of(np.array(objectives[task.naive]), np.array(objectives[task.rule]))}
 
 
-def baseline_objectives(parts: Sequence[Part], name: str, seconds: float = 1.0) -> Array:
+def baseline_objectives(parts: Sequence[Variation], name: str, seconds: float = 1.0) -> Array:
     """Return a baseline's objective in each episode of a test. A search gets these seconds of the counted clock."""
     return np.concatenate([_part_objectives(part.problem, part.instances, name, seconds) for part in parts])
 
@@ -162,12 +162,12 @@ def _part_objectives(problem: Problem, instances: Sequence[Instance], name: str,
     return np.array([row.objective for row in rows])
 
 
-def probe_objectives(task: Task, parts: Sequence[Part]) -> Array:
+def probe_objectives(task: Task, parts: Sequence[Variation]) -> Array:
     """Return the naive method's objectives on the first instances of each part, by which a test set is recognised."""
     return baseline_objectives([part._replace(instances=part.instances[:N_PROBES]) for part in parts], task.naive)
 
 
-def validate_anchors_hold(task: Task, track: str, parts: Sequence[Part]) -> None:
+def validate_anchors_hold(task: Task, track: str, parts: Sequence[Variation]) -> None:
     """Raise UserError if this installation has other test instances than the anchors were measured on.
 
     NumPy does not promise the same random numbers in every version, and a data file may have been replaced.

@@ -18,7 +18,7 @@ from allocenv.agents.registry import agent_class, base_agent
 from allocenv.agents.training import loop
 from allocenv.agents.two_stage.agent import TwoStageParams
 from allocenv.agents.two_stage.networks import reads_graph
-from allocenv.evaluation.suite.algorithms import Algorithm, Training
+from allocenv.evaluation.suite.algorithms import Algorithm, TrainingOutcome
 from allocenv.evaluation.suite.task import Task
 from allocenv.evaluation.suite.training_task import TrainingRun
 from allocenv.problems.registry import make_problem
@@ -62,7 +62,7 @@ class ConfigAlgorithm(Algorithm):
             config.to_dict(), {"train.total_steps": total_steps, "train.checkpoint_every": total_steps}
         )
 
-    def train(self, run: TrainingRun) -> Training:
+    def train(self, run: TrainingRun) -> TrainingOutcome:
         config = self.config(run.task, run.seed)
         decisions_per_step = _decisions_per_step(config)
 
@@ -77,7 +77,7 @@ class ConfigAlgorithm(Algorithm):
         if result.was_interrupted:
             raise KeyboardInterrupt
 
-        return Training(TrainedAgent.from_run(run.folder, "last"), round(result.step * decisions_per_step))
+        return TrainingOutcome(TrainedAgent.from_run(run.folder, "last"), round(result.step * decisions_per_step))
 
     def stored_agent(self, folder: Path) -> Agent | None:
         try:
@@ -102,7 +102,7 @@ class ConfigAlgorithm(Algorithm):
 
 
 @dataclass(frozen=True)
-class LinearPolicy(ConfigAlgorithm):
+class LinearPolicyAlgorithm(ConfigAlgorithm):
     """The agent `two_stage` with a linear policy on what its network reads: the task's graph, or its plain arrays."""
 
     source: str = "two_stage"

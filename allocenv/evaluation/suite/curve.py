@@ -28,7 +28,7 @@ def curve_task(task: Task) -> Task:
     return replace(validation_task, test_sets={SYNTHETIC: replace(validation_set, size=size)})
 
 
-class LearningCurve:
+class CurveRecorder:
     """The points of one run, which it also draws in TensorBoard. Scoring them affects neither training nor budget.
 
     Args:

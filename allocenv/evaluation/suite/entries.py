@@ -10,7 +10,7 @@ from allocenv.agents.config.resolving import is_agent
 from allocenv.agents.registry import AGENTS
 from allocenv.evaluation.kinds import RANDOM
 from allocenv.evaluation.suite.algorithms import Algorithm, FunctionAlgorithm, RandomPlay
-from allocenv.evaluation.suite.config_algorithms import LINEAR_POLICY, ConfigAlgorithm, LinearPolicy
+from allocenv.evaluation.suite.config_algorithms import LINEAR_POLICY, ConfigAlgorithm, LinearPolicyAlgorithm
 from allocenv.evaluation.suite.fair_configs import validate_overrides
 from allocenv.utils.code.imports import import_object, import_path, is_import_path, validate_arguments
 from allocenv.utils.display.spelling import did_you_mean
@@ -37,7 +37,7 @@ def as_algorithm(source: Any, overrides: Mapping[str, Any]) -> Algorithm:
     if name == RANDOM:
         return RandomPlay()
     if name == LINEAR_POLICY:
-        return LinearPolicy(overrides=overrides)
+        return LinearPolicyAlgorithm(overrides=overrides)
     if is_import_path(name) and not isinstance(imported := import_object(name), type):
         return as_algorithm(imported, overrides)
 

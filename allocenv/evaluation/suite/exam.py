@@ -14,7 +14,7 @@ from allocenv.evaluation.inputs.setting import problem_for
 from allocenv.evaluation.suite.anchors import Anchors
 from allocenv.evaluation.suite.meter import Meter, instance_fingerprint
 from allocenv.evaluation.suite.random_agent import RandomAgent
-from allocenv.evaluation.suite.task import Part, TestSet
+from allocenv.evaluation.suite.task import TestSet, Variation
 from allocenv.problems.registry import make_problem
 from allocenv.utils.errors import UserError
 
@@ -80,7 +80,7 @@ class Exam:
         return any(agent.training_record.was_trained_on(part.problem, part.instances) for part in self.parts)
 
 
-def _problem_for(agent: Agent, part: Part, padded_problem: Problem) -> Problem:
+def _problem_for(agent: Agent, part: Variation, padded_problem: Problem) -> Problem:
     """Return the problem to play on. It is the padded one for any agent that may be a flat network."""
     if type(agent) not in BUILT_IN_AGENTS:
         return padded_problem

@@ -17,7 +17,7 @@ from allocenv.core.reporting.score import ObjectiveLabel
 from allocenv.evaluation.running.runner import MAX_ERROR_LENGTH
 from allocenv.evaluation.suite.algorithms import Algorithm
 from allocenv.evaluation.suite.anchors import anchors_of, validate_anchors_hold
-from allocenv.evaluation.suite.curve import LearningCurve, curve_task
+from allocenv.evaluation.suite.curve import CurveRecorder, curve_task
 from allocenv.evaluation.suite.exam import Exam
 from allocenv.evaluation.suite.meter import Meter, metering
 from allocenv.evaluation.suite.packing import pack
@@ -28,7 +28,7 @@ from allocenv.problems.registry import PROBLEMS
 from allocenv.utils.errors import UserError, WriteError, is_bug, one_line
 
 
-class Run(NamedTuple):
+class RunName(NamedTuple):
     """The name of a run. As a string, it is a task of a pool."""
 
     algorithm: str
@@ -39,7 +39,7 @@ class Run(NamedTuple):
         return f"{self.algorithm}/{self.task}/{self.seed}"
 
     @classmethod
-    def parse(cls, text: str) -> "Run":
+    def parse(cls, text: str) -> "RunName":
         """Return the run with this string."""
         algorithm, task, seed = text.split("/")
         return cls(algorithm, task, int(seed))
@@ -71,9 +71,9 @@ class SuiteJob:
     def __call__(self, run_name: str) -> dict[str, Any]:
         """Carry out a run, and return its record as a dictionary."""
         with one_thread(), preserve_rng_state():
-            return asdict(self._run(Run.parse(run_name)))
+            return asdict(self._run(RunName.parse(run_name)))
 
-    def _run(self, run: Run) -> Record:
+    def _run(self, run: RunName) -> Record:
         task = self.tasks[run.task]
         record = replace(self._blank_records[run.algorithm, run.task], seed=run.seed)
 
@@ -84,7 +84,7 @@ class SuiteJob:
 
             with metering(PROBLEMS[task.problem]) as meter:
                 folder = run_folder(self.out, *run)
-                curve = LearningCurve(task, curve_exam, meter, folder)
+                curve = CurveRecorder(task, curve_exam, meter, folder)
                 return self._trained_and_tested(record, TrainingRun(task, run.seed, folder, meter, curve), exams)
         except WriteError:
             raise

@@ -17,7 +17,7 @@ from typing import Any, ClassVar
 
 from allocenv.core import Instance, IntArray, Outcome, Problem, State
 from allocenv.core.solving.compiled import CompiledNetwork
-from allocenv.core.solving.rollout import Rollout
+from allocenv.core.solving.rollout import PlayedEpisode
 from allocenv.utils.hashing import fingerprint
 
 DECISIONS_FILE = "decisions"  # has one byte for each
@@ -114,8 +114,8 @@ class Meter:
             if self._is_counted(problem):
                 self._instances_file.write(f"{instance_fingerprint(instance)}\n".encode())
 
-        def play_compiled(problem: Problem, instance: Instance, network: CompiledNetwork) -> Rollout:
-            episode: Rollout = plain_play_compiled(problem, instance, network)  # it steps without `step`
+        def play_compiled(problem: Problem, instance: Instance, network: CompiledNetwork) -> PlayedEpisode:
+            episode: PlayedEpisode = plain_play_compiled(problem, instance, network)  # it steps without `step`
             self._count(problem, len(episode.actions))
             return episode
 

@@ -10,7 +10,7 @@ from allocenv.agents.engines.options import EngineOptions
 from allocenv.evaluation.suite.algorithms import Algorithm, TrainedAgents
 from allocenv.evaluation.suite.entries import as_algorithm, default_name
 from allocenv.evaluation.suite.fair_configs import validate_configs
-from allocenv.evaluation.suite.job import Run, SuiteJob
+from allocenv.evaluation.suite.job import RunName, SuiteJob
 from allocenv.evaluation.suite.records import Record, read_record, record_files, write_record
 from allocenv.evaluation.suite.task import REAL, SYNTHETIC, Task
 from allocenv.utils.display.console import progress_bar, report_console
@@ -69,7 +69,7 @@ def run_suite(
 
     # Seed by seed, so that a benchmark that is stopped early has whole seeds.
     all_runs = [
-        Run(name, task, seed)
+        RunName(name, task, seed)
         for seed in seeds
         for name, algorithm in job.algorithms.items()
         for task in job.tasks
@@ -93,8 +93,8 @@ def run_suite(
             for run_name, fields in results.items():
                 record = Record(**fields)
                 write_record(job.out, record)
-                waiting.remove(Run.parse(run_name))
-                log(f"[{n_runs - len(waiting)}/{n_runs}] {_describe(Run.parse(run_name))}: {_outcome(record)}")
+                waiting.remove(RunName.parse(run_name))
+                log(f"[{n_runs - len(waiting)}/{n_runs}] {_describe(RunName.parse(run_name))}: {_outcome(record)}")
 
             if waiting:
                 show_progress(_describe(waiting[0]), 1 - len(waiting) / n_runs)
@@ -125,7 +125,7 @@ def _validate_real_data(tasks: Mapping[str, Task]) -> None:
             replace(task.test_sets[REAL], size=1).load(task.problem)
 
 
-def _finished_runs(job: SuiteJob, all_tasks: Sequence[Task], resume: bool, log: Callable[[str], None]) -> set[Run]:
+def _finished_runs(job: SuiteJob, all_tasks: Sequence[Task], resume: bool, log: Callable[[str], None]) -> set[RunName]:
     """Return the runs that need not be repeated, and delete the records that cannot be told apart from stale ones."""
     tasks = {task.name: task for task in all_tasks}
     finished_runs = set()
@@ -160,14 +160,14 @@ def _finished_runs(job: SuiteJob, all_tasks: Sequence[Task], resume: bool, log: 
                 "the new version a name of its own, as in mine=ALGORITHM. To replace them, use `resume=False`."
             )
         elif all(record.has_result(track) for track in job.tracks if track in task.test_sets):
-            finished_runs.add(Run(record.algorithm, record.task, record.seed))
+            finished_runs.add(RunName(record.algorithm, record.task, record.seed))
 
     for file in stale_files:
         file.unlink()
     return finished_runs
 
 
-def _describe(run: Run) -> str:
+def _describe(run: RunName) -> str:
     return f"{run.algorithm} on {run.task}, seed {run.seed}"
 
 

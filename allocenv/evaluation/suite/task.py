@@ -17,7 +17,7 @@ SYNTHETIC = "synthetic"
 REAL = "real"
 
 
-class Part(NamedTuple):
+class Variation(NamedTuple):
     """The instances of a test set under one of its variations."""
 
     params: Mapping[str, Any]  # those that the test set fixes
@@ -47,23 +47,23 @@ class TestSet:
     rule: str | None = None
     variations: Sequence[Mapping[str, Any]] = ({},)
 
-    def load(self, problem_name: str) -> list[Part]:
+    def load(self, problem_name: str) -> list[Variation]:
         """Return the problem and the instances for each variation. Raises MissingData without their files."""
         return [self._load_part(problem_name, {**self.params, **variation}) for variation in self.variations]
 
-    def _load_part(self, problem_name: str, params: Mapping[str, Any]) -> Part:
+    def _load_part(self, problem_name: str, params: Mapping[str, Any]) -> Variation:
         if self.instances is None:
             problem = make_problem(problem_name, **params)
             instances = [instance for _, instance in sample_set("test", problem.sample_instance, TEST_SEED, self.size)]
-            return Part(params, problem.for_instances(instances), instances)
+            return Variation(params, problem.for_instances(instances), instances)
 
         if self.instances == VALIDATION:  # the named set may be shorter
             problem = make_problem(problem_name, **params)
             instances = problem.validation_instances(self.size)
-            return Part(params, problem.for_instances(instances), instances)
+            return Variation(params, problem.for_instances(instances), instances)
 
         setting = choose_setting(problem_name, params, self.instances, self.size, agent_groups={})
-        return Part(params, setting.problem, [instance for _, instance in setting.instances])
+        return Variation(params, setting.problem, [instance for _, instance in setting.instances])
 
 
 @dataclass(frozen=True)

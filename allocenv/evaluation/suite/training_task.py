@@ -4,7 +4,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from allocenv.agents.loading.load import load
-from allocenv.evaluation.suite.curve import LearningCurve
+from allocenv.evaluation.suite.curve import CurveRecorder
 from allocenv.evaluation.suite.meter import Meter
 from allocenv.evaluation.suite.task import Task
 from allocenv.problems.registry import make_problem
@@ -22,7 +22,7 @@ class TrainingRun(NamedTuple):
     seed: int
     folder: Path  # for the run's files
     meter: Meter
-    curve: LearningCurve
+    curve: CurveRecorder
 
 
 class TrainingTask:
@@ -48,7 +48,7 @@ class TrainingTask:
         self.total_steps = task.decisions * (2 if is_two_step(self.problem) else 1)
         self.folder = run.folder
         self._meter = run.meter
-        self._curve: LearningCurve | None = run.curve
+        self._curve: CurveRecorder | None = run.curve
 
     def __getstate__(self) -> dict[str, Any]:
         return vars(self) | {"_curve": None}  # a subprocess only makes environments

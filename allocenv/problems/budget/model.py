@@ -60,7 +60,7 @@ ILLEGAL_ACTIONS = 6
 N_TOTALS = 7
 
 
-class Rules(NamedTuple):
+class Params(NamedTuple):
     """The constants of a group's value."""
 
     saturation: float
@@ -110,7 +110,7 @@ def allocate_state(n_rows: int, n_prompts: int, n_offered: int, max_group: int) 
     return state._replace(alloc=alloc, beliefs=beliefs)
 
 
-def reset_row(rules: Rules, state: State, row: int, instance: Instance) -> None:
+def reset_row(params: Params, state: State, row: int, instance: Instance) -> None:
     """Start an episode, or continue it from the instance's snapshot. Raises UserError if the pool is too large."""
     if instance.snapshot is not None:
         for name, array in named_arrays(state):
@@ -134,23 +134,23 @@ def reset_row(rules: Rules, state: State, row: int, instance: Instance) -> None:
     state.mean_length[row] = mean_length
     state.budget[row] = round(n_updates * n_offered * mean_length)
 
-    _set_price(rules, state, row, pool)
+    _set_price(params, state, row, pool)
 
     for array in (state.update, state.spent, state.paid, state.totals):
         array[row] = 0
     _open_update(state, row)
 
 
-def _set_price(rules: Rules, state: State, row: int, pool: Pool) -> None:
+def _set_price(params: Params, state: State, row: int, pool: Pool) -> None:
     """Price each token at about what it would earn in small groups on random prompts, which wear out over time."""
     rates = pool.rates.mean(axis=1)
-    first_values = first_value_at_rates(rules.saturation, rates, PRICED_GROUP)
+    first_values = first_value_at_rates(params.saturation, rates, PRICED_GROUP)
     tokens_per_pass = PRICED_GROUP * pool.n_prompts * state.mean_length[row]
     state.first_price[row] = first_values.sum() / tokens_per_pass
 
     mixed_probabilities = 1.0 - rates**PRICED_GROUP - (1.0 - rates) ** PRICED_GROUP
     mixed_groups_per_pass = first_values @ mixed_probabilities / (first_values.sum() or 1.0)
-    state.price_decay[row] = rules.repeat_discount * mixed_groups_per_pass / tokens_per_pass
+    state.price_decay[row] = params.repeat_discount * mixed_groups_per_pass / tokens_per_pass
 
 
 def seed_rollouts(state: State, row: int, seed: int) -> None:
@@ -199,7 +199,7 @@ def is_legal(state: State, row: int, slot: int, placement: int) -> bool:
 
 
 @kernel
-def step(rules: Rules, state: State, actions: IntArray, out: Outcome, lo: int, hi: int) -> None:
+def step(params: Params, state: State, actions: IntArray, out: Outcome, lo: int, hi: int) -> None:
     """Apply one action, [B, 2], in each row. After the end of an episode, actions have no effect."""
     for row in range(lo, hi):
         out.rewards[row] = 0.0
@@ -212,7 +212,7 @@ def step(rules: Rules, state: State, actions: IntArray, out: Outcome, lo: int, h
         slot = int(actions[row, 0])
         placement = int(actions[row, 1])
         if is_legal(state, row, slot, placement):
-            out.rewards[row] = _act(rules, state, row, slot, placement)
+            out.rewards[row] = _act(params, state, row, slot, placement)
         else:
             out.illegal[row] = True
             out.rewards[row] = ILLEGAL_REWARD
@@ -230,7 +230,7 @@ def current_stage(state: State, row: int) -> int:
 
 
 @kernel
-def _act(rules: Rules, state: State, row: int, slot: int, placement: int) -> float:
+def _act(params: Params, state: State, row: int, slot: int, placement: int) -> float:
     """Apply a legal action, and return its reward."""
     alloc = state.alloc
     is_stop = slot == state.offered.shape[1]
@@ -239,7 +239,7 @@ def _act(rules: Rules, state: State, row: int, slot: int, placement: int) -> flo
         reward = -_pay_up_to(state, row, _tokens_received(state, row))
     else:
         place(alloc, row, slot, UPDATE, placement)
-        value = _sample_group(rules, state, row, slot, MIN_GROUP + placement)
+        value = _sample_group(params, state, row, slot, MIN_GROUP + placement)
         reward = value - _pay_up_to(state, row, state.spent[row])
 
     is_full = alloc.used[row, TOKENS, UPDATE] >= alloc.capacity[row, TOKENS, UPDATE]
@@ -254,7 +254,7 @@ def _act(rules: Rules, state: State, row: int, slot: int, placement: int) -> flo
 
 
 @kernel
-def _sample_group(rules: Rules, state: State, row: int, slot: int, n_rollouts: int) -> float:
+def _sample_group(params: Params, state: State, row: int, slot: int, n_rollouts: int) -> float:
     """Generate the rollouts of a group, and return its value."""
     prompt = state.offered[row, slot]
     rate = state.rates[row, prompt, current_stage(state, row)]
@@ -273,8 +273,8 @@ def _sample_group(rules: Rules, state: State, row: int, slot: int, n_rollouts: i
     if state.spent[row] > state.budget[row]:  # the group is cut off
         return 0.0
 
-    value = first_value(rules.saturation, n_correct, n_rollouts)
-    value *= freshness(rules.repeat_discount, state.beliefs.n_mixed[row, prompt])
+    value = first_value(params.saturation, n_correct, n_rollouts)
+    value *= freshness(params.repeat_discount, state.beliefs.n_mixed[row, prompt])
     _add_to_totals(state.totals[row], value, n_correct, n_rollouts)
     return value
 

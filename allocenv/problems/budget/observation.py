@@ -12,7 +12,7 @@ from allocenv.core import BoolArray, FeatureNames, FloatArray, IntArray, Observa
 from allocenv.core.observation import FeatureTable
 from allocenv.jit import kernel
 from allocenv.problems.budget.beliefs import Beliefs, estimate, mean_length, wear
-from allocenv.problems.budget.model import TOKENS, UPDATE, Rules, State, is_legal, is_over
+from allocenv.problems.budget.model import TOKENS, UPDATE, Params, State, is_legal, is_over
 from allocenv.problems.budget.reward import GRPO_GROUP, MIN_GROUP, expected_first_value, freshness
 
 MAX_VARIANCE = 0.25  # the largest variance of a reward that is 0 or 1
@@ -58,7 +58,7 @@ FEATURE_NAMES = FeatureNames(
 
 
 @kernel
-def observe(rules: Rules, state: State, out: Observation, lo: int, hi: int) -> None:
+def observe(params: Params, state: State, out: Observation, lo: int, hi: int) -> None:
     """Write the observation of each row."""
     alloc = state.alloc
     stop_slot = state.offered.shape[1]
@@ -67,7 +67,7 @@ def observe(rules: Rules, state: State, out: Observation, lo: int, hi: int) -> N
         n_offered = alloc.n_items[row]
         for slot in range(n_offered):
             prompt = state.offered[row, slot]
-            describe_prompt(rules.repeat_discount, state.beliefs, row, prompt, out.slots[row, slot])
+            describe_prompt(params.repeat_discount, state.beliefs, row, prompt, out.slots[row, slot])
             out.slot_bin[row, slot] = alloc.bin_of[row, slot]
             out.slot_mask[row, slot] = is_legal(state, row, slot, 0)
 
@@ -114,22 +114,22 @@ def placement_mask(state: State, slots: IntArray, out: BoolArray, lo: int, hi: i
 
 
 @kernel
-def placement_features(rules: Rules, state: State, slots: IntArray, out: FloatArray, lo: int, hi: int) -> None:
+def placement_features(params: Params, state: State, slots: IntArray, out: FloatArray, lo: int, hi: int) -> None:
     """Write the features of each group size for each row's chosen slot."""
     for row in range(lo, hi):
         if 0 <= slots[row] < state.alloc.n_items[row]:
-            _describe_group_sizes(rules, state.beliefs, row, state.offered[row, slots[row]], out[row])
+            _describe_group_sizes(params, state.beliefs, row, state.offered[row, slots[row]], out[row])
 
 
 @kernel
-def _describe_group_sizes(rules: Rules, beliefs: Beliefs, row: int, prompt: int, out: FloatArray) -> None:
+def _describe_group_sizes(params: Params, beliefs: Beliefs, row: int, prompt: int, out: FloatArray) -> None:
     expected = estimate(beliefs, row, prompt)
-    pair_value = expected_first_value(rules.saturation, expected.alpha, expected.beta, MIN_GROUP)
-    scale = freshness(rules.repeat_discount, beliefs.n_mixed[row, prompt]) * (2.0 + rules.saturation)
+    pair_value = expected_first_value(params.saturation, expected.alpha, expected.beta, MIN_GROUP)
+    scale = freshness(params.repeat_discount, beliefs.n_mixed[row, prompt]) * (2.0 + params.saturation)
 
     for placement in range(out.shape[0]):
         n_rollouts = MIN_GROUP + placement
-        value = expected_first_value(rules.saturation, expected.alpha, expected.beta, n_rollouts)
+        value = expected_first_value(params.saturation, expected.alpha, expected.beta, n_rollouts)
         out[placement, GROUP_SIZE] = math.log(n_rollouts / MIN_GROUP)
         out[placement, GROUP_VALUE] = min(value * scale, MAX_SCALED_AMOUNT)
         out[placement, GROUP_EFFICIENCY] = _clipped_log(value / n_rollouts / (pair_value / MIN_GROUP))

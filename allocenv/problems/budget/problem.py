@@ -20,7 +20,7 @@ from allocenv.problems.budget.instances.generator import generate_pool
 from allocenv.problems.budget.instances.pool import Instance, Pool, draw_instance
 from allocenv.problems.budget.instances.recorded import PUBLISHED_FILES, SYNTHETIC, load_pools
 from allocenv.problems.budget.instances.sets import INSTANCE_SETS, half_of
-from allocenv.problems.budget.model import Rules, State
+from allocenv.problems.budget.model import Params, State
 from allocenv.problems.budget.reward import DEFAULT_REPEAT_DISCOUNT, DEFAULT_SATURATION, GRPO_GROUP, MIN_GROUP
 from allocenv.utils.errors import UserError
 
@@ -122,9 +122,9 @@ class Budget(Problem[State, Instance]):
         return lowest, highest
 
     @cached_property
-    def rules(self) -> Rules:
+    def model_params(self) -> Params:
         """The parameters that kernels need."""
-        return Rules(float(self.saturation), float(self.repeat_discount))
+        return Params(float(self.saturation), float(self.repeat_discount))
 
     @cached_property
     def sizes(self) -> Sizes:
@@ -228,10 +228,10 @@ class Budget(Problem[State, Instance]):
         return model.allocate_state(n_rows, self.prompts, self.offered, self.max_group)
 
     def reset_row(self, state: State, row: int, instance: Instance) -> None:
-        model.reset_row(self.rules, state, row, instance)
+        model.reset_row(self.model_params, state, row, instance)
 
     def step(self, state: State, actions: IntArray, out: Outcome, lo: int, hi: int) -> None:
-        model.step(self.rules, state, actions, out, lo, hi)
+        model.step(self.model_params, state, actions, out, lo, hi)
 
     @property
     def noop_action(self) -> tuple[int, int]:
@@ -251,13 +251,13 @@ class Budget(Problem[State, Instance]):
         return observation.FEATURE_NAMES
 
     def observe(self, state: State, out: Observation, lo: int, hi: int) -> None:
-        observation.observe(self.rules, state, out, lo, hi)
+        observation.observe(self.model_params, state, out, lo, hi)
 
     def placement_mask(self, state: State, slots: IntArray, out: BoolArray, lo: int, hi: int) -> None:
         observation.placement_mask(state, slots, out, lo, hi)
 
     def placement_features(self, state: State, slots: IntArray, out: FloatArray, lo: int, hi: int) -> None:
-        observation.placement_features(self.rules, state, slots, out, lo, hi)
+        observation.placement_features(self.model_params, state, slots, out, lo, hi)
 
     # Results
 

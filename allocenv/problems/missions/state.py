@@ -158,7 +158,7 @@ class Tasks(NamedTuple):
 
 
 @by_address
-class Candidates(NamedTuple):
+class CandidateTeams(NamedTuple):
     """The teams of each open task, in the order of their starts; see `offers/teams.py`."""
 
     length: Annotated[LongArray, "B T"]
@@ -184,7 +184,7 @@ class Offers(NamedTuple):
 
 
 @by_address
-class Outlook(NamedTuple):
+class Estimates(NamedTuple):
     """The estimates of `observation/outlook.py`."""
 
     now: Annotated[Array, "B"]
@@ -266,9 +266,9 @@ class State(NamedTuple):
     forecast: Forecast
     crews: Crews
     tasks: Tasks
-    candidates: Candidates
+    candidates: CandidateTeams
     offers: Offers
-    outlook: Outlook
+    outlook: Estimates
     features: Features
     scratch: Scratch
 
@@ -302,9 +302,9 @@ def empty_state(n_rows: int, shape: Shape, schema: GraphSchema) -> State:
         forecast=allocate_arrays(Forecast, **axes),
         crews=allocate_arrays(Crews, **axes),
         tasks=allocate_arrays(Tasks, **axes),
-        candidates=allocate_arrays(Candidates, **axes),
+        candidates=allocate_arrays(CandidateTeams, **axes),
         offers=allocate_arrays(Offers, **axes),
-        outlook=allocate_arrays(Outlook, **axes),
+        outlook=allocate_arrays(Estimates, **axes),
         features=allocate_arrays(Features, **axes),
         scratch=allocate_arrays(Scratch, **axes),
     )

@@ -10,10 +10,10 @@ from allocenv.jit import by_address
 from allocenv.problems.storage.simulator.device_io import slow_only_seeks_us
 from allocenv.problems.storage.simulator.devices import idle_latency_us
 from allocenv.problems.storage.simulator.guard import Guard
-from allocenv.problems.storage.simulator.heat import Prices
-from allocenv.problems.storage.simulator.prefetch import Candidates
+from allocenv.problems.storage.simulator.heat import EvictionPrices
+from allocenv.problems.storage.simulator.prefetch import CandidateExtents
 from allocenv.problems.storage.simulator.state import State
-from allocenv.problems.storage.simulator.system import Rules
+from allocenv.problems.storage.simulator.system import CompiledSystem
 from allocenv.problems.storage.simulator.trace import Requests
 
 REQUEST_SLOT = 0  # the only slot of mode `placement`
@@ -71,19 +71,19 @@ class ObservationBuffers(NamedTuple):
 
 
 @by_address
-class Episode(NamedTuple):
+class BatchState(NamedTuple):
     """The state of B episodes."""
 
     model: State
     progress: Progress
     obs: ObservationBuffers
     guard: Guard
-    prices: Prices
-    candidates: Candidates  # for mode `migration`
+    prices: EvictionPrices
+    candidates: CandidateExtents  # for mode `migration`
 
 
-def slow_only_latency_us(requests: Requests, rules: Rules) -> Array:
+def slow_only_latency_us(requests: Requests, system: CompiledSystem) -> Array:
     """Return the latency of each request if the slowest device served them all, with seeks but no queueing: [T]."""
-    transfer_us = idle_latency_us(requests, rules.timing, device=len(rules.capacity) - 1)
-    latency_us: Array = transfer_us + slow_only_seeks_us(requests, rules)
+    transfer_us = idle_latency_us(requests, system.timing, device=len(system.capacity) - 1)
+    latency_us: Array = transfer_us + slow_only_seeks_us(requests, system)
     return latency_us

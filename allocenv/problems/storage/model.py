@@ -14,33 +14,33 @@ import numpy as np
 
 from allocenv.core import BoolArray, IntArray, Outcome
 from allocenv.jit import kernel
-from allocenv.problems.storage.episode import Episode, EpisodeParams, Progress
+from allocenv.problems.storage.episode import BatchState, EpisodeParams, Progress
 from allocenv.problems.storage.instances.sets import Window
 from allocenv.problems.storage.reward.reward import illegal_reward
 from allocenv.problems.storage.simulator.guard import UNGUARDED, Guard
 from allocenv.problems.storage.simulator.metrics import N_SEGMENTS, latency_level
 from allocenv.problems.storage.simulator.state import State, reset_clocks, reset_totals
-from allocenv.problems.storage.simulator.system import Rules
+from allocenv.problems.storage.simulator.system import CompiledSystem
 from allocenv.problems.storage.simulator.trace import Requests
 
 
 def open_window(
     requests: Requests,
-    rules: Rules,
+    system: CompiledSystem,
     params: EpisodeParams,
-    episode: Episode,
+    batch_state: BatchState,
     row: int,
     window: Window,
     is_guarded: bool,
 ) -> None:
     """Begin an episode on a window, which the row has not yet entered. Pages stay where they are."""
-    progress = episode.progress
-    reset_clocks(episode.model, row)
+    progress = batch_state.progress
+    reset_clocks(batch_state.model, row)
 
     progress.begin[row] = window.begin
     progress.end[row] = window.end
     progress.measure_from[row] = window.measure_from
-    progress.start_time[row] = requests.time[window.begin] * rules.us_per_tick if rules.open_loop else 0.0
+    progress.start_time[row] = requests.time[window.begin] * system.us_per_tick if system.open_loop else 0.0
     progress.served_slow_only_us[row] = 0.0
     progress.balance_us[row] = 0.0
     for totals in (progress.written_before, progress.segment_latency, progress.latency_counts):
@@ -52,10 +52,10 @@ def open_window(
     progress.remaining_fast_only_us[row] = np.cumsum(params.fast_only_us[measured])[-1]
 
     # The guard keeps one account for the requests before the measurement, and then a new one.
-    for account in episode.guard:
+    for account in batch_state.guard:
         account[row] = 0
     if is_guarded:
-        episode.guard.period_end[row] = window.measure_from
+        batch_state.guard.period_end[row] = window.measure_from
 
 
 @kernel

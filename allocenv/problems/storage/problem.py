@@ -31,11 +31,11 @@ from allocenv.core.instances.supply import (
 from allocenv.core.problem.subclasses import changes_observation, overrides
 from allocenv.core.problem.transition import EpisodeState
 from allocenv.core.solving.compiled import CompiledNetwork, LiveObservation
-from allocenv.core.solving.rollout import Rollout
+from allocenv.core.solving.rollout import PlayedEpisode
 from allocenv.core.solving.solver import Measurement
 from allocenv.jit import direct
 from allocenv.problems.storage.episode import (
-    Episode,
+    BatchState,
     EpisodeParams,
     ObservationBuffers,
     Progress,
@@ -66,11 +66,11 @@ from allocenv.problems.storage.render import render_figure, render_text
 from allocenv.problems.storage.reward.reward import GAIN, REWARDS
 from allocenv.problems.storage.simulator.devices import find_devices, idle_latency_us
 from allocenv.problems.storage.simulator.guard import allocate_guard
-from allocenv.problems.storage.simulator.heat import Prices
+from allocenv.problems.storage.simulator.heat import EvictionPrices
 from allocenv.problems.storage.simulator.metrics import N_LEVELS, N_SEGMENTS, latency_curve, measured_metrics
-from allocenv.problems.storage.simulator.prefetch import N_CANDIDATES, Candidates, with_room_to_prefetch
+from allocenv.problems.storage.simulator.prefetch import N_CANDIDATES, CandidateExtents, with_room_to_prefetch
 from allocenv.problems.storage.simulator.state import empty_state, reset_state
-from allocenv.problems.storage.simulator.system import Rules, System, parse_capacities
+from allocenv.problems.storage.simulator.system import CompiledSystem, System, parse_capacities
 from allocenv.problems.storage.simulator.trace import Trace
 from allocenv.utils.errors import UserError
 
@@ -87,13 +87,13 @@ class Setup(NamedTuple):
 
     trace: Trace  # with room to prefetch, if the mode needs that
     system: System
-    rules: Rules
+    compiled_system: CompiledSystem
     params: EpisodeParams
     tables: Tables
 
 
 @dataclass(frozen=True)
-class Storage(Problem[Episode, Window]):
+class Storage(Problem[BatchState, Window]):
     """Hybrid storage: choose the device that serves each request, and the pages that move between devices.
 
     Action: in the default mode, `placement`, the device to which the next write goes, or to which the next read's
@@ -134,9 +134,10 @@ class Storage(Problem[Episode, Window]):
         reward: `gain` is what a decision will gain on the later requests of the trace, so that each decision stands
             alone (gamma 0). `saving` is the time saved during the step; replays always give it. Both are in units of
             a random page read on the slowest device; see `reward/reward.py`.
-        episode: the most requests in a training window. A validation replay of a source has up to ten times as many.
-        min_episode: the fewest, unless `episode` or the trace allows fewer. Each window draws its length log-uniformly
-            between the two, so that parallel episodes end at different times.
+        batch_state: the most requests in a training window. A validation replay of a source has up to ten times as
+            many.
+        min_episode: the fewest, unless `batch_state` or the trace allows fewer. Each window draws its length
+            log-uniformly between the two, so that parallel episodes end at different times.
         warm: the number of requests before the window that `heat` serves first, without prefetching.
         other_slow_devices: devices that take the place of the last one in some training and validation episodes.
         max_requests: the number of requests to read from each trace; None for all.
@@ -169,7 +170,7 @@ class Storage(Problem[Episode, Window]):
     wear_price: float | None = None
     guard: bool = True
     reward: str = GAIN
-    episode: int = 6000
+    batch_state: int = 6000
     min_episode: int = 1000
     warm: int = 500
     other_slow_devices: tuple[str, ...] = ()
@@ -332,33 +333,33 @@ class Storage(Problem[Episode, Window]):
 
     # Dynamics
 
-    def allocate_state(self, n_rows: int) -> Episode:
+    def allocate_state(self, n_rows: int) -> BatchState:
         return self._allocate(n_rows, max(trace.n_pages for trace in self._simulated_traces))
 
-    def reset_row(self, state: Episode, row: int, instance: Window) -> None:
+    def reset_row(self, state: BatchState, row: int, instance: Window) -> None:
         self.begin_episode(state, row, instance)
         self.advance_to_first_choice(state, row)
 
-    def begin_episode(self, state: Episode, row: int, window: Window) -> None:
+    def begin_episode(self, state: BatchState, row: int, window: Window) -> None:
         """Do the first part of `reset_row`: put the row before the window, without an observation."""
         progress = state.progress
         progress.setup_index[row] = self._setup_index(window)
 
-        trace, _, rules, params, _ = self.setup_of(state, row)
-        reset_state(rules, state.model, row, window.begin - window.warm)
+        trace, _, system, params, _ = self.setup_of(state, row)
+        reset_state(system, state.model, row, window.begin - window.warm)
         for prices in state.prices:
             prices[row] = 0
         if self.mode == "migration":
             migration.reset(trace, state, row)
 
-        open_window(trace.requests, rules, params, state, row, window, is_guarded=self.guard and window.is_replay)
+        open_window(trace.requests, system, params, state, row, window, is_guarded=self.guard and window.is_replay)
         progress.steps_left[row] = MODES[self.mode].steps_per_request * len(window)
 
-    def advance_to_first_choice(self, state: Episode, row: int) -> None:
+    def advance_to_first_choice(self, state: BatchState, row: int) -> None:
         """Do the second part of `reset_row`: serve any requests before the agent's first choice, and observe."""
         if self.mode == "placement":
-            trace, _, rules, params, tables = self.setup_of(state, row)
-            placement.warm_up(trace.requests, rules, params, tables, state, row)
+            trace, _, system, params, tables = self.setup_of(state, row)
+            placement.warm_up(trace.requests, system, params, tables, state, row)
             return
 
         # Stopping does just that. It is not one of the agent's steps, so it cannot end the episode either.
@@ -367,18 +368,18 @@ class Storage(Problem[Episode, Window]):
         Storage.step(self, state, actions, Outcome.zeros(row + 1), row, row + 1)  # without a variant's reward
         state.progress.steps_left[row] = steps_left
 
-    def step(self, state: Episode, actions: IntArray, out: Outcome, lo: int, hi: int) -> None:
+    def step(self, state: BatchState, actions: IntArray, out: Outcome, lo: int, hi: int) -> None:
         # One call steps consecutive rows with the same setup.
         for setup_index, group in itertools.groupby(range(lo, hi), key=state.progress.setup_index.item):
             rows = list(group)
-            trace, _, rules, params, tables = self.setup(setup_index)
-            self._step_kernel(trace.requests, rules, params, tables, state, actions, out, rows[0], rows[-1] + 1)
+            trace, _, system, params, tables = self.setup(setup_index)
+            self._step_kernel(trace.requests, system, params, tables, state, actions, out, rows[0], rows[-1] + 1)
 
-    def steps_left(self, state: Episode, row: int) -> int:
+    def steps_left(self, state: BatchState, row: int) -> int:
         """Return the maximum number of steps left in the row's episode."""
         return int(state.progress.steps_left[row])
 
-    def observe(self, state: Episode, out: Observation, lo: int, hi: int) -> None:
+    def observe(self, state: BatchState, out: Observation, lo: int, hi: int) -> None:
         # The step has already written the observation into the first fields of `state.obs`.
         all_rows = hi - lo == len(out.slots) == len(state.obs.slots)
         for array, stored_array in zip(out, state.obs, strict=False):
@@ -387,18 +388,18 @@ class Storage(Problem[Episode, Window]):
             else:
                 array[lo:hi] = stored_array[lo:hi]
 
-    def placement_mask(self, state: Episode, slots: IntArray, out: BoolArray, lo: int, hi: int) -> None:
+    def placement_mask(self, state: BatchState, slots: IntArray, out: BoolArray, lo: int, hi: int) -> None:
         exists = (slots[lo:hi] >= 0) & (slots[lo:hi] < self.sizes.slots)
         out[lo:hi] = state.obs.legal[np.arange(lo, hi), slots[lo:hi] * exists] & exists[:, None]
 
-    def placement_features(self, state: Episode, slots: IntArray, out: FloatArray, lo: int, hi: int) -> None:
+    def placement_features(self, state: BatchState, slots: IntArray, out: FloatArray, lo: int, hi: int) -> None:
         out[lo:hi] = state.obs.placements[np.arange(lo, hi), slots[lo:hi] % self.sizes.slots]
 
-    def check(self, state: Episode, row: int) -> None:
+    def check(self, state: BatchState, row: int) -> None:
         setup = self.setup_of(state, row)
-        check_episode(setup.trace.requests, setup.rules, state, row)
+        check_episode(setup.trace.requests, setup.compiled_system, state, row)
 
-    def setup_of(self, state: Episode, row: int) -> Setup:
+    def setup_of(self, state: BatchState, row: int) -> Setup:
         """Return the trace and the system of a row."""
         return self.setup(state.progress.setup_index.item(row))
 
@@ -410,15 +411,15 @@ class Storage(Problem[Episode, Window]):
         has_other_steps = self.shapes_reward or overrides(type(self), Storage, "step")
         return not has_other_steps and not changes_observation(type(self), Storage)
 
-    def play_compiled(self, window: Window, network: CompiledNetwork) -> Rollout:
+    def play_compiled(self, window: Window, network: CompiledNetwork) -> PlayedEpisode:
         """Play an episode in which only two kernels take turns: the network's, and the step."""
-        trace, _, rules, params, tables = self.setup(self._setup_index(window))
+        trace, _, system, params, tables = self.setup(self._setup_index(window))
         state = self._allocate(n_rows=1, n_pages=trace.n_pages)
         self.reset_row(state, 0, window)
 
         action = np.zeros((1, 2), np.int32)
         out = Outcome.zeros(1)
-        step = partial(self._step_kernel, trace.requests, rules, params, tables, state, action, out, 0, 1)
+        step = partial(self._step_kernel, trace.requests, system, params, tables, state, action, out, 0, 1)
         choose = network.chooser(
             LiveObservation(Observation(*state.obs[:5]), state.obs.legal[0], state.obs.placements[0])
         )
@@ -437,7 +438,7 @@ class Storage(Problem[Episode, Window]):
         plan = np.array(actions, np.int32)
         metrics = self.metrics(state, 0)
         curves = latency_curve(state.progress.segment_latency[0], window.end - window.measure_from)
-        return Rollout(
+        return PlayedEpisode(
             actions=plan,
             rewards=np.array(rewards, np.float32),
             metrics=metrics,
@@ -452,29 +453,31 @@ class Storage(Problem[Episode, Window]):
     def minimises(self) -> str:
         return "(mean latency + wear) / Fast-Only" if self.wear_price else "mean latency / Fast-Only"
 
-    def cost(self, state: Episode, row: int) -> float:
+    def cost(self, state: BatchState, row: int) -> float:
         model = state.model
         progress = state.progress
         cost_us: float = progress.remaining_slow_only_us.item(row)
         fast_only_us: float = progress.remaining_fast_only_us.item(row)
 
         if model.next_request.item(row) >= progress.measure_from.item(row):
-            cost_us += model.latency.item(row) + self.setup_of(state, row).rules.wear_us * _pages_written(state, row)
+            cost_us += model.latency.item(row) + self.setup_of(state, row).compiled_system.wear_us * _pages_written(
+                state, row
+            )
             fast_only_us += model.fast_only_latency.item(row)
         return cost_us / fast_only_us
 
-    def metrics(self, state: Episode, row: int) -> dict[str, float]:
+    def metrics(self, state: BatchState, row: int) -> dict[str, float]:
         """Return the objective, which covers the whole window, and metrics of the requests served so far."""
-        trace, _, rules, _, _ = self.setup_of(state, row)
+        trace, _, system, _, _ = self.setup_of(state, row)
         latency_counts = state.progress.latency_counts[row]
-        metrics = measured_metrics(trace, rules, state.model, row, _pages_written(state, row), latency_counts)
+        metrics = measured_metrics(trace, system, state.model, row, _pages_written(state, row), latency_counts)
         return metrics | {"objective": self.cost(state, row)}
 
-    def render_text(self, state: Episode, row: int) -> str:
+    def render_text(self, state: BatchState, row: int) -> str:
         setup = self.setup_of(state, row)
         return render_text(setup.system, setup.trace.name, state, row)
 
-    def render_figure(self, state: Episode, row: int) -> "Figure":
+    def render_figure(self, state: BatchState, row: int) -> "Figure":
         requests = self.setup_of(state, row).trace.requests
         end = int(state.progress.end[row])
         return render_figure(requests, state.model, row, end, prefetches=self.mode == "migration")
@@ -495,16 +498,16 @@ class Storage(Problem[Episode, Window]):
         """The traces of `windows`, with room to prefetch if the mode needs that."""
         traces = self.windows.traces
         for trace in traces:
-            self.system.rules(trace)  # a trace without a clock fails before any work is done on it
+            self.system.compile(trace)  # a trace without a clock fails before any work is done on it
         return [with_room_to_prefetch(trace) if self.mode == "migration" else trace for trace in traces]
 
     @cached_property
     def _step_kernel(self) -> StepKernel:
         """The mode's compiled step. `direct` needs only the types of the arguments."""
-        trace, _, rules, params, tables = self.setup(0)
+        trace, _, system, params, tables = self.setup(0)
         example_state = self._allocate(n_rows=1, n_pages=1)
         actions = np.zeros((1, 2), np.int32)
-        arguments = (trace.requests, rules, params, tables, example_state, actions, Outcome.zeros(1), 0, 1)
+        arguments = (trace.requests, system, params, tables, example_state, actions, Outcome.zeros(1), 0, 1)
         return direct(MODES[self.mode].step, *arguments)
 
     def _read(self, name: str) -> tuple[Trace, ...]:
@@ -545,7 +548,7 @@ class Storage(Problem[Episode, Window]):
             yield label if index < SET_SIZES[set_name] else f"{label}-{index}", window  # the workloads recur
 
     def _labelled(self, window: Window) -> tuple[str, Window]:
-        self.system.rules(window.trace)  # fails now, rather than once for each method, if the trace has no clock
+        self.system.compile(window.trace)  # fails now, rather than once for each method, if the trace has no clock
         return window.trace.name, window
 
     def _as_read(self, replay: Window) -> Window:
@@ -568,16 +571,16 @@ class Storage(Problem[Episode, Window]):
         return int(np.ravel_multi_index((n_halves, traces.index(window.trace), window.system), self._setup_shape))
 
     def _set_up(self, trace: Trace, system: System, horizon: int) -> Setup:
-        rules = system.rules(trace)
+        compiled_system = system.compile(trace)
         params = EpisodeParams(
             slow_read_us=float(system.devices[-1].random_read_us),
-            slow_only_us=slow_only_latency_us(trace.requests, rules),
-            fast_only_us=idle_latency_us(trace.requests, rules.timing, device=0),
+            slow_only_us=slow_only_latency_us(trace.requests, compiled_system),
+            fast_only_us=idle_latency_us(trace.requests, compiled_system.timing, device=0),
             horizon=horizon,
         )
-        return Setup(trace, system, rules, params, MODES[self.mode].tables(trace, rules, horizon))
+        return Setup(trace, system, compiled_system, params, MODES[self.mode].tables(trace, compiled_system, horizon))
 
-    def _allocate(self, n_rows: int, n_pages: int) -> Episode:
+    def _allocate(self, n_rows: int, n_pages: int) -> BatchState:
         sizes = self.sizes
         features = MODES[self.mode].features  # the features that a variant adds are left out
         obs = allocate_arrays(
@@ -592,16 +595,16 @@ class Storage(Problem[Episode, Window]):
         )
         obs.slot_mask[:] = True
 
-        return Episode(
+        return BatchState(
             model=empty_state(n_rows, n_pages, len(self.system.devices)),
             progress=allocate_arrays(Progress, B=n_rows, SEGMENTS=N_SEGMENTS, LEVELS=N_LEVELS),
             obs=obs,
             guard=allocate_guard(n_rows),
-            prices=allocate_arrays(Prices, B=n_rows, D=sizes.bins),
-            candidates=allocate_arrays(Candidates, B=n_rows, C=N_CANDIDATES),
+            prices=allocate_arrays(EvictionPrices, B=n_rows, D=sizes.bins),
+            candidates=allocate_arrays(CandidateExtents, B=n_rows, C=N_CANDIDATES),
         )
 
 
-def _pages_written(state: Episode, row: int) -> int:
+def _pages_written(state: BatchState, row: int) -> int:
     """Return the number of pages written to the fastest device since the measurement began."""
     return int(state.model.pages_written.item(row, 0) - state.progress.written_before.item(row))

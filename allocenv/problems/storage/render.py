@@ -15,7 +15,7 @@ from allocenv.core.reporting.charts import (
     draw_boxes,
     episode_figure,
 )
-from allocenv.problems.storage.episode import Episode
+from allocenv.problems.storage.episode import BatchState
 from allocenv.problems.storage.simulator.state import State
 from allocenv.problems.storage.simulator.system import System
 from allocenv.problems.storage.simulator.trace import Requests
@@ -41,15 +41,15 @@ DECISION_MARK: dict[str, Any] = {
 }
 
 
-def render_text(system: System, trace_name: str, episode: Episode, row: int) -> str:
+def render_text(system: System, trace_name: str, batch_state: BatchState, row: int) -> str:
     """Return the row as text, with one line for each device."""
-    state = episode.model
+    state = batch_state.model
     used = state.alloc.used[row, 0]
     capacity = state.alloc.capacity[row, 0]
-    fill, load = _fill_and_load(episode, row)
+    fill, load = _fill_and_load(batch_state, row)
     name_width = max(len(device.name) for device in system.devices)
 
-    lines = [_headline(system, trace_name, episode, row)]
+    lines = [_headline(system, trace_name, batch_state, row)]
     for i, device in enumerate(system.devices):
         wait_us = max(state.free_at[row, i] - state.finish_time[row], 0.0)
         lines.append(
@@ -87,11 +87,11 @@ def render_figure(requests: Requests, state: State, row: int, end: int, prefetch
     return figure
 
 
-def _headline(system: System, trace_name: str, episode: Episode, row: int) -> str:
+def _headline(system: System, trace_name: str, batch_state: BatchState, row: int) -> str:
     """Return two lines: the row's window, and its latency and moves so far."""
-    state = episode.model
-    begin = episode.progress.measure_from[row]
-    end = episode.progress.end[row]
+    state = batch_state.model
+    begin = batch_state.progress.measure_from[row]
+    end = batch_state.progress.end[row]
     n_served = int(state.n_served[row])
     mean_us = state.latency[row] / max(n_served, 1)
     normalised_latency = state.latency[row] / (state.fast_only_latency[row] or 1.0)
@@ -103,10 +103,10 @@ def _headline(system: System, trace_name: str, episode: Episode, row: int) -> st
     )
 
 
-def _fill_and_load(episode: Episode, row: int) -> tuple[Array, Array]:
+def _fill_and_load(batch_state: BatchState, row: int) -> tuple[Array, Array]:
     """Return the fraction of each device's capacity in use [D], and its utilisation so far [D]."""
-    state = episode.model
-    elapsed = max(float(state.finish_time[row] - episode.progress.start_time[row]), 1e-9)
+    state = batch_state.model
+    elapsed = max(float(state.finish_time[row] - batch_state.progress.start_time[row]), 1e-9)
 
     fill = state.alloc.used[row, 0] / state.alloc.capacity[row, 0]
     load = np.minimum(state.busy_us[row] / elapsed, 1.0)

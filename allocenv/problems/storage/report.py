@@ -9,7 +9,7 @@ from allocenv.core.reporting.charts import add_legend, panels, plot_lines
 from allocenv.core.reporting.comparison import Picture, leaders
 from allocenv.core.reporting.report import Baselines, OwnTable, Report
 from allocenv.core.reporting.rows import Column, Row, methods_of
-from allocenv.problems.storage.episode import Episode
+from allocenv.problems.storage.episode import BatchState
 from allocenv.problems.storage.instances.sets import Window, excerpt_of
 from allocenv.problems.storage.problem import Storage
 from allocenv.problems.storage.simulator.metrics import LATENCY_CURVE, latency_curve
@@ -31,7 +31,7 @@ def baselines(problem: Storage) -> Baselines:
     return Baselines(naive="slow_only", rule="heat", search="oracle_placement", pretrained="two_stage")
 
 
-def episode_curves(state: Episode, row: int) -> dict[str, list[float]]:
+def episode_curves(state: BatchState, row: int) -> dict[str, list[float]]:
     """Return the mean latency over the measured requests of an episode."""
     progress = state.progress
     return latency_curve(progress.segment_latency[row], int(progress.end[row] - progress.measure_from[row]))

@@ -67,8 +67,8 @@ class TwoAgentEpisode:
         action = NO_ACTION
         if 0 <= device < len(is_legal) and is_legal[device]:
             state = self.migration.state
-            trace, _, rules, _, _ = self.problem.setup_of(state, 0)
-            state.progress.target[0] = target_of(trace.requests, rules, state.model, 0, device)
+            trace, _, system, _, _ = self.problem.setup_of(state, 0)
+            state.progress.target[0] = target_of(trace.requests, system, state.model, 0, device)
             action = self.problem.noop_action
 
         outcome = self.migration.step(np.array([action], np.int32))
@@ -86,6 +86,6 @@ class TwoAgentEpisode:
         return reward
 
     def _observe_request(self) -> None:
-        trace, _, rules, params, _ = self.problem.setup_of(self.migration.state, 0)
+        trace, _, system, params, _ = self.problem.setup_of(self.migration.state, 0)
         features = self.placement.problem.setup_of(self.placement.state, 0).tables.features
-        placement_features.observe(trace.requests, rules, params, features, self.placement.state, 0)
+        placement_features.observe(trace.requests, system, params, features, self.placement.state, 0)

@@ -18,8 +18,8 @@ MAX_SLOTS = 10_000
 
 
 @dataclass(frozen=True, eq=False)
-class Mission:
-    """An instance of task allocation. Create it with `build_mission`, which validates it and fills in defaults.
+class TaskInstance:
+    """An instance of task allocation. Create it with `build_instance`, which validates it and fills in defaults.
 
     Serving task t costs entity i `cost[i] + (rate[i] + task_rate[t]) / 2 * distance(xy[i], task_xy[t])`. Rates are 0
     unless goods are transported.
@@ -70,7 +70,7 @@ def find_impossible_tasks(ability: IntArray, need: IntArray, owner: IntArray | L
     return np.flatnonzero((available < need).any(axis=1))
 
 
-def build_mission(
+def build_instance(
     cost: ArrayLike,
     ability: ArrayLike,
     value: ArrayLike,
@@ -87,11 +87,11 @@ def build_mission(
     entity_names: tuple[str, ...] = (),
     task_names: tuple[str, ...] = (),
     name: str = "mission",
-) -> Mission:
-    """Return a validated mission, with its tasks sorted by arrival.
+) -> TaskInstance:
+    """Return a validated instance, with its tasks sorted by arrival.
 
-    The arguments are the fields of `Mission`. Scalars are broadcast, and positions default to the origin. Tasks that
-    the fleet cannot cover are allowed: see `find_impossible_tasks`.
+    The arguments are the fields of `TaskInstance`. Scalars are broadcast, and positions default to the origin. Tasks
+    that the fleet cannot cover are allowed: see `find_impossible_tasks`.
 
     Raises:
         InputError: a number is not finite, negative or out of range, shapes do not match, a task needs nothing, or
@@ -119,7 +119,7 @@ def build_mission(
 
     arrivals = _as_numbers(name, "arrival", arrival, n_tasks)
     order = np.argsort(arrivals, kind="stable")
-    return Mission(
+    return TaskInstance(
         name=name,
         slots=int(slots),
         cost=costs,

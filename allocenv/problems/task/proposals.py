@@ -4,7 +4,7 @@ Finding the cheapest team is a covering problem, which branch and bound solves b
 only has to learn which team to send first, and when a cheaper one is worth waiting for. `teams/rounds.py` builds
 the teams, at the constant prices of `teams/prices.py`.
 
-The action (t, t) sends the team for task slot t. If t is the index after the last slot, the action waits.
+The action (t, t) sends the team for task bin t. If t is the index after the last bin, the action waits.
 """
 
 from typing import Annotated, NamedTuple
@@ -15,9 +15,9 @@ from allocenv.core.problem.base import ILLEGAL_REWARD
 from allocenv.jit import by_address, kernel
 from allocenv.jit.indices import as_index
 from allocenv.problems.task.model import advance, commit, value_at
-from allocenv.problems.task.params import Rules
+from allocenv.problems.task.params import Params
 from allocenv.problems.task.reward import forecast, team_reward
-from allocenv.problems.task.state import NO_SLOT, OPEN, Shape, State
+from allocenv.problems.task.state import NO_BIN, OPEN, Shape, State
 from allocenv.problems.task.teams.features import N_FEATURES
 from allocenv.problems.task.teams.prices import round_prices
 from allocenv.problems.task.teams.rounds import begin_round, prepare_team, reserve_team
@@ -37,47 +37,47 @@ class Proposals(NamedTuple):
 
 def empty_proposals(n_rows: int, shape: Shape) -> Proposals:
     """Return arrays without proposals."""
-    return allocate_arrays(Proposals, B=n_rows, T=shape.slots, Q=shape.tasks, F=N_FEATURES)
+    return allocate_arrays(Proposals, B=n_rows, T=shape.bins, Q=shape.tasks, F=N_FEATURES)
 
 
 @kernel
 def propose(
-    rules: Rules,
+    params: Params,
     state: State,
     lp: Workspace,
     scratch: Scratch,
     proposals: Proposals,
     coefficients: Array,
     row: int,
-    sent_slot: int,
+    sent_bin: int,
 ) -> bool:
     """Propose a team for each open task, and return whether at least one was proposed.
 
-    `coefficients` [N_COEFFICIENTS] determine the prices. `sent_slot` is the slot whose team has just left, or NO_SLOT
+    `coefficients` [N_COEFFICIENTS] determine the prices. `sent_bin` is the bin whose team has just left, or NO_SLOT
     to begin a new round. The prices and the round features stay fixed within a round.
     """
-    if sent_slot == NO_SLOT:
-        begin_round(rules, state, lp, scratch, row)
+    if sent_bin == NO_BIN:
+        begin_round(params, state, lp, scratch, row)
     else:
-        reserve_team(state, scratch, row, sent_slot)
-    prices = round_prices(rules, state, scratch, coefficients, row)
+        reserve_team(state, scratch, row, sent_bin)
+    prices = round_prices(params, state, scratch, coefficients, row)
 
     any_proposed = False
-    for slot in range(proposals.is_legal.shape[1]):
-        is_undecided = slot < state.n_slots[row] and not scratch.is_decided[row, slot] and not state.is_over[row]
-        is_proposed = is_undecided and prepare_team(rules, state, lp, scratch, row, slot, prices)
+    for task_bin in range(proposals.is_legal.shape[1]):
+        is_undecided = task_bin < state.n_bins[row] and not scratch.is_decided[row, task_bin] and not state.is_over[row]
+        is_proposed = is_undecided and prepare_team(params, state, lp, scratch, row, task_bin, prices)
         any_proposed = any_proposed or is_proposed
 
-        scratch.is_decided[row, slot] = not is_proposed
-        proposals.is_legal[row, slot] = is_proposed
+        scratch.is_decided[row, task_bin] = not is_proposed
+        proposals.is_legal[row, task_bin] = is_proposed
         for i in range(N_FEATURES):
-            proposals.features[row, slot, i] = scratch.features[row, i] if is_proposed else 0.0
+            proposals.features[row, task_bin, i] = scratch.features[row, i] if is_proposed else 0.0
     return any_proposed
 
 
 @kernel
 def step(
-    rules: Rules,
+    params: Params,
     state: State,
     lp: Workspace,
     scratch: Scratch,
@@ -91,26 +91,31 @@ def step(
     """Apply one action in each row, then advance time until a team can be proposed. See `Problem.step`."""
     wait = proposals.is_legal.shape[1]
     for row in range(lo, hi):
-        slot = as_index(actions[row, 0])
-        is_legal = actions[row, 1] == slot and (slot == wait or (0 <= slot < wait and proposals.is_legal[row, slot]))
+        task_bin = as_index(actions[row, 0])
+        is_legal = actions[row, 1] == task_bin and (
+            task_bin == wait or (0 <= task_bin < wait and proposals.is_legal[row, task_bin])
+        )
         reward = 0.0
 
         # Wait, or send the proposed team.
         if is_legal and not state.is_over[row]:
-            forecast_before = forecast(rules, state, proposals.task_bound, proposals.service_time[row], row)
+            forecast_before = forecast(params, state, proposals.task_bound, proposals.service_time[row], row)
             net_value = 0.0
-            if slot == wait:
-                slot = as_index(NO_SLOT)
-                advance(rules, state, row)
+            if task_bin == wait:
+                task_bin = as_index(NO_BIN)
+                advance(params, state, row)
             else:
-                net_value = _send_team(rules, state, scratch, row, slot)
+                net_value = _send_team(params, state, scratch, row, task_bin)
 
             # Skip ahead to the next decision.
-            while not propose(rules, state, lp, scratch, proposals, coefficients, row, slot) and not state.is_over[row]:
-                slot = as_index(NO_SLOT)
-                advance(rules, state, row)
+            while (
+                not propose(params, state, lp, scratch, proposals, coefficients, row, task_bin)
+                and not state.is_over[row]
+            ):
+                task_bin = as_index(NO_BIN)
+                advance(params, state, row)
 
-            forecast_after = forecast(rules, state, proposals.task_bound, proposals.service_time[row], row)
+            forecast_after = forecast(params, state, proposals.task_bound, proposals.service_time[row], row)
             reward = team_reward(state, row, net_value, forecast_before, forecast_after)
 
         state.steps_left[row] -= 1
@@ -123,19 +128,19 @@ def step(
 
 
 @kernel
-def _send_team(rules: Rules, state: State, scratch: Scratch, row: int, slot: int) -> float:
-    """Commit the team that is proposed for the slot, and return the net value that it will earn."""
+def _send_team(params: Params, state: State, scratch: Scratch, row: int, task_bin: int) -> float:
+    """Commit the team that is proposed for the bin, and return the net value that it will earn."""
     for entity in range(state.n_entities[row]):
-        if scratch.team[row, slot, entity] and state.phase[row, slot] == OPEN:
-            commit(rules, state, row, entity, slot)
+        if scratch.team[row, task_bin, entity] and state.phase[row, task_bin] == OPEN:
+            commit(params, state, row, entity, task_bin)
 
-    team_cost: float = state.team_cost[row, slot]
-    return value_at(rules, state, row, slot, state.finish_time[row, slot]) - team_cost
+    team_cost: float = state.team_cost[row, task_bin]
+    return value_at(params, state, row, task_bin, state.finish_time[row, task_bin]) - team_cost
 
 
 @kernel
 def placement_mask(proposals: Proposals, slots: IntArray, out: BoolArray, lo: int, hi: int) -> None:
-    """Write the placement mask [B, T + 1] for each row's chosen slot [B]. A team can only go to its own slot."""
+    """Write the placement mask [B, T + 1] for each row's chosen bin [B]. A team can only go to its own bin."""
     wait = proposals.is_legal.shape[1]
     for row in range(lo, hi):
         for placement in range(wait + 1):

@@ -1,4 +1,4 @@
-"""Text and figure rendering of a running mission: a map of entities and tasks, and the slots with their teams."""
+"""Text and figure rendering of a running instance: a map of entities and tasks, and the bins with their teams."""
 
 from collections import Counter
 from typing import TYPE_CHECKING
@@ -22,7 +22,7 @@ from allocenv.core.reporting.charts import (
 )
 from allocenv.core.resource_state import UNPLACED
 from allocenv.problems.task.model import service_cost, travel_time
-from allocenv.problems.task.params import Rules
+from allocenv.problems.task.params import Params
 from allocenv.problems.task.state import CLOSED, EMPTY, NO_TASK, OPEN, State, count_impossible_tasks
 
 if TYPE_CHECKING:
@@ -38,34 +38,36 @@ DOT_SPACING = 0.012  # as a share of the map's width
 GOLDEN_ANGLE = 2.39996
 
 
-def render_text(rules: Rules, state: State, row: int) -> str:
-    """Return the mission as text, with one line per occupied slot."""
+def render_text(params: Params, state: State, row: int) -> str:
+    """Return the instance as text, with one line per occupied bin."""
     n_entities = int(state.n_entities[row])
     is_free = (state.alloc.bin_of[row, :n_entities] == UNPLACED) & (state.n_owned_tasks[row, :n_entities] == 0)
     n_queued = state.n_tasks[row] - state.next_task[row]
-    lines = [_headline(rules, state, row), f"{is_free.sum()} of {n_entities} entities free, {n_queued} tasks to come"]
+    lines = [_headline(params, state, row), f"{is_free.sum()} of {n_entities} entities free, {n_queued} tasks to come"]
 
     n_impossible = count_impossible_tasks(state, row)
     if n_impossible:
         lines.append(f"{n_impossible} tasks need more than the whole fleet has")
 
     coverage = _coverage(state, row)
-    for slot in np.flatnonzero(state.phase[row] != EMPTY):
+    for task_bin in np.flatnonzero(state.phase[row] != EMPTY):
         lines.append(
-            f"slot {slot}: task {state.slot_task[row, slot]}, {PHASE_NAMES[state.phase[row, slot]]}, "
-            f"{coverage[slot]:.0%} covered by {state.alloc.n_held[row, slot]}, "
-            f"value {state.slot_value[row, slot]:.2f}, cost {state.team_cost[row, slot]:.2f}"
+            f"slot {task_bin}: task {state.bin_task[row, task_bin]}, {PHASE_NAMES[state.phase[row, task_bin]]}, "
+            f"{coverage[task_bin]:.0%} covered by {state.alloc.n_held[row, task_bin]}, "
+            f"value {state.bin_value[row, task_bin]:.2f}, cost {state.team_cost[row, task_bin]:.2f}"
         )
     return "\n".join(lines)
 
 
-def render_figure(rules: Rules, state: State, row: int) -> "Figure":
+def render_figure(params: Params, state: State, row: int) -> "Figure":
     """Draw a map of the teams on their way, and beside it what each task is worth and what its team costs."""
-    latest = _latest_teams(rules, state, row)
-    colour_of = {slot: PHASE_COLOURS[phase] for slot, phase in enumerate(state.phase[row]) if phase != EMPTY}
+    latest = _latest_teams(params, state, row)
+    colour_of = {task_bin: PHASE_COLOURS[phase] for task_bin, phase in enumerate(state.phase[row]) if phase != EMPTY}
     colour_of |= dict.fromkeys(latest.tolist(), DECIDED)
 
-    progress = f"Time {state.now[row]:.0f} of {rules.horizon:g}: {state.n_done[row]} of {state.n_tasks[row]} tasks done"
+    progress = (
+        f"Time {state.now[row]:.0f} of {params.horizon:g}: {state.n_done[row]} of {state.n_tasks[row]} tasks done"
+    )
     figure = episode_figure(
         f"{progress}, {state.net_value[row]:,.1f} earned after costs", _decision(state, row, latest)
     )
@@ -91,37 +93,42 @@ def render_figure(rules: Rules, state: State, row: int) -> "Figure":
     return figure
 
 
-def _headline(rules: Rules, state: State, row: int) -> str:
-    progress = f"time {state.now[row]:.1f} of {rules.horizon:g}, {state.n_done[row]} of {state.n_tasks[row]} tasks done"
+def _headline(params: Params, state: State, row: int) -> str:
+    progress = (
+        f"time {state.now[row]:.1f} of {params.horizon:g}, {state.n_done[row]} of {state.n_tasks[row]} tasks done"
+    )
     return f"{progress}, value {state.earned_value[row]:.1f}, net {state.net_value[row]:.2f}"
 
 
 def _coverage(state: State, row: int) -> Array:
-    """Return the covered fraction of each slot's least covered need, [T]."""
+    """Return the covered fraction of each bin's least covered need, [T]."""
     need = state.alloc.capacity[row]
     fractions = np.minimum(state.alloc.used[row] / np.maximum(need, 1), 1.0)
     coverage: Array = np.where(need > 0, fractions, 1.0).min(axis=0)
     return coverage
 
 
-def _latest_teams(rules: Rules, state: State, row: int) -> LongArray:
-    """Return the slots of those teams under way that left last. Several can leave at the same time."""
-    slots = np.flatnonzero((state.phase[row] == CLOSED) & (state.alloc.n_held[row] > 0))
-    departures = np.zeros(len(slots))
-    for i, slot in enumerate(slots):
-        member = int(state.alloc.first_held[row, slot])
-        departures[i] = state.arrival_time[row, member] - travel_time(rules, state, row, member, int(slot))
-    latest: LongArray = slots[np.isclose(departures, departures.max(initial=0.0))]
+def _latest_teams(params: Params, state: State, row: int) -> LongArray:
+    """Return the bins of those teams under way that left last. Several can leave at the same time."""
+    task_bins = np.flatnonzero((state.phase[row] == CLOSED) & (state.alloc.n_held[row] > 0))
+    departures = np.zeros(len(task_bins))
+    for i, task_bin in enumerate(task_bins):
+        member = int(state.alloc.first_held[row, task_bin])
+        departures[i] = state.arrival_time[row, member] - travel_time(params, state, row, member, int(task_bin))
+    latest: LongArray = task_bins[np.isclose(departures, departures.max(initial=0.0))]
     return latest
 
 
-def _decision(state: State, row: int, slots: LongArray) -> str:
-    if len(slots) == 0:
+def _decision(state: State, row: int, task_bins: LongArray) -> str:
+    if len(task_bins) == 0:
         return "No team is under way."
-    if len(slots) > MAX_NAMED_TEAMS:
-        return f"Latest decisions: send {len(slots)} teams at once."
+    if len(task_bins) > MAX_NAMED_TEAMS:
+        return f"Latest decisions: send {len(task_bins)} teams at once."
 
-    teams = [f"a team of {state.alloc.n_held[row, slot]} to task {state.slot_task[row, slot]}" for slot in slots]
+    teams = [
+        f"a team of {state.alloc.n_held[row, task_bin]} to task {state.bin_task[row, task_bin]}"
+        for task_bin in task_bins
+    ]
     return f"Latest decision: send {', and '.join(teams)}."
 
 
@@ -136,7 +143,7 @@ def _draw_map(axes: "Axes", state: State, row: int, colour_of: dict[int, str]) -
     team_of = state.alloc.bin_of[row, :n_entities]
     dots = _spread_out(entity_xy, DOT_SPACING * np.ptp(axes.get_xlim()))
     axes.scatter(
-        dots[:, 0], dots[:, 1], s=14, c=[colour_of.get(slot, DARK) for slot in team_of], linewidth=0, zorder=2.7
+        dots[:, 0], dots[:, 1], s=14, c=[colour_of.get(task_bin, DARK) for task_bin in team_of], linewidth=0, zorder=2.7
     )
     (entities,) = axes.plot([], [], "o", markersize=4, color=DARK, label="entity (a robot or vehicle)")
 
@@ -146,13 +153,16 @@ def _draw_map(axes: "Axes", state: State, row: int, colour_of: dict[int, str]) -
         for origin, destination in np.unique(journeys, axis=0):
             draw_arrow(axes, origin, destination, LIGHT_BLUE, gap=8)
 
-    for slot, colour in colour_of.items():
-        for origin in np.unique(entity_xy[team_of == slot], axis=0):
-            draw_arrow(axes, origin, state.slot_xy[row, slot], colour, gap=8)
+    for task_bin, colour in colour_of.items():
+        for origin in np.unique(entity_xy[team_of == task_bin], axis=0):
+            draw_arrow(axes, origin, state.bin_xy[row, task_bin], colour, gap=8)
 
-    slots = sorted(colour_of, key=lambda slot: colour_of[slot] != DECIDED)
+    task_bins = sorted(colour_of, key=lambda task_bin: colour_of[task_bin] != DECIDED)
     draw_numbered_places(
-        axes, state.slot_xy[row, slots], state.slot_task[row, slots].tolist(), [colour_of[slot] for slot in slots]
+        axes,
+        state.bin_xy[row, task_bins],
+        state.bin_task[row, task_bins].tolist(),
+        [colour_of[task_bin] for task_bin in task_bins],
     )
     return [entities]
 
@@ -171,12 +181,14 @@ def _spread_out(xy: Array, spacing: float) -> Array:
 
 
 def _draw_teams(axes: "Axes", state: State, row: int, colour_of: dict[int, str]) -> None:
-    """Draw each task's value as a bar, and under it its team's cost: first those in slots, then the last ones done."""
+    """Draw each task's value as a bar, and under it its team's cost: first those in bins, then the last ones done."""
     bars = []
-    for slot in sorted(colour_of, key=lambda slot: (DECIDED, GAINED, NEUTRAL).index(colour_of[slot]))[:N_BARS]:
-        members = np.flatnonzero(state.alloc.bin_of[row, : state.n_entities[row]] == slot)
-        costs = [service_cost(state, row, int(member), slot) for member in members]
-        bars.append((state.slot_task[row, slot], state.slot_value[row, slot], costs, colour_of[slot]))
+    for task_bin in sorted(colour_of, key=lambda task_bin: (DECIDED, GAINED, NEUTRAL).index(colour_of[task_bin]))[
+        :N_BARS
+    ]:
+        members = np.flatnonzero(state.alloc.bin_of[row, : state.n_entities[row]] == task_bin)
+        costs = [service_cost(state, row, int(member), task_bin) for member in members]
+        bars.append((state.bin_task[row, task_bin], state.bin_value[row, task_bin], costs, colour_of[task_bin]))
 
     done = np.flatnonzero(state.paid_value[row])
     for task in done[np.argsort(-state.done_at[row, done], kind="stable")][: N_BARS - len(bars)]:

@@ -12,8 +12,8 @@ import numpy as np
 
 from allocenv.core import Array, Outcome
 from allocenv.jit import kernel
-from allocenv.problems.task.instance import Mission
-from allocenv.problems.task.params import Rules, travel_times
+from allocenv.problems.task.instance import TaskInstance
+from allocenv.problems.task.params import Params, travel_times
 from allocenv.problems.task.state import CLOSED, EPSILON, OPEN, State
 
 
@@ -31,46 +31,46 @@ def team_reward(state: State, row: int, team_net_value: float, forecast_before: 
     return reward
 
 
-def service_time(rules: Rules, mission: Mission) -> float:
-    """Return how long a task typically occupies its slot: travel from another task, work, and the wait for a refill."""
-    travel = travel_times(rules, mission.task_xy[:, None] - mission.task_xy)
-    return max(float(travel.mean() + mission.work.mean()) + rules.refill_interval / 2, EPSILON)
+def service_time(params: Params, instance: TaskInstance) -> float:
+    """Return how long a task typically occupies its bin: travel from another task, work, and the wait for a refill."""
+    travel = travel_times(params, instance.task_xy[:, None] - instance.task_xy)
+    return max(float(travel.mean() + instance.work.mean()) + params.refill_interval / 2, EPSILON)
 
 
 @kernel
-def forecast(rules: Rules, state: State, task_bound: Array, typical_time: float, row: int) -> float:
+def forecast(params: Params, state: State, task_bound: Array, typical_time: float, row: int) -> float:
     """Return the net value that the tasks without a team are expected to earn.
 
     It is a fraction of their upper bounds: the chance that a service of exponential duration fits into the time that
-    the slots have left for each task.
+    the bins have left for each task.
 
     Args:
-        rules: the rules of the mission.
-        state: the running missions.
+        params: the rules of the instance.
+        state: the running instances.
         task_bound: the most that each task can earn before it decays, [B, Q].
-        typical_time: the mission's `service_time`.
-        row: the row of the mission.
+        typical_time: the instance's `service_time`.
+        row: the row of the instance.
     """
     n_unserved = state.n_tasks[row] - state.next_task[row]
     total_bound = 0.0
     for task in range(state.next_task[row], state.n_tasks[row]):
         total_bound += task_bound[row, task]
 
-    time_left = rules.horizon - state.now[row]
-    slot_time_left = 0.0
-    for slot in range(state.n_slots[row]):
-        is_closed = state.phase[row, slot] == CLOSED
-        slot_time_left += rules.horizon - state.finish_time[row, slot] if is_closed else time_left
+    time_left = params.horizon - state.now[row]
+    bin_time_left = 0.0
+    for task_bin in range(state.n_bins[row]):
+        is_closed = state.phase[row, task_bin] == CLOSED
+        bin_time_left += params.horizon - state.finish_time[row, task_bin] if is_closed else time_left
 
-        if state.phase[row, slot] == OPEN:
-            task = state.slot_task[row, slot]
-            value_left = state.slot_value[row, slot] / max(state.task_value[row, task], EPSILON)
+        if state.phase[row, task_bin] == OPEN:
+            task = state.bin_task[row, task_bin]
+            value_left = state.bin_value[row, task_bin] / max(state.task_value[row, task], EPSILON)
             total_bound += value_left * task_bound[row, task]
             n_unserved += 1
 
     if state.is_over[row] or n_unserved == 0:
         return 0.0
 
-    time_per_task = max(min(slot_time_left / n_unserved, time_left), 0.0)
+    time_per_task = max(min(bin_time_left / n_unserved, time_left), 0.0)
     expected_net: float = total_bound * (1.0 - np.exp(-time_per_task / typical_time))
     return expected_net

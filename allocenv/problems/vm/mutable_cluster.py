@@ -1,7 +1,7 @@
 """One cluster, changed move by move, with an explanation for each illegal move.
 
-`Placement` runs the rules of `model.py` as plain Python. Plans, their checks and the baselines make only tens of moves,
-so they need not wait for kernels to compile.
+`MutableCluster` runs the kernels of `model.py` as plain Python. Plans, their checks and the baselines make only tens of
+moves, so they need not wait for kernels to compile.
 """
 
 from collections.abc import Callable
@@ -16,7 +16,7 @@ from allocenv.problems.vm.cluster.cluster import Cluster
 from allocenv.problems.vm.cluster.text import cells_text
 from allocenv.problems.vm.cluster.units import amount_text
 from allocenv.problems.vm.reward.objective import (
-    Rules,
+    CompiledObjective,
     chunks_of,
     coefficients_of,
     loads_of,
@@ -52,18 +52,18 @@ class Obstacle(NamedTuple):
     detail: str  # a sentence for the user
 
 
-class Placement:
+class MutableCluster:
     """The current machine of every VM, the free resources and the objective.
 
     Args:
         cluster: the initial placement. It is not modified.
-        rules: the objective.
+        compiled_objective: the objective.
     """
 
-    def __init__(self, cluster: Cluster, rules: Rules) -> None:
+    def __init__(self, cluster: Cluster, objective: CompiledObjective) -> None:
         self.cluster = cluster
-        self.rules = rules
-        self.coefficients = coefficients_of(cluster, rules)
+        self.compiled_objective = objective
+        self.coefficients = coefficients_of(cluster, objective)
 
         self.state = model.allocate_state(1, model.dimensions_of(cluster))
         model.load_cluster(self.state, 0, cluster)
@@ -73,9 +73,9 @@ class Placement:
         self.variant_of: IntArray = alloc.variant_of[0]  # [M]
         self.n_held: IntArray = alloc.n_held[0]  # [N]
         self.free: LongArray = alloc.capacity[0].astype(np.int64) - alloc.used[0]  # [R, N]
-        self.chunks = chunks_of(rules, self.free)  # [T, N]
-        self._loads = loads_of(rules, alloc.capacity[0], alloc.used[0])  # [L, N]
-        self._fills = machine_fills(rules, self.coefficients.typical, self.free)  # [N]
+        self.chunks = chunks_of(objective, self.free)  # [T, N]
+        self._loads = loads_of(objective, alloc.capacity[0], alloc.used[0])  # [L, N]
+        self._fills = machine_fills(objective, self.coefficients.typical, self.free)  # [N]
 
         # Totals over the active machines
         self._total_chunks = self.chunks[:, cluster.active].sum(axis=1)
@@ -162,7 +162,7 @@ class Placement:
         if len(pms) == 0:
             return None
 
-        resources = term_rows(self.rules, 0)
+        resources = term_rows(self.compiled_objective, 0)
         takes_cell = self.cluster.variant_demands(vm)[variants][:, resources].T > 0  # [cells, candidates]
         free = np.where(takes_cell, self.free[resources][:, pms], 0).sum(axis=0)
         best = int(np.argmin(free))
@@ -249,17 +249,17 @@ class Placement:
         free = capacity.astype(np.int64) - used
         self.free[:, pms] = free
 
-        chunks = chunks_of(self.rules, free)
+        chunks = chunks_of(self.compiled_objective, free)
         self._total_chunks += ((chunks - self.chunks[:, pms]) * active).sum(axis=1)
         self.chunks[:, pms] = chunks
 
         if len(self._loads):
-            loads = loads_of(self.rules, capacity, used)
+            loads = loads_of(self.compiled_objective, capacity, used)
             self._total_loads += ((loads - self._loads[:, pms]) * active).sum(axis=1)
             self._loads[:, pms] = loads
 
-        if self.rules.fill_weight:
-            fills = machine_fills(self.rules, self.coefficients.typical, free)
+        if self.compiled_objective.fill_weight:
+            fills = machine_fills(self.compiled_objective, self.coefficients.typical, free)
             self.total_fill += int((fills - self._fills[pms]) @ active)
             self._fills[pms] = fills
 

@@ -30,10 +30,10 @@ from allocenv.problems.vm.cluster.cluster import MAX_COST, Cluster
 from allocenv.problems.vm.cluster.workload import MAX_TYPICAL_SIZES
 from allocenv.problems.vm.instances.sets import named_set
 from allocenv.problems.vm.instances.sources import SOURCE_NAMES, FixedSource, Source, find_source
-from allocenv.problems.vm.mutable_cluster import Placement
+from allocenv.problems.vm.mutable_cluster import MutableCluster
 from allocenv.problems.vm.observation import arrays as observation
 from allocenv.problems.vm.observation import look_ahead
-from allocenv.problems.vm.observation.arrays import FEATURES_BY_OBSERVATION, FULL, Scale
+from allocenv.problems.vm.observation.arrays import FEATURES_BY_OBSERVATION, FULL, ChunkUnit
 from allocenv.problems.vm.observation.graph.migrations import allocate_directory
 from allocenv.problems.vm.observation.graph.plain import PLAIN_SCHEMA, write_plain_graph
 from allocenv.problems.vm.observation.graph.schema import SCHEMA
@@ -43,7 +43,13 @@ from allocenv.problems.vm.observation.shortlist import counts_one_chunk_size
 from allocenv.problems.vm.pending import waiting_mask
 from allocenv.problems.vm.render import figure as render
 from allocenv.problems.vm.render.fragmentation import view_of_row
-from allocenv.problems.vm.reward.objective import Objective, Rules, coefficients_of, compile_rules, term_rows
+from allocenv.problems.vm.reward.objective import (
+    CompiledObjective,
+    Objective,
+    coefficients_of,
+    compile_objective,
+    term_rows,
+)
 from allocenv.utils.errors import UserError
 
 if TYPE_CHECKING:
@@ -58,7 +64,7 @@ MIN_BALANCING_GAIN = 0.1  # the gain that justifies a balancing move, relative t
 MIN_FILL_GAIN = 0.02  # the gain that justifies a move for `fill`, in GPUs
 
 
-class Episode(NamedTuple):
+class BatchState(NamedTuple):
     """The state of B episodes, and what is kept between their observations."""
 
     model: model.State
@@ -66,7 +72,7 @@ class Episode(NamedTuple):
 
 
 @dataclass(frozen=True)
-class VMRescheduling(Problem[Episode, Cluster]):
+class VMRescheduling(Problem[BatchState, Cluster]):
     """VM rescheduling: migrate at most `max_moves` VMs so that the free cores come in usable chunks.
 
     Action: (VM, machine * variants + variant): the VM migrates to that machine and NUMA node. The last slot with
@@ -160,10 +166,10 @@ class VMRescheduling(Problem[Episode, Cluster]):
         return cast(Source, self.source)
 
     @cached_property
-    def rules(self) -> Rules:
+    def compiled_objective(self) -> CompiledObjective:
         """The objective in the integer units of the source's resources."""
         example = self.clusters.example
-        return compile_rules(
+        return compile_objective(
             Objective.parse(self.objective),
             n_cells=example.n_cells,
             cell_resources=example.cell_resources,
@@ -176,17 +182,17 @@ class VMRescheduling(Problem[Episode, Cluster]):
     def dims(self) -> model.Dimensions:
         """The dimensions of a state that can hold any cluster of the source."""
         return self.clusters.max_dims._replace(
-            terms=len(self.rules.term_resource),
-            loads=len(self.rules.load_rows),
-            typical=MAX_TYPICAL_SIZES if self.rules.fill_weight else 0,
+            terms=len(self.compiled_objective.term_resource),
+            loads=len(self.compiled_objective.load_rows),
+            typical=MAX_TYPICAL_SIZES if self.compiled_objective.fill_weight else 0,
         )
 
     @cached_property
-    def scale(self) -> Scale:
+    def chunk_unit(self) -> ChunkUnit:
         """The resource and the chunk in which the observation measures amounts."""
         if self.places_vms:  # this objective's terms count placeholders, and not a real resource
-            return replace(self, source=self.clusters, objective="empty").scale
-        return observation.scale_of(self.rules)
+            return replace(self, source=self.clusters, objective="empty").chunk_unit
+        return observation.chunk_unit_of(self.compiled_objective)
 
     @cached_property
     def sizes(self) -> Sizes:
@@ -215,34 +221,36 @@ class VMRescheduling(Problem[Episode, Cluster]):
             return zip(self.clusters.names, self.clusters.clusters, strict=True)
         return super().instance_set(name)
 
-    def snapshot(self, instance: Cluster, state: Episode, row: int) -> Cluster:
+    def snapshot(self, instance: Cluster, state: BatchState, row: int) -> Cluster:
         """Return the cluster as it is now, in a row that started on `instance`."""
         alloc = state.model.alloc
         return instance.with_placement(alloc.bin_of[row, : instance.n_vms], alloc.variant_of[row, : instance.n_vms])
 
     # Dynamics
 
-    def allocate_state(self, n_rows: int) -> Episode:
-        cache = observation.allocate_cache(n_rows, self.dims, self.scale, FEATURES_BY_OBSERVATION[self.observation])
-        return Episode(model.allocate_state(n_rows, self.dims), cache)
+    def allocate_state(self, n_rows: int) -> BatchState:
+        cache = observation.allocate_cache(
+            n_rows, self.dims, self.chunk_unit, FEATURES_BY_OBSERVATION[self.observation]
+        )
+        return BatchState(model.allocate_state(n_rows, self.dims), cache)
 
-    def reset_row(self, state: Episode, row: int, instance: Cluster) -> None:
-        model.reset_row(state.model, self.rules, row, instance, self.max_moves)
+    def reset_row(self, state: BatchState, row: int, instance: Cluster) -> None:
+        model.reset_row(state.model, self.compiled_objective, row, instance, self.max_moves)
         observation.reset_cache(state.obs_cache, row, instance)
 
-    def step(self, state: Episode, actions: IntArray, out: Outcome, lo: int, hi: int) -> None:
-        model.step(self.rules, state.model, actions, out, lo, hi)
+    def step(self, state: BatchState, actions: IntArray, out: Outcome, lo: int, hi: int) -> None:
+        model.step(self.compiled_objective, state.model, actions, out, lo, hi)
 
     def step_seconds(self, instance: Cluster) -> float:
-        return look_ahead.update_seconds(self.rules, instance)
+        return look_ahead.update_seconds(self.compiled_objective, instance)
 
-    def placement_mask(self, state: Episode, slots: IntArray, out: BoolArray, lo: int, hi: int) -> None:
+    def placement_mask(self, state: BatchState, slots: IntArray, out: BoolArray, lo: int, hi: int) -> None:
         model.placement_mask(state.model, slots, out, lo, hi)
 
-    def check(self, state: Episode, row: int) -> None:
+    def check(self, state: BatchState, row: int) -> None:
         resource_state.check(state.model.alloc, row)
-        model.check(self.rules, state.model, row)
-        observation.check(self.rules, self.scale, state.model, state.obs_cache, row)
+        model.check(self.compiled_objective, state.model, row)
+        observation.check(self.compiled_objective, self.chunk_unit, state.model, state.obs_cache, row)
 
     # What agents see
 
@@ -254,11 +262,13 @@ class VMRescheduling(Problem[Episode, Cluster]):
     def feature_names(self) -> FeatureNames:
         return FEATURES_BY_OBSERVATION[self.observation]
 
-    def observe(self, state: Episode, out: Observation, lo: int, hi: int) -> None:
-        observation.observe(self.rules, self.scale, state.model, state.obs_cache, out, lo, hi)
+    def observe(self, state: BatchState, out: Observation, lo: int, hi: int) -> None:
+        observation.observe(self.compiled_objective, self.chunk_unit, state.model, state.obs_cache, out, lo, hi)
 
-    def placement_features(self, state: Episode, slots: IntArray, out: FloatArray, lo: int, hi: int) -> None:
-        observation.placement_features(self.rules, self.scale, state.model, state.obs_cache, slots, out, lo, hi)
+    def placement_features(self, state: BatchState, slots: IntArray, out: FloatArray, lo: int, hi: int) -> None:
+        observation.placement_features(
+            self.compiled_objective, self.chunk_unit, state.model, state.obs_cache, slots, out, lo, hi
+        )
 
     @property
     def graph_schema(self) -> GraphSchema | None:
@@ -273,24 +283,28 @@ class VMRescheduling(Problem[Episode, Cluster]):
 
     @property
     def no_graph_condition(self) -> str:
-        if self.places_vms or not interpreted(counts_one_chunk_size)(self.rules):
+        if self.places_vms or not interpreted(counts_one_chunk_size)(self.compiled_objective):
             return f"for the objective {self.objective}"
         return ""
 
-    def write_graph(self, state: Episode, out: GraphWriter, n_rows: int) -> None:
+    def write_graph(self, state: BatchState, out: GraphWriter, n_rows: int) -> None:
         clusters, cache = state
-        masks, contexts = observation.masks_and_contexts(self.rules, self.scale, clusters, cache, n_rows)
+        masks, contexts = observation.masks_and_contexts(
+            self.compiled_objective, self.chunk_unit, clusters, cache, n_rows
+        )
         price = float(self.move_price)
         merges_vms = not self.extra_feature_names.slots  # a user's feature may tell equal VMs apart
-        survey = allocate_survey(self.dims, self.scale)
+        survey = allocate_survey(self.dims, self.chunk_unit)
         directory = allocate_directory(self.dims)
 
         if self.observation == FULL:
-            write_graph(self.scale, price, merges_vms, clusters, cache.slots, masks, survey, directory, out)
+            write_graph(self.chunk_unit, price, merges_vms, clusters, cache.slots, masks, survey, directory, out)
         else:
-            write_plain_graph(self.scale, price, merges_vms, clusters, cache, masks, contexts, survey, directory, out)
+            write_plain_graph(
+                self.chunk_unit, price, merges_vms, clusters, cache, masks, contexts, survey, directory, out
+            )
 
-    def decision_keys(self, state: Episode, rows: IntArray, actions: IntArray) -> LongArray:
+    def decision_keys(self, state: BatchState, rows: IntArray, actions: IntArray) -> LongArray:
         return actions.astype(np.int64)  # an agent moves no VM twice
 
     # Results
@@ -299,10 +313,10 @@ class VMRescheduling(Problem[Episode, Cluster]):
     def minimises(self) -> str:
         return Objective.parse(self.objective).description
 
-    def cost(self, state: Episode, row: int) -> float:
+    def cost(self, state: BatchState, row: int) -> float:
         return float(state.model.objective[row])
 
-    def metrics(self, state: Episode, row: int) -> dict[str, float]:
+    def metrics(self, state: BatchState, row: int) -> dict[str, float]:
         objective = state.model.objective[row]
         return {
             "objective": float(objective),
@@ -325,7 +339,7 @@ class VMRescheduling(Problem[Episode, Cluster]):
             return (-float(rewards.sum()),)
         return (objective,)
 
-    def explain_illegal(self, instance: Cluster, state: Episode, row: int, slot: int, placement: int) -> str:
+    def explain_illegal(self, instance: Cluster, state: BatchState, row: int, slot: int, placement: int) -> str:
         pm, variant = divmod(placement, self.sizes.variants)
         if slot >= instance.n_vms or pm >= instance.n_pms:
             return f"VM {slot} to PM {pm}: there are {instance.n_vms} VMs and {instance.n_pms} PMs"
@@ -334,24 +348,26 @@ class VMRescheduling(Problem[Episode, Cluster]):
         if variant >= instance.n_variants[instance.shape_of[slot]]:
             return f"{move}: the VM has no variant {variant}"
 
-        current = Placement(self.snapshot(instance, state, row), self.rules)
+        current = MutableCluster(self.snapshot(instance, state, row), self.compiled_objective)
         obstacle = current.obstacle(slot, pm, variant)
         if obstacle is None:
             return f"{move}: the episode is over"
         return f"{move}: {obstacle.status}, {obstacle.detail}"
 
-    def render_text(self, state: Episode, row: int) -> str:
-        return render.render_text(view_of_row(self.rules, state.model, row, self.clusters.example))
+    def render_text(self, state: BatchState, row: int) -> str:
+        return render.render_text(view_of_row(self.compiled_objective, state.model, row, self.clusters.example))
 
-    def render_figure(self, state: Episode, row: int) -> "Figure":
-        rules = self.rules
+    def render_figure(self, state: BatchState, row: int) -> "Figure":
+        compiled_objective = self.compiled_objective
         if self.places_vms:  # the terms count placeholders, so the first real resource is drawn instead
-            rules = rules._replace(term_resource=np.zeros(1, np.int32), term_nodes=np.ones(1, np.int32))
+            compiled_objective = compiled_objective._replace(
+                term_resource=np.zeros(1, np.int32), term_nodes=np.ones(1, np.int32)
+            )
 
-        view = view_of_row(rules, state.model, row, self.clusters.example)
-        counts_chunks = rules.term_weight[0] > 0 and not self.places_vms
+        view = view_of_row(compiled_objective, state.model, row, self.clusters.example)
+        counts_chunks = compiled_objective.term_weight[0] > 0 and not self.places_vms
         objective = None if counts_chunks else self.minimises
-        return render.render_figure(view, state.model, row, term_rows(rules, 0), objective)
+        return render.render_figure(view, state.model, row, term_rows(compiled_objective, 0), objective)
 
 
 def planning_problem(cluster: Cluster, objective: str, max_moves: int, goal: float | None = None) -> VMRescheduling:
@@ -377,7 +393,7 @@ def planning_problem(cluster: Cluster, objective: str, max_moves: int, goal: flo
     if objective == "fill":  # nor is a sliver of a GPU
         return replace(problem, move_price=MIN_FILL_GAIN / float(costs.mean()))
 
-    coefficients = coefficients_of(cluster, problem.rules)
+    coefficients = coefficients_of(cluster, problem.compiled_objective)
     gains = (*coefficients.chunk_gain.tolist(), coefficients.emptied_gain, 1.0)
     min_gain = min(gain for gain in gains if gain > 0)
     return replace(problem, move_price=TIE_BREAK_PRICE * min_gain / (max_moves * float(costs.max())))

@@ -8,7 +8,7 @@ import numpy as np
 
 from allocenv.core import Array, BoolArray, LongArray
 from allocenv.problems.missions.readers.abilities import DEFAULT_ABILITY
-from allocenv.problems.missions.readers.records import Record
+from allocenv.problems.missions.readers.records import MissionRecord
 from allocenv.problems.missions.readers.to_routing import RoutingMission
 from allocenv.problems.missions.routing.model import EPSILON, Routing, Schedule
 from allocenv.tools.missions.document import mission_time
@@ -135,7 +135,7 @@ def ability_label(name: str) -> str:
     return f"ability {name}" if name.isdecimal() else name
 
 
-def _describe_missing(mission: RoutingMission, task: int, available: Sequence[Record]) -> str:
+def _describe_missing(mission: RoutingMission, task: int, available: Sequence[MissionRecord]) -> str:
     """Describe the entities and abilities that the task needs beyond the available entities."""
     record = mission.tasks[task]
     available_ids = {entity["id"] for entity in available}

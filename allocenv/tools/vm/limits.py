@@ -89,7 +89,7 @@ def gain_of_other_models(planned: SnapshotPlan, replan: Replanner, snapshot: Clu
         return ""
 
     outcome = achievement(other)
-    if planned.problem.rules.fill_weight and plan.gpus and other.document.gpus:
+    if planned.problem.compiled_objective.fill_weight and plan.gpus and other.document.gpus:
         gain = gpu_count(plan.gpus.after.stranded - other.document.gpus.after.stranded)
         outcome = f"{gain} more {'GPU' if gain == '1' else 'GPUs'} usable than with this plan"
     return f"With --allow {GPU_MODELS}, and {count_of(n_changes, 'move')} to another model of GPU: {outcome}."

@@ -16,7 +16,7 @@ from allocenv.problems.vm.cluster.cluster import Cluster
 from allocenv.problems.vm.cluster.text import count_of, resolve_machine_names, vm_noun
 from allocenv.problems.vm.pending import placeholder_mask
 from allocenv.problems.vm.problem import VMRescheduling, planning_problem
-from allocenv.problems.vm.reward.objective import Rules
+from allocenv.problems.vm.reward.objective import CompiledObjective
 from allocenv.problems.vm.solvers.bounds import lower_bound
 from allocenv.problems.vm.solvers.packing.savings import SavingsPlan
 from allocenv.tools.vm.plan.assembly import make_plan
@@ -133,11 +133,11 @@ def plan_snapshot(
     # If no migration can help any pending VM, there are no placeholders for the objective to count.
     is_hopeless = objective == "pending" and bool(snapshot.waiting) and snapshot.with_placeholders is None
     problem = planning_problem(cluster, "empty" if is_hopeless else objective, max_moves, goal)
-    validate_fill(snapshot, problem.rules)
-    validate_chunks(cluster, problem.objective, problem.rules)
+    validate_fill(snapshot, problem.compiled_objective)
+    validate_chunks(cluster, problem.objective, problem.compiled_objective)
 
     repair_seconds = max(REPAIR_TIME_FRACTION * seconds, MIN_REPAIR_SECONDS)
-    repairs = find_repairs(cluster, problem.rules, max_moves, repair_seconds, drain_pms)
+    repairs = find_repairs(cluster, problem.compiled_objective, max_moves, repair_seconds, drain_pms)
     seconds -= min(clock.now() - start_time, MAX_PREPARATION_FRACTION * seconds)
 
     if is_hopeless:
@@ -145,11 +145,13 @@ def plan_snapshot(
     else:
         search = PortfolioSearch(agent, solvers, listener)
         priorities = {entry.vm.id: entry.priority for entry in snapshot.waiting}
-        request = _Request(cluster, objective, max_moves, goal, drain_pms, min_savings_ratio, seed, search, priorities)
+        request = _PlanRequest(
+            cluster, objective, max_moves, goal, drain_pms, min_savings_ratio, seed, search, priorities
+        )
         attempt = request.solve(repairs, seconds)
 
     if drain_pms and (cluster.spreads or len(attempt.repairs) < len(repairs)):
-        attempt = _with_late_repairs(attempt, cluster, problem.rules, max_moves, repair_seconds, drain_pms)
+        attempt = _with_late_repairs(attempt, cluster, problem.compiled_objective, max_moves, repair_seconds, drain_pms)
 
     outcome = attempt.outcome
     tightened_rules = attempt.start.tightened
@@ -161,7 +163,7 @@ def plan_snapshot(
     has_only_repairs = all_repairs and not outcome.transfers
     document = make_plan(
         cluster,
-        problem.rules,
+        problem.compiled_objective,
         objective,
         transfers,
         bound=-np.inf if drain_pms else result.bound,
@@ -193,7 +195,7 @@ class _Attempt(NamedTuple):
 
 
 @dataclass(frozen=True)
-class _Request:
+class _PlanRequest:
     """A planning request. The fields are arguments of `plan_snapshot`."""
 
     cluster: Cluster
@@ -241,21 +243,23 @@ class _Request:
             if search_cluster is cluster:  # no VM can leave
                 return _Attempt(repairs, cluster, _empty_outcome())
             outcome = search_drain(self.search, cluster, search_cluster, max_moves, seconds, self.seed)
-            rules = VMRescheduling.on(search_cluster, objective="pending").rules
+            objective = VMRescheduling.on(search_cluster, objective="pending").compiled_objective
         else:
             search_cluster = cluster
             problem = planning_problem(cluster, self.objective, max_moves, self.goal)
             outcome = self._optimise(problem, cluster, max_moves, seconds)
-            rules = problem.rules
+            objective = problem.compiled_objective
 
         preference_seconds = max(PREFERENCE_TIME_FRACTION * seconds, MIN_PREFERENCE_SECONDS)
-        transfers = retarget_for_preferences(search_cluster, rules, outcome.transfers, preference_seconds)
+        transfers = retarget_for_preferences(search_cluster, objective, outcome.transfers, preference_seconds)
         return _Attempt(repairs, cluster, outcome._replace(transfers=transfers))
 
     def _optimise(self, problem: VMRescheduling, cluster: Cluster, max_moves: int, seconds: float) -> SearchOutcome:
         """Minimise the objective. For `empty`, machines are weighted by price or size if these differ."""
         if self.objective == "pending" and (cluster.gangs or cluster.pending_affinities):
-            return GangSearch(self.search, cluster, problem.rules, max_moves, self.seed).run(self.priorities, seconds)
+            return GangSearch(self.search, cluster, problem.compiled_objective, max_moves, self.seed).run(
+                self.priorities, seconds
+            )
 
         if self.objective == "empty" and self.goal is None:
             if len(cluster.price):
@@ -267,7 +271,7 @@ class _Request:
         if outcome.result.proven or self.objective == "pending" or cluster.tightened:
             return outcome
 
-        bound = max(outcome.result.bound, lower_bound(cluster, problem.rules, max_moves))
+        bound = max(outcome.result.bound, lower_bound(cluster, problem.compiled_objective, max_moves))
         return outcome._replace(result=replace(outcome.result, bound=bound))
 
     def _evacuation_mask(self, cluster: Cluster) -> BoolArray:
@@ -286,14 +290,19 @@ def _count_limited(cluster: Cluster, transfers: Sequence[Transfer], drain_pms: S
 
 
 def _with_late_repairs(
-    attempt: _Attempt, cluster: Cluster, rules: Rules, max_moves: int, seconds: float, drain_pms: Sequence[str]
+    attempt: _Attempt,
+    cluster: Cluster,
+    objective: CompiledObjective,
+    max_moves: int,
+    seconds: float,
+    drain_pms: Sequence[str],
 ) -> _Attempt:
     """Add the repairs that are still possible after a drain, which has taken priority over them."""
     is_moved = np.isin(np.arange(cluster.n_vms), [vm for vm, _, _ in attempt.transfers])
     drained = replace(cluster.after_moves(attempt.transfers), movable=cluster.movable & ~is_moved)
 
     moves_left = max_moves - _count_limited(cluster, attempt.transfers, drain_pms)
-    late_repairs = find_repairs(drained, rules, moves_left, seconds, drain_pms, is_after_drain=True)
+    late_repairs = find_repairs(drained, objective, moves_left, seconds, drain_pms, is_after_drain=True)
     return attempt._replace(late_repairs=late_repairs)
 
 

@@ -6,7 +6,7 @@ from allocenv.problems.vm.reward.objective import Objective
 from allocenv.problems.vm.solvers.bounds import lower_bound
 from allocenv.tools.vm.limits import Replanner
 from allocenv.tools.vm.plan.gpus import gpu_count
-from allocenv.tools.vm.plan.transfers import rules_for
+from allocenv.tools.vm.plan.transfers import compile_for
 from allocenv.tools.vm.planner import SnapshotPlan
 
 MIN_FREED_GPUS = 0.1  # a smaller gain would not show in the report
@@ -18,12 +18,12 @@ def suggest_fill(planned: SnapshotPlan, replan: Replanner, max_moves: int) -> st
     It is empty if none is found. The sentence quotes a plan that was really found; more time may find a better one.
     """
     gpus = planned.document.gpus
-    if gpus is None or planned.problem.rules.fill_weight:
+    if gpus is None or planned.problem.compiled_objective.fill_weight:
         return ""
 
     snapshot = planned.snapshot
     stranded_to_beat = min(gpus.before.stranded, gpus.after.stranded) - MIN_FREED_GPUS
-    min_share = lower_bound(snapshot, rules_for(snapshot, Objective.parse("fill")), max_moves)
+    min_share = lower_bound(snapshot, compile_for(snapshot, Objective.parse("fill")), max_moves)
     if min_share * gpus.before.free > stranded_to_beat:
         return ""
 

@@ -24,7 +24,7 @@ class Limits(NamedTuple):
     concurrency: int  # requests at a time
 
 
-class _Request(NamedTuple):
+class _SampleRequest(NamedTuple):
     question: int
     max_tokens: int
 
@@ -53,7 +53,7 @@ class Scheduler:
         self.failures: dict[int, Exception] = {}
         self.n_overlong = 0
         self._failures_in_a_row = 0
-        self._pending: dict[Future[Sample | Exception], _Request] = {}
+        self._pending: dict[Future[Sample | Exception], _SampleRequest] = {}
 
     def run(self, on_sample: Callable[[], None]) -> None:
         """Sample until the budget is spent or no question needs more. After an interrupt, finish the open requests.
@@ -76,7 +76,7 @@ class Scheduler:
                     last_error = list(self.failures.values())[-1]
                     raise SamplingError(f"{len(self.failures)} requests failed: {describe(last_error)}") from last_error
 
-    def _next_request(self) -> _Request | None:
+    def _next_request(self) -> _SampleRequest | None:
         """Return the next request to send, or None if it has to wait or there is nothing left to request."""
         busy_questions = [request.question for request in self._pending.values()]
         priorities = self.ballot.priorities.copy()
@@ -94,9 +94,9 @@ class Scheduler:
         # Open requests will probably return a part of their reservation, so waiting avoids cutting a sample short.
         if available <= 0 or (self._pending and available < self.limits.max_tokens):
             return None
-        return _Request(question, min(self.limits.max_tokens, available))
+        return _SampleRequest(question, min(self.limits.max_tokens, available))
 
-    def _receive(self, request: _Request, outcome: Sample | Exception, on_sample: Callable[[], None]) -> None:
+    def _receive(self, request: _SampleRequest, outcome: Sample | Exception, on_sample: Callable[[], None]) -> None:
         if isinstance(outcome, Exception):
             self.failures[request.question] = outcome
             if not isinstance(outcome, ValueError):  # a rejected question says nothing about the others

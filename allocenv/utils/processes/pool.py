@@ -47,7 +47,7 @@ class Job(Protocol):
         """Load and compile what the tasks need, and return the function that runs them. Called once per process."""
 
 
-class Pool(Protocol):
+class WorkerPool(Protocol):
     """The workers of one job."""
 
     @property
@@ -66,7 +66,7 @@ def run_chunk(work: Work, tasks: Sequence[Task]) -> ChunkResult:
 
 
 def run_tasks(
-    pool: Pool, tasks: Sequence[TaskName], max_chunk_size: int = sys.maxsize
+    pool: WorkerPool, tasks: Sequence[TaskName], max_chunk_size: int = sys.maxsize
 ) -> Iterator[dict[TaskName, TaskResult]]:
     """Run all tasks, and yield the results of one or more chunks whenever these finish, in no particular order.
 
@@ -129,7 +129,7 @@ class PreparedJob:
 
 
 @contextmanager
-def local_pool(work: Work, processes: int = 1, is_lazy: bool = False) -> Iterator[Pool]:
+def local_pool(work: Work, processes: int = 1, is_lazy: bool = False) -> Iterator[WorkerPool]:
     """Open a pool on this machine. Its workers last until the end of the block.
 
     Args:

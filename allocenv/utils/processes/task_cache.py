@@ -11,7 +11,7 @@ from allocenv.utils.errors import UserError, one_line
 from allocenv.utils.files.io import write_atomically
 from allocenv.utils.files.ownership import own_entries, remove_if_empty
 from allocenv.utils.hashing import checksum
-from allocenv.utils.processes.pool import Pool, TaskName, TaskResult, run_tasks
+from allocenv.utils.processes.pool import TaskName, TaskResult, WorkerPool, run_tasks
 
 SHARD_FORMAT = "allocenv-shard-1"
 SHARDS_FOLDER = "shards"  # inside the output folder of an evaluation
@@ -100,7 +100,7 @@ def trim_caches(folder: Path, max_bytes: int) -> None:
 
 
 def run_resumable(
-    pool: Pool, tasks: Sequence[TaskName], cache: ResultCache | None
+    pool: WorkerPool, tasks: Sequence[TaskName], cache: ResultCache | None
 ) -> Iterator[dict[TaskName, TaskResult]]:
     """Yield the results of all tasks: first those in the cache, then the others, which are cached as they finish."""
     if cache is None:

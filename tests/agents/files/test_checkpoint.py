@@ -11,8 +11,8 @@ import torch
 
 from allocenv.agents.files.checkpoint import (
     CheckpointError,
+    CheckpointHeader,
     Checkpoints,
-    Header,
     read_checkpoint,
     read_header,
     validate_header,
@@ -22,7 +22,7 @@ from allocenv.agents.files.checkpoint import (
 from allocenv.core import Sizes
 
 FILES = ("arrays.safetensors", "resume.safetensors.zst", "state.json")
-HEADER = Header("vm", "ppo", Sizes(5, 3, 2, 13, 10, 16, 11), step=7)
+HEADER = CheckpointHeader("vm", "ppo", Sizes(5, 3, 2, 13, 10, 16, 11), step=7)
 
 # Every type of value that a checkpoint can hold.
 STATE = {

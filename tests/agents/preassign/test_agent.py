@@ -11,7 +11,7 @@ from allocenv.agents.config import ConfigError, RunConfig
 from allocenv.agents.loading.trained import TrainedAgent
 from allocenv.agents.preassign.actor import PreassignActor
 from allocenv.agents.preassign.network import Mixing, PreassignNetwork
-from allocenv.agents.preassign.observation import AMOUNTS, NO_TASK, RawObservation, Rounds
+from allocenv.agents.preassign.observation import AMOUNTS, NO_TASK, Dispatches, RawObservation
 from allocenv.agents.preassign.replay import ReplayBuffer
 from allocenv.agents.preassign.teams import assign_candidates, select_teams
 from allocenv.agents.training.loop import train
@@ -19,7 +19,7 @@ from allocenv.core.batch import Batch
 from allocenv.problems.registry import make_problem
 from allocenv.problems.task.solvers.rounds import observe_rounds
 from allocenv.wrappers.conversion import as_dict
-from tests.support.task_rules import earned_by_policy, sample_missions
+from tests.support.task_rules import earned_by_policy, sample_instances
 
 N_FEATURES = 5  # a cost or value, two abilities, and a position
 WIDTH = 8
@@ -52,7 +52,7 @@ def round_without_travel(cost, ability, value, need):
     tasks = np.column_stack([value, need, np.zeros((len(value), 2))]).astype(np.float32)
     costs = np.repeat(entities[:, :1], len(value), axis=1)
     helps = np.array(ability) @ np.array(need).T > 0
-    return Rounds(*(torch.from_numpy(array[None]) for array in (entities, tasks, costs, helps)))
+    return Dispatches(*(torch.from_numpy(array[None]) for array in (entities, tasks, costs, helps)))
 
 
 def sample_teams(network, rounds, choice):
@@ -169,7 +169,7 @@ def test_a_short_training_improves(tmp_path):
     def mean_net_value(checkpoint, tries=1):
         network = TrainedAgent.from_run(tmp_path, checkpoint).build().network
         policy = PreassignActor(network, tries).policy(problem)
-        return earned_by_policy(problem, sample_missions(problem, 16), policy).mean()
+        return earned_by_policy(problem, sample_instances(problem, 16), policy).mean()
 
     assert result.finished
     assert mean_net_value("last") > mean_net_value("step-0000000000")
@@ -185,7 +185,7 @@ def test_the_last_checkpoint_reaches_the_optimum_of_almighty_in_one_attempt(tmp_
     policy = TrainedAgent.from_run(tmp_path, "last").build().policy()
 
     assert config.agent_params.tries == 1
-    assert earned_by_policy(problem, sample_missions(problem, 1), policy).tolist() == [ALMIGHTY_OPTIMUM]
+    assert earned_by_policy(problem, sample_instances(problem, 1), policy).tolist() == [ALMIGHTY_OPTIMUM]
 
 
 def test_a_resumed_run_ends_with_the_same_weights(tmp_path):
@@ -217,7 +217,7 @@ def test_problems_without_rounds_are_refused(changes, message, tmp_path):
 @pytest.mark.slow
 def test_missions_are_decided_alike_alone_and_together(network):
     problem = make_problem("task", **TINY_MISSION, n_abilities=2)
-    missions = sample_missions(problem, 3)
+    missions = sample_instances(problem, 3)
 
     def earned(missions):
         return earned_by_policy(problem, missions, PreassignActor(network, tries=4).policy(problem)).tolist()

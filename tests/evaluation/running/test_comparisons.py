@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from allocenv.core.reporting.comparison import Comparison, Run
+from allocenv.core.reporting.comparison import Comparison, MethodResult
 from allocenv.core.reporting.rows import Column
 from allocenv.evaluation.running.comparisons import compare
 from allocenv.evaluation.tables.text import markdown_table
@@ -16,7 +16,9 @@ COST_AT_SEED_0 = {"good": 1.0, "bad": 3.0}
 def run_method(name, seed, progress):
     progress(1.0)
     cost = COST_AT_SEED_0[name] + seed
-    return Run(objective=cost, decisions=5, metrics={"cost": cost, "share": cost / 10}, curves={"costs": [cost, cost]})
+    return MethodResult(
+        objective=cost, decisions=5, metrics={"cost": cost, "share": cost / 10}, curves={"costs": [cost, cost]}
+    )
 
 
 COMPARISON = Comparison(

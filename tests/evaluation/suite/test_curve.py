@@ -55,7 +55,7 @@ def test_a_config_learns_the_same_with_and_without_its_curve(monkeypatch):
     options = {"tasks": "budget", "seeds": 1, "overrides": overrides, "resume": False}
 
     (with_curve,) = allocenv.benchmark("two_stage", **options).records
-    monkeypatch.setattr(curve.LearningCurve, "add", lambda *arguments: None)
+    monkeypatch.setattr(curve.CurveRecorder, "add", lambda *arguments: None)
     (without_curve,) = allocenv.benchmark("two_stage", **options).records
 
     assert len({score for _, score in with_curve.curve}) > 1

@@ -29,13 +29,13 @@ NORMAL_P99 = 2.3263  # the 99th percentile of the standard normal distribution
 
 
 @kernel
-def serve_next(requests, rules, state, target):
-    return serve(requests, rules, state, 0, target)
+def serve_next(requests, system, state, target):
+    return serve(requests, system, state, 0, target)
 
 
 @kernel
-def migrate_now(requests, rules, state, page, target):
-    migrate(requests, rules, state, 0, page, target, current_time(rules, state, 0))
+def migrate_now(requests, system, state, page, target):
+    migrate(requests, system, state, 0, page, target, current_time(system, state, 0))
 
 
 @st.composite
@@ -96,9 +96,9 @@ def test_random_requests_and_migrations_match_the_reference(system, trace, seed)
     n_devices = len(system.devices)
     are_migrations_charged = system.accounting == "charged" and system.loop == "closed"
 
-    rules = system.rules(trace)
+    compiled_system = system.compile(trace)
     state = empty_state(1, trace.n_pages, n_devices)
-    reset_state(rules, state, 0, 0)
+    reset_state(compiled_system, state, 0, 0)
     twin = slow_twin(trace, system)
 
     rng = np.random.default_rng(seed)
@@ -107,7 +107,7 @@ def test_random_requests_and_migrations_match_the_reference(system, trace, seed)
         target = int(rng.integers(STAY, n_devices))
         latency = twin.serve(target)
         total_latency += latency
-        assert serve_next(trace.requests, rules, state, target) == pytest.approx(latency)
+        assert serve_next(trace.requests, compiled_system, state, target) == pytest.approx(latency)
         assert state.last_evictions[0] == twin.evictions
 
         if rng.random() < MIGRATION_PROBABILITY:
@@ -116,7 +116,7 @@ def test_random_requests_and_migrations_match_the_reference(system, trace, seed)
             assert state.alloc.bin_of[0, page] == twin.device_of(page)
 
             if twin.device_of(page) != target:
-                migrate_now(trace.requests, rules, state, page, target)
+                migrate_now(trace.requests, compiled_system, state, page, target)
                 move_time = twin.migrate(page, target)
                 total_latency += move_time if are_migrations_charged else 0.0
 

@@ -9,8 +9,8 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from allocenv.core.batch import Batch
-from allocenv.problems.task.instance import build_mission, find_impossible_tasks
-from allocenv.problems.task.params import PRESET_RULES
+from allocenv.problems.task.instance import build_instance, find_impossible_tasks
+from allocenv.problems.task.params import PRESET_PARAMS
 from allocenv.problems.task.problem import TaskAllocation
 from allocenv.problems.task.state import CLOSED, OPEN
 from allocenv.problems.task.teams.bounds import upper_bound
@@ -57,14 +57,14 @@ def random_action(problem, mask, rng):
 
 
 @settings(max_examples=40, suppress_health_check=list(HealthCheck))
-@given(preset=st.sampled_from(sorted(PRESET_RULES)), seed=st.integers(0, 2**20))
+@given(preset=st.sampled_from(sorted(PRESET_PARAMS)), seed=st.integers(0, 2**20))
 def test_a_random_episode_goes_as_in_the_twin(preset, seed):
     problem = small_problem(preset)
     rng = np.random.default_rng(seed)
-    missions = [problem.sample_instance(rng) for _ in range(N_ROWS)]
-    twins = [Twin(mission, problem.rules) for mission in missions]
+    instances = [problem.sample_instance(rng) for _ in range(N_ROWS)]
+    twins = [Twin(instance, problem.model_params) for instance in instances]
     batch = Batch(problem, N_ROWS)
-    batch.load(missions)
+    batch.load(instances)
     state = batch.state.model
 
     for step in range(N_STEPS):
@@ -88,8 +88,8 @@ def test_a_random_episode_goes_as_in_the_twin(preset, seed):
         np.testing.assert_allclose(batch.costs(), [-twin.net_value for twin in twins])
 
 
-def start(mission, **params):
-    batch = Batch(TaskAllocation.on(mission, action="entity", **params), 1)
+def start(instance, **params):
+    batch = Batch(TaskAllocation.on(instance, action="entity", **params), 1)
     batch.reset(seed=0)
     return batch
 
@@ -100,7 +100,7 @@ def act(batch, entity, placement):
 
 
 def commit(batch, entity):
-    """Commit the entity to the task in the first slot."""
+    """Commit the entity to the task in the first bin."""
     return act(batch, entity, 0)
 
 
@@ -114,8 +114,8 @@ def wait(batch):
 
 
 def task_for_two():
-    """Return a mission whose only task, of value 10 at (2, 1), needs both entities. They cost 3 and start at (0, 0)."""
-    return build_mission(cost=[1, 2], ability=[[3], [4]], value=[10], need=[[6]], slots=1, task_xy=[[2, 1]])
+    """Return an instance whose only task, of value 10 at (2, 1), needs both entities. They cost 3, from (0, 0)."""
+    return build_instance(cost=[1, 2], ability=[[3], [4]], value=[10], need=[[6]], slots=1, task_xy=[[2, 1]])
 
 
 def test_a_team_leaves_when_it_covers_the_need_and_is_paid_when_it_is_done():
@@ -170,7 +170,7 @@ def test_a_need_that_decays_lets_an_incomplete_team_leave():
 def test_an_area_whose_own_request_is_open_cannot_serve():
     entities = {"cost": [0, 0], "ability": [[5], [5]], "xy": [[0, 0], [3, 4]], "rate": [0.4, 0.2]}
     task = {"value": [10], "need": [[2]], "task_xy": [[0, 0]], "task_rate": [0.4], "owner": [0]}
-    batch = start(build_mission(**entities, **task, slots=1), preset="electric")
+    batch = start(build_instance(**entities, **task, slots=1), preset="electric")
     assert batch.observe().slot_mask[0].tolist() == [False, True, True]
 
     commit(batch, 1)
@@ -180,24 +180,24 @@ def test_an_area_whose_own_request_is_open_cannot_serve():
 
 
 def test_a_task_that_only_its_owner_could_cover_counts_as_impossible():
-    mission = build_mission(cost=[0, 0], ability=[[5], [1]], value=[10, 10], need=[[4], [4]], slots=1, owner=[0, 1])
-    batch = start(mission, preset="electric")
+    instance = build_instance(cost=[0, 0], ability=[[5], [1]], value=[10, 10], need=[[4], [4]], slots=1, owner=[0, 1])
+    batch = start(instance, preset="electric")
 
     assert batch.problem.metrics(batch.state, 0)["impossible"] == 1.0
 
 
 def test_the_bound_covers_a_peak_just_after_the_decay_begins():
     """Once the need has shrunk by 0.005 %, the paid entity is not needed, and 99.995 % of the value is earned."""
-    mission = build_mission(cost=[0, 9], ability=[[99_995], [5]], value=[100_000], need=[[100_000]], slots=1)
+    instance = build_instance(cost=[0, 9], ability=[[99_995], [5]], value=[100_000], need=[[100_000]], slots=1)
 
-    assert 99_995 <= upper_bound(PRESET_RULES["rbf"], mission) <= 100_000
+    assert 99_995 <= upper_bound(PRESET_PARAMS["rbf"], instance) <= 100_000
 
 
 def test_a_task_that_the_fleet_cannot_cover_is_reported_and_keeps_its_slot():
-    mission = build_mission(cost=[1], ability=[[3]], value=[10], need=[[6]], slots=1)
-    batch = start(mission)
+    instance = build_instance(cost=[1], ability=[[3]], value=[10], need=[[6]], slots=1)
+    batch = start(instance)
 
-    assert find_impossible_tasks(mission.ability, mission.need, mission.owner).tolist() == [0]
+    assert find_impossible_tasks(instance.ability, instance.need, instance.owner).tolist() == [0]
     assert batch.problem.metrics(batch.state, 0)["impossible"] == 1.0
     assert re.search("needs? more", batch.problem.render_text(batch.state, 0))
 
@@ -207,8 +207,8 @@ def test_a_task_that_the_fleet_cannot_cover_is_reported_and_keeps_its_slot():
 
 
 def test_a_task_opens_at_the_first_refill_after_its_arrival():
-    mission = build_mission(cost=[1], ability=[[9]], value=[5, 5], need=[[6], [6]], slots=1, arrival=[0, 7])
-    batch = start(mission, period=0.0)
+    instance = build_instance(cost=[1], ability=[[9]], value=[5, 5], need=[[6], [6]], slots=1, arrival=[0, 7])
+    batch = start(instance, period=0.0)
     state = batch.state.model
 
     commit(batch, 0)
@@ -217,7 +217,7 @@ def test_a_task_opens_at_the_first_refill_after_its_arrival():
 
     wait(batch)
     assert state.now[0] == 10.0  # `rbf` refills at multiples of 5
-    assert state.slot_task[0, 0] == 1
+    assert state.bin_task[0, 0] == 1
 
 
 @pytest.mark.parametrize(
@@ -236,4 +236,4 @@ def test_a_task_opens_at_the_first_refill_after_its_arrival():
 )
 def test_bad_parameters_are_refused(params):
     with pytest.raises(ValueError, match="Expected"):
-        _ = TaskAllocation(**params).missions
+        _ = TaskAllocation(**params).instance_source

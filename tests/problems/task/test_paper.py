@@ -8,9 +8,9 @@ from allocenv.problems.task.paper import published
 from allocenv.problems.task.paper.dynamics import empty_paper_state, published_reset, published_step
 from allocenv.problems.task.problem import TaskAllocation
 from allocenv.problems.task.solvers.heuristics import RULES, TeamPolicy
-from allocenv.problems.task.state import CLOSED, NO_SLOT
+from allocenv.problems.task.state import CLOSED, NO_BIN
 from tests.reference.task_paper_reference import N_SLOTS, ElectricTwin, GridTwin
-from tests.support.task_rules import earned_by_rule, sample_missions
+from tests.support.task_rules import earned_by_rule, sample_instances
 
 pytestmark = pytest.mark.slow
 
@@ -85,7 +85,7 @@ def test_a_grid_step_is_the_published_one(presets, name, steps_per_target):
 
         while not steps or not steps[-1].done:
             if twin.time % steps_per_target == 0:
-                targets = rng.integers(NO_SLOT, N_SLOTS, len(twin.entities))
+                targets = rng.integers(NO_BIN, N_SLOTS, len(twin.entities))
             steps.append(step_both(constants, state, twin, targets))
 
             assert state.position[0].tolist() == twin.positions
@@ -105,7 +105,7 @@ def test_an_electric_step_is_the_published_one(presets):
         done = False
 
         while not done:
-            done = step_both(constants, state, twin, rng.integers(NO_SLOT, N_SLOTS, N_AREAS)).done
+            done = step_both(constants, state, twin, rng.integers(NO_BIN, N_SLOTS, N_AREAS)).done
 
             assert state.is_idle[0].tolist() == twin.is_idle
             np.testing.assert_allclose(state.demand[0], twin.tasks)
@@ -127,8 +127,8 @@ def test_the_teams_of_the_model_earn_what_the_published_step_pays(presets, prese
         # Whenever the rule waits, the twin takes a step with the teams that have left.
         if tuple(action[0]) == problem.noop_action:
             slots = state.alloc.bin_of[0]
-            has_left = (slots != NO_SLOT) & (state.phase[0, slots] == CLOSED)
-            twin_net_value += twin.step(np.where(has_left, slots, NO_SLOT).tolist()).reward
+            has_left = (slots != NO_BIN) & (state.phase[0, slots] == CLOSED)
+            twin_net_value += twin.step(np.where(has_left, slots, NO_BIN).tolist()).reward
 
         batch.step(action)
         problem.check(batch.state, 0)
@@ -141,11 +141,11 @@ def test_the_teams_of_the_model_earn_what_the_published_step_pays(presets, prese
 def test_the_rules_reach_their_known_levels_on_the_published_rbf():
     """With another team builder, on the authors' own code, the three rules earn 27.7, 56.9 and 68.0."""
     problem = TaskAllocation(preset="rbf", mode="paper")
-    missions = sample_missions(problem, 1)
+    instances = sample_instances(problem, 1)
 
-    assert earned_by_rule(problem, missions * 8, RULES["random_teams"]).mean() == pytest.approx(27.7, abs=4)
-    assert earned_by_rule(problem, missions, RULES["greedy"])[0] == pytest.approx(56.9, abs=3)
-    assert earned_by_rule(problem, missions, RULES["patience"])[0] > 62
+    assert earned_by_rule(problem, instances * 8, RULES["random_teams"]).mean() == pytest.approx(27.7, abs=4)
+    assert earned_by_rule(problem, instances, RULES["greedy"])[0] == pytest.approx(56.9, abs=3)
+    assert earned_by_rule(problem, instances, RULES["patience"])[0] > 62
 
 
 @pytest.mark.usefixtures("presets")

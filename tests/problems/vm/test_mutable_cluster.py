@@ -1,4 +1,4 @@
-"""`Placement`, which moves VMs one at a time, checked against the reference and on examples."""
+"""`MutableCluster`, which moves VMs one at a time, checked against the reference and on examples."""
 
 import numpy as np
 import pytest
@@ -12,13 +12,13 @@ from allocenv.problems.vm.mutable_cluster import (
     NO_ROOM,
     NOT_MOVABLE,
     NOT_PERMITTED,
+    MutableCluster,
     Obstacle,
-    Placement,
 )
 from allocenv.problems.vm.reward.objective import chunks_of, objective_of
 from tests.reference import vm_reference as reference
 from tests.support.small_clusters import random_cluster, random_moves
-from tests.support.vm_examples import CORE, rules_of
+from tests.support.vm_examples import CORE, compiled_objective_of
 
 MIXTURE = "0.5*cpu:16 + 0.3*cpu:32x2 + 0.2*memory:24 + 0.1*gpu:2 + 0.4*empty"
 
@@ -28,27 +28,27 @@ MIXTURE = "0.5*cpu:16 + 0.3*cpu:32x2 + 0.2*memory:24 + 0.1*gpu:2 + 0.4*empty"
 def test_the_objective_matches_the_reference_after_every_move(objective: str, n_cells: int) -> None:
     for seed in range(3):
         cluster = random_cluster(seed, n_cells=n_cells)
-        rules = rules_of(cluster, objective)
-        placement = Placement(cluster, rules)
-        assert placement.objective() == pytest.approx(reference.value(cluster, rules), abs=1e-12)
+        compiled_objective = compiled_objective_of(cluster, objective)
+        current = MutableCluster(cluster, compiled_objective)
+        assert current.objective() == pytest.approx(reference.value(cluster, compiled_objective), abs=1e-12)
 
         for move in random_moves(cluster, seed, max_moves=8):
             cluster = reference.moved(cluster, *move)
-            placement.move(*move)
-            assert placement.objective() == pytest.approx(reference.value(cluster, rules), abs=1e-12)
+            current.move(*move)
+            assert current.objective() == pytest.approx(reference.value(cluster, compiled_objective), abs=1e-12)
 
-        assert np.array_equal(placement.free, cluster.capacity - cluster.used)
+        assert np.array_equal(current.free, cluster.capacity - cluster.used)
 
 
 @pytest.mark.parametrize("seed", range(6))
 def test_the_legal_moves_match_the_reference(seed: int) -> None:
     cluster = random_cluster(seed, n_vms=30)
-    placement = Placement(cluster, rules_of(cluster))
+    current = MutableCluster(cluster, compiled_objective_of(cluster))
     for move in random_moves(cluster, seed, max_moves=3):
         cluster = reference.moved(cluster, *move)
-        placement.move(*move)
+        current.move(*move)
 
-    legal_moves = [move for move in reference.all_moves(cluster) if placement.obstacle(*move) is None]
+    legal_moves = [move for move in reference.all_moves(cluster) if current.obstacle(*move) is None]
 
     assert legal_moves == reference.legal_moves(cluster, reference.home(cluster))
     assert len(legal_moves) > 20
@@ -57,16 +57,16 @@ def test_the_legal_moves_match_the_reference(seed: int) -> None:
 def test_a_double_numa_chunk_pairs_different_cells() -> None:
     cells = tuple({"cpu": cores * CORE} for cores in (43, 8, 15, 7))
     cluster = build_cluster("x", [PM("a", cells)], [])
-    rules = rules_of(cluster, "cpu:16x2")
+    objective = compiled_objective_of(cluster, "cpu:16x2")
 
     # The cells hold 5, 1, 1 and 0 half chunks. Only two halves of the first cell find a partner in another.
-    assert chunks_of(rules, cluster.capacity).tolist() == [[2]]
-    assert objective_of(cluster, rules) == pytest.approx(1 - 2 * 16 / 73)  # 73 cores are free
+    assert chunks_of(objective, cluster.capacity).tolist() == [[2]]
+    assert objective_of(cluster, objective) == pytest.approx(1 - 2 * 16 / 73)  # 73 cores are free
 
 
 def test_a_full_cluster_has_a_fragment_rate_of_zero() -> None:
     cluster = build_cluster("x", [PM("a", ({"cpu": 4000},))], [VM("v", "a", (0,), {"cpu": 4000})])
-    assert objective_of(cluster, rules_of(cluster)) == 0.0
+    assert objective_of(cluster, compiled_objective_of(cluster)) == 0.0
 
 
 def obstacle_for(vm: str, pm: str) -> Obstacle | None:
@@ -85,8 +85,8 @@ def obstacle_for(vm: str, pm: str) -> Obstacle | None:
     ]
     cluster = build_cluster("x", pms, vms, [Group(("home", "twin")), Group(("big", "gpu"), "rack")])
 
-    placement = Placement(cluster, rules_of(cluster, "cpu:4"))
-    return placement.obstacle(cluster.vm_ids.index(vm), cluster.pm_ids.index(pm), 0)
+    current = MutableCluster(cluster, compiled_objective_of(cluster, "cpu:4"))
+    return current.obstacle(cluster.vm_ids.index(vm), cluster.pm_ids.index(pm), 0)
 
 
 @pytest.mark.parametrize(

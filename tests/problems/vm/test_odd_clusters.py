@@ -10,7 +10,7 @@ from allocenv.core.solving.solver import SolverOptions
 from allocenv.problems.vm.cluster.builder import ClusterError, build_cluster
 from allocenv.problems.vm.cluster.cluster import INT_MAX, PM, VM, Group
 from allocenv.problems.vm.problem import VMRescheduling
-from allocenv.problems.vm.reward.objective import Objective, compile_rules
+from allocenv.problems.vm.reward.objective import Objective, compile_objective
 from allocenv.problems.vm.solvers.registry import SOLVERS
 
 CORES = {"cpu": 16_000}
@@ -95,7 +95,7 @@ def test_an_invalid_objective_is_refused_with_a_short_message(objective, message
 
 def test_a_chunk_larger_than_any_amount_is_refused():
     with pytest.raises(ValueError, match="chunk of cpu from 1 to 2147483647 units, got 3000000000"):
-        compile_rules(Objective.parse("cpu:3000000"), 2, ("cpu",), ())
+        compile_objective(Objective.parse("cpu:3000000"), 2, ("cpu",), ())
 
 
 @pytest.mark.parametrize(

@@ -43,8 +43,8 @@ def test_ejection_needs_only_one_migration_where_one_is_enough():
         if placeholder_mask(cluster).sum() > 1:
             continue
 
-        optimal_moves = search_reachable(cluster, problem.rules, 1, np.inf).moves
-        moves = eject(cluster, problem.rules, 10, n_attempts=1)
+        optimal_moves = search_reachable(cluster, problem.compiled_objective, 1, np.inf).moves
+        moves = eject(cluster, problem.compiled_objective, 10, n_attempts=1)
 
         replay(cluster, moves)  # asserts that every move is legal
         if len(optimal_moves) == 2:  # one migration, then the placement of the waiting VM

@@ -390,7 +390,7 @@ def test_the_figure_shows_the_resource_that_a_pending_pod_lacks() -> None:
     stored = pod("big-1", None, "3", "1G", spec={"volumes": [disk("data")]})
     snapshot = read_kubernetes(Path("x"), json.dumps(cluster(A, driver, claim("data", "v"), volume("v"), stored)))
     planned = plan_snapshot(snapshot, seconds=60.0, solvers={"exact": SOLVERS["exact"]})
-    title = draw_overview(snapshot, planned.problem.rules, planned.moves).get_suptitle()
+    title = draw_overview(snapshot, planned.problem.compiled_objective, planned.moves).get_suptitle()
 
     assert title.startswith("3-core fragment rate")
 

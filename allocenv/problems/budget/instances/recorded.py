@@ -18,7 +18,7 @@ from allocenv.utils.files.paths import data_file
 from allocenv.utils.hashing import checksum
 
 if TYPE_CHECKING:  # a reader is imported only when a file is read
-    from allocenv.problems.budget.readers.history import History
+    from allocenv.problems.budget.readers.history import RolloutHistory
     from allocenv.problems.budget.readers.published import ModelSamples
 
 SYNTHETIC = "synthetic"
@@ -65,7 +65,7 @@ def _pool_of_log(version: FileVersion, columns: str | None) -> Pool:
     return pool_from_history(history)
 
 
-def pool_from_history(history: "History") -> Pool:
+def pool_from_history(history: "RolloutHistory") -> Pool:
     """Return the pool whose rates are a log's, smoothed over each prompt's visits. The stages span the whole log.
 
     Without the lengths of all visits, every rollout costs one token.

@@ -35,7 +35,7 @@ MIN_SPELLING_SIMILARITY = 0.8
 CORRECTNESS_PATTERN = re.compile("accura|(?<![a-z])acc(?![a-z])|correct|success|solved|passed", re.IGNORECASE)
 
 
-class Header(NamedTuple):
+class LogHeader(NamedTuple):
     """The columns shared by consecutive lines, and their mapping to fields. JSON lines may differ in their columns."""
 
     columns: list[str]
@@ -65,7 +65,7 @@ def parse_columns_option(text: str | None) -> dict[str, str]:
     return column_of
 
 
-def match_columns(source: str, line: int, columns: list[str], overrides: Mapping[str, str]) -> Header:
+def match_columns(source: str, line: int, columns: list[str], overrides: Mapping[str, str]) -> LogHeader:
     """Decide which column each field is read from.
 
     Args:
@@ -103,7 +103,7 @@ def match_columns(source: str, line: int, columns: list[str], overrides: Mapping
     if "prompt_id" not in column_of or _outcomes(column_of) not in VALID_OUTCOME_SETS:
         expected = "prompt_id plus either correct and rollouts, pass_rate and rollouts, or the reward of each rollout"
         raise InputError(source, location, ", ".join(columns) or "nothing", expected + _suggestion(columns, column_of))
-    return Header(columns, column_of, reward_terms or reward_functions, is_one_term_per_line=bool(reward_functions))
+    return LogHeader(columns, column_of, reward_terms or reward_functions, is_one_term_per_line=bool(reward_functions))
 
 
 def _named_reward_terms(columns: Sequence[str], overrides: Mapping[str, str]) -> tuple[str, ...]:
@@ -129,7 +129,7 @@ def _trl_reward_functions(columns: Sequence[str], column_of: Mapping[str, str]) 
     return tuple(column for column in columns if column not in (*TRL_COLUMNS, *column_of.values()))
 
 
-def reward_column_notes(source: str, headers: Sequence[Header]) -> list[str]:
+def reward_column_notes(source: str, headers: Sequence[LogHeader]) -> list[str]:
     """Return a note for the user if the log has several columns that could measure success.
 
     Raises:

@@ -38,15 +38,15 @@ import numpy as np
 from allocenv.core import Array, LongArray
 from allocenv.problems.budget.readers.columns import (
     PROMPT_TEXT_COLUMNS,
-    Header,
+    LogHeader,
     match_columns,
     parse_columns_option,
     reward_column_notes,
 )
 from allocenv.problems.budget.readers.correctness import RewardScale, summarise_groups
 from allocenv.problems.budget.readers.formats import SUFFIXES, read_lines
-from allocenv.problems.budget.readers.questions import Question, merged_group_notes, name_questions
-from allocenv.problems.budget.readers.record import EMPTY_CELLS, Record
+from allocenv.problems.budget.readers.questions import QuestionFields, merged_group_notes, name_questions
+from allocenv.problems.budget.readers.record import EMPTY_CELLS, LogRecord
 from allocenv.utils.errors import InputError, one_line
 from allocenv.utils.files.graders import GraderCheck, response_key
 
@@ -64,7 +64,7 @@ REPEATED_RESPONSES_NOTE = (
 )
 
 
-class History(NamedTuple):
+class RolloutHistory(NamedTuple):
     """G visits of P prompts, in chronological order."""
 
     ids: list[str]  # [P]  in the order of their first visit
@@ -86,7 +86,7 @@ class History(NamedTuple):
         return bool(len(lengths) > 0 and lengths.all())
 
 
-def read_history(path: str | os.PathLike[str], columns: str | None = None) -> History:
+def read_history(path: str | os.PathLike[str], columns: str | None = None) -> RolloutHistory:
     """Read a history from a file, or from all files in a folder.
 
     Args:
@@ -140,8 +140,8 @@ class _HistoryReader:
         self.source = source
         self.overrides = overrides
 
-        self.headers: list[Header] = []
-        self.question_index: dict[Question, int] = {}
+        self.headers: list[LogHeader] = []
+        self.question_index: dict[QuestionFields, int] = {}
         self.source_of: dict[int, str] = {}  # by question; its first line decides
         self.has_steps: bool | None = None  # the first line decides
 
@@ -162,7 +162,7 @@ class _HistoryReader:
         for record in self._records(file):
             self._add(record)
 
-    def finish(self) -> History:
+    def finish(self) -> RolloutHistory:
         if not self.visits:
             raise InputError(self.source, "file", "no visits", "at least one line with a prompt")
 
@@ -182,7 +182,7 @@ class _HistoryReader:
 
         prompt_of: dict[int, int] = {}  # by question, in the order of first visits
         prompts = [prompt_of.setdefault(key.question, len(prompt_of)) for key in keys]
-        return History(
+        return RolloutHistory(
             ids=[question_names[question] for question in prompt_of],
             sources=[self.source_of[question] for question in prompt_of],
             prompt=np.array(prompts, np.int64),
@@ -196,15 +196,15 @@ class _HistoryReader:
             notes=tuple(notes),
         )
 
-    def _records(self, file: str) -> Iterator[Record]:
+    def _records(self, file: str) -> Iterator[LogRecord]:
         columns = None
         for line, cells in read_lines(file):
             if cells.keys() != columns:
                 columns = cells.keys()
                 self.headers.append(match_columns(file, line, list(columns), self.overrides))
-            yield Record(file, line, cells, self.headers[-1])
+            yield LogRecord(file, line, cells, self.headers[-1])
 
-    def _add(self, record: Record) -> None:
+    def _add(self, record: LogRecord) -> None:
         question = self.question_index.setdefault(record.question(), len(self.question_index))
         step = self._read_step(record)
         self._validate_one_model(record, step)
@@ -232,7 +232,7 @@ class _HistoryReader:
         if (response := response_key(record.cells)) is not None:
             self.response_counts[question, step, response] += 1
 
-    def _read_step(self, record: Record) -> float:
+    def _read_step(self, record: LogRecord) -> float:
         has_step = record.has_value("step")
         if self.has_steps is None:
             self.has_steps = has_step
@@ -242,7 +242,7 @@ class _HistoryReader:
             raise record.error("step", value, "a step on every line, or on none")
         return record.step() if has_step else 0.0
 
-    def _validate_one_model(self, record: Record, step: float) -> None:
+    def _validate_one_model(self, record: LogRecord, step: float) -> None:
         """Raise InputError if a step has several models. From step to step, a checkpoint may change its name."""
         for column in filter(MODEL_COLUMN.fullmatch, record.cells):
             model = record.cells[column]
@@ -250,7 +250,7 @@ class _HistoryReader:
                 reason = "Several models would be read as one that is partly right, so keep only the lines of one model"
                 raise record.error(column, model, f"{one_line(str(first), 40)!r}, as earlier. {reason}")
 
-    def _read_group(self, record: Record) -> tuple[float, int]:
+    def _read_group(self, record: LogRecord) -> tuple[float, int]:
         """Return the correct and total rollouts of a line that describes a whole group."""
         n_rollouts = record.count("rollouts")
         n_correct = record.n_correct(n_rollouts)

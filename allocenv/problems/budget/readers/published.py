@@ -12,7 +12,7 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.core import BoolArray, LongArray
-from allocenv.problems.budget.readers.history import NO_SOURCE, History
+from allocenv.problems.budget.readers.history import NO_SOURCE, RolloutHistory
 from allocenv.problems.budget.reward import GRPO_GROUP
 from allocenv.utils.errors import InputError
 from allocenv.utils.files.io import read_text
@@ -37,7 +37,7 @@ class ModelSamples(NamedTuple):
     tokens: LongArray  # [T]
 
 
-def read_grpo_run(path: Path) -> History:
+def read_grpo_run(path: Path) -> RolloutHistory:
     """Read a table with a column problem_id, and the correct rollouts of each visit in the columns k0, k1, ...
 
     Raises:
@@ -56,7 +56,7 @@ def read_grpo_run(path: Path) -> History:
     except (KeyError, ValueError) as error:
         raise InputError(str(path), "content", str(error), "the file of `allocenv data get grpo`") from None
 
-    return History(
+    return RolloutHistory(
         ids=ids,
         sources=[NO_SOURCE] * len(ids),
         prompt=prompt,

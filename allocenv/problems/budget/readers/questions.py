@@ -13,7 +13,7 @@ DETAIL_COLUMNS = ("gts", "ground_truth", "data_source", "image_id", "image_path"
 Details: TypeAlias = tuple[tuple[str, str], ...]  # (column, value) pairs
 
 
-class Question(NamedTuple):
+class QuestionFields(NamedTuple):
     """The parts of a log line that identify its question."""
 
     name: str  # the prompt's id or text
@@ -26,7 +26,7 @@ def question_details(cells: Mapping[str, object], source_column: str | None) -> 
     return tuple((column, repr(cells[column])) for column in columns if cells.get(column) not in (None, ""))
 
 
-def name_questions(questions: Sequence[Question]) -> tuple[list[str], list[str]]:
+def name_questions(questions: Sequence[QuestionFields]) -> tuple[list[str], list[str]]:
     """Return a distinct id for each question, and a note for the user if some ids had to include details."""
     name_counts = Counter(question.name for question in questions)
     ids = []

@@ -2,8 +2,8 @@
 
 from collections.abc import Mapping
 
-from allocenv.problems.budget.readers.columns import Header
-from allocenv.problems.budget.readers.questions import Question, question_details
+from allocenv.problems.budget.readers.columns import LogHeader
+from allocenv.problems.budget.readers.questions import QuestionFields, question_details
 from allocenv.utils.errors import InputError
 
 MAX_MAGNITUDE = 10**12  # the largest absolute value accepted in any field
@@ -13,7 +13,7 @@ BOOLEANS = {"true": 1.0, "false": 0.0}
 EMPTY_CELLS = ("", None)
 
 
-class Record:
+class LogRecord:
     """A line of a log. Each method reads one field, and raises InputError if its value is invalid.
 
     Args:
@@ -23,7 +23,7 @@ class Record:
         header: the mapping from fields to columns.
     """
 
-    def __init__(self, source: str, line: int, cells: Mapping[str, object], header: Header) -> None:
+    def __init__(self, source: str, line: int, cells: Mapping[str, object], header: LogHeader) -> None:
         self.source = source
         self.line = line
         self.fields = {field: cells.get(column) for field, column in header.column_of.items()}
@@ -39,7 +39,7 @@ class Record:
         """Return an error about a field of this line."""
         return InputError(self.source, f"line {self.line}, field {field}", value, expected)
 
-    def question(self) -> Question:
+    def question(self) -> QuestionFields:
         """Return the line's question. Its name may be the whole text of the prompt."""
         name = self.fields["prompt_id"]
         if type(name) is int:
@@ -48,7 +48,7 @@ class Record:
             raise self.error("prompt_id", name, "text")
 
         # JSON may hold half of a surrogate pair, which could not be written to any file.
-        return Question(name.encode(errors="replace").decode(), self.details)
+        return QuestionFields(name.encode(errors="replace").decode(), self.details)
 
     def step(self) -> float:
         """Return the training step."""

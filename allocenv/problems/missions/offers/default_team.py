@@ -3,7 +3,7 @@
 import numpy as np
 
 from allocenv.jit import kernel
-from allocenv.problems.missions.routing.dispatch import Fleet, Layout, build_team, earliest_team
+from allocenv.problems.missions.routing.dispatch import DispatchData, Fleet, build_team, earliest_team
 from allocenv.problems.missions.state import State
 
 # The weights of travel and price for `build_team`
@@ -13,10 +13,10 @@ CHEAPEST = (0.0, 1e6)
 
 
 @kernel
-def layout_of(state: State, row: int) -> Layout:
+def layout_of(state: State, row: int) -> DispatchData:
     """Return views of one row's mission."""
     mission = state.mission
-    return Layout(
+    return DispatchData(
         mission.travel[row],
         mission.ability[row],
         mission.price[row],

@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 
-from allocenv.problems.missions.readers.records import PARTS_PER_UNIT, Record
+from allocenv.problems.missions.readers.records import PARTS_PER_UNIT, MissionRecord
 from allocenv.problems.missions.readers.unknown_fields import looks_misspelt, suggestion_suffix
 from allocenv.problems.missions.readers.values import PositionalAmounts
 
@@ -13,7 +13,7 @@ ANYONE = "anyone"  # an extra ability that every entity has, for tasks that any 
 ROUNDING_TOLERANCE = 1e-6
 
 
-def align_abilities(entities: Sequence[Record], tasks: Sequence[Record]) -> tuple[str, ...]:
+def align_abilities(entities: Sequence[MissionRecord], tasks: Sequence[MissionRecord]) -> tuple[str, ...]:
     """Replace the records' abilities, needs and levels with lists in a common order, and return the ability names.
 
     Raises:
@@ -44,7 +44,7 @@ def align_abilities(entities: Sequence[Record], tasks: Sequence[Record]) -> tupl
     return names
 
 
-def validate_levels(tasks: Sequence[Record], names: Sequence[str]) -> None:
+def validate_levels(tasks: Sequence[MissionRecord], names: Sequence[str]) -> None:
     """Raise InputError for a minimum level of an ability that the task does not need: it would have no effect."""
     for task in tasks:
         for name, need, level in zip(names, task["needs"], task["levels"], strict=True):
@@ -52,7 +52,9 @@ def validate_levels(tasks: Sequence[Record], names: Sequence[str]) -> None:
                 raise task.error(f"levels, {name}", level, f"{name} among the task's needs too")
 
 
-def add_anyone_ability(entities: Sequence[Record], tasks: Sequence[Record], names: tuple[str, ...]) -> tuple[str, ...]:
+def add_anyone_ability(
+    entities: Sequence[MissionRecord], tasks: Sequence[MissionRecord], names: tuple[str, ...]
+) -> tuple[str, ...]:
     """Make tasks with no needs require any one entity. Return the ability names, plus ANYONE if it was added."""
     if all(any(task["needs"]) for task in tasks):
         return names
@@ -69,14 +71,14 @@ def add_anyone_ability(entities: Sequence[Record], tasks: Sequence[Record], name
     return (*names, unique_name)
 
 
-def _give_all_abilities(entities: Sequence[Record], tasks: Sequence[Record]) -> None:
+def _give_all_abilities(entities: Sequence[MissionRecord], tasks: Sequence[MissionRecord]) -> None:
     """Give each entity 1 of every ability that a task needs."""
     needed = [name for task in tasks for name in task["needs"] or {}]
     for entity in entities:
         entity.values["abilities"] = dict.fromkeys(needed or [DEFAULT_ABILITY], 1.0)
 
 
-def _entity_ability_names(entities: Sequence[Record]) -> list[str]:
+def _entity_ability_names(entities: Sequence[MissionRecord]) -> list[str]:
     """Return the names of the entities' abilities, in order of first appearance."""
     first = entities[0]
     if isinstance(first["abilities"], PositionalAmounts):
@@ -88,7 +90,7 @@ def _entity_ability_names(entities: Sequence[Record]) -> list[str]:
     return names
 
 
-def _task_only_ability_names(tasks: Sequence[Record], entity_abilities: Sequence[str]) -> list[str]:
+def _task_only_ability_names(tasks: Sequence[MissionRecord], entity_abilities: Sequence[str]) -> list[str]:
     """Return the abilities that tasks ask for but no entity has. The plan reports such tasks as unserved.
 
     Likely typos and list positions are left out, so that `_validate_names` rejects them.
@@ -109,7 +111,7 @@ def _default_needs(levels: Sequence[float]) -> list[float]:
     return [level or default_need for level in levels]
 
 
-def _validate_ability_prefix(record: Record, field_name: str, prefix: str, names: Sequence[str]) -> None:
+def _validate_ability_prefix(record: MissionRecord, field_name: str, prefix: str, names: Sequence[str]) -> None:
     """Raise InputError if an ability's column lacks its prefix, such as `electric` instead of `need_electric`."""
     if field_name in record.given_fields:
         return
@@ -120,7 +122,7 @@ def _validate_ability_prefix(record: Record, field_name: str, prefix: str, names
             raise record.error(name, value, f"the name {prefix}_{name}, or {field_name} like the other records")
 
 
-def _align_amounts(record: Record, field_name: str, names: Sequence[str]) -> None:
+def _align_amounts(record: MissionRecord, field_name: str, names: Sequence[str]) -> None:
     """Replace the record's abilities, needs or levels with a list in the order of `names`."""
     amounts: dict[str, float] = record[field_name] or {}
     _validate_range(record, field_name, amounts)
@@ -128,7 +130,7 @@ def _align_amounts(record: Record, field_name: str, names: Sequence[str]) -> Non
 
 
 def _validate_names(
-    record: Record, field_name: str, entity_abilities: Sequence[str], task_only_abilities: Sequence[str]
+    record: MissionRecord, field_name: str, entity_abilities: Sequence[str], task_only_abilities: Sequence[str]
 ) -> None:
     """Raise InputError if the field is a list of the wrong length, or names an unknown ability."""
     amounts: dict[str, float] = record[field_name] or {}
@@ -142,7 +144,7 @@ def _validate_names(
             raise record.error(field_name, name, f"an ability that an entity has: {', '.join(entity_abilities)}{hint}")
 
 
-def _validate_range(record: Record, field_name: str, amounts: dict[str, float]) -> None:
+def _validate_range(record: MissionRecord, field_name: str, amounts: dict[str, float]) -> None:
     for name, amount in amounts.items():
         parts = amount * PARTS_PER_UNIT
         has_too_many_decimals = abs(parts - round(parts)) > ROUNDING_TOLERANCE

@@ -13,8 +13,14 @@ from typing import Any
 from unicodedata import normalize
 
 from allocenv.problems.missions.readers.abilities import add_anyone_ability, align_abilities, validate_levels
-from allocenv.problems.missions.readers.fields import ENTITY_FIELDS, LONLAT_ALIASES, MISSION_FIELDS, TASK_FIELDS, Field
-from allocenv.problems.missions.readers.records import MissionFile, Record
+from allocenv.problems.missions.readers.fields import (
+    ENTITY_FIELDS,
+    LONLAT_ALIASES,
+    MISSION_FIELDS,
+    TASK_FIELDS,
+    FieldSpec,
+)
+from allocenv.problems.missions.readers.records import MissionFile, MissionRecord
 from allocenv.problems.missions.readers.tables import (
     ENTITY_TABLE,
     MAX_RECORDS,
@@ -124,10 +130,12 @@ class _MissionParser:
             if value is not None and field.parse is not None:
                 self.settings[name] = self._parse_value(source, name, value, field)
 
-    def parse_records(self, source: str, objects: Mapping[str, object], fields: Mapping[str, Field]) -> list[Record]:
+    def parse_records(
+        self, source: str, objects: Mapping[str, object], fields: Mapping[str, FieldSpec]
+    ) -> list[MissionRecord]:
         """Return the entities or the tasks. If none of them has an id, they are numbered from 0."""
         carried_names = set(self.settings["carry"]) - fields.keys()
-        records_by_id: dict[str, Record] = {}
+        records_by_id: dict[str, MissionRecord] = {}
 
         for index, (where, content) in enumerate(objects.items()):
             record = self._parse_record(source, where, content, fields, carried_names)
@@ -141,7 +149,7 @@ class _MissionParser:
 
         return list(records_by_id.values())
 
-    def finish(self, source: str, entities: list[Record], tasks: list[Record]) -> MissionFile:
+    def finish(self, source: str, entities: list[MissionRecord], tasks: list[MissionRecord]) -> MissionFile:
         """Validate the records against each other, and return the mission."""
         records = [*entities, *tasks]
         _validate_same_axes(records)
@@ -156,13 +164,13 @@ class _MissionParser:
         return MissionFile(source, self.settings, entities, tasks, ability_names, uses_clock_times=self.has_clock_times)
 
     def _parse_record(
-        self, source: str, where: str, content: object, fields: Mapping[str, Field], carried_names: set[str]
-    ) -> Record:
+        self, source: str, where: str, content: object, fields: Mapping[str, FieldSpec], carried_names: set[str]
+    ) -> MissionRecord:
         """Return one entity or task. Custom fields, and those in `carried_names`, are kept as text."""
         if not isinstance(content, dict):
             raise InputError(source, where, content, "an object")
 
-        record = Record(source, where, {name: field.default for name, field in fields.items()})
+        record = MissionRecord(source, where, {name: field.default for name, field in fields.items()})
         for key, value in content.items():
             name = self._resolve_lonlat(record, key, content)
             is_carried = name in carried_names or (name not in fields and is_custom_field(name, fields, content))
@@ -172,7 +180,7 @@ class _MissionParser:
                 self._set_field(record, name, value, find_field(source, where, name, fields))
         return record
 
-    def _resolve_lonlat(self, record: Record, key: str, content: Mapping[str, object]) -> str:
+    def _resolve_lonlat(self, record: MissionRecord, key: str, content: Mapping[str, object]) -> str:
         """Return the field name for a key. `lon` and `lat` become `x` and `y`, and imply geographic coordinates."""
         if key not in LONLAT_ALIASES:
             return key
@@ -183,7 +191,7 @@ class _MissionParser:
         self.settings.setdefault("coordinates", "lonlat")
         return name
 
-    def _set_field(self, record: Record, name: str, value: object, field: Field) -> None:
+    def _set_field(self, record: MissionRecord, name: str, value: object, field: FieldSpec) -> None:
         # Null means "not given" only for a field without a default. For the others, the parser rejects it.
         if value is None and field.default is None:
             return
@@ -191,14 +199,14 @@ class _MissionParser:
         record.values[name] = self._parse_value(record.source, f"{record.where}, {name}", value, field)
         record.given_fields.add(name)
 
-    def _parse_value(self, source: str, where: str, value: object, field: Field) -> object:
+    def _parse_value(self, source: str, where: str, value: object, field: FieldSpec) -> object:
         assert field.parse is not None
         if field.parse in (parse_duration, parse_time, parse_window) and is_clock_time(value):
             self.has_clock_times = True
         return field.parse(source, where, value)
 
 
-def _validate_all_or_no_ids(record: Record, first: Record) -> None:
+def _validate_all_or_no_ids(record: MissionRecord, first: MissionRecord) -> None:
     """Raise InputError if only one of this record and the first record has an id."""
     has_id = "id" in record.given_fields
     first_has_id = "id" in first.given_fields
@@ -207,13 +215,13 @@ def _validate_all_or_no_ids(record: Record, first: Record) -> None:
         raise record_without_id.error("id", None, "a name, like the other records")
 
 
-def _validate_unique_id(record: Record, earlier_records: Mapping[str, Record]) -> None:
+def _validate_unique_id(record: MissionRecord, earlier_records: Mapping[str, MissionRecord]) -> None:
     duplicate = earlier_records.get(record["id"])
     if duplicate is not None:
         raise record.error("id", record["id"], f"a unique id; {duplicate.where} has it too")
 
 
-def _validate_same_axes(records: Sequence[Record]) -> None:
+def _validate_same_axes(records: Sequence[MissionRecord]) -> None:
     """Raise InputError for a record with only one coordinate, unless all positions lie on a line."""
     has_x = any("x" in record.given_fields for record in records)
     has_y = any("y" in record.given_fields for record in records)
@@ -225,7 +233,7 @@ def _validate_same_axes(records: Sequence[Record]) -> None:
             raise record.error("x and y", record.position, "both of them")
 
 
-def _validate_geographic(records: Sequence[Record], needs_positions: bool) -> None:
+def _validate_geographic(records: Sequence[MissionRecord], needs_positions: bool) -> None:
     for record in records:
         if needs_positions and not {"x", "y"} <= record.given_fields:
             raise record.error("lon and lat", None, "both, because (0, 0) is not a usable default")

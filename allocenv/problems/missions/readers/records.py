@@ -14,7 +14,7 @@ AMOUNT_FIELDS = ("abilities", "needs", "levels")
 
 
 @dataclass
-class Record:
+class MissionRecord:
     """One entity or task, indexed by field name; see `fields.py`."""
 
     source: str  # the file
@@ -41,18 +41,18 @@ class MissionFile:
 
     source: str
     settings: dict[str, Any]  # the MISSION_FIELDS that the file sets; `name` and `carry` are always present
-    entities: list[Record]
-    tasks: list[Record]
+    entities: list[MissionRecord]
+    tasks: list[MissionRecord]
     abilities: tuple[str, ...]  # the ability names; each of AMOUNT_FIELDS is a list in this order
     uses_clock_times: bool = False  # if so, all times are minutes since midnight
     separator: str = ","  # the CSV separator of the input tables
 
     @property
-    def records(self) -> list[Record]:
+    def records(self) -> list[MissionRecord]:
         """The entities, followed by the tasks."""
         return [*self.entities, *self.tasks]
 
-    def amounts(self, records: Sequence[Record], name: str) -> Array:
+    def amounts(self, records: Sequence[MissionRecord], name: str) -> Array:
         """Return one of AMOUNT_FIELDS as whole numbers, [n, K], scaled to thousandths if any amount is fractional."""
         scale = PARTS_PER_UNIT if self._has_fractions() else 1
         amounts: Array = np.rint(np.array([record[name] for record in records]) * scale)

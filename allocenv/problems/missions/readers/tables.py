@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from allocenv.problems.missions.readers.fields import ENTITY_FIELDS, LONLAT_ALIASES, TASK_FIELDS, Field
+from allocenv.problems.missions.readers.fields import ENTITY_FIELDS, LONLAT_ALIASES, TASK_FIELDS, FieldSpec
 from allocenv.problems.missions.readers.values import parse_amount, parse_amounts, parse_names, parse_text, parse_window
 from allocenv.utils.errors import InputError
 from allocenv.utils.files.io import read_text
@@ -27,7 +27,7 @@ _AMOUNT_COLUMN = re.compile(
 class TableKind(NamedTuple):
     """What distinguishes a table of entities from a table of tasks."""
 
-    fields: Mapping[str, Field]
+    fields: Mapping[str, FieldSpec]
     amount_field: str  # the field that collects columns such as `ability_NAME` or `need_NAME`
     empty_amount_is_zero: bool  # otherwise empty cells are skipped, so that the field's default can apply
 
@@ -121,7 +121,7 @@ class _LineParser:
         if cell:
             content[name] = self._cell_value(cell, field)
 
-    def _cell_value(self, cell: str, field: Field | None) -> str | list[str]:
+    def _cell_value(self, cell: str, field: FieldSpec | None) -> str | list[str]:
         """Return the cell in the form that the field's parser expects."""
         if field is None or field.parse is parse_text:
             return cell

@@ -10,7 +10,7 @@ from graphlib import CycleError
 import numpy as np
 
 from allocenv.core import Array
-from allocenv.problems.missions.readers.records import MissionFile, Record
+from allocenv.problems.missions.readers.records import MissionFile, MissionRecord
 from allocenv.problems.missions.readers.timestamps import counted_from, time_origin
 from allocenv.problems.missions.readers.travel import travel_matrix
 from allocenv.problems.missions.readers.unknown_fields import suggestion_suffix
@@ -30,8 +30,8 @@ class RoutingMission:
 
     file: MissionFile
     problem: Routing
-    entities: tuple[Record, ...]
-    tasks: tuple[Record, ...]
+    entities: tuple[MissionRecord, ...]
+    tasks: tuple[MissionRecord, ...]
     notes: tuple[str, ...]  # messages for the user about how the file was interpreted
     origin: float = 0.0  # the file's time that is 0 here; see `timestamps.py`
 
@@ -94,11 +94,11 @@ def to_routing_mission(file: MissionFile, horizon: float | None = None, speed: f
     return RoutingMission(file, problem, tuple(entities), tuple(tasks), tuple(notes), origin)
 
 
-def _preference(entity: Record) -> tuple[float, int]:
+def _preference(entity: MissionRecord) -> tuple[float, int]:
     return entity["cost"], int(np.count_nonzero(entity["abilities"]))
 
 
-def _index_by_id(records: Sequence[Record]) -> dict[str, int]:
+def _index_by_id(records: Sequence[MissionRecord]) -> dict[str, int]:
     return {record["id"]: index for index, record in enumerate(records)}
 
 
@@ -109,12 +109,12 @@ def _validate_no_benchmark_fields(file: MissionFile) -> None:
                 raise record.error(name, record[name], "this field only with benchmark rules (--preset)")
 
 
-def _earliest_start(task: Record) -> float:
+def _earliest_start(task: MissionRecord) -> float:
     window_start, _ = task["time_window"] or ALL_DAY
     return float(max(task["arrival"], window_start))
 
 
-def _latest_end(task: Record) -> float:
+def _latest_end(task: MissionRecord) -> float:
     _, window_end = task["time_window"] or ALL_DAY
     limits = [window_end]
     if task["deadline"] is not None:
@@ -124,7 +124,7 @@ def _latest_end(task: Record) -> float:
     return float(min(limits))
 
 
-def _skill_matrices(file: MissionFile, entities: Sequence[Record]) -> tuple[Array, Array]:
+def _skill_matrices(file: MissionFile, entities: Sequence[MissionRecord]) -> tuple[Array, Array]:
     """Return the abilities [M, K] and needs [T, K] of the skills that any task needs.
 
     Each minimum level and each required entity becomes an extra skill.
@@ -149,7 +149,7 @@ def _skill_matrices(file: MissionFile, entities: Sequence[Record]) -> tuple[Arra
     return np.column_stack(abilities), np.column_stack(needs)
 
 
-def _required_entities(entities: Sequence[Record], tasks: Sequence[Record]) -> dict[int, list[int]]:
+def _required_entities(entities: Sequence[MissionRecord], tasks: Sequence[MissionRecord]) -> dict[int, list[int]]:
     """Map each required entity to the tasks that require it."""
     entity_index = _index_by_id(entities)
     tasks_by_entity = defaultdict(list)
@@ -161,7 +161,7 @@ def _required_entities(entities: Sequence[Record], tasks: Sequence[Record]) -> d
     return tasks_by_entity
 
 
-def _precedences(tasks: Sequence[Record]) -> tuple[Precedence, ...]:
+def _precedences(tasks: Sequence[MissionRecord]) -> tuple[Precedence, ...]:
     task_index = _index_by_id(tasks)
     precedences = []
     for index, task in enumerate(tasks):

@@ -7,7 +7,7 @@ import numpy as np
 
 from allocenv.core import Array
 from allocenv.problems.missions.readers.mission import MAX_LATITUDE, MAX_LONGITUDE
-from allocenv.problems.missions.readers.records import MissionFile, Record
+from allocenv.problems.missions.readers.records import MissionFile, MissionRecord
 from allocenv.utils.errors import InputError
 
 EARTH_RADIUS_KM = 6371.0088
@@ -22,7 +22,7 @@ MAX_LISTED_IDS = 3
 
 
 def travel_matrix(
-    file: MissionFile, settings: Mapping[str, Any], entities: Sequence[Record]
+    file: MissionFile, settings: Mapping[str, Any], entities: Sequence[MissionRecord]
 ) -> tuple[Array, list[str]]:
     """Return `Routing.travel_times`, and notes that tell the user what was assumed.
 
@@ -42,7 +42,7 @@ def travel_matrix(
     return _from_matrix(file, np.array(settings["travel_times"]), entities), notes
 
 
-def _from_matrix(file: MissionFile, matrix: Array, entities: Sequence[Record]) -> Array:
+def _from_matrix(file: MissionFile, matrix: Array, entities: Sequence[MissionRecord]) -> Array:
     places = _matrix_rows(file, len(matrix))
     n_entities = len(file.entities)
     place_of_entity = {entity["id"]: places[index] for index, entity in enumerate(file.entities)}
@@ -72,7 +72,7 @@ def _matrix_rows(file: MissionFile, n_rows: int) -> list[int]:
 
 
 def _from_coordinates(
-    file: MissionFile, settings: Mapping[str, Any], records: Sequence[Record]
+    file: MissionFile, settings: Mapping[str, Any], records: Sequence[MissionRecord]
 ) -> tuple[Array, list[str]]:
     for record in records:
         if record["place"] is not None:
@@ -110,7 +110,7 @@ def _speed_notes(file: MissionFile, settings: Mapping[str, Any]) -> list[str]:
     return []
 
 
-def _position_notes(records: Sequence[Record]) -> list[str]:
+def _position_notes(records: Sequence[MissionRecord]) -> list[str]:
     """Return a note if some, but not all, records have no position."""
     ids = [record["id"] for record in records if "x" not in record.given_fields]
     if len(ids) in (0, len(records)):

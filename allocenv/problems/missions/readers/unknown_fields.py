@@ -8,8 +8,14 @@
 import re
 from collections.abc import Iterable, Mapping, Sequence
 
-from allocenv.problems.missions.readers.fields import ENTITY_FIELDS, LONLAT_ALIASES, MISSION_FIELDS, TASK_FIELDS, Field
-from allocenv.problems.missions.readers.records import Record
+from allocenv.problems.missions.readers.fields import (
+    ENTITY_FIELDS,
+    LONLAT_ALIASES,
+    MISSION_FIELDS,
+    TASK_FIELDS,
+    FieldSpec,
+)
+from allocenv.problems.missions.readers.records import MissionRecord
 from allocenv.utils.display.shell import command_line
 from allocenv.utils.display.spelling import closest_name
 from allocenv.utils.errors import InputError
@@ -63,7 +69,7 @@ def suggestion_suffix(name: str, known: Iterable[str]) -> str:
     return f"; did you mean {closest!r}" if closest else ""
 
 
-def find_field(source: str, where: str, name: str, fields: Mapping[str, Field]) -> Field:
+def find_field(source: str, where: str, name: str, fields: Mapping[str, FieldSpec]) -> FieldSpec:
     """Return the field of this name. Raises InputError, with a suggestion, if there is none."""
     if name in fields:
         return fields[name]
@@ -77,7 +83,7 @@ def find_field(source: str, where: str, name: str, fields: Mapping[str, Field]) 
     raise InputError(source, where, name, f"one of {', '.join(fields)}{hint}")
 
 
-def is_custom_field(name: str, fields: Mapping[str, Field], record_keys: Iterable[str]) -> bool:
+def is_custom_field(name: str, fields: Mapping[str, FieldSpec], record_keys: Iterable[str]) -> bool:
     """Return whether an unknown field is user-defined, rather than one of ours misspelt, misplaced or renamed."""
     intended = _intended_field(name, fields)
     if intended:
@@ -86,9 +92,9 @@ def is_custom_field(name: str, fields: Mapping[str, Field], record_keys: Iterabl
     return name.lower() not in {*MISSION_FIELDS, *ENTITY_FIELDS, *TASK_FIELDS}
 
 
-def validate_carried(records: Iterable[Record], carry: Sequence[str]) -> None:
+def validate_carried(records: Iterable[MissionRecord], carry: Sequence[str]) -> None:
     """Raise InputError if a carried field could be a constraint, unless `carry` names it or it is always empty."""
-    first_use: dict[str, Record] = {}
+    first_use: dict[str, MissionRecord] = {}
     for record in records:
         for name, value in record.carried_fields.items():
             if value:
@@ -105,7 +111,7 @@ def validate_carried(records: Iterable[Record], carry: Sequence[str]) -> None:
         raise first_use[name].error(name, first_use[name].carried_fields[name], expected)
 
 
-def _intended_field(name: str, fields: Mapping[str, Field]) -> str:
+def _intended_field(name: str, fields: Mapping[str, FieldSpec]) -> str:
     """Return the field or alias that the name resembles or is a synonym for; "" if there is none."""
     snake_case = re.sub(r"[\s-]+", "_", name)
     closest = closest_name(snake_case, (*fields, *LONLAT_ALIASES, *SYNONYMS), SAME_FIELD_CUTOFF)

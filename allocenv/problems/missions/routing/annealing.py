@@ -36,7 +36,7 @@ from allocenv.problems.missions.routing.ruin import ruin
 from allocenv.problems.missions.routing.solution import (
     LEFT_OUT,
     Snapshot,
-    Solution,
+    WorkingSchedule,
     copy_schedule,
     is_feasible,
     load_schedule,
@@ -62,7 +62,7 @@ CYCLE_ITERATIONS_PER_TASK = 1000
 MAX_FAILED_CYCLES = 3  # the search ends after this many consecutive cycles without improvement
 NO_SCHEDULE = 1e300  # the objective values before the first schedule exists
 
-EFFORT_PER_SECOND = 5e7  # on the reference machine; see `Solution.effort`
+EFFORT_PER_SECOND = 5e7  # on the reference machine; see `WorkingSchedule.effort`
 EFFORT_PER_CHUNK = 500_000  # the effort between two clock checks
 
 MAX_RETRIED_TASKS = 10  # the number of unserved tasks retried per iteration
@@ -168,7 +168,7 @@ class _Search:
 
         n_tasks, n_skills = problem.need.shape
         max_team_size = int(min(problem.n_entities, max(problem.need.sum(axis=1).max(), 1)))
-        self.solution = allocate_arrays(Solution, T=n_tasks, M=problem.n_entities, K=n_skills, W=max_team_size)
+        self.solution = allocate_arrays(WorkingSchedule, T=n_tasks, M=problem.n_entities, K=n_skills, W=max_team_size)
         self.solution.rng[:] = make_rng(seed)
 
         self.current = allocate_arrays(Snapshot, T=n_tasks, W=max_team_size)
@@ -278,7 +278,7 @@ class _Search:
 @kernel
 def _iterate(
     data: ProblemData,
-    solution: Solution,
+    solution: WorkingSchedule,
     current: Snapshot,
     best: Snapshot,
     n_iterations: int,
@@ -326,7 +326,7 @@ def _iterate(
 
 
 @kernel
-def _pool_unserved(data: ProblemData, solution: Solution, take_all: bool) -> int:
+def _pool_unserved(data: ProblemData, solution: WorkingSchedule, take_all: bool) -> int:
     """Put unserved tasks into the pool in order of value, starting at a random rank. Return the pool's size."""
     n_tasks = solution.order.size
     first_rank = 0 if take_all else random_index(solution.rng, n_tasks)
@@ -342,7 +342,7 @@ def _pool_unserved(data: ProblemData, solution: Solution, take_all: bool) -> int
 
 
 @kernel
-def _sort_pool(data: ProblemData, solution: Solution, pool_size: int, order: int) -> None:
+def _sort_pool(data: ProblemData, solution: WorkingSchedule, pool_size: int, order: int) -> None:
     for i in range(pool_size):  # insertion sort
         task = solution.pool[i]
         key = _sort_key(data, task, order, uniform(solution.rng))
@@ -374,7 +374,7 @@ def _sort_key(data: ProblemData, task: int, order: int, noise: float) -> float:
 
 
 @kernel
-def _accepts(data: ProblemData, solution: Solution, current: Snapshot, temperature: Temperature) -> bool:
+def _accepts(data: ProblemData, solution: WorkingSchedule, current: Snapshot, temperature: Temperature) -> bool:
     """Write the solution's objectives, and return whether it replaces the current schedule (Metropolis rule)."""
     evaluate(data, solution, solution.objectives)
     new = solution.objectives

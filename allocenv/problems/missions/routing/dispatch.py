@@ -16,7 +16,7 @@ from allocenv.problems.missions.routing.model import NO_TASK, Routing, with_tole
 
 
 @by_address
-class Layout(NamedTuple):
+class DispatchData(NamedTuple):
     """A routing problem in the form that these kernels take."""
 
     travel: Array  # [T + M, T]  from each place to each task
@@ -44,13 +44,13 @@ class Fleet(NamedTuple):
     lacking: LongArray  # [K]  negative where the team has more than it needs
 
 
-def make_layout(problem: Routing) -> Layout:
+def make_layout(problem: Routing) -> DispatchData:
     """Return the problem's arrays for the kernels."""
     return_times = problem.return_times
     shift_end = np.where(np.isfinite(return_times), problem.shift_end[:, None], -np.inf)
     latest_start = np.minimum(problem.latest_end, shift_end - return_times) - problem.duration
 
-    return Layout(
+    return DispatchData(
         travel=problem.travel_times[:, : problem.n_tasks].copy(),
         ability=problem.ability.copy(),
         price=entity_prices(problem),
@@ -62,7 +62,7 @@ def make_layout(problem: Routing) -> Layout:
     )
 
 
-def make_fleet(layout: Layout, free_at: Array) -> Fleet:
+def make_fleet(layout: DispatchData, free_at: Array) -> Fleet:
     """Return the initial state: no task is served, and each entity is at its depot from the time `free_at`, [M]."""
     n_entities, n_skills = layout.ability.shape
     n_tasks = len(layout.need)
@@ -78,13 +78,13 @@ def make_fleet(layout: Layout, free_at: Array) -> Fleet:
 
 
 @kernel
-def earliest_team(layout: Layout, fleet: Fleet, task: int) -> float:
+def earliest_team(layout: DispatchData, fleet: Fleet, task: int) -> float:
     """Write the team that can start the task first to `fleet.is_member`. Return its start, or inf if none can."""
     return build_team(layout, fleet, task, 0.0, 0.0)
 
 
 @kernel
-def build_team(layout: Layout, fleet: Fleet, task: int, travel_weight: float, price_weight: float) -> float:
+def build_team(layout: DispatchData, fleet: Fleet, task: int, travel_weight: float, price_weight: float) -> float:
     """Write a team without redundant members to `fleet.is_member`. Return its start, or inf if none was found.
 
     Entities are considered in order of the time at which they could start, plus their weighted travel time and price.
@@ -139,7 +139,7 @@ def _is_incomplete(fleet: Fleet) -> bool:
 
 
 @kernel
-def _first_useful_entity(layout: Layout, fleet: Fleet) -> int:
+def _first_useful_entity(layout: DispatchData, fleet: Fleet) -> int:
     """Return the non-member of lowest rank that has a missing skill, or NO_ITEM."""
     first = as_index(NO_ITEM)
     first_rank = np.inf
@@ -154,21 +154,21 @@ def _first_useful_entity(layout: Layout, fleet: Fleet) -> int:
 
 
 @kernel
-def _add_member(layout: Layout, fleet: Fleet, entity: int) -> None:
+def _add_member(layout: DispatchData, fleet: Fleet, entity: int) -> None:
     fleet.is_member[entity] = True
     for k in range(fleet.lacking.size):
         fleet.lacking[k] -= layout.ability[entity, k]
 
 
 @kernel
-def _remove_member(layout: Layout, fleet: Fleet, entity: int) -> None:
+def _remove_member(layout: DispatchData, fleet: Fleet, entity: int) -> None:
     fleet.is_member[entity] = False
     for k in range(fleet.lacking.size):
         fleet.lacking[k] += layout.ability[entity, k]
 
 
 @kernel
-def _drop_redundant(layout: Layout, fleet: Fleet) -> float:
+def _drop_redundant(layout: DispatchData, fleet: Fleet) -> float:
     """Drop redundant members, highest index first, and return when the last remaining member is ready."""
     last_ready = 0.0
     for entity in range(fleet.free_at.size - 1, -1, -1):

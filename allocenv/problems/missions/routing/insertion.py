@@ -9,7 +9,7 @@ from allocenv.jit.indices import as_index
 from allocenv.problems.missions.routing.data import ProblemData
 from allocenv.problems.missions.routing.draws import uniform
 from allocenv.problems.missions.routing.model import NO_TASK
-from allocenv.problems.missions.routing.solution import LEFT_OUT, Solution, update_times
+from allocenv.problems.missions.routing.solution import LEFT_OUT, WorkingSchedule, update_times
 from allocenv.problems.missions.routing.team_selection import select_team
 
 # The entities that can arrive first are not always the best team, so candidates are skipped at this multiple of the
@@ -26,7 +26,7 @@ class InsertionParams(NamedTuple):
 
 
 @kernel
-def insert_pool(data: ProblemData, solution: Solution, pool_size: int, params: InsertionParams) -> None:
+def insert_pool(data: ProblemData, solution: WorkingSchedule, pool_size: int, params: InsertionParams) -> None:
     """Try to insert the tasks of the pool in their order. A task waits until its predecessors are served."""
     has_precedences = data.successors.shape[1] > 1
     while True:
@@ -42,7 +42,7 @@ def insert_pool(data: ProblemData, solution: Solution, pool_size: int, params: I
 
 
 @kernel
-def lacks_predecessor(data: ProblemData, solution: Solution, task: int) -> bool:
+def lacks_predecessor(data: ProblemData, solution: WorkingSchedule, task: int) -> bool:
     """Return whether a task that has to end before this one is left out."""
     for i in range(data.predecessors.shape[1]):
         predecessor = data.predecessors[task, i]
@@ -52,7 +52,7 @@ def lacks_predecessor(data: ProblemData, solution: Solution, task: int) -> bool:
 
 
 @kernel
-def _insert(data: ProblemData, solution: Solution, task: int, params: InsertionParams) -> bool:
+def _insert(data: ProblemData, solution: WorkingSchedule, task: int, params: InsertionParams) -> bool:
     """Insert the task at its cheapest position, and return whether it fits. Its predecessors must be served."""
     release = data.earliest_start[task]
     first_position = 0
@@ -82,7 +82,12 @@ def _insert(data: ProblemData, solution: Solution, task: int, params: InsertionP
 
 @kernel
 def _best_for_one_entity(
-    data: ProblemData, solution: Solution, task: int, release: float, first_position: int, params: InsertionParams
+    data: ProblemData,
+    solution: WorkingSchedule,
+    task: int,
+    release: float,
+    first_position: int,
+    params: InsertionParams,
 ) -> int:
     """Try every index of every candidate's route. Write the best team, and return its position or LEFT_OUT."""
     best_cost = np.inf
@@ -139,7 +144,12 @@ def _best_for_one_entity(
 
 @kernel
 def _best_for_team(
-    data: ProblemData, solution: Solution, task: int, release: float, first_position: int, params: InsertionParams
+    data: ProblemData,
+    solution: WorkingSchedule,
+    task: int,
+    release: float,
+    first_position: int,
+    params: InsertionParams,
 ) -> int:
     """Select a team at every position of the order. Write the best team, and return its position or LEFT_OUT."""
     n_candidates = _sample_candidates(data, solution, task, params.blink_rate)
@@ -179,7 +189,7 @@ def _best_for_team(
 
 
 @kernel
-def _sample_candidates(data: ProblemData, solution: Solution, task: int, blink_rate: float) -> int:
+def _sample_candidates(data: ProblemData, solution: WorkingSchedule, task: int, blink_rate: float) -> int:
     """Write the task's candidates, a few of them skipped at random, and return their number. Reset `insert_at`."""
     skip_rate = 0.0 if data.travel_weight == 0.0 else CANDIDATE_BLINK_FACTOR * blink_rate
     n_candidates = as_index(0)
@@ -192,7 +202,7 @@ def _sample_candidates(data: ProblemData, solution: Solution, task: int, blink_r
 
 
 @kernel
-def _write_team(solution: Solution, task: int, n_candidates: int) -> None:
+def _write_team(solution: WorkingSchedule, task: int, n_candidates: int) -> None:
     """Make the members that `select_team` has chosen the task's team."""
     team_size = 0
     for i in range(n_candidates):
@@ -205,7 +215,7 @@ def _write_team(solution: Solution, task: int, n_candidates: int) -> None:
 
 @kernel
 def _evaluate_visit(
-    data: ProblemData, solution: Solution, task: int, entity: int, index: int, travel_weight: float
+    data: ProblemData, solution: WorkingSchedule, task: int, entity: int, index: int, travel_weight: float
 ) -> None:
     """Write the entity's arrival time, start limit and costs for visiting the task at this index of its route."""
     if index > 0:

@@ -13,7 +13,7 @@ break ties. With `makespan`, as in the benchmarks, there is no travel term.
 from allocenv.core import Array
 from allocenv.jit import kernel
 from allocenv.problems.missions.routing.data import ProblemData
-from allocenv.problems.missions.routing.solution import LEFT_OUT, Solution
+from allocenv.problems.missions.routing.solution import LEFT_OUT, WorkingSchedule
 
 LOST_VALUE = 0
 TIME = 1
@@ -24,7 +24,7 @@ TIE_TOLERANCE = 1e-9
 
 
 @kernel
-def evaluate(data: ProblemData, solution: Solution, out: Array) -> None:
+def evaluate(data: ProblemData, solution: WorkingSchedule, out: Array) -> None:
     """Write the solution's objectives into `out`, [N_OBJECTIVES]."""
     n_tasks = solution.order.size
 

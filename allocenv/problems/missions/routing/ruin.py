@@ -9,7 +9,7 @@ from allocenv.jit.random import KernelRng, next_bits
 from allocenv.problems.missions.routing.data import ProblemData
 from allocenv.problems.missions.routing.draws import coin_flip, random_index, uniform
 from allocenv.problems.missions.routing.insertion import lacks_predecessor
-from allocenv.problems.missions.routing.solution import LEFT_OUT, Solution
+from allocenv.problems.missions.routing.solution import LEFT_OUT, WorkingSchedule
 
 MEAN_REMOVED_TASKS = 5  # tasks per iteration
 MAX_STRING_LENGTH = 10.0
@@ -22,7 +22,7 @@ STRING_ROLLS = 10  # the other two operators share the rest
 
 
 @kernel
-def ruin(data: ProblemData, solution: Solution, pool_size: int) -> int:
+def ruin(data: ProblemData, solution: WorkingSchedule, pool_size: int) -> int:
     """Move some served tasks to the end of the pool, and return its new size. The times are left out of date."""
     rng = solution.rng
     n_served = solution.n_served[0]
@@ -65,7 +65,7 @@ def _draw_operator(rng: KernelRng) -> int:
 
 @kernel
 def _remove_strings(
-    data: ProblemData, solution: Solution, pool_size: int, seed_task: int, n_strings: int, max_length: float
+    data: ProblemData, solution: WorkingSchedule, pool_size: int, seed_task: int, n_strings: int, max_length: float
 ) -> int:
     """Remove a run of consecutive tasks from each of `n_strings` routes near the seed. Return the pool's size."""
     for entity in range(solution.is_ruined.size):
@@ -98,7 +98,7 @@ def _remove_strings(
 
 
 @kernel
-def _close_gaps(data: ProblemData, solution: Solution, pool_size: int) -> int:
+def _close_gaps(data: ProblemData, solution: WorkingSchedule, pool_size: int) -> int:
     """Delete the removed tasks and their dependants from the order. Return the pool's size."""
     n_kept = 0
     for position in range(solution.n_served[0]):
@@ -117,7 +117,7 @@ def _close_gaps(data: ProblemData, solution: Solution, pool_size: int) -> int:
 
 
 @kernel
-def _move_to_pool(solution: Solution, pool_size: int, task: int) -> int:
+def _move_to_pool(solution: WorkingSchedule, pool_size: int, task: int) -> int:
     """Mark the task as left out and add it to the pool, unless it is left out already. Return the pool's size."""
     if solution.position[task] == LEFT_OUT:
         return pool_size

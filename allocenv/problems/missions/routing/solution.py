@@ -22,7 +22,7 @@ LEFT_OUT = -1  # the position of an unserved task
 
 
 @by_address
-class Solution(NamedTuple):
+class WorkingSchedule(NamedTuple):
     """A schedule that is being changed, with the search's scratch arrays. Scalars are arrays of length 1."""
 
     # These four define the schedule.
@@ -66,7 +66,7 @@ class Solution(NamedTuple):
 
 @by_address
 class Snapshot(NamedTuple):
-    """The fields that define a `Solution`, and its objectives."""
+    """The fields that define a `WorkingSchedule`, and its objectives."""
 
     n_served: Annotated[LongArray, "1"]
     order: Annotated[LongArray, "T"]
@@ -75,7 +75,7 @@ class Snapshot(NamedTuple):
     objectives: Annotated[Array, "3"]
 
 
-def to_schedule(solution: Solution) -> Schedule:
+def to_schedule(solution: WorkingSchedule) -> Schedule:
     """Convert the solution to a `Schedule`."""
     schedule = Schedule.empty(n_tasks=len(solution.order), n_entities=len(solution.route))
     for task in solution.order[: solution.n_served[0]].tolist():
@@ -103,7 +103,7 @@ def load_schedule(schedule: Schedule, precedences: Iterable[Precedence], snapsho
 
 
 @kernel
-def update_times(data: ProblemData, solution: Solution) -> None:
+def update_times(data: ProblemData, solution: WorkingSchedule) -> None:
     """Compute the routes and all times from the order and the teams."""
     _forward_pass(data, solution)
     _backward_pass(data, solution)
@@ -111,7 +111,7 @@ def update_times(data: ProblemData, solution: Solution) -> None:
 
 
 @kernel
-def _forward_pass(data: ProblemData, solution: Solution) -> None:
+def _forward_pass(data: ProblemData, solution: WorkingSchedule) -> None:
     """Write the routes, and the earliest start of each served task."""
     n_tasks = solution.order.size
     for entity in range(solution.free_at.size):
@@ -144,7 +144,7 @@ def _forward_pass(data: ProblemData, solution: Solution) -> None:
 
 
 @kernel
-def _backward_pass(data: ProblemData, solution: Solution) -> None:
+def _backward_pass(data: ProblemData, solution: WorkingSchedule) -> None:
     """Write the latest start and the tail of each served task, and the makespan."""
     solution.makespan[0] = 0.0
     for position in range(solution.n_served[0] - 1, -1, -1):
@@ -179,7 +179,7 @@ def _backward_pass(data: ProblemData, solution: Solution) -> None:
 
 
 @kernel
-def is_feasible(solution: Solution) -> bool:
+def is_feasible(solution: WorkingSchedule) -> bool:
     """Return whether all tasks start on time. A removal can delay others if the direct route is longer or missing."""
     for position in range(solution.n_served[0]):
         task = solution.order[position]
@@ -189,7 +189,7 @@ def is_feasible(solution: Solution) -> bool:
 
 
 @kernel
-def sort_by_start(solution: Solution) -> None:
+def sort_by_start(solution: WorkingSchedule) -> None:
     """Sort `order` by start time. This leaves `position` out of date."""
     for position in range(1, solution.n_served[0]):  # insertion sort, since the order is nearly right
         task = solution.order[position]
@@ -201,7 +201,7 @@ def sort_by_start(solution: Solution) -> None:
 
 
 @kernel
-def copy_schedule(source: Solution | Snapshot, target: Solution | Snapshot) -> None:
+def copy_schedule(source: WorkingSchedule | Snapshot, target: WorkingSchedule | Snapshot) -> None:
     """Copy the order and the teams."""
     target.n_served[0] = source.n_served[0]
     for position in range(source.n_served[0]):
@@ -213,7 +213,7 @@ def copy_schedule(source: Solution | Snapshot, target: Solution | Snapshot) -> N
 
 
 @kernel
-def restore(data: ProblemData, solution: Solution, snapshot: Snapshot) -> None:
+def restore(data: ProblemData, solution: WorkingSchedule, snapshot: Snapshot) -> None:
     """Restore the solution from the snapshot."""
     for task in range(solution.position.size):
         solution.position[task] = LEFT_OUT

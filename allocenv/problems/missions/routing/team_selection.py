@@ -1,7 +1,7 @@
 """Chooses the team for a task that is inserted at a given position of the schedule.
 
-The functions work on the first `n_candidates` of `Solution.candidates`, after `insertion.py` has written their arrival
-times, start limits and costs. The team is left in `Solution.is_member`.
+The functions work on the first `n_candidates` of `WorkingSchedule.candidates`, after `insertion.py` has written their
+arrival times, start limits and costs. The team is left in `WorkingSchedule.is_member`.
 """
 
 import numpy as np
@@ -11,7 +11,7 @@ from allocenv.jit import kernel
 from allocenv.jit.indices import as_index
 from allocenv.problems.missions.routing.data import ProblemData
 from allocenv.problems.missions.routing.draws import random_index
-from allocenv.problems.missions.routing.solution import Solution
+from allocenv.problems.missions.routing.solution import WorkingSchedule
 
 NO_WAIT_ODDS = 4  # one insertion in this many may not wait
 
@@ -19,7 +19,7 @@ NO_WAIT_ODDS = 4  # one insertion in this many may not wait
 @kernel
 def select_team(
     data: ProblemData,
-    solution: Solution,
+    solution: WorkingSchedule,
     task: int,
     release: float,
     n_candidates: int,
@@ -51,7 +51,7 @@ def select_team(
 
 
 @kernel
-def _sort_by_arrival(solution: Solution, n_candidates: int) -> None:
+def _sort_by_arrival(solution: WorkingSchedule, n_candidates: int) -> None:
     for i in range(1, n_candidates):  # insertion sort, since the previous position has left them nearly sorted
         entity = solution.candidates[i]
         j = i
@@ -63,7 +63,7 @@ def _sort_by_arrival(solution: Solution, n_candidates: int) -> None:
 
 @kernel
 def _cover_earliest(
-    data: ProblemData, solution: Solution, task: int, release: float, n_candidates: int
+    data: ProblemData, solution: WorkingSchedule, task: int, release: float, n_candidates: int
 ) -> tuple[float, float, int]:
     """Add candidates in the order of their arrival, until those who can wait for the last one cover the need.
 
@@ -107,7 +107,7 @@ def _cover_earliest(
 
 
 @kernel
-def _drop_redundant(data: ProblemData, solution: Solution, task: int, n_candidates: int) -> None:
+def _drop_redundant(data: ProblemData, solution: WorkingSchedule, task: int, n_candidates: int) -> None:
     """Drop redundant members, most expensive first."""
     while True:
         # Find the most expensive member that the team can do without.
@@ -134,7 +134,7 @@ def _drop_redundant(data: ProblemData, solution: Solution, task: int, n_candidat
 
 @kernel
 def _insertion_cost(
-    data: ProblemData, solution: Solution, task: int, release: float, n_candidates: int, delay_weight: float
+    data: ProblemData, solution: WorkingSchedule, task: int, release: float, n_candidates: int, delay_weight: float
 ) -> float:
     """Return the members' detours, plus the weighted start and delays, plus the growth of the makespan."""
     start = release
@@ -160,7 +160,7 @@ def _insertion_cost(
 
 
 @kernel
-def _add_member(data: ProblemData, solution: Solution, entity: int) -> int:
+def _add_member(data: ProblemData, solution: WorkingSchedule, entity: int) -> int:
     """Add the entity to the team, and return the number of newly covered skills."""
     solution.is_member[entity] = True
     n_covered = 0
@@ -172,7 +172,7 @@ def _add_member(data: ProblemData, solution: Solution, entity: int) -> int:
 
 
 @kernel
-def _remove_member(data: ProblemData, solution: Solution, entity: int) -> int:
+def _remove_member(data: ProblemData, solution: WorkingSchedule, entity: int) -> int:
     """Remove the entity from the team, and return the number of skills that are no longer covered."""
     solution.is_member[entity] = False
     n_uncovered = 0

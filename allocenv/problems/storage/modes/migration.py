@@ -12,7 +12,7 @@ import numpy as np
 from allocenv.core import IntArray, Outcome
 from allocenv.core.observation import NO_BIN
 from allocenv.jit import by_address, kernel
-from allocenv.problems.storage.episode import AWAITED, BY_HEAT, Episode, EpisodeParams
+from allocenv.problems.storage.episode import AWAITED, BY_HEAT, BatchState, EpisodeParams
 from allocenv.problems.storage.model import begin_step, end_step, record_request
 from allocenv.problems.storage.modes.mode import Mode
 from allocenv.problems.storage.observation.migration import (
@@ -42,12 +42,12 @@ from allocenv.problems.storage.simulator.prefetch import (
     prefetch,
     withdraw_candidates,
 )
-from allocenv.problems.storage.simulator.system import Rules
+from allocenv.problems.storage.simulator.system import CompiledSystem
 from allocenv.problems.storage.simulator.trace import Requests, Trace
 
 
 @by_address
-class Tables(NamedTuple):
+class MigrationTables(NamedTuple):
     """All that is computed in advance for a trace."""
 
     history: History
@@ -57,17 +57,17 @@ class Tables(NamedTuple):
     last_offers: IntArray  # [T]  likewise
 
 
-def tables_of(trace: Trace, rules: Rules, horizon: int) -> Tables:
+def tables_of(trace: Trace, system: CompiledSystem, horizon: int) -> MigrationTables:
     """Return the tables of a trace that has room to prefetch."""
-    history = history_of(trace.requests, rules)
-    features = request_features(trace.requests, rules, history)
+    history = history_of(trace.requests, system)
+    features = request_features(trace.requests, system, history)
     accesses = index_accesses(trace) if horizon > 0 else NO_INDEX
-    return Tables(history, tuned_settings(rules), features, accesses, last_offers(trace.requests, history))
+    return MigrationTables(history, tuned_settings(system), features, accesses, last_offers(trace.requests, history))
 
 
-def reset(trace: Trace, episode: Episode, row: int) -> None:
+def reset(trace: Trace, batch_state: BatchState, row: int) -> None:
     """Prepare a row whose only legal action is to stop. Its pages get their last use before the warm-up."""
-    state, progress, obs, _, _, candidates = episode
+    state, progress, obs, _, _, candidates = batch_state
     for array in candidates:
         array[row] = 0
     progress.target[row] = BY_HEAT
@@ -84,10 +84,10 @@ def reset(trace: Trace, episode: Episode, row: int) -> None:
 @kernel
 def step(
     requests: Requests,
-    rules: Rules,
+    system: CompiledSystem,
     params: EpisodeParams,
-    tables: Tables,
-    episode: Episode,
+    tables: MigrationTables,
+    batch_state: BatchState,
     actions: IntArray,
     out: Outcome,
     lo: int,
@@ -96,42 +96,49 @@ def step(
     """Prefetch or stop as each row's action says, and then serve requests until there is a choice again."""
     history, settings, features, _, _ = tables
     horizon = params.horizon
-    state, progress, obs, _, _, candidates = episode
+    state, progress, obs, _, _, candidates = batch_state
 
     for row in range(lo, hi):
         if begin_step(params, state, progress, obs.legal, row, actions, out):
             slot = actions[row, 0]
             device = actions[row, 1]
-            saved_before_us = time_saved_us(rules, state, progress, row)
+            saved_before_us = time_saved_us(system, state, progress, row)
 
             if slot == STOP_SLOT:
                 withdraw_candidates(candidates, row)
             else:
                 if horizon > 0:
-                    gain_us = _gain_us(requests, rules, tables, episode, row, slot, device, horizon)
+                    gain_us = _gain_us(requests, system, tables, batch_state, row, slot, device, horizon)
                     out.rewards[row] = gain_us / params.slow_read_us
-                prefetch(requests, rules, state, candidates, row, slot, device)
+                prefetch(requests, system, state, candidates, row, slot, device)
 
-            _serve_until_choice(requests, rules, params, history, settings, episode, row)
+            _serve_until_choice(requests, system, params, history, settings, batch_state, row)
             if horizon == 0:
-                out.rewards[row] = (time_saved_us(rules, state, progress, row) - saved_before_us) / params.slow_read_us
+                out.rewards[row] = (time_saved_us(system, state, progress, row) - saved_before_us) / params.slow_read_us
 
         end_step(state, progress, row, out)
-        observe(requests, rules, params, history, settings, features, episode, row)
+        observe(requests, system, params, history, settings, features, batch_state, row)
 
 
 @kernel
 def _gain_us(
-    requests: Requests, rules: Rules, tables: Tables, episode: Episode, row: int, slot: int, device: int, horizon: int
+    requests: Requests,
+    system: CompiledSystem,
+    tables: MigrationTables,
+    batch_state: BatchState,
+    row: int,
+    slot: int,
+    device: int,
+    horizon: int,
 ) -> float:
     """Return the reward `gain` of a legal prefetch."""
     history, settings, _, index, offers = tables
-    state, _, _, _, prices, candidates = episode
+    state, _, _, _, prices, candidates = batch_state
 
     urgency = urgency_of(index, offers, state, candidates, row, slot, device, horizon)
     return prefetch_gain_us(
         requests,
-        rules,
+        system,
         history,
         settings,
         index,
@@ -150,45 +157,45 @@ def _gain_us(
 @kernel
 def _serve_until_choice(
     requests: Requests,
-    rules: Rules,
+    system: CompiledSystem,
     params: EpisodeParams,
     history: History,
     settings: HeatSettings,
-    episode: Episode,
+    batch_state: BatchState,
     row: int,
 ) -> None:
-    state, progress, _, guard, prices, candidates = episode
+    state, progress, _, guard, prices, candidates = batch_state
 
-    while not _has_choice(requests, rules, episode, row):
+    while not _has_choice(requests, system, batch_state, row):
         withdraw_candidates(candidates, row)
         if state.next_request[row] == progress.end[row]:
             break
-        demote_while_idle(requests, rules, history, settings, state, guard, prices, row)
+        demote_while_idle(requests, system, history, settings, state, guard, prices, row)
 
         target = progress.target[row]
         if target == BY_HEAT or state.next_request[row] < progress.begin[row]:
-            target = choose_target(requests, rules, history, settings, state, guard, prices, row)
+            target = choose_target(requests, system, history, settings, state, guard, prices, row)
         elif target == AWAITED:
             break
         else:
             progress.target[row] = AWAITED
 
         list_candidates(requests, history, state, candidates, row)
-        serve_and_evict(requests, rules, history, settings, state, guard, prices, row, target)
+        serve_and_evict(requests, system, history, settings, state, guard, prices, row, target)
         record_request(params, state, progress, guard, row)
 
 
 @kernel
-def _has_choice(requests: Requests, rules: Rules, episode: Episode, row: int) -> bool:
+def _has_choice(requests: Requests, system: CompiledSystem, batch_state: BatchState, row: int) -> bool:
     """Return whether a candidate can be promoted now. Only the time between two requests of the window counts."""
-    state, progress, _, guard, _, candidates = episode
+    state, progress, _, guard, _, candidates = batch_state
 
     has_choice = False
     if progress.begin[row] < state.next_request[row] < progress.end[row]:
         for candidate in range(N_CANDIDATES):
-            for device in range(rules.capacity.size - 1):
-                has_choice = has_choice or pages_to_promote(rules, state, candidates, row, candidate, device) > 0
-    return has_choice and may_prefetch(requests, rules, state, guard, row)
+            for device in range(system.capacity.size - 1):
+                has_choice = has_choice or pages_to_promote(system, state, candidates, row, candidate, device) > 0
+    return has_choice and may_prefetch(requests, system, state, guard, row)
 
 
 MODE = Mode(

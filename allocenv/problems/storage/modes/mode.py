@@ -4,14 +4,16 @@ from collections.abc import Callable
 from typing import Any, NamedTuple, TypeAlias
 
 from allocenv.core import FeatureNames, IntArray, Outcome
-from allocenv.problems.storage.episode import Episode, EpisodeParams
-from allocenv.problems.storage.simulator.system import Rules
+from allocenv.problems.storage.episode import BatchState, EpisodeParams
+from allocenv.problems.storage.simulator.system import CompiledSystem
 from allocenv.problems.storage.simulator.trace import Requests, Trace
 
 #: The read-only arrays that a mode computes from a trace. Each mode has its own type.
 Tables: TypeAlias = Any
 #: (requests, rules, params, tables, episode, actions, outcome, lo, hi): carries out an action in each row, and observes
-StepKernel: TypeAlias = Callable[[Requests, Rules, EpisodeParams, Tables, Episode, IntArray, Outcome, int, int], None]
+StepKernel: TypeAlias = Callable[
+    [Requests, CompiledSystem, EpisodeParams, Tables, BatchState, IntArray, Outcome, int, int], None
+]
 
 
 class Mode(NamedTuple):
@@ -21,5 +23,5 @@ class Mode(NamedTuple):
     n_slots: int
     steps_per_request: int  # at most
     defaults: dict[str, Any]  # the defaults of those parameters of `Storage` that depend on the mode
-    tables: Callable[[Trace, Rules, int], Tables]  # the last argument is `EpisodeParams.horizon`
+    tables: Callable[[Trace, CompiledSystem, int], Tables]  # the last argument is `EpisodeParams.horizon`
     step: StepKernel

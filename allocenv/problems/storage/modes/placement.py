@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from allocenv.core import FloatArray, IntArray, Outcome
 from allocenv.jit import by_address, kernel
-from allocenv.problems.storage.episode import Episode, EpisodeParams
+from allocenv.problems.storage.episode import BatchState, EpisodeParams
 from allocenv.problems.storage.model import begin_step, end_step, record_request
 from allocenv.problems.storage.modes.mode import Mode
 from allocenv.problems.storage.observation.placement import FEATURES, observe, request_features
@@ -26,12 +26,12 @@ from allocenv.problems.storage.simulator.heat import (
     tuned_settings,
 )
 from allocenv.problems.storage.simulator.history import History, history_of
-from allocenv.problems.storage.simulator.system import Rules
+from allocenv.problems.storage.simulator.system import CompiledSystem
 from allocenv.problems.storage.simulator.trace import Requests, Trace
 
 
 @by_address
-class Tables(NamedTuple):
+class PlacementTables(NamedTuple):
     """All that is computed in advance for a trace."""
 
     history: History
@@ -40,92 +40,109 @@ class Tables(NamedTuple):
     values: PageValues  # only the reward `gain` reads them
 
 
-def tables_of(trace: Trace, rules: Rules, horizon: int) -> Tables:
+def tables_of(trace: Trace, system: CompiledSystem, horizon: int) -> PlacementTables:
     """Return the tables of a trace, for rewards that look at the requests before `horizon`."""
-    history = history_of(trace.requests, rules)
-    values = page_values(trace, rules, history, horizon) if horizon > 0 else NO_VALUES
-    return Tables(history, tuned_settings(rules), request_features(trace.requests, history), values)
+    history = history_of(trace.requests, system)
+    values = page_values(trace, system, history, horizon) if horizon > 0 else NO_VALUES
+    return PlacementTables(history, tuned_settings(system), request_features(trace.requests, history), values)
 
 
 @kernel
 def warm_up(
-    requests: Requests, rules: Rules, params: EpisodeParams, tables: Tables, episode: Episode, row: int
+    requests: Requests,
+    system: CompiledSystem,
+    params: EpisodeParams,
+    tables: PlacementTables,
+    batch_state: BatchState,
+    row: int,
 ) -> None:
     """Let the rule place the requests before the window, and observe the first one in it."""
     history, settings, features, _ = tables
-    state, progress, _, guard, prices, _ = episode
+    state, progress, _, guard, prices, _ = batch_state
 
     while state.next_request[row] < progress.begin[row]:
-        target = choose_target(requests, rules, history, settings, state, guard, prices, row)
-        _serve(requests, rules, params, tables, episode, row, target)
-    observe(requests, rules, params, features, episode, row)
+        target = choose_target(requests, system, history, settings, state, guard, prices, row)
+        _serve(requests, system, params, tables, batch_state, row, target)
+    observe(requests, system, params, features, batch_state, row)
 
 
 @kernel
 def step(
     requests: Requests,
-    rules: Rules,
+    system: CompiledSystem,
     params: EpisodeParams,
-    tables: Tables,
-    episode: Episode,
+    tables: PlacementTables,
+    batch_state: BatchState,
     actions: IntArray,
     out: Outcome,
     lo: int,
     hi: int,
 ) -> None:
     """Serve each row's next request as its action says, and the following ones for as long as they leave no choice."""
-    state, progress, obs, _, _, _ = episode
+    state, progress, obs, _, _, _ = batch_state
 
     for row in range(lo, hi):
         first_request = state.next_request[row]
-        saved_before_us = time_saved_us(rules, state, progress, row)
+        saved_before_us = time_saved_us(system, state, progress, row)
 
         gain_us = 0.0
         if begin_step(params, state, progress, obs.legal, row, actions, out):
             if params.horizon > 0:
-                gain_us = placement_gain_us(requests, rules, tables.values, state, row, actions[row, 1])
-            _serve_until_choice(requests, rules, params, tables, episode, row, actions[row, 1])
+                gain_us = placement_gain_us(requests, system, tables.values, state, row, actions[row, 1])
+            _serve_until_choice(requests, system, params, tables, batch_state, row, actions[row, 1])
         end_step(state, progress, row, out)
 
-        reward_us = time_saved_us(rules, state, progress, row) - saved_before_us
+        reward_us = time_saved_us(system, state, progress, row) - saved_before_us
         if params.horizon > 0:
             reward_us = gain_us + pay_out_us(state, progress, row, reward_us - gain_us, first_request)
         out.rewards[row] += reward_us / params.slow_read_us
 
-        observe(requests, rules, params, tables.features, episode, row)
+        observe(requests, system, params, tables.features, batch_state, row)
 
 
 @kernel
 def _serve_until_choice(
-    requests: Requests, rules: Rules, params: EpisodeParams, tables: Tables, episode: Episode, row: int, device: int
+    requests: Requests,
+    system: CompiledSystem,
+    params: EpisodeParams,
+    tables: PlacementTables,
+    batch_state: BatchState,
+    row: int,
+    device: int,
 ) -> None:
-    state, progress, _, guard, _, _ = episode
-    slowest = rules.capacity.size - 1
+    state, progress, _, guard, _, _ = batch_state
+    slowest = system.capacity.size - 1
 
     while True:
-        _serve(requests, rules, params, tables, episode, row, target_of(requests, rules, state, row, device))
+        _serve(requests, system, params, tables, batch_state, row, target_of(requests, system, state, row, device))
         if state.next_request[row] == progress.end[row]:
             return
 
         for faster_device in range(slowest):
-            if may_place(requests, rules, state, guard, row, faster_device):
+            if may_place(requests, system, state, guard, row, faster_device):
                 return
         device = slowest
 
 
 @kernel
 def _serve(
-    requests: Requests, rules: Rules, params: EpisodeParams, tables: Tables, episode: Episode, row: int, target: int
+    requests: Requests,
+    system: CompiledSystem,
+    params: EpisodeParams,
+    tables: PlacementTables,
+    batch_state: BatchState,
+    row: int,
+    target: int,
 ) -> None:
     """Serve the next request on the target, and use the idle time after it."""
     history, settings, _, _ = tables
-    state, progress, _, guard, prices, _ = episode
+    state, progress, _, guard, prices, _ = batch_state
 
-    serve_and_evict(requests, rules, history, settings, state, guard, prices, row, target)
+    serve_and_evict(requests, system, history, settings, state, guard, prices, row, target)
     record_request(params, state, progress, guard, row)
 
     if state.next_request[row] < progress.end[row]:
-        demote_while_idle(requests, rules, history, settings, state, guard, prices, row)
+        demote_while_idle(requests, system, history, settings, state, guard, prices, row)
 
 
 MODE = Mode(

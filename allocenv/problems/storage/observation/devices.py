@@ -10,7 +10,7 @@ from allocenv.problems.storage.episode import EpisodeParams, Progress
 from allocenv.problems.storage.observation.scales import squash
 from allocenv.problems.storage.simulator.devices import READ, WRITE
 from allocenv.problems.storage.simulator.state import NEVER, State, current_time
-from allocenv.problems.storage.simulator.system import Rules
+from allocenv.problems.storage.simulator.system import CompiledSystem
 from allocenv.problems.storage.simulator.trace import Requests
 
 DEVICE_FEATURES = FeatureTable()
@@ -30,21 +30,27 @@ FRACTION_LEVELS = 8
 
 @kernel
 def write_device_features(
-    requests: Requests, rules: Rules, params: EpisodeParams, state: State, progress: Progress, row: int, out: FloatArray
+    requests: Requests,
+    system: CompiledSystem,
+    params: EpisodeParams,
+    state: State,
+    progress: Progress,
+    row: int,
+    out: FloatArray,
 ) -> None:
     """Write the DEVICE_FEATURES of the N fastest devices into `out`, [N, G]."""
     alloc = state.alloc
-    first_page_us = rules.timing.first_page_us
+    first_page_us = system.timing.first_page_us
     unit_us = params.slow_read_us
 
     request = state.next_request[row]
-    arrival = current_time(rules, state, row)
-    if rules.open_loop and request < requests.time.size:
-        arrival = requests.time[request] * rules.us_per_tick
+    arrival = current_time(system, state, row)
+    if system.open_loop and request < requests.time.size:
+        arrival = requests.time[request] * system.us_per_tick
     elapsed = state.finish_time[row] - progress.start_time[row]
 
     for device in range(out.shape[0]):
-        free_fraction = (rules.capacity[device] - alloc.used[row, 0, device]) / rules.capacity[device]
+        free_fraction = (system.capacity[device] - alloc.used[row, 0, device]) / system.capacity[device]
         lru_page = alloc.last_held[row, device]
         lru_access = NEVER if lru_page == NO_ITEM else state.last_access[row, lru_page]
 

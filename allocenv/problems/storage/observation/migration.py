@@ -14,7 +14,7 @@ import numpy as np
 from allocenv.core import Array, FeatureNames, FloatArray
 from allocenv.core.observation import NO_BIN, FeatureTable
 from allocenv.jit import by_address, kernel
-from allocenv.problems.storage.episode import Episode, EpisodeParams
+from allocenv.problems.storage.episode import BatchState, EpisodeParams
 from allocenv.problems.storage.observation.devices import DEVICE_FEATURES, write_device_features
 from allocenv.problems.storage.observation.scales import (
     MAX_COUNT,
@@ -40,12 +40,12 @@ from allocenv.problems.storage.simulator.prefetch import (
     BEHIND,
     FIRST_SUCCESSOR,
     N_CANDIDATES,
-    Candidates,
+    CandidateExtents,
     pages_to_promote,
     source_of,
 )
 from allocenv.problems.storage.simulator.state import NEVER, State
-from allocenv.problems.storage.simulator.system import Rules
+from allocenv.problems.storage.simulator.system import CompiledSystem
 from allocenv.problems.storage.simulator.trace import Requests
 
 STOP_SLOT = N_CANDIDATES
@@ -120,7 +120,7 @@ class RequestFeatures(NamedTuple):
     records: Array  # [T, N_CANDIDATES, RECORD_FEATURES]  as bytes
 
 
-def request_features(requests: Requests, rules: Rules, history: History) -> RequestFeatures:
+def request_features(requests: Requests, system: CompiledSystem, history: History) -> RequestFeatures:
     """Return the features of every request of a trace."""
     is_read = ~requests.is_write
     is_sequential = is_read & (history.streak > 0)
@@ -134,11 +134,11 @@ def request_features(requests: Requests, rules: Rules, history: History) -> Requ
         requests.first_page[successors] == requests.first_page[reads[1:]]
     )
 
-    slowest = len(rules.capacity) - 1
-    timing = rules.timing
+    slowest = len(system.capacity) - 1
+    timing = system.timing
     slow_read_us = timing.first_page_us[READ, slowest] + requests.n_pages * timing.next_page_us[READ, slowest]
     slow_read_us += timing.rotation_us[slowest]
-    gap_us = np.diff(requests.time, prepend=0) * rules.us_per_tick
+    gap_us = np.diff(requests.time, prepend=0) * system.us_per_tick
     is_hurried = gap_us < 2 * slow_read_us  # a miss, and a prefetch of the same size
 
     signals = np.column_stack([is_sequential, is_predicted, is_hurried])
@@ -175,20 +175,20 @@ def _smooth(signals: FloatArray, window: int) -> None:
 @kernel
 def observe(
     requests: Requests,
-    rules: Rules,
+    system: CompiledSystem,
     params: EpisodeParams,
     history: History,
     settings: HeatSettings,
     features: RequestFeatures,
-    episode: Episode,
+    batch_state: BatchState,
     row: int,
 ) -> None:
     """Write the row's observation. The features of illegal slots and placements are zero."""
-    state, progress, obs, _, prices, candidates = episode
+    state, progress, obs, _, prices, candidates = batch_state
     read = max(state.next_request[row] - 1, 0)
-    slowest = rules.capacity.size - 1
+    slowest = system.capacity.size - 1
 
-    write_device_features(requests, rules, params, state, progress, row, obs.bins[row])
+    write_device_features(requests, system, params, state, progress, row, obs.bins[row])
     for column in range(obs.context.shape[1]):
         obs.context[row, column] = features.context[read, column]
 
@@ -202,14 +202,14 @@ def observe(
 
         # The fastest legal device comes last, so the slot keeps its figures.
         for device in range(slowest - 1, -1, -1):
-            n_pages = pages_to_promote(rules, state, candidates, row, slot, device)
+            n_pages = pages_to_promote(system, state, candidates, row, slot, device)
             obs.legal[row, slot, device] = n_pages > 0
             if n_pages == 0:
                 continue
 
-            saving_us = max(n_pages * page_saving_us(rules, source, device, n_pages), 1.0)
-            cost_us = prefetch_cost_us(rules, settings, prices, row, device, n_pages)
-            busy_us = access_us(rules, source, READ, n_pages, False) + access_us(rules, device, WRITE, n_pages, False)
+            saving_us = max(n_pages * page_saving_us(system, source, device, n_pages), 1.0)
+            cost_us = prefetch_cost_us(system, settings, prices, row, device, n_pages)
+            busy_us = access_us(system, source, READ, n_pages, False) + access_us(system, device, WRITE, n_pages, False)
             obs.placements[row, slot, device, SAVING] = squash(saving_us, params.slow_read_us)
             obs.placements[row, slot, device, COST] = squash(cost_us, params.slow_read_us)
             obs.placements[row, slot, device, DURATION] = squash(busy_us, params.slow_read_us)
@@ -232,7 +232,7 @@ def observe(
 
 @kernel
 def _write_position(
-    requests: Requests, history: History, candidates: Candidates, row: int, slot: int, read: int, out: FloatArray
+    requests: Requests, history: History, candidates: CandidateExtents, row: int, slot: int, read: int, out: FloatArray
 ) -> None:
     out[SIZE] = _log_scale(candidates.n_pages[row, slot], MAX_PAGES)
     if slot < BEHIND:
@@ -253,7 +253,7 @@ def _write_past_uses(
     requests: Requests,
     history: History,
     state: State,
-    candidates: Candidates,
+    candidates: CandidateExtents,
     row: int,
     slot: int,
     read: int,

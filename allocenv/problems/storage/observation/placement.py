@@ -12,7 +12,7 @@ import numpy as np
 from allocenv.core import FeatureNames, FloatArray
 from allocenv.core.observation import NO_BIN, FeatureTable
 from allocenv.jit import kernel
-from allocenv.problems.storage.episode import REQUEST_SLOT, Episode, EpisodeParams
+from allocenv.problems.storage.episode import REQUEST_SLOT, BatchState, EpisodeParams
 from allocenv.problems.storage.observation.scales import (
     MAX_COUNT,
     MAX_PAGES,
@@ -27,7 +27,7 @@ from allocenv.problems.storage.simulator.heat import free_pages, may_place, queu
 from allocenv.problems.storage.simulator.history import TIME_CONSTANTS, History
 from allocenv.problems.storage.simulator.moves import count_elsewhere
 from allocenv.problems.storage.simulator.state import NEVER
-from allocenv.problems.storage.simulator.system import Rules
+from allocenv.problems.storage.simulator.system import CompiledSystem
 from allocenv.problems.storage.simulator.trace import Requests
 
 REQUEST_FEATURES = FeatureTable()
@@ -99,18 +99,23 @@ def request_features(requests: Requests, history: History) -> FloatArray:
 
 @kernel
 def observe(
-    requests: Requests, rules: Rules, params: EpisodeParams, features: FloatArray, episode: Episode, row: int
+    requests: Requests,
+    system: CompiledSystem,
+    params: EpisodeParams,
+    features: FloatArray,
+    batch_state: BatchState,
+    row: int,
 ) -> None:
     """Write the row's observation. Only legal placements on faster devices have features, and none after the end."""
-    state, progress, obs, guard, _, _ = episode
+    state, progress, obs, guard, _, _ = batch_state
     request = state.next_request[row]
-    slowest = rules.capacity.size - 1
+    slowest = system.capacity.size - 1
     slot = obs.slots[row, REQUEST_SLOT]
     placements = obs.placements[row, REQUEST_SLOT]
 
     for device in range(slowest + 1):
-        obs.bins[row, device, READ_TIME] = squash(rules.timing.first_page_us[READ, device], params.slow_read_us)
-        obs.bins[row, device, WRITE_TIME] = squash(rules.timing.first_page_us[WRITE, device], params.slow_read_us)
+        obs.bins[row, device, READ_TIME] = squash(system.timing.first_page_us[READ, device], params.slow_read_us)
+        obs.bins[row, device, WRITE_TIME] = squash(system.timing.first_page_us[WRITE, device], params.slow_read_us)
         obs.legal[row, REQUEST_SLOT, device] = device == slowest
 
     slot[:] = 0.0
@@ -122,22 +127,28 @@ def observe(
 
     for column in range(N_REQUEST_FEATURES):
         slot[column] = features[request, column]
-    obs.context[row, SLOWEST_WAIT] = squash(queue_wait_us(requests, rules, state, row, slowest), params.slow_read_us)
+    obs.context[row, SLOWEST_WAIT] = squash(queue_wait_us(requests, system, state, row, slowest), params.slow_read_us)
 
     # The fastest legal device comes last, so the slot keeps its figures.
     for device in range(slowest - 1, -1, -1):
-        if may_place(requests, rules, state, guard, row, device):
+        if may_place(requests, system, state, guard, row, device):
             obs.legal[row, REQUEST_SLOT, device] = True
-            _write_placement(requests, rules, params, episode, row, device, placements[device])
+            _write_placement(requests, system, params, batch_state, row, device, placements[device])
             for column in range(WAIT):
                 slot[N_REQUEST_FEATURES + column] = placements[device, column]
 
 
 @kernel
 def _write_placement(
-    requests: Requests, rules: Rules, params: EpisodeParams, episode: Episode, row: int, device: int, out: FloatArray
+    requests: Requests,
+    system: CompiledSystem,
+    params: EpisodeParams,
+    batch_state: BatchState,
+    row: int,
+    device: int,
+    out: FloatArray,
 ) -> None:
-    state, _, _, _, prices, _ = episode
+    state, _, _, _, prices, _ = batch_state
     request = state.next_request[row]
     first_page = requests.first_page[request]
     n_pages = requests.n_pages[request]
@@ -146,17 +157,17 @@ def _write_placement(
     for page in range(first_page, first_page + n_pages):
         source = max(source, state.alloc.bin_of[row, page])
 
-    saving_us = max(page_saving_us(rules, rules.capacity.size - 1, device, n_pages), MIN_SAVING_US)
+    saving_us = max(page_saving_us(system, system.capacity.size - 1, device, n_pages), MIN_SAVING_US)
     victim_us = max(prices.victim_us[row, device], 0.0)
     eviction_us = prices.eviction_us[row, device]
 
     out[MISSING] = count_elsewhere(state.alloc.bin_of, row, first_page, n_pages, device) / n_pages
-    out[FREE] = free_pages(rules, state, row, device) / rules.capacity[device]
+    out[FREE] = free_pages(system, state, row, device) / system.capacity[device]
     out[VICTIM_PRICE] = squash(victim_us, saving_us)
     out[EVICTION_PRICE] = squash(eviction_us, saving_us)
     out[ROOM_PRICE] = squash(victim_us + eviction_us, params.slow_read_us)
-    out[SAVING] = squash(max(page_saving_us(rules, source, device, n_pages), 0.0), params.slow_read_us)
-    out[WAIT] = squash(queue_wait_us(requests, rules, state, row, device), params.slow_read_us)
+    out[SAVING] = squash(max(page_saving_us(system, source, device, n_pages), 0.0), params.slow_read_us)
+    out[WAIT] = squash(queue_wait_us(requests, system, state, row, device), params.slow_read_us)
 
     for column in range(out.size):
         out[column] = 2.0 * out[column] - 1.0

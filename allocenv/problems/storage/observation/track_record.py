@@ -20,7 +20,7 @@ from allocenv.core.observation import FeatureTable
 from allocenv.jit import by_address, kernel
 from allocenv.problems.storage.simulator.heat import PREFETCH_LIFETIME
 from allocenv.problems.storage.simulator.history import History
-from allocenv.problems.storage.simulator.prefetch import FIRST_SUCCESSOR, N_CANDIDATES, Candidates, write_extents
+from allocenv.problems.storage.simulator.prefetch import FIRST_SUCCESSOR, N_CANDIDATES, CandidateExtents, write_extents
 from allocenv.problems.storage.simulator.state import NEVER
 from allocenv.problems.storage.simulator.trace import Requests
 
@@ -71,12 +71,14 @@ def track_records(requests: Requests, history: History) -> Array:
     ledger.last_use[:] = NEVER
 
     features = np.zeros((n_requests, N_CANDIDATES, N_RECORD_FEATURES), np.uint8)
-    _write_records(requests, history, ledger, allocate_arrays(Candidates, B=1, C=N_CANDIDATES), features)
+    _write_records(requests, history, ledger, allocate_arrays(CandidateExtents, B=1, C=N_CANDIDATES), features)
     return features
 
 
 @kernel
-def _write_records(requests: Requests, history: History, ledger: _Ledger, extents: Candidates, out: Array) -> None:
+def _write_records(
+    requests: Requests, history: History, ledger: _Ledger, extents: CandidateExtents, out: Array
+) -> None:
     oldest_open = 0
     for request in range(requests.time.size):
         first_page = requests.first_page[request]
@@ -94,7 +96,7 @@ def _write_records(requests: Requests, history: History, ledger: _Ledger, extent
 
 
 @kernel
-def _settle(requests: Requests, ledger: _Ledger, extents: Candidates, read: int) -> None:
+def _settle(requests: Requests, ledger: _Ledger, extents: CandidateExtents, read: int) -> None:
     """Enter the fate of an earlier read's extents into the moving averages of their kinds, which start at zero."""
     for slot in range(N_CANDIDATES):
         begin = extents.first_page[0, slot]
@@ -119,7 +121,7 @@ def _settle(requests: Requests, ledger: _Ledger, extents: Candidates, read: int)
 
 @kernel
 def _describe(
-    requests: Requests, history: History, ledger: _Ledger, extents: Candidates, read: int, out: Array
+    requests: Requests, history: History, ledger: _Ledger, extents: CandidateExtents, read: int, out: Array
 ) -> None:
     """Note the kinds of a read's extents, and write their features [C, F]."""
     nearby = math.log(1.0 + _count_nearby(requests, read)) / MAX_LOG_NEARBY

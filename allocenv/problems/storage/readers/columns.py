@@ -59,7 +59,7 @@ OTHER_WORDS = ("discard", "trim", "unmap", "deallocate", "erase", "write_zeroes"
 KNOWN_OPERATIONS = OPERATION_WORDS | _linux_operations() | dict.fromkeys(OTHER_WORDS, OTHER_OPERATION)
 
 
-class Columns(NamedTuple):
+class TraceColumns(NamedTuple):
     """The columns of a text trace, and how its lines are laid out."""
 
     names: tuple[str, ...]  # shown in error messages
@@ -85,7 +85,7 @@ class Columns(NamedTuple):
         return role in unit_bytes and unit_bytes[role] <= SECTOR_BYTES
 
 
-def parse_columns(description: str, names: Sequence[str] = (), reject_extra_fields: bool = False) -> Columns:
+def parse_columns(description: str, names: Sequence[str] = (), reject_extra_fields: bool = False) -> TraceColumns:
     """Parse a column description.
 
     Args:
@@ -119,7 +119,7 @@ def parse_columns(description: str, names: Sequence[str] = (), reject_extra_fiel
     )
 
     operations, default_operation = _parse_operations(argument_by_role.get("op", ""))
-    return Columns(
+    return TraceColumns(
         names,
         roles,
         time_unit,

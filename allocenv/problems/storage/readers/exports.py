@@ -8,7 +8,7 @@
 
 from collections.abc import Sequence
 
-from allocenv.problems.storage.readers.columns import SKIPPED, Columns
+from allocenv.problems.storage.readers.columns import SKIPPED, TraceColumns
 from allocenv.problems.storage.readers.files import read_first_lines
 from allocenv.problems.storage.readers.parsing import OTHER_OPERATION, pack_code
 from allocenv.problems.storage.readers.raw import ErrorLog, FileContent
@@ -77,7 +77,7 @@ def _find_header(path: str, tool: str) -> tuple[int, list[str]] | None:
     return None
 
 
-def _columns_from_names(path: str, tool: str, entry_by_name: dict[str, str]) -> Columns:
+def _columns_from_names(path: str, tool: str, entry_by_name: dict[str, str]) -> TraceColumns:
     header = _find_header(path, tool)
     if header is None:
         expected = f"the {tool} header, with the columns {' and '.join(KEY_NAMES[tool])}"

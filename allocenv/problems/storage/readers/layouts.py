@@ -14,7 +14,7 @@ from allocenv.problems.storage.readers.text import read_columns
 from allocenv.utils.errors import InputError
 
 
-class Layout(NamedTuple):
+class TraceLayout(NamedTuple):
     """The columns of a data set or tracing tool. A tool with several output modes has one layout for each."""
 
     name: str  # the value of `--format`
@@ -32,29 +32,35 @@ _BIOSNOOP_HEADER = "COMM PID DISK T SECTOR BYTES"
 
 LAYOUTS = (
     # Alibaba's cloud block storage: github.com/alibaba/block-traces (Li et al., IISWC 2020)
-    Layout("alibaba", "volume,op,offset,size,time:us", "device_id opcode offset length timestamp"),
+    TraceLayout("alibaba", "volume,op,offset,size,time:us", "device_id opcode offset length timestamp"),
     # The .lis files from the ARC paper (Megiddo and Modha, FAST 2003). The last column is a sequence number.
-    Layout("arc", "offset:{block_bytes},size:{block_bytes},-,-"),
+    TraceLayout("arc", "offset:{block_bytes},size:{block_bytes},-,-"),
     # BCC's biosnoop: plain, with -Q, and both with the -t of libbpf-tools, which prints the time of day
-    Layout("biosnoop", _BIOSNOOP_COLUMNS, f"TIME(s) {_BIOSNOOP_HEADER} LAT(ms)", empty_is_flush=True),
-    Layout("biosnoop", f"{_BIOSNOOP_COLUMNS},-", f"TIME(s) {_BIOSNOOP_HEADER} QUE(ms) LAT(ms)", empty_is_flush=True),
-    Layout("biosnoop", _BIOSNOOP_COLUMNS, f"TIMESTAMP {_BIOSNOOP_HEADER} LAT(ms)", empty_is_flush=True),
-    Layout("biosnoop", f"{_BIOSNOOP_COLUMNS},-", f"TIMESTAMP {_BIOSNOOP_HEADER} QUE(ms) LAT(ms)", empty_is_flush=True),
+    TraceLayout("biosnoop", _BIOSNOOP_COLUMNS, f"TIME(s) {_BIOSNOOP_HEADER} LAT(ms)", empty_is_flush=True),
+    TraceLayout(
+        "biosnoop", f"{_BIOSNOOP_COLUMNS},-", f"TIME(s) {_BIOSNOOP_HEADER} QUE(ms) LAT(ms)", empty_is_flush=True
+    ),
+    TraceLayout("biosnoop", _BIOSNOOP_COLUMNS, f"TIMESTAMP {_BIOSNOOP_HEADER} LAT(ms)", empty_is_flush=True),
+    TraceLayout(
+        "biosnoop", f"{_BIOSNOOP_COLUMNS},-", f"TIMESTAMP {_BIOSNOOP_HEADER} QUE(ms) LAT(ms)", empty_is_flush=True
+    ),
     # Florida International University's deduplication traces (Koller and Rangaswami, FAST 2010)
-    Layout("fiu", "time:ns,-,-,offset:512,size:512,op,volume,volume,-"),
+    TraceLayout("fiu", "time:ns,-,-,offset:512,size:512,op,volume,volume,-"),
     # iosnoop from perf-tools: plain, with -s, with -t and with both
-    Layout("iosnoop", _IOSNOOP_COLUMNS, _IOSNOOP_HEADER, _IOSNOOP_FOOTER),
-    Layout("iosnoop", f"time:s,{_IOSNOOP_COLUMNS}", f"STARTs {_IOSNOOP_HEADER}", _IOSNOOP_FOOTER),
-    Layout("iosnoop", f"time:s,{_IOSNOOP_COLUMNS}", f"ENDs {_IOSNOOP_HEADER}", _IOSNOOP_FOOTER),
-    Layout("iosnoop", f"time:s,-,{_IOSNOOP_COLUMNS}", f"STARTs ENDs {_IOSNOOP_HEADER}", _IOSNOOP_FOOTER),
+    TraceLayout("iosnoop", _IOSNOOP_COLUMNS, _IOSNOOP_HEADER, _IOSNOOP_FOOTER),
+    TraceLayout("iosnoop", f"time:s,{_IOSNOOP_COLUMNS}", f"STARTs {_IOSNOOP_HEADER}", _IOSNOOP_FOOTER),
+    TraceLayout("iosnoop", f"time:s,{_IOSNOOP_COLUMNS}", f"ENDs {_IOSNOOP_HEADER}", _IOSNOOP_FOOTER),
+    TraceLayout("iosnoop", f"time:s,-,{_IOSNOOP_COLUMNS}", f"STARTs ENDs {_IOSNOOP_HEADER}", _IOSNOOP_FOOTER),
     # MQSim's ASCII traces (Tavakkol et al., FAST 2018)
-    Layout("mqsim", "time:ns,volume,offset:512,size:512,op:1=read:0=write"),
+    TraceLayout("mqsim", "time:ns,volume,offset:512,size:512,op:1=read:0=write"),
     # The traces that Sibyl replays: github.com/CMU-SAFARI/Sibyl (Singh et al., ISCA 2022)
-    Layout("sibyl", "offset,size,op"),
+    TraceLayout("sibyl", "offset,size,op"),
     # Virtual desktop traces (Lee et al., SYSTOR 2017)
-    Layout("systor", "time:s,-,op,volume,offset,size", "Timestamp Response IOType LUN Offset Size"),
+    TraceLayout("systor", "time:s,-,op,volume,offset,size", "Timestamp Response IOType LUN Offset Size"),
     # Tencent's cloud block storage (Zhang et al., ATC 2020)
-    Layout("tencent", "time:s,offset:512,size:512,op:0=read:1=write,volume", "Timestamp Offset Size IOType VolumeID"),
+    TraceLayout(
+        "tencent", "time:s,offset:512,size:512,op:0=read:1=write,volume", "Timestamp Offset Size IOType VolumeID"
+    ),
 )
 LAYOUT_NAMES = tuple(dict.fromkeys(layout.name for layout in LAYOUTS))
 
@@ -92,7 +98,7 @@ def read_layout(name: str, path: str, limit: int | None, errors: ErrorLog) -> Fi
     return read_columns(columns, path, limit, errors)
 
 
-def _find_header(path: str) -> tuple[Layout | None, int]:
+def _find_header(path: str) -> tuple[TraceLayout | None, int]:
     """Search the first lines for a known header.
 
     Returns:

@@ -7,7 +7,7 @@ import math
 import re
 from collections.abc import Sequence
 
-from allocenv.problems.storage.readers.columns import Columns
+from allocenv.problems.storage.readers.columns import TraceColumns
 
 OTHER_SIGN = {".": ",", ",": "."}
 NUMERIC_ROLES = ("time", "offset", "size")
@@ -49,7 +49,7 @@ def parse_float(field: str, decimal_sign: str = ".") -> float:
     return values.get(decimal_sign, next(iter(values.values()), math.nan))
 
 
-def with_notation(columns: Columns, rows: Sequence[Sequence[str]]) -> Columns:
+def with_notation(columns: TraceColumns, rows: Sequence[Sequence[str]]) -> TraceColumns:
     """Return the columns with the decimal and thousands signs that the rows show. A sign in doubt is left empty."""
     fields = [(role, field) for row in rows for role, field in zip(columns.roles, row, strict=False)]
     numbers = [(role, field, readings(field)) for role, field in fields if role in NUMERIC_ROLES]

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from statistics import mode
 from typing import NamedTuple
 
-from allocenv.problems.storage.readers.columns import SKIPPED, Columns, parse_columns
+from allocenv.problems.storage.readers.columns import SKIPPED, TraceColumns, parse_columns
 from allocenv.problems.storage.readers.files import read_first_lines
 from allocenv.problems.storage.readers.notation import parse_float, readings, with_notation
 from allocenv.problems.storage.readers.parsing import OTHER_OPERATION, pack_code
@@ -57,7 +57,9 @@ def _looks_like_request(line: str, numeric_columns: Sequence[int]) -> bool:
     return has_number and not line.startswith("#")
 
 
-def columns_for_file(path: str, description: str, header_lines: int = 0, require_all_columns: bool = False) -> Columns:
+def columns_for_file(
+    path: str, description: str, header_lines: int = 0, require_all_columns: bool = False
+) -> TraceColumns:
     """Parse a column description, and complete it with the separator, header and notation found in the file.
 
     Args:
@@ -142,7 +144,7 @@ def _is_number_or_time(field: str) -> bool:
     return bool(readings(field) or TIME_OF_DAY_PATTERN.fullmatch(field))
 
 
-def _validate_codes(path: str, description: str, columns: Columns, sample: LineSample) -> None:
+def _validate_codes(path: str, description: str, columns: TraceColumns, sample: LineSample) -> None:
     """Raise UserError if the user's read and write codes do not match the sampled rows."""
     index = columns.roles.index("op")
     codes = {pack_code(row[index]): row[index] for row in sample.rows if index < len(row)}
@@ -158,14 +160,14 @@ def _validate_codes(path: str, description: str, columns: Columns, sample: LineS
         )
 
 
-def _with_required_value(path: str, columns: Columns, sample: LineSample) -> LineSample:
+def _with_required_value(path: str, columns: TraceColumns, sample: LineSample) -> LineSample:
     """Return the sample without the rows that the column `only` excludes, which may have other fields."""
     index = columns.roles.index("only")
     rows = [row for row in sample.rows if row[index : index + 1] == [columns.required_value]]
     return sample._replace(rows=rows or sample.rows)  # the value may first occur later in the file
 
 
-def _validate_whole_nanoseconds(path: str, description: str, columns: Columns, sample: LineSample) -> None:
+def _validate_whole_nanoseconds(path: str, description: str, columns: TraceColumns, sample: LineSample) -> None:
     """Raise InputError if most times have decimals. No tracer measures that finely, so their unit is a larger one."""
     index = columns.roles.index("time")
     fields = [row[index].removesuffix(":") for row in sample.rows if index < len(row)]

@@ -6,7 +6,7 @@ import sys
 import numpy as np
 
 from allocenv.core import LongArray
-from allocenv.problems.storage.readers.columns import DATE_TYPES, SKIPPED, TIME_SCALES, Columns, parse_columns
+from allocenv.problems.storage.readers.columns import DATE_TYPES, SKIPPED, TIME_SCALES, TraceColumns, parse_columns
 from allocenv.problems.storage.readers.files import count_lines, read_head, read_line_blocks
 from allocenv.problems.storage.readers.parsing import (
     AMBIGUOUS,
@@ -55,7 +55,7 @@ MSR = parse_columns(
 SPC = parse_columns("volume,offset:512,size,op,time:s", names=("ASU", "LBA", "Size", "Opcode", "Timestamp"))
 
 
-def table_columns(header: str, block_bytes: int = SECTOR_BYTES) -> Columns | None:
+def table_columns(header: str, block_bytes: int = SECTOR_BYTES) -> TraceColumns | None:
     """Parse the header of a `table` file, the format used in the data folder. Return None if it is not one."""
     entry_by_name = {
         "ts_ns": "time:ns",
@@ -87,7 +87,7 @@ def read_table(path: str, limit: int | None, errors: ErrorLog) -> FileContent:
     return read_columns(columns, path, limit, errors)
 
 
-def read_columns(columns: Columns, path: str, limit: int | None, errors: ErrorLog) -> FileContent:
+def read_columns(columns: TraceColumns, path: str, limit: int | None, errors: ErrorLog) -> FileContent:
     """Read requests from a text file with known columns.
 
     Args:
@@ -145,7 +145,7 @@ def _day_numbers(time_of_day: LongArray) -> LongArray:
     return days - int(days.min(initial=0))
 
 
-def _line_format(columns: Columns) -> LineFormat:
+def _line_format(columns: TraceColumns) -> LineFormat:
     """Convert the columns to the arrays that the compiled parser takes."""
     roles = columns.roles
     type_by_role = {
@@ -177,7 +177,7 @@ def _line_format(columns: Columns) -> LineFormat:
     )
 
 
-def _to_requests(columns: Columns, values: LongArray, line_numbers: LongArray) -> RawRequests:
+def _to_requests(columns: TraceColumns, values: LongArray, line_numbers: LongArray) -> RawRequests:
     values_by_role = {role: values[row] for role, row in OUTPUT_ROWS.items() if role in columns.roles}
     return RawRequests(
         position=line_numbers,
@@ -189,7 +189,7 @@ def _to_requests(columns: Columns, values: LongArray, line_numbers: LongArray) -
     )
 
 
-def _to_input_error(path: str, columns: Columns, text: bytes, error_record: LongArray) -> InputError:
+def _to_input_error(path: str, columns: TraceColumns, text: bytes, error_record: LongArray) -> InputError:
     """Build an exception from the error record that `parse_lines` filled in for `text`."""
     names = columns.names
     expected_by_status = {

@@ -33,8 +33,8 @@ from allocenv.problems.storage.simulator.devices import READ, WRITE
 from allocenv.problems.storage.simulator.guard import Guard, allocate_guard
 from allocenv.problems.storage.simulator.heat import (
     NEARLY_FULL,
+    EvictionPrices,
     HeatSettings,
-    Prices,
     choose_target,
     demote_while_idle,
     serve_and_evict,
@@ -43,7 +43,7 @@ from allocenv.problems.storage.simulator.heat import (
 from allocenv.problems.storage.simulator.history import SEQUENTIAL_WINDOW, History
 from allocenv.problems.storage.simulator.serving import STAY
 from allocenv.problems.storage.simulator.state import NEVER, State, empty_state, reset_state
-from allocenv.problems.storage.simulator.system import BACKGROUND, CHARGED, Rules
+from allocenv.problems.storage.simulator.system import BACKGROUND, CHARGED, CompiledSystem
 from allocenv.problems.storage.simulator.trace import Requests, Trace
 from allocenv.problems.storage.simulator.victims import MAX_RUN_PAGES
 
@@ -88,26 +88,26 @@ class _Evictions(NamedTuple):
     time_us: Annotated[Array, "D"]  # the total time that requests took to make room on each device
 
 
-def page_values(trace: Trace, rules: Rules, history: History, horizon: int) -> PageValues:
+def page_values(trace: Trace, system: CompiledSystem, history: History, horizon: int) -> PageValues:
     """Return the values of the pages of the requests before `horizon`. They depend on no request from there on."""
     requests = trace.part(0, horizon).requests
     first_access = np.cumsum(requests.n_pages, dtype=np.int64) - requests.n_pages
     clock = np.repeat(history.clock[:horizon], requests.n_pages)
 
-    evictions = _evictions_of_heat(requests, rules, history, first_access)
+    evictions = _evictions_of_heat(requests, system, history, first_access)
     run_pages = _run_pages(requests)
-    spared_seek_us = _spared_seeks_us(requests, rules)
+    spared_seek_us = _spared_seeks_us(requests, system)
 
-    n_devices = len(rules.capacity)
+    n_devices = len(system.capacity)
     saving_us = np.zeros((len(clock), n_devices), np.float32)
     room_us = np.zeros_like(saving_us)
     for device in range(n_devices - 1):
-        lifetime = LIFETIME * rules.capacity[device] / rules.capacity[0]
+        lifetime = LIFETIME * system.capacity[device] / system.capacity[0]
         prospects = allocate_arrays(_Prospects, P=len(clock))
         next_use = np.full(trace.n_pages, NEVER, np.int64)
         _look_back(
             requests,
-            rules,
+            system,
             history.clock,
             first_access,
             run_pages,
@@ -118,7 +118,7 @@ def page_values(trace: Trace, rules: Rules, history: History, horizon: int) -> P
             prospects,
         )
 
-        price_us = _room_price_us(rules, history, evictions, prospects, device, lifetime)
+        price_us = _room_price_us(system, history, evictions, prospects, device, lifetime)
         saving_us[:, device], own_eviction_us, room = _discounted(prospects, clock, lifetime)
         room_us[:, device] = own_eviction_us + price_us * (1.0 - room)
     return PageValues(first_access, spared_seek_us, saving_us, room_us)
@@ -126,14 +126,14 @@ def page_values(trace: Trace, rules: Rules, history: History, horizon: int) -> P
 
 @kernel
 def placement_gain_us(
-    requests: Requests, rules: Rules, values: PageValues, state: State, row: int, device: int
+    requests: Requests, system: CompiledSystem, values: PageValues, state: State, row: int, device: int
 ) -> float:
     """Return what the next request gains on the device, against a write to the slowest device or a read in place."""
     request = state.next_request[row]
     first_page = requests.first_page[request]
     n_pages = requests.n_pages[request]
     is_write = requests.is_write[request]
-    slowest = rules.capacity.size - 1
+    slowest = system.capacity.size - 1
     if device == slowest:
         return 0.0
 
@@ -143,31 +143,31 @@ def placement_gain_us(
         source = slowest if is_write else state.alloc.bin_of[row, first_page + offset]
         if source > device:
             access = values.first_access[request] + offset
-            gain_us += _value_us(rules, values, state, row, access, device)
-            gain_us -= _value_us(rules, values, state, row, access, source)
+            gain_us += _value_us(system, values, state, row, access, device)
+            gain_us -= _value_us(system, values, state, row, access, source)
             n_moved += 1
 
     if is_write:
-        gain_us += access_us(rules, slowest, WRITE, n_pages, False) - access_us(rules, device, WRITE, n_pages, False)
+        gain_us += access_us(system, slowest, WRITE, n_pages, False) - access_us(system, device, WRITE, n_pages, False)
         gain_us -= float(values.spared_seek_us[request])
-        return gain_us - wear_us(rules, device, n_pages)
-    return gain_us - _promotion_us(rules, device, n_moved)
+        return gain_us - wear_us(system, device, n_pages)
+    return gain_us - _promotion_us(system, device, n_moved)
 
 
 @kernel
-def _value_us(rules: Rules, values: PageValues, state: State, row: int, access: int, device: int) -> float:
-    used_fraction = state.alloc.used[row, 0, device] / rules.capacity[device]
+def _value_us(system: CompiledSystem, values: PageValues, state: State, row: int, access: int, device: int) -> float:
+    used_fraction = state.alloc.used[row, 0, device] / system.capacity[device]
     crowding = min(used_fraction / NEARLY_FULL, 1.0) ** CROWDING_EXPONENT
     value_us: float = values.saving_us[access, device] - crowding * values.room_us[access, device]
     return value_us
 
 
-def _spared_seeks_us(requests: Requests, rules: Rules) -> Array:
-    """Return the mean seek that `simulator/costs.py` assumes, less each request's share of its run's seek, [T]; 0 for flash."""
-    slowest = len(rules.capacity) - 1
-    mean_seek_us = access_us(rules, slowest, READ, 1, False) - access_us(rules, slowest, READ, 1, True)
+def _spared_seeks_us(requests: Requests, system: CompiledSystem) -> Array:
+    """Return the mean seek that policies assume, less each request's share of its run's seek, [T]; 0 for flash."""
+    slowest = len(system.capacity) - 1
+    mean_seek_us = access_us(system, slowest, READ, 1, False) - access_us(system, slowest, READ, 1, True)
 
-    seek_us = slow_only_seeks_us(requests, rules)
+    seek_us = slow_only_seeks_us(requests, system)
     run = np.cumsum(seek_us > 0.0)
     share_us: Array = np.bincount(run, weights=seek_us)[run] / np.bincount(run)[run]
     return mean_seek_us - share_us
@@ -177,25 +177,25 @@ def _spared_seeks_us(requests: Requests, rules: Rules) -> Array:
 
 
 @kernel
-def _moves_delay_requests(rules: Rules) -> bool:
+def _moves_delay_requests(system: CompiledSystem) -> bool:
     """Return whether moves take the requests' time. In the background they do if the devices are never idle."""
-    return rules.accounting == CHARGED or (rules.accounting == BACKGROUND and not rules.open_loop)
+    return system.accounting == CHARGED or (system.accounting == BACKGROUND and not system.open_loop)
 
 
 @kernel
-def _promotion_us(rules: Rules, device: int, n_pages: int) -> float:
+def _promotion_us(system: CompiledSystem, device: int, n_pages: int) -> float:
     """Return the cost of writing pages that have just been read to the device."""
-    time_us = access_us(rules, device, WRITE, n_pages, False)
-    return _moves_delay_requests(rules) * time_us + wear_us(rules, device, n_pages)
+    time_us = access_us(system, device, WRITE, n_pages, False)
+    return _moves_delay_requests(system) * time_us + wear_us(system, device, n_pages)
 
 
 @kernel
-def _page_eviction_us(rules: Rules, device: int, run_pages: float) -> float:
+def _page_eviction_us(system: CompiledSystem, device: int, run_pages: float) -> float:
     """Return the cost per page of moving a run from the device down to the slowest, one device at a time."""
     time_us = 0.0
-    for level in range(device, rules.capacity.size - 1):
-        time_us += eviction_us(rules, level, run_pages)
-    return _moves_delay_requests(rules) * time_us / run_pages
+    for level in range(device, system.capacity.size - 1):
+        time_us += eviction_us(system, level, run_pages)
+    return _moves_delay_requests(system) * time_us / run_pages
 
 
 def _run_pages(requests: Requests) -> Array:
@@ -228,7 +228,7 @@ def _join_streams(requests: Requests, last_access: LongArray, stream: LongArray)
 @kernel
 def _look_back(
     requests: Requests,
-    rules: Rules,
+    system: CompiledSystem,
     clock: Array,
     first_access: LongArray,
     run_pages: Array,
@@ -241,14 +241,14 @@ def _look_back(
     """Fill in the prospects on a device, from the last request to the first. `next_use`, [M], is scratch space."""
     n_requests = first_access.size
     mean_pages = prospects.room.size / n_requests
-    price_us = ASSUMED_PRICE * _page_eviction_us(rules, device, mean_pages)
+    price_us = ASSUMED_PRICE * _page_eviction_us(system, device, mean_pages)
 
     for request in range(n_requests - 1, -1, -1):
         n_pages = requests.n_pages[request]
         for offset in range(n_pages):
             page = requests.first_page[request] + offset
             access = first_access[request] + offset
-            prospects.eviction_us[access] = _page_eviction_us(rules, device, run_pages[request])
+            prospects.eviction_us[access] = _page_eviction_us(system, device, run_pages[request])
             prospects.next_clock[access] = math.inf
 
             next_request = next_use[page]
@@ -268,12 +268,12 @@ def _look_back(
             later_us = discount * prospects.saving_us[read] - (1.0 - discount) * prospects.eviction_us[read]
             later_room = discount * prospects.room[read]
 
-            promotion_us = _promotion_us(rules, device, read_pages) / read_pages
+            promotion_us = _promotion_us(system, device, read_pages) / read_pages
             if later_us + price_us * later_room > promotion_us + price_us:
                 later_us += SECOND_CHANCE * (promotion_us - later_us)
                 later_room += SECOND_CHANCE * (1.0 - later_room)
 
-            read_saving_us = page_saving_us(rules, rules.capacity.size - 1, device, read_pages)
+            read_saving_us = page_saving_us(system, system.capacity.size - 1, device, read_pages)
             read_saving_us -= spared_seek_us[next_request] / read_pages
             prospects.saving_us[access] = read_saving_us + later_us
             prospects.room[access] = later_room
@@ -289,7 +289,7 @@ def _discounted(prospects: _Prospects, clock: Array, lifetime: float) -> tuple[A
 
 
 def _room_price_us(
-    rules: Rules, history: History, evictions: _Evictions, prospects: _Prospects, device: int, lifetime: float
+    system: CompiledSystem, history: History, evictions: _Evictions, prospects: _Prospects, device: int, lifetime: float
 ) -> float:
     """Return the mean cost of the rule's victims on a device: their eviction, plus the value that they still had."""
     is_victim = (evictions.device == device) & (evictions.evicted_at != NEVER)
@@ -297,47 +297,51 @@ def _room_price_us(
     saving_us, own_eviction_us, room = _discounted(victims, history.clock[evictions.evicted_at[is_victim]], lifetime)
 
     # Their value includes room at the very price that is sought: price * n = time + savings + price * room.
-    total_us = _moves_delay_requests(rules) * evictions.time_us[device] + (saving_us - own_eviction_us).sum()
+    total_us = _moves_delay_requests(system) * evictions.time_us[device] + (saving_us - own_eviction_us).sum()
     return max(float(total_us / (PRIOR_VICTIMS + len(room) - room.sum())), 0.0)
 
 
-def _evictions_of_heat(requests: Requests, rules: Rules, history: History, first_access: LongArray) -> _Evictions:
+def _evictions_of_heat(
+    requests: Requests, system: CompiledSystem, history: History, first_access: LongArray
+) -> _Evictions:
     """Let the rule serve the requests, without prefetching and without the guard."""
     n_pages = len(requests.address)
-    n_devices = len(rules.capacity)
+    n_devices = len(system.capacity)
     state = empty_state(1, n_pages, n_devices)
-    reset_state(rules, state, 0, 0)
+    reset_state(system, state, 0, 0)
 
     evictions = allocate_arrays(_Evictions, P=int(requests.n_pages.sum()), D=n_devices)
     evictions.evicted_at[:] = NEVER
 
-    prices = allocate_arrays(Prices, B=1, D=n_devices)
-    _replay(requests, rules, history, tuned_settings(rules), first_access, state, allocate_guard(1), prices, evictions)
+    prices = allocate_arrays(EvictionPrices, B=1, D=n_devices)
+    _replay(
+        requests, system, history, tuned_settings(system), first_access, state, allocate_guard(1), prices, evictions
+    )
     return evictions
 
 
 @kernel
 def _replay(
     requests: Requests,
-    rules: Rules,
+    system: CompiledSystem,
     history: History,
     settings: HeatSettings,
     first_access: LongArray,
     state: State,
     guard: Guard,
-    prices: Prices,
+    prices: EvictionPrices,
     evictions: _Evictions,
 ) -> None:
     for request in range(first_access.size):
         first_page = requests.first_page[request]
         n_pages = requests.n_pages[request]
 
-        demote_while_idle(requests, rules, history, settings, state, guard, prices, 0)
+        demote_while_idle(requests, system, history, settings, state, guard, prices, 0)
         for page in range(first_page, first_page + n_pages):
             _record_if_evicted(requests, first_access, state, page, evictions)
 
-        target = choose_target(requests, rules, history, settings, state, guard, prices, 0)
-        serve_and_evict(requests, rules, history, settings, state, guard, prices, 0, target)
+        target = choose_target(requests, system, history, settings, state, guard, prices, 0)
+        serve_and_evict(requests, system, history, settings, state, guard, prices, 0, target)
         if target != STAY:
             evictions.time_us[target] += state.last_eviction_us[0]
         for offset in range(n_pages):

@@ -17,12 +17,12 @@ from allocenv.core import IntArray, LongArray
 from allocenv.jit import by_address, kernel
 from allocenv.problems.storage.simulator.costs import access_us, page_saving_us, wear_us
 from allocenv.problems.storage.simulator.devices import READ, WRITE
-from allocenv.problems.storage.simulator.heat import PREFETCH_LIFETIME, HeatSettings, Prices, room_price_us
+from allocenv.problems.storage.simulator.heat import PREFETCH_LIFETIME, EvictionPrices, HeatSettings, room_price_us
 from allocenv.problems.storage.simulator.history import History
 from allocenv.problems.storage.simulator.idle import idle_from
-from allocenv.problems.storage.simulator.prefetch import Candidates, pages_to_promote, source_of
+from allocenv.problems.storage.simulator.prefetch import CandidateExtents, pages_to_promote, source_of
 from allocenv.problems.storage.simulator.state import State
-from allocenv.problems.storage.simulator.system import Rules
+from allocenv.problems.storage.simulator.system import CompiledSystem
 from allocenv.problems.storage.simulator.trace import Requests, Trace
 
 # A page's next read counts in full if it comes soon. Besides, a few pages stay for long, and serve several reads.
@@ -58,23 +58,23 @@ def index_accesses(trace: Trace) -> AccessIndex:
 
 @kernel
 def prefetch_cost_us(
-    rules: Rules, settings: HeatSettings, prices: Prices, row: int, device: int, n_pages: int
+    system: CompiledSystem, settings: HeatSettings, prices: EvictionPrices, row: int, device: int, n_pages: int
 ) -> float:
     """Return the wear of promoting pages to the device, plus the price of the room that they take."""
-    room_us = ROOM_WEIGHT * n_pages * room_price_us(rules, settings, prices, row, device, True)
-    return wear_us(rules, device, n_pages) + room_us
+    room_us = ROOM_WEIGHT * n_pages * room_price_us(system, settings, prices, row, device, True)
+    return wear_us(system, device, n_pages) + room_us
 
 
 @kernel
 def prefetch_gain_us(
     requests: Requests,
-    rules: Rules,
+    system: CompiledSystem,
     history: History,
     settings: HeatSettings,
     index: AccessIndex,
     state: State,
-    prices: Prices,
-    candidates: Candidates,
+    prices: EvictionPrices,
+    candidates: CandidateExtents,
     row: int,
     candidate: int,
     device: int,
@@ -96,26 +96,26 @@ def prefetch_gain_us(
     for page in range(begin, end):
         if bin_of[row, page] > device:
             gain_us += _saving_us(
-                requests, rules, history, index, page, bin_of[row, page], device, next_request, horizon
+                requests, system, history, index, page, bin_of[row, page], device, next_request, horizon
             )
 
-    n_pages = pages_to_promote(rules, state, candidates, row, candidate, device)
-    gain_us -= cost_weight * prefetch_cost_us(rules, settings, prices, row, device, n_pages)
+    n_pages = pages_to_promote(system, state, candidates, row, candidate, device)
+    gain_us -= cost_weight * prefetch_cost_us(system, settings, prices, row, device, n_pages)
     gain_us *= urgency
 
     # The source is busy while it reads the pages, and the device until it has written them.
     source = source_of(bin_of, candidates, row, candidate)
     busy_us = 0.0
     for busy_device, op in ((source, READ), (device, WRITE)):
-        busy_us += access_us(rules, busy_device, op, n_pages, False)
-        gain_us -= _delay_us(requests, rules, state, row, begin, end, device, busy_device, busy_us, horizon)
+        busy_us += access_us(system, busy_device, op, n_pages, False)
+        gain_us -= _delay_us(requests, system, state, row, begin, end, device, busy_device, busy_us, horizon)
     return gain_us
 
 
 @kernel
 def _saving_us(
     requests: Requests,
-    rules: Rules,
+    system: CompiledSystem,
     history: History,
     index: AccessIndex,
     page: int,
@@ -137,7 +137,7 @@ def _saving_us(
         weight = LONG_STAY_PROBABILITY * math.exp(-distance / LONG_STAY_TURNOVERS)
         if access == first:
             weight += math.exp(-distance / PREFETCH_LIFETIME)
-        saving_us += weight * page_saving_us(rules, source, device, requests.n_pages[request])
+        saving_us += weight * page_saving_us(system, source, device, requests.n_pages[request])
     return saving_us
 
 
@@ -158,7 +158,7 @@ def first_access_from(index: AccessIndex, page: int, request: int) -> int:
 @kernel
 def _delay_us(
     requests: Requests,
-    rules: Rules,
+    system: CompiledSystem,
     state: State,
     row: int,
     begin: int,
@@ -178,7 +178,7 @@ def _delay_us(
 
     delay_us = 0.0
     for request in range(next_request, min(next_request + MAX_DELAYED_REQUESTS, horizon)):
-        arrival = requests.time[request] * rules.us_per_tick
+        arrival = requests.time[request] * system.us_per_tick
         if arrival >= free_with:
             break
 
@@ -186,7 +186,7 @@ def _delay_us(
         holder = min(state.alloc.bin_of[row, page], dest) if begin <= page < end else state.alloc.bin_of[row, page]
         if holder == device:
             op = WRITE if requests.is_write[request] else READ
-            service_us = access_us(rules, device, op, requests.n_pages[request], False)
+            service_us = access_us(system, device, op, requests.n_pages[request], False)
             free_without = max(free_without, arrival)
             delay_us += free_with - free_without
             free_without += service_us

@@ -15,7 +15,7 @@ Evaluations do not depend on the reward: they report `Storage.cost`.
 from allocenv.jit import kernel
 from allocenv.problems.storage.episode import EpisodeParams, Progress
 from allocenv.problems.storage.simulator.state import State
-from allocenv.problems.storage.simulator.system import Rules
+from allocenv.problems.storage.simulator.system import CompiledSystem
 
 SAVING = "saving"
 GAIN = "gain"
@@ -25,12 +25,12 @@ PAYOUT_REQUESTS = 200  # with this many requests, a decision's own error adds li
 
 
 @kernel
-def time_saved_us(rules: Rules, state: State, progress: Progress, row: int) -> float:
+def time_saved_us(system: CompiledSystem, state: State, progress: Progress, row: int) -> float:
     """Return the time saved on the measured requests so far. Like the objective, it ignores a replay's first half."""
     if state.next_request[row] < progress.measure_from[row]:
         return 0.0
 
-    cost_us = state.latency[row] + rules.wear_us * (state.pages_written[row, 0] - progress.written_before[row])
+    cost_us = state.latency[row] + system.wear_us * (state.pages_written[row, 0] - progress.written_before[row])
     saved_us: float = progress.served_slow_only_us[row] - cost_us
     return saved_us
 

@@ -12,7 +12,7 @@ from allocenv.core import IntArray
 from allocenv.jit import kernel
 from allocenv.problems.storage.reward.prefetch_gain import AccessIndex, first_access_from
 from allocenv.problems.storage.simulator.history import History
-from allocenv.problems.storage.simulator.prefetch import Candidates
+from allocenv.problems.storage.simulator.prefetch import CandidateExtents
 from allocenv.problems.storage.simulator.state import NEVER, State
 from allocenv.problems.storage.simulator.trace import Requests
 
@@ -50,7 +50,7 @@ def urgency_of(
     index: AccessIndex,
     offers: IntArray,
     state: State,
-    candidates: Candidates,
+    candidates: CandidateExtents,
     row: int,
     candidate: int,
     device: int,

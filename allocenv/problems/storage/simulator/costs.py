@@ -5,13 +5,13 @@ They assume idle devices and a mean seek, unlike the times that the simulation c
 
 from allocenv.jit import kernel
 from allocenv.problems.storage.simulator.devices import MEAN_SQRT_DISTANCE, READ, WRITE
-from allocenv.problems.storage.simulator.system import Rules
+from allocenv.problems.storage.simulator.system import CompiledSystem
 
 
 @kernel
-def access_us(rules: Rules, device: int, op: int, n_pages: float, is_sequential: bool) -> float:
+def access_us(system: CompiledSystem, device: int, op: int, n_pages: float, is_sequential: bool) -> float:
     """Return the time of one I/O. A sequential one needs no seek."""
-    timing = rules.timing
+    timing = system.timing
     time_us: float = timing.first_page_us[op, device] + (n_pages - 1) * timing.next_page_us[op, device]
 
     if timing.full_seek_us[device] > 0.0 and not is_sequential:
@@ -22,18 +22,18 @@ def access_us(rules: Rules, device: int, op: int, n_pages: float, is_sequential:
 
 
 @kernel
-def page_saving_us(rules: Rules, source: int, device: int, n_pages: int) -> float:
+def page_saving_us(system: CompiledSystem, source: int, device: int, n_pages: int) -> float:
     """Return the time per page that a read of `n_pages` saves if they are on the device instead of on `source`."""
-    return (access_us(rules, source, READ, n_pages, False) - access_us(rules, device, READ, n_pages, False)) / n_pages
+    return (access_us(system, source, READ, n_pages, False) - access_us(system, device, READ, n_pages, False)) / n_pages
 
 
 @kernel
-def eviction_us(rules: Rules, device: int, n_pages: float) -> float:
+def eviction_us(system: CompiledSystem, device: int, n_pages: float) -> float:
     """Return the time to move a run of adjacent pages to the next slower device."""
-    return access_us(rules, device, READ, n_pages, False) + access_us(rules, device + 1, WRITE, n_pages, False)
+    return access_us(system, device, READ, n_pages, False) + access_us(system, device + 1, WRITE, n_pages, False)
 
 
 @kernel
-def wear_us(rules: Rules, device: int, n_pages: int) -> float:
+def wear_us(system: CompiledSystem, device: int, n_pages: int) -> float:
     """Return the price of writing pages to the device. Only the fastest device has one."""
-    return rules.wear_us * n_pages if device == 0 else 0.0
+    return system.wear_us * n_pages if device == 0 else 0.0

@@ -22,7 +22,7 @@ from allocenv.problems.storage.simulator.devices import READ, WRITE
 from allocenv.problems.storage.simulator.serving import read_through, serve_on_tiers
 from allocenv.problems.storage.simulator.simulation import Simulation
 from allocenv.problems.storage.simulator.state import State, current_time
-from allocenv.problems.storage.simulator.system import Rules
+from allocenv.problems.storage.simulator.system import CompiledSystem
 from allocenv.problems.storage.simulator.trace import Requests
 from allocenv.problems.storage.simulator.victims import MAX_RUN_PAGES
 
@@ -56,45 +56,55 @@ def follow_simulation(guard: Guard, simulation: Simulation) -> None:
 
 
 @kernel
-def allows_admission(requests: Requests, rules: Rules, state: State, guard: Guard, row: int, device: int) -> bool:
+def allows_admission(
+    requests: Requests, system: CompiledSystem, state: State, guard: Guard, row: int, device: int
+) -> bool:
     """Return whether the next request may move to the device, which may have to evict pages for it."""
     if guard.period_end[row] == UNGUARDED:
         return True
 
     n_pages = requests.n_pages[state.next_request[row]]
-    worst_us = _worst_request_us(requests, rules, state, row) + _worst_admission_us(rules, state, row, device, n_pages)
-    return worst_us <= _headroom_us(rules, state, guard, row, MOVE_LIMIT)
+    worst_us = _worst_request_us(requests, system, state, row) + _worst_admission_us(
+        system, state, row, device, n_pages
+    )
+    return worst_us <= _headroom_us(system, state, guard, row, MOVE_LIMIT)
 
 
 @kernel
-def allows_idle_moves(rules: Rules, state: State, guard: Guard, row: int) -> bool:
+def allows_idle_moves(system: CompiledSystem, state: State, guard: Guard, row: int) -> bool:
     """Return whether pages may move in idle time."""
-    return guard.period_end[row] == UNGUARDED or _headroom_us(rules, state, guard, row, MOVE_LIMIT) > 0.0
+    return guard.period_end[row] == UNGUARDED or _headroom_us(system, state, guard, row, MOVE_LIMIT) > 0.0
 
 
 @kernel
 def serve_guarded(
-    requests: Requests, rules: Rules, state: State, guard: Guard, row: int, target: int, n_extra_evictions: int
+    requests: Requests,
+    system: CompiledSystem,
+    state: State,
+    guard: Guard,
+    row: int,
+    target: int,
+    n_extra_evictions: int,
 ) -> float:
     """Serve the next request as `model.serve_on_tiers` does, unless it has to pass through. Return its latency."""
     passes_through = False
     if guard.period_end[row] != UNGUARDED:
-        headroom_us = _headroom_us(rules, state, guard, row, PASS_THROUGH_LIMIT)
-        passes_through = _worst_request_us(requests, rules, state, row) > headroom_us
-        _advance_baseline(requests, rules, state, guard, row)
+        headroom_us = _headroom_us(system, state, guard, row, PASS_THROUGH_LIMIT)
+        passes_through = _worst_request_us(requests, system, state, row) > headroom_us
+        _advance_baseline(requests, system, state, guard, row)
 
     if passes_through:
         if not requests.is_write[state.next_request[row]]:
-            return read_through(requests, rules, state, row)
-        target = rules.capacity.size - 1
-    return serve_on_tiers(requests, rules, state, row, target, n_extra_evictions)
+            return read_through(requests, system, state, row)
+        target = system.capacity.size - 1
+    return serve_on_tiers(requests, system, state, row, target, n_extra_evictions)
 
 
 @kernel
-def _headroom_us(rules: Rules, state: State, guard: Guard, row: int, limit: float) -> float:
+def _headroom_us(system: CompiledSystem, state: State, guard: Guard, row: int, limit: float) -> float:
     """Return how much more latency the policy may add before it is certain to stay within the limit no longer."""
-    first_page_us = rules.timing.first_page_us
-    slowest = rules.capacity.size - 1
+    first_page_us = system.timing.first_page_us
+    slowest = system.capacity.size - 1
 
     n_requests_left = guard.period_end[row] - state.next_request[row]
     least_future_us = n_requests_left * min(first_page_us[READ, slowest], first_page_us[WRITE, slowest])
@@ -102,7 +112,7 @@ def _headroom_us(rules: Rules, state: State, guard: Guard, row: int, limit: floa
 
     # Moves that are still queued will delay later requests.
     queued_us = 0.0
-    baseline_idle_at = max(current_time(rules, state, row), guard.baseline_free_at[row])
+    baseline_idle_at = max(current_time(system, state, row), guard.baseline_free_at[row])
     for device in range(slowest + 1):
         queued_us += max(state.free_at[row, device] - baseline_idle_at, 0.0)
 
@@ -111,21 +121,21 @@ def _headroom_us(rules: Rules, state: State, guard: Guard, row: int, limit: floa
 
 
 @kernel
-def _advance_baseline(requests: Requests, rules: Rules, state: State, guard: Guard, row: int) -> None:
+def _advance_baseline(requests: Requests, system: CompiledSystem, state: State, guard: Guard, row: int) -> None:
     """Serve the next request in the baseline."""
-    timing = rules.timing
-    slowest = rules.capacity.size - 1
+    timing = system.timing
+    slowest = system.capacity.size - 1
     request = state.next_request[row]
     n_pages = requests.n_pages[request]
     address = requests.address[requests.first_page[request]]
     op = WRITE if requests.is_write[request] else READ
 
     latency = timing.first_page_us[op, slowest] + (n_pages - 1) * timing.next_page_us[op, slowest]
-    latency += seek_us(timing, rules.span, slowest, guard.baseline_head[row], address)
+    latency += seek_us(timing, system.span, slowest, guard.baseline_head[row], address)
     guard.baseline_head[row] = address + n_pages
 
-    if rules.open_loop:
-        arrival = requests.time[request] * rules.us_per_tick
+    if system.open_loop:
+        arrival = requests.time[request] * system.us_per_tick
         latency += max(guard.baseline_free_at[row] - arrival, 0.0)
         guard.baseline_free_at[row] = arrival + latency
     guard.baseline_us[row] += latency
@@ -135,9 +145,9 @@ def _advance_baseline(requests: Requests, rules: Rules, state: State, guard: Gua
 
 
 @kernel
-def _worst_io_us(rules: Rules, device: int, n_pages: int) -> float:
+def _worst_io_us(system: CompiledSystem, device: int, n_pages: int) -> float:
     """Return the longest time of one I/O: a read or a write, after a seek across the whole trace."""
-    timing = rules.timing
+    timing = system.timing
     first_page_us = max(timing.first_page_us[READ, device], timing.first_page_us[WRITE, device])
     next_page_us = max(timing.next_page_us[READ, device], timing.next_page_us[WRITE, device])
 
@@ -147,36 +157,36 @@ def _worst_io_us(rules: Rules, device: int, n_pages: int) -> float:
 
 
 @kernel
-def _worst_request_us(requests: Requests, rules: Rules, state: State, row: int) -> float:
+def _worst_request_us(requests: Requests, system: CompiledSystem, state: State, row: int) -> float:
     """Return the longest time that the next request can take in place, plus one I/O to bring a disk's head back."""
     bin_of = state.alloc.bin_of
     request = state.next_request[row]
     first_page = requests.first_page[request]
     end_page = first_page + requests.n_pages[request]
 
-    worst_us = _worst_io_us(rules, rules.capacity.size - 1, 1)
+    worst_us = _worst_io_us(system, system.capacity.size - 1, 1)
     run_begin = first_page
     for page in range(first_page + 1, end_page + 1):
         if page == end_page or bin_of[row, page] != bin_of[row, run_begin]:
-            worst_us += _worst_io_us(rules, bin_of[row, run_begin], page - run_begin)
+            worst_us += _worst_io_us(system, bin_of[row, run_begin], page - run_begin)
             run_begin = page
     return worst_us
 
 
 @kernel
-def _worst_admission_us(rules: Rules, state: State, row: int, target: int, n_pages: int) -> float:
+def _worst_admission_us(system: CompiledSystem, state: State, row: int, target: int, n_pages: int) -> float:
     """Return the longest time to move pages to the target: every page needs its own I/Os, on every full device."""
-    worst_us = n_pages * _worst_io_us(rules, target, 1)
+    worst_us = n_pages * _worst_io_us(system, target, 1)
 
     n_arriving = n_pages
-    for device in range(target, rules.capacity.size - 1):
-        n_leaving = n_arriving - (rules.capacity[device] - state.alloc.used[row, 0, device])
+    for device in range(target, system.capacity.size - 1):
+        n_leaving = n_arriving - (system.capacity[device] - state.alloc.used[row, 0, device])
         if n_leaving <= 0:
             break
-        worst_us += n_leaving * (_worst_io_us(rules, device, 1) + _worst_io_us(rules, device + 1, 1))
+        worst_us += n_leaving * (_worst_io_us(system, device, 1) + _worst_io_us(system, device + 1, 1))
 
         n_arriving = n_leaving
         if device == target:  # its last eviction may take a whole run of neighbours along
-            worst_us += _worst_io_us(rules, device, MAX_RUN_PAGES) + _worst_io_us(rules, device + 1, MAX_RUN_PAGES)
+            worst_us += _worst_io_us(system, device, MAX_RUN_PAGES) + _worst_io_us(system, device + 1, MAX_RUN_PAGES)
             n_arriving += MAX_RUN_PAGES
     return worst_us

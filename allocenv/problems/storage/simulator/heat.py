@@ -29,7 +29,7 @@ from allocenv.problems.storage.simulator.idle import idle_from, next_arrival
 from allocenv.problems.storage.simulator.moves import can_admit, count_elsewhere, make_room
 from allocenv.problems.storage.simulator.serving import STAY
 from allocenv.problems.storage.simulator.state import NEVER, State
-from allocenv.problems.storage.simulator.system import CHARGED, Rules
+from allocenv.problems.storage.simulator.system import CHARGED, CompiledSystem
 from allocenv.problems.storage.simulator.trace import Requests
 from allocenv.problems.storage.simulator.victims import line_up, may_evict, run_around
 
@@ -109,16 +109,16 @@ BACKGROUND_SETTINGS = HeatSettings(
 
 
 @by_address
-class Prices(NamedTuple):
+class EvictionPrices(NamedTuple):
     """Moving averages over the recent victims of each device, per page. They start at 0."""
 
     victim_us: Annotated[Array, "B D"]  # what a victim was worth
     eviction_us: Annotated[Array, "B D"]  # the time to move it down
 
 
-def tuned_settings(rules: Rules) -> HeatSettings:
+def tuned_settings(system: CompiledSystem) -> HeatSettings:
     """Return the settings for a system's accounting."""
-    return CHARGED_SETTINGS if rules.accounting == CHARGED else BACKGROUND_SETTINGS
+    return CHARGED_SETTINGS if system.accounting == CHARGED else BACKGROUND_SETTINGS
 
 
 # Values and prices
@@ -142,7 +142,9 @@ def expected_uses(history: History, settings: HeatSettings, last_access: int, no
 
 
 @kernel
-def room_price_us(rules: Rules, settings: HeatSettings, prices: Prices, row: int, device: int, is_free: bool) -> float:
+def room_price_us(
+    system: CompiledSystem, settings: HeatSettings, prices: EvictionPrices, row: int, device: int, is_free: bool
+) -> float:
     """Return the price of room for one page, which `is_free` now or has to be made by an eviction."""
     victim_us: float = settings.victim_weight * prices.victim_us[row, device]
     move_us: float = prices.eviction_us[row, device]
@@ -150,13 +152,13 @@ def room_price_us(rules: Rules, settings: HeatSettings, prices: Prices, row: int
         return victim_us + settings.eviction_weight * move_us
 
     # With idle time, demotion soon restores the reserve, so free room has its victims too.
-    return rules.open_loop * victim_us + settings.later_eviction_weight * move_us
+    return system.open_loop * victim_us + settings.later_eviction_weight * move_us
 
 
 @kernel
-def free_pages(rules: Rules, state: State, row: int, device: int) -> int:
+def free_pages(system: CompiledSystem, state: State, row: int, device: int) -> int:
     """Return the number of pages that the device has room for."""
-    n_pages: int = rules.capacity[device] - state.alloc.used[row, 0, device]
+    n_pages: int = system.capacity[device] - state.alloc.used[row, 0, device]
     return n_pages
 
 
@@ -164,41 +166,44 @@ def free_pages(rules: Rules, state: State, row: int, device: int) -> int:
 
 
 @kernel
-def may_place(requests: Requests, rules: Rules, state: State, guard: Guard, row: int, device: int) -> bool:
+def may_place(requests: Requests, system: CompiledSystem, state: State, guard: Guard, row: int, device: int) -> bool:
     """Return whether the next request may go to the device. A read has to move some pages up, and none down."""
     request = state.next_request[row]
     n_pages = requests.n_pages[request]
-    if not requests.is_write[request] and not can_admit(requests, rules, state, row, device):
+    if not requests.is_write[request] and not can_admit(requests, system, state, row, device):
         return False
 
     n_missing = count_elsewhere(state.alloc.bin_of, row, requests.first_page[request], n_pages, device)
-    if n_missing == 0 or device == rules.capacity.size - 1:
+    if n_missing == 0 or device == system.capacity.size - 1:
         return True
 
     # A request may not take over a device, nor make victims wait in the queue of the next one.
-    if 2 * n_pages > rules.capacity[device]:
+    if 2 * n_pages > system.capacity[device]:
         return False
-    if n_missing > free_pages(rules, state, row, device) and queue_wait_us(requests, rules, state, row, device + 1) > 0:
+    if (
+        n_missing > free_pages(system, state, row, device)
+        and queue_wait_us(requests, system, state, row, device + 1) > 0
+    ):
         return False
-    return allows_admission(requests, rules, state, guard, row, device)
+    return allows_admission(requests, system, state, guard, row, device)
 
 
 @kernel
-def target_of(requests: Requests, rules: Rules, state: State, row: int, device: int) -> int:
+def target_of(requests: Requests, system: CompiledSystem, state: State, row: int, device: int) -> int:
     """Return the target of the next request if an agent chooses the device. For a read, the slowest means STAY."""
-    stays = device == rules.capacity.size - 1 and not requests.is_write[state.next_request[row]]
+    stays = device == system.capacity.size - 1 and not requests.is_write[state.next_request[row]]
     return STAY if stays else device
 
 
 @kernel
 def choose_target(
     requests: Requests,
-    rules: Rules,
+    system: CompiledSystem,
     history: History,
     settings: HeatSettings,
     state: State,
     guard: Guard,
-    prices: Prices,
+    prices: EvictionPrices,
     row: int,
 ) -> int:
     """Return the device for the next request, or STAY. A write always goes to one device as a whole."""
@@ -206,33 +211,33 @@ def choose_target(
     first_page = requests.first_page[request]
     n_pages = requests.n_pages[request]
     is_write = requests.is_write[request]
-    slowest = rules.capacity.size - 1
+    slowest = system.capacity.size - 1
     n_uses = expected_uses(history, settings, request, request)
 
     best_target = STAY
     best_cost_us = math.inf if is_write else 0.0
     for device in range(slowest, -1, -1):
         n_missing = count_elsewhere(state.alloc.bin_of, row, first_page, n_pages, device)
-        is_free = n_missing <= free_pages(rules, state, row, device)
+        is_free = n_missing <= free_pages(system, state, row, device)
 
-        cost_us = settings.wear_weight * wear_us(rules, device, n_pages if is_write else n_missing)
-        cost_us += n_missing * room_price_us(rules, settings, prices, row, device, is_free)
-        cost_us -= _later_gain_us(requests, rules, settings, state, prices, row, device, n_uses)
+        cost_us = settings.wear_weight * wear_us(system, device, n_pages if is_write else n_missing)
+        cost_us += n_missing * room_price_us(system, settings, prices, row, device, is_free)
+        cost_us -= _later_gain_us(requests, system, settings, state, prices, row, device, n_uses)
         if is_write:
             is_at_head = state.head[row, device] == requests.address[first_page]
-            cost_us += access_us(rules, device, WRITE, n_pages, is_at_head)
-            cost_us += settings.queue_weight * queue_wait_us(requests, rules, state, row, device)
+            cost_us += access_us(system, device, WRITE, n_pages, is_at_head)
+            cost_us += settings.queue_weight * queue_wait_us(requests, system, state, row, device)
 
-        if cost_us < best_cost_us and may_place(requests, rules, state, guard, row, device):
+        if cost_us < best_cost_us and may_place(requests, system, state, guard, row, device):
             best_target = device
             best_cost_us = cost_us
     return best_target
 
 
 @kernel
-def queue_wait_us(requests: Requests, rules: Rules, state: State, row: int, device: int) -> float:
+def queue_wait_us(requests: Requests, system: CompiledSystem, state: State, row: int, device: int) -> float:
     """Return how long the next request would wait in the device's queue."""
-    arrival = next_arrival(requests, rules, state, row) if rules.open_loop else state.finish_time[row]
+    arrival = next_arrival(requests, system, state, row) if system.open_loop else state.finish_time[row]
     wait_us: float = max(state.free_at[row, device] - arrival, 0.0)
     return wait_us
 
@@ -240,10 +245,10 @@ def queue_wait_us(requests: Requests, rules: Rules, state: State, row: int, devi
 @kernel
 def _later_gain_us(
     requests: Requests,
-    rules: Rules,
+    system: CompiledSystem,
     settings: HeatSettings,
     state: State,
-    prices: Prices,
+    prices: EvictionPrices,
     row: int,
     device: int,
     n_uses: float,
@@ -255,13 +260,13 @@ def _later_gain_us(
     margin = settings.write_margin if requests.is_write[request] else settings.read_margin
 
     gain_us = 0.0
-    for source in range(rules.capacity.size):
+    for source in range(system.capacity.size):
         n_on_source = n_pages - count_elsewhere(state.alloc.bin_of, row, first_page, n_pages, source)
-        saving_us = page_saving_us(rules, source, device, n_pages)
+        saving_us = page_saving_us(system, source, device, n_pages)
         if source > device:
             gain_us += n_on_source * (n_uses - margin) * saving_us
         elif source < device:
-            freed_us = room_price_us(rules, settings, prices, row, source, False)
+            freed_us = room_price_us(system, settings, prices, row, source, False)
             gain_us += n_on_source * (settings.loss_weight * n_uses * saving_us + freed_us)
     return gain_us
 
@@ -269,12 +274,12 @@ def _later_gain_us(
 @kernel
 def serve_and_evict(
     requests: Requests,
-    rules: Rules,
+    system: CompiledSystem,
     history: History,
     settings: HeatSettings,
     state: State,
     guard: Guard,
-    prices: Prices,
+    prices: EvictionPrices,
     row: int,
     target: int,
 ) -> float:
@@ -285,24 +290,24 @@ def serve_and_evict(
     spared = (first_page, first_page + n_pages)
 
     # A full device that admits nothing has no victims, so without idle time its prices would never fall again.
-    if not rules.open_loop and request % PRICE_UPDATE_PERIOD == 0:
-        for device in range(rules.capacity.size - 1):
-            if state.alloc.used[row, 0, device] > NEARLY_FULL * rules.capacity[device]:
-                _coldest_run(requests, rules, history, settings, state, prices, row, device, request, spared)
+    if not system.open_loop and request % PRICE_UPDATE_PERIOD == 0:
+        for device in range(system.capacity.size - 1):
+            if state.alloc.used[row, 0, device] > NEARLY_FULL * system.capacity[device]:
+                _coldest_run(requests, system, history, settings, state, prices, row, device, request, spared)
 
     n_surplus = 0
     if target != STAY:
-        n_free = free_pages(rules, state, row, target)
+        n_free = free_pages(system, state, row, target)
         n_free -= count_elsewhere(state.alloc.bin_of, row, first_page, n_pages, target)
         while n_free < 0:
-            begin, end = _coldest_run(requests, rules, history, settings, state, prices, row, target, request, spared)
+            begin, end = _coldest_run(requests, system, history, settings, state, prices, row, target, request, spared)
             if begin == end:
                 break
             line_up(state, row, begin, end)
             n_free += end - begin
             n_surplus = max(n_free, 0)
 
-    return serve_guarded(requests, rules, state, guard, row, target, n_surplus)
+    return serve_guarded(requests, system, state, guard, row, target, n_surplus)
 
 
 # Victims
@@ -311,11 +316,11 @@ def serve_and_evict(
 @kernel
 def _coldest_run(
     requests: Requests,
-    rules: Rules,
+    system: CompiledSystem,
     history: History,
     settings: HeatSettings,
     state: State,
-    prices: Prices,
+    prices: EvictionPrices,
     row: int,
     device: int,
     now: int,
@@ -339,8 +344,8 @@ def _coldest_run(
         )
         touch(state.alloc, row, begin, end - begin)
 
-        worth_us = _worth_us(requests, rules, history, settings, state, row, (begin + end) // 2, now)
-        score = worth_us + settings.run_weight * eviction_us(rules, device, end - begin) / (end - begin)
+        worth_us = _worth_us(requests, system, history, settings, state, row, (begin + end) // 2, now)
+        score = worth_us + settings.run_weight * eviction_us(system, device, end - begin) / (end - begin)
         if score < best_score:
             best_begin = begin
             best_end = end
@@ -352,7 +357,7 @@ def _coldest_run(
     eviction_step = PRICE_STEP * n_pages / 8
     prices.victim_us[row, device] += PRICE_STEP * (best_worth_us - prices.victim_us[row, device])
     prices.eviction_us[row, device] += eviction_step * (
-        eviction_us(rules, device, n_pages) / n_pages - prices.eviction_us[row, device]
+        eviction_us(system, device, n_pages) / n_pages - prices.eviction_us[row, device]
     )
     return best_begin, best_end
 
@@ -360,7 +365,7 @@ def _coldest_run(
 @kernel
 def _worth_us(
     requests: Requests,
-    rules: Rules,
+    system: CompiledSystem,
     history: History,
     settings: HeatSettings,
     state: State,
@@ -377,39 +382,39 @@ def _worth_us(
     if was_prefetched(state, row, page):
         prefetched_after = state.last_move[row, page] - 1
         n_uses = math.exp((history.clock[prefetched_after] - history.clock[now]) / PREFETCH_LIFETIME)
-    return n_uses * page_saving_us(rules, device + 1, device, read_pages)
+    return n_uses * page_saving_us(system, device + 1, device, read_pages)
 
 
 @kernel
 def demote_while_idle(
     requests: Requests,
-    rules: Rules,
+    system: CompiledSystem,
     history: History,
     settings: HeatSettings,
     state: State,
     guard: Guard,
-    prices: Prices,
+    prices: EvictionPrices,
     row: int,
 ) -> None:
     """Demote the coldest runs until every device but the last has its reserve, or the next request arrives."""
     now = state.next_request[row] - 1
     start = idle_from(state, row) + DEMOTION_DELAY_US
-    arrival = next_arrival(requests, rules, state, row)
-    if not rules.open_loop or now < 0 or start >= arrival or not allows_idle_moves(rules, state, guard, row):
+    arrival = next_arrival(requests, system, state, row)
+    if not system.open_loop or now < 0 or start >= arrival or not allows_idle_moves(system, state, guard, row):
         return
 
-    for device in range(rules.capacity.size - 1):
-        capacity = rules.capacity[device]
+    for device in range(system.capacity.size - 1):
+        capacity = system.capacity[device]
         burst_reserve = min(settings.burst_reserve * history.burst_pages[now], MAX_BURST_RESERVE * capacity)
         reserve = burst_reserve + settings.min_reserve * (capacity - burst_reserve)
 
-        while free_pages(rules, state, row, device) < reserve and start < arrival:
-            begin, end = _coldest_run(requests, rules, history, settings, state, prices, row, device, now, NO_PAGES)
+        while free_pages(system, state, row, device) < reserve and start < arrival:
+            begin, end = _coldest_run(requests, system, history, settings, state, prices, row, device, now, NO_PAGES)
             if begin == end:
                 break
 
             line_up(state, row, begin, end)
             state.last_evictions[row] = 0
-            make_room(requests, rules, state, row, device, free_pages(rules, state, row, device) + end - begin, start)
+            make_room(requests, system, state, row, device, free_pages(system, state, row, device) + end - begin, start)
             state.n_migrated[row] += state.last_evictions[row]
             start = max(start, idle_from(state, row))

@@ -20,7 +20,7 @@ from allocenv.core.arrays import allocate_arrays
 from allocenv.jit import by_address, kernel
 from allocenv.problems.storage.simulator.devices import idle_latency_us
 from allocenv.problems.storage.simulator.state import NEVER
-from allocenv.problems.storage.simulator.system import Rules
+from allocenv.problems.storage.simulator.system import CompiledSystem
 from allocenv.problems.storage.simulator.trace import Requests
 
 TIME_CONSTANTS = (0.3, 2.0, 10.0, 60.0)  # the turnovers in which each of a page's access counts falls to 1 / e
@@ -53,14 +53,14 @@ class _Pages(NamedTuple):
     last_read: Annotated[IntArray, "M"]  # the last read that began at the page
 
 
-def history_of(requests: Requests, rules: Rules) -> History:
+def history_of(requests: Requests, system: CompiledSystem) -> History:
     """Return the history of a trace on a system."""
     n_requests = len(requests.time)
     history = allocate_arrays(History, T=n_requests, H=len(TIME_CONSTANTS), K=N_SUCCESSORS)
-    history.clock[:] = np.cumsum(requests.n_pages, dtype=np.int64) / rules.capacity[0]
+    history.clock[:] = np.cumsum(requests.n_pages, dtype=np.int64) / system.capacity[0]
     history.successors[:] = NEVER
-    if rules.open_loop:
-        history.burst_pages[:] = _largest_bursts(requests, rules)
+    if system.open_loop:
+        history.burst_pages[:] = _largest_bursts(requests, system)
 
     pages = allocate_arrays(_Pages, M=len(requests.address), H=len(TIME_CONSTANTS))
     pages.last_access[:] = NEVER
@@ -85,11 +85,11 @@ def heat_at(history: History, last_access: int, now: int, index: int) -> float:
     return heat
 
 
-def _largest_bursts(requests: Requests, rules: Rules) -> Array:
+def _largest_bursts(requests: Requests, system: CompiledSystem) -> Array:
     """Return `burst_pages`, [T]. A burst lasts while the slowest device, serving only the writes, has a queue."""
     is_write = requests.is_write
-    arrival_us = requests.time * rules.us_per_tick
-    service_us = is_write * idle_latency_us(requests, rules.timing, device=len(rules.capacity) - 1)
+    arrival_us = requests.time * system.us_per_tick
+    service_us = is_write * idle_latency_us(requests, system.timing, device=len(system.capacity) - 1)
 
     # Lindley's equation: a request finds the device idle if its slack is the largest so far.
     slack_us = arrival_us - (np.cumsum(service_us) - service_us)

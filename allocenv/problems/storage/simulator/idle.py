@@ -8,15 +8,15 @@ Source: Golding et al., "Idleness is not sloth", USENIX 1995.
 
 from allocenv.jit import kernel
 from allocenv.problems.storage.simulator.state import State
-from allocenv.problems.storage.simulator.system import Rules
+from allocenv.problems.storage.simulator.system import CompiledSystem
 from allocenv.problems.storage.simulator.trace import Requests
 
 
 @kernel
-def next_arrival(requests: Requests, rules: Rules, state: State, row: int) -> float:
+def next_arrival(requests: Requests, system: CompiledSystem, state: State, row: int) -> float:
     """Return the time at which the next request arrives. After the last request, there is no idle time to use."""
     request = min(state.next_request[row], requests.time.size - 1)
-    arrival: float = requests.time[request] * rules.us_per_tick
+    arrival: float = requests.time[request] * system.us_per_tick
     return arrival
 
 

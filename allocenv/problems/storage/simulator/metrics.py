@@ -7,7 +7,7 @@ import numpy as np
 from allocenv.core import Array, IntArray, LongArray
 from allocenv.jit import kernel
 from allocenv.problems.storage.simulator.state import State
-from allocenv.problems.storage.simulator.system import Rules
+from allocenv.problems.storage.simulator.system import CompiledSystem
 from allocenv.problems.storage.simulator.trace import Trace
 
 N_SEGMENTS = 64  # the latency curve has a mean for each of this many segments of the measured requests
@@ -43,13 +43,13 @@ def latency_curve(segment_latency_us: Array, n_requests: int) -> dict[str, list[
 
 
 def measured_metrics(
-    trace: Trace, rules: Rules, state: State, row: int, n_written: int, latency_counts: IntArray | LongArray
+    trace: Trace, system: CompiledSystem, state: State, row: int, n_written: int, latency_counts: IntArray | LongArray
 ) -> dict[str, float]:
     """Return the metrics of the requests that a row has served since its totals were reset.
 
     Args:
         trace: the trace that the row serves.
-        rules: the system's rules for it.
+        system: the system's rules for it.
         state: the simulation state.
         row: the row.
         n_written: the number of pages written to the fastest device since then.
@@ -57,7 +57,7 @@ def measured_metrics(
     """
     n_served = state.n_served.item(row)
     latency_us = state.latency.item(row)
-    cost_us = latency_us + rules.wear_us * n_written
+    cost_us = latency_us + system.wear_us * n_written
 
     return {
         "objective": cost_us / (state.fast_only_latency.item(row) or 1.0),
@@ -68,7 +68,7 @@ def measured_metrics(
         "on_fastest": state.fast_pages.item(row) / (state.pages_served.item(row) or 1),
         "promoted": float(state.n_promoted.item(row)),
         "demoted": float(state.n_demoted.item(row)),
-        "load": _load(trace, rules, state, row),
+        "load": _load(trace, system, state, row),
     }
 
 
@@ -78,15 +78,15 @@ def _percentile_us(latency_counts: IntArray | LongArray, fraction: float) -> flo
     return float(2.0 ** ((level + 0.5) / LEVELS_PER_OCTAVE) - 1.0)
 
 
-def _load(trace: Trace, rules: Rules, state: State, row: int) -> float:
+def _load(trace: Trace, system: CompiledSystem, state: State, row: int) -> float:
     """Return the busiest device's service time over the time in which the requests came. Above 1 it cannot keep up."""
     n_served = state.n_served.item(row)
     if n_served < 2:
         return 0.0
 
     elapsed_us = state.latency.item(row)
-    if rules.open_loop:
+    if system.open_loop:
         last_request = state.next_request.item(row) - 1
         arrivals = trace.requests.time
-        elapsed_us = (arrivals.item(last_request) - arrivals.item(last_request - n_served + 1)) * rules.us_per_tick
+        elapsed_us = (arrivals.item(last_request) - arrivals.item(last_request - n_served + 1)) * system.us_per_tick
     return float(state.busy_us[row].max() / max(elapsed_us, 1.0))

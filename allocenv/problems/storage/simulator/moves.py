@@ -10,7 +10,7 @@ from allocenv.jit import inlined, kernel
 from allocenv.problems.storage.simulator.device_io import copy_run, queue_move_io
 from allocenv.problems.storage.simulator.devices import READ, WRITE
 from allocenv.problems.storage.simulator.state import State
-from allocenv.problems.storage.simulator.system import Rules
+from allocenv.problems.storage.simulator.system import CompiledSystem
 from allocenv.problems.storage.simulator.trace import Requests
 
 # The two devices of a cache
@@ -36,12 +36,12 @@ def count_elsewhere(bin_of: IntArray, row: int, first_page: int, n_pages: int, d
 
 
 @kernel
-def can_admit(requests: Requests, rules: Rules, state: State, row: int, device: int) -> bool:
+def can_admit(requests: Requests, system: CompiledSystem, state: State, row: int, device: int) -> bool:
     """Return whether the device can take the next request, which has pages on slower devices and none on faster."""
     request = state.next_request[row]
     first_page = requests.first_page[request]
     n_pages = requests.n_pages[request]
-    target = first_large_enough(rules.capacity, device, n_pages)
+    target = first_large_enough(system.capacity, device, n_pages)
 
     n_on_slower = 0
     n_on_faster = 0
@@ -77,7 +77,7 @@ def relocate(state: State, row: int, front: int, back: int, n_pages: int, dest: 
 @kernel
 def move_to_target(
     requests: Requests,
-    rules: Rules,
+    system: CompiledSystem,
     state: State,
     row: int,
     first_page: int,
@@ -102,7 +102,7 @@ def move_to_target(
             _relocate_range(state, row, page, run_end, target, request)
             if not already_written:
                 state.pages_written[row, target] += run_end - page
-                move_us += queue_move_io(requests, rules, state, row, target, WRITE, page, run_end - page, start)
+                move_us += queue_move_io(requests, system, state, row, target, WRITE, page, run_end - page, start)
         page = max(run_end, page + 1)
     return move_us
 
@@ -127,7 +127,7 @@ def _relocate_range(state: State, row: int, page: int, end_page: int, dest: int,
 @kernel
 def move_by_page(
     requests: Requests,
-    rules: Rules,
+    system: CompiledSystem,
     state: State,
     row: int,
     targets: Array,
@@ -153,7 +153,7 @@ def move_by_page(
             if op == READ:
                 run_begin = page - run_length
                 state.pages_written[row, device] += run_length
-                move_us += queue_move_io(requests, rules, state, row, device, WRITE, run_begin, run_length, start)
+                move_us += queue_move_io(requests, system, state, row, device, WRITE, run_begin, run_length, start)
             run_length = 0
     return move_us
 
@@ -163,14 +163,14 @@ def move_by_page(
 
 @kernel
 def make_room(
-    requests: Requests, rules: Rules, state: State, row: int, device: int, n_pages: int, start: float
+    requests: Requests, system: CompiledSystem, state: State, row: int, device: int, n_pages: int, start: float
 ) -> float:
     """Evict the least recently used pages to slower devices until `n_pages` more fit on the device.
 
     The slowest full device is handled first, so that the pages from faster devices find room. If a device is too small
     for all pages that come down, all of its own pages leave, and the excess bypasses it.
     """
-    capacity = rules.capacity
+    capacity = system.capacity
     used = state.alloc.used
     last_eviction_us = state.last_eviction_us
 
@@ -191,7 +191,7 @@ def make_room(
                 room = capacity[dest] - used[row, 0, dest]
 
             n_evicted = min(n_to_evict, room)
-            source_us += _evict_lru(requests, rules, state, row, source, dest, n_evicted, start)
+            source_us += _evict_lru(requests, system, state, row, source, dest, n_evicted, start)
             n_to_evict -= n_evicted
         eviction_us += source_us
 
@@ -201,7 +201,14 @@ def make_room(
 
 @kernel
 def _evict_lru(
-    requests: Requests, rules: Rules, state: State, row: int, source: int, dest: int, n_pages: int, start: float
+    requests: Requests,
+    system: CompiledSystem,
+    state: State,
+    row: int,
+    source: int,
+    dest: int,
+    n_pages: int,
+    start: float,
 ) -> float:
     """Move the `n_pages` least recently used pages of the device `source` to `dest`."""
     address = requests.address
@@ -221,10 +228,10 @@ def _evict_lru(
         if address[front] == address[run_begin] + run_length:
             run_length += 1
         else:
-            move_us += copy_run(requests, rules, state, row, source, dest, run_begin, run_length, start)
+            move_us += copy_run(requests, system, state, row, source, dest, run_begin, run_length, start)
             run_begin = front
             run_length = 1
-    move_us += copy_run(requests, rules, state, row, source, dest, run_begin, run_length, start)
+    move_us += copy_run(requests, system, state, row, source, dest, run_begin, run_length, start)
 
     relocate(state, row, front, back, n_pages, dest, state.next_request[row])
     return move_us
@@ -234,9 +241,11 @@ def _evict_lru(
 
 
 @kernel
-def make_room_in_cache(requests: Requests, rules: Rules, state: State, row: int, n_pages: int, start: float) -> float:
+def make_room_in_cache(
+    requests: Requests, system: CompiledSystem, state: State, row: int, n_pages: int, start: float
+) -> float:
     """Drop the least recently used pages from the cache until `n_pages` more fit. Dirty pages are written back."""
-    n_free = rules.capacity[CACHE] - state.alloc.used[row, 0, CACHE]
+    n_free = system.capacity[CACHE] - state.alloc.used[row, 0, CACHE]
 
     write_back_us = 0.0
     run_begin = 0
@@ -245,7 +254,7 @@ def make_room_in_cache(requests: Requests, rules: Rules, state: State, row: int,
         page = state.alloc.last_held[row, CACHE]
         if state.dirty[row, page]:
             if run_length > 0 and requests.address[page] != requests.address[run_begin] + run_length:
-                write_back_us += copy_run(requests, rules, state, row, CACHE, BACKING, run_begin, run_length, start)
+                write_back_us += copy_run(requests, system, state, row, CACHE, BACKING, run_begin, run_length, start)
                 run_length = 0
             if run_length == 0:
                 run_begin = page
@@ -257,7 +266,7 @@ def make_room_in_cache(requests: Requests, rules: Rules, state: State, row: int,
         state.last_evictions[row] += 1
 
     if run_length > 0:
-        write_back_us += copy_run(requests, rules, state, row, CACHE, BACKING, run_begin, run_length, start)
+        write_back_us += copy_run(requests, system, state, row, CACHE, BACKING, run_begin, run_length, start)
     state.last_eviction_us[row] = write_back_us
     return write_back_us
 

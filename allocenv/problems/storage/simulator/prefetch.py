@@ -24,7 +24,7 @@ from allocenv.problems.storage.simulator.history import N_SUCCESSORS, History
 from allocenv.problems.storage.simulator.idle import idle_from, next_arrival
 from allocenv.problems.storage.simulator.moves import count_elsewhere, relocate
 from allocenv.problems.storage.simulator.state import NEVER, State
-from allocenv.problems.storage.simulator.system import Rules
+from allocenv.problems.storage.simulator.system import CompiledSystem
 from allocenv.problems.storage.simulator.trace import Requests, Trace
 
 # The extents after a read of n pages have its size, within these limits, and cover 4 n + 16 pages, or at most 64. The
@@ -41,7 +41,7 @@ N_CANDIDATES = FIRST_SUCCESSOR + N_SUCCESSORS
 
 
 @by_address
-class Candidates(NamedTuple):
+class CandidateExtents(NamedTuple):
     """The extents that the last request offers. Their pages have consecutive addresses."""
 
     first_page: Annotated[LongArray, "B C"]
@@ -65,7 +65,7 @@ def with_room_to_prefetch(trace: Trace) -> Trace:
 
 
 @kernel
-def list_candidates(requests: Requests, history: History, state: State, candidates: Candidates, row: int) -> None:
+def list_candidates(requests: Requests, history: History, state: State, candidates: CandidateExtents, row: int) -> None:
     """Write the candidates of the next request, before it is served. The trace needs `with_room_to_prefetch`."""
     request = state.next_request[row]
     first_page = requests.first_page[request]
@@ -78,7 +78,7 @@ def list_candidates(requests: Requests, history: History, state: State, candidat
 
 @kernel
 def write_extents(
-    requests: Requests, history: History, request: int, offers_neighbours: bool, candidates: Candidates, row: int
+    requests: Requests, history: History, request: int, offers_neighbours: bool, candidates: CandidateExtents, row: int
 ) -> None:
     """Write a request's successors into a row of the candidates and, if it offers them, the extents around it."""
     first_page = requests.first_page[request]
@@ -111,32 +111,34 @@ def write_extents(
 
 
 @kernel
-def withdraw_candidates(candidates: Candidates, row: int) -> None:
+def withdraw_candidates(candidates: CandidateExtents, row: int) -> None:
     """End the offer of the last request."""
     for candidate in range(N_CANDIDATES):
         candidates.n_pages[row, candidate] = 0
 
 
 @kernel
-def may_prefetch(requests: Requests, rules: Rules, state: State, guard: Guard, row: int) -> bool:
+def may_prefetch(requests: Requests, system: CompiledSystem, state: State, guard: Guard, row: int) -> bool:
     """Return whether the devices are idle, and the guard allows moves."""
-    is_idle = idle_from(state, row) < next_arrival(requests, rules, state, row)
-    return is_idle and allows_idle_moves(rules, state, guard, row)
+    is_idle = idle_from(state, row) < next_arrival(requests, system, state, row)
+    return is_idle and allows_idle_moves(system, state, guard, row)
 
 
 @kernel
-def pages_to_promote(rules: Rules, state: State, candidates: Candidates, row: int, candidate: int, device: int) -> int:
+def pages_to_promote(
+    system: CompiledSystem, state: State, candidates: CandidateExtents, row: int, candidate: int, device: int
+) -> int:
     """Return how many of a candidate's pages are on slower devices than this one; 0 if they would not fit on it."""
     first_page = candidates.first_page[row, candidate]
 
     count = 0
     for page in range(first_page, first_page + candidates.n_pages[row, candidate]):
         count += state.alloc.bin_of[row, page] > device
-    return count if count <= free_pages(rules, state, row, device) else 0
+    return count if count <= free_pages(system, state, row, device) else 0
 
 
 @kernel
-def source_of(bin_of: IntArray, candidates: Candidates, row: int, candidate: int) -> int:
+def source_of(bin_of: IntArray, candidates: CandidateExtents, row: int, candidate: int) -> int:
     """Return the slowest device that holds one of a candidate's pages."""
     first_page = candidates.first_page[row, candidate]
 
@@ -148,7 +150,13 @@ def source_of(bin_of: IntArray, candidates: Candidates, row: int, candidate: int
 
 @kernel
 def prefetch(
-    requests: Requests, rules: Rules, state: State, candidates: Candidates, row: int, candidate: int, device: int
+    requests: Requests,
+    system: CompiledSystem,
+    state: State,
+    candidates: CandidateExtents,
+    row: int,
+    candidate: int,
+    device: int,
 ) -> None:
     """Promote a candidate's `pages_to_promote`. Each run of them on one device is copied by a read and a write."""
     bin_of = state.alloc.bin_of
@@ -163,7 +171,7 @@ def prefetch(
             end += 1
 
         if source > device:
-            copy_run(requests, rules, state, row, source, device, begin, end - begin, idle_from(state, row))
+            copy_run(requests, system, state, row, source, device, begin, end - begin, idle_from(state, row))
             for page in range(begin, end):
                 relocate(state, row, page, page, 1, device, state.next_request[row])
             state.pages_written[row, device] += end - begin

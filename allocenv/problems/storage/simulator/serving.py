@@ -37,7 +37,7 @@ from allocenv.problems.storage.simulator.moves import (
     relocate,
 )
 from allocenv.problems.storage.simulator.state import State
-from allocenv.problems.storage.simulator.system import BACKGROUND, CHARGED, Rules
+from allocenv.problems.storage.simulator.system import BACKGROUND, CHARGED, CompiledSystem
 from allocenv.problems.storage.simulator.trace import Requests
 
 STAY = -1  # a special target: every page stays on its device
@@ -47,22 +47,24 @@ STAY = -1  # a special target: every page stays on its device
 
 
 @kernel
-def serve(requests: Requests, rules: Rules, state: State, row: int, target: int, n_extra_evictions: int = 0) -> float:
+def serve(
+    requests: Requests, system: CompiledSystem, state: State, row: int, target: int, n_extra_evictions: int = 0
+) -> float:
     """Serve the row's next request, on tiers or on a cache, and return its latency. See `serve_on_tiers`."""
-    if rules.is_cache:
-        return serve_cached(requests, rules, state, row, target)
-    return serve_on_tiers(requests, rules, state, row, target, n_extra_evictions)
+    if system.is_cache:
+        return serve_cached(requests, system, state, row, target)
+    return serve_on_tiers(requests, system, state, row, target, n_extra_evictions)
 
 
 @kernel
 def serve_on_tiers(
-    requests: Requests, rules: Rules, state: State, row: int, target: int, n_extra_evictions: int
+    requests: Requests, system: CompiledSystem, state: State, row: int, target: int, n_extra_evictions: int
 ) -> float:
     """Serve the row's next request on tiers, and return its latency.
 
     Args:
         requests: the trace.
-        rules: the system's rules for this trace.
+        system: the system's rules for this trace.
         state: the simulation state, modified in place.
         row: the index of the simulation within `state`.
         target: the device for the request's pages, or STAY. If the request is larger than the device, the next
@@ -74,31 +76,31 @@ def serve_on_tiers(
     first_page = requests.first_page[request]
     n_pages = requests.n_pages[request]
     op = WRITE if requests.is_write[request] else READ
-    _begin_request(requests, rules, state, row, request)
+    _begin_request(requests, system, state, row, request)
 
     if target != STAY:
-        target = first_large_enough(rules.capacity, target, n_pages)
+        target = first_large_enough(system.capacity, target, n_pages)
 
     _record_access(state, row, first_page, n_pages, request)
     writes_to_target = op == WRITE and target != STAY
     if writes_to_target:
-        finish = queue_request_io(requests, rules, state, row, target, WRITE, first_page, n_pages)
+        finish = queue_request_io(requests, system, state, row, target, WRITE, first_page, n_pages)
     else:
-        finish = access_in_place(requests, rules, state, row, first_page, n_pages, op)
+        finish = access_in_place(requests, system, state, row, first_page, n_pages, op)
 
     move_us = 0.0
     n_missing = _count_missing(bin_of, row, first_page, n_pages, target)
     if n_missing > 0:
-        move_us = make_room(requests, rules, state, row, target, n_missing + n_extra_evictions, finish)
+        move_us = make_room(requests, system, state, row, target, n_missing + n_extra_evictions, finish)
         move_us += move_to_target(
-            requests, rules, state, row, first_page, n_pages, target, request, finish, writes_to_target
+            requests, system, state, row, first_page, n_pages, target, request, finish, writes_to_target
         )
 
-    return _finish_request(rules, state, row, request, n_pages, op, finish, move_us)
+    return _finish_request(system, state, row, request, n_pages, op, finish, move_us)
 
 
 @kernel
-def serve_cached(requests: Requests, rules: Rules, state: State, row: int, target: int) -> float:
+def serve_cached(requests: Requests, system: CompiledSystem, state: State, row: int, target: int) -> float:
     """Serve the row's next request on a cache, and return its latency.
 
     The backing device holds every page, and the cache holds copies of some. The target CACHE admits the request, and
@@ -111,53 +113,55 @@ def serve_cached(requests: Requests, rules: Rules, state: State, row: int, targe
     first_page = requests.first_page[request]
     n_pages = requests.n_pages[request]
     op = WRITE if requests.is_write[request] else READ
-    _begin_request(requests, rules, state, row, request)
+    _begin_request(requests, system, state, row, request)
 
     # Admit the request only if the cache can take its pages.
-    is_admitted = target == CACHE and n_pages <= rules.capacity[CACHE]
+    is_admitted = target == CACHE and n_pages <= system.capacity[CACHE]
 
     # Serve the request itself.
     _record_access(state, row, first_page, n_pages, request)
     if op == READ:
-        finish = access_in_place(requests, rules, state, row, first_page, n_pages, READ)
+        finish = access_in_place(requests, system, state, row, first_page, n_pages, READ)
     else:
         finish = state.clock[row]
         if is_admitted:
-            finish = queue_request_io(requests, rules, state, row, CACHE, WRITE, first_page, n_pages)
-        if rules.write_through or not is_admitted:
-            finish = max(finish, queue_request_io(requests, rules, state, row, BACKING, WRITE, first_page, n_pages))
+            finish = queue_request_io(requests, system, state, row, CACHE, WRITE, first_page, n_pages)
+        if system.write_through or not is_admitted:
+            finish = max(finish, queue_request_io(requests, system, state, row, BACKING, WRITE, first_page, n_pages))
 
     # Bring the missing pages of an admitted request into the cache.
     move_us = 0.0
     n_missing = _count_missing(state.alloc.bin_of, row, first_page, n_pages, CACHE) if is_admitted else 0
     if n_missing > 0:
-        move_us = make_room_in_cache(requests, rules, state, row, n_missing, finish)
+        move_us = make_room_in_cache(requests, system, state, row, n_missing, finish)
         cache_free_at = state.free_at[row, CACHE]
-        move_us += move_to_target(requests, rules, state, row, first_page, n_pages, CACHE, request, finish, op == WRITE)
-        if rules.accounting == BACKGROUND:
+        move_us += move_to_target(
+            requests, system, state, row, first_page, n_pages, CACHE, request, finish, op == WRITE
+        )
+        if system.accounting == BACKGROUND:
             state.free_at[row, CACHE] = cache_free_at  # filling the cache delays no request
 
         wrote_back = state.last_eviction_us[row] > 0.0
-        if wrote_back and rules.accounting == CHARGED:
+        if wrote_back and system.accounting == CHARGED:
             move_us = max(move_us, state.free_at[row, BACKING] - finish)
         elif wrote_back:
             # The request waits if the backing device is behind by more than a cache full of dirty pages.
-            max_backlog_us = rules.capacity[CACHE] * random_write_us(rules.timing, BACKING)
+            max_backlog_us = system.capacity[CACHE] * random_write_us(system.timing, BACKING)
             finish = max(finish, state.free_at[row, BACKING] - max_backlog_us)
 
     # A write updates or invalidates the cached copies.
     if op == WRITE:
         for page in range(first_page, first_page + n_pages):
             if is_admitted:
-                state.dirty[row, page] = not rules.write_through
+                state.dirty[row, page] = not system.write_through
             elif state.alloc.bin_of[row, page] == CACHE:
                 drop_from_cache(state, row, page, request)  # the write has made the copy stale
 
-    return _finish_request(rules, state, row, request, n_pages, op, finish, move_us)
+    return _finish_request(system, state, row, request, n_pages, op, finish, move_us)
 
 
 @kernel
-def read_through(requests: Requests, rules: Rules, state: State, row: int) -> float:
+def read_through(requests: Requests, system: CompiledSystem, state: State, row: int) -> float:
     """Serve the row's next request, a read, with the I/O that it would need without tiers. Return its latency.
 
     The slowest device reads the whole range. Each faster device that holds some of the pages reads the range from the
@@ -167,9 +171,9 @@ def read_through(requests: Requests, rules: Rules, state: State, row: int) -> fl
     request = state.next_request[row]
     first_page = requests.first_page[request]
     n_pages = requests.n_pages[request]
-    slowest = rules.capacity.size - 1
+    slowest = system.capacity.size - 1
 
-    _begin_request(requests, rules, state, row, request)
+    _begin_request(requests, system, state, row, request)
     _record_access(state, row, first_page, n_pages, request)
 
     finish = 0.0
@@ -181,20 +185,20 @@ def read_through(requests: Requests, rules: Rules, state: State, row: int) -> fl
         while device < slowest and begin < end and bin_of[row, end - 1] != device:
             end -= 1
         if begin < end:
-            finish = max(finish, queue_request_io(requests, rules, state, row, device, READ, begin, end - begin))
+            finish = max(finish, queue_request_io(requests, system, state, row, device, READ, begin, end - begin))
 
-    return _finish_request(rules, state, row, request, n_pages, READ, finish, 0.0)
+    return _finish_request(system, state, row, request, n_pages, READ, finish, 0.0)
 
 
 @kernel
 def serve_by_page(
-    requests: Requests, rules: Rules, state: State, row: int, targets: Array, victims: Array, n_victims: int
+    requests: Requests, system: CompiledSystem, state: State, row: int, targets: Array, victims: Array, n_victims: int
 ) -> float:
     """Serve the row's next request on tiers with a target for each page, and return its latency.
 
     Args:
         requests: the trace.
-        rules: the system's rules for this trace.
+        system: the system's rules for this trace.
         state: the simulation state, modified in place.
         row: the index of the simulation within `state`.
         targets: a device or STAY for each page of the request. No device may get more pages than its capacity. The
@@ -202,14 +206,14 @@ def serve_by_page(
         victims: the pages to evict first if room is needed, in this order. None may belong to the request.
         n_victims: the number of entries of `victims` that are in use.
     """
-    capacity = rules.capacity
+    capacity = system.capacity
     bin_of = state.alloc.bin_of
 
     request = state.next_request[row]
     first_page = requests.first_page[request]
     n_pages = requests.n_pages[request]
     op = WRITE if requests.is_write[request] else READ
-    _begin_request(requests, rules, state, row, request)
+    _begin_request(requests, system, state, row, request)
 
     for i in range(n_pages):
         if targets[i] == STAY:
@@ -222,9 +226,9 @@ def serve_by_page(
 
     # Serve the request itself.
     if op == WRITE:
-        finish = write_to_targets(requests, rules, state, row, targets, first_page, n_pages)
+        finish = write_to_targets(requests, system, state, row, targets, first_page, n_pages)
     else:
-        finish = access_in_place(requests, rules, state, row, first_page, n_pages, op)
+        finish = access_in_place(requests, system, state, row, first_page, n_pages, op)
 
     # Move the pages. The slowest device comes first, because pages that move down free room on the faster devices.
     move_us = 0.0
@@ -235,34 +239,36 @@ def serve_by_page(
             n_missing += (targets[i] == device) and (bin_of[row, first_page + i] != device)
 
         if n_missing > 0:
-            eviction_us += make_room(requests, rules, state, row, device, n_missing, finish)
+            eviction_us += make_room(requests, system, state, row, device, n_missing, finish)
             move_us += move_by_page(
-                requests, rules, state, row, targets, first_page, n_pages, op, device, request, finish
+                requests, system, state, row, targets, first_page, n_pages, op, device, request, finish
             )
     state.last_eviction_us[row] = eviction_us
 
-    return _finish_request(rules, state, row, request, n_pages, op, finish, move_us + eviction_us)
+    return _finish_request(system, state, row, request, n_pages, op, finish, move_us + eviction_us)
 
 
 # Migrating pages between requests
 
 
 @kernel
-def migrate(requests: Requests, rules: Rules, state: State, row: int, page: int, target: int, start: float) -> None:
+def migrate(
+    requests: Requests, system: CompiledSystem, state: State, row: int, page: int, target: int, start: float
+) -> None:
     """Move one page in the background, from the time `start` on. A closed loop pauses for it if moves are charged.
 
     The page must be on another device. If the target is full, its least recently used page moves down.
     """
     state.last_evictions[row] = 0
-    move_us = make_room(requests, rules, state, row, target, 1, start)
+    move_us = make_room(requests, system, state, row, target, 1, start)
 
     source = state.alloc.bin_of[row, page]  # making room may have moved the page down
-    move_us += copy_run(requests, rules, state, row, source, target, page, 1, start)
+    move_us += copy_run(requests, system, state, row, source, target, page, 1, start)
     relocate(state, row, page, page, 1, target, state.next_request[row])
 
     state.pages_written[row, target] += 1
     state.n_migrated[row] += 1 + state.last_evictions[row]
-    if rules.accounting == CHARGED and not rules.open_loop:  # in an open loop, requests wait in the devices' queues
+    if system.accounting == CHARGED and not system.open_loop:  # in an open loop, requests wait in the devices' queues
         state.finish_time[row] += move_us
         state.latency[row] += move_us
 
@@ -271,16 +277,16 @@ def migrate(requests: Requests, rules: Rules, state: State, row: int, page: int,
 
 
 @kernel
-def _begin_request(requests: Requests, rules: Rules, state: State, row: int, request: int) -> None:
+def _begin_request(requests: Requests, system: CompiledSystem, state: State, row: int, request: int) -> None:
     """Set the clock to the request's arrival."""
     time = requests.time
-    us_per_tick = rules.us_per_tick
+    us_per_tick = system.us_per_tick
     clock = state.clock
     finish_time = state.finish_time
 
     state.last_evictions[row] = 0
     state.last_eviction_us[row] = 0.0
-    clock[row] = time[request] * us_per_tick if rules.open_loop else finish_time[row]
+    clock[row] = time[request] * us_per_tick if system.open_loop else finish_time[row]
 
 
 @inlined
@@ -313,20 +319,20 @@ def _count_missing(bin_of: IntArray, row: int, first_page: int, n_pages: int, ta
 
 @kernel
 def _finish_request(
-    rules: Rules, state: State, row: int, request: int, n_pages: int, op: int, finish: float, move_us: float
+    system: CompiledSystem, state: State, row: int, request: int, n_pages: int, op: int, finish: float, move_us: float
 ) -> float:
     """Update the clocks and totals, and return the request's latency.
 
     `finish` is the time at which the request's own I/Os end, and `move_us` is the duration of the moves it caused.
     """
-    finish += move_us * (rules.accounting == CHARGED)  # moves delay the request only if they are charged
+    finish += move_us * (system.accounting == CHARGED)  # moves delay the request only if they are charged
     latency: float = finish - state.clock[row]
 
     state.finish_time[row] = finish
     state.next_request[row] = request + 1
     state.last_latency[row] = latency
 
-    timing = rules.timing
+    timing = system.timing
     state.n_served[row] += 1
     state.latency[row] += latency
     state.fast_only_latency[row] += timing.first_page_us[op, 0] + (n_pages - 1) * timing.next_page_us[op, 0]

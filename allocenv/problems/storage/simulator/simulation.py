@@ -68,13 +68,13 @@ class Simulation:
     def __init__(self, trace: Trace, system: System, seed: int = 0) -> None:
         self.trace = trace
         self.system = system
-        self.rules = system.rules(trace)
+        self.compiled_system = system.compile(trace)
         self.rng = make_rng(seed)
         self.latency: Array = np.zeros(len(trace))
         self.run_end = 0
 
         self.state = empty_state(1, trace.n_pages, len(system.devices))
-        reset_state(self.rules, self.state, 0, 0)
+        reset_state(self.compiled_system, self.state, 0, 0)
         self.state.noise[0] = make_rng(seed)
         self.measure_from_here()
 

@@ -12,7 +12,7 @@ from allocenv.core.arrays import allocate_arrays
 from allocenv.core.resource_state import ResourceState, empty_resource_state, fill_one_bin
 from allocenv.jit import by_address, interpreted, kernel
 from allocenv.jit.random import make_rng
-from allocenv.problems.storage.simulator.system import Rules
+from allocenv.problems.storage.simulator.system import CompiledSystem
 
 NEVER = -1  # a request index for something that has not happened yet
 
@@ -74,12 +74,12 @@ def empty_state(n_rows: int, n_pages: int, n_devices: int) -> State:
     return state._replace(alloc=alloc)
 
 
-def reset_state(rules: Rules, state: State, row: int, first_request: int) -> None:
+def reset_state(system: CompiledSystem, state: State, row: int, first_request: int) -> None:
     """Reset a row to start at `first_request`, with all pages on the slowest device in address order."""
-    slowest = len(rules.capacity) - 1
-    n_pages = int(rules.capacity[slowest])  # the arrays may be sized for a larger trace
+    slowest = len(system.capacity) - 1
+    n_pages = int(system.capacity[slowest])  # the arrays may be sized for a larger trace
 
-    fill_one_bin(state.alloc, row, n_pages, rules.capacity, slowest)
+    fill_one_bin(state.alloc, row, n_pages, system.capacity, slowest)
     state.accesses[row, :n_pages] = 0
     state.last_access[row, :n_pages] = NEVER
     state.last_move[row, :n_pages] = NEVER
@@ -120,10 +120,10 @@ def reset_totals(state: State, row: int) -> None:
 
 
 @kernel
-def current_time(rules: Rules, state: State, row: int) -> float:
+def current_time(system: CompiledSystem, state: State, row: int) -> float:
     """Return the simulated time between two requests.
 
     In an open loop this is the last arrival, because a later request may finish earlier on another device.
     """
-    time: float = state.clock[row] if rules.open_loop else state.finish_time[row]
+    time: float = state.clock[row] if system.open_loop else state.finish_time[row]
     return time

@@ -42,8 +42,8 @@ BYTES_PER_UNIT = {
 
 
 @by_address
-class Rules(NamedTuple):
-    """The rules of a system for one trace, for kernels. Times are in microseconds."""
+class CompiledSystem(NamedTuple):
+    """Device timings and capacities for one trace, as arrays that kernels can read. Times are in microseconds."""
 
     timing: Timing
     capacity: LongArray  # [D]  in pages
@@ -155,7 +155,7 @@ class System:
             sentences.append(f"The trace spans {span_gb:,.1f} GB, {disk.name} {disk.gigabytes:,.6g} GB, so {effect}.")
         return " ".join(sentences)
 
-    def rules(self, trace: Trace) -> Rules:
+    def compile(self, trace: Trace) -> CompiledSystem:
         """Return the rules of this system for a trace.
 
         Raises:
@@ -167,7 +167,7 @@ class System:
                 "`storage/two_stage` does, or assume a clock with the parameter assumed_interval_ms."
             )
 
-        return Rules(
+        return CompiledSystem(
             timing=self._timing(trace),
             capacity=self._capacity(trace),
             accounting=ACCOUNTING.index(self.accounting),

@@ -16,7 +16,7 @@ from allocenv.problems.storage.simulator.moves import first_large_enough
 from allocenv.problems.storage.simulator.serving import STAY, serve_by_page
 from allocenv.problems.storage.simulator.simulation import Simulation, measure
 from allocenv.problems.storage.simulator.state import State
-from allocenv.problems.storage.simulator.system import Rules, System
+from allocenv.problems.storage.simulator.system import CompiledSystem, System
 from allocenv.problems.storage.simulator.trace import Requests, Trace
 from allocenv.problems.storage.solvers.page_heap import NOT_IN_HEAP, PageHeap, empty_heap, increase_key, push, remove
 
@@ -96,7 +96,15 @@ class Belady:
             self._oracle = self._start(simulation)
 
         latencies = simulation.next_latencies(n_requests)
-        _replay(simulation.trace.requests, simulation.rules, simulation.state, 0, self.future, self._oracle, latencies)
+        _replay(
+            simulation.trace.requests,
+            simulation.compiled_system,
+            simulation.state,
+            0,
+            self.future,
+            self._oracle,
+            latencies,
+        )
 
     def _start(self, simulation: Simulation) -> BeladyState:
         n_known = len(self.future.first_access) - 1
@@ -105,7 +113,7 @@ class Belady:
         simulation.validate_not_started()
 
         return BeladyState(
-            heap=empty_heap(simulation.trace.n_pages, int(simulation.rules.capacity[0])),
+            heap=empty_heap(simulation.trace.n_pages, int(simulation.compiled_system.capacity[0])),
             later_uses=self._later_uses,
             min_uses=self.min_uses,
             targets=np.zeros(self.future.max_request_pages, np.int32),
@@ -122,7 +130,7 @@ def tuned_belady(trace: Trace, system: System, begin: int | None = None) -> Bela
         begin: the first request to measure; defaults to the middle of the trace.
     """
     future = future_of(trace)
-    capacity = int(system.rules(trace).capacity[0])
+    capacity = int(system.compile(trace).capacity[0])
     first_measured = len(trace) // 2 if begin is None else begin
 
     def mean_latency(settings: tuple[int, int]) -> float:
@@ -152,7 +160,13 @@ def _count_later_uses(next_access: IntArray, max_distance: int, out: Array) -> N
 
 @kernel
 def _replay(
-    requests: Requests, rules: Rules, state: State, row: int, future: Future, oracle: BeladyState, latencies: Array
+    requests: Requests,
+    system: CompiledSystem,
+    state: State,
+    row: int,
+    future: Future,
+    oracle: BeladyState,
+    latencies: Array,
 ) -> None:
     for i in range(latencies.size):
         request = state.next_request[row]
@@ -161,8 +175,8 @@ def _replay(
         first_access = future.first_access[request]
 
         _update_keys(future, oracle.heap, first_page, n_pages, first_access)
-        n_victims = _choose_targets(rules, state, row, future, oracle, first_page, n_pages, first_access)
-        latencies[i] = serve_by_page(requests, rules, state, row, oracle.targets, oracle.victims, n_victims)
+        n_victims = _choose_targets(system, state, row, future, oracle, first_page, n_pages, first_access)
+        latencies[i] = serve_by_page(requests, system, state, row, oracle.targets, oracle.victims, n_victims)
 
 
 @kernel
@@ -177,7 +191,7 @@ def _update_keys(future: Future, heap: PageHeap, first_page: int, n_pages: int, 
 
 @kernel
 def _choose_targets(
-    rules: Rules,
+    system: CompiledSystem,
     state: State,
     row: int,
     future: Future,
@@ -197,7 +211,7 @@ def _choose_targets(
 
     total_pages = len(heap.key)
     never_used_key = np.int64(len(future.first_access) - 1) * total_pages
-    slower_device = first_large_enough(rules.capacity, 1, n_pages)
+    slower_device = first_large_enough(system.capacity, 1, n_pages)
 
     n_victims = 0
     for k in range(n_pages):
@@ -210,7 +224,7 @@ def _choose_targets(
             continue
 
         # If the device is full, evict the page with the furthest next use.
-        if heap.size[0] == rules.capacity[0]:
+        if heap.size[0] == system.capacity[0]:
             victim = heap.pages[0]
             if heap.key[page] // total_pages >= heap.key[victim] // total_pages:
                 continue

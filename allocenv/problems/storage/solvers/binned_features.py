@@ -5,7 +5,7 @@ import numpy as np
 from allocenv.core import Array, LongArray
 from allocenv.jit import kernel
 from allocenv.problems.storage.simulator.state import NEVER, State
-from allocenv.problems.storage.simulator.system import Rules
+from allocenv.problems.storage.simulator.system import CompiledSystem
 from allocenv.problems.storage.simulator.trace import Requests
 
 N_SIZE_BINS = 8
@@ -59,32 +59,32 @@ def interval_bin(request: int, earlier_request: int) -> int:
 
 
 @kernel
-def free_fraction_bin(rules: Rules, state: State, row: int, device: int) -> int:
+def free_fraction_bin(system: CompiledSystem, state: State, row: int, device: int) -> int:
     """Return the device's free fraction in eighths, rounded down and capped at 7."""
-    n_free = rules.capacity[device] - state.alloc.used[row, 0, device]
-    eighths: int = N_FREE_BINS * n_free // rules.capacity[device]
+    n_free = system.capacity[device] - state.alloc.used[row, 0, device]
+    eighths: int = N_FREE_BINS * n_free // system.capacity[device]
     return min(eighths, N_FREE_BINS - 1)
 
 
 @kernel
-def observe_for_sibyl(requests: Requests, rules: Rules, state: State, row: int, out: Array) -> None:
+def observe_for_sibyl(requests: Requests, system: CompiledSystem, state: State, row: int, out: Array) -> None:
     """Write Sibyl's features of the next request into `out`, [F]."""
     request = state.next_request[row]
     page = requests.first_page[request]
-    slowest = rules.capacity.size - 1
+    slowest = system.capacity.size - 1
 
     out[0] = size_bin(requests.n_pages[request])
     out[1] = requests.is_write[request]
     out[2] = interval_bin(request, state.last_access[row, page])
     out[3] = count_bin(state.accesses[row, page])
     for device in range(slowest):
-        out[4 + device] = free_fraction_bin(rules, state, row, device)
+        out[4 + device] = free_fraction_bin(system, state, row, device)
     out[4 + slowest] = state.alloc.bin_of[row, page]
 
 
 @kernel
 def observe_for_harmonia(
-    rules: Rules, state: State, row: int, page: int, is_write: int, request_size_bin: int, out: Array
+    system: CompiledSystem, state: State, row: int, page: int, is_write: int, request_size_bin: int, out: Array
 ) -> None:
     """Write Harmonia's features of a page into `out`, [7], given the type and size of a request to it."""
     request = state.next_request[row]
@@ -93,6 +93,6 @@ def observe_for_harmonia(
     out[1] = request_size_bin
     out[2] = interval_bin(request, state.last_access[row, page])
     out[3] = count_bin(state.accesses[row, page])
-    out[4] = free_fraction_bin(rules, state, row, 0)
+    out[4] = free_fraction_bin(system, state, row, 0)
     out[5] = state.alloc.bin_of[row, page]
     out[6] = interval_bin(request, state.last_move[row, page])

@@ -13,7 +13,7 @@ import numpy as np
 from allocenv.core import Array
 from allocenv.jit import by_address, kernel
 from allocenv.jit.random import KernelRng
-from allocenv.problems.storage.solvers.mlp import Network, adam_step, backward, fast_exp, first_output
+from allocenv.problems.storage.solvers.mlp import MLP, adam_step, backward, fast_exp, first_output
 from allocenv.problems.storage.solvers.q_learning import QNetwork, forward_acting, forward_training
 from allocenv.problems.storage.solvers.replay_buffer import ReplayBuffer, sample_transition
 
@@ -51,7 +51,7 @@ def expected_return(activations: Array, begin: int, scratch: Array) -> float:
 
 
 @kernel
-def greedy_c51_action(network: Network, scratch: Array) -> int:
+def greedy_c51_action(network: MLP, scratch: Array) -> int:
     """Return the action with the highest expected return in the last forward pass. Ties go to the faster device."""
     outputs_begin = first_output(network)
     n_actions = (network.activations.size - outputs_begin) // N_ATOMS

@@ -14,7 +14,7 @@ from allocenv.jit import kernel
 from allocenv.problems.storage.simulator.serving import STAY, serve
 from allocenv.problems.storage.simulator.simulation import Simulation, measure
 from allocenv.problems.storage.simulator.state import State
-from allocenv.problems.storage.simulator.system import Rules, System
+from allocenv.problems.storage.simulator.system import CompiledSystem, System
 from allocenv.problems.storage.simulator.trace import Requests, Trace
 
 # The tuning grid.
@@ -44,7 +44,7 @@ class CDE:
         latencies = simulation.next_latencies(n_requests)
         _replay(
             trace.requests,
-            simulation.rules,
+            simulation.compiled_system,
             simulation.state,
             0,
             self._n_writes,
@@ -67,7 +67,7 @@ def tuned_cde(trace: Trace, system: System) -> CDE:
 @kernel
 def _replay(
     requests: Requests,
-    rules: Rules,
+    system: CompiledSystem,
     state: State,
     row: int,
     n_writes: IntArray,
@@ -75,7 +75,7 @@ def _replay(
     hot_writes: int,
     latencies: Array,
 ) -> None:
-    slowest = rules.capacity.size - 1
+    slowest = system.capacity.size - 1
 
     for i in range(latencies.size):
         request = state.next_request[row]
@@ -88,7 +88,7 @@ def _replay(
             is_random = requests.n_pages[request] <= random_pages or not _continues_previous(requests, request)
             target = 0 if is_hot or is_random else slowest
 
-        latencies[i] = serve(requests, rules, state, row, target)
+        latencies[i] = serve(requests, system, state, row, target)
 
 
 @kernel

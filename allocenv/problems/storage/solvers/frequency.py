@@ -17,7 +17,7 @@ from allocenv.problems.storage.simulator.moves import can_admit, count_elsewhere
 from allocenv.problems.storage.simulator.serving import STAY, serve_on_tiers
 from allocenv.problems.storage.simulator.simulation import Simulation
 from allocenv.problems.storage.simulator.state import State
-from allocenv.problems.storage.simulator.system import Rules
+from allocenv.problems.storage.simulator.system import CompiledSystem
 from allocenv.problems.storage.simulator.trace import Requests, Trace
 from allocenv.problems.storage.simulator.victims import MAX_RUN_PAGES, line_up, may_evict, run_around
 
@@ -37,12 +37,12 @@ class Settings(NamedTuple):
     threshold: float  # the minimum frequency while the fastest device still has room
 
 
-# Tuned on the `validation` traces: `python -m benchmarks.tuning.rules storage`.
+# Tuned on the `validation` traces: `python -m benchmarks.tuning.compiled_system storage`.
 TUNED_SETTINGS = Settings(half_life=8.0, margin=3.0, threshold=2.5)
 
 
 @by_address
-class Counts(NamedTuple):
+class AccessCounts(NamedTuple):
     """Decaying access counts of M pages."""
 
     value: Array  # [M]  the count as of the page's last access
@@ -51,7 +51,7 @@ class Counts(NamedTuple):
     next_request: LongArray  # [1]  the first request not yet counted
 
     @classmethod
-    def zeros(cls, n_pages: int) -> "Counts":
+    def zeros(cls, n_pages: int) -> "AccessCounts":
         return cls(np.zeros(n_pages), np.zeros(n_pages), np.zeros(1), np.zeros(1, np.int64))
 
 
@@ -62,21 +62,21 @@ class FrequencyReplayer:
 
     def __init__(self, trace: Trace, settings: Settings = TUNED_SETTINGS) -> None:
         self.settings = settings
-        self._counts = Counts.zeros(trace.n_pages)
+        self._counts = AccessCounts.zeros(trace.n_pages)
 
     def __call__(self, simulation: Simulation, n_requests: int) -> None:
         requests = simulation.trace.requests
         latencies = simulation.next_latencies(n_requests)
-        _replay(requests, simulation.rules, simulation.state, self.settings, self._counts, latencies)
+        _replay(requests, simulation.compiled_system, simulation.state, self.settings, self._counts, latencies)
 
 
 @kernel
-def _count_of(counts: Counts, page: int) -> float:
+def _count_of(counts: AccessCounts, page: int) -> float:
     return float(counts.value[page] * 0.5 ** (counts.clock[0] - counts.updated[page]))
 
 
 @kernel
-def _count_requests(requests: Requests, counts: Counts, end: int, half_life: float) -> None:
+def _count_requests(requests: Requests, counts: AccessCounts, end: int, half_life: float) -> None:
     """Bring the counts up to date with the requests before `end`; `half_life` is in page accesses."""
     for request in range(counts.next_request[0], end):
         counts.clock[0] += requests.n_pages[request] / half_life
@@ -88,11 +88,11 @@ def _count_requests(requests: Requests, counts: Counts, end: int, half_life: flo
 
 
 @kernel
-def _admits(requests: Requests, rules: Rules, state: State, settings: Settings, counts: Counts) -> bool:
+def _admits(requests: Requests, system: CompiledSystem, state: State, settings: Settings, counts: AccessCounts) -> bool:
     """Return whether the pages of the next request move to the fastest device."""
     request = state.next_request[ROW]
-    _count_requests(requests, counts, request, settings.half_life * max(rules.capacity[FASTEST], 1))
-    if not can_admit(requests, rules, state, ROW, FASTEST):
+    _count_requests(requests, counts, request, settings.half_life * max(system.capacity[FASTEST], 1))
+    if not can_admit(requests, system, state, ROW, FASTEST):
         return False
 
     n_missing = 0
@@ -104,20 +104,20 @@ def _admits(requests: Requests, rules: Rules, state: State, settings: Settings, 
             total += _count_of(counts, page)
     frequency = total / n_missing + (1.0 if requests.is_write[request] else 0.0)
 
-    if state.alloc.used[ROW, PAGES, FASTEST] + n_missing <= rules.capacity[FASTEST]:
+    if state.alloc.used[ROW, PAGES, FASTEST] + n_missing <= system.capacity[FASTEST]:
         return frequency >= settings.threshold
     return bool(frequency >= _count_of(counts, state.alloc.last_held[ROW, FASTEST]) + settings.margin)
 
 
 @kernel
-def _choose_victims(requests: Requests, rules: Rules, state: State) -> int:
+def _choose_victims(requests: Requests, system: CompiledSystem, state: State) -> int:
     """Line up the next request's victims. Return the number of surplus slots freed."""
     request = state.next_request[ROW]
     first_page = requests.first_page[request]
     n_pages = requests.n_pages[request]
     spared = (as_index(first_page), first_page + n_pages)
 
-    n_free = rules.capacity[FASTEST] - state.alloc.used[ROW, PAGES, FASTEST]
+    n_free = system.capacity[FASTEST] - state.alloc.used[ROW, PAGES, FASTEST]
     n_free -= count_elsewhere(state.alloc.bin_of, ROW, first_page, n_pages, FASTEST)
 
     victim = state.alloc.last_held[ROW, FASTEST]
@@ -137,17 +137,17 @@ def _choose_victims(requests: Requests, rules: Rules, state: State) -> int:
 @kernel
 def _replay(
     requests: Requests,
-    rules: Rules,
+    system: CompiledSystem,
     state: State,
     settings: Settings,
-    counts: Counts,
+    counts: AccessCounts,
     latencies: Array,
 ) -> None:
     """Serve the next requests, and write their latencies."""
     for i in range(latencies.size):
         target = STAY
         spare = 0
-        if _admits(requests, rules, state, settings, counts):
+        if _admits(requests, system, state, settings, counts):
             target = FASTEST
-            spare = _choose_victims(requests, rules, state)
-        latencies[i] = serve_on_tiers(requests, rules, state, ROW, target, spare)
+            spare = _choose_victims(requests, system, state)
+        latencies[i] = serve_on_tiers(requests, system, state, ROW, target, spare)

@@ -28,7 +28,7 @@ from allocenv.problems.storage.simulator.idle import idle_from, next_arrival
 from allocenv.problems.storage.simulator.serving import STAY, migrate, serve
 from allocenv.problems.storage.simulator.simulation import Simulation
 from allocenv.problems.storage.simulator.state import NEVER, State, current_time
-from allocenv.problems.storage.simulator.system import Rules, System
+from allocenv.problems.storage.simulator.system import CompiledSystem, System
 from allocenv.problems.storage.simulator.trace import Requests, Trace
 from allocenv.problems.storage.solvers.binned_features import harmonia_bin_counts, observe_for_harmonia, size_bin
 from allocenv.problems.storage.solvers.q_learning import (
@@ -144,7 +144,7 @@ class Harmonia:
         """Serve the next requests, and train after every period."""
 
         def serve_chunk(latencies: Array) -> None:
-            _replay(simulation.trace.requests, simulation.rules, simulation.state, 0, self.state, latencies)
+            _replay(simulation.trace.requests, simulation.compiled_system, simulation.state, 0, self.state, latencies)
 
         n_served = int(self.state.n_served[0])
         period = self.placement_params.train_period
@@ -192,7 +192,9 @@ def _new_migration_agent(
 
 
 @kernel
-def _replay(requests: Requests, rules: Rules, state: State, row: int, agents: HarmoniaState, latencies: Array) -> None:
+def _replay(
+    requests: Requests, system: CompiledSystem, state: State, row: int, agents: HarmoniaState, latencies: Array
+) -> None:
     """Serve the next requests, and choose a batch of pages to migrate every MIGRATION_PERIOD requests."""
     placement = agents.placement
     migration = agents.migration
@@ -207,24 +209,24 @@ def _replay(requests: Requests, rules: Rules, state: State, row: int, agents: Ha
         target = STAY
         needs_placement = is_write or state.last_access[row, first_page] == NEVER
         if needs_placement:
-            observe_for_harmonia(rules, state, row, first_page, is_write, request_size_bin, placement.obs)
+            observe_for_harmonia(system, state, row, first_page, is_write, request_size_bin, placement.obs)
             set_next_obs(placement.buffer, placement.obs)
-            target = _epsilon_greedy(placement.q_net, placement.obs, placement.epsilon, rules.capacity.size, rng)
+            target = _epsilon_greedy(placement.q_net, placement.obs, placement.epsilon, system.capacity.size, rng)
 
         _record_request(requests, state, row, migration, request_size_bin)
-        latencies[i] = serve(requests, rules, state, row, target)
+        latencies[i] = serve(requests, system, state, row, target)
 
         if needs_placement:
-            reward = (1.0 - placement.gamma) * rules.timing.first_page_us[READ, 0] / latencies[i]
+            reward = (1.0 - placement.gamma) * system.timing.first_page_us[READ, 0] / latencies[i]
             add_transition(placement.buffer, placement.obs, target, reward)
 
         migration.n_requests[0] += 1
         migration.total_latency[0] += latencies[i]
         agents.n_served[0] += 1
         if agents.n_served[0] % MIGRATION_PERIOD == 0:
-            _choose_batch(rules, state, row, migration, rng)
+            _choose_batch(system, state, row, migration, rng)
         if migration.n_moved[0] < migration.n_candidates[0]:
-            _move_queued_pages(requests, rules, state, row, migration)
+            _move_queued_pages(requests, system, state, row, migration)
 
 
 @kernel
@@ -251,17 +253,17 @@ def _record_request(requests: Requests, state: State, row: int, agent: Migration
 
 
 @kernel
-def _choose_batch(rules: Rules, state: State, row: int, agent: MigrationAgent, rng: KernelRng) -> None:
+def _choose_batch(system: CompiledSystem, state: State, row: int, agent: MigrationAgent, rng: KernelRng) -> None:
     """Reward the previous batch, then choose the next one and a device for each of its pages."""
-    _reward_batch(rules, state, row, agent)
+    _reward_batch(system, state, row, agent)
 
     agent.n_candidates[0] = 0
-    _add_cold_candidates(rules, state, row, agent)
+    _add_cold_candidates(system, state, row, agent)
     _add_hot_candidates(state, row, agent)
 
     for i in range(agent.n_candidates[0]):
-        _observe_candidate(rules, state, row, agent, agent.candidates[i], agent.obs[i])
-        agent.action[i] = _epsilon_greedy(agent.q_net, agent.obs[i], agent.epsilon, rules.capacity.size, rng)
+        _observe_candidate(system, state, row, agent, agent.candidates[i], agent.obs[i])
+        agent.action[i] = _epsilon_greedy(agent.q_net, agent.obs[i], agent.epsilon, system.capacity.size, rng)
         agent.penalty[i] = 0.0
 
     agent.n_moved[0] = 0
@@ -270,14 +272,16 @@ def _choose_batch(rules: Rules, state: State, row: int, agent: MigrationAgent, r
 
 
 @kernel
-def _move_queued_pages(requests: Requests, rules: Rules, state: State, row: int, agent: MigrationAgent) -> None:
+def _move_queued_pages(
+    requests: Requests, system: CompiledSystem, state: State, row: int, agent: MigrationAgent
+) -> None:
     """Carry out the batch's remaining moves. In an open loop, stop when the next request arrives."""
     request = state.next_request[row]
     finish_before = state.finish_time[row]
 
     while agent.n_moved[0] < agent.n_candidates[0]:
-        start = idle_from(state, row) if rules.open_loop else current_time(rules, state, row)
-        if rules.open_loop and start >= next_arrival(requests, rules, state, row):
+        start = idle_from(state, row) if system.open_loop else current_time(system, state, row)
+        if system.open_loop and start >= next_arrival(requests, system, state, row):
             break
 
         i = agent.n_moved[0]
@@ -286,7 +290,7 @@ def _move_queued_pages(requests: Requests, rules: Rules, state: State, row: int,
             access_interval = _interval(request, state.last_access[row, page])
             move_interval = _interval(request, state.last_move[row, page])
             agent.penalty[i] = MOVE_PENALTY / (access_interval + move_interval)
-            migrate(requests, rules, state, row, page, agent.action[i], start)
+            migrate(requests, system, state, row, page, agent.action[i], start)
         agent.n_moved[0] += 1
 
     agent.total_latency[0] += state.finish_time[row] - finish_before
@@ -300,30 +304,32 @@ def _interval(request: int, earlier_request: int) -> float:
 
 
 @kernel
-def _observe_candidate(rules: Rules, state: State, row: int, agent: MigrationAgent, page: int, out: Array) -> None:
+def _observe_candidate(
+    system: CompiledSystem, state: State, row: int, agent: MigrationAgent, page: int, out: Array
+) -> None:
     is_write = agent.last_request[page] >> SIZE_BITS
     request_size_bin = agent.last_request[page] & ((1 << SIZE_BITS) - 1)
-    observe_for_harmonia(rules, state, row, page, is_write, request_size_bin, out)
+    observe_for_harmonia(system, state, row, page, is_write, request_size_bin, out)
 
 
 @kernel
-def _reward_batch(rules: Rules, state: State, row: int, agent: MigrationAgent) -> None:
+def _reward_batch(system: CompiledSystem, state: State, row: int, agent: MigrationAgent) -> None:
     """Store a transition for each candidate in the last batch, rewarded by the latency of subsequent requests."""
     if agent.n_requests[0] == 0:
         return
 
-    speed = rules.timing.first_page_us[READ, 0] * agent.n_requests[0] / agent.total_latency[0]  # 1 at best
+    speed = system.timing.first_page_us[READ, 0] * agent.n_requests[0] / agent.total_latency[0]  # 1 at best
     for i in range(agent.n_candidates[0]):
         reward = (1.0 - agent.gamma) * (speed - agent.penalty[i])
         add_transition(agent.buffer, agent.obs[i], agent.action[i], reward)
-        _observe_candidate(rules, state, row, agent, agent.candidates[i], agent.next_obs)
+        _observe_candidate(system, state, row, agent, agent.candidates[i], agent.next_obs)
         set_next_obs(agent.buffer, agent.next_obs)
 
 
 @kernel
-def _add_cold_candidates(rules: Rules, state: State, row: int, agent: MigrationAgent) -> None:
+def _add_cold_candidates(system: CompiledSystem, state: State, row: int, agent: MigrationAgent) -> None:
     """Add the least recently used pages of every device but the last."""
-    n_upper_devices = rules.capacity.size - 1
+    n_upper_devices = system.capacity.size - 1
     pages_per_device = max(COLD_CANDIDATES // n_upper_devices, 1)
 
     for device in range(n_upper_devices):

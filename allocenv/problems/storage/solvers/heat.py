@@ -19,8 +19,8 @@ from allocenv.problems.storage.simulator.costs import access_us, page_saving_us,
 from allocenv.problems.storage.simulator.devices import READ
 from allocenv.problems.storage.simulator.guard import Guard, allocate_guard, follow_simulation
 from allocenv.problems.storage.simulator.heat import (
+    EvictionPrices,
     HeatSettings,
-    Prices,
     choose_target,
     demote_while_idle,
     room_price_us,
@@ -32,7 +32,7 @@ from allocenv.problems.storage.simulator.prefetch import (
     BEHIND,
     FIRST_SUCCESSOR,
     N_CANDIDATES,
-    Candidates,
+    CandidateExtents,
     list_candidates,
     may_prefetch,
     pages_to_promote,
@@ -41,7 +41,7 @@ from allocenv.problems.storage.simulator.prefetch import (
 )
 from allocenv.problems.storage.simulator.simulation import Simulation
 from allocenv.problems.storage.simulator.state import State
-from allocenv.problems.storage.simulator.system import Rules, System
+from allocenv.problems.storage.simulator.system import CompiledSystem, System
 from allocenv.problems.storage.simulator.trace import Requests, Trace
 from allocenv.problems.storage.solvers.choosers import AT_RANDOM, BY_RULE, IN_HINDSIGHT, NOT_AT_ALL
 
@@ -95,28 +95,28 @@ class HeatReplayer:
     tiers_only = True
 
     def __init__(self, trace: Trace, system: System, chooser: int = BY_RULE, is_guarded: bool = True) -> None:
-        rules = system.rules(trace)
+        compiled_system = system.compile(trace)
         self.is_guarded = is_guarded
-        self.chooser = chooser if rules.open_loop else NOT_AT_ALL
+        self.chooser = chooser if compiled_system.open_loop else NOT_AT_ALL
         if self.chooser != NOT_AT_ALL and trace.original_footprint is None:
             raise ValueError("Expected a trace from `with_room_to_prefetch`; otherwise prefetching sees the future.")
 
-        self.settings = tuned_settings(rules)
+        self.settings = tuned_settings(compiled_system)
         self.prefetch_settings = PREFETCH_SETTINGS
-        self._history = history_of(trace.requests, rules)
+        self._history = history_of(trace.requests, compiled_system)
         self._index = index_accesses(trace) if chooser == IN_HINDSIGHT else NO_INDEX
 
     def __call__(self, simulation: Simulation, n_requests: int) -> None:
         if simulation.next_request == 0:
             self._guard = allocate_guard(1)
-            self._prices = allocate_arrays(Prices, B=1, D=len(simulation.system.devices))
-            self._candidates = allocate_arrays(Candidates, B=1, C=N_CANDIDATES)
+            self._prices = allocate_arrays(EvictionPrices, B=1, D=len(simulation.system.devices))
+            self._candidates = allocate_arrays(CandidateExtents, B=1, C=N_CANDIDATES)
 
         if self.is_guarded:
             follow_simulation(self._guard, simulation)
         _replay(
             simulation.trace.requests,
-            simulation.rules,
+            simulation.compiled_system,
             self._history,
             self.settings,
             self.prefetch_settings,
@@ -134,63 +134,63 @@ class HeatReplayer:
 @kernel
 def _replay(
     requests: Requests,
-    rules: Rules,
+    system: CompiledSystem,
     history: History,
     settings: HeatSettings,
     prefetch_settings: PrefetchSettings,
     index: AccessIndex,
     state: State,
     guard: Guard,
-    prices: Prices,
-    candidates: Candidates,
+    prices: EvictionPrices,
+    candidates: CandidateExtents,
     chooser: int,
     rng: KernelRng,
     latencies: Array,
 ) -> None:
     """Use the idle time before each of the next requests, and serve it."""
     for i in range(latencies.size):
-        while chooser != NOT_AT_ALL and may_prefetch(requests, rules, state, guard, 0):
+        while chooser != NOT_AT_ALL and may_prefetch(requests, system, state, guard, 0):
             if chooser == IN_HINDSIGHT:
                 slot, device = _choose_in_hindsight(
-                    requests, rules, history, settings, index, state, prices, candidates
+                    requests, system, history, settings, index, state, prices, candidates
                 )
             elif chooser == AT_RANDOM:
-                slot, device = _choose_at_random(rules, state, candidates, rng)
+                slot, device = _choose_at_random(system, state, candidates, rng)
             else:
                 slot, device = _choose_by_rule(
-                    requests, rules, history, settings, prefetch_settings, state, prices, candidates, 0
+                    requests, system, history, settings, prefetch_settings, state, prices, candidates, 0
                 )
 
             if slot == STOP_SLOT:
                 break
-            prefetch(requests, rules, state, candidates, 0, slot, device)
+            prefetch(requests, system, state, candidates, 0, slot, device)
 
-        demote_while_idle(requests, rules, history, settings, state, guard, prices, 0)
-        target = choose_target(requests, rules, history, settings, state, guard, prices, 0)
+        demote_while_idle(requests, system, history, settings, state, guard, prices, 0)
+        target = choose_target(requests, system, history, settings, state, guard, prices, 0)
         list_candidates(requests, history, state, candidates, 0)
-        latencies[i] = serve_and_evict(requests, rules, history, settings, state, guard, prices, 0, target)
+        latencies[i] = serve_and_evict(requests, system, history, settings, state, guard, prices, 0, target)
 
 
 @kernel
 def _choose_by_rule(
     requests: Requests,
-    rules: Rules,
+    system: CompiledSystem,
     history: History,
     settings: HeatSettings,
     prefetch_settings: PrefetchSettings,
     state: State,
-    prices: Prices,
-    candidates: Candidates,
+    prices: EvictionPrices,
+    candidates: CandidateExtents,
     row: int,
 ) -> tuple[int, int]:
     """Return the slot and the device with the highest expected gain, or the stop if none has any."""
     read = state.next_request[row] - 1
     first_in_window = max(read - RATE_WINDOW, 0)
-    window_us = (requests.time[read] - requests.time[first_in_window]) * rules.us_per_tick
+    window_us = (requests.time[read] - requests.time[first_in_window]) * system.us_per_tick
     arrivals_per_us = (read - first_in_window) / max(window_us, 1.0)
 
     best_slot = STOP_SLOT
-    best_device = rules.capacity.size - 1
+    best_device = system.capacity.size - 1
     best_gain_us = 0.0
 
     for slot in range(N_CANDIDATES):
@@ -203,13 +203,13 @@ def _choose_by_rule(
         read_pages = requests.n_pages[read] if slot < FIRST_SUCCESSOR else candidates.n_pages[row, slot]
 
         for device in range(source):
-            cost_us = settings.wear_weight * wear_us(rules, device, 1)
-            cost_us += room_price_us(rules, settings, prices, row, device, True)
-            n_pages = pages_to_promote(rules, state, candidates, row, slot, device)
-            gain_us = n_pages * (n_reads * page_saving_us(rules, source, device, read_pages) - cost_us)
+            cost_us = settings.wear_weight * wear_us(system, device, 1)
+            cost_us += room_price_us(system, settings, prices, row, device, True)
+            n_pages = pages_to_promote(system, state, candidates, row, slot, device)
+            gain_us = n_pages * (n_reads * page_saving_us(system, source, device, read_pages) - cost_us)
 
             # A request that arrives during the prefetch waits for half of it, on average.
-            busy_us = access_us(rules, source, READ, n_pages, False)
+            busy_us = access_us(system, source, READ, n_pages, False)
             gain_us -= arrivals_per_us * busy_us * busy_us / 2
             if gain_us > best_gain_us:
                 best_slot = slot
@@ -224,7 +224,7 @@ def _log_odds(
     history: History,
     settings: PrefetchSettings,
     state: State,
-    candidates: Candidates,
+    candidates: CandidateExtents,
     row: int,
     slot: int,
 ) -> float:
@@ -252,25 +252,25 @@ def _log_odds(
 @kernel
 def _choose_in_hindsight(
     requests: Requests,
-    rules: Rules,
+    system: CompiledSystem,
     history: History,
     settings: HeatSettings,
     index: AccessIndex,
     state: State,
-    prices: Prices,
-    candidates: Candidates,
+    prices: EvictionPrices,
+    candidates: CandidateExtents,
 ) -> tuple[int, int]:
     best_slot = STOP_SLOT
-    best_device = rules.capacity.size - 1
+    best_device = system.capacity.size - 1
     best_gain_us = 0.0
     horizon = requests.time.size
 
     for slot in range(N_CANDIDATES):
-        for device in range(rules.capacity.size - 1):
-            if pages_to_promote(rules, state, candidates, 0, slot, device) > 0:
+        for device in range(system.capacity.size - 1):
+            if pages_to_promote(system, state, candidates, 0, slot, device) > 0:
                 gain_us = prefetch_gain_us(
                     requests,
-                    rules,
+                    system,
                     history,
                     settings,
                     index,
@@ -292,17 +292,19 @@ def _choose_in_hindsight(
 
 
 @kernel
-def _choose_at_random(rules: Rules, state: State, candidates: Candidates, rng: KernelRng) -> tuple[int, int]:
+def _choose_at_random(
+    system: CompiledSystem, state: State, candidates: CandidateExtents, rng: KernelRng
+) -> tuple[int, int]:
     """Sample a legal slot and one of its legal devices, each from a reservoir of one."""
     chosen_slot = STOP_SLOT
-    chosen_device = rules.capacity.size - 1
+    chosen_device = system.capacity.size - 1
     n_slots = 1
 
     for slot in range(N_CANDIDATES):
         device_of_slot = 0
         n_devices = 0
-        for device in range(rules.capacity.size - 1):
-            if pages_to_promote(rules, state, candidates, 0, slot, device) > 0:
+        for device in range(system.capacity.size - 1):
+            if pages_to_promote(system, state, candidates, 0, slot, device) > 0:
                 n_devices += 1
                 if next_bits(rng) % n_devices == 0:
                     device_of_slot = device

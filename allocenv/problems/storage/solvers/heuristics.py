@@ -12,7 +12,7 @@ from allocenv.jit.random import KernelRng, uniform
 from allocenv.problems.storage.simulator.serving import STAY, serve
 from allocenv.problems.storage.simulator.simulation import Simulation
 from allocenv.problems.storage.simulator.state import State
-from allocenv.problems.storage.simulator.system import Rules
+from allocenv.problems.storage.simulator.system import CompiledSystem
 from allocenv.problems.storage.simulator.trace import Requests
 
 
@@ -24,13 +24,17 @@ class FixedTarget:
 
     def __call__(self, simulation: Simulation, n_requests: int) -> None:
         latencies = simulation.next_latencies(n_requests)
-        _replay_fixed(simulation.trace.requests, simulation.rules, simulation.state, 0, self.target, latencies)
+        _replay_fixed(
+            simulation.trace.requests, simulation.compiled_system, simulation.state, 0, self.target, latencies
+        )
 
 
 @kernel
-def _replay_fixed(requests: Requests, rules: Rules, state: State, row: int, target: int, latencies: Array) -> None:
+def _replay_fixed(
+    requests: Requests, system: CompiledSystem, state: State, row: int, target: int, latencies: Array
+) -> None:
     for i in range(latencies.size):
-        latencies[i] = serve(requests, rules, state, row, target)
+        latencies[i] = serve(requests, system, state, row, target)
 
 
 @dataclass(frozen=True)
@@ -42,13 +46,21 @@ class Lru:
     def __call__(self, simulation: Simulation, n_requests: int) -> None:
         requests = simulation.trace.requests
         latencies = simulation.next_latencies(n_requests)
-        _replay_lru(requests, simulation.rules, simulation.state, 0, self.probability, simulation.rng, latencies)
+        _replay_lru(
+            requests, simulation.compiled_system, simulation.state, 0, self.probability, simulation.rng, latencies
+        )
 
 
 @kernel
 def _replay_lru(
-    requests: Requests, rules: Rules, state: State, row: int, probability: float, rng: KernelRng, latencies: Array
+    requests: Requests,
+    system: CompiledSystem,
+    state: State,
+    row: int,
+    probability: float,
+    rng: KernelRng,
+    latencies: Array,
 ) -> None:
     for i in range(latencies.size):
         target = 0 if uniform(rng) < probability else STAY
-        latencies[i] = serve(requests, rules, state, row, target)
+        latencies[i] = serve(requests, system, state, row, target)

@@ -27,7 +27,7 @@ MANTISSA_BITS = 52
 
 
 @by_address
-class Network(NamedTuple):
+class MLP(NamedTuple):
     """An MLP with two sets of W weights, and buffers for its U units."""
 
     sizes: LongArray  # [layers + 1]  inputs, hidden units, outputs
@@ -42,11 +42,11 @@ class Network(NamedTuple):
     deltas: Array  # [U]  the gradient of the loss with respect to the preactivations
 
 
-def new_network(sizes: LongArray, rng: np.random.Generator) -> Network:
+def new_network(sizes: LongArray, rng: np.random.Generator) -> MLP:
     """Return a randomly initialised network whose acting weights equal its training weights."""
     weights = glorot_weights(sizes, rng)
     n_units = int(sizes.sum())
-    return Network(
+    return MLP(
         sizes=sizes,
         training_weights=weights,
         acting_weights=weights.copy(),
@@ -139,14 +139,14 @@ def forward_from(sizes: LongArray, weights: Array, preactivations: Array, activa
 
 
 @kernel
-def first_output(network: Network) -> int:
+def first_output(network: MLP) -> int:
     """Return the index of the first output in the per-unit arrays."""
     n_outputs: int = network.sizes[network.sizes.size - 1]
     return network.activations.size - n_outputs
 
 
 @kernel
-def backward(network: Network, lo: int, hi: int) -> None:
+def backward(network: MLP, lo: int, hi: int) -> None:
     """Add the gradient of a loss to `network.gradient`, after a forward pass with the training weights.
 
     The loss depends only on the outputs `lo <= output < hi`. The caller has written their `deltas`.
@@ -197,7 +197,7 @@ def backward(network: Network, lo: int, hi: int) -> None:
 
 
 @kernel
-def adam_step(network: Network, learning_rate: float) -> None:
+def adam_step(network: MLP, learning_rate: float) -> None:
     """Apply one Adam step to the training weights, and clear the gradient."""
     weights = network.training_weights
     gradient = network.gradient

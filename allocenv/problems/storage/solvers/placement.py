@@ -7,8 +7,8 @@ from allocenv.jit.random import KernelRng, next_bits
 from allocenv.problems.storage.reward.placement_gain import NO_VALUES, PageValues, page_values, placement_gain_us
 from allocenv.problems.storage.simulator.guard import Guard, allocate_guard, follow_simulation
 from allocenv.problems.storage.simulator.heat import (
+    EvictionPrices,
     HeatSettings,
-    Prices,
     demote_while_idle,
     may_place,
     serve_and_evict,
@@ -18,7 +18,7 @@ from allocenv.problems.storage.simulator.heat import (
 from allocenv.problems.storage.simulator.history import History, history_of
 from allocenv.problems.storage.simulator.simulation import Simulation
 from allocenv.problems.storage.simulator.state import State
-from allocenv.problems.storage.simulator.system import Rules, System
+from allocenv.problems.storage.simulator.system import CompiledSystem, System
 from allocenv.problems.storage.simulator.trace import Requests, Trace
 from allocenv.problems.storage.solvers.choosers import IN_HINDSIGHT
 
@@ -35,20 +35,22 @@ class PlacementReplayer:
     tiers_only = True
 
     def __init__(self, trace: Trace, system: System, chooser: int) -> None:
-        rules = system.rules(trace)
+        compiled_system = system.compile(trace)
         self.chooser = chooser
-        self._history = history_of(trace.requests, rules)
-        self._values = page_values(trace, rules, self._history, len(trace)) if chooser == IN_HINDSIGHT else NO_VALUES
+        self._history = history_of(trace.requests, compiled_system)
+        self._values = (
+            page_values(trace, compiled_system, self._history, len(trace)) if chooser == IN_HINDSIGHT else NO_VALUES
+        )
         self._guard = allocate_guard(1)
-        self._prices = allocate_arrays(Prices, B=1, D=len(system.devices))
+        self._prices = allocate_arrays(EvictionPrices, B=1, D=len(system.devices))
 
     def __call__(self, simulation: Simulation, n_requests: int) -> None:
         follow_simulation(self._guard, simulation)
         _replay(
             simulation.trace.requests,
-            simulation.rules,
+            simulation.compiled_system,
             self._history,
-            tuned_settings(simulation.rules),
+            tuned_settings(simulation.compiled_system),
             self._values,
             simulation.state,
             self._guard,
@@ -62,37 +64,39 @@ class PlacementReplayer:
 @kernel
 def _replay(
     requests: Requests,
-    rules: Rules,
+    system: CompiledSystem,
     history: History,
     settings: HeatSettings,
     values: PageValues,
     state: State,
     guard: Guard,
-    prices: Prices,
+    prices: EvictionPrices,
     chooser: int,
     rng: KernelRng,
     latencies: Array,
 ) -> None:
     for i in range(latencies.size):
-        demote_while_idle(requests, rules, history, settings, state, guard, prices, 0)
+        demote_while_idle(requests, system, history, settings, state, guard, prices, 0)
 
         if chooser == IN_HINDSIGHT:
-            device = _choose_in_hindsight(requests, rules, values, state, guard)
+            device = _choose_in_hindsight(requests, system, values, state, guard)
         else:
-            device = _choose_at_random(requests, rules, state, guard, rng)
+            device = _choose_at_random(requests, system, state, guard, rng)
 
-        target = target_of(requests, rules, state, 0, device)
-        latencies[i] = serve_and_evict(requests, rules, history, settings, state, guard, prices, 0, target)
+        target = target_of(requests, system, state, 0, device)
+        latencies[i] = serve_and_evict(requests, system, history, settings, state, guard, prices, 0, target)
 
 
 @kernel
-def _choose_in_hindsight(requests: Requests, rules: Rules, values: PageValues, state: State, guard: Guard) -> int:
-    best_device: int = rules.capacity.size - 1
+def _choose_in_hindsight(
+    requests: Requests, system: CompiledSystem, values: PageValues, state: State, guard: Guard
+) -> int:
+    best_device: int = system.capacity.size - 1
     best_gain_us = 0.0
 
-    for device in range(rules.capacity.size - 1):
-        if may_place(requests, rules, state, guard, 0, device):
-            gain_us = placement_gain_us(requests, rules, values, state, 0, device)
+    for device in range(system.capacity.size - 1):
+        if may_place(requests, system, state, guard, 0, device):
+            gain_us = placement_gain_us(requests, system, values, state, 0, device)
             if gain_us > best_gain_us:
                 best_device = device
                 best_gain_us = gain_us
@@ -100,13 +104,13 @@ def _choose_in_hindsight(requests: Requests, rules: Rules, values: PageValues, s
 
 
 @kernel
-def _choose_at_random(requests: Requests, rules: Rules, state: State, guard: Guard, rng: KernelRng) -> int:
+def _choose_at_random(requests: Requests, system: CompiledSystem, state: State, guard: Guard, rng: KernelRng) -> int:
     """Sample a legal device from a reservoir of one."""
-    chosen_device: int = rules.capacity.size - 1
+    chosen_device: int = system.capacity.size - 1
     n_legal = 1
 
-    for device in range(rules.capacity.size - 1):
-        if may_place(requests, rules, state, guard, 0, device):
+    for device in range(system.capacity.size - 1):
+        if may_place(requests, system, state, guard, 0, device):
             n_legal += 1
             if next_bits(rng) % n_legal == 0:
                 chosen_device = device

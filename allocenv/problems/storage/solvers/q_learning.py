@@ -15,7 +15,7 @@ from allocenv.core import Array, LongArray
 from allocenv.jit import by_address, kernel
 from allocenv.jit.random import KernelRng
 from allocenv.problems.storage.solvers.mlp import (
-    Network,
+    MLP,
     adam_step,
     backward,
     first_output,
@@ -47,7 +47,7 @@ class QNetwork(NamedTuple):
     The inputs take few values, so the first layer of the acting weights is tabulated: it is a sum of F table rows.
     """
 
-    network: Network
+    network: MLP
     n_bins: LongArray  # [F]
     table: Array  # [sum(n_bins), H]  each feature bin's contribution to the first layer
     table_offset: LongArray  # [F]  the first row of each feature
@@ -119,7 +119,7 @@ def forward_training(q_net: QNetwork, obs: Array) -> None:
 
 
 @kernel
-def greedy_action(network: Network) -> int:
+def greedy_action(network: MLP) -> int:
     """Return the action with the highest output of the last forward pass. Ties go to the faster device."""
     q_values = network.activations[first_output(network) :]
     best = 0

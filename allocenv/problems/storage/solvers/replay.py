@@ -62,9 +62,11 @@ class ReplayPolicy(SimulatedPolicy):
         latencies = simulation.latency[window.measure_from :]
         n_written = int(simulation.pages_written[0])
         segment_latency = np.bincount(segments_of(len(latencies)), latencies, N_SEGMENTS)
-        metrics = measured_metrics(trace, simulation.rules, simulation.state, 0, n_written, count_latencies(latencies))
+        metrics = measured_metrics(
+            trace, simulation.compiled_system, simulation.state, 0, n_written, count_latencies(latencies)
+        )
 
-        slow_only_us = slow_only_latency_us(trace.requests, simulation.rules)[window.measure_from :].sum()
+        slow_only_us = slow_only_latency_us(trace.requests, simulation.compiled_system)[window.measure_from :].sum()
         saved_us = float(slow_only_us) - metrics["cost_us"] * len(latencies)
         is_migration = problem.mode == "migration"
         return Measurement(

@@ -21,7 +21,7 @@ from allocenv.problems.storage.simulator.moves import first_large_enough
 from allocenv.problems.storage.simulator.serving import STAY, serve_by_page
 from allocenv.problems.storage.simulator.simulation import Simulation
 from allocenv.problems.storage.simulator.state import State
-from allocenv.problems.storage.simulator.system import Rules
+from allocenv.problems.storage.simulator.system import CompiledSystem
 from allocenv.problems.storage.simulator.trace import Requests
 
 N_QUEUES = 4
@@ -70,14 +70,23 @@ class S3Fifo:
         requests = simulation.trace.requests
         if self._queues is None:
             simulation.validate_not_started()
-            capacity = int(simulation.rules.capacity[0])
+            capacity = int(simulation.compiled_system.capacity[0])
             self._queues = empty_queues(simulation.trace.n_pages, capacity, int(requests.n_pages.max()))
 
-        _replay(requests, simulation.rules, simulation.state, 0, self._queues, simulation.next_latencies(n_requests))
+        _replay(
+            requests,
+            simulation.compiled_system,
+            simulation.state,
+            0,
+            self._queues,
+            simulation.next_latencies(n_requests),
+        )
 
 
 @kernel
-def _replay(requests: Requests, rules: Rules, state: State, row: int, queues: Queues, latencies: Array) -> None:
+def _replay(
+    requests: Requests, system: CompiledSystem, state: State, row: int, queues: Queues, latencies: Array
+) -> None:
     """Serve the next requests, keeping the pages of the small and the main queue on the fastest device."""
     device_of = state.alloc.bin_of
     queue_of = queues.queue_of
@@ -88,7 +97,7 @@ def _replay(requests: Requests, rules: Rules, state: State, row: int, queues: Qu
         first_page = requests.first_page[request]
         n_pages = requests.n_pages[request]
         end_page = first_page + n_pages
-        slower_device = first_large_enough(rules.capacity, 1, n_pages)
+        slower_device = first_large_enough(system.capacity, 1, n_pages)
 
         # Update the queues, and collect the evicted pages that lie outside this request.
         n_victims = 0
@@ -108,7 +117,7 @@ def _replay(requests: Requests, rules: Rules, state: State, row: int, queues: Qu
             else:
                 targets[k] = STAY
 
-        latencies[i] = serve_by_page(requests, rules, state, row, targets, queues.victims, n_victims)
+        latencies[i] = serve_by_page(requests, system, state, row, targets, queues.victims, n_victims)
 
 
 @kernel

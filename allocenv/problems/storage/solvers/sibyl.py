@@ -22,7 +22,7 @@ from allocenv.problems.storage.simulator.devices import READ
 from allocenv.problems.storage.simulator.serving import serve
 from allocenv.problems.storage.simulator.simulation import Simulation
 from allocenv.problems.storage.simulator.state import State
-from allocenv.problems.storage.simulator.system import Rules, System
+from allocenv.problems.storage.simulator.system import CompiledSystem, System
 from allocenv.problems.storage.simulator.trace import Requests, Trace
 from allocenv.problems.storage.solvers.binned_features import observe_for_sibyl, sibyl_bin_counts
 from allocenv.problems.storage.solvers.c51 import N_ATOMS, Distributions, c51_step, greedy_c51_action
@@ -84,7 +84,14 @@ class Sibyl:
 
         def serve_chunk(latencies: Array) -> None:
             _replay(
-                requests, simulation.rules, simulation.state, 0, self.state, params.epsilon, params.gamma, latencies
+                requests,
+                simulation.compiled_system,
+                simulation.state,
+                0,
+                self.state,
+                params.epsilon,
+                params.gamma,
+                latencies,
             )
 
         n_served = int(self.state.buffer.n_added[0])
@@ -112,7 +119,7 @@ class Sibyl:
 @kernel
 def _replay(
     requests: Requests,
-    rules: Rules,
+    system: CompiledSystem,
     state: State,
     row: int,
     agent: SibylState,
@@ -125,25 +132,25 @@ def _replay(
     rng = agent.rng
 
     for i in range(latencies.size):
-        observe_for_sibyl(requests, rules, state, row, obs)
+        observe_for_sibyl(requests, system, state, row, obs)
         set_next_obs(agent.buffer, obs)
 
         if uniform(rng) < epsilon:
-            device = next_bits(rng) % rules.capacity.size
+            device = next_bits(rng) % system.capacity.size
         else:
             forward_acting(agent.q_net, obs)
             device = greedy_c51_action(agent.q_net.network, agent.distributions.scratch)
 
-        latencies[i] = serve(requests, rules, state, row, device)
-        add_transition(agent.buffer, obs, device, _last_reward(rules, state, row, gamma))
+        latencies[i] = serve(requests, system, state, row, device)
+        add_transition(agent.buffer, obs, device, _last_reward(system, state, row, gamma))
 
 
 @kernel
-def _last_reward(rules: Rules, state: State, row: int, gamma: float) -> float:
+def _last_reward(system: CompiledSystem, state: State, row: int, gamma: float) -> float:
     """Return the scaled reward of the request that was just served."""
     reward: float = 1.0 / state.last_latency[row]
     if state.last_evictions[row] > 0:
         reward = max(0.0, reward - EVICTION_PENALTY * state.last_eviction_us[row])
 
-    scale: float = (1.0 - gamma) * rules.timing.first_page_us[READ, 0]
+    scale: float = (1.0 - gamma) * system.timing.first_page_us[READ, 0]
     return scale * reward

@@ -1,1 +1,1 @@
-"""Where missions come from: generators, files, and the fixed sets for evaluation."""
+"""Where instances come from: generators, files, and the fixed sets for evaluation."""

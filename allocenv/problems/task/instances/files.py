@@ -3,7 +3,7 @@
 import json
 from typing import TYPE_CHECKING
 
-from allocenv.problems.task.instance import NO_OWNER, Mission, build_mission
+from allocenv.problems.task.instance import NO_OWNER, TaskInstance, build_instance
 from allocenv.utils.errors import InputError
 
 if TYPE_CHECKING:  # a reader is imported only when a file is read
@@ -16,7 +16,7 @@ SUPPORTED_SETTINGS = {"name", "slots", "carry"}
 SUPPORTED_FIELDS = {"id", "abilities", "needs", "x", "y", "cost", "rate", "value", "work", "arrival", "owner"}
 
 
-def read_mission(path: str) -> Mission:
+def read_instance(path: str) -> TaskInstance:
     """Return the mission in a JSON file. Raises InputError if it is invalid, or if it needs the problem `missions`."""
     from allocenv.problems.missions.readers.mission import read_mission_file
 
@@ -30,7 +30,7 @@ def read_mission(path: str) -> Mission:
         if task["owner"] is not None and task["owner"] not in index_of:
             raise task.error("owner", task["owner"], "the id of an entity")
 
-    return build_mission(
+    return build_instance(
         cost=[entity["cost"] for entity in entities],
         ability=file.amounts(entities, "abilities"),
         value=[task["value"] for task in tasks],
@@ -49,44 +49,44 @@ def read_mission(path: str) -> Mission:
     )
 
 
-def mission_json(mission: Mission) -> str:
-    """Return the text of a file from which `read_mission` reads this mission. The rules of a preset are not in it."""
+def instance_json(instance: TaskInstance) -> str:
+    """Return the text of a file from which `read_instance` reads this mission. The rules of a preset are not in it."""
     content = {
-        "name": mission.name,
-        "slots": mission.slots,
-        "entities": [_entity_fields(mission, entity) for entity in range(mission.n_entities)],
-        "tasks": [_task_fields(mission, task) for task in range(mission.n_tasks)],
+        "name": instance.name,
+        "slots": instance.slots,
+        "entities": [_entity_fields(instance, entity) for entity in range(instance.n_entities)],
+        "tasks": [_task_fields(instance, task) for task in range(instance.n_tasks)],
     }
     return json.dumps(content, indent=1, ensure_ascii=False) + "\n"
 
 
-def _entity_fields(mission: Mission, entity: int) -> dict[str, object]:
-    x, y = mission.xy[entity].tolist()
+def _entity_fields(instance: TaskInstance, entity: int) -> dict[str, object]:
+    x, y = instance.xy[entity].tolist()
     return {
-        "id": mission.entity_name(entity),
-        "abilities": mission.ability[entity].tolist(),
-        "cost": float(mission.cost[entity]),
+        "id": instance.entity_name(entity),
+        "abilities": instance.ability[entity].tolist(),
+        "cost": float(instance.cost[entity]),
         "x": x,
         "y": y,
-        "rate": float(mission.rate[entity]),
+        "rate": float(instance.rate[entity]),
     }
 
 
-def _task_fields(mission: Mission, task: int) -> dict[str, object]:
-    x, y = mission.task_xy[task].tolist()
+def _task_fields(instance: TaskInstance, task: int) -> dict[str, object]:
+    x, y = instance.task_xy[task].tolist()
     fields = {
-        "id": mission.task_name(task),
-        "needs": mission.need[task].tolist(),
-        "value": float(mission.value[task]),
+        "id": instance.task_name(task),
+        "needs": instance.need[task].tolist(),
+        "value": float(instance.value[task]),
         "x": x,
         "y": y,
-        "work": float(mission.work[task]),
-        "arrival": float(mission.arrival[task]),
-        "rate": float(mission.task_rate[task]),
+        "work": float(instance.work[task]),
+        "arrival": float(instance.arrival[task]),
+        "rate": float(instance.task_rate[task]),
     }
 
-    if mission.owner[task] != NO_OWNER:
-        fields["owner"] = mission.entity_name(int(mission.owner[task]))
+    if instance.owner[task] != NO_OWNER:
+        fields["owner"] = instance.entity_name(int(instance.owner[task]))
     return fields
 
 

@@ -1,6 +1,6 @@
-"""Random missions, calibrated to the published instances of each preset.
+"""Random instances, calibrated to the published instances of each preset.
 
-Each generator takes a random number generator, the mission sizes, and the task arrival times, [Q].
+Each generator takes a random number generator, the instance sizes, and the task arrival times, [Q].
 """
 
 import math
@@ -9,12 +9,12 @@ from collections.abc import Callable
 import numpy as np
 
 from allocenv.core import Array
-from allocenv.problems.task.instance import Mission, build_mission
-from allocenv.problems.task.paper.published import almighty_mission
+from allocenv.problems.task.instance import TaskInstance, build_instance
+from allocenv.problems.task.paper.published import almighty_instance
 from allocenv.problems.task.state import Shape
 
 # Statistics of RBF's entities and tasks. Material's tasks have the same needs. See the data file's README.
-PUBLISHED_ABILITIES = 3.0  # totals are rescaled for missions with a different number of abilities
+PUBLISHED_ABILITIES = 3.0  # totals are rescaled for instances with a different number of abilities
 RBF_COSTS = np.repeat(np.arange(1, 9) / 10.0, (6, 13, 12, 8, 6, 8, 2, 5))  # repeated by frequency
 RBF_ABILITY_PER_COST = (46.0, 12.0)  # mean and standard deviation of total ability / cost
 RBF_ABILITY_PER_COST_RANGE = (22.0, 95.0)
@@ -34,19 +34,19 @@ MATERIAL_MAP = 100
 MATERIAL_TASK_AREA = 61
 
 
-def rbf(rng: np.random.Generator, shape: Shape, arrival: Array) -> Mission:
-    """Generate an RBF mission: the tasks lie on a 7 x 7 grid, and the entities start at its centre."""
+def rbf(rng: np.random.Generator, shape: Shape, arrival: Array) -> TaskInstance:
+    """Generate an RBF instance: the tasks lie on a 7 x 7 grid, and the entities start at its centre."""
     cost = rng.choice(RBF_COSTS, shape.entities)
     ability_per_cost = np.clip(rng.normal(*RBF_ABILITY_PER_COST, shape.entities), *RBF_ABILITY_PER_COST_RANGE)
     ability = _sample_abilities(rng, shape, cost * ability_per_cost)
     need, value = _sample_tasks(rng, shape, ability, RBF_VALUE_PER_NEED)
 
-    return build_mission(
+    return build_instance(
         cost,
         ability,
         value,
         need,
-        slots=shape.slots,
+        slots=shape.bins,
         xy=np.full((shape.entities, 2), RBF_GRID // 2),
         task_xy=rng.integers(0, RBF_GRID, (shape.tasks, 2)),
         arrival=arrival,
@@ -54,18 +54,18 @@ def rbf(rng: np.random.Generator, shape: Shape, arrival: Array) -> Mission:
     )
 
 
-def material(rng: np.random.Generator, shape: Shape, arrival: Array) -> Mission:
-    """Generate a Material mission: trucks on a 100 x 100 map, whose abilities sum to five times their cost."""
+def material(rng: np.random.Generator, shape: Shape, arrival: Array) -> TaskInstance:
+    """Generate a Material instance: trucks on a 100 x 100 map, whose abilities sum to five times their cost."""
     cost = rng.integers(1, 15, shape.entities).astype(np.float64)
     ability = _sample_abilities(rng, shape, 5.0 * cost)
     need, value = _sample_tasks(rng, shape, ability, MATERIAL_VALUE_PER_NEED)
 
-    return build_mission(
+    return build_instance(
         cost,
         ability,
         value,
         need,
-        slots=shape.slots,
+        slots=shape.bins,
         xy=rng.integers(0, MATERIAL_MAP, (shape.entities, 2)),
         task_xy=rng.integers(0, MATERIAL_TASK_AREA, (shape.tasks, 2)),
         arrival=arrival,
@@ -101,8 +101,8 @@ def limit_needs(need: Array, ability: Array) -> Array:
     return limited
 
 
-def electric(rng: np.random.Generator, shape: Shape, arrival: Array) -> Mission:
-    """Generate an Electric mission, in which areas lend each other power.
+def electric(rng: np.random.Generator, shape: Shape, arrival: Array) -> TaskInstance:
+    """Generate an Electric instance, in which areas lend each other power.
 
     An area cannot lend power while it has an open request. A request is for twice the area's power, and is worth twice
     the area's value. The distributions are fitted to the 20 published areas.
@@ -123,12 +123,12 @@ def electric(rng: np.random.Generator, shape: Shape, arrival: Array) -> Mission:
     turns = [rng.permutation(n_areas) for _ in range(math.ceil(shape.tasks / n_areas))]
     owner = np.concatenate(turns)[: shape.tasks]
 
-    return build_mission(
+    return build_instance(
         cost=np.zeros(n_areas),
         ability=ability,
         value=2.0 * value[owner],
         need=2.0 * ability[owner],
-        slots=shape.slots,
+        slots=shape.bins,
         xy=xy,
         rate=rate,
         task_xy=xy[owner],
@@ -139,12 +139,12 @@ def electric(rng: np.random.Generator, shape: Shape, arrival: Array) -> Mission:
     )
 
 
-def almighty(rng: np.random.Generator, shape: Shape, arrival: Array) -> Mission:
-    """Return the `almighty` mission. It is deterministic, and its sizes depend only on the number of abilities."""
-    return almighty_mission(shape.abilities)
+def almighty(rng: np.random.Generator, shape: Shape, arrival: Array) -> TaskInstance:
+    """Return the `almighty` instance. It is deterministic, and its sizes depend only on the number of abilities."""
+    return almighty_instance(shape.abilities)
 
 
-GENERATORS: dict[str, Callable[[np.random.Generator, Shape, Array], Mission]] = {
+GENERATORS: dict[str, Callable[[np.random.Generator, Shape, Array], TaskInstance]] = {
     "rbf": rbf,
     "material": material,
     "electric": electric,

@@ -16,7 +16,7 @@ import numpy as np
 
 from allocenv.core import Array, BoolArray, FeatureNames, Observation
 from allocenv.core.resource_state import UNPLACED
-from allocenv.problems.task.params import CHEBYSHEV, EUCLIDEAN, MANHATTAN, Rules
+from allocenv.problems.task.params import CHEBYSHEV, EUCLIDEAN, MANHATTAN, Params
 from allocenv.problems.task.state import OPEN, State
 
 METRICS = (MANHATTAN, CHEBYSHEV, EUCLIDEAN)
@@ -39,7 +39,7 @@ class _Units(NamedTuple):
 
 
 def feature_names(n_abilities: int) -> FeatureNames:
-    """Return the column descriptions for missions with this many abilities."""
+    """Return the column descriptions for instances with this many abilities."""
     abilities = [f"ability {index}" for index in range(n_abilities)]
     needs = [f"need of {ability}" for ability in abilities]
     lacking = [f"{need} that its team still lacks" for need in needs]
@@ -51,28 +51,28 @@ def feature_names(n_abilities: int) -> FeatureNames:
     )
 
 
-def observe(rules: Rules, state: State, step_limit: int, out: Observation, rows: slice) -> None:
+def observe(params: Params, state: State, step_limit: int, out: Observation, rows: slice) -> None:
     """Write the observation of these rows into `out`, which starts as `Observation.zeros`."""
     units = _normalisation_units(state, rows)
     is_open = state.phase[rows] == OPEN  # [B, T]
     need = state.alloc.capacity[rows].transpose(0, 2, 1)  # [B, T, K]
     lacking = np.maximum(need - state.alloc.used[rows].transpose(0, 2, 1), 0)
 
-    work = np.take_along_axis(state.task_work[rows], state.slot_task[rows], axis=1)
+    work = np.take_along_axis(state.task_work[rows], state.bin_task[rows], axis=1)
     task_columns = [
-        state.slot_value[rows] / units.money,
+        state.bin_value[rows] / units.money,
         need / units.ability,
-        state.slot_xy[rows] / units.length[..., None],
-        0.5 * state.slot_rate[rows] * units.length / units.money,
-        (rules.horizon - state.now[rows, None] - work) / rules.horizon,
+        state.bin_xy[rows] / units.length[..., None],
+        0.5 * state.bin_rate[rows] * units.length / units.money,
+        (params.horizon - state.now[rows, None] - work) / params.horizon,
         lacking / units.ability,
     ]
     out.bins[rows, :-1] = _join_columns(task_columns, is_open)
 
     exists = np.arange(state.cost.shape[1]) < state.n_entities[rows, None]  # [B, M]
-    slot_of = np.where(exists, state.alloc.bin_of[rows], UNPLACED)
-    is_free = exists & (slot_of == UNPLACED) & (state.n_owned_tasks[rows] == 0)
-    in_open_team = (slot_of != UNPLACED) & np.take_along_axis(is_open, slot_of, axis=1)
+    bin_of = np.where(exists, state.alloc.bin_of[rows], UNPLACED)
+    is_free = exists & (bin_of == UNPLACED) & (state.n_owned_tasks[rows] == 0)
+    in_open_team = (bin_of != UNPLACED) & np.take_along_axis(is_open, bin_of, axis=1)
     is_available = is_free | in_open_team
 
     ability = state.alloc.demand[rows, :, 0]  # [B, M, K]
@@ -84,13 +84,13 @@ def observe(rules: Rules, state: State, step_limit: int, out: Observation, rows:
         is_available,
     ]
     out.slots[rows, :-1] = _join_columns(entity_columns, is_available)
-    out.slot_bin[rows, :-1] = slot_of
+    out.slot_bin[rows, :-1] = bin_of
 
     is_wanted = ((lacking > 0) & is_open[..., None]).any(axis=1, keepdims=True)  # [B, 1, K]
     out.slot_mask[rows, :-1] = is_free & ((ability > 0) & is_wanted).any(axis=2)
     out.slot_mask[rows, -1] = True
 
-    time_per_distance = np.equal(METRICS, rules.metric) * units.length / (rules.speed * rules.horizon)
+    time_per_distance = np.equal(METRICS, params.metric) * units.length / (params.speed * params.horizon)
     n_steps = step_limit - state.steps_left[rows]
     is_over = state.is_over[rows] | (n_steps >= step_limit)
     out.context[rows] = np.column_stack([time_per_distance, n_steps / STEPS_PER_UNIT, is_over])

@@ -1,7 +1,7 @@
-"""The observation with whole teams as actions: features of the proposed teams, the task slots and the mission.
+"""The observation with whole teams as actions: features of the proposed teams, the task bins and the instance.
 
-In the `Observation`, `slots` describes the team proposed for each task slot, followed by one entry for waiting, and
-`bins` describes the task slots. Times are in tenths of the horizon. Costs and values are in units of the mean value of
+In the `Observation`, `slots` describes the team proposed for each task bin, followed by one entry for waiting, and
+`bins` describes the task bins. Times are in tenths of the horizon. Costs and values are in units of the mean value of
 the tasks that have been opened so far.
 """
 
@@ -13,7 +13,7 @@ from allocenv.core.resource_state import UNPLACED
 from allocenv.jit import kernel
 from allocenv.jit.indices import as_index
 from allocenv.problems.task.model import distance, service_cost, travel_time
-from allocenv.problems.task.params import Rules
+from allocenv.problems.task.params import Params
 from allocenv.problems.task.proposals import Proposals
 from allocenv.problems.task.state import CLOSED, EMPTY, EPSILON, OPEN, State
 from allocenv.problems.task.teams.building import refill_time
@@ -51,77 +51,79 @@ FEATURE_NAMES = FeatureNames(
 
 @kernel
 def observe(
-    rules: Rules, state: State, scratch: Scratch, proposals: Proposals, out: Observation, lo: int, hi: int
+    params: Params, state: State, scratch: Scratch, proposals: Proposals, out: Observation, lo: int, hi: int
 ) -> None:
     """Write the observation into `out`, which starts as `Observation.zeros`."""
     wait = proposals.is_legal.shape[1]
     for row in range(lo, hi):
-        for slot in range(state.n_slots[row]):
-            if state.phase[row, slot] == EMPTY:
-                out.bins[row, slot, IS_EMPTY] = 1.0
+        for task_bin in range(state.n_bins[row]):
+            if state.phase[row, task_bin] == EMPTY:
+                out.bins[row, task_bin, IS_EMPTY] = 1.0
             else:
-                _describe_task(rules, state, scratch, row, slot, out.bins[row, slot])
+                _describe_task(params, state, scratch, row, task_bin, out.bins[row, task_bin])
 
-            if proposals.is_legal[row, slot]:
-                out.slot_mask[row, slot] = True
-                out.slot_bin[row, slot] = slot
-                _describe_team(state, scratch, proposals, row, slot, out.slots[row, slot])
+            if proposals.is_legal[row, task_bin]:
+                out.slot_mask[row, task_bin] = True
+                out.slot_bin[row, task_bin] = task_bin
+                _describe_team(state, scratch, proposals, row, task_bin, out.slots[row, task_bin])
                 for i in range(N_ROUND_FEATURES):
-                    out.context[row, i] = proposals.features[row, slot, i]
+                    out.context[row, i] = proposals.features[row, task_bin, i]
 
         out.slot_mask[row, wait] = True
         out.slots[row, wait, IS_WAITING] = 1.0
 
-        time_to_refill = refill_time(rules, state.now[row]) - state.now[row]
-        out.context[row, TIME_TO_REFILL] = 2.0 * min(time_to_refill / (TIME_UNIT * rules.horizon), 1.0)
+        time_to_refill = refill_time(params, state.now[row]) - state.now[row]
+        out.context[row, TIME_TO_REFILL] = 2.0 * min(time_to_refill / (TIME_UNIT * params.horizon), 1.0)
 
 
 @kernel
 def _describe_team(
-    state: State, scratch: Scratch, proposals: Proposals, row: int, slot: int, features: FloatArray
+    state: State, scratch: Scratch, proposals: Proposals, row: int, task_bin: int, features: FloatArray
 ) -> None:
     for i in range(N_FEATURES):
-        features[i] = proposals.features[row, slot, i]
+        features[i] = proposals.features[row, task_bin, i]
 
     team_cost = 0.0
     shared_cost = 0.0
     for entity in range(state.n_entities[row]):
-        if not scratch.team[row, slot, entity]:
+        if not scratch.team[row, task_bin, entity]:
             continue
-        cost = service_cost(state, row, entity, slot)
+        cost = service_cost(state, row, entity, task_bin)
         team_cost += cost
-        for other in range(state.n_slots[row]):
-            if other != slot and proposals.is_legal[row, other] and scratch.team[row, other, entity]:
+        for other in range(state.n_bins[row]):
+            if other != task_bin and proposals.is_legal[row, other] and scratch.team[row, other, entity]:
                 shared_cost += cost
 
-    features[EXTRA_COST] = clip(8.0 * (team_cost - scratch.cover_cost[row, slot]) / state.value_unit[row], 0.0, 4.0)
+    features[EXTRA_COST] = clip(8.0 * (team_cost - scratch.cover_cost[row, task_bin]) / state.value_unit[row], 0.0, 4.0)
     features[TEAM_OVERLAP] = min(shared_cost / max(team_cost, EPSILON), 4.0)
 
 
 @kernel
-def _describe_task(rules: Rules, state: State, scratch: Scratch, row: int, slot: int, features: FloatArray) -> None:
-    time_unit = TIME_UNIT * rules.horizon
-    grace_left = (state.decay_start[row, slot] - state.now[row]) / time_unit
-    features[TASK_VALUE] = min(state.slot_value[row, slot] / state.value_unit[row], 4.0)
-    features[GRACE_LEFT] = clip(grace_left, -1.0, 1.0) if rules.decay < 1.0 else 1.0
+def _describe_task(
+    params: Params, state: State, scratch: Scratch, row: int, task_bin: int, features: FloatArray
+) -> None:
+    time_unit = TIME_UNIT * params.horizon
+    grace_left = (state.decay_start[row, task_bin] - state.now[row]) / time_unit
+    features[TASK_VALUE] = min(state.bin_value[row, task_bin] / state.value_unit[row], 4.0)
+    features[GRACE_LEFT] = clip(grace_left, -1.0, 1.0) if params.decay < 1.0 else 1.0
 
-    if state.phase[row, slot] == OPEN:
+    if state.phase[row, task_bin] == OPEN:
         features[IS_OPEN] = 1.0
-        features[TASK_COST] = min(scratch.cover_cost[row, slot] / state.value_unit[row], 4.0)
-        if scratch.cover_cost[row, slot] < np.inf:
-            features[COVER_ARRIVAL] = min(_cover_arrival(rules, state, scratch, row, slot) / time_unit, 3.0)
+        features[TASK_COST] = min(scratch.cover_cost[row, task_bin] / state.value_unit[row], 4.0)
+        if scratch.cover_cost[row, task_bin] < np.inf:
+            features[COVER_ARRIVAL] = min(_cover_arrival(params, state, scratch, row, task_bin) / time_unit, 3.0)
     else:
         features[IS_CLOSED] = 1.0
-        features[TASK_COST] = min(state.team_cost[row, slot] / state.value_unit[row], 4.0)
-        features[TIME_TO_FINISH] = min((state.finish_time[row, slot] - state.now[row]) / time_unit, 3.0)
+        features[TASK_COST] = min(state.team_cost[row, task_bin] / state.value_unit[row], 4.0)
+        features[TIME_TO_FINISH] = min((state.finish_time[row, task_bin] - state.now[row]) / time_unit, 3.0)
 
     n_open = 0
     travel_to_open = 0.0
     travel_to_closed = np.inf
-    for other in range(state.n_slots[row]):
-        if other == slot:
+    for other in range(state.n_bins[row]):
+        if other == task_bin:
             continue
-        travel = _travel_between(rules, state, row, other, slot) / time_unit
+        travel = _travel_between(params, state, row, other, task_bin) / time_unit
         if state.phase[row, other] == OPEN:
             n_open += 1
             travel_to_open += travel
@@ -133,25 +135,25 @@ def _describe_task(rules: Rules, state: State, scratch: Scratch, row: int, slot:
 
 
 @kernel
-def _cover_arrival(rules: Rules, state: State, scratch: Scratch, row: int, slot: int) -> float:
-    """Return the entities' mean time to reach the slot's task, weighted by their savings for that task."""
+def _cover_arrival(params: Params, state: State, scratch: Scratch, row: int, task_bin: int) -> float:
+    """Return the entities' mean time to reach the bin's task, weighted by their savings for that task."""
     total_saving = 0.0
     weighted_time = 0.0
     for entity in range(state.n_entities[row]):
-        current_slot = as_index(state.alloc.bin_of[row, entity])
-        if current_slot == UNPLACED:
-            time = travel_time(rules, state, row, entity, slot)
+        current_bin = as_index(state.alloc.bin_of[row, entity])
+        if current_bin == UNPLACED:
+            time = travel_time(params, state, row, entity, task_bin)
         else:
-            busy_time = state.finish_time[row, current_slot] - state.now[row]
-            time = busy_time + _travel_between(rules, state, row, current_slot, slot)
+            busy_time = state.finish_time[row, current_bin] - state.now[row]
+            time = busy_time + _travel_between(params, state, row, current_bin, task_bin)
 
-        total_saving += scratch.saving[row, slot, entity]
-        weighted_time += scratch.saving[row, slot, entity] * time
+        total_saving += scratch.saving[row, task_bin, entity]
+        weighted_time += scratch.saving[row, task_bin, entity] * time
     return weighted_time / max(total_saving, EPSILON)
 
 
 @kernel
-def _travel_between(rules: Rules, state: State, row: int, from_slot: int, to_slot: int) -> float:
-    dx = state.slot_xy[row, to_slot, 0] - state.slot_xy[row, from_slot, 0]
-    dy = state.slot_xy[row, to_slot, 1] - state.slot_xy[row, from_slot, 1]
-    return distance(rules.metric, dx, dy) / rules.speed
+def _travel_between(params: Params, state: State, row: int, from_bin: int, to_bin: int) -> float:
+    dx = state.bin_xy[row, to_bin, 0] - state.bin_xy[row, from_bin, 0]
+    dy = state.bin_xy[row, to_bin, 1] - state.bin_xy[row, from_bin, 1]
+    return distance(params.metric, dx, dy) / params.speed

@@ -12,7 +12,7 @@ import numpy as np
 
 from allocenv.core import Array, IntArray
 from allocenv.jit import by_address
-from allocenv.problems.task.instance import NO_OWNER, Mission, build_mission
+from allocenv.problems.task.instance import NO_OWNER, TaskInstance, build_instance
 from allocenv.utils.files.io import read_text
 from allocenv.utils.files.paths import data_file
 
@@ -107,13 +107,13 @@ def _electric_constants(table: dict[str, Any]) -> Constants:
     )
 
 
-def published_mission(preset: str, keep_quirks: bool = False) -> Mission:
+def published_instance(preset: str, keep_quirks: bool = False) -> TaskInstance:
     """Return the published instance of a preset.
 
     Electric's positions and owners are corrected unless `keep_quirks` is set, which paper mode requires.
     """
     if preset == "almighty":
-        return almighty_mission()
+        return almighty_instance()
 
     constants = published_constants(preset)
     agents = constants.agents
@@ -122,7 +122,7 @@ def published_mission(preset: str, keep_quirks: bool = False) -> Mission:
     name = f"{preset}-published"
 
     if preset != "electric":
-        return build_mission(
+        return build_instance(
             cost=agents[:, MONEY],
             ability=agents[:, MONEY + 1 :],
             value=tasks[:, MONEY],
@@ -133,7 +133,7 @@ def published_mission(preset: str, keep_quirks: bool = False) -> Mission:
             name=name,
         )
 
-    return build_mission(
+    return build_instance(
         cost=agents[:, MONEY],
         ability=agents[:, [POWER]],
         value=tasks[:, MONEY],
@@ -148,15 +148,15 @@ def published_mission(preset: str, keep_quirks: bool = False) -> Mission:
     )
 
 
-def almighty_mission(n_abilities: int = 8) -> Mission:
-    """Return the `almighty` mission of arXiv 2407.00496, whose optimum is 35 for 8 abilities.
+def almighty_instance(n_abilities: int = 8) -> TaskInstance:
+    """Return the `almighty` instance of arXiv 2407.00496, whose optimum is 35 for 8 abilities.
 
     Each ability has three specialists and a task of value 3. One generalist has all abilities, and one task of value
     20 needs them all. Every entity costs 1.
     """
     single_abilities = np.eye(n_abilities)
     all_abilities = np.ones((1, n_abilities))
-    return build_mission(
+    return build_instance(
         cost=np.ones(3 * n_abilities + 1),
         ability=np.concatenate([np.repeat(single_abilities, 3, axis=0), all_abilities]),
         value=[3.0] * n_abilities + [20.0],

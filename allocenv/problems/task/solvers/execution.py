@@ -1,6 +1,6 @@
 """Executes a round's plan, one entity per action. Used by all policies for `action="entity"`.
 
-A policy plans a whole round at once by writing `Scratch.planned_slot`. The plan stays valid as long as no other policy
+A policy plans a whole round at once by writing `Scratch.planned_bin`. The plan stays valid as long as no other policy
 acts. To detect that, `Scratch.expected_steps` holds the number of steps that should be left at the next call.
 """
 
@@ -11,7 +11,7 @@ from allocenv.core.batch import Batch
 from allocenv.jit import kernel
 from allocenv.problems.task.model import contributes, is_free
 from allocenv.problems.task.problem import TaskAllocation
-from allocenv.problems.task.state import NO_SLOT, OPEN, State
+from allocenv.problems.task.state import NO_BIN, OPEN, State
 from allocenv.problems.task.teams.scratch import NO_PLAN, Scratch
 
 
@@ -42,13 +42,13 @@ def next_action(state: State, scratch: Scratch, actions: IntArray, row: int) -> 
     waits.
     """
     for entity in range(state.n_entities[row]):
-        slot = scratch.planned_slot[row, entity]
-        if slot == NO_SLOT:
+        task_bin = scratch.planned_bin[row, entity]
+        if task_bin == NO_BIN:
             continue
-        scratch.planned_slot[row, entity] = NO_SLOT
-        if is_free(state, row, entity) and contributes(state, row, entity, slot):
+        scratch.planned_bin[row, entity] = NO_BIN
+        if is_free(state, row, entity) and contributes(state, row, entity, task_bin):
             actions[row, 0] = entity
-            actions[row, 1] = slot
+            actions[row, 1] = task_bin
             scratch.expected_steps[row] = state.steps_left[row] - 1
             return
 
@@ -58,6 +58,6 @@ def next_action(state: State, scratch: Scratch, actions: IntArray, row: int) -> 
     actions[row, 1] = wait
     scratch.expected_steps[row] = NO_PLAN
 
-    for slot in range(state.n_slots[row]):
-        if state.phase[row, slot] == OPEN and state.alloc.n_held[row, slot] > 0:
-            actions[row, 1] = slot
+    for task_bin in range(state.n_bins[row]):
+        if state.phase[row, task_bin] == OPEN and state.alloc.n_held[row, task_bin] > 0:
+            actions[row, 1] = task_bin

@@ -18,7 +18,7 @@ from allocenv.jit.indices import as_index
 from allocenv.jit.random import KernelRng, make_rng, next_bits
 from allocenv.problems.task.problem import TaskAllocation
 from allocenv.problems.task.solvers.rounds import RoundTracker, lacking_needs
-from allocenv.problems.task.state import NO_SLOT, NO_TASK, State
+from allocenv.problems.task.state import NO_BIN, NO_TASK, State
 
 POPULATION = 200
 GENERATIONS = 1000
@@ -45,18 +45,18 @@ class GeneticPolicy:
         rows, rounds = self._tracker.pending_rounds()
         unmet_needs = lacking_needs(state, rows)
 
-        planned_slots = np.full(rounds.is_free.shape, NO_SLOT)
+        planned_bins = np.full(rounds.is_free.shape, NO_BIN)
         for i, row in enumerate(rows.tolist()):
             # A pending round always has at least one free entity and one open task.
             entities = np.flatnonzero(rounds.is_free[i])
-            slots = np.flatnonzero(rounds.is_open[i])
-            cost = np.where(rounds.can_serve[i], rounds.cost[i], PROHIBITIVE_COST)[np.ix_(entities, slots)]
+            task_bins = np.flatnonzero(rounds.is_open[i])
+            cost = np.where(rounds.can_serve[i], rounds.cost[i], PROHIBITIVE_COST)[np.ix_(entities, task_bins)]
             ability = state.alloc.demand[row, entities, 0].astype(np.int64)
 
-            tasks = evolve_assignment(cost, ability, unmet_needs[i, slots], rounds.value[i, slots], self.rng)
-            planned_slots[i, entities] = np.where(tasks == NO_TASK, NO_SLOT, slots[tasks])
+            tasks = evolve_assignment(cost, ability, unmet_needs[i, task_bins], rounds.value[i, task_bins], self.rng)
+            planned_bins[i, entities] = np.where(tasks == NO_TASK, NO_BIN, task_bins[tasks])
 
-        self._tracker.set_plans(rows, planned_slots)
+        self._tracker.set_plans(rows, planned_bins)
         return self._tracker.actions()
 
 

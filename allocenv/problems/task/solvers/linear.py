@@ -43,14 +43,14 @@ def patience_weights(tolerance: float = 0.3) -> Array:
 
 
 def pretrained_weights() -> Array:
-    """Return the weights of `linear_cma`, which CMA-ES has found on missions of its preset."""
+    """Return the weights of `linear_cma`, which CMA-ES has found on instances of its preset."""
     return np.asarray(load_file(PRETRAINED_FILE)["score"], np.float64)
 
 
 class TunedPatience(NamedTuple):
     """A rule that sends a team if its cost is less than (1 + tolerance) times the task's cover cost.
 
-    The defaults were tuned on other missions of the `rbf` preset: `python -m benchmarks.tuning.rules task`.
+    The defaults were tuned on other instances of the `rbf` preset: `python -m benchmarks.tuning.model_params task`.
     """
 
     tolerance: float = 0.3

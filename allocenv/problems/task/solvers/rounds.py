@@ -10,7 +10,7 @@ from allocenv.core.resource_state import UNPLACED
 from allocenv.problems.task.params import travel_times
 from allocenv.problems.task.problem import TaskAllocation
 from allocenv.problems.task.solvers.execution import needs_plan, next_actions
-from allocenv.problems.task.state import EPSILON, NO_SLOT, OPEN, State
+from allocenv.problems.task.state import EPSILON, NO_BIN, OPEN, State
 from allocenv.problems.task.teams.scratch import empty_scratch
 
 NO_SITUATION = -1  # marks a row that has made no decision yet
@@ -41,7 +41,7 @@ class RoundTracker:
         self.batch = batch
         self._scratch = empty_scratch(batch.n, shape)
         # The free entities and the unmet needs at each row's last decision.
-        self._last_situation = np.full((batch.n, shape.entities + shape.slots * shape.abilities), NO_SITUATION)
+        self._last_situation = np.full((batch.n, shape.entities + shape.bins * shape.abilities), NO_SITUATION)
 
     def pending_rounds(self) -> tuple[LongArray, Rounds]:
         """Return the rows that need a decision, [D], and their rounds.
@@ -51,7 +51,7 @@ class RoundTracker:
         state: State = self.batch.state.model
         scratch = self._scratch
         rows = np.flatnonzero(needs_plan(state, scratch) & (state.steps_left > 0))
-        scratch.planned_slot[rows] = NO_SLOT
+        scratch.planned_bin[rows] = NO_BIN
 
         is_new_episode = state.steps_left[rows] >= scratch.steps_at_planning[rows]
         self._last_situation[rows[is_new_episode]] = NO_SITUATION
@@ -69,8 +69,8 @@ class RoundTracker:
         return rows[is_due], Rounds(*(array[is_due] for array in rounds))
 
     def set_plans(self, rows: LongArray, assignment: LongArray) -> None:
-        """Set the plans of these rows: the slot that each entity joins, or NO_SLOT, [D, M]."""
-        self._scratch.planned_slot[rows] = assignment
+        """Set the plans of these rows: the bin that each entity joins, or NO_SLOT, [D, M]."""
+        self._scratch.planned_bin[rows] = assignment
 
     def actions(self) -> IntArray:
         """Return the next action of each row, [B, 2]: it continues its plan, or waits."""
@@ -80,20 +80,20 @@ class RoundTracker:
 def observe_rounds(batch: Batch[TaskAllocation], rows: LongArray) -> Rounds:
     """Return the current rounds of these rows."""
     state: State = batch.state.model
-    rules = batch.problem.rules
+    params = batch.problem.model_params
 
     exists = np.arange(state.cost.shape[1]) < state.n_entities[rows, None]
     is_free = exists & (state.alloc.bin_of[rows] == UNPLACED) & (state.n_owned_tasks[rows] == 0)
     is_open = state.phase[rows] == OPEN
 
-    offsets = state.slot_xy[rows][:, None] - state.xy[rows][:, :, None]  # [D, M, T, 2]
+    offsets = state.bin_xy[rows][:, None] - state.xy[rows][:, :, None]  # [D, M, T, 2]
     distances = np.sqrt((offsets**2).sum(axis=3))
-    rates = state.rate[rows][:, :, None] + state.slot_rate[rows][:, None]
+    rates = state.rate[rows][:, :, None] + state.bin_rate[rows][:, None]
     cost = state.cost[rows][:, :, None] + 0.5 * rates * distances
 
-    work = np.take_along_axis(state.task_work[rows], state.slot_task[rows].clip(0), axis=1)
-    finish_times = state.now[rows][:, None, None] + travel_times(rules, offsets) + work[:, None]
-    in_time = finish_times <= rules.horizon + EPSILON
+    work = np.take_along_axis(state.task_work[rows], state.bin_task[rows].clip(0), axis=1)
+    finish_times = state.now[rows][:, None, None] + travel_times(params, offsets) + work[:, None]
+    in_time = finish_times <= params.horizon + EPSILON
 
     has_ability = state.alloc.demand[rows][:, :, 0] > 0  # [D, M, K]
     is_lacking = lacking_needs(state, rows) > 0  # [D, T, K]
@@ -101,7 +101,7 @@ def observe_rounds(batch: Batch[TaskAllocation], rows: LongArray) -> Rounds:
 
     scale = state.value_unit[rows][:, None]
     return Rounds(
-        value=((state.slot_value[rows] - state.team_cost[rows]) / scale).astype(np.float32),
+        value=((state.bin_value[rows] - state.team_cost[rows]) / scale).astype(np.float32),
         cost=(cost / scale[..., None]).astype(np.float32),
         is_free=is_free,
         is_open=is_open,
@@ -110,7 +110,7 @@ def observe_rounds(batch: Batch[TaskAllocation], rows: LongArray) -> Rounds:
 
 
 def lacking_needs(state: State, rows: LongArray) -> LongArray:
-    """Return what the teams of these rows' open tasks still lack, [D, T, K]; 0 for other slots."""
+    """Return what the teams of these rows' open tasks still lack, [D, T, K]; 0 for other bins."""
     lacking = (state.alloc.capacity[rows].astype(np.int64) - state.alloc.used[rows]).clip(0)
     is_open = state.phase[rows] == OPEN
     return np.where(is_open[..., None], lacking.transpose(0, 2, 1), 0)

@@ -5,9 +5,9 @@ import numpy as np
 from allocenv.jit import kernel
 from allocenv.problems.task.instance import NO_OWNER
 from allocenv.problems.task.model import service_cost
-from allocenv.problems.task.params import NO_TRAVEL, Rules
+from allocenv.problems.task.params import NO_TRAVEL, Params
 from allocenv.problems.task.state import EPSILON, STALE, State
-from allocenv.problems.task.teams.cover import slot_cover_cost
+from allocenv.problems.task.teams.cover import bin_cover_cost
 from allocenv.problems.task.teams.scratch import Scratch
 from allocenv.problems.task.teams.simplex import Workspace
 
@@ -18,43 +18,45 @@ RECOMPUTE_NEED_FRACTION = 0.95  # the linear program is solved again once the ne
 
 
 @kernel
-def update_duals(rules: Rules, state: State, lp: Workspace, scratch: Scratch, row: int, slot: int) -> None:
-    """Update the slot's `cover_cost` and, if they are out of date, its `ability_value` and `saving`.
+def update_duals(params: Params, state: State, lp: Workspace, scratch: Scratch, row: int, task_bin: int) -> None:
+    """Update the bin's `cover_cost` and, if they are out of date, its `ability_value` and `saving`.
 
     The linear program dominates the decision time, so between solves the cover cost is just scaled with the need.
     """
     total_need = 0.0
     for k in range(state.n_abilities[row]):
-        total_need += state.slot_need[row, slot, k]
+        total_need += state.bin_need[row, task_bin, k]
 
     costs_vary = False
-    if rules.metric != NO_TRAVEL:
+    if params.metric != NO_TRAVEL:
         for entity in range(state.n_entities[row]):
-            costs_vary = costs_vary or state.rate[row, entity] + state.slot_rate[row, slot] > 0.0
+            costs_vary = costs_vary or state.rate[row, entity] + state.bin_rate[row, task_bin] > 0.0
 
-    is_same_task = scratch.solved_task[row, slot] == state.slot_task[row, slot]
-    if is_same_task and not costs_vary and total_need >= RECOMPUTE_NEED_FRACTION * scratch.solved_need[row, slot]:
-        scratch.cover_cost[row, slot] = scratch.solved_cost[row, slot] * total_need / scratch.solved_need[row, slot]
+    is_same_task = scratch.solved_task[row, task_bin] == state.bin_task[row, task_bin]
+    if is_same_task and not costs_vary and total_need >= RECOMPUTE_NEED_FRACTION * scratch.solved_need[row, task_bin]:
+        scratch.cover_cost[row, task_bin] = (
+            scratch.solved_cost[row, task_bin] * total_need / scratch.solved_need[row, task_bin]
+        )
         return
 
-    state.fleet_cover[row, slot] = STALE  # the workspace has the dual prices only right after a solve
-    cover_cost = slot_cover_cost(state, lp, row, slot)
-    scratch.cover_cost[row, slot] = cover_cost
-    scratch.solved_cost[row, slot] = cover_cost
-    scratch.solved_task[row, slot] = state.slot_task[row, slot]
-    scratch.solved_need[row, slot] = total_need
+    state.fleet_cover[row, task_bin] = STALE  # the workspace has the dual prices only right after a solve
+    cover_cost = bin_cover_cost(state, lp, row, task_bin)
+    scratch.cover_cost[row, task_bin] = cover_cost
+    scratch.solved_cost[row, task_bin] = cover_cost
+    scratch.solved_task[row, task_bin] = state.bin_task[row, task_bin]
+    scratch.solved_need[row, task_bin] = total_need
     if cover_cost < np.inf:
-        _read_duals(state, lp, scratch, row, slot)
+        _read_duals(state, lp, scratch, row, task_bin)
 
 
 @kernel
-def _read_duals(state: State, lp: Workspace, scratch: Scratch, row: int, slot: int) -> None:
+def _read_duals(state: State, lp: Workspace, scratch: Scratch, row: int, task_bin: int) -> None:
     """Write the savings per unit of each ability, and per entity, from the linear program that was just solved."""
-    need = state.alloc.capacity[row, :, slot]
-    ability_value = scratch.ability_value[row, slot]
+    need = state.alloc.capacity[row, :, task_bin]
+    ability_value = scratch.ability_value[row, task_bin]
 
     first_surplus = state.n_entities[row]  # in the linear program, the surpluses follow the entities
-    if state.task_owner[row, state.slot_task[row, slot]] != NO_OWNER:
+    if state.task_owner[row, state.bin_task[row, task_bin]] != NO_OWNER:
         first_surplus -= 1
 
     # At first, `ability_value` holds the dual price of the whole need.
@@ -68,11 +70,11 @@ def _read_duals(state: State, lp: Workspace, scratch: Scratch, row: int, slot: i
             n_needed += 1
 
     for entity in range(state.n_entities[row]):
-        saving = -service_cost(state, row, entity, slot)
+        saving = -service_cost(state, row, entity, task_bin)
         for k in range(state.n_abilities[row]):
             if need[k] > 0:
                 saving += ability_value[k] * min(state.alloc.demand[row, entity, 0, k] / need[k], 1.0)
-        scratch.saving[row, slot, entity] = max(saving, 0.0)
+        scratch.saving[row, task_bin, entity] = max(saving, 0.0)
 
     for k in range(state.n_abilities[row]):
         if need[k] > 0:

@@ -17,64 +17,64 @@ NO_TEAM = -1  # returned instead of a team size if no team exists
 
 
 @kernel
-def greedy_cover(state: State, scratch: Scratch, row: int, slot: int) -> int:
-    """Complete the slot's team with the entities that add the most value per unit of price.
+def greedy_cover(state: State, scratch: Scratch, row: int, task_bin: int) -> int:
+    """Complete the bin's team with the entities that add the most value per unit of price.
 
     Returns:
         The number of entities added to those already committed, or NO_TEAM if the free entities are not enough.
     """
     for entity in range(state.n_entities[row]):
-        scratch.team[row, slot, entity] = False
+        scratch.team[row, task_bin, entity] = False
     for k in range(state.n_abilities[row]):
-        scratch.team_ability[row, k] = state.alloc.used[row, k, slot]
+        scratch.team_ability[row, k] = state.alloc.used[row, k, task_bin]
 
     n_members = as_index(0)
-    while not _covers_need(state, scratch, row, slot, as_index(NO_ITEM)):
-        entity = _best_addition(state, scratch, row, slot)
+    while not _covers_need(state, scratch, row, task_bin, as_index(NO_ITEM)):
+        entity = _best_addition(state, scratch, row, task_bin)
         if entity == NO_ITEM:
             return as_index(NO_TEAM)
-        _add_member(state, scratch, row, slot, n_members, entity)
+        _add_member(state, scratch, row, task_bin, n_members, entity)
         n_members += 1
     return n_members
 
 
 @kernel
-def drop_redundant(state: State, scratch: Scratch, row: int, slot: int, n_members: int) -> None:
+def drop_redundant(state: State, scratch: Scratch, row: int, task_bin: int, n_members: int) -> None:
     """Drop any redundant members that `greedy_cover` added, most expensive first."""
     for position in range(n_members):
         member = scratch.members[row, position]
-        if _covers_need(state, scratch, row, slot, member):
-            scratch.team[row, slot, member] = False
+        if _covers_need(state, scratch, row, task_bin, member):
+            scratch.team[row, task_bin, member] = False
             for k in range(state.n_abilities[row]):
                 scratch.team_ability[row, k] -= state.alloc.demand[row, member, 0, k]
 
 
 @kernel
-def _covers_need(state: State, scratch: Scratch, row: int, slot: int, excluded_member: int) -> bool:
-    """Return whether the team being built covers the slot's need, ignoring `excluded_member` (may be NO_ITEM)."""
+def _covers_need(state: State, scratch: Scratch, row: int, task_bin: int, excluded_member: int) -> bool:
+    """Return whether the team being built covers the bin's need, ignoring `excluded_member` (may be NO_ITEM)."""
     for k in range(state.n_abilities[row]):
         amount = scratch.team_ability[row, k]
         if excluded_member != NO_ITEM:
             amount -= state.alloc.demand[row, excluded_member, 0, k]
-        if amount < state.alloc.capacity[row, k, slot]:
+        if amount < state.alloc.capacity[row, k, task_bin]:
             return False
     return True
 
 
 @kernel
-def _best_addition(state: State, scratch: Scratch, row: int, slot: int) -> int:
+def _best_addition(state: State, scratch: Scratch, row: int, task_bin: int) -> int:
     """Return the free entity that adds the most needed ability value per unit of price, or NO_ITEM."""
     best_entity = as_index(NO_ITEM)
     best_ratio = 0.0
     for entity in range(state.n_entities[row]):
-        if not scratch.is_free[row, entity] or scratch.team[row, slot, entity]:
+        if not scratch.is_free[row, entity] or scratch.team[row, task_bin, entity]:
             continue
 
         value = 0.0
         for k in range(state.n_abilities[row]):
-            lacking = state.alloc.capacity[row, k, slot] - scratch.team_ability[row, k]
+            lacking = state.alloc.capacity[row, k, task_bin] - scratch.team_ability[row, k]
             if lacking > 0:
-                value += scratch.ability_value[row, slot, k] * min(lacking, state.alloc.demand[row, entity, 0, k])
+                value += scratch.ability_value[row, task_bin, k] * min(lacking, state.alloc.demand[row, entity, 0, k])
 
         if value > best_ratio * scratch.price[row, entity]:
             best_entity = entity
@@ -83,7 +83,7 @@ def _best_addition(state: State, scratch: Scratch, row: int, slot: int) -> int:
 
 
 @kernel
-def _add_member(state: State, scratch: Scratch, row: int, slot: int, n_members: int, entity: int) -> None:
+def _add_member(state: State, scratch: Scratch, row: int, task_bin: int, n_members: int, entity: int) -> None:
     """Add the entity to the team, and keep `members` sorted by decreasing price."""
     position = n_members
     while position > 0 and scratch.price[row, scratch.members[row, position - 1]] < scratch.price[row, entity]:
@@ -91,6 +91,6 @@ def _add_member(state: State, scratch: Scratch, row: int, slot: int, n_members: 
         position -= 1
     scratch.members[row, position] = entity
 
-    scratch.team[row, slot, entity] = True
+    scratch.team[row, task_bin, entity] = True
     for k in range(state.n_abilities[row]):
         scratch.team_ability[row, k] += state.alloc.demand[row, entity, 0, k]

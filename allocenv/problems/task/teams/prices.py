@@ -8,9 +8,9 @@ from typing import NamedTuple
 from allocenv.core import Array
 from allocenv.core.observation import FeatureTable
 from allocenv.jit import kernel
-from allocenv.problems.task.params import Rules
+from allocenv.problems.task.params import Params
 from allocenv.problems.task.state import State
-from allocenv.problems.task.teams.features import LOAD, OPEN_SLOTS, PRESSURE, QUEUE
+from allocenv.problems.task.teams.features import LOAD, OPEN_BINS, PRESSURE, QUEUE
 from allocenv.problems.task.teams.scaling import TIME_UNIT
 from allocenv.problems.task.teams.scratch import Scratch
 
@@ -24,15 +24,15 @@ OPPORTUNITY_PRICE = _columns.add("price of an entity's savings for other tasks, 
 OPPORTUNITY_PRICE_X_PRESSURE = _columns.add("the same x pressure")
 OPPORTUNITY_PRICE_X_LOAD = _columns.add("the same x load")
 
-SLOT_TIME_PRICE = _columns.add("price of occupying a slot for a tenth of the horizon while tasks queue, in mean values")
-SLOT_TIME_PRICE_X_PRESSURE = _columns.add("the same x pressure")
-SLOT_TIME_PRICE_X_LOAD = _columns.add("the same x load")
-SLOT_TIME_PRICE_X_QUEUE = _columns.add("the same x unopened tasks per slot")
+BIN_TIME_PRICE = _columns.add("price of occupying a slot for a tenth of the horizon while tasks queue, in mean values")
+BIN_TIME_PRICE_X_PRESSURE = _columns.add("the same x pressure")
+BIN_TIME_PRICE_X_LOAD = _columns.add("the same x load")
+BIN_TIME_PRICE_X_QUEUE = _columns.add("the same x unopened tasks per slot")
 
 N_COEFFICIENTS = len(_columns.descriptions)
 
 #: The coefficients with which the environment proposes teams, in the order of the columns. They were found once by
-#: CMA-ES on generated missions of each preset, and are now part of the dynamics.
+#: CMA-ES on generated instances of each preset, and are now part of the dynamics.
 PRESET_COEFFICIENTS = {
     "rbf": (0.202, 0.122, -0.014, 0.320, 0.087, -0.484, 0.349, 0.350, 0.214, 0.010),
     "material": (-0.440, 0.159, -0.135, -0.373, -0.156, -0.112, 0.337, 0.190, 0.062, -0.049),
@@ -41,22 +41,22 @@ PRESET_COEFFICIENTS = {
 }
 
 
-class Prices(NamedTuple):
+class Surcharges(NamedTuple):
     """The surcharges used to build the teams of a round."""
 
     travel: float  # per unit of time that a member travels
     opportunity: float  # per unit of cost that a member would save the other open tasks
-    slot_time: float  # per unit of time that the slot stays occupied
-    prefers_nearby: bool  # slot time has a price in some rounds, so teams are built by `build_nearby_team`
+    bin_time: float  # per unit of time that the bin stays occupied
+    prefers_nearby: bool  # bin time has a price in some rounds, so teams are built by `build_nearby_team`
 
 
 @kernel
-def round_prices(rules: Rules, state: State, scratch: Scratch, coefficients: Array, row: int) -> Prices:
+def round_prices(params: Params, state: State, scratch: Scratch, coefficients: Array, row: int) -> Surcharges:
     """Return the prices, computed from the coefficients [N_COEFFICIENTS] and the round features."""
     features = scratch.features[row]
     pressure = features[PRESSURE]
     load = features[LOAD]
-    time_unit = TIME_UNIT * rules.horizon
+    time_unit = TIME_UNIT * params.horizon
 
     mean_cost = 0.0
     for entity in range(state.n_entities[row]):
@@ -70,14 +70,14 @@ def round_prices(rules: Rules, state: State, scratch: Scratch, coefficients: Arr
     opportunity = coefficients[OPPORTUNITY_PRICE]
     opportunity += coefficients[OPPORTUNITY_PRICE_X_PRESSURE] * pressure
     opportunity += coefficients[OPPORTUNITY_PRICE_X_LOAD] * load
-    n_open = round(features[OPEN_SLOTS] * state.n_slots[row])
+    n_open = round(features[OPEN_BINS] * state.n_bins[row])
     opportunity_price = max(opportunity, 0.0) / max(n_open, 1)
 
-    slot_time = coefficients[SLOT_TIME_PRICE]
-    slot_time += coefficients[SLOT_TIME_PRICE_X_PRESSURE] * pressure
-    slot_time += coefficients[SLOT_TIME_PRICE_X_LOAD] * load
-    slot_time += coefficients[SLOT_TIME_PRICE_X_QUEUE] * features[QUEUE]
+    bin_time = coefficients[BIN_TIME_PRICE]
+    bin_time += coefficients[BIN_TIME_PRICE_X_PRESSURE] * pressure
+    bin_time += coefficients[BIN_TIME_PRICE_X_LOAD] * load
+    bin_time += coefficients[BIN_TIME_PRICE_X_QUEUE] * features[QUEUE]
     has_queue = state.next_task[row] < state.n_tasks[row]
-    slot_time_price = max(slot_time, 0.0) * state.value_unit[row] / time_unit if has_queue else 0.0
+    bin_time_price = max(bin_time, 0.0) * state.value_unit[row] / time_unit if has_queue else 0.0
 
-    return Prices(travel_price, opportunity_price, slot_time_price, coefficients[SLOT_TIME_PRICE] != 0.0)
+    return Surcharges(travel_price, opportunity_price, bin_time_price, coefficients[BIN_TIME_PRICE] != 0.0)

@@ -43,7 +43,7 @@ from allocenv.problems.vm.observation.look_ahead import (
     value_after,
 )
 from allocenv.problems.vm.observation.shortlist import write_plain_shortlist, write_shortlist
-from allocenv.problems.vm.reward.objective import ON_HOST, Rules
+from allocenv.problems.vm.reward.objective import ON_HOST, CompiledObjective
 
 MAX_GAIN = 2.0  # in units of reward; larger gains and losses are clipped, and an impossible move counts as this loss
 SCARCE_CHUNKS_PER_STEP = 1.25
@@ -151,8 +151,11 @@ PLAIN = "plain"
 FEATURES_BY_OBSERVATION = {FULL: FEATURE_NAMES, PLAIN: PLAIN_FEATURE_NAMES}
 
 
-class Scale(NamedTuple):
-    """The main resource, which amounts measure. On cell k, it is the row `resource + k * stride` of the capacity."""
+class ChunkUnit(NamedTuple):
+    """The resource whose chunks are the unit of the observed amounts.
+
+    On cell k, it is the row `resource + k * stride` of the capacity.
+    """
 
     chunk: int  # what a chunk takes from one cell
     n_cells: int  # per machine; 1 for a host-level resource
@@ -178,13 +181,13 @@ class FeatureCache(NamedTuple):
         return bool(self.slots.shape[2] == N_PLAIN_SLOT_FEATURES)
 
 
-def scale_of(rules: Rules) -> Scale:
-    """Return the scale of the objective's first term."""
-    return Scale(
-        chunk=int(rules.term_chunk[0]),
-        n_cells=1 if rules.term_nodes[0] == ON_HOST else rules.n_cells,
-        resource=int(rules.term_resource[0]),
-        stride=max(rules.n_cell_resources, 1),
+def chunk_unit_of(objective: CompiledObjective) -> ChunkUnit:
+    """Return the chunk of the objective's first term."""
+    return ChunkUnit(
+        chunk=int(objective.term_chunk[0]),
+        n_cells=1 if objective.term_nodes[0] == ON_HOST else objective.n_cells,
+        resource=int(objective.term_resource[0]),
+        stride=max(objective.n_cell_resources, 1),
     )
 
 
@@ -201,9 +204,9 @@ def sizes_of(dims: Dimensions, names: FeatureNames) -> Sizes:
     )
 
 
-def allocate_cache(n_rows: int, dims: Dimensions, scale: Scale, names: FeatureNames) -> FeatureCache:
+def allocate_cache(n_rows: int, dims: Dimensions, chunk_unit: ChunkUnit, names: FeatureNames) -> FeatureCache:
     """Return a cache with room for `n_rows` episodes."""
-    sizes = {"B": n_rows, "M": dims.vms, "N": dims.pms, "K": scale.n_cells, "S": dims.shapes}
+    sizes = {"B": n_rows, "M": dims.vms, "N": dims.pms, "K": chunk_unit.n_cells, "S": dims.shapes}
     cache = allocate_arrays(FeatureCache, **sizes, F=len(names.slots), G=len(BIN_FEATURES))
 
     cache.slots[:, -1, IS_STOP_SLOT] = 1.0
@@ -220,44 +223,59 @@ def reset_cache(cache: FeatureCache, row: int, cluster: Cluster) -> None:
         reset_outlook(cache.outlook, row, cluster)
 
 
-def observe(rules: Rules, scale: Scale, state: State, cache: FeatureCache, out: Observation, lo: int, hi: int) -> None:
+def observe(
+    objective: CompiledObjective,
+    chunk_unit: ChunkUnit,
+    state: State,
+    cache: FeatureCache,
+    out: Observation,
+    lo: int,
+    hi: int,
+) -> None:
     """Write the observation of the rows `lo` to `hi - 1` into `out`, which starts as `Observation.zeros`."""
     write = _observe_plain if cache.is_plain else _observe
-    write(rules, scale, state, cache, out, lo, hi)
+    write(objective, chunk_unit, state, cache, out, lo, hi)
     out.slots[lo:hi] = cache.slots[lo:hi]
     out.bins[lo:hi] = cache.bins[lo:hi]
 
 
 def placement_features(
-    rules: Rules, scale: Scale, state: State, cache: FeatureCache, slots: IntArray, out: FloatArray, lo: int, hi: int
+    objective: CompiledObjective,
+    chunk_unit: ChunkUnit,
+    state: State,
+    cache: FeatureCache,
+    slots: IntArray,
+    out: FloatArray,
+    lo: int,
+    hi: int,
 ) -> None:
     """Write the features of each legal placement of the chosen slots [B] into `out`, [B, N * V, P]."""
     if cache.is_plain:
         all_columns = np.zeros((hi - lo, out.shape[1], len(PLACEMENT_FEATURES)), np.float32)
-        _describe_plain_placements(scale, state, slots, all_columns, lo, hi)
+        _describe_plain_placements(chunk_unit, state, slots, all_columns, lo, hi)
         out[lo:hi] = all_columns[:, :, PLAIN_PLACEMENT_COLUMNS]
         return
 
     if state.changed[lo:hi].any():
-        _refresh_cache(rules, scale, state, cache, lo, hi)
-    _describe_placements(rules, scale, state, cache.outlook, slots, out, lo, hi)
+        _refresh_cache(objective, chunk_unit, state, cache, lo, hi)
+    _describe_placements(objective, chunk_unit, state, cache.outlook, slots, out, lo, hi)
 
 
 def masks_and_contexts(
-    rules: Rules, scale: Scale, state: State, cache: FeatureCache, n_rows: int
+    objective: CompiledObjective, chunk_unit: ChunkUnit, state: State, cache: FeatureCache, n_rows: int
 ) -> tuple[BoolArray, FloatArray]:
     """Update the cache of the first rows. Return their shortlists, [n_rows, M + 1], and their contexts, [n_rows, C]."""
-    obs = _refresh_cache(rules, scale, state, cache, 0, n_rows)
+    obs = _refresh_cache(objective, chunk_unit, state, cache, 0, n_rows)
     return obs.slot_mask[:n_rows], obs.context[:n_rows]
 
 
-def check(rules: Rules, scale: Scale, state: State, cache: FeatureCache, row: int) -> None:
+def check(objective: CompiledObjective, chunk_unit: ChunkUnit, state: State, cache: FeatureCache, row: int) -> None:
     """Raise ValueError if the row's cached features differ from those computed from scratch."""
-    _refresh_cache(rules, scale, state, cache, row, row + 1)
+    _refresh_cache(objective, chunk_unit, state, cache, row, row + 1)
 
     state_copy, rebuilt = deepcopy((state, cache))
     state_copy.changed[row] = True
-    _refresh_cache(rules, scale, state_copy, rebuilt, row, row + 1)
+    _refresh_cache(objective, chunk_unit, state_copy, rebuilt, row, row + 1)
 
     for (name, actual), (_, expected) in zip(named_arrays(cache), named_arrays(rebuilt), strict=True):
         is_scratch = name in ("outlook.partners", "outlook.saved_used")
@@ -265,46 +283,68 @@ def check(rules: Rules, scale: Scale, state: State, cache: FeatureCache, row: in
             raise ValueError(f"Row {row}: the cached `{name}` differs from its recomputed value.")
 
 
-def _refresh_cache(rules: Rules, scale: Scale, state: State, cache: FeatureCache, lo: int, hi: int) -> Observation:
+def _refresh_cache(
+    objective: CompiledObjective, chunk_unit: ChunkUnit, state: State, cache: FeatureCache, lo: int, hi: int
+) -> Observation:
     """Observe without `slots` and `bins`, which the cache has. A kernel of its own would take seconds to compile."""
     n_rows, n_vms = state.movable.shape
     obs = Observation.zeros(n_rows, Sizes(n_vms + 1, 0, 0, 0, 0, len(CONTEXT_FEATURES)))
     write = _observe_plain if cache.is_plain else _observe
-    write(rules, scale, state, cache, obs, lo, hi)
+    write(objective, chunk_unit, state, cache, obs, lo, hi)
     return obs
 
 
 @kernel
-def _observe(rules: Rules, scale: Scale, state: State, cache: FeatureCache, out: Observation, lo: int, hi: int) -> None:
+def _observe(
+    objective: CompiledObjective,
+    chunk_unit: ChunkUnit,
+    state: State,
+    cache: FeatureCache,
+    out: Observation,
+    lo: int,
+    hi: int,
+) -> None:
     """Update the cache, and write all of the observation except `slots` and `bins`."""
     for row in range(lo, hi):
-        update_outlook(rules, state, cache.outlook, row)
-        _describe_changed(scale, rules.move_price, state, cache.slots, cache.bins, cache.remainder, row)
+        update_outlook(objective, state, cache.outlook, row)
+        _describe_changed(chunk_unit, objective.move_price, state, cache.slots, cache.bins, cache.remainder, row)
         _describe_gains(cache.outlook, row, cache.slots[row, : state.alloc.n_items[row]])
         _describe_fits(
-            scale, state.alloc, state.active, cache.remainder, cache.n_exact_fits[row], row, cache.slots[row]
+            chunk_unit, state.alloc, state.active, cache.remainder, cache.n_exact_fits[row], row, cache.slots[row]
         )
-        _describe_scarcity(scale, cache.remainder[row], state.steps_left[row], cache.slots[row])
-        _describe_cluster(scale, rules.goal, state, cache.remainder, row, out.context[row])
+        _describe_scarcity(chunk_unit, cache.remainder[row], state.steps_left[row], cache.slots[row])
+        _describe_cluster(chunk_unit, objective.goal, state, cache.remainder, row, out.context[row])
         _describe_holders(state.alloc, row, out.slot_bin[row])
-        write_shortlist(rules, state, cache.outlook, row, out.slot_mask[row])
+        write_shortlist(objective, state, cache.outlook, row, out.slot_mask[row])
 
 
 @kernel
 def _observe_plain(
-    rules: Rules, scale: Scale, state: State, cache: FeatureCache, out: Observation, lo: int, hi: int
+    objective: CompiledObjective,
+    chunk_unit: ChunkUnit,
+    state: State,
+    cache: FeatureCache,
+    out: Observation,
+    lo: int,
+    hi: int,
 ) -> None:
     """Do what `_observe` does for the plain observation. As a kernel of its own, it compiles no look-ahead."""
     for row in range(lo, hi):
-        _describe_changed(scale, rules.move_price, state, cache.slots, cache.bins, cache.remainder, row)
-        _describe_cluster(scale, rules.goal, state, cache.remainder, row, out.context[row])
+        _describe_changed(chunk_unit, objective.move_price, state, cache.slots, cache.bins, cache.remainder, row)
+        _describe_cluster(chunk_unit, objective.goal, state, cache.remainder, row, out.context[row])
         _describe_holders(state.alloc, row, out.slot_bin[row])
         write_plain_shortlist(state, row, out.slot_mask[row])
 
 
 @kernel
 def _describe_changed(
-    scale: Scale, move_price: float, state: State, slots: FloatArray, bins: FloatArray, remainders: IntArray, row: int
+    chunk_unit: ChunkUnit,
+    move_price: float,
+    state: State,
+    slots: FloatArray,
+    bins: FloatArray,
+    remainders: IntArray,
+    row: int,
 ) -> None:
     """Write the amounts of the machines that have changed and of their VMs, and mark them as unchanged."""
     alloc = state.alloc
@@ -313,11 +353,11 @@ def _describe_changed(
         if not state.changed[row, pm]:
             continue
         state.changed[row, pm] = False
-        _describe_machine(scale, alloc, row, pm, state.active[row, pm], remainders[row, :, pm], bins[row, pm])
+        _describe_machine(chunk_unit, alloc, row, pm, state.active[row, pm], remainders[row, :, pm], bins[row, pm])
 
         vm = alloc.first_held[row, pm]
         while vm != NO_ITEM:
-            _describe_vm(scale, alloc, row, vm, slots[row, vm])
+            _describe_vm(chunk_unit, alloc, row, vm, slots[row, vm])
             slots[row, vm, VM_HAS_MIGRATED] = has_migrated(state, row, vm)
             slots[row, vm, VM_MOVE_COST] = _scale_gain(move_price * state.cost[row, vm])
             vm = alloc.next_held[row, vm]
@@ -333,24 +373,24 @@ def _describe_holders(alloc: ResourceState, row: int, slot_bin: IntArray) -> Non
 
 
 @kernel
-def _describe_vm(scale: Scale, alloc: ResourceState, row: int, vm: int, features: FloatArray) -> None:
+def _describe_vm(chunk_unit: ChunkUnit, alloc: ResourceState, row: int, vm: int, features: FloatArray) -> None:
     """Write the amounts of a VM, [F]. "Its cell" is the first of those that it occupies."""
-    chunk = scale.chunk
+    chunk = chunk_unit.chunk
     pm = alloc.bin_of[row, vm]
     demand = alloc.demand[row, alloc.shape_of[row, vm], alloc.variant_of[row, vm]]
 
     for column in range(features.size):
         features[column] = 0.0
     for resource in range(demand.size):
-        if not _is_main(scale, resource):
+        if not _is_main(chunk_unit, resource):
             share = demand[resource] / max(alloc.capacity[row, resource, pm], 1)
             features[VM_OTHER_SHARE] = max(features[VM_OTHER_SHARE], share)
 
     first_cell = NO_CELL
     spans_cells = False
     other_remainder = 0
-    for cell in range(scale.n_cells):
-        resource = scale.resource + cell * scale.stride
+    for cell in range(chunk_unit.n_cells):
+        resource = chunk_unit.resource + cell * chunk_unit.stride
         remainder = max(_free(alloc, row, resource, pm), 0) % chunk
         if demand[resource] > 0:
             if first_cell == NO_CELL:
@@ -365,7 +405,7 @@ def _describe_vm(scale: Scale, alloc: ResourceState, row: int, vm: int, features
     if first_cell == NO_CELL:  # the VM takes none of the main resource
         return
 
-    resource = scale.resource + first_cell * scale.stride
+    resource = chunk_unit.resource + first_cell * chunk_unit.stride
     size = demand[resource]
     free = _free(alloc, row, resource, pm)
     remainder = max(free, 0) % chunk
@@ -399,7 +439,7 @@ def _describe_gains(outlook: Outlook, row: int, slots: FloatArray) -> None:
 
 @kernel
 def _describe_fits(
-    scale: Scale,
+    chunk_unit: ChunkUnit,
     alloc: ResourceState,
     active: BoolArray,
     remainders: IntArray,
@@ -409,10 +449,10 @@ def _describe_fits(
 ) -> None:
     """Write whether each VM would fill a remainder exactly, [M, F]. An agent chooses a VM before it sees targets."""
     for shape in range(len(n_exact_fits)):
-        size = alloc.demand[row, shape, 0, scale.resource] % scale.chunk
+        size = alloc.demand[row, shape, 0, chunk_unit.resource] % chunk_unit.chunk
         n_cells = 0
         if size > 0:
-            for cell in range(scale.n_cells):
+            for cell in range(chunk_unit.n_cells):
                 for pm in range(alloc.n_bins[row]):
                     n_cells += remainders[row, cell, pm] == size
         n_exact_fits[shape] = n_cells
@@ -425,14 +465,14 @@ def _describe_fits(
 
 
 @kernel
-def _describe_scarcity(scale: Scale, remainders: IntArray, steps_left: int, slots: FloatArray) -> None:
+def _describe_scarcity(chunk_unit: ChunkUnit, remainders: IntArray, steps_left: int, slots: FloatArray) -> None:
     """Write the sizes of all VMs once more if the remainders, [K, N], are scarce."""
     total_remainder = 0
     for cell in range(remainders.shape[0]):
         for pm in range(remainders.shape[1]):
             total_remainder += max(remainders[cell, pm], 0)
 
-    is_scarce = total_remainder < SCARCE_CHUNKS_PER_STEP * scale.chunk * steps_left
+    is_scarce = total_remainder < SCARCE_CHUNKS_PER_STEP * chunk_unit.chunk * steps_left
     for vm in range(len(slots)):
         slots[vm, VM_SCARCE_SIZE] = slots[vm, VM_SIZE_MODULO_CHUNK] * is_scarce
 
@@ -442,10 +482,16 @@ def _describe_scarcity(scale: Scale, remainders: IntArray, steps_left: int, slot
 
 @kernel
 def _describe_machine(
-    scale: Scale, alloc: ResourceState, row: int, pm: int, is_active: bool, remainders: IntArray, features: FloatArray
+    chunk_unit: ChunkUnit,
+    alloc: ResourceState,
+    row: int,
+    pm: int,
+    is_active: bool,
+    remainders: IntArray,
+    features: FloatArray,
 ) -> None:
     """Write the features of a machine, [G], and the remainders of its cells, [K]."""
-    chunk = scale.chunk
+    chunk = chunk_unit.chunk
 
     n_cells = 0
     min_remainder = chunk
@@ -454,8 +500,8 @@ def _describe_machine(
     total_capacity = total_free = 0
     capacity_chunks = free_chunks = 0
 
-    for cell in range(scale.n_cells):
-        resource = scale.resource + cell * scale.stride
+    for cell in range(chunk_unit.n_cells):
+        resource = chunk_unit.resource + cell * chunk_unit.stride
         capacity = alloc.capacity[row, resource, pm]
         remainders[cell] = NO_REMAINDER
         if capacity == 0:  # the machine lacks this cell
@@ -478,7 +524,7 @@ def _describe_machine(
 
     other_free = 1.0
     for resource in range(alloc.used.shape[1]):
-        if alloc.capacity[row, resource, pm] > 0 and not _is_main(scale, resource):
+        if alloc.capacity[row, resource, pm] > 0 and not _is_main(chunk_unit, resource):
             other_free = min(other_free, _free(alloc, row, resource, pm) / alloc.capacity[row, resource, pm])
 
     features[PM_MIN_REMAINDER] = min_remainder / chunk if n_cells > 0 else 0.0
@@ -497,7 +543,7 @@ def _describe_machine(
 
 @kernel
 def _describe_cluster(
-    scale: Scale, goal: float, state: State, remainders: IntArray, row: int, features: FloatArray
+    chunk_unit: ChunkUnit, goal: float, state: State, remainders: IntArray, row: int, features: FloatArray
 ) -> None:
     """Write the context, [C]."""
     alloc = state.alloc
@@ -516,17 +562,17 @@ def _describe_cluster(
         features[HISTOGRAM + bucket] = 0.0
     n_cells = total_capacity = total_free = 0
 
-    for cell in range(scale.n_cells):
-        resource = scale.resource + cell * scale.stride
+    for cell in range(chunk_unit.n_cells):
+        resource = chunk_unit.resource + cell * chunk_unit.stride
         for pm in range(n_pms):
             remainder = remainders[row, cell, pm]
             if remainder != NO_REMAINDER:
                 n_cells += 1
                 total_capacity += alloc.capacity[row, resource, pm]
                 total_free += _free(alloc, row, resource, pm)
-                features[HISTOGRAM + remainder * N_BUCKETS // scale.chunk] += 1.0
+                features[HISTOGRAM + remainder * N_BUCKETS // chunk_unit.chunk] += 1.0
 
-    features[CHUNK_FRACTION] = min(scale.chunk * max(n_cells, 1) / max(total_capacity, 1), 4.0) / 4.0
+    features[CHUNK_FRACTION] = min(chunk_unit.chunk * max(n_cells, 1) / max(total_capacity, 1), 4.0) / 4.0
     features[CLUSTER_FREE] = total_free / max(total_capacity, 1)
     for bucket in range(N_BUCKETS):
         features[HISTOGRAM + bucket] /= max(n_cells, 1)
@@ -537,7 +583,14 @@ def _describe_cluster(
 
 @kernel
 def _describe_placements(
-    rules: Rules, scale: Scale, state: State, outlook: Outlook, slots: IntArray, out: FloatArray, lo: int, hi: int
+    objective: CompiledObjective,
+    chunk_unit: ChunkUnit,
+    state: State,
+    outlook: Outlook,
+    slots: IntArray,
+    out: FloatArray,
+    lo: int,
+    hi: int,
 ) -> None:
     alloc = state.alloc
     max_variants = alloc.demand.shape[2]
@@ -555,18 +608,20 @@ def _describe_placements(
             for variant in range(alloc.n_variants[row, shape]):
                 if not is_legal(state, row, vm, pm, variant):
                     continue
-                gain = value_after(rules, state, row, pm, shape, leaving, variant) - outlook.value[row, pm]
+                gain = value_after(objective, state, row, pm, shape, leaving, variant) - outlook.value[row, pm]
                 total_gain = gain if is_source else gain + outlook.leave_gain[row, vm]
 
                 features = out[row, pm * max_variants + variant]
                 features[TARGET_GAIN] = _scale_gain(total_gain - outlook.leave_gain[row, vm])
                 features[TOTAL_GAIN] = _scale_gain(total_gain)
-                _describe_rivals(rules, state, outlook, row, vm, pm, variant, features)
-                describe_target(scale, alloc, row, shape, leaving, pm, variant, features)
+                _describe_rivals(objective, state, outlook, row, vm, pm, variant, features)
+                describe_target(chunk_unit, alloc, row, shape, leaving, pm, variant, features)
 
 
 @kernel
-def _describe_plain_placements(scale: Scale, state: State, slots: IntArray, out: FloatArray, lo: int, hi: int) -> None:
+def _describe_plain_placements(
+    chunk_unit: ChunkUnit, state: State, slots: IntArray, out: FloatArray, lo: int, hi: int
+) -> None:
     """Write only the `PLAIN_PLACEMENT_COLUMNS` into `out`, [hi - lo, N * V, P], which has all columns."""
     alloc = state.alloc
     max_variants = alloc.demand.shape[2]
@@ -582,12 +637,19 @@ def _describe_plain_placements(scale: Scale, state: State, slots: IntArray, out:
             for variant in range(alloc.n_variants[row, shape]):
                 if is_legal(state, row, vm, pm, variant):
                     features = out[row - lo, pm * max_variants + variant]
-                    describe_target(scale, alloc, row, shape, leaving, pm, variant, features)
+                    describe_target(chunk_unit, alloc, row, shape, leaving, pm, variant, features)
 
 
 @kernel
 def _describe_rivals(
-    rules: Rules, state: State, outlook: Outlook, row: int, vm: int, pm: int, variant: int, features: FloatArray
+    objective: CompiledObjective,
+    state: State,
+    outlook: Outlook,
+    row: int,
+    vm: int,
+    pm: int,
+    variant: int,
+    features: FloatArray,
 ) -> None:
     """Write the gains of other VMs that a placement may spoil, [P]. Those that have migrated do not count."""
     alloc = state.alloc
@@ -600,7 +662,7 @@ def _describe_rivals(
         if (
             other != vm
             and not has_migrated(state, row, other)
-            and shares_cell(rules, alloc, row, other, shape, variant)
+            and shares_cell(objective, alloc, row, other, shape, variant)
         ):
             bundle_gain = max(bundle_gain, outlook.bundle_gain[row, other])
             offer = max(offer, outlook.offer[row, other])
@@ -618,13 +680,20 @@ def _describe_rivals(
 
 @kernel
 def describe_target(
-    scale: Scale, alloc: ResourceState, row: int, shape: int, leaving: int, pm: int, variant: int, features: FloatArray
+    chunk_unit: ChunkUnit,
+    alloc: ResourceState,
+    row: int,
+    shape: int,
+    leaving: int,
+    pm: int,
+    variant: int,
+    features: FloatArray,
 ) -> None:
     """Write the `PLAIN_PLACEMENT_COLUMNS` of a placement, [P]. The target cell is the first that the VM would take.
 
     `leaving` is the VM's present variant if it is on that machine already, and NO_VARIANT otherwise.
     """
-    chunk = scale.chunk
+    chunk = chunk_unit.chunk
     is_source = leaving != NO_VARIANT
     features[TARGET_IS_SOURCE] = is_source
     features[TARGET_IS_EMPTY] = alloc.n_held[row, pm] == 0
@@ -642,7 +711,7 @@ def describe_target(
             free += alloc.demand[row, shape, leaving, resource]
         free_after = free - demand
 
-        if not _is_main(scale, resource):
+        if not _is_main(chunk_unit, resource):
             if demand > 0:
                 other_free_after = min(other_free_after, free_after / capacity)
             continue
@@ -667,10 +736,10 @@ def describe_target(
 
 
 @kernel
-def _is_main(scale: Scale, resource: int) -> bool:
+def _is_main(chunk_unit: ChunkUnit, resource: int) -> bool:
     """Return whether a row of the capacity holds the main resource."""
-    offset = resource - scale.resource
-    return (offset >= 0) & (offset < scale.n_cells * scale.stride) & (offset % scale.stride == 0)
+    offset = resource - chunk_unit.resource
+    return (offset >= 0) & (offset < chunk_unit.n_cells * chunk_unit.stride) & (offset % chunk_unit.stride == 0)
 
 
 @kernel

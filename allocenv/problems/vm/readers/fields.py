@@ -199,7 +199,7 @@ class Field:
         return int(number.to_integral_value(ROUND_CEILING if round_up else ROUND_FLOOR))
 
 
-class Row(Field):
+class CsvRow(Field):
     """One record of a CSV file, whose members are its cells."""
 
     __slots__ = ()

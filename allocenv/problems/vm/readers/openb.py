@@ -19,7 +19,7 @@ import numpy as np
 from allocenv.core import BoolArray
 from allocenv.problems.vm.cluster.builder import build_cluster
 from allocenv.problems.vm.cluster.cluster import INT_MAX, PM, VM, Cluster
-from allocenv.problems.vm.readers.fields import Row
+from allocenv.problems.vm.readers.fields import CsvRow
 from allocenv.problems.vm.readers.parsing import read_rows
 from allocenv.utils.errors import InputError
 from allocenv.utils.files.io import read_text
@@ -165,7 +165,7 @@ def _read_pods(path: Path) -> list[_Pod]:
     return [_parse_pod(row) for row in rows]
 
 
-def _parse_pod(row: Row) -> _Pod:
+def _parse_pod(row: CsvRow) -> _Pod:
     n_gpus = row.require("num_gpu").integer(0, MAX_GPUS)
     if n_gpus == 0:
         gpu_milli = 0

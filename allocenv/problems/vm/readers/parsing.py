@@ -18,7 +18,7 @@ from msgspec import DecodeError, Raw
 from msgspec.json import Decoder, decode
 from msgspec.msgpack import encode
 
-from allocenv.problems.vm.readers.fields import Field, Row
+from allocenv.problems.vm.readers.fields import CsvRow, Field
 from allocenv.utils.errors import InputError, UserError
 from allocenv.utils.files.io import decode_text, read_content, read_text
 from allocenv.utils.files.tables import read_cells, read_records
@@ -93,7 +93,7 @@ def memoized(parse: Callable[[Field], T]) -> Callable[[Field], T]:
     return parse_once
 
 
-def read_rows(path: str | Path, required: Sequence[str]) -> tuple[list[str], list[Row]]:
+def read_rows(path: str | Path, required: Sequence[str]) -> tuple[list[str], list[CsvRow]]:
     """Return the header and the records of a CSV file.
 
     Raises:
@@ -112,7 +112,7 @@ def read_rows(path: str | Path, required: Sequence[str]) -> tuple[list[str], lis
 
     rows = []
     for line, cells in read_records(source, text):
-        row = Row(source, (f"line {line}",), cells)
+        row = CsvRow(source, (f"line {line}",), cells)
         for column, cell in cells.items():
             if not cell.isprintable():
                 raise row.require(column).error("printable text")

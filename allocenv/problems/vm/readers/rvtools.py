@@ -20,11 +20,11 @@ from allocenv.problems.vm.cluster.cluster import INT_MAX, VM, Cluster, Group, Ov
 from allocenv.problems.vm.cluster.placement_rules import PlacementRule, on_one_machine
 from allocenv.problems.vm.cluster.text import short_list
 from allocenv.problems.vm.cluster.units import UNITS
-from allocenv.problems.vm.readers.fields import Row
+from allocenv.problems.vm.readers.fields import CsvRow
 from allocenv.problems.vm.readers.hosts import Host, build_from_hosts
 from allocenv.problems.vm.readers.overcommit import migration_cost
 from allocenv.problems.vm.readers.rvtools_sheets import (
-    Columns,
+    SheetColumns,
     parse_flag,
     parse_integer,
     parse_percentage,
@@ -46,17 +46,17 @@ PINNING_COLUMNS = {
 }
 
 SHEETS = {
-    "vInfo": Columns(
+    "vInfo": SheetColumns(
         required=("VM", "Powerstate", "CPUs", "Memory", "Host"),
         optional=(RULE_KINDS_COLUMN, RULE_NAMES_COLUMN, *PINNING_COLUMNS, PASSTHROUGH_COLUMN, "Path"),
     ),
-    "vHost": Columns(
+    "vHost": SheetColumns(
         required=("Host", "Cluster", "# Cores", "# Memory"),
         optional=(*CLUSTER_COLUMNS, *CLOSED_COLUMNS, *USAGE_COLUMNS, "VMotion support", "Current EVC", "Max EVC"),
     ),
-    "vCPU": Columns(required=(), optional=("VM", "Host", "Overall")),
-    "vDatastore": Columns(required=(), optional=("Name", "Hosts")),
-    "vUSB": Columns(required=(), optional=("VM", "Connected")),
+    "vCPU": SheetColumns(required=(), optional=("VM", "Host", "Overall")),
+    "vDatastore": SheetColumns(required=(), optional=("Name", "Hosts")),
+    "vUSB": SheetColumns(required=(), optional=("VM", "Connected")),
 }
 
 
@@ -101,7 +101,7 @@ def read_rvtools(path: str | Path, overcommit: Overcommit = None, drain: Collect
     return replace(cluster, notes=(*notes, *cluster.notes), hard_rules=tuple(affinities))
 
 
-def _notes(running_rows: Sequence[Row], orphan_rows: Sequence[Row], has_datastores: bool) -> list[str]:
+def _notes(running_rows: Sequence[CsvRow], orphan_rows: Sequence[CsvRow], has_datastores: bool) -> list[str]:
     has_rules = running_rows and running_rows[0].value.keys() >= {RULE_KINDS_COLUMN, RULE_NAMES_COLUMN}
     unknown_rules = "DRS VM-Host rules" if has_rules else "DRS rules"
     notes = [
@@ -120,17 +120,17 @@ def _notes(running_rows: Sequence[Row], orphan_rows: Sequence[Row], has_datastor
 # --- Hosts ---
 
 
-def _cluster_of(host: Row) -> str:
+def _cluster_of(host: CsvRow) -> str:
     if not host["Cluster"]:  # a standalone host
         return host["Host"]
     return "/".join(host.text(column) for column in CLUSTER_COLUMNS if host[column])
 
 
-def _has_vmotion(host: Row) -> bool:
+def _has_vmotion(host: CsvRow) -> bool:
     return parse_flag(host, "VMotion support", default=True)
 
 
-def _parse_host(row: Row, allocated_memory: int, max_mhz: int) -> Host:
+def _parse_host(row: CsvRow, allocated_memory: int, max_mhz: int) -> Host:
     memory = parse_integer(row, "# Memory", INT_MAX)
     return Host(
         name=row["Host"],
@@ -144,7 +144,7 @@ def _parse_host(row: Row, allocated_memory: int, max_mhz: int) -> Host:
     )
 
 
-def _compatible_hosts(host_rows: Mapping[str, Row]) -> dict[str, frozenset[str]]:
+def _compatible_hosts(host_rows: Mapping[str, CsvRow]) -> dict[str, frozenset[str]]:
     """Map each host to the hosts in its cluster with the same CPU generation."""
     by_generation = defaultdict[tuple[str, str], set[str]](set)
     for name, row in host_rows.items():
@@ -160,14 +160,14 @@ def _compatible_hosts(host_rows: Mapping[str, Row]) -> dict[str, frozenset[str]]
 # --- VMs ---
 
 
-def _is_powered_on(row: Row) -> bool:
+def _is_powered_on(row: CsvRow) -> bool:
     state = row["Powerstate"].lower().replace(" ", "")
     if state not in ("poweredon", "poweredoff", "suspended"):
         raise row.require("Powerstate").error("poweredOn, poweredOff or suspended")
     return state == "poweredon"
 
 
-def _by_unique_name(rows: Sequence[Row]) -> dict[str, Row]:
+def _by_unique_name(rows: Sequence[CsvRow]) -> dict[str, CsvRow]:
     """Return the rows keyed by VM name. Duplicate names, which vCenter allows across folders, are numbered."""
     name_counts = Counter(row["VM"] for row in rows)
     n_seen = Counter[str]()
@@ -183,7 +183,9 @@ def _by_unique_name(rows: Sequence[Row]) -> dict[str, Row]:
     return by_name
 
 
-def _parse_vms(vm_rows: Mapping[str, Row], host_rows: Mapping[str, Row], sheets: Mapping[str, list[Row]]) -> list[VM]:
+def _parse_vms(
+    vm_rows: Mapping[str, CsvRow], host_rows: Mapping[str, CsvRow], sheets: Mapping[str, list[CsvRow]]
+) -> list[VM]:
     """Return the VMs. Each may run on hosts in its cluster with the same CPU generation and access to its datastore."""
     compatible = _compatible_hosts(host_rows)
     usb_vm_names = {row["VM"] for row in sheets["vUSB"] if parse_flag(row, "Connected", default=True)}
@@ -217,7 +219,7 @@ def _parse_vms(vm_rows: Mapping[str, Row], host_rows: Mapping[str, Row], sheets:
     return vms
 
 
-def _pin_reason(row: Row, host: Row, has_usb: bool) -> str:
+def _pin_reason(row: CsvRow, host: CsvRow, has_usb: bool) -> str:
     """Return why the VM may not move; empty if it may."""
     for rule in _parse_drs_rules(row):
         if not rule.is_anti_affinity:
@@ -232,9 +234,9 @@ def _pin_reason(row: Row, host: Row, has_usb: bool) -> str:
     return "" if _has_vmotion(host) else "run on a host without vMotion"
 
 
-def _parse_loads(vm_rows: Mapping[str, Row], cpu_rows: Sequence[Row], max_mhz: int) -> dict[str, float]:
+def _parse_loads(vm_rows: Mapping[str, CsvRow], cpu_rows: Sequence[CsvRow], max_mhz: int) -> dict[str, float]:
     """Return the load of each VM with a unique row in the vCPU sheet, in millicores on the fastest host."""
-    measurements = defaultdict[str, list[Row]](list)
+    measurements = defaultdict[str, list[CsvRow]](list)
     for row in cpu_rows:
         measurements[row["VM"]].append(row)
 
@@ -249,7 +251,9 @@ def _parse_loads(vm_rows: Mapping[str, Row], cpu_rows: Sequence[Row], max_mhz: i
 # --- DRS rules ---
 
 
-def _group_rules(vm_rows: Mapping[str, Row], host_rows: Mapping[str, Row]) -> tuple[list[Group], list[PlacementRule]]:
+def _group_rules(
+    vm_rows: Mapping[str, CsvRow], host_rows: Mapping[str, CsvRow]
+) -> tuple[list[Group], list[PlacementRule]]:
     """Translate the DRS rules of known kind to anti-affinity groups and affinity rules."""
     members = defaultdict[tuple[str, str], list[str]](list)  # by cluster and rule
     anti_affinity_keys = set()
@@ -274,7 +278,7 @@ def _group_rules(vm_rows: Mapping[str, Row], host_rows: Mapping[str, Row]) -> tu
     return groups, affinities
 
 
-def _parse_drs_rules(row: Row) -> list[_DrsRule]:
+def _parse_drs_rules(row: CsvRow) -> list[_DrsRule]:
     kinds = _split_list(_printable(row[RULE_KINDS_COLUMN]))
     names = _split_list(_printable(row[RULE_NAMES_COLUMN]))
     keeps_apart = ["anti" in kind.lower() and "host" not in kind.lower() for kind in kinds]

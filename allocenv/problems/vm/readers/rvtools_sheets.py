@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from allocenv.problems.vm.cluster.cluster import INT_MAX
-from allocenv.problems.vm.readers.fields import Field, Row
+from allocenv.problems.vm.readers.fields import CsvRow, Field
 from allocenv.utils.code.imports import require
 from allocenv.utils.errors import InputError
 from allocenv.utils.files.io import read_content, read_text
@@ -29,14 +29,14 @@ _FORMAT_LITERAL = re.compile(r'"[^"]*"|\\.')  # quoted or escaped text in an Exc
 _Records = Iterable[tuple[int, list[str]]]  # line number and cells
 
 
-class Columns(NamedTuple):
+class SheetColumns(NamedTuple):
     """The columns to read from a sheet. All other columns are ignored."""
 
     required: Sequence[str]  # if empty, the sheet itself is optional
     optional: Sequence[str]
 
 
-def read_sheets(path: Path, layout: Mapping[str, Columns]) -> dict[str, list[Row]]:
+def read_sheets(path: Path, layout: Mapping[str, SheetColumns]) -> dict[str, list[CsvRow]]:
     """Return the rows of each sheet in `layout`. `path` is a workbook, a folder of CSV files, or one of those files.
 
     Names are case-insensitive. Sheet and file names may have a prefix, as in `RVTools_tabvInfo.csv`.
@@ -62,7 +62,7 @@ def read_sheets(path: Path, layout: Mapping[str, Columns]) -> dict[str, list[Row
     return sheets
 
 
-def parse_flag(row: Row, column: str, default: bool = False) -> bool:
+def parse_flag(row: CsvRow, column: str, default: bool = False) -> bool:
     """Return a boolean; `default` if the cell is empty."""
     text = row[column].lower()
     if not text:
@@ -72,7 +72,7 @@ def parse_flag(row: Row, column: str, default: bool = False) -> bool:
     return text in _TRUE_WORDS
 
 
-def parse_percentage(row: Row, column: str) -> float | None:
+def parse_percentage(row: CsvRow, column: str) -> float | None:
     """Return a percentage as a fraction, or None if the cell is empty."""
     text = row[column].removesuffix("%").strip().replace(",", ".")
     if not text:
@@ -80,7 +80,7 @@ def parse_percentage(row: Row, column: str) -> float | None:
     return Field(row.source, (column,), text, row).real(0, MAX_PERCENTAGE) / 100
 
 
-def parse_integer(row: Row, column: str, limit: int = INT_MAX // 1000) -> int:
+def parse_integer(row: CsvRow, column: str, limit: int = INT_MAX // 1000) -> int:
     """Return an integer. The cell may contain thousands separators and a zero decimal part.
 
     The default limit leaves room to convert cores to millicores.
@@ -135,7 +135,7 @@ def _cell_text(cell: Any) -> str:
     return str(cell.value).strip()
 
 
-def _to_rows(source: str, records: _Records, columns: Columns) -> list[Row]:
+def _to_rows(source: str, records: _Records, columns: SheetColumns) -> list[CsvRow]:
     records = iter(records)
     _, header = next(records, (1, list[str]()))
     plain_header = [_MEMORY_UNIT.sub("", name.lower()) for name in header]
@@ -150,5 +150,5 @@ def _to_rows(source: str, records: _Records, columns: Columns) -> list[Row]:
     rows = []
     for line, cells in records:
         by_column = {column: cells[i] if i < len(cells) else "" for column, i in positions.items()}
-        rows.append(Row(source, (f"line {line}",), by_column))
+        rows.append(CsvRow(source, (f"line {line}",), by_column))
     return rows

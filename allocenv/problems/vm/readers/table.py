@@ -45,7 +45,7 @@ from allocenv.problems.vm.cluster.cluster import INT_MAX, MAX_VARIANTS, PM, VM, 
 from allocenv.problems.vm.cluster.placement_rules import PlacementRule, only_on
 from allocenv.problems.vm.cluster.units import UNITS
 from allocenv.problems.vm.pending import build_with_waiting
-from allocenv.problems.vm.readers.fields import Row
+from allocenv.problems.vm.readers.fields import CsvRow
 from allocenv.problems.vm.readers.overcommit import MAX_RATIO, raise_overloaded_capacity
 from allocenv.problems.vm.readers.parsing import read_rows
 from allocenv.utils.errors import InputError
@@ -142,7 +142,7 @@ def _table_path(folder: Path, name: str) -> Path:
     return gzip_path if exists(gzip_path) else folder / f"{name}.csv"
 
 
-def _read_pm_rows(path: Path) -> tuple[list[Row], list[str]]:
+def _read_pm_rows(path: Path) -> tuple[list[CsvRow], list[str]]:
     """Return the rows of `pms.csv`, and the names of its extended resources."""
     header, rows = read_rows(path, REQUIRED_COLUMNS)
 
@@ -158,7 +158,7 @@ def _read_pm_rows(path: Path) -> tuple[list[Row], list[str]]:
     return rows, extended_resources
 
 
-def _read_vm_rows(path: Path, extended_resources: Sequence[str]) -> list[Row]:
+def _read_vm_rows(path: Path, extended_resources: Sequence[str]) -> list[CsvRow]:
     header, rows = read_rows(path, (*REQUIRED_COLUMNS, "pm"))
 
     known_columns = (*VM_COLUMNS, *extended_resources)
@@ -168,7 +168,7 @@ def _read_vm_rows(path: Path, extended_resources: Sequence[str]) -> list[Row]:
     return rows
 
 
-def _validate_rounding(rows: Sequence[Row], column: str, unit: int, *, round_up: bool) -> None:
+def _validate_rounding(rows: Sequence[CsvRow], column: str, unit: int, *, round_up: bool) -> None:
     """Raise InputError if rounding changes a column's total noticeably. Machines would then seem overloaded."""
     cells = [row.require(column) for row in rows if row[column]]
     stored = [cell.scaled(unit, round_up=round_up) for cell in cells]
@@ -181,13 +181,13 @@ def _validate_rounding(rows: Sequence[Row], column: str, unit: int, *, round_up:
         raise cells[errors.index(max(errors))].error(f"larger amounts, since {change}: multiply it in both files")
 
 
-def _parse_size(row: Row, *, round_up: bool) -> _Size:
+def _parse_size(row: CsvRow, *, round_up: bool) -> _Size:
     cpu = row.require("cpu").scaled(UNITS["cpu"], round_up=round_up)
     memory = row.require("memory_gib").scaled(UNITS["memory"], round_up=round_up)
     return _Size(cpu, memory)
 
 
-def _parse_extended(row: Row, resources: Sequence[str], *, round_up: bool) -> dict[str, int]:
+def _parse_extended(row: CsvRow, resources: Sequence[str], *, round_up: bool) -> dict[str, int]:
     amounts = dict.fromkeys(resources, 0)
     for resource in resources:
         if row[resource]:
@@ -195,11 +195,11 @@ def _parse_extended(row: Row, resources: Sequence[str], *, round_up: bool) -> di
     return amounts
 
 
-def _parse_names(row: Row, column: str) -> list[str]:
+def _parse_names(row: CsvRow, column: str) -> list[str]:
     return [name.strip() for name in row[column].split(";") if name.strip()]
 
 
-def _parse_pm(row: Row, extended_resources: Sequence[str], default_ratio: float) -> PM:
+def _parse_pm(row: CsvRow, extended_resources: Sequence[str], default_ratio: float) -> PM:
     n_nodes = row.require("numa").integer(1, MAX_NUMA_NODES) if row["numa"] else 1
     size = _parse_size(row, round_up=False)
     ratio = row.require("overcommit").decimal(1, MAX_RATIO) if row["overcommit"] else Decimal(repr(default_ratio))
@@ -215,7 +215,7 @@ def _parse_pm(row: Row, extended_resources: Sequence[str], default_ratio: float)
     )
 
 
-def _parse_vm(row: Row, extended_resources: Sequence[str], cells: tuple[int, ...], size: _Size) -> VM:
+def _parse_vm(row: CsvRow, extended_resources: Sequence[str], cells: tuple[int, ...], size: _Size) -> VM:
     movable = _MOVABLE_VALUES.get(row["movable"].lower())
     if movable is None:
         raise row.require("movable").error("true or false")
@@ -237,7 +237,7 @@ def _parse_vm(row: Row, extended_resources: Sequence[str], cells: tuple[int, ...
     )
 
 
-def _parse_running_vms(rows: Sequence[Row], extended_resources: Sequence[str], pms: Mapping[str, PM]) -> list[VM]:
+def _parse_running_vms(rows: Sequence[CsvRow], extended_resources: Sequence[str], pms: Mapping[str, PM]) -> list[VM]:
     """Return the VMs in file order. Those without `numa_nodes` are assigned nodes last, largest first."""
     sizes = [_parse_size(row, round_up=True) for row in rows]
     for row in rows:
@@ -270,7 +270,7 @@ def _allocate(free: Sequence[dict[str, int]], cells: Sequence[int], size: _Size)
         free[cell]["memory"] -= node_demand.memory
 
 
-def _pin_on_down_machines(vms: Sequence[VM], pm_rows: Sequence[Row]) -> list[VM]:
+def _pin_on_down_machines(vms: Sequence[VM], pm_rows: Sequence[CsvRow]) -> list[VM]:
     down_pms = {row["id"] for row in pm_rows if row["status"].upper() == "DOWN"}
     reason = "run on a machine that is down"
     return [replace(vm, movable=False, pin_reason=reason) if vm.pm in down_pms else vm for vm in vms]
@@ -285,7 +285,7 @@ def _broken_rules(vms: Sequence[VM]) -> list[PlacementRule]:
     return rules
 
 
-def _parse_numa_nodes(row: Row, pm: PM) -> tuple[int, ...]:
+def _parse_numa_nodes(row: CsvRow, pm: PM) -> tuple[int, ...]:
     names = row["numa_nodes"].split("+")
     valid_names = {str(cell) for cell in range(len(pm.cells))}
     if len(set(names)) < len(names) or not valid_names.issuperset(names):
@@ -293,7 +293,7 @@ def _parse_numa_nodes(row: Row, pm: PM) -> tuple[int, ...]:
     return tuple(sorted(int(name) for name in names))
 
 
-def _choose_numa_nodes(row: Row, pm: PM, free: Sequence[Mapping[str, int]], size: _Size) -> tuple[int, ...]:
+def _choose_numa_nodes(row: CsvRow, pm: PM, free: Sequence[Mapping[str, int]], size: _Size) -> tuple[int, ...]:
     """Choose the NUMA nodes of a VM whose row names none."""
     cells = _best_fit_nodes(free, size) or _emptiest_nodes(pm, free, size)
     if cells is None:
@@ -327,7 +327,7 @@ def _emptiest_nodes(pm: PM, free: Sequence[Mapping[str, int]], size: _Size) -> t
 
 
 def _parse_pending_vm(
-    row: Row, extended_resources: Sequence[str], pms: Mapping[str, PM], host_millicores: Mapping[str, int]
+    row: CsvRow, extended_resources: Sequence[str], pms: Mapping[str, PM], host_millicores: Mapping[str, int]
 ) -> Waiting:
     """Parse a VM that has no machine. It takes the stated number of NUMA nodes, or as few as can hold it."""
     size = _parse_size(row, round_up=True)
@@ -355,7 +355,7 @@ def _large_enough_pms(pms: Sequence[PM], size: _Size, n_nodes: int) -> frozenset
     return frozenset(pm.id for pm in pms if sum(node_demand.fits_in(cell) for cell in pm.cells) >= n_nodes)
 
 
-def _parse_groups(rows: Sequence[Row]) -> list[Group]:
+def _parse_groups(rows: Sequence[CsvRow]) -> list[Group]:
     members = defaultdict[tuple[str, str], list[str]](list)
     for row in rows:
         for column, scope in _SCOPE_BY_COLUMN.items():

@@ -41,7 +41,7 @@ MACHINE_GAP = 0.5  # in columns
 SHELF_PITCH = 1.28  # in heights of the largest cell
 
 
-class Grid(NamedTuple):
+class MachineGrid(NamedTuple):
     """The places of the machines in the picture. A cell is a column of width 1, as high as its capacity."""
 
     machines: LongArray  # the machines that are drawn
@@ -159,7 +159,7 @@ def _machines_to_draw(state: State, row: int, n_cells: int) -> LongArray:
     return np.sort(np.argsort(-priority, kind="stable")[:n_shown])
 
 
-def _arrange_machines(axes: "Axes", machines: LongArray, capacity: IntArray, unit: int) -> Grid:
+def _arrange_machines(axes: "Axes", machines: LongArray, capacity: IntArray, unit: int) -> MachineGrid:
     """Arrange the machines on shelves, and label the axes. The capacity is [K, N]."""
     n_cells = len(capacity)
     pitch = n_cells + MACHINE_GAP
@@ -179,10 +179,10 @@ def _arrange_machines(axes: "Axes", machines: LongArray, capacity: IntArray, uni
     axes.set_yticks([*floors, *(floors + height)], ["0"] * n_shelves + [f"{round(height / unit, 1):g}"] * n_shelves)
     if n_shelves == 1:
         axes.set_xticks(position * pitch + n_cells / 2, [str(machine) for machine in machines])
-    return Grid(machines, x, y, capacity)
+    return MachineGrid(machines, x, y, capacity)
 
 
-def _draw_free_amounts(axes: "Axes", grid: Grid, view: FragmentationView, counts_chunks: bool) -> None:
+def _draw_free_amounts(axes: "Axes", grid: MachineGrid, view: FragmentationView, counts_chunks: bool) -> None:
     """Draw the free amount of each cell from its top down: the whole chunks that fit, and then the rest."""
     free = np.maximum(view.after[:, grid.machines], 0)
 
@@ -210,7 +210,7 @@ def _draw_free_amounts(axes: "Axes", grid: Grid, view: FragmentationView, counts
             axes.text(x[i] + 0.5, y[i] + height[i] - 0.2 * line_height, label, style)
 
 
-def _draw_vms(axes: "Axes", grid: Grid, state: State, row: int, rows: list[int]) -> None:
+def _draw_vms(axes: "Axes", grid: MachineGrid, state: State, row: int, rows: list[int]) -> None:
     """Stack the VMs in their cells: the moved ones above the others, and the last one on top."""
     alloc = state.alloc
     layer = _has_moved(state, row).astype(int)
@@ -233,7 +233,9 @@ def _draw_vms(axes: "Axes", grid: Grid, state: State, row: int, rows: list[int])
     draw_boxes(axes, x, y, 1, heights, facecolor=colours)
 
 
-def _draw_last_move(axes: "Axes", grid: Grid, view: FragmentationView, state: State, row: int, rows: list[int]) -> None:
+def _draw_last_move(
+    axes: "Axes", grid: MachineGrid, view: FragmentationView, state: State, row: int, rows: list[int]
+) -> None:
     """Outline the room that the last VM has left, and draw an arrow from there to the VM."""
     vm, source, old_variant = state.last_move[row]
     target = state.alloc.bin_of[row, vm]

@@ -14,8 +14,8 @@ utilisation is constant, so the variance is a sum of squares minus a constant.
 
 Every objective is therefore a constant minus a sum over machines. The environment and all solvers rely on this.
 
-An `Objective` is what the user asks for. `compile_rules` converts it to `Rules` in a cluster's integer units, and
-`coefficients_of` says what a chunk, an emptied machine and a move are worth in one cluster.
+An `Objective` is what the user asks for. `compile_objective` converts it to `CompiledObjective` in a cluster's integer
+units, and `coefficients_of` says what a chunk, an emptied machine and a move are worth in one cluster.
 """
 
 import re
@@ -157,7 +157,7 @@ def _weighted_text(weight: float, text: str) -> str:
 
 
 @by_address
-class Rules(NamedTuple):
+class CompiledObjective(NamedTuple):
     """An objective with T terms and L balanced resources, in the integer units of a cluster, for the kernels."""
 
     n_cells: int  # the maximum number of NUMA nodes or GPUs of a machine
@@ -176,14 +176,14 @@ class Rules(NamedTuple):
     move_price: float  # the reward lost per move and unit of the VM's cost, in chunks
 
 
-def compile_rules(
+def compile_objective(
     objective: Objective,
     n_cells: int,
     cell_resources: tuple[str, ...],
     host_resources: tuple[str, ...],
     goal: float | None = None,
     move_price: float = 0.0,
-) -> Rules:
+) -> CompiledObjective:
     """Convert an objective to the integer units of clusters with these cells and resources.
 
     The first term also sets the scale of the observation. So an objective without terms gets one of weight 0: one GPU
@@ -210,7 +210,7 @@ def compile_rules(
 
     load_rows = _balanced_rows(n_cells, cell_resources, host_resources) if objective.balance else []
 
-    return Rules(
+    return CompiledObjective(
         n_cells=n_cells,
         n_cell_resources=len(cell_resources),
         term_resource=np.array(resources, np.int32),
@@ -252,7 +252,7 @@ def _compile_term(
 
 
 def _balanced_rows(n_cells: int, cell_resources: tuple[str, ...], host_resources: tuple[str, ...]) -> list[list[int]]:
-    """Return `Rules.load_rows` for an objective that includes the balance."""
+    """Return `CompiledObjective.load_rows` for an objective that includes the balance."""
     stride = len(cell_resources)
 
     load_rows = []
@@ -286,15 +286,15 @@ def _pending_terms(host_resources: tuple[str, ...]) -> tuple[ChunkTerm, ...]:
     return tuple(sorted(terms, key=lambda term: -term.weight))
 
 
-def term_rows(rules: Rules, term: int) -> list[int]:
+def term_rows(objective: CompiledObjective, term: int) -> list[int]:
     """Return the rows of the capacity in which a term counts chunks: one per cell, or one for a host-level resource."""
-    n_cells = 1 if rules.term_nodes[term] == ON_HOST else rules.n_cells
-    return [int(rules.term_resource[term]) + cell * rules.n_cell_resources for cell in range(n_cells)]
+    n_cells = 1 if objective.term_nodes[term] == ON_HOST else objective.n_cells
+    return [int(objective.term_resource[term]) + cell * objective.n_cell_resources for cell in range(n_cells)]
 
 
-def resource_of(cluster: Cluster, rules: Rules, term: int) -> str:
+def resource_of(cluster: Cluster, objective: CompiledObjective, term: int) -> str:
     """Return the name of a term's resource."""
-    return cluster.row_names[int(rules.term_resource[term])]
+    return cluster.row_names[int(objective.term_resource[term])]
 
 
 # The value of the objective in one cluster
@@ -320,46 +320,48 @@ class Coefficients(NamedTuple):
     move_price: float  # the loss per move and unit of the VM's cost
 
 
-def coefficients_of(cluster: Cluster, rules: Rules) -> Coefficients:
+def coefficients_of(cluster: Cluster, objective: CompiledObjective) -> Coefficients:
     """Return the objective's coefficients. Migrations do not change them, because they preserve the free totals."""
     capacity = cluster.capacity[:, cluster.active]
-    typical = typical_table(cluster) if rules.fill_weight else NO_PODS
-    return coefficients_from(rules, capacity, capacity - cluster.used[:, cluster.active], typical)
+    typical = typical_table(cluster) if objective.fill_weight else NO_PODS
+    return coefficients_from(objective, capacity, capacity - cluster.used[:, cluster.active], typical)
 
 
 def coefficients_from(
-    rules: Rules, capacity: IntArray | LongArray, free: IntArray | LongArray, typical: LongArray
+    objective: CompiledObjective, capacity: IntArray | LongArray, free: IntArray | LongArray, typical: LongArray
 ) -> Coefficients:
     """Return the objective's coefficients, given the capacity and the free resources of the active machines, [R, n]."""
     n_machines = max(free.shape[1], 1)
-    emptied_value = rules.empty_weight / n_machines
+    emptied_value = objective.empty_weight / n_machines
     base = 0.0
 
-    chunk_value = np.zeros(len(rules.term_resource))
-    for term, weight in enumerate(rules.term_weight):
-        total_free = int(free[term_rows(rules, term)].sum(dtype=np.int64))
+    chunk_value = np.zeros(len(objective.term_resource))
+    for term, weight in enumerate(objective.term_weight):
+        total_free = int(free[term_rows(objective, term)].sum(dtype=np.int64))
         if total_free > 0:
             base += float(weight)
-            chunk_value[term] = weight * int(rules.term_chunk[term]) * max(int(rules.term_nodes[term]), 1) / total_free
+            chunk_value[term] = (
+                weight * int(objective.term_chunk[term]) * max(int(objective.term_nodes[term]), 1) / total_free
+            )
 
-    load_value = np.zeros(len(rules.load_rows))
-    for i, padded_rows in enumerate(rules.load_rows):
+    load_value = np.zeros(len(objective.load_rows))
+    for i, padded_rows in enumerate(objective.load_rows):
         rows = padded_rows[padded_rows >= 0]
         total_capacity = int(capacity[rows].sum(dtype=np.int64))
         if total_capacity > 0:
             mean_utilisation = 1 - int(free[rows].sum(dtype=np.int64)) / total_capacity
-            base -= rules.load_weight * mean_utilisation**2
-            load_value[i] = rules.load_weight / (LOAD_SCALE * total_capacity)
+            base -= objective.load_weight * mean_utilisation**2
+            load_value[i] = objective.load_weight / (LOAD_SCALE * total_capacity)
 
     n_typical = int(typical[:, N_PODS].sum())
-    free_to_fill = int(rules.fill_scale @ free.sum(axis=1, dtype=np.int64)) if n_typical else 0
+    free_to_fill = int(objective.fill_scale @ free.sum(axis=1, dtype=np.int64)) if n_typical else 0
     fill_value = 0.0
     if free_to_fill > 0:
-        base += rules.fill_weight
-        fill_value = rules.fill_weight / (n_typical * free_to_fill)
+        base += objective.fill_weight
+        fill_value = objective.fill_weight / (n_typical * free_to_fill)
 
-    usable_gpu_value = fill_value * n_typical * rules.fill_unit
-    balancing_value = TYPICAL_MOVE * rules.load_weight * len(load_value) / n_machines
+    usable_gpu_value = fill_value * n_typical * objective.fill_unit
+    balancing_value = TYPICAL_MOVE * objective.load_weight * len(load_value) / n_machines
     unit = max([emptied_value, *chunk_value.tolist(), usable_gpu_value, balancing_value]) or 1.0
 
     return Coefficients(
@@ -374,16 +376,16 @@ def coefficients_from(
         emptied_gain=emptied_value / unit,
         load_loss=load_value / unit,
         fill_gain=fill_value / unit,
-        move_price=rules.move_price,
+        move_price=objective.move_price,
     )
 
 
-def chunks_of(rules: Rules, free: IntArray | LongArray) -> LongArray:
+def chunks_of(objective: CompiledObjective, free: IntArray | LongArray) -> LongArray:
     """Return how many chunks of each term fit on each machine, [T, n], given their free resources, [R, n]."""
-    n_chunks = np.zeros((len(rules.term_resource), free.shape[1]), np.int64)
+    n_chunks = np.zeros((len(objective.term_resource), free.shape[1]), np.int64)
     for term in range(len(n_chunks)):
-        free_per_cell = free[term_rows(rules, term)]
-        n_chunks[term] = chunks_in(free_per_cell, int(rules.term_chunk[term]), int(rules.term_nodes[term]))
+        free_per_cell = free[term_rows(objective, term)]
+        n_chunks[term] = chunks_in(free_per_cell, int(objective.term_chunk[term]), int(objective.term_nodes[term]))
     return n_chunks
 
 
@@ -402,10 +404,10 @@ def chunks_in(free: IntArray | LongArray, chunk: int, nodes: int) -> LongArray:
     return n_chunks
 
 
-def loads_of(rules: Rules, capacity: IntArray | LongArray, used: IntArray | LongArray) -> LongArray:
+def loads_of(objective: CompiledObjective, capacity: IntArray | LongArray, used: IntArray | LongArray) -> LongArray:
     """Return the load of each machine in each balanced resource, [L, n]: `LOAD_SCALE * used**2 / capacity`."""
-    loads = np.zeros((len(rules.load_rows), used.shape[1]), np.int64)
-    for i, padded_rows in enumerate(rules.load_rows):
+    loads = np.zeros((len(objective.load_rows), used.shape[1]), np.int64)
+    for i, padded_rows in enumerate(objective.load_rows):
         rows = padded_rows[padded_rows >= 0]
         machine_used = used[rows].sum(axis=0, dtype=np.int64)
         machine_capacity = capacity[rows].sum(axis=0, dtype=np.int64)
@@ -413,9 +415,9 @@ def loads_of(rules: Rules, capacity: IntArray | LongArray, used: IntArray | Long
     return loads
 
 
-def machine_fills(rules: Rules, typical: LongArray, free: IntArray | LongArray) -> LongArray:
+def machine_fills(objective: CompiledObjective, typical: LongArray, free: IntArray | LongArray) -> LongArray:
     """Return the fill of each machine, [n], given the table of typical pods and the free resources, [R, n]."""
-    return fills_of(typical, free, rules.n_cells, rules.n_cell_resources)
+    return fills_of(typical, free, objective.n_cells, objective.n_cell_resources)
 
 
 def machine_gains(coefficients: Coefficients, n_chunks: LongArray, n_held: IntArray | LongArray) -> Array:
@@ -425,7 +427,7 @@ def machine_gains(coefficients: Coefficients, n_chunks: LongArray, n_held: IntAr
 
 
 def objective_of(
-    cluster: Cluster, rules: Rules, bin_of: IntArray | None = None, variant_of: IntArray | None = None
+    cluster: Cluster, objective: CompiledObjective, bin_of: IntArray | None = None, variant_of: IntArray | None = None
 ) -> float:
     """Return the objective of a placement, by default the current one. It equals the environment's bit for bit."""
     if bin_of is None or variant_of is None:
@@ -438,13 +440,13 @@ def objective_of(
     capacity = cluster.capacity[:, cluster.active]
     n_held = np.bincount(bin_of, minlength=cluster.n_pms)[cluster.active]
 
-    coefficients = coefficients_of(cluster, rules)
+    coefficients = coefficients_of(cluster, objective)
     return objective_from_totals(
         coefficients,
-        n_chunks=chunks_of(rules, capacity - used).sum(axis=1),
+        n_chunks=chunks_of(objective, capacity - used).sum(axis=1),
         n_emptied=int((n_held == 0).sum()),
-        loads=loads_of(rules, capacity, used).sum(axis=1),
-        fill=int(machine_fills(rules, coefficients.typical, capacity - used).sum()),
+        loads=loads_of(objective, capacity, used).sum(axis=1),
+        fill=int(machine_fills(objective, coefficients.typical, capacity - used).sum()),
     )
 
 

@@ -13,8 +13,8 @@ from allocenv.core.resource_state import UNPLACED
 from allocenv.core.solving import clock
 from allocenv.problems.vm.cluster.cluster import Cluster, Move
 from allocenv.problems.vm.constraints import HOST
-from allocenv.problems.vm.mutable_cluster import Placement
-from allocenv.problems.vm.reward.objective import Rules, chunks_of, machine_gains, term_rows
+from allocenv.problems.vm.mutable_cluster import MutableCluster
+from allocenv.problems.vm.reward.objective import CompiledObjective, chunks_of, machine_gains, term_rows
 from allocenv.problems.vm.solvers.exact.solver import solve_exact
 from allocenv.problems.vm.solvers.moves import EPSILON, N_MOVE_COLUMNS
 from allocenv.problems.vm.solvers.ordering import order_moves
@@ -23,7 +23,7 @@ BEST_FIT_WEIGHT = 1e-6  # relative to gains, so that best fit only breaks ties
 MAX_FAILED_ROUNDS = 10  # `vector_packing` gives up after this many consecutive failures
 
 
-class ScoredPlacement(Placement):
+class ScoredCluster(MutableCluster):
     """A placement that computes gains for all VMs, or for all machines, at once."""
 
     def total_gain(self) -> float:
@@ -47,13 +47,13 @@ class ScoredPlacement(Placement):
 
         This is the gain of removing the VM, minus the gain that its demand would bring without any remainder.
         """
-        rules = self.rules
+        objective = self.compiled_objective
         demand = self.cluster.demand[self.cluster.shape_of, np.maximum(self.variant_of, 0)]
 
         proportional_gains = np.zeros(self.cluster.n_vms)
         for term, chunk_gain in enumerate(self.coefficients.chunk_gain):
-            chunk_size = int(rules.term_chunk[term]) * max(int(rules.term_nodes[term]), 1)
-            proportional_gains += chunk_gain * demand[:, term_rows(rules, term)].sum(axis=1) / chunk_size
+            chunk_size = int(objective.term_chunk[term]) * max(int(objective.term_nodes[term]), 1)
+            proportional_gains += chunk_gain * demand[:, term_rows(objective, term)].sum(axis=1) / chunk_size
         return self.leave_gains() - proportional_gains
 
     def entry_gains(self, vm: int) -> Array:
@@ -88,18 +88,20 @@ class ScoredPlacement(Placement):
         """Return what each placement of the VM would leave free on its cells, as a fraction, [N, V]."""
         demand = self.cluster.demand[self.cluster.shape_of[vm]]
         free_after = np.zeros((self.cluster.n_pms, len(demand)))
-        for resource in term_rows(self.rules, 0):
+        for resource in term_rows(self.compiled_objective, 0):
             free_after += np.where(demand[:, resource] > 0, self.free[resource][:, None] - demand[:, resource], 0)
         return free_after / max(int(self.cluster.capacity.max()), 1)
 
     def _gains_at(self, free: LongArray, n_held: IntArray) -> Array:
-        return machine_gains(self.coefficients, chunks_of(self.rules, free), n_held)
+        return machine_gains(self.coefficients, chunks_of(self.compiled_objective, free), n_held)
 
     def _current_gains(self) -> Array:
         return machine_gains(self.coefficients, self.chunks, self.n_held)
 
 
-def filter_score(cluster: Cluster, rules: Rules, max_moves: int, seconds: float, rng: np.random.Generator) -> IntArray:
+def filter_score(
+    cluster: Cluster, objective: CompiledObjective, max_moves: int, seconds: float, rng: np.random.Generator
+) -> IntArray:
     """Repeatedly move the VM that causes the most fragments to its best machine.
 
     VMs are tried in that order, with random tie-breaks, until a move lowers the objective. The search ends when none
@@ -107,45 +109,50 @@ def filter_score(cluster: Cluster, rules: Rules, max_moves: int, seconds: float,
     search, it never evaluates the VM and the machine together.
     """
     deadline = clock.tick() + seconds
-    placement = ScoredPlacement(cluster, rules)
+    current = ScoredCluster(cluster, objective)
 
     moves: list[Move] = []
     while len(moves) < max_moves:
-        move = _make_first_improving_move(placement, deadline, rng)
+        move = _make_first_improving_move(current, deadline, rng)
         if move is None:
             break
         moves.append(move)
     return np.array(moves, np.int32).reshape(-1, N_MOVE_COLUMNS)
 
 
-def _make_first_improving_move(placement: ScoredPlacement, deadline: float, rng: np.random.Generator) -> Move | None:
-    cluster = placement.cluster
-    leave_gains = placement.leave_gains()
+def _make_first_improving_move(current: ScoredCluster, deadline: float, rng: np.random.Generator) -> Move | None:
+    cluster = current.cluster
+    leave_gains = current.leave_gains()
     n_movable = int(np.isfinite(leave_gains).sum())
-    order = np.lexsort((rng.random(cluster.n_vms), -placement.fragment_gains()))
+    order = np.lexsort((rng.random(cluster.n_vms), -current.fragment_gains()))
 
     tried_keys: set[tuple[int, ...]] = set()
     for vm in order[:n_movable].tolist():
         if clock.tick() > deadline:
             return None
 
-        source = placement.place_of(vm)
+        source = current.place_of(vm)
         key = (*source, int(cluster.shape_of[vm]), int(cluster.class_of[vm]), *cluster.group_of[vm].tolist())
         if key in tried_keys:  # an earlier VM had exactly the same moves
             continue
         tried_keys.add(key)
 
-        placement.remove(vm)
-        pm, variant, entry_gain = placement.best_place(vm, excluded=source)
+        current.remove(vm)
+        pm, variant, entry_gain = current.best_place(vm, excluded=source)
         if leave_gains[vm] + entry_gain > EPSILON:
-            placement.place(vm, pm, variant)
+            current.place(vm, pm, variant)
             return vm, pm, variant
-        placement.place(vm, *source)
+        current.place(vm, *source)
     return None
 
 
 def vector_packing(
-    cluster: Cluster, rules: Rules, max_moves: int, seconds: float, rng: np.random.Generator, alpha: int = 10
+    cluster: Cluster,
+    objective: CompiledObjective,
+    max_moves: int,
+    seconds: float,
+    rng: np.random.Generator,
+    alpha: int = 10,
 ) -> IntArray:
     """Repack at most `alpha` VMs per round. This is alpha-VBPP in the paper.
 
@@ -154,67 +161,72 @@ def vector_packing(
     objective is undone, and the next one breaks ties differently.
     """
     deadline = clock.tick() + seconds
-    placement = ScoredPlacement(cluster, rules)
+    current = ScoredCluster(cluster, objective)
     has_moved = np.zeros(cluster.n_vms, np.bool_)
 
     n_failures = 0
     while n_failures < MAX_FAILED_ROUNDS and has_moved.sum() < max_moves and clock.tick() < deadline:
         n_vms = min(alpha, max_moves - int(has_moved.sum()))
-        moved_vms = _repack(placement, has_moved, n_vms, rng)
+        moved_vms = _repack(current, has_moved, n_vms, rng)
         has_moved[moved_vms] = True
         n_failures = 0 if moved_vms else n_failures + 1
 
-    return order_moves(cluster, rules, placement.bin_of, placement.variant_of, max_moves)
+    return order_moves(cluster, objective, current.bin_of, current.variant_of, max_moves)
 
 
-def _repack(placement: ScoredPlacement, has_moved: BoolArray, n_vms: int, rng: np.random.Generator) -> list[int]:
+def _repack(current: ScoredCluster, has_moved: BoolArray, n_vms: int, rng: np.random.Generator) -> list[int]:
     """Remove and repack up to `n_vms` VMs. Return those that have moved, or none if the round was undone."""
-    cluster = placement.cluster
-    gain_before = placement.total_gain()
+    cluster = current.cluster
+    gain_before = current.total_gain()
 
-    vms = _select_vms_to_repack(placement, has_moved, n_vms, rng)
-    sources = {vm: placement.place_of(vm) for vm in vms}
+    vms = _select_vms_to_repack(current, has_moved, n_vms, rng)
+    sources = {vm: current.place_of(vm) for vm in vms}
     for vm in vms:
-        placement.remove(vm)
-    _place_largest_first(placement, vms)
+        current.remove(vm)
+    _place_largest_first(current, vms)
 
-    moved_vms = [vm for vm in vms if placement.place_of(vm) != sources[vm]]
-    price = placement.coefficients.move_price * float(cluster.cost[moved_vms].sum())
-    all_placed = (placement.bin_of[vms] != UNPLACED).all()
-    if all_placed and placement.total_gain() - price > gain_before + EPSILON:
+    moved_vms = [vm for vm in vms if current.place_of(vm) != sources[vm]]
+    price = current.coefficients.move_price * float(cluster.cost[moved_vms].sum())
+    all_placed = (current.bin_of[vms] != UNPLACED).all()
+    if all_placed and current.total_gain() - price > gain_before + EPSILON:
         return moved_vms
 
     # Undo the round.
     for vm in moved_vms:
-        if placement.bin_of[vm] != UNPLACED:
-            placement.remove(vm)
+        if current.bin_of[vm] != UNPLACED:
+            current.remove(vm)
     for vm in moved_vms:
-        placement.place(vm, *sources[vm])
+        current.place(vm, *sources[vm])
     return []
 
 
 def _select_vms_to_repack(
-    placement: ScoredPlacement, has_moved: BoolArray, n_vms: int, rng: np.random.Generator
+    current: ScoredCluster, has_moved: BoolArray, n_vms: int, rng: np.random.Generator
 ) -> list[int]:
     """Return up to `n_vms` unmoved VMs with the largest fragment gains, breaking ties at random."""
-    fragment_gains = np.where(has_moved, -np.inf, placement.fragment_gains())
-    order = np.lexsort((rng.random(placement.cluster.n_vms), -fragment_gains))
+    fragment_gains = np.where(has_moved, -np.inf, current.fragment_gains())
+    order = np.lexsort((rng.random(current.cluster.n_vms), -fragment_gains))
     return [vm for vm in order[:n_vms].tolist() if np.isfinite(fragment_gains[vm])]
 
 
-def _place_largest_first(placement: ScoredPlacement, vms: list[int]) -> None:
+def _place_largest_first(current: ScoredCluster, vms: list[int]) -> None:
     """Put each VM in its best place, in descending order of size. Stop at the first VM that fits nowhere."""
-    cluster = placement.cluster
+    cluster = current.cluster
     shape_size = cluster.shape_demand.sum(axis=1) * np.maximum(cluster.shape_nodes, 1)
     for vm in sorted(vms, key=lambda vm: -int(shape_size[cluster.shape_of[vm]])):
-        pm, variant, gain = placement.best_place(vm)
+        pm, variant, gain = current.best_place(vm)
         if not np.isfinite(gain):
             break
-        placement.place(vm, pm, variant)
+        current.place(vm, pm, variant)
 
 
 def pop(
-    cluster: Cluster, rules: Rules, max_moves: int, seconds: float, rng: np.random.Generator, parts: int = 8
+    cluster: Cluster,
+    objective: CompiledObjective,
+    max_moves: int,
+    seconds: float,
+    rng: np.random.Generator,
+    parts: int = 8,
 ) -> IntArray:
     """Divide the machines at random into equal parts, and solve each exactly with its share of the moves.
 
@@ -236,8 +248,8 @@ def pop(
 
         parts_left = n_parts - i
         part_seconds = max(deadline - clock.tick(), 0.0) / parts_left
-        part_rules = _rules_for_part(cluster, part, rules)
-        result = solve_exact(part, part_rules, moves_left // parts_left, part_seconds, workers=1)
+        part_objective = _objective_for_part(cluster, part, objective)
+        result = solve_exact(part, part_objective, moves_left // parts_left, part_seconds, workers=1)
         if not result.proven:
             clock.report_cut_off()
 
@@ -245,18 +257,20 @@ def pop(
         variant_of[vms] = result.variant_of
         moves_left -= int(((result.bin_of != part.bin_of) | (result.variant_of != part.variant_of)).sum())
 
-    return order_moves(cluster, rules, bin_of, variant_of, max_moves)
+    return order_moves(cluster, objective, bin_of, variant_of, max_moves)
 
 
-def _rules_for_part(cluster: Cluster, part: Cluster, rules: Rules) -> Rules:
+def _objective_for_part(cluster: Cluster, part: Cluster, objective: CompiledObjective) -> CompiledObjective:
     """Return rules under which a chunk or an emptied machine is worth as much in the part as in the whole cluster."""
     cluster_free = (cluster.capacity - cluster.used)[:, cluster.active].sum(axis=1, dtype=np.int64)
     part_free = (part.capacity - part.used)[:, part.active].sum(axis=1, dtype=np.int64)
 
     free_fractions = []
-    for term in range(len(rules.term_weight)):
-        rows = term_rows(rules, term)
+    for term in range(len(objective.term_weight)):
+        rows = term_rows(objective, term)
         free_fractions.append(part_free[rows].sum() / max(cluster_free[rows].sum(), 1))
 
-    empty_weight = rules.empty_weight * int(part.active.sum()) / max(int(cluster.active.sum()), 1)
-    return rules._replace(term_weight=rules.term_weight * free_fractions, empty_weight=empty_weight, goal=-np.inf)
+    empty_weight = objective.empty_weight * int(part.active.sum()) / max(int(cluster.active.sum()), 1)
+    return objective._replace(
+        term_weight=objective.term_weight * free_fractions, empty_weight=empty_weight, goal=-np.inf
+    )

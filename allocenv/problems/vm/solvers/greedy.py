@@ -14,7 +14,7 @@ from allocenv.jit import by_address, kernel
 from allocenv.problems.vm.cluster.cluster import Cluster
 from allocenv.problems.vm.constraints import HOST, permits
 from allocenv.problems.vm.model import NO_VARIANT
-from allocenv.problems.vm.reward.objective import Rules
+from allocenv.problems.vm.reward.objective import CompiledObjective
 from allocenv.problems.vm.solvers.layout import (
     ACTIVE,
     BIN,
@@ -70,10 +70,10 @@ class Gains(NamedTuple):
     max_enter: Array  # [P]  an upper bound on the gain of entering any machine
 
 
-def greedy(cluster: Cluster, rules: Rules, max_moves: int) -> SearchResult:
+def greedy(cluster: Cluster, objective: CompiledObjective, max_moves: int) -> SearchResult:
     """Repeat the best legal move until none gains, `max_moves` have been made, or the goal is reached."""
-    layout = build_layout(cluster, rules)
-    moves = greedy_moves(layout, max_moves, rules.goal)
+    layout = build_layout(cluster, objective)
+    moves = greedy_moves(layout, max_moves, objective.goal)
     return result_of(layout, moves)
 
 

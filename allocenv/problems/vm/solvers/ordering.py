@@ -18,7 +18,7 @@ from allocenv.jit import by_address, kernel
 from allocenv.jit.random import KernelRng, make_rng, next_bits
 from allocenv.problems.vm.cluster.cluster import Cluster
 from allocenv.problems.vm.model import NO_VARIANT
-from allocenv.problems.vm.reward.objective import Rules
+from allocenv.problems.vm.reward.objective import CompiledObjective
 from allocenv.problems.vm.solvers.layout import BIN, KIND, SHAPE, VARIANT, Layout, build_layout, copy_layout
 from allocenv.problems.vm.solvers.moves import (
     MOVE_PM,
@@ -51,7 +51,7 @@ class MoveQueue(NamedTuple):
 
 def order_moves(
     cluster: Cluster,
-    rules: Rules,
+    objective: CompiledObjective,
     target_bin: IntArray,
     target_variant: IntArray,
     max_moves: int | None = None,
@@ -62,7 +62,7 @@ def order_moves(
 
     Args:
         cluster: the initial cluster.
-        rules: the objective, whose gains determine the order.
+        objective: the objective, whose gains determine the order.
         target_bin: the target machine of each VM, [M].
         target_variant: the target variant of each VM, [M].
         max_moves: the maximum number of moves; by default, one move for each displaced VM.
@@ -70,7 +70,7 @@ def order_moves(
     Raises:
         ValueError: the target moves a VM that may not move, or to a place that does not exist.
     """
-    moves, _ = order_on_layout(build_layout(cluster, rules), target_bin, target_variant, max_moves)
+    moves, _ = order_on_layout(build_layout(cluster, objective), target_bin, target_variant, max_moves)
     return moves
 
 

@@ -13,7 +13,7 @@ from allocenv.core.solving.solver import Solution, Solver, SolverOptions, Solver
 from allocenv.problems.vm.cluster.cluster import Cluster
 from allocenv.problems.vm.pending import placeholder_mask, waiting_mask
 from allocenv.problems.vm.problem import VMRescheduling
-from allocenv.problems.vm.reward.objective import Objective, Rules
+from allocenv.problems.vm.reward.objective import CompiledObjective, Objective
 from allocenv.problems.vm.solvers.actions import actions_of, moves_of, target_of
 from allocenv.problems.vm.solvers.baselines import filter_score, pop, vector_packing
 from allocenv.problems.vm.solvers.exact.solver import TOLERANCE, solve_exact
@@ -35,7 +35,7 @@ MAX_PMS_FOR_PROOF = 6
 
 #: Returns legal moves (VM, machine, variant), [n, 3].
 Search: TypeAlias = Callable[[VMRescheduling, Cluster, SolverOptions], IntArray]
-Baseline: TypeAlias = Callable[[Cluster, Rules, int, float, np.random.Generator], IntArray]
+Baseline: TypeAlias = Callable[[Cluster, CompiledObjective, int, float, np.random.Generator], IntArray]
 
 
 def as_solver(name: str, search: Search) -> Solver:
@@ -54,16 +54,16 @@ def as_solver(name: str, search: Search) -> Solver:
 
 def _greedy(problem: VMRescheduling, cluster: Cluster, options: SolverOptions) -> IntArray:
     if _only_empties(problem):  # single moves are too short-sighted: only a machine's last VM yields a gain
-        return drain(cluster, problem.rules, problem.max_moves, options.seconds)
-    return greedy(cluster, problem.rules, problem.max_moves).moves
+        return drain(cluster, problem.compiled_objective, problem.max_moves, options.seconds)
+    return greedy(cluster, problem.compiled_objective, problem.max_moves).moves
 
 
 def _ruin_recreate(problem: VMRescheduling, cluster: Cluster, options: SolverOptions) -> IntArray:
     start = None if options.start is None else moves_of(problem, options.start.actions)
     rng = np.random.default_rng(options.draw_seed())
-    complete = None if problem.rules.fill_weight else Completion(problem, cluster, rng)
+    complete = None if problem.compiled_objective.fill_weight else Completion(problem, cluster, rng)
     return ruin_and_recreate(
-        cluster, problem.rules, problem.max_moves, options.seconds, rng, start, options.stop, complete
+        cluster, problem.compiled_objective, problem.max_moves, options.seconds, rng, start, options.stop, complete
     )
 
 
@@ -72,7 +72,7 @@ def _emptying(problem: VMRescheduling, cluster: Cluster, options: SolverOptions)
     min_ratio = problem.move_price * disruption_of(cluster) / max(int(cluster.active.sum()), 1)
     plan = maximise_savings(
         replace(cluster, price=np.ones(cluster.n_pms)),
-        problem.rules,
+        problem.compiled_objective,
         problem.max_moves,
         options.seconds,
         options.draw_seed(),
@@ -89,23 +89,25 @@ def _solve_exactly(problem: VMRescheduling, cluster: Cluster, options: SolverOpt
     Without a start solution it starts from the greedy one, because legal moves may not reach the placement it finds.
     """
     start_time = clock.tick()
-    rules = problem.rules
+    objective = problem.compiled_objective
     max_moves = problem.max_moves
 
     solution = options.start or SOLVERS["greedy"].solver(problem, cluster, options)
     moves = moves_of(problem, solution.actions)
     start_cluster = cluster.after_moves(moves.tolist())
-    result = solve_exact(cluster, rules, max_moves, options.seconds, (start_cluster.bin_of, start_cluster.variant_of))
+    result = solve_exact(
+        cluster, objective, max_moves, options.seconds, (start_cluster.bin_of, start_cluster.variant_of)
+    )
 
     if (result.bin_of != start_cluster.bin_of).any() or (result.variant_of != start_cluster.variant_of).any():
-        moves = order_moves(cluster, rules, result.bin_of, result.variant_of)[:max_moves]
+        moves = order_moves(cluster, objective, result.bin_of, result.variant_of)[:max_moves]
         solution = best_solution(problem, cluster, actions_of(problem, moves), "exact", start_time, solution)
 
     if solution.objective > result.objective + TOLERANCE:  # the moves block each other, so allow detours
-        detours = order_moves(cluster, rules, result.bin_of, result.variant_of, max_moves)
+        detours = order_moves(cluster, objective, result.bin_of, result.variant_of, max_moves)
         solution = best_solution(problem, cluster, actions_of(problem, detours), "exact", start_time, solution)
 
-    if not np.isfinite(rules.goal) and rules.move_price == 0:  # only then does the bound apply to the objective
+    if not np.isfinite(objective.goal) and objective.move_price == 0:  # only then does the bound apply to the objective
         return replace(solution, bound=result.bound)
     is_attained = solution.objective <= result.objective + TOLERANCE and len(solution.actions) <= len(moves)
     return replace(solution, optimal=bool(result.proven and is_attained))
@@ -114,7 +116,7 @@ def _solve_exactly(problem: VMRescheduling, cluster: Cluster, options: SolverOpt
 def _baseline_spec(name: str, baseline: Baseline) -> SolverSpec:
     def search(problem: VMRescheduling, cluster: Cluster, options: SolverOptions) -> IntArray:
         rng = np.random.default_rng(options.draw_seed())
-        return baseline(cluster, problem.rules, problem.max_moves, options.seconds, rng)
+        return baseline(cluster, problem.compiled_objective, problem.max_moves, options.seconds, rng)
 
     return SolverSpec(as_solver(name, search), "none")
 
@@ -123,12 +125,14 @@ def _baseline_spec(name: str, baseline: Baseline) -> SolverSpec:
 
 
 def _ejection(problem: VMRescheduling, cluster: Cluster, options: SolverOptions) -> IntArray:
-    return eject(cluster, problem.rules, problem.max_moves, n_attempts=1, seconds=options.seconds)
+    return eject(cluster, problem.compiled_objective, problem.max_moves, n_attempts=1, seconds=options.seconds)
 
 
 def _room(problem: VMRescheduling, cluster: Cluster, options: SolverOptions) -> IntArray:
     max_migrations = max(_max_migrations(problem, cluster), 0)
-    moves = make_room(cluster, problem.rules, max_migrations, options.seconds, options.draw_seed(), options.stop)
+    moves = make_room(
+        cluster, problem.compiled_objective, max_migrations, options.seconds, options.draw_seed(), options.stop
+    )
     return moves[: problem.max_moves]  # the least important VMs are placed last
 
 
@@ -139,7 +143,9 @@ def _place_exactly(problem: VMRescheduling, cluster: Cluster, options: SolverOpt
         return PENDING_SOLVERS["room"].solver(problem, cluster, options)
 
     start_time = clock.tick()
-    result = search_reachable(cluster, problem.rules, max_migrations, REACHABLE_TIME_FRACTION * options.seconds)
+    result = search_reachable(
+        cluster, problem.compiled_objective, max_migrations, REACHABLE_TIME_FRACTION * options.seconds
+    )
 
     if result is not None:
         actions = actions_of(problem, result.moves)
@@ -158,8 +164,8 @@ def _is_unbeatable(problem: VMRescheduling, cluster: Cluster, actions: IntArray,
         return False
 
     solution = Solution(actions, float(replay(problem, cluster, actions).costs[-1]))
-    rules = problem.rules._replace(move_price=0.0)
-    result = solve_exact(cluster, rules, problem.max_moves, seconds, target_of(problem, cluster, solution))
+    objective = problem.compiled_objective._replace(move_price=0.0)
+    result = solve_exact(cluster, objective, problem.max_moves, seconds, target_of(problem, cluster, solution))
     return replace(solution, bound=result.bound).proven
 
 
@@ -226,9 +232,9 @@ def solvers_for(problem: VMRescheduling) -> dict[str, SolverSpec]:
     """Return the solvers that suit the problem's objective."""
     if problem.places_vms:
         return PENDING_SOLVERS
-    if problem.rules.fill_weight:
+    if problem.compiled_objective.fill_weight:
         return FILL_SOLVERS
-    if problem.rules.load_weight:
+    if problem.compiled_objective.load_weight:
         return BALANCING_SOLVERS
     if _only_frees_single_nodes(problem):
         return GRAPH_SOLVERS if problem.has_engineered_graph else SINGLE_NODE_SOLVERS
@@ -239,8 +245,8 @@ def solvers_for(problem: VMRescheduling) -> dict[str, SolverSpec]:
 
 def _only_empties(problem: VMRescheduling) -> bool:
     """Return whether the objective counts nothing but emptied machines."""
-    rules = problem.rules
-    return not rules.term_weight.any() and not rules.load_weight and not rules.fill_weight
+    objective = problem.compiled_objective
+    return not objective.term_weight.any() and not objective.load_weight and not objective.fill_weight
 
 
 def _only_frees_single_nodes(problem: VMRescheduling) -> bool:

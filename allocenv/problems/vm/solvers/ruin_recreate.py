@@ -20,7 +20,7 @@ from allocenv.core.solving.solver import never
 from allocenv.jit import kernel
 from allocenv.problems.vm.cluster.cluster import Cluster
 from allocenv.problems.vm.reward.fill import N_PODS
-from allocenv.problems.vm.reward.objective import Rules, coefficients_of, machine_fills
+from allocenv.problems.vm.reward.objective import CompiledObjective, coefficients_of, machine_fills
 from allocenv.problems.vm.solvers.greedy import greedy_moves
 from allocenv.problems.vm.solvers.layout import Layout, build_layout, copy_layout
 from allocenv.problems.vm.solvers.moves import (
@@ -56,7 +56,7 @@ class _Plan(NamedTuple):
 
 def ruin_and_recreate(
     cluster: Cluster,
-    rules: Rules,
+    objective: CompiledObjective,
     max_moves: int,
     seconds: float,
     rng: np.random.Generator,
@@ -68,7 +68,7 @@ def ruin_and_recreate(
 
     Args:
         cluster: the initial cluster.
-        rules: the objective.
+        objective: the objective.
         max_moves: the maximum number of moves.
         seconds: the time limit.
         rng: the source of all random choices.
@@ -77,7 +77,7 @@ def ruin_and_recreate(
         complete: returns the moves that follow a ruined plan's by a deadline, in place of greedy search.
     """
     deadline = clock.tick() + seconds
-    search = _Search(cluster, rules, max_moves, deadline, rng)
+    search = _Search(cluster, objective, max_moves, deadline, rng)
     round_seconds = SECONDS_PER_ROUND + SECONDS_PER_PAIR * cluster.n_pms * len(cluster.shape_nodes)
 
     # A large cluster may get only this round. It is best if subsidies just break ties.
@@ -100,22 +100,22 @@ class _Search:
     """The steps of `ruin_and_recreate`."""
 
     def __init__(
-        self, cluster: Cluster, rules: Rules, max_moves: int, deadline: float, rng: np.random.Generator
+        self, cluster: Cluster, objective: CompiledObjective, max_moves: int, deadline: float, rng: np.random.Generator
     ) -> None:
         self.cluster = cluster
-        self.goal = rules.goal
+        self.goal = objective.goal
         self.max_moves = max_moves
         self.deadline = deadline
         self.rng = rng
 
-        self.home = build_layout(cluster, rules)
+        self.home = build_layout(cluster, objective)
         self.price = np.maximum(self.home.price, MIN_MOVE_PRICE)
-        self.gain_at_goal = (self.home.base - rules.goal) / self.home.unit - total_value(self.home)[0]
+        self.gain_at_goal = (self.home.base - objective.goal) / self.home.unit - total_value(self.home)[0]
 
         demand = cluster.demand[cluster.shape_of, cluster.variant_of]
         capacity = np.maximum(cluster.capacity.T[cluster.bin_of], 1)
         self.size = (demand / capacity).sum(axis=1)  # [M]  relative to its machine
-        self.stranded = _stranded_amounts(cluster, rules)
+        self.stranded = _stranded_amounts(cluster, objective)
 
     def evaluate(self, moves: Array) -> _Plan:
         """Return the plan of those moves that are legal when their turn comes, up to the step at which it is best."""
@@ -180,11 +180,11 @@ class _Search:
         return weighted
 
 
-def _stranded_amounts(cluster: Cluster, rules: Rules) -> Array:
+def _stranded_amounts(cluster: Cluster, objective: CompiledObjective) -> Array:
     """Return what typical pods cannot fill of each machine with a movable VM, [N], in the unit of `fill`."""
-    typical = coefficients_of(cluster, rules).typical
+    typical = coefficients_of(cluster, objective).typical
     free = cluster.capacity - cluster.used
-    stranded = typical[:, N_PODS].sum() * (rules.fill_scale @ free) - machine_fills(rules, typical, free)
+    stranded = typical[:, N_PODS].sum() * (objective.fill_scale @ free) - machine_fills(objective, typical, free)
     has_movable_vm = np.isin(np.arange(cluster.n_pms), cluster.bin_of[cluster.can_move])
     return np.where(has_movable_vm, stranded, 0.0)
 

@@ -9,14 +9,14 @@ import numpy as np
 
 from allocenv.core.instances import origin
 from allocenv.core.reporting.charts import COLOURS, GREY, add_legend, panels
-from allocenv.core.reporting.comparison import Comparison, Picture, Progress, Run
+from allocenv.core.reporting.comparison import Comparison, MethodResult, Picture, Progress
 from allocenv.core.reporting.rows import Column, Row, methods_of
 from allocenv.problems.voting.evaluation.curves import (
     BUDGETS,
     METHODS,
     TARGET_BUDGET,
     Curve,
-    Method,
+    VotingMethod,
     mean_curve,
     play_method,
     shuffled_replay,
@@ -70,7 +70,7 @@ def compare_methods(source: str, names: str, selection: Selection) -> Comparison
     n_models = len({recording.model for recording in recordings})
     data = f"{source}: {n_questions} questions, {n_models} model(s), pass@{selection.pass_at}"
 
-    def run(name: str, seed: int, progress: Progress) -> Run:
+    def run(name: str, seed: int, progress: Progress) -> MethodResult:
         return _run_method(recordings, methods[name], selection, seed, progress)
 
     return Comparison(
@@ -125,8 +125,8 @@ def _caveats(recordings: Sequence[Recording]) -> list[str]:
 
 
 def _run_method(
-    recordings: Sequence[Recording], method: Method, selection: Selection, seed: int, progress: Progress
-) -> Run:
+    recordings: Sequence[Recording], method: VotingMethod, selection: Selection, seed: int, progress: Progress
+) -> MethodResult:
     points = []
     for position, recording in enumerate(recordings):
         progress(position / len(recordings))
@@ -139,7 +139,7 @@ def _run_method(
     for budget, accuracy, tokens in zip(BUDGETS, curve.accuracy.tolist(), curve.tokens.tolist(), strict=True):
         metrics[f"accuracy_at_{budget}"] = accuracy
         metrics[f"tokens_at_{budget}"] = tokens
-    return Run(objective=1.0 - metrics[f"accuracy_at_{RANKING_BUDGET}"], decisions=0, metrics=metrics)
+    return MethodResult(objective=1.0 - metrics[f"accuracy_at_{RANKING_BUDGET}"], decisions=0, metrics=metrics)
 
 
 def _curve_of(row: Row) -> Curve:

@@ -16,7 +16,7 @@ from allocenv.problems.voting.instances.samples import Recording, as_one_batch
 from allocenv.problems.voting.selection import Selection
 from allocenv.problems.voting.solvers import rules
 from allocenv.problems.voting.solvers.gittins import gittins
-from allocenv.problems.voting.solvers.replay import Replay
+from allocenv.problems.voting.solvers.replay import BudgetSweep
 from allocenv.problems.voting.solvers.rules import Rule
 
 SAMPLES_PER_QUESTION = 40  # at most, as in the papers on ESC and Adaptive-Consistency
@@ -32,7 +32,7 @@ ESC_WINDOWS = (1, 2, 3, 4, 5, 6, 8, 10, 20)
 CONFIDENCES = (0.7, 0.8, 0.85, 0.9, 0.95, 0.98, 0.99, 0.999, 0.9999)
 
 
-class Method(NamedTuple):
+class VotingMethod(NamedTuple):
     """A way to allocate samples and select answers."""
 
     rules: Sequence[Rule]  # one that runs until the budget is spent, or several that stop, in ascending order of cost
@@ -78,32 +78,36 @@ _EQUAL_SAMPLES = [partial(rules.self_consistency, n_samples=count) for count in 
 _ESC = [partial(rules.esc, window=window) for window in ESC_WINDOWS]
 
 METHODS = {
-    "self_consistency": Method(_EQUAL_SAMPLES, "majority", "equally many samples, and a majority vote"),
-    "weighted_vote": Method(_EQUAL_SAMPLES, "weighted", "equally many samples; shorter ones count more"),
-    "best_of_n": Method(_EQUAL_SAMPLES, "best_of_n", "equally many samples; the best score wins"),
-    "best_of_majority": Method(_EQUAL_SAMPLES, "best_of_majority", "the best mean score among the frequent answers"),
-    "esc": Method(_ESC, "majority", "stops at a window of equal answers"),
-    "adaptive_consistency": Method(adaptive_consistency_rules(40), "majority", "stops once the leader is clear"),
-    "adaptive_consistency_12": Method(adaptive_consistency_rules(12), "majority", "the same, with 12 samples at most"),
-    "ttspm": Method([rules.ttspm], "majority", "follows TTSPM's marginal gain"),
-    "ttspm_weighted": Method([rules.ttspm], "weighted", "the same, with a weighted vote"),
-    "index": Method([rules.index], "weighted", "prefers close votes, few samples and short samples"),
-    "index_majority": Method([rules.index], "majority", "the same, with a majority vote"),
-    "gittins": Method([gittins], "weighted", "follows the Gittins index of synthetic questions"),
+    "self_consistency": VotingMethod(_EQUAL_SAMPLES, "majority", "equally many samples, and a majority vote"),
+    "weighted_vote": VotingMethod(_EQUAL_SAMPLES, "weighted", "equally many samples; shorter ones count more"),
+    "best_of_n": VotingMethod(_EQUAL_SAMPLES, "best_of_n", "equally many samples; the best score wins"),
+    "best_of_majority": VotingMethod(
+        _EQUAL_SAMPLES, "best_of_majority", "the best mean score among the frequent answers"
+    ),
+    "esc": VotingMethod(_ESC, "majority", "stops at a window of equal answers"),
+    "adaptive_consistency": VotingMethod(adaptive_consistency_rules(40), "majority", "stops once the leader is clear"),
+    "adaptive_consistency_12": VotingMethod(
+        adaptive_consistency_rules(12), "majority", "the same, with 12 samples at most"
+    ),
+    "ttspm": VotingMethod([rules.ttspm], "majority", "follows TTSPM's marginal gain"),
+    "ttspm_weighted": VotingMethod([rules.ttspm], "weighted", "the same, with a weighted vote"),
+    "index": VotingMethod([rules.index], "weighted", "prefers close votes, few samples and short samples"),
+    "index_majority": VotingMethod([rules.index], "majority", "the same, with a majority vote"),
+    "gittins": VotingMethod([gittins], "weighted", "follows the Gittins index of synthetic questions"),
 }
 
 
-def shuffled_replay(recording: Recording, selection: Selection, rng: np.random.Generator) -> Replay:
+def shuffled_replay(recording: Recording, selection: Selection, rng: np.random.Generator) -> BudgetSweep:
     """Return a replay of all the recording's questions as one batch, in several orders of their samples."""
     instance = as_one_batch(recording)
     n_orders = max(1, QUESTIONS_PER_RECORDING // len(recording.question_keys))
     instances = [
         instance._replace(samples=recording.samples.shuffled(rng, SAMPLES_PER_QUESTION)) for _ in range(n_orders)
     ]
-    return Replay(instances, selection)
+    return BudgetSweep(instances, selection)
 
 
-def play_method(replay: Replay, method: Method) -> Points:
+def play_method(replay: BudgetSweep, method: VotingMethod) -> Points:
     """Return the results of a method. The replay must use the method's selection."""
     if len(method.rules) == 1:
         result = replay.play(method.rules[0], BUDGETS)

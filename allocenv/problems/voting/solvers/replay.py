@@ -26,7 +26,7 @@ class ReplayResult(NamedTuple):
     tokens: Array  # [B, K, Q]  counted in mean samples, including those of a sample that the budget cut off
 
 
-class Replay:
+class BudgetSweep:
     """Fresh instances, prepared so that any number of rules can be played on them.
 
     Args:

@@ -32,7 +32,7 @@ from allocenv.problems.budget.solvers.knapsack_rl import MAX_ROLLOUTS, knapsack_
 from allocenv.problems.budget.solvers.value_per_token import TUNED_RULE
 from allocenv.tools.budget.allocator import serialization, validation
 from allocenv.tools.budget.allocator.agent_ranking import agent_priorities, load_agent
-from allocenv.tools.budget.allocator.diagnosis import Counts, Diagnosis
+from allocenv.tools.budget.allocator.diagnosis import Diagnosis, OutcomeCounts
 from allocenv.tools.budget.allocator.selection import ShuffledRows, SourceQuotas
 from allocenv.tools.budget.allocator.serialization import SavedState
 from allocenv.utils.errors import UserError
@@ -198,7 +198,7 @@ class Allocator:
 
         is_noisy = self._reward_scale.is_noisy()
         has_only_singles = bool((sizes == 1).all())
-        earlier = Counts(self._beliefs.correct[ROW, prompts], self._beliefs.wrong[ROW, prompts])
+        earlier = OutcomeCounts(self._beliefs.correct[ROW, prompts], self._beliefs.wrong[ROW, prompts])
         self._is_shuffling = is_noisy or has_only_singles
         if self._is_shuffling:
             # The outcomes would mislead once the rewards become clear, but `max_tokens` needs a length.
@@ -208,7 +208,7 @@ class Allocator:
             self._record(prompts, n_correct, n_rollouts, np.bincount(group_of, weights=tokens) * (n_rollouts / sizes))
 
         self._update_stats(rewards, tokens, groups)
-        self._diagnosis.check(Counts(n_correct, n_rollouts - n_correct), earlier, is_noisy, has_only_singles)
+        self._diagnosis.check(OutcomeCounts(n_correct, n_rollouts - n_correct), earlier, is_noisy, has_only_singles)
 
     def observe_groups(
         self, rows: ArrayLike, n_correct: ArrayLike, n_rollouts: ArrayLike, tokens: ArrayLike | None = None

@@ -31,7 +31,7 @@ NONE_SOLVED = (
 )
 
 
-class Counts(NamedTuple):
+class OutcomeCounts(NamedTuple):
     """The rollouts of G prompts by their outcome, both [G]."""
 
     correct: Array
@@ -65,7 +65,7 @@ class Diagnosis:
         self._no_wrong = MissingOutcome()
         self._given_warnings: set[str] = set()
 
-    def check(self, batch: Counts, earlier: Counts, is_noisy: bool, has_only_singles: bool) -> None:
+    def check(self, batch: OutcomeCounts, earlier: OutcomeCounts, is_noisy: bool, has_only_singles: bool) -> None:
         """Look at the rollouts of a batch's groups, and at the discounted earlier ones of their prompts."""
         is_new = earlier.correct + earlier.wrong == 0
         self._no_correct.add(batch.correct, earlier.correct, is_new)

@@ -7,7 +7,7 @@ from pathlib import Path
 
 from rich.console import Console
 
-from allocenv.problems.budget.readers.history import History, read_history
+from allocenv.problems.budget.readers.history import RolloutHistory, read_history
 from allocenv.tools.budget.allocator.allocator import DEFAULT_MIN_SHARE, VALUE_PER_TOKEN
 from allocenv.tools.budget.plan import report
 from allocenv.tools.budget.plan.files import plan_to_csv, plan_to_json
@@ -27,7 +27,7 @@ class BudgetPlan:
 
     planned: Plan  # the allocation, with each prompt's estimates and the gain over equal groups
     source: Path
-    history: History
+    history: RolloutHistory
     options: PlanOptions
     files: tuple[Path, ...]  # the files that were written
 
@@ -88,7 +88,7 @@ def plan_budget(
     return BudgetPlan(planned, source, history, options, tuple(files))
 
 
-def _write_files(log: Path, history: History, options: PlanOptions, plan: Plan, out: Path) -> list[Path]:
+def _write_files(log: Path, history: RolloutHistory, options: PlanOptions, plan: Plan, out: Path) -> list[Path]:
     """Write the plan and its plot. Return the paths."""
     settings = {
         "history": str(log),

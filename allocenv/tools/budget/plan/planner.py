@@ -7,7 +7,7 @@ import numpy as np
 from scipy.special import betainc, betaincinv, betaln
 
 from allocenv.core import Array, BoolArray, LongArray
-from allocenv.problems.budget.readers.history import History
+from allocenv.problems.budget.readers.history import RolloutHistory
 from allocenv.problems.budget.reward import (
     DEFAULT_REPEAT_DISCOUNT,
     DEFAULT_SATURATION,
@@ -64,7 +64,7 @@ class PlanOptions:
         return self.total // self.group_size
 
 
-class Forecast(NamedTuple):
+class BatchForecast(NamedTuple):
     """The expected result of a batch. The plan file uses the field names as keys."""
 
     groups: float
@@ -98,8 +98,8 @@ class Plan(NamedTuple):
     solved: BoolArray  # [P]
     tokens_per_rollout: Array | None  # [P]
 
-    forecast: Forecast
-    uniform_forecast: Forecast  # for as many rollouts in groups of 8, on random prompts
+    forecast: BatchForecast
+    uniform_forecast: BatchForecast  # for as many rollouts in groups of 8, on random prompts
 
     @property
     def gain(self) -> float:
@@ -124,7 +124,7 @@ class _Estimates(NamedTuple):
         probabilities: Array = np.maximum(1.0 - all_correct - all_wrong, 0.0)
         return probabilities
 
-    def forecast(self, rollouts: LongArray, total: int) -> Forecast:
+    def forecast(self, rollouts: LongArray, total: int) -> BatchForecast:
         """Return the expected result of `total` rollouts in a random share of the groups with these sizes, [P]."""
         share = total / int(rollouts.sum())
         value = sum(
@@ -132,7 +132,7 @@ class _Estimates(NamedTuple):
             * freshness(DEFAULT_REPEAT_DISCOUNT, self.n_mixed[prompt])
             for prompt in np.flatnonzero(rollouts)
         )
-        return Forecast(
+        return BatchForecast(
             groups=share * int(np.count_nonzero(rollouts)),
             mixed_groups=share * float(self.mixed_probabilities(rollouts).sum()),
             value=share * value,
@@ -141,7 +141,7 @@ class _Estimates(NamedTuple):
         )
 
 
-def make_plan(history: History, options: PlanOptions) -> Plan:
+def make_plan(history: RolloutHistory, options: PlanOptions) -> Plan:
     """Learn from a history, and choose the next batch among all its prompts. Raises UserError for a bad total."""
     n_prompts = len(history.ids)
     n_groups = options.n_groups(n_prompts)

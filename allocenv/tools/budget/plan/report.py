@@ -6,13 +6,13 @@ import numpy as np
 from rich.table import Table
 
 from allocenv.core import BoolArray
-from allocenv.problems.budget.readers.history import History
+from allocenv.problems.budget.readers.history import RolloutHistory
 from allocenv.problems.budget.reward import GRPO_GROUP
 from allocenv.tools.budget.plan.planner import (
     HOPELESS_THRESHOLD,
     SOLVED_THRESHOLD,
     VERDICT_CONFIDENCE,
-    Forecast,
+    BatchForecast,
     Plan,
     PlanOptions,
 )
@@ -23,7 +23,7 @@ MAX_LISTED_PROMPTS = 5
 MAX_ID_LENGTH = 60  # characters
 
 
-def summary_title(log_name: str, history: History, options: PlanOptions) -> str:
+def summary_title(log_name: str, history: RolloutHistory, options: PlanOptions) -> str:
     """Return a title that gives the history's size and the plan's rule."""
     size = f"{len(history.ids):,} prompts, {len(history.prompt):,} visits, {history.rollouts.sum():,} rollouts"
     return f"{log_name}: {size}; {options.rule}"
@@ -40,7 +40,7 @@ def summary_table(plan: Plan, title: str) -> Table:
     return table
 
 
-def _forecast_cells(forecast: Forecast) -> list[str]:
+def _forecast_cells(forecast: BatchForecast) -> list[str]:
     return [
         f"{forecast.rollouts:,}",
         "unknown" if forecast.tokens is None else f"{forecast.tokens:,.0f}",
@@ -74,7 +74,7 @@ def rates_table(plan: Plan) -> Table:
     return table
 
 
-def remarks(history: History, plan: Plan) -> list[str]:
+def remarks(history: RolloutHistory, plan: Plan) -> list[str]:
     """Return the lines that follow the tables."""
     lines = []
     if history.distinct_rewards and not history.has_steps:
@@ -93,7 +93,7 @@ def remarks(history: History, plan: Plan) -> list[str]:
     return [line for line in lines if line]
 
 
-def describe_rewards(history: History) -> str:
+def describe_rewards(history: RolloutHistory) -> str:
     """Explain how the rewards were converted to success rates, unless they were simply right or wrong."""
     rewards = history.distinct_rewards
     if len(rewards) == 2 and rewards != (0, 1):

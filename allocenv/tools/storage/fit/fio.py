@@ -35,7 +35,7 @@ PAGE_CACHE_BASE_US = 15.0
 PAGE_CACHE_US_PER_PAGE = 2.0
 
 
-class Measurement(NamedTuple):
+class LatencyMeasurement(NamedTuple):
     """The latency measured by one fio job, which either only reads or only writes."""
 
     job_name: str
@@ -56,7 +56,7 @@ class SkippedJob(NamedTuple):
     reason: str
 
 
-class _Job(NamedTuple):
+class _FioJob(NamedTuple):
     """One job's entry in fio's output."""
 
     path: str  # the file that contains the entry
@@ -71,7 +71,7 @@ class _UnusableJobError(Exception):
     """A job does not measure the device's latency for a single kind of I/O. The message gives the reason."""
 
 
-def read_fio(path: str | os.PathLike[str]) -> tuple[list[Measurement], list[SkippedJob]]:
+def read_fio(path: str | os.PathLike[str]) -> tuple[list[LatencyMeasurement], list[SkippedJob]]:
     """Read a file of fio output. Return the usable measurements and the jobs that were skipped.
 
     Raises:
@@ -100,18 +100,18 @@ def read_fio(path: str | os.PathLike[str]) -> tuple[list[Measurement], list[Skip
     return measurements, skipped_jobs
 
 
-def _validate_single_device(path: str, runs: list[list[_Job]]) -> None:
+def _validate_single_device(path: str, runs: list[list[_FioJob]]) -> None:
     filenames = {job.options.get("filename", "") for run in runs for job in run}
     devices = sorted(name for name in filenames if re.fullmatch(r"/dev/(?!shm/).+", name))
     if len(devices) > 1:
         raise InputError(path, "filename", ", ".join(devices), "all jobs to run on one device")
 
 
-def _looks_like_page_cache(measurement: Measurement) -> bool:
+def _looks_like_page_cache(measurement: LatencyMeasurement) -> bool:
     return measurement.mean_us < PAGE_CACHE_BASE_US + PAGE_CACHE_US_PER_PAGE * measurement.n_pages
 
 
-def _read_runs(path: str) -> list[list[_Job]]:
+def _read_runs(path: str) -> list[list[_FioJob]]:
     """Return the jobs in a file, grouped by fio run. If a run is reported several times, the last report is used."""
     documents = list(_find_json_objects(path, read_text(path)))
     reports = [document for document in documents if "jobs" in document or "client_stats" in document]
@@ -140,7 +140,7 @@ def _find_json_objects(path: str, text: str) -> Iterator[dict[str, Any]]:
         raise InputError(path, "content", one_line(text.strip(), 40), expected)
 
 
-def _parse_jobs(path: str, document: dict[str, Any]) -> Iterator[_Job]:
+def _parse_jobs(path: str, document: dict[str, Any]) -> Iterator[_FioJob]:
     """Yield the jobs in one fio report."""
     is_client_report = isinstance(document.get("client_stats"), list)  # written by `fio --client`
     jobs_key = "client_stats" if is_client_report else "jobs"
@@ -155,7 +155,7 @@ def _parse_jobs(path: str, document: dict[str, Any]) -> Iterator[_Job]:
         name = str(results.get("jobname", index))
         own_options = _parse_options(path, f"{json_path}.job options", results.get("job options", {}))
         if name != SUMMARY_JOB_NAME:
-            yield _Job(path, json_path, name, own_options, global_options | own_options, results)
+            yield _FioJob(path, json_path, name, own_options, global_options | own_options, results)
 
 
 def _parse_options(path: str, field: str, section: object) -> dict[str, str]:
@@ -167,7 +167,7 @@ def _parse_options(path: str, field: str, section: object) -> dict[str, str]:
     return options
 
 
-def _validate_usable(job: _Job, run: list[_Job]) -> None:
+def _validate_usable(job: _FioJob, run: list[_FioJob]) -> None:
     """Raise _UnusableJobError unless the job had the device to itself and did a single kind of I/O."""
     options = job.options
     directions = _io_directions(job)
@@ -190,7 +190,7 @@ def _validate_usable(job: _Job, run: list[_Job]) -> None:
         raise _UnusableJobError("ran at the same time as other jobs: stonewall is missing")
 
 
-def _io_directions(job: _Job) -> list[str]:
+def _io_directions(job: _FioJob) -> list[str]:
     """Return the kinds of I/O that the job performed: any of `read`, `write` and `trim`."""
     directions = []
     for direction in ("read", "write", "trim"):
@@ -200,7 +200,7 @@ def _io_directions(job: _Job) -> list[str]:
     return directions
 
 
-def _ran_concurrently(first: _Job, second: _Job) -> bool:
+def _ran_concurrently(first: _FioJob, second: _FioJob) -> bool:
     """Return whether two jobs overlapped in time. Clones created by `numjobs` count as one job."""
     if first.name == second.name and first.options == second.options:
         return False
@@ -212,11 +212,11 @@ def _ran_concurrently(first: _Job, second: _Job) -> bool:
     return -_get_number(second, "job_runtime") < delay_ms < _get_number(first, "job_runtime")
 
 
-def _parse_measurement(job: _Job) -> Measurement:
+def _parse_measurement(job: _FioJob) -> LatencyMeasurement:
     (direction,) = _io_directions(job)
     queue_depth = _queue_depth(job) * _positive_int_option(job, "numjobs")
     mean_us, p99_us = _latency_us(job, direction, queue_depth)
-    return Measurement(
+    return LatencyMeasurement(
         job_name=job.name,
         is_write=direction == "write",
         is_random="rand" in job.options.get("rw", ""),
@@ -229,7 +229,7 @@ def _parse_measurement(job: _Job) -> Measurement:
     )
 
 
-def _latency_us(job: _Job, direction: str, queue_depth: int) -> tuple[float, float]:
+def _latency_us(job: _FioJob, direction: str, queue_depth: int) -> tuple[float, float]:
     """Return the mean and 99th percentile (NaN if unknown) of the time from submission to completion."""
     total_mean, total_p99 = _timer_us(job, direction, "lat")
     completion_mean, completion_p99 = _timer_us(job, direction, "clat")
@@ -250,7 +250,7 @@ def _latency_us(job: _Job, direction: str, queue_depth: int) -> tuple[float, flo
     return 1e6 / iops, math.nan
 
 
-def _timer_us(job: _Job, direction: str, timer: str) -> tuple[float, float]:
+def _timer_us(job: _FioJob, direction: str, timer: str) -> tuple[float, float]:
     """Return the mean and 99th percentile of the timer `lat`, `slat` or `clat`; 0 and NaN if not measured."""
     if timer in job.results[direction]:  # fio 2 reports microseconds
         key, us_per_unit = timer, 1.0
@@ -263,7 +263,7 @@ def _timer_us(job: _Job, direction: str, timer: str) -> tuple[float, float]:
     return mean * us_per_unit, p99 * us_per_unit
 
 
-def _queue_depth(job: _Job) -> int:
+def _queue_depth(job: _FioJob) -> int:
     """Return the number of I/Os that one clone of the job had in flight, which may be lower than `iodepth`."""
     requested_depth = _positive_int_option(job, "iodepth")
     histogram = {bucket: _get_number(job, "iodepth_level", key) for bucket, key in DEPTH_BUCKET_KEYS.items()}
@@ -277,7 +277,7 @@ def _queue_depth(job: _Job) -> int:
     return requested_depth if reached_requested_depth else top_bucket
 
 
-def _block_bytes(job: _Job, direction: str) -> int:
+def _block_bytes(job: _FioJob, direction: str) -> int:
     """Return the job's I/O size, taken from its own `bs` option, the measured size or the global `bs`, in that order.
 
     The global `bs` is the least reliable, because fio merges all global sections in its output.
@@ -290,7 +290,7 @@ def _block_bytes(job: _Job, direction: str) -> int:
     return size
 
 
-def _measured_block_bytes(job: _Job, direction: str) -> int:
+def _measured_block_bytes(job: _FioJob, direction: str) -> int:
     """Return the mean I/O size, rounded to whole sectors; 0 if it is unknown."""
     n_ios = _get_number(job, direction, "total_ios")
     is_fio_2 = "clat" in job.results[direction]  # its `io_bytes` are in kilobytes
@@ -315,14 +315,14 @@ def _parse_size(text: str) -> int:
     return int(number) * SIZE_PREFIXES[prefix]
 
 
-def _positive_int_option(job: _Job, option: str) -> int:
+def _positive_int_option(job: _FioJob, option: str) -> int:
     text = job.options.get(option, "1")
     if not re.fullmatch(r"0*[1-9][0-9]{0,5}", text):
         raise InputError(job.path, option, text, "a number of at least 1")
     return int(text)
 
 
-def _get_number(job: _Job, *keys: str) -> float:
+def _get_number(job: _FioJob, *keys: str) -> float:
     """Look up a number in the job's results by its nested keys. Return 0 if a key is missing."""
     field = job.json_path
     value: object = job.results

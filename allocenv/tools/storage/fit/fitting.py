@@ -22,7 +22,7 @@ from scipy.special import ndtri
 
 from allocenv.core import Array
 from allocenv.problems.storage.simulator.devices import MEAN_SQRT_DISTANCE, READ, WRITE, Device
-from allocenv.tools.storage.fit.fio import Measurement, SkippedJob, read_fio
+from allocenv.tools.storage.fit.fio import LatencyMeasurement, SkippedJob, read_fio
 from allocenv.utils.errors import InputError, UserError, one_line
 
 # A device is a hard disk if its random I/O is slower than sequential I/O both by this factor and by this time.
@@ -55,7 +55,7 @@ class TooFewJobs(InputError):
 class Prediction:
     """The latencies that the model predicts for a measurement."""
 
-    measurement: Measurement
+    measurement: LatencyMeasurement
     mean_us: float
     p99_us: float
 
@@ -157,7 +157,7 @@ def fit_device(
 # Selecting measurements
 
 
-def _read_measurements(paths: Sequence[str | os.PathLike[str]]) -> tuple[list[Measurement], list[SkippedJob]]:
+def _read_measurements(paths: Sequence[str | os.PathLike[str]]) -> tuple[list[LatencyMeasurement], list[SkippedJob]]:
     """Read several fio files and concatenate the results."""
     measurements = []
     skipped_jobs = []
@@ -168,16 +168,16 @@ def _read_measurements(paths: Sequence[str | os.PathLike[str]]) -> tuple[list[Me
     return measurements, skipped_jobs
 
 
-def _at_depth_one(jobs: list[Measurement]) -> list[Measurement]:
+def _at_depth_one(jobs: list[LatencyMeasurement]) -> list[LatencyMeasurement]:
     return [job for job in jobs if job.queue_depth == 1]
 
 
-def _count_block_sizes(jobs: list[Measurement], op: int) -> int:
+def _count_block_sizes(jobs: list[LatencyMeasurement], op: int) -> int:
     """Return the number of block sizes that were measured for READ or WRITE with one I/O in flight."""
     return len({job.n_pages for job in _at_depth_one(jobs) if job.is_write == op})
 
 
-def _validate_block_sizes(source: str, jobs: list[Measurement], skipped_jobs: list[SkippedJob]) -> None:
+def _validate_block_sizes(source: str, jobs: list[LatencyMeasurement], skipped_jobs: list[SkippedJob]) -> None:
     for op, op_name in ((READ, "reads"), (WRITE, "writes")):
         n_sizes = _count_block_sizes(jobs, op)
         if n_sizes >= 2:
@@ -205,7 +205,7 @@ def _summarise_by_reason(skipped_jobs: list[SkippedJob]) -> str:
     return ", ".join(phrases)
 
 
-def _is_disk(source: str, jobs: list[Measurement]) -> bool:
+def _is_disk(source: str, jobs: list[LatencyMeasurement]) -> bool:
     """Return whether random I/O is much slower than sequential I/O, whatever the block sizes.
 
     Raises:
@@ -230,7 +230,7 @@ def _is_disk(source: str, jobs: list[Measurement]) -> bool:
 # Step 1: service times
 
 
-def _fit_service_times(source: str, jobs: list[Measurement], is_disk: bool) -> _ServiceTimes:
+def _fit_service_times(source: str, jobs: list[LatencyMeasurement], is_disk: bool) -> _ServiceTimes:
     """Fit the mean latencies of jobs with one I/O in flight."""
     # Positioning can be fitted separately for reads and writes only if both have sequential jobs.
     separate_positioning = {job.is_write for job in jobs if not job.is_random} == {False, True}
@@ -304,7 +304,7 @@ def _build_device(name: str, times: _ServiceTimes, gigabytes: float, dwpd: float
     )
 
 
-def _extrapolate_seeks(device: Device, random_jobs: list[Measurement]) -> Device:
+def _extrapolate_seeks(device: Device, random_jobs: list[LatencyMeasurement]) -> Device:
     """Scale the mean seek time from fio's test file up to the device's full capacity."""
     measured_gb = min((job.file_size_gb for job in random_jobs if job.file_size_gb), default=device.gigabytes)
     capacity_gb = max(device.gigabytes, measured_gb)
@@ -317,7 +317,7 @@ def _extrapolate_seeks(device: Device, random_jobs: list[Measurement]) -> Device
 # Steps 2 and 3: parallelism and spread
 
 
-def _fit_parallelism_and_spread(jobs: list[Measurement], device: Device) -> tuple[Device, tuple[float, float]]:
+def _fit_parallelism_and_spread(jobs: list[LatencyMeasurement], device: Device) -> tuple[Device, tuple[float, float]]:
     """Return the device with fitted sigmas, and its read and write parallelism."""
     reads = [job for job in jobs if not job.is_write]
     writes = [job for job in jobs if job.is_write]
@@ -332,7 +332,7 @@ def _fit_parallelism_and_spread(jobs: list[Measurement], device: Device) -> tupl
     return device, (read_parallelism, write_parallelism)
 
 
-def _fit_parallelism(jobs: list[Measurement], device: Device) -> float:
+def _fit_parallelism(jobs: list[LatencyMeasurement], device: Device) -> float:
     """Return the parallelism that minimises the worst relative error in mean latency; 1 if no job has a deep queue."""
     max_error = np.zeros(len(PARALLELISM_GRID))
     for job in jobs:
@@ -342,7 +342,7 @@ def _fit_parallelism(jobs: list[Measurement], device: Device) -> float:
     return float(PARALLELISM_GRID[max_error.argmin()])
 
 
-def _fit_sigma(jobs: list[Measurement], device: Device, parallelism: float) -> float:
+def _fit_sigma(jobs: list[LatencyMeasurement], device: Device, parallelism: float) -> float:
     """Return the lognormal sigma that minimises the worst relative error in the 99th percentile."""
     max_error = np.zeros(len(SIGMA_GRID))
     for job in jobs:
@@ -355,14 +355,14 @@ def _fit_sigma(jobs: list[Measurement], device: Device, parallelism: float) -> f
 # The model's latencies
 
 
-def _predict(job: Measurement, device: Device, parallelism: float) -> Prediction:
+def _predict(job: LatencyMeasurement, device: Device, parallelism: float) -> Prediction:
     sigma = device.write_sigma if job.is_write else device.read_sigma
     mean_us = _service_us(job, device) * _queueing_factor(job, parallelism)
     (p99_us,) = _p99_us(job, device, parallelism, np.array([sigma]))
     return Prediction(job, mean_us, p99_us)
 
 
-def _service_us(job: Measurement, device: Device) -> float:
+def _service_us(job: LatencyMeasurement, device: Device) -> float:
     """Return the mean service time of one of the job's I/Os."""
     if job.is_write:
         transfer_us = device.write_us + device.write_page_us * (job.n_pages - 1)
@@ -373,12 +373,12 @@ def _service_us(job: Measurement, device: Device) -> float:
     return transfer_us + positioning_us
 
 
-def _queueing_factor(job: Measurement, parallelism: float) -> float:
+def _queueing_factor(job: LatencyMeasurement, parallelism: float) -> float:
     """Return the job's latency as a multiple of its service time."""
     return max(1.0, job.queue_depth / parallelism)
 
 
-def _p99_us(job: Measurement, device: Device, parallelism: float, sigmas: Array) -> Array:
+def _p99_us(job: LatencyMeasurement, device: Device, parallelism: float, sigmas: Array) -> Array:
     """Return the 99th percentile of the job's latency for each of the sigmas."""
     service_us = _service_us(job, device)
     queueing_factor = _queueing_factor(job, parallelism)

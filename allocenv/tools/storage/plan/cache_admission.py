@@ -14,7 +14,7 @@ from allocenv.problems.storage.simulator.moves import CACHE
 from allocenv.problems.storage.simulator.serving import STAY, serve
 from allocenv.problems.storage.simulator.simulation import Simulation
 from allocenv.problems.storage.simulator.state import State
-from allocenv.problems.storage.simulator.system import Rules
+from allocenv.problems.storage.simulator.system import CompiledSystem
 from allocenv.problems.storage.simulator.trace import Requests
 
 N_STREAMS = 128  # the number of sequential streams tracked by bcache, and by Open CAS per core device
@@ -70,12 +70,14 @@ class CachePolicy:
     def __call__(self, simulation: Simulation, n_requests: int) -> None:
         trace = simulation.trace
         if self._history is None:
-            capacity = int(simulation.rules.capacity[CACHE])
+            capacity = int(simulation.compiled_system.capacity[CACHE])
             self._history = (_empty_hit_counts(trace.n_pages, capacity), _empty_streams(trace.n_pages))
 
         hit_counts, streams = self._history
         latencies = simulation.next_latencies(n_requests)
-        _replay(trace.requests, simulation.rules, simulation.state, 0, self.rule, hit_counts, streams, latencies)
+        _replay(
+            trace.requests, simulation.compiled_system, simulation.state, 0, self.rule, hit_counts, streams, latencies
+        )
 
 
 def _empty_hit_counts(n_pages: int, capacity: int) -> HitCounts:
@@ -103,7 +105,7 @@ def _empty_streams(n_pages: int) -> Streams:
 @kernel
 def _replay(
     requests: Requests,
-    rules: Rules,
+    system: CompiledSystem,
     state: State,
     row: int,
     rule: AdmissionRule,
@@ -113,14 +115,14 @@ def _replay(
 ) -> None:
     """Serve one request for each entry of `latencies`, and write its latency there."""
     for i in range(len(latencies)):
-        target = CACHE if _admits(requests, rules, state, row, rule, hit_counts, streams) else STAY
-        latencies[i] = serve(requests, rules, state, row, target)
+        target = CACHE if _admits(requests, system, state, row, rule, hit_counts, streams) else STAY
+        latencies[i] = serve(requests, system, state, row, target)
 
 
 @kernel
 def _admits(
     requests: Requests,
-    rules: Rules,
+    system: CompiledSystem,
     state: State,
     row: int,
     rule: AdmissionRule,
@@ -132,7 +134,7 @@ def _admits(
     first_page = requests.first_page[request]
     n_pages = requests.n_pages[request]
     used = state.alloc.used[row, 0, CACHE]
-    capacity = rules.capacity[CACHE]
+    capacity = system.capacity[CACHE]
 
     is_full = capacity - used <= FULL_MARGIN + n_pages
     if rule.cutoff > 0 and _is_cut_off(requests, request, rule, streams, is_full):

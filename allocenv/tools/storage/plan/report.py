@@ -36,7 +36,7 @@ class Plan:
     @property
     def cache_pages(self) -> int:
         """The capacity of the simulated cache."""
-        return int(self.system.rules(self.trace).capacity[CACHE])
+        return int(self.system.compile(self.trace).capacity[CACHE])
 
     @property
     def cache_fraction(self) -> float | None:

@@ -13,16 +13,16 @@ from allocenv.problems.vm.mutable_cluster import (
     LEGAL,
     NOT_MOVABLE,
     NOT_PERMITTED,
+    MutableCluster,
     Obstacle,
-    Placement,
 )
 from allocenv.problems.vm.pending import is_placeholder, place_waiting_last
 from allocenv.problems.vm.readers.pinning import POD_NOT_READY
-from allocenv.problems.vm.reward.objective import PLACEHOLDER_RESOURCE, Objective, Rules
+from allocenv.problems.vm.reward.objective import PLACEHOLDER_RESOURCE, CompiledObjective, Objective
 from allocenv.tools.vm.plan.assembly import make_plan
 from allocenv.tools.vm.plan.document import REPAIR_PREFIX, Move, Pending, Plan
 from allocenv.tools.vm.plan.gpus import gpu_change
-from allocenv.tools.vm.plan.transfers import Transfer, drop_useless, rules_for
+from allocenv.tools.vm.plan.transfers import Transfer, compile_for, drop_useless
 from allocenv.tools.vm.plan.violations import find_violations
 from allocenv.tools.vm.planner import plan_snapshot
 from allocenv.tools.vm.search.drain import remaining_vms
@@ -87,7 +87,7 @@ def check_plan(plan: Plan, snapshot: Cluster, seconds: float = 0.0) -> tuple[lis
 
     legal_moves = {replay.cluster.vm_index[check.move.vm]: check.move for check in checks if check.legal}
     repair_reasons = {}
-    if find_violations(replay.placement):
+    if find_violations(replay.current):
         repair_reasons = {vm: move.reason for vm, move in legal_moves.items() if move.reason.startswith(REPAIR_PREFIX)}
 
     transfers = replay.useful_transfers(legal_moves, repair_reasons)
@@ -96,7 +96,7 @@ def check_plan(plan: Plan, snapshot: Cluster, seconds: float = 0.0) -> tuple[lis
 
     remainder = make_plan(
         replay.cluster,
-        replay.rules,
+        replay.compiled_objective,
         plan.objective,
         transfers,
         found_by=plan.found_by,
@@ -134,14 +134,14 @@ class _Replay:
                 self.cluster = close_machines(snapshot, plan.drain)
             else:
                 self.cluster = prepare_for_objective(snapshot, plan.objective)
-            self.rules = _compile_objective(self.cluster, plan.objective)
+            self.compiled_objective = _compile_objective(self.cluster, plan.objective)
         except UserError as error:
             raise InputError(snapshot.source, "objective of the plan", plan.objective, str(error)) from None
 
         self.locations = vm_locations(snapshot)
         self.replacements = _match_replacements(plan, snapshot, self.locations)
         self.pm_index = {name: pm for pm, name in enumerate(self.cluster.pm_ids)}
-        self.placement = Placement(self.cluster, self.rules)
+        self.current = MutableCluster(self.cluster, self.compiled_objective)
         self.transfers: list[Transfer] = []
 
     def check_move(self, position: int) -> MoveCheck:
@@ -190,7 +190,7 @@ class _Replay:
                 continue
 
             variants = range(int(cluster.n_variants[cluster.shape_of[vm]]))
-            legal_variants = (variant for variant in variants if self.placement.obstacle(vm, pm, variant) is None)
+            legal_variants = (variant for variant in variants if self.current.obstacle(vm, pm, variant) is None)
             if obstacle := self._try_transfer((vm, pm, next(legal_variants, 0))):
                 still_pending.append(replace(entry, pm=None, reason=obstacle.detail))
         return still_pending + self._take_back_gangs()
@@ -201,7 +201,7 @@ class _Replay:
         if not cluster.gangs:
             return []
 
-        startable = keep_startable(cluster, self.rules, self.transfers)
+        startable = keep_startable(cluster, self.compiled_objective, self.transfers)
         lost_ids = {cluster.vm_ids[vm] for vm, _, _ in set(self.transfers).difference(startable)}
         self.transfers = startable
 
@@ -217,18 +217,18 @@ class _Replay:
         """
         # The objective does not reward repairs or emptying a large machine into a small one, so keep those moves.
         emptied_machines = set()
-        if self.rules.empty_weight:
+        if self.compiled_objective.empty_weight:
             present = [name for name in self.plan.emptied if name in self.pm_index]
-            emptied_machines = {name for name in present if self.placement.n_held[self.pm_index[name]] == 0}
+            emptied_machines = {name for name in present if self.current.n_held[self.pm_index[name]] == 0}
         keep = {*repair_reasons, *(vm for vm, move in legal_moves.items() if move.from_pm in emptied_machines)}
 
         # Leaving a machine to drain is useful in itself, and so is making room for those that leave.
         cluster = self.cluster
-        rules = self.rules
+        objective = self.compiled_objective
         if self.plan.drain:
             cluster = evacuate(cluster, self.plan.drain)
-            rules = _compile_objective(cluster, "pending")
-        return place_waiting_last(cluster, drop_useless(cluster, rules, self.transfers, keep))
+            objective = _compile_objective(cluster, "pending")
+        return place_waiting_last(cluster, drop_useless(cluster, objective, self.transfers, keep))
 
     def _explain_missing_vm(self, move: Move, moves_from_here: Sequence[Move]) -> Obstacle:
         """Return DONE if a replacement is on the target of this or a later move of the VM, otherwise VM_GONE."""
@@ -249,14 +249,14 @@ class _Replay:
         cluster = self.cluster
         vm = cluster.vm_index[move.vm]
         target = self.pm_index[move.to_pm]
-        cells = self.placement.cells(vm)
+        cells = self.current.cells(vm)
 
         variants = cluster.variants[cluster.shape_nodes[cluster.shape_of[vm]]]
         if move.to_cells not in variants:
             planned_cells = cells_text(move.to_cells) or "none"
             return Obstacle(VM_CHANGED, f"{move.vm} takes {len(cells)} cells, the plan gives it {planned_cells}")
 
-        machine = cluster.pm_ids[self.placement.bin_of[vm]]
+        machine = cluster.pm_ids[self.current.bin_of[vm]]
         if (machine, cells) == (move.to_pm, move.to_cells):
             return Obstacle(ALREADY_THERE, f"{move.vm} is on {move.to_pm} already")
         if (machine, cells) != (move.from_pm, move.from_cells):
@@ -278,9 +278,9 @@ class _Replay:
         return obstacle
 
     def _try_transfer(self, transfer: Transfer) -> Obstacle | None:
-        obstacle = self.placement.obstacle(*transfer)
+        obstacle = self.current.obstacle(*transfer)
         if obstacle is None:
-            self.placement.move(*transfer)
+            self.current.move(*transfer)
             self.transfers.append(transfer)
         return obstacle
 
@@ -297,13 +297,13 @@ class _Replay:
         return f"{machine} {cells_text(cells)}" if self.cluster.n_cells > 1 and cells else machine
 
 
-def _compile_objective(cluster: Cluster, text: str) -> Rules:
+def _compile_objective(cluster: Cluster, text: str) -> CompiledObjective:
     """Compile an objective. `pending` compiles to an empty objective if no VM is pending any more."""
     objective = Objective.parse(text)
     has_placeholders = any(name.startswith(PLACEHOLDER_RESOURCE) for name in cluster.host_resources)
     if objective.pending and not has_placeholders:
         objective = Objective(())
-    return rules_for(cluster, objective)
+    return compile_for(cluster, objective)
 
 
 def _match_replacements(plan: Plan, snapshot: Cluster, locations: Mapping[str, str]) -> dict[str, str]:

@@ -50,5 +50,5 @@ def _curve_csv(planned: SnapshotPlan) -> str:
 def _picture_png(planned: SnapshotPlan) -> bytes:
     figure = draw_small_plan(planned.cluster, planned.moves, planned.document, achievement(planned))
     if figure is None:
-        figure = draw_overview(reported_cluster(planned), planned.problem.rules, planned.moves)
+        figure = draw_overview(reported_cluster(planned), planned.problem.compiled_objective, planned.moves)
     return to_png(figure)

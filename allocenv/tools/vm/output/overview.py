@@ -11,12 +11,12 @@ from allocenv.problems.vm.cluster.cluster import VM, Cluster
 from allocenv.problems.vm.cluster.text import count_of
 from allocenv.problems.vm.cluster.units import UNITS
 from allocenv.problems.vm.render.fragmentation import count_moved, view_of_clusters
-from allocenv.problems.vm.reward.objective import ChunkTerm, Objective, Rules
+from allocenv.problems.vm.reward.objective import ChunkTerm, CompiledObjective, Objective
 from allocenv.tools.vm.output.chunk_picture import draw_chunks
 from allocenv.tools.vm.output.picture import is_bookkeeping_resource
 from allocenv.tools.vm.plan.gpus import gpu_count
 from allocenv.tools.vm.plan.stranding import has_gpus, stranded_gpus
-from allocenv.tools.vm.plan.transfers import Transfer, rules_for, touched_machines
+from allocenv.tools.vm.plan.transfers import Transfer, compile_for, touched_machines
 from allocenv.utils.display.plotting import DPI
 
 MAX_MACHINES = 400  # the most machines drawn in a chunk picture
@@ -24,7 +24,7 @@ BEFORE_COLOUR = "#b5b5b5"
 AFTER_COLOUR = "#a63603"
 
 
-def draw_overview(cluster: Cluster, rules: Rules, transfers: Sequence[Transfer]) -> Figure:
+def draw_overview(cluster: Cluster, objective: CompiledObjective, transfers: Sequence[Transfer]) -> Figure:
     """Draw a plan: stranded GPUs or free chunks before and after it if its objective counts them, else utilisation.
 
     If VMs are pending, the chunk is the size of the one with the highest priority. For a large cluster, chunks are only
@@ -32,12 +32,12 @@ def draw_overview(cluster: Cluster, rules: Rules, transfers: Sequence[Transfer])
     """
     if cluster.waiting:
         most_urgent = max(cluster.waiting, key=lambda entry: (not entry.reason, entry.priority))
-        rules = rules_for(cluster, Objective((_dominant_chunk(cluster, most_urgent.vm),)))
+        objective = compile_for(cluster, Objective((_dominant_chunk(cluster, most_urgent.vm),)))
         transfers = [(vm, pm, variant) for vm, pm, variant in transfers if vm < cluster.n_vms]  # running VMs only
 
-    if rules.fill_weight and has_gpus(cluster):
+    if objective.fill_weight and has_gpus(cluster):
         return draw_stranded_gpus(cluster, cluster.after_moves(transfers))
-    if not rules.term_weight.any():
+    if not objective.term_weight.any():
         return draw_utilisation(cluster, cluster.after_moves(transfers))
 
     machines = np.arange(cluster.n_pms)
@@ -47,7 +47,7 @@ def draw_overview(cluster: Cluster, rules: Rules, transfers: Sequence[Transfer])
 
     before = cluster.subcluster(machines)
     after = cluster.after_moves(transfers).subcluster(machines)
-    return draw_chunks(view_of_clusters(before, rules, after))
+    return draw_chunks(view_of_clusters(before, objective, after))
 
 
 def draw_utilisation(before: Cluster, after: Cluster) -> Figure:

@@ -6,9 +6,9 @@ from collections.abc import Collection, Mapping, Sequence
 import numpy as np
 
 from allocenv.problems.vm.cluster.cluster import Cluster
-from allocenv.problems.vm.mutable_cluster import Placement
+from allocenv.problems.vm.mutable_cluster import MutableCluster
 from allocenv.problems.vm.pending import is_placeholder, placeholder_mask
-from allocenv.problems.vm.reward.objective import Objective, Rules
+from allocenv.problems.vm.reward.objective import CompiledObjective, Objective
 from allocenv.tools.vm.plan.document import HOST_CAP, WAVE_CAP, Move, Pending, Plan
 from allocenv.tools.vm.plan.effects import MoveEffect, apply_move
 from allocenv.tools.vm.plan.preferences import broken_preferences
@@ -20,7 +20,7 @@ from allocenv.tools.vm.plan.waves import assign_waves
 
 def make_plan(
     cluster: Cluster,
-    rules: Rules,
+    compiled_objective: CompiledObjective,
     objective: Objective | str,
     transfers: Sequence[Transfer],
     *,
@@ -46,24 +46,24 @@ def make_plan(
     Raises:
         ValueError: a transfer that is not legal when its turn comes.
     """
-    placement = Placement(cluster, rules)
+    current = MutableCluster(cluster, compiled_objective)
     effects = []
-    curve = [placement.objective()]
-    prices = [_hourly_price(placement)]
+    curve = [current.objective()]
+    prices = [_hourly_price(current)]
     for order, transfer in enumerate(transfers, 1):
-        obstacle = placement.obstacle(*transfer)
+        obstacle = current.obstacle(*transfer)
         if obstacle is not None:
             raise ValueError(f"Expected legal moves, move {order} is not: {obstacle.detail}.")
-        effects.append(apply_move(placement, *transfer))
-        curve.append(placement.objective())
-        prices.append(_hourly_price(placement))
+        effects.append(apply_move(current, *transfer))
+        curve.append(current.objective())
+        prices.append(_hourly_price(current))
 
     n_moves = sum(not is_placeholder(cluster, effect.source) for effect in effects)
     if any(is_placeholder(cluster, effect.source) for effect in effects[:n_moves]):
         raise ValueError("Expected pending VMs to be placed after all moves.")
 
-    reasons = explain_moves(cluster, rules, effects, drain, repair_reasons or {})
-    waves = assign_waves(cluster, rules, transfers[:n_moves], wave_cap, host_cap)
+    reasons = explain_moves(cluster, compiled_objective, effects, drain, repair_reasons or {})
+    waves = assign_waves(cluster, compiled_objective, transfers[:n_moves], wave_cap, host_cap)
     moves = tuple(_to_move(cluster, effects[i], i + 1, reasons[i], waves[i]) for i in range(n_moves))
     placed_vms = tuple(_to_pending(cluster, effect, has_moves=n_moves > 0) for effect in effects[n_moves:])
 
@@ -80,15 +80,15 @@ def make_plan(
         found_by=found_by,
         wave_cap=wave_cap,
         host_cap=host_cap,
-        emptied=_emptied_machines(placement),
+        emptied=_emptied_machines(current),
         pinned=dict(Counter(cluster.pin_reasons.values())),
         pending=placed_vms,
         known=_pods_by_controller(cluster, moves),
         price=tuple(prices[: n_moves + 1]) if len(cluster.price) else (),
         overcommit=cluster.overcommit,
         format=cluster.format,
-        breaks=broken_preferences(placement),
-        violations=find_violations(placement),
+        breaks=broken_preferences(current),
+        violations=find_violations(current),
     )
 
 
@@ -119,13 +119,13 @@ def _to_pending(cluster: Cluster, effect: MoveEffect, has_moves: bool) -> Pendin
     )
 
 
-def _hourly_price(placement: Placement) -> float:
+def _hourly_price(current: MutableCluster) -> float:
     """Return the price of the machines that hold VMs; 0 if prices are not known."""
-    prices = placement.cluster.price
-    return float(prices[placement.n_held > 0].sum()) if len(prices) else 0.0
+    prices = current.cluster.price
+    return float(prices[current.n_held > 0].sum()) if len(prices) else 0.0
 
 
-def _emptied_machines(final: Placement) -> tuple[str, ...]:
+def _emptied_machines(final: MutableCluster) -> tuple[str, ...]:
     cluster = final.cluster
     was_in_use = np.bincount(cluster.bin_of, minlength=cluster.n_pms) > 0
     is_emptied = was_in_use & (final.n_held == 0) & ~placeholder_mask(cluster)

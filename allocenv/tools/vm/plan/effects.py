@@ -5,9 +5,9 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from allocenv.core import LongArray
-from allocenv.problems.vm.mutable_cluster import Placement
+from allocenv.problems.vm.mutable_cluster import MutableCluster
 from allocenv.problems.vm.reward.fill import N_PODS
-from allocenv.problems.vm.reward.objective import Rules, chunks_of, term_rows
+from allocenv.problems.vm.reward.objective import CompiledObjective, chunks_of, term_rows
 
 WHOLE_MACHINE = -1  # cell index that stands for the whole machine
 
@@ -46,17 +46,17 @@ class MoveEffect:
         return [change for change in self.chunk_changes if change.n_gained > 0]
 
 
-def apply_move(placement: Placement, vm: int, target: int, variant: int) -> MoveEffect:
+def apply_move(current: MutableCluster, vm: int, target: int, variant: int) -> MoveEffect:
     """Make a legal move, and return its effects."""
-    source = int(placement.bin_of[vm])
-    source_cells = placement.cells(vm)
-    released = placement.demand(vm, int(placement.variant_of[vm]))
-    free_before = {pm: placement.free[:, pm].copy() for pm in (source, target)}
-    objective_before = placement.objective()
-    fill_before = placement.total_fill
-    n_typical = max(int(placement.coefficients.typical[:, N_PODS].sum()), 1)
+    source = int(current.bin_of[vm])
+    source_cells = current.cells(vm)
+    released = current.demand(vm, int(current.variant_of[vm]))
+    free_before = {pm: current.free[:, pm].copy() for pm in (source, target)}
+    objective_before = current.objective()
+    fill_before = current.total_fill
+    n_typical = max(int(current.coefficients.typical[:, N_PODS].sum()), 1)
 
-    placement.move(vm, target, variant)
+    current.move(vm, target, variant)
 
     return MoveEffect(
         vm=vm,
@@ -64,34 +64,36 @@ def apply_move(placement: Placement, vm: int, target: int, variant: int) -> Move
         source_cells=source_cells,
         target=target,
         variant=variant,
-        gain=objective_before - placement.objective(),
-        chunk_changes=tuple(_chunk_changes(placement, free_before)),
-        filled_gain=(placement.total_fill - fill_before) / n_typical,
-        empties_source=source != target and placement.n_held[source] == 0,
-        demand=placement.demand(vm, variant),
+        gain=objective_before - current.objective(),
+        chunk_changes=tuple(_chunk_changes(current, free_before)),
+        filled_gain=(current.total_fill - fill_before) / n_typical,
+        empties_source=source != target and current.n_held[source] == 0,
+        demand=current.demand(vm, variant),
         released=released,
         target_free=free_before[target],
     )
 
 
-def _chunk_changes(placement: Placement, free_before: dict[int, LongArray]) -> Iterator[ChunkChange]:
-    for term in range(len(placement.rules.term_chunk)):
-        if placement.coefficients.chunk_gain[term] == 0:  # observed, but not part of the objective
+def _chunk_changes(current: MutableCluster, free_before: dict[int, LongArray]) -> Iterator[ChunkChange]:
+    for term in range(len(current.compiled_objective.term_chunk)):
+        if current.coefficients.chunk_gain[term] == 0:  # observed, but not part of the objective
             continue
         for pm, before in free_before.items():
-            if placement.cluster.active[pm]:
-                changes = _compare_chunks(placement.rules, term, pm, before, placement.free[:, pm])
+            if current.cluster.active[pm]:
+                changes = _compare_chunks(current.compiled_objective, term, pm, before, current.free[:, pm])
                 yield from (change for change in changes if change.n_gained)
 
 
-def _compare_chunks(rules: Rules, term: int, pm: int, before: LongArray, after: LongArray) -> Iterator[ChunkChange]:
+def _compare_chunks(
+    objective: CompiledObjective, term: int, pm: int, before: LongArray, after: LongArray
+) -> Iterator[ChunkChange]:
     """Compare the free resources of a machine: cell by cell if a chunk takes one cell, otherwise as a whole."""
-    rows = term_rows(rules, term)
-    if rules.term_nodes[term] == 1:
-        chunk = int(rules.term_chunk[term])
+    rows = term_rows(objective, term)
+    if objective.term_nodes[term] == 1:
+        chunk = int(objective.term_chunk[term])
         for cell, row in enumerate(rows):
             n_gained = int(after[row] // chunk - before[row] // chunk)
             yield ChunkChange(term, pm, cell, n_gained, int(before[row]), int(after[row]))
     else:
-        n_gained = int(chunks_of(rules, after[:, None])[term, 0] - chunks_of(rules, before[:, None])[term, 0])
+        n_gained = int(chunks_of(objective, after[:, None])[term, 0] - chunks_of(objective, before[:, None])[term, 0])
         yield ChunkChange(term, pm, WHOLE_MACHINE, n_gained, int(before[rows].sum()), int(after[rows].sum()))

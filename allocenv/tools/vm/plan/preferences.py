@@ -9,14 +9,14 @@ import numpy as np
 from allocenv.core.resource_state import room_mask
 from allocenv.core.solving import clock
 from allocenv.problems.vm.cluster.cluster import Cluster
-from allocenv.problems.vm.mutable_cluster import Placement
-from allocenv.problems.vm.reward.objective import Rules
+from allocenv.problems.vm.mutable_cluster import MutableCluster
+from allocenv.problems.vm.reward.objective import CompiledObjective
 from allocenv.tools.vm.plan.transfers import EQUALITY_TOLERANCE, Transfer, replay_transfers
 
 BrokenPreferences = Mapping[str, tuple[str, ...]]  # rule name -> the VMs concerned
 
 
-def broken_preferences(final: Placement) -> BrokenPreferences:
+def broken_preferences(final: MutableCluster) -> BrokenPreferences:
     """Return the preferences that hold in the initial placement of a cluster, but not in this one."""
     cluster = final.cluster
     moved_vms = np.flatnonzero(final.bin_of != cluster.bin_of).tolist()
@@ -36,14 +36,14 @@ def broken_preferences(final: Placement) -> BrokenPreferences:
 
 
 def retarget_for_preferences(
-    cluster: Cluster, rules: Rules, transfers: list[Transfer], seconds: float
+    cluster: Cluster, objective: CompiledObjective, transfers: list[Transfer], seconds: float
 ) -> list[Transfer]:
     """Retarget transfers where that keeps more preferences without worsening the objective."""
     if not cluster.preferences or not transfers:
         return transfers
 
     deadline = clock.now() + seconds
-    final = replay_transfers(cluster, rules, transfers)
+    final = replay_transfers(cluster, objective, transfers)
     if final is None:
         return transfers
     broken_rules = broken_preferences(final)
@@ -57,7 +57,7 @@ def retarget_for_preferences(
 
             candidate = transfers.copy()
             candidate[position] = (vm, target, variant)
-            candidate_final = replay_transfers(cluster, rules, candidate)
+            candidate_final = replay_transfers(cluster, objective, candidate)
             if candidate_final is None or _has_worse_objective(candidate_final, final):
                 continue
 
@@ -69,19 +69,19 @@ def retarget_for_preferences(
     return transfers
 
 
-def _possible_targets(final: Placement, vm: int, variant: int) -> list[int]:
+def _possible_targets(final: MutableCluster, vm: int, variant: int) -> list[int]:
     cluster = final.cluster
     has_room = room_mask(final.demand(vm, variant), final.free)
     is_possible = cluster.active & cluster.allowed[cluster.class_of[vm]] & has_room
 
     # An emptied machine may cost more than another, which the objective does not see.
-    rewards_empty_machines = bool(final.rules.empty_weight)
+    rewards_empty_machines = bool(final.compiled_objective.empty_weight)
     if rewards_empty_machines:
         is_possible &= final.n_held > 0
     return [int(pm) for pm in np.flatnonzero(is_possible)]
 
 
-def _has_worse_objective(candidate: Placement, incumbent: Placement) -> bool:
+def _has_worse_objective(candidate: MutableCluster, incumbent: MutableCluster) -> bool:
     return candidate.objective() > incumbent.objective() + EQUALITY_TOLERANCE
 
 

@@ -8,7 +8,7 @@ from allocenv.problems.vm.cluster.cluster import Cluster
 from allocenv.problems.vm.cluster.text import count_of
 from allocenv.problems.vm.cluster.units import UNITS, amount_text
 from allocenv.problems.vm.pending import is_placeholder
-from allocenv.problems.vm.reward.objective import Rules, resource_of
+from allocenv.problems.vm.reward.objective import CompiledObjective, resource_of
 from allocenv.tools.vm.plan.document import DRAIN_PREFIX
 from allocenv.tools.vm.plan.effects import WHOLE_MACHINE, ChunkChange, MoveEffect
 from allocenv.tools.vm.plan.stranding import has_gpus
@@ -18,7 +18,7 @@ _UNIT_ADJECTIVES = {"cpu": "core", "memory": "GiB memory"}  # as in "a 16-core c
 
 def explain_moves(
     cluster: Cluster,
-    rules: Rules,
+    objective: CompiledObjective,
     effects: Sequence[MoveEffect],
     drain: Collection[str],
     repair_reasons: Mapping[int, str],
@@ -29,7 +29,7 @@ def explain_moves(
         drain: the machines to empty.
         repair_reasons: the reason for each repair move, by VM index.
     """
-    explainer = _Explainer(cluster, rules, effects)
+    explainer = _Explainer(cluster, objective, effects)
 
     reasons = []
     for position, effect in enumerate(effects):
@@ -50,9 +50,9 @@ def explain_moves(
 class _Explainer:
     """Explains a plan's moves, using an index of the machines and cells that each one affects."""
 
-    def __init__(self, cluster: Cluster, rules: Rules, effects: Sequence[MoveEffect]) -> None:
+    def __init__(self, cluster: Cluster, objective: CompiledObjective, effects: Sequence[MoveEffect]) -> None:
         self.cluster = cluster
-        self.rules = rules
+        self.compiled_objective = objective
         self.effects = effects
 
         # Each of these holds positions in the plan.
@@ -73,7 +73,7 @@ class _Explainer:
         """Describe the move's own gain if it has one, else the later move that it enables, else any side effect."""
         effect = self.effects[position]
         source = self.cluster.pm_ids[effect.source]
-        if effect.empties_source and self.rules.empty_weight and self.cluster.active[effect.source]:
+        if effect.empties_source and self.compiled_objective.empty_weight and self.cluster.active[effect.source]:
             return f"empties {source}"
         if effect.chunk_gains and effect.gain > 0:
             return self._describe_chunk_gains(effect)
@@ -85,7 +85,7 @@ class _Explainer:
 
         if effect.chunk_gains:
             return self._describe_chunk_gains(effect)
-        if self.rules.load_weight and effect.gain > 0:
+        if self.compiled_objective.load_weight and effect.gain > 0:
             return f"evens out the load of {source} and {self.cluster.pm_ids[effect.target]}"
         if effect.empties_source:
             return f"empties {source}"
@@ -104,7 +104,9 @@ class _Explainer:
             amount = self._describe_filled(self.effects[later[0]])
             return f"a step towards {amount} on {self.cluster.pm_ids[effect.source]} (move {later[0] + 1})"
 
-        if self.rules.empty_weight and (later := _later_than(position, self.emptying_moves[effect.source])):
+        if self.compiled_objective.empty_weight and (
+            later := _later_than(position, self.emptying_moves[effect.source])
+        ):
             return f"helps to empty {self.cluster.pm_ids[effect.source]} (move {later[0] + 1})"
         return ""
 
@@ -138,7 +140,7 @@ class _Explainer:
 
     def _describe_chunk_gains(self, effect: MoveEffect) -> str:
         first, *others = effect.chunk_gains
-        resource = resource_of(self.cluster, self.rules, first.term)
+        resource = resource_of(self.cluster, self.compiled_objective, first.term)
         free_before, _ = _number_and_unit(resource, first.free_before)
         free_after, _ = _number_and_unit(resource, first.free_after)
         text = f"completes {self._describe_chunks(first)} ({free_before} -> {free_after} free)"
@@ -152,9 +154,11 @@ class _Explainer:
     def _describe_chunks(self, change: ChunkChange) -> str:
         """Format gained chunks, such as `a free 16-core chunk on pm_12 node 0`."""
         cluster = self.cluster
-        resource = resource_of(cluster, self.rules, change.term)
-        n_cells = int(self.rules.term_nodes[change.term])
-        number, unit = _number_and_unit(resource, int(self.rules.term_chunk[change.term]) * max(n_cells, 1))
+        resource = resource_of(cluster, self.compiled_objective, change.term)
+        n_cells = int(self.compiled_objective.term_nodes[change.term])
+        number, unit = _number_and_unit(
+            resource, int(self.compiled_objective.term_chunk[change.term]) * max(n_cells, 1)
+        )
         size = f"{number}-{_UNIT_ADJECTIVES.get(resource, unit)}"
         chunks = f"a free {size} chunk" if change.n_gained == 1 else f"{change.n_gained} free {size} chunks"
 

@@ -10,8 +10,8 @@ from allocenv.core import IntArray
 from allocenv.problems.vm.cluster.cluster import Cluster
 from allocenv.problems.vm.cluster.units import in_mib
 from allocenv.problems.vm.constraints import HOST
-from allocenv.problems.vm.mutable_cluster import Placement
-from allocenv.problems.vm.reward.objective import PLACEHOLDER_RESOURCE, Objective, Rules, compile_rules
+from allocenv.problems.vm.mutable_cluster import MutableCluster
+from allocenv.problems.vm.reward.objective import PLACEHOLDER_RESOURCE, CompiledObjective, Objective, compile_objective
 from allocenv.problems.vm.solvers.large.division import chains_of
 
 Transfer = tuple[int, int, int]  # the indices of a VM, its target machine, and its variant there
@@ -53,23 +53,25 @@ def total_demand(cluster: Cluster, vm: int) -> dict[str, int]:
     return demand
 
 
-def rules_for(cluster: Cluster, objective: Objective) -> Rules:
+def compile_for(cluster: Cluster, objective: Objective) -> CompiledObjective:
     """Compile the objective for this cluster, without a goal or a move price."""
-    return compile_rules(objective, cluster.n_cells, cluster.cell_resources, cluster.host_resources)
+    return compile_objective(objective, cluster.n_cells, cluster.cell_resources, cluster.host_resources)
 
 
-def replay_transfers(cluster: Cluster, rules: Rules, transfers: Iterable[Transfer]) -> Placement | None:
+def replay_transfers(
+    cluster: Cluster, objective: CompiledObjective, transfers: Iterable[Transfer]
+) -> MutableCluster | None:
     """Return the placement after the transfers, or None if one of them is not legal."""
-    placement = Placement(cluster, rules)
+    current = MutableCluster(cluster, objective)
     for transfer in transfers:
-        if placement.obstacle(*transfer) is not None:
+        if current.obstacle(*transfer) is not None:
             return None
-        placement.move(*transfer)
-    return placement
+        current.move(*transfer)
+    return current
 
 
 def drop_useless(
-    cluster: Cluster, rules: Rules, transfers: Sequence[Transfer], keep: Collection[int] = ()
+    cluster: Cluster, objective: CompiledObjective, transfers: Sequence[Transfer], keep: Collection[int] = ()
 ) -> list[Transfer]:
     """Drop every transfer without which the plan stays legal and ends at no higher objective.
 
@@ -78,21 +80,21 @@ def drop_useless(
     """
     kept_transfers = list(transfers)
     while True:  # dropping one transfer may make others useless
-        pruned_transfers = _drop_useless_once(cluster, rules, kept_transfers, keep)
+        pruned_transfers = _drop_useless_once(cluster, objective, kept_transfers, keep)
         if len(pruned_transfers) == len(kept_transfers):
             return pruned_transfers
         kept_transfers = pruned_transfers
 
 
 def _drop_useless_once(
-    cluster: Cluster, rules: Rules, transfers: Sequence[Transfer], keep: Collection[int]
+    cluster: Cluster, compiled_objective: CompiledObjective, transfers: Sequence[Transfer], keep: Collection[int]
 ) -> list[Transfer]:
     """Try to drop each transfer, the last one first."""
-    final = Placement(cluster, rules)
+    final = MutableCluster(cluster, compiled_objective)
     origins = [_move(final, transfer) for transfer in transfers]
 
     # This one is wound back to just before the transfer that is tried.
-    before = Placement(cluster.with_placement(final.bin_of, final.variant_of), rules)
+    before = MutableCluster(cluster.with_placement(final.bin_of, final.variant_of), compiled_objective)
     chain_of = _independent_chains(cluster, transfers)
 
     kept_transfers = []
@@ -132,29 +134,29 @@ def _independent_chains(cluster: Cluster, transfers: Sequence[Transfer]) -> list
     return labels
 
 
-def _are_legal_without(placement: Placement, vm: int, later_transfers: Sequence[Transfer]) -> bool:
+def _are_legal_without(current: MutableCluster, vm: int, later_transfers: Sequence[Transfer]) -> bool:
     """Return whether the later transfers are legal if `vm` does not move first. The placement is left as it was."""
-    cluster = placement.cluster
-    source = placement.bin_of[vm]
-    has_rules = bool((cluster.group_scope[placement.groups(vm)] != HOST).any()) or vm in cluster.spreads_of
+    cluster = current.cluster
+    source = current.bin_of[vm]
+    has_rules = bool((cluster.group_scope[current.groups(vm)] != HOST).any()) or vm in cluster.spreads_of
     affects_later = any(later_vm == vm or target == source for later_vm, target, _ in later_transfers)
     if not has_rules and not affects_later:
         return True
 
     origins = []
     for transfer in later_transfers:
-        if placement.obstacle(*transfer) is not None:
+        if current.obstacle(*transfer) is not None:
             break
-        origins.append(_move(placement, transfer))
+        origins.append(_move(current, transfer))
 
     for origin in reversed(origins):
-        placement.move(*origin)
+        current.move(*origin)
     return len(origins) == len(later_transfers)
 
 
-def _move(placement: Placement, transfer: Transfer) -> Transfer:
+def _move(current: MutableCluster, transfer: Transfer) -> Transfer:
     """Make a transfer, and return the one that undoes it."""
     vm = transfer[0]
-    origin = (vm, int(placement.bin_of[vm]), int(placement.variant_of[vm]))
-    placement.move(*transfer)
+    origin = (vm, int(current.bin_of[vm]), int(current.variant_of[vm]))
+    current.move(*transfer)
     return origin

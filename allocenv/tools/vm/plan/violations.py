@@ -5,11 +5,11 @@ from collections.abc import Mapping, Sequence
 
 from allocenv.problems.vm.cluster.placement_rules import Overload, PlacementRule
 from allocenv.problems.vm.cluster.text import short_list
-from allocenv.problems.vm.mutable_cluster import Placement
+from allocenv.problems.vm.mutable_cluster import MutableCluster
 from allocenv.tools.vm.plan.document import Violation
 
 
-def find_violations(final: Placement) -> tuple[Violation, ...]:
+def find_violations(final: MutableCluster) -> tuple[Violation, ...]:
     """Return the violations in the initial placement of a cluster, given its placement after a plan."""
     cluster = final.cluster
     violations = [
@@ -27,12 +27,12 @@ def find_violations(final: Placement) -> tuple[Violation, ...]:
     return tuple(violations)
 
 
-def excess_load(placement: Placement, overload: Overload) -> int:
+def excess_load(current: MutableCluster, overload: Overload) -> int:
     """Return the machine's usage above its real limit, in stored units."""
-    cluster = placement.cluster
+    cluster = current.cluster
     row = cluster.row_of(overload.resource, overload.cell)
     pm = cluster.pm_ids.index(overload.pm)
-    return int(cluster.capacity[row, pm] - placement.free[row, pm]) - overload.limit
+    return int(cluster.capacity[row, pm] - current.free[row, pm]) - overload.limit
 
 
 def _describe(rule: PlacementRule, vms: Sequence[str], pm_of: Mapping[str, str]) -> str:

@@ -10,15 +10,19 @@ from collections.abc import Sequence
 
 from allocenv.core.resource_state import room_mask
 from allocenv.problems.vm.cluster.cluster import Cluster
-from allocenv.problems.vm.mutable_cluster import Placement
-from allocenv.problems.vm.reward.objective import Rules
+from allocenv.problems.vm.mutable_cluster import MutableCluster
+from allocenv.problems.vm.reward.objective import CompiledObjective
 from allocenv.tools.vm.plan.document import HOST_CAP, WAVE_CAP
 from allocenv.tools.vm.plan.transfers import Transfer
 from allocenv.utils.errors import UserError
 
 
 def assign_waves(
-    cluster: Cluster, rules: Rules, transfers: Sequence[Transfer], wave_cap: int = WAVE_CAP, host_cap: int = HOST_CAP
+    cluster: Cluster,
+    objective: CompiledObjective,
+    transfers: Sequence[Transfer],
+    wave_cap: int = WAVE_CAP,
+    host_cap: int = HOST_CAP,
 ) -> list[int]:
     """Return the 1-based wave number of each transfer.
 
@@ -33,24 +37,24 @@ def assign_waves(
     if wave_cap < 1 or host_cap < 1:
         raise UserError(f"Expected caps of at least 1, got {wave_cap} per wave and {host_cap} per host.")
 
-    placement = Placement(cluster, rules)
+    current = MutableCluster(cluster, objective)
     wave_of: dict[int, int] = {}
     unassigned_indices = list(range(len(transfers)))
     wave_number = 0
     while unassigned_indices:
         wave_number += 1
-        for i in _next_wave(placement, transfers, unassigned_indices, wave_cap, host_cap):
-            placement.move(*transfers[i])
+        for i in _next_wave(current, transfers, unassigned_indices, wave_cap, host_cap):
+            current.move(*transfers[i])
             wave_of[i] = wave_number
         unassigned_indices = [i for i in unassigned_indices if i not in wave_of]
     return [wave_of[i] for i in range(len(transfers))]
 
 
 def _next_wave(
-    placement: Placement, transfers: Sequence[Transfer], candidates: Sequence[int], wave_cap: int, host_cap: int
+    current: MutableCluster, transfers: Sequence[Transfer], candidates: Sequence[int], wave_cap: int, host_cap: int
 ) -> list[int]:
     """Return the `candidates` (indices into `transfers`) that form the next wave, taken greedily in order."""
-    wave = _Wave(placement, host_cap)
+    wave = _Wave(current, host_cap)
     members = []
     for i in candidates:
         if wave.try_add(transfers[i]):
@@ -63,12 +67,12 @@ def _next_wave(
 class _Wave:
     """A wave that is being filled, starting from the placement before it."""
 
-    def __init__(self, placement: Placement, host_cap: int) -> None:
-        self.placement = placement
-        self.cluster = placement.cluster
+    def __init__(self, current: MutableCluster, host_cap: int) -> None:
+        self.current = current
+        self.cluster = current.cluster
         self.host_cap = host_cap
 
-        self.free = placement.free.copy()
+        self.free = current.free.copy()
         self.moving_vms: set[int] = set()
         self.n_at_host = Counter[int]()
         self.n_arriving = Counter[tuple[int, int]]()  # by anti-affinity group and domain
@@ -80,8 +84,8 @@ class _Wave:
     def try_add(self, transfer: Transfer) -> bool:
         """Add the transfer if possible. Otherwise block later ones that share a host, VM or rule with it."""
         vm, target, variant = transfer
-        source = int(self.placement.bin_of[vm])
-        groups = self.placement.groups(vm)
+        source = int(self.current.bin_of[vm])
+        groups = self.current.groups(vm)
         spread_keys = {("spread", id(rule)) for rule in self.cluster.spreads_of.get(vm, ())}
         keys = {("vm", vm), ("pm", target), ("pm", source), *(("group", group) for group in groups), *spread_keys}
 
@@ -100,8 +104,8 @@ class _Wave:
         self.moving_vms.add(vm)
         self.n_evicted[budget] += 1
         self.n_at_host.update({source, target})
-        self.n_arriving.update((group, self.placement.domain(group, target)) for group in groups)
-        self.free[:, target] -= self.placement.demand(vm, variant)
+        self.n_arriving.update((group, self.current.domain(group, target)) for group in groups)
+        self.free[:, target] -= self.current.demand(vm, variant)
         return True
 
     def _has_room(self, transfer: Transfer, source: int) -> bool:
@@ -109,12 +113,12 @@ class _Wave:
         vm, target, variant = transfer
         if vm in self.moving_vms or max(self.n_at_host[source], self.n_at_host[target]) >= self.host_cap:
             return False
-        if not room_mask(self.placement.demand(vm, variant), self.free[:, [target]]).all():
+        if not room_mask(self.current.demand(vm, variant), self.free[:, [target]]).all():
             return False
 
-        for group in self.placement.groups(vm):
-            n_present = int(self.placement.other_members(group, vm)[target])
-            n_arriving = self.n_arriving[group, self.placement.domain(group, target)]
+        for group in self.current.groups(vm):
+            n_present = int(self.current.other_members(group, vm)[target])
+            n_arriving = self.n_arriving[group, self.current.domain(group, target)]
             if n_present + n_arriving >= self.cluster.group_limit[group]:
                 return False
         return True

@@ -28,7 +28,9 @@ def empty_by_price(
     problem: VMRescheduling, cluster: Cluster, seconds: float, seed: int, min_savings_ratio: float
 ) -> SearchOutcome:
     """Empty machines whose share of the price is at least `min_savings_ratio` times their share of the disruption."""
-    savings = maximise_savings(cluster, problem.rules, problem.max_moves, seconds, seed, min_ratio=min_savings_ratio)
+    savings = maximise_savings(
+        cluster, problem.compiled_objective, problem.max_moves, seconds, seed, min_ratio=min_savings_ratio
+    )
     solution = replace(solution_without_actions(), found_by="savings")
     return SearchOutcome(PlanResult(solution, start=0.0, seconds=savings.seconds), to_transfers(savings.moves), savings)
 

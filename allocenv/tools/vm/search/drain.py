@@ -11,12 +11,12 @@ from allocenv.core.resource_state import room_mask
 from allocenv.problems.vm.cluster.cluster import Cluster
 from allocenv.problems.vm.cluster.text import singular
 from allocenv.problems.vm.cluster.units import amount_text, in_mib
-from allocenv.problems.vm.mutable_cluster import Placement
+from allocenv.problems.vm.mutable_cluster import MutableCluster
 from allocenv.problems.vm.pending import placeholder_mask
 from allocenv.problems.vm.problem import planning_problem
 from allocenv.problems.vm.reward.objective import BALANCED_RESOURCES, Objective
 from allocenv.problems.vm.solvers.greedy import greedy
-from allocenv.tools.vm.plan.transfers import Transfer, replay_transfers, rules_for, total_demand
+from allocenv.tools.vm.plan.transfers import Transfer, compile_for, replay_transfers, total_demand
 from allocenv.tools.vm.search.gpu_models import SEE_SWITCH, other_model_mask
 from allocenv.tools.vm.search.search import PortfolioSearch, SearchOutcome
 
@@ -77,12 +77,12 @@ def _balance_targets(cluster: Cluster, transfers: list[Transfer], has_to_leave: 
         return transfers
 
     after = replace(cluster.after_moves(transfers), movable=np.isin(np.arange(cluster.n_vms), leaving_vms))
-    rules = planning_problem(after, "balance", max_moves=1).rules._replace(move_price=0.0)
-    balanced_layout = greedy(after, rules, BALANCING_MOVES_PER_VM * len(leaving_vms))
+    objective = planning_problem(after, "balance", max_moves=1).compiled_objective._replace(move_price=0.0)
+    balanced_layout = greedy(after, objective, BALANCING_MOVES_PER_VM * len(leaving_vms))
 
     candidate = transfers[: -len(leaving_vms)]
     candidate += [(vm, int(balanced_layout.bin_of[vm]), int(balanced_layout.variant_of[vm])) for vm in leaving_vms]
-    return transfers if replay_transfers(cluster, rules, candidate) is None else candidate
+    return transfers if replay_transfers(cluster, objective, candidate) is None else candidate
 
 
 def remaining_vms(
@@ -101,7 +101,7 @@ def remaining_vms(
     if not machines:
         return stay_reasons
 
-    final = Placement(cluster, rules_for(cluster, Objective(())))
+    final = MutableCluster(cluster, compile_for(cluster, Objective(())))
     for transfer in transfers:
         final.move(*transfer)
 
@@ -112,7 +112,9 @@ def remaining_vms(
     return stay_reasons
 
 
-def _why_it_remains(final: Placement, vm: int, is_drained: BoolArray, is_open: BoolArray, default_reason: str) -> str:
+def _why_it_remains(
+    final: MutableCluster, vm: int, is_drained: BoolArray, is_open: BoolArray, default_reason: str
+) -> str:
     """Return why a VM has to stay, naming the rule or resource if a single one excludes all other machines."""
     cluster = final.cluster
     if pin_reason := cluster.pin_reasons.get(cluster.vm_ids[vm]):

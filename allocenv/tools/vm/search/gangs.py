@@ -17,11 +17,11 @@ from allocenv.core.solving import clock
 from allocenv.planner import OutOfTimeError, PlanResult
 from allocenv.problems.vm.cluster.cluster import Cluster, Gang
 from allocenv.problems.vm.cluster.text import count_of
-from allocenv.problems.vm.mutable_cluster import Placement
+from allocenv.problems.vm.mutable_cluster import MutableCluster
 from allocenv.problems.vm.pending import placeholder_mask, waiting_mask
 from allocenv.problems.vm.problem import planning_problem
 from allocenv.problems.vm.readers.pinning import OTHER_SCHEDULERS
-from allocenv.problems.vm.reward.objective import PLACEHOLDER_RESOURCE, Rules
+from allocenv.problems.vm.reward.objective import PLACEHOLDER_RESOURCE, CompiledObjective
 from allocenv.tools.vm.plan.transfers import Transfer, drop_useless, replay_transfers
 from allocenv.tools.vm.search.scenarios import confine_vms
 from allocenv.tools.vm.search.search import PortfolioSearch, SearchOutcome, solution_without_actions, without_proofs
@@ -32,29 +32,29 @@ MIN_SEARCH_SECONDS = 0.1
 MAX_DOMAINS_TRIED = 8  # for VMs that have to share a domain
 
 
-def keep_startable(cluster: Cluster, rules: Rules, transfers: Sequence[Transfer]) -> list[Transfer]:
+def keep_startable(cluster: Cluster, objective: CompiledObjective, transfers: Sequence[Transfer]) -> list[Transfer]:
     """Return the migrations, followed by the placements of the VMs that would really start, in a legal order.
 
     A VM does not start if too few of its gang do, or without the VMs that its affinity names.
     """
     while True:
-        transfers = _in_legal_order(cluster, rules, transfers)
+        transfers = _in_legal_order(cluster, objective, transfers)
         split_gangs = [gang for gang in cluster.gangs if 0 < _count_placed(cluster, gang, transfers) < gang.n_needed]
         if not split_gangs:
             return transfers
         transfers = _without_gangs(cluster, transfers, split_gangs)
 
 
-def _in_legal_order(cluster: Cluster, rules: Rules, transfers: Sequence[Transfer]) -> list[Transfer]:
+def _in_legal_order(cluster: Cluster, objective: CompiledObjective, transfers: Sequence[Transfer]) -> list[Transfer]:
     """Return the migrations, followed by those placements that become legal one after the other."""
     is_waiting = waiting_mask(cluster)
     ordered = [transfer for transfer in transfers if not is_waiting[transfer[0]]]
     remaining = [transfer for transfer in transfers if is_waiting[transfer[0]]]
-    placement = replay_transfers(cluster, rules, ordered)
-    assert placement is not None
+    current = replay_transfers(cluster, objective, ordered)
+    assert current is not None
 
-    while transfer := next((transfer for transfer in remaining if placement.obstacle(*transfer) is None), None):
-        placement.move(*transfer)
+    while transfer := next((transfer for transfer in remaining if current.obstacle(*transfer) is None), None):
+        current.move(*transfer)
         ordered.append(transfer)
         remaining.remove(transfer)
     return ordered
@@ -81,14 +81,16 @@ class GangSearch:
     """The search for moves that let pending VMs start, on a cluster with placeholders.
 
     Args:
-        rules: the objective `pending`.
+        compiled_objective: the objective `pending`.
         max_moves: the move limit for running VMs.
     """
 
-    def __init__(self, search: PortfolioSearch, cluster: Cluster, rules: Rules, max_moves: int, seed: int) -> None:
+    def __init__(
+        self, search: PortfolioSearch, cluster: Cluster, objective: CompiledObjective, max_moves: int, seed: int
+    ) -> None:
         self.search = search
         self.cluster = cluster
-        self.rules = rules
+        self.compiled_objective = objective
         self.max_moves = max_moves
         self.seed = seed
 
@@ -299,11 +301,13 @@ class GangSearch:
     def _pruned(self, transfers: Sequence[Transfer], may_split_gangs: bool = False) -> list[Transfer]:
         """Return the transfers without the VMs that would not start, and without the moves that were made for those."""
         keep = _in_legal_order if may_split_gangs else keep_startable
-        return drop_useless(self.cluster, self.rules, keep(self.cluster, self.rules, transfers))
+        return drop_useless(
+            self.cluster, self.compiled_objective, keep(self.cluster, self.compiled_objective, transfers)
+        )
 
     def _rank(self, transfers: Sequence[Transfer]) -> tuple[float, int]:
         """Return the objective and the number of migrations; lower is better."""
-        final = Placement(self.cluster.after_moves(transfers), self.rules)
+        final = MutableCluster(self.cluster.after_moves(transfers), self.compiled_objective)
         return final.objective(), self._count_migrations(transfers)
 
     def _count_migrations(self, transfers: Sequence[Transfer]) -> int:

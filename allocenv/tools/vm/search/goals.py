@@ -7,12 +7,12 @@ from allocenv.core.solving.solver import SolverOptions
 from allocenv.problems.vm.cluster.cluster import Cluster
 from allocenv.problems.vm.cluster.units import UNITS, amount_text
 from allocenv.problems.vm.problem import VMRescheduling
-from allocenv.problems.vm.reward.objective import Objective, Rules, objective_of, term_rows
+from allocenv.problems.vm.reward.objective import CompiledObjective, Objective, objective_of, term_rows
 from allocenv.problems.vm.solvers.greedy import greedy
 from allocenv.problems.vm.solvers.packing.drain import drain
 from allocenv.problems.vm.solvers.registry import SOLVERS
 from allocenv.tools.vm.plan.gpus import fill_obstacle
-from allocenv.tools.vm.plan.transfers import MIN_GAIN, rules_for
+from allocenv.tools.vm.plan.transfers import MIN_GAIN, compile_for
 from allocenv.tools.vm.search.scenarios import prepare_for_objective
 from allocenv.utils.errors import UserError
 
@@ -64,21 +64,21 @@ def suggest_chunk(cluster: Cluster) -> str | None:
     return f"cpu:{int(fitting_demands.max()) / UNITS['cpu']:g}" if len(fitting_demands) else None
 
 
-def validate_chunks(cluster: Cluster, objective: str, rules: Rules) -> None:
+def validate_chunks(cluster: Cluster, objective: str, compiled_objective: CompiledObjective) -> None:
     """Raise UserError if a chunk of the objective fits on no machine, even without VMs."""
     for i, term in enumerate(Objective.parse(objective).terms):
-        capacities = cluster.capacity[term_rows(rules, i)]
+        capacities = cluster.capacity[term_rows(compiled_objective, i)]
         largest = int(capacities[:, cluster.active].max(initial=0))
-        if largest < rules.term_chunk[i]:
+        if largest < compiled_objective.term_chunk[i]:
             raise UserError(
                 f"--objective: expected a chunk that fits on a machine, got {term.resource}:{term.chunk:g}; "
                 f"the largest has {amount_text(term.resource, largest)}. Try {suggest_chunk(cluster)} or empty."
             )
 
 
-def validate_fill(snapshot: Cluster, rules: Rules) -> None:
+def validate_fill(snapshot: Cluster, objective: CompiledObjective) -> None:
     """Raise UserError if the objective includes `fill`, and that has no meaning for the cluster."""
-    if rules.fill_weight and (obstacle := fill_obstacle(snapshot)):
+    if objective.fill_weight and (obstacle := fill_obstacle(snapshot)):
         raise UserError(f"--objective fill does not apply to this cluster: {obstacle}.")
 
 
@@ -108,12 +108,12 @@ def _can_improve(cluster: Cluster, objective: str, max_moves: int) -> bool:
     if not cluster.can_move.any():
         return False
 
-    rules = rules_for(cluster, Objective.parse(objective))
-    probe_rules = rules._replace(goal=objective_of(cluster, rules) - MIN_GAIN)
-    if rules.empty_weight:
-        moves = drain(cluster, probe_rules, max_moves, MAX_PROBE_SECONDS)
+    compiled_objective = compile_for(cluster, Objective.parse(objective))
+    probe_objective = compiled_objective._replace(goal=objective_of(cluster, compiled_objective) - MIN_GAIN)
+    if compiled_objective.empty_weight:
+        moves = drain(cluster, probe_objective, max_moves, MAX_PROBE_SECONDS)
     else:
-        moves = greedy(cluster, probe_rules, max_moves=1).moves
+        moves = greedy(cluster, probe_objective, max_moves=1).moves
     if len(moves):
         return True
 
@@ -121,4 +121,4 @@ def _can_improve(cluster: Cluster, objective: str, max_moves: int) -> bool:
     seconds = float(np.clip(PROBE_SECONDS_PER_VM * cluster.n_vms, MIN_PROBE_SECONDS, MAX_PROBE_SECONDS))
     with counted():
         solution = SOLVERS["ruin_recreate"].solver(problem, cluster, SolverOptions(seconds, np.random.default_rng(0)))
-    return solution.objective < probe_rules.goal
+    return solution.objective < probe_objective.goal

@@ -19,9 +19,9 @@ from allocenv.core.solving import clock
 from allocenv.problems.vm.cluster.cluster import Cluster
 from allocenv.problems.vm.cluster.placement_rules import Overload, PlacementRule
 from allocenv.problems.vm.cluster.units import MEASURED_CPU
-from allocenv.problems.vm.mutable_cluster import Placement
+from allocenv.problems.vm.mutable_cluster import MutableCluster
 from allocenv.problems.vm.readers.pinning import TOPOLOGY_SPREAD, UNEVEN_SPREAD
-from allocenv.problems.vm.reward.objective import Rules
+from allocenv.problems.vm.reward.objective import CompiledObjective
 from allocenv.tools.vm.plan.document import DRAIN_PREFIX, REPAIR_PREFIX
 from allocenv.tools.vm.plan.transfers import Transfer
 from allocenv.tools.vm.plan.violations import excess_load
@@ -122,7 +122,7 @@ def _confine_to_domains(cluster: Cluster) -> Cluster:
 
 def find_repairs(
     cluster: Cluster,
-    rules: Rules,
+    objective: CompiledObjective,
     max_moves: int,
     seconds: float,
     drain: Collection[str] = (),
@@ -134,7 +134,7 @@ def find_repairs(
 
     Args:
         cluster: the result of `with_real_limits`.
-        rules: the objective of the plan. If it empties machines, repairs prefer targets that are in use.
+        objective: the objective of the plan. If it empties machines, repairs prefer targets that are in use.
         drain: machines that will be emptied. Their VMs are tried first, since they have to move anyway, and do not
             count towards `max_moves`.
         is_after_drain: whether the solvers have had their turn. Spread VMs that they left then try other domains.
@@ -142,7 +142,7 @@ def find_repairs(
     if not cluster.overloads and not cluster.hard_rules and not cluster.spreads:
         return []
 
-    search = _RepairSearch(cluster, rules, max_moves, clock.now() + seconds, drain)
+    search = _RepairSearch(cluster, objective, max_moves, clock.now() + seconds, drain)
     search.evacuate_spread_vms(is_last_resort=is_after_drain)
 
     # Making room is slow, so it waits until all direct moves are made.
@@ -158,15 +158,17 @@ def find_repairs(
 class _RepairSearch:
     """A placement and the repairs that have led to it."""
 
-    def __init__(self, cluster: Cluster, rules: Rules, max_moves: int, deadline: float, drain: Collection[str]) -> None:
+    def __init__(
+        self, cluster: Cluster, objective: CompiledObjective, max_moves: int, deadline: float, drain: Collection[str]
+    ) -> None:
         self.cluster = cluster
         self.max_moves = max_moves
         self.deadline = deadline
-        self.avoid_empty_machines = rules.empty_weight > 0 and not drain
+        self.avoid_empty_machines = objective.empty_weight > 0 and not drain
         self.is_overloaded = np.isin(cluster.pm_ids, [overload.pm for overload in cluster.overloads])
         self.is_drained = np.isin(cluster.pm_ids, list(drain))
 
-        self.placement = Placement(cluster, rules)
+        self.current = MutableCluster(cluster, objective)
         self.pm_of = cluster.machines_by_vm(cluster.bin_of)  # VM id -> machine id, the form that rules need
         self.repairs: list[Repair] = []
 
@@ -191,7 +193,7 @@ class _RepairSearch:
                 vm for vm in leaving_vms if any(rule.violations(self.pm_of) for rule in cluster.spreads_of[vm])
             ]
 
-        for vm in self._movable_vms(sorted(leaving_vms, key=lambda vm: -int(self.placement.demand(vm, 0).sum()))):
+        for vm in self._movable_vms(sorted(leaving_vms, key=lambda vm: -int(self.current.demand(vm, 0).sum()))):
             spreads = cluster.spreads_of[vm]
             transfer = self._best_transfer(vm, partial(self._departure_gain, spreads), may_worsen=is_last_resort)
             if transfer is None:
@@ -214,7 +216,7 @@ class _RepairSearch:
     def relieve(self, overload: Overload, make_room: bool) -> None:
         """Move VMs off an overloaded machine until it is within its limit."""
         n_earlier_repairs = len(self.repairs)
-        while (excess := excess_load(self.placement, overload)) > 0:
+        while (excess := excess_load(self.current, overload)) > 0:
             candidates = self._candidates_for_overload(overload, excess)
             if not self._move_first_possible(candidates, _constant_gain, f"the overload of {overload.pm}", make_room):
                 break
@@ -245,8 +247,8 @@ class _RepairSearch:
         """Return the machine's VMs: those that would end the overload, cheapest first, then the rest, largest first."""
         cluster = self.cluster
         row = cluster.row_of(overload.resource, overload.cell)
-        vms = np.flatnonzero(self.placement.bin_of == cluster.pm_ids.index(overload.pm))
-        sizes = cluster.demand[cluster.shape_of[vms], self.placement.variant_of[vms], row]
+        vms = np.flatnonzero(self.current.bin_of == cluster.pm_ids.index(overload.pm))
+        sizes = cluster.demand[cluster.shape_of[vms], self.current.variant_of[vms], row]
 
         relief = np.minimum(sizes, excess)
         order = np.lexsort((sizes, cluster.cost[vms], -relief))  # the last key decides first
@@ -285,25 +287,25 @@ class _RepairSearch:
             if clock.tick() > self.deadline:
                 return
             is_affordable = has_moves_left or self.is_drained[self.cluster.bin_of[vm]]
-            if is_affordable and self.cluster.can_move[vm] and self.placement.bin_of[vm] == self.cluster.bin_of[vm]:
+            if is_affordable and self.cluster.can_move[vm] and self.current.bin_of[vm] == self.cluster.bin_of[vm]:
                 yield vm
 
     def _blockers(self, vm: int, gain_fn: _GainFunction) -> list[int]:
         """Return the VMs on machines where this one would help, the cheapest first."""
         helpful_targets = (pm for pm in self._targets(vm) if gain_fn(vm, pm) > 0)
         machines = list(islice(helpful_targets, MAX_TARGETS_COMPARED))
-        residents = np.flatnonzero(np.isin(self.placement.bin_of, machines)).tolist()
+        residents = np.flatnonzero(np.isin(self.current.bin_of, machines)).tolist()
         return sorted(residents, key=lambda resident: self.cluster.cost[resident])
 
     def _targets(self, vm: int) -> list[int]:
         """Return the other machines that are open to the VM, the least full first."""
         cluster = self.cluster
         is_open = cluster.allowed[cluster.class_of[vm]] & cluster.active & ~self.is_overloaded
-        is_open[self.placement.bin_of[vm]] = False
+        is_open[self.current.bin_of[vm]] = False
 
-        used_with_vm = cluster.capacity - self.placement.free + self.placement.demand(vm, 0)[:, None]
+        used_with_vm = cluster.capacity - self.current.free + self.current.demand(vm, 0)[:, None]
         fullness = (used_with_vm / np.maximum(cluster.capacity, 1)).max(axis=0)
-        is_last_resort = self.avoid_empty_machines & (self.placement.n_held == 0)
+        is_last_resort = self.avoid_empty_machines & (self.current.n_held == 0)
         order = np.lexsort((fullness, is_last_resort))
         return [int(pm) for pm in order[is_open[order]]]
 
@@ -311,7 +313,7 @@ class _RepairSearch:
         """Return the VM's legal move with the highest gain, breaking ties by preferences; None if no move gains."""
         cluster = self.cluster
         shape = cluster.shape_of[vm]
-        has_room = room_mask(cluster.demand[shape, : cluster.n_variants[shape]], self.placement.free)  # [variants, N]
+        has_room = room_mask(cluster.demand[shape, : cluster.n_variants[shape]], self.current.free)  # [variants, N]
         spreads = cluster.spreads_of.get(vm, [])
         preferences = self.preferences_of[cluster.vm_ids[vm]]
 
@@ -321,7 +323,7 @@ class _RepairSearch:
             if not has_room[variant, pm]:
                 continue
             target_gain = gain_fn(vm, pm)
-            if target_gain <= 0 or self.placement.obstacle(vm, pm, variant):
+            if target_gain <= 0 or self.current.obstacle(vm, pm, variant):
                 continue
 
             worsens_spread = any(self._violation_decrease([rule], vm, pm) < 0 for rule in spreads)
@@ -354,7 +356,7 @@ class _RepairSearch:
         self._move(vm, int(self.cluster.bin_of[vm]), int(self.cluster.variant_of[vm]))
 
     def _move(self, vm: int, pm: int, variant: int) -> None:
-        self.placement.move(vm, pm, variant)
+        self.current.move(vm, pm, variant)
         self.pm_of[self.cluster.vm_ids[vm]] = self.cluster.pm_ids[pm]
 
 

@@ -16,7 +16,7 @@ from allocenv.planner import PlanResult, run_portfolio
 from allocenv.problems.vm.cluster.cluster import Cluster
 from allocenv.problems.vm.pending import is_placeholder, place_waiting_last, placeholder_mask
 from allocenv.problems.vm.problem import VMRescheduling
-from allocenv.problems.vm.reward.objective import Rules, objective_of
+from allocenv.problems.vm.reward.objective import CompiledObjective, objective_of
 from allocenv.problems.vm.solvers.actions import moves_of
 from allocenv.problems.vm.solvers.bounds import lower_bound
 from allocenv.problems.vm.solvers.exact.solver import cheapest_assignment
@@ -37,7 +37,7 @@ from allocenv.utils.pause import paused
 
 SHORTENING_FRACTION = 0.2  # fraction of the time limit spent removing moves once pending VMs are placed
 MIN_EXACT_SHORTENING_FRACTION = 0.1  # minimum fraction of the time limit for the exact search for cheaper moves
-MAX_SHORTENING_PLACES = 5_000  # the most (VM kind, machine) pairs that the exact search can handle
+MAX_SHORTENING_PLACES = 5_000  # the most (VM class, machine) pairs that the exact search can handle
 EXACT_VMS_PER_SECOND = 6_000  # the rate at which the exact solver processes VMs in its first round
 
 ProgressListener = Callable[
@@ -91,7 +91,9 @@ class PortfolioSearch:
             is_cheapest = problem.objective == "empty" and _empties_at_least_cost(cluster, np.array(transfers))
             if shorten_exactly and not is_cheapest:
                 seconds_left = max(seconds - (clock.now() - start_time), MIN_EXACT_SHORTENING_FRACTION * seconds)
-                transfers, is_cheapest = _cheapest_equivalent(cluster, problem.rules, transfers, seconds_left)
+                transfers, is_cheapest = _cheapest_equivalent(
+                    cluster, problem.compiled_objective, transfers, seconds_left
+                )
             result = replace(result, solution=replace(result.solution, optimal=is_cheapest))
 
         return SearchOutcome(replace(result, seconds=clock.now() - start_time), transfers)
@@ -119,9 +121,11 @@ class PortfolioSearch:
         result = run_portfolio(problem, cluster, solvers, seconds - shortening_seconds, seed, listener=report)
 
         transfers = to_transfers(moves_of(problem, result.solution.actions))
-        transfers = place_waiting_last(cluster, drop_useless(cluster, problem.rules, transfers))
+        transfers = place_waiting_last(cluster, drop_useless(cluster, problem.compiled_objective, transfers))
         if shortening_seconds and transfers and not result.proven:
-            transfers = place_waiting_last(cluster, shorten_plan(cluster, problem.rules, transfers, shortening_seconds))
+            transfers = place_waiting_last(
+                cluster, shorten_plan(cluster, problem.compiled_objective, transfers, shortening_seconds)
+            )
         return result, transfers
 
     def _choose_solvers(
@@ -130,7 +134,7 @@ class PortfolioSearch:
         solvers = dict(self._portfolio(problem))
         if cluster.n_vms > EXACT_VMS_PER_SECOND * seconds:
             solvers.pop("exact", None)  # its first round alone would take longer than the limit
-        elif "exact" in solvers and is_small(cluster, problem.rules):
+        elif "exact" in solvers and is_small(cluster, problem.compiled_objective):
             solvers["exact"] = solvers["exact"]._replace(role="quick")  # a proof comes before search is even compiled
 
         if shorten_exactly:  # once the bound is reached, the rest of the time is better spent on cheaper moves
@@ -158,11 +162,11 @@ def _counting_bound(
     Unless `ignore_move_costs`, it gives no bound while cheaper moves may reach the same objective, so that the search
     for them goes on.
     """
-    incumbent = options.start or solution_without_actions(objective_of(instance, problem.rules))
+    incumbent = options.start or solution_without_actions(objective_of(instance, problem.compiled_objective))
     costs_matter = problem.move_price and not ignore_move_costs
     if costs_matter and not _empties_at_least_cost(instance, moves_of(problem, incumbent.actions)):
         return incumbent
-    return replace(incumbent, bound=lower_bound(instance, problem.rules, problem.max_moves))
+    return replace(incumbent, bound=lower_bound(instance, problem.compiled_objective, problem.max_moves))
 
 
 def _empties_at_least_cost(cluster: Cluster, moves: IntArray) -> bool:
@@ -185,40 +189,44 @@ def _empties_at_least_cost(cluster: Cluster, moves: IntArray) -> bool:
 
 def _can_shorten_exactly(cluster: Cluster, problem: VMRescheduling) -> bool:
     """Return whether an exact solver can look for cheaper moves to the same objective, and needs to."""
-    if problem.move_price and is_small(cluster, problem.rules):
+    if problem.move_price and is_small(cluster, problem.compiled_objective):
         return False  # the portfolio's exact solver finds the cheapest moves at once
 
-    priced_rules = problem.rules._replace(move_price=1.0)  # so that VMs of different cost count as different kinds
-    return problem.goal is None and is_small(cluster, priced_rules, MAX_SHORTENING_PLACES)
+    priced_objective = problem.compiled_objective._replace(
+        move_price=1.0
+    )  # so that VMs of different cost count as different classes
+    return problem.goal is None and is_small(cluster, priced_objective, MAX_SHORTENING_PLACES)
 
 
 def _cheapest_equivalent(
-    cluster: Cluster, rules: Rules, transfers: list[Transfer], seconds: float
+    cluster: Cluster, objective: CompiledObjective, transfers: list[Transfer], seconds: float
 ) -> tuple[list[Transfer], bool]:
     """Return the cheapest transfers found that reach the same objective, and whether they are proven cheapest."""
     is_pending = placeholder_mask(cluster)[cluster.bin_of]
     if is_pending.any():
         start_time = clock.now()
         n_migrations = sum(not is_pending[vm] for vm, _, _ in transfers)
-        exhaustive_result = search_reachable(cluster, rules, n_migrations, REACHABLE_TIME_FRACTION * seconds)
+        exhaustive_result = search_reachable(cluster, objective, n_migrations, REACHABLE_TIME_FRACTION * seconds)
         if exhaustive_result is not None and exhaustive_result.proven:
             return to_transfers(exhaustive_result.moves), True
 
-        transfers = place_waiting_last(cluster, shorten_plan(cluster, rules, transfers, SHORTENING_FRACTION * seconds))
+        transfers = place_waiting_last(
+            cluster, shorten_plan(cluster, objective, transfers, SHORTENING_FRACTION * seconds)
+        )
         seconds = max(seconds - (clock.now() - start_time), 0.0)
 
     def rounded_cost(plan: list[Transfer]) -> float:
         return round(total_cost(cluster, plan), 6)
 
-    final = replay_transfers(cluster, rules, transfers)
+    final = replay_transfers(cluster, objective, transfers)
     assert final is not None
     start = (final.bin_of, final.variant_of)
-    bin_of, variant_of, min_cost = cheapest_assignment(cluster, rules, len(transfers), seconds, start)
+    bin_of, variant_of, min_cost = cheapest_assignment(cluster, objective, len(transfers), seconds, start)
 
     # The cheapest assignment may have no legal order of moves.
-    candidate = to_transfers(order_moves(cluster, rules, bin_of, variant_of, len(transfers)))
+    candidate = to_transfers(order_moves(cluster, objective, bin_of, variant_of, len(transfers)))
     candidate = place_waiting_last(cluster, candidate)
-    candidate_final = replay_transfers(cluster, rules, candidate)
+    candidate_final = replay_transfers(cluster, objective, candidate)
     is_as_good = candidate_final is not None and candidate_final.objective() <= final.objective() + MIN_GAIN
     if is_as_good and (rounded_cost(candidate), len(candidate)) < (rounded_cost(transfers), len(transfers)):
         transfers = candidate

@@ -9,7 +9,7 @@ from allocenv.core import BoolArray, LongArray
 from allocenv.core.solving import clock
 from allocenv.problems.vm.cluster.cluster import Cluster, Move
 from allocenv.problems.vm.pending import waiting_mask
-from allocenv.problems.vm.reward.objective import Rules
+from allocenv.problems.vm.reward.objective import CompiledObjective
 from allocenv.problems.vm.solvers.layout import BIN, HOME_BIN, HOME_VARIANT, VARIANT, Layout, build_layout, copy_layout
 from allocenv.problems.vm.solvers.moves import apply_move, is_legal, leave_gain
 from allocenv.problems.vm.solvers.ordering import order_on_layout
@@ -29,14 +29,18 @@ class _Score(NamedTuple):
 
 
 def shorten_plan(
-    cluster: Cluster, rules: Rules, moves: Sequence[Move], seconds: float, n_iterations: int = DEFAULT_ITERATIONS
+    cluster: Cluster,
+    objective: CompiledObjective,
+    moves: Sequence[Move],
+    seconds: float,
+    n_iterations: int = DEFAULT_ITERATIONS,
 ) -> list[Move]:
     """Return moves that place equally important VMs at a lower cost, or the same moves if none are found.
 
     Each iteration works on the final placement: a few placed VMs go back to waiting, every VM that can return home
     does so, and ejection then makes room for the waiting VMs again.
     """
-    search = _PlanShortener(cluster, rules)
+    search = _PlanShortener(cluster, objective)
     deadline = clock.now() + seconds
 
     current = search.layout_after(moves)
@@ -70,10 +74,10 @@ def shorten_plan(
 class _PlanShortener:
     """The steps of `shorten_plan`."""
 
-    def __init__(self, cluster: Cluster, rules: Rules) -> None:
+    def __init__(self, cluster: Cluster, objective: CompiledObjective) -> None:
         self.cluster = cluster
-        self.home = build_layout(cluster, rules)
-        self.scratch = allocate_scratch(self.home, rules)
+        self.home = build_layout(cluster, objective)
+        self.scratch = allocate_scratch(self.home, objective)
         self.rng = np.random.default_rng(0)
 
         self.is_waiting = waiting_mask(cluster)

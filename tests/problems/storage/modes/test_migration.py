@@ -69,10 +69,10 @@ def assert_same_observation(obs, twin, slot, device):
 def test_episodes_match_the_reference(devices, seed):
     rng = np.random.default_rng(seed)
     batch = start(trace_with_repeats(48, rng), devices=devices, shares=(0.3,) * devices.count(","))
-    trace, system, rules, params, tables = batch.problem.setup(0)
+    trace, system, compiled_system, params, tables = batch.problem.setup(0)
     stop = batch.problem.noop_action
 
-    twin = SlowMigration(slow_twin(trace, system), tables.settings, rules.wear_us)
+    twin = SlowMigration(slow_twin(trace, system), tables.settings, compiled_system.wear_us)
     twin.serve_until_choice()
 
     while not twin.is_over:
@@ -101,7 +101,7 @@ def test_heat_as_a_placement_rule_matches_the_reference(devices, seed):
     trace = trace_with_repeats(100, np.random.default_rng(seed))
     system = Storage(devices=devices, shares=(0.2,) * devices.count(",")).system
     simulation = Simulation(trace, system)
-    twin = SlowHeat(slow_twin(trace, system), tuned_settings(simulation.rules), wear_us=0.0)
+    twin = SlowHeat(slow_twin(trace, system), tuned_settings(simulation.compiled_system), wear_us=0.0)
 
     simulation.run(HeatReplayer(trace, system, is_guarded=False))
 
@@ -220,7 +220,7 @@ def test_room_to_prefetch_leaves_the_capacities_as_they_are():
     padded = with_room_to_prefetch(trace)
 
     assert padded.n_pages == 1000 * (4 + 1 + 20)
-    assert Storage(mode="migration").system.rules(padded).capacity[0] == 100
+    assert Storage(mode="migration").system.compile(padded).capacity[0] == 100
 
 
 # The baselines
@@ -258,7 +258,7 @@ def test_the_reserve_grows_with_the_bursts():
         system = Storage(mode="migration", devices="H,L_SSD").system
         simulation = Simulation(trace, system)
         simulation.run(HeatReplayer(trace, system))
-        return 1 - simulation.state.alloc.used[0, 0, 0] / simulation.rules.capacity[0]
+        return 1 - simulation.state.alloc.used[0, 0, 0] / simulation.compiled_system.capacity[0]
 
     assert free_fraction(gap_us=5000) < 0.1
     assert free_fraction(gap_us=20) > 0.8

@@ -63,10 +63,10 @@ def test_episodes_match_the_reference(devices, simulation, seed):
     batch = start(
         Window(trace, 0, len(trace)), devices=devices, shares=(0.15, 0.25, 0.3)[: devices.count(",")], **simulation
     )
-    _, system, rules, params, _ = batch.problem.setup_of(batch.state, 0)
+    _, system, compiled_system, params, _ = batch.problem.setup_of(batch.state, 0)
 
-    twin = SlowPlacement(slow_twin(trace, system), tuned_settings(rules), rules.wear_us)
-    gains = SlowGains(SlowHeat(slow_twin(trace, system), tuned_settings(rules), rules.wear_us))
+    twin = SlowPlacement(slow_twin(trace, system), tuned_settings(compiled_system), compiled_system.wear_us)
+    gains = SlowGains(SlowHeat(slow_twin(trace, system), tuned_settings(compiled_system), compiled_system.wear_us))
     paid_us = 0.0
 
     while not twin.is_over:
@@ -76,7 +76,7 @@ def test_episodes_match_the_reference(devices, simulation, seed):
         gain_us = gains.gain_us(twin, device)
 
         twin.step(device)
-        unpaid_us = twin.time_saved_us - rules.wear_us * twin.storage.devices[0].written - paid_us - gain_us
+        unpaid_us = twin.time_saved_us - compiled_system.wear_us * twin.storage.devices[0].written - paid_us - gain_us
         share = (twin.storage.next_request - request) / (len(trace) - request)  # fewer than PAYOUT_REQUESTS remain
         reward_us = gain_us + share * unpaid_us
         paid_us += reward_us
@@ -186,12 +186,12 @@ def test_sequential_requests_share_the_seek_that_they_save_on_a_disk(run_length,
     run = range(500, 500 + run_length)
     trace = trace_of([0, *run, 0, *run, *range(1000, 7000, 2)], is_write=is_write)
     batch = start(Window(trace, 1, 1000), devices="H,L", shares=1.0)
-    _, _, rules, params, tables = batch.problem.setup_of(batch.state, 0)
+    _, _, system, params, tables = batch.problem.setup_of(batch.state, 0)
 
-    gain_us = placement_gain_us(trace.requests, rules, tables.values, batch.state.model, 0, 0)
+    gain_us = placement_gain_us(trace.requests, system, tables.values, batch.state.model, 0, 0)
 
     saving_us = params.slow_only_us[1 : 1 + run_length].mean() - 10
-    promotion_and_eviction_us = 10 + eviction_us(rules, 0, run_length) / run_length
+    promotion_and_eviction_us = 10 + eviction_us(system, 0, run_length) / run_length
     assert gain_us == pytest.approx(saving_us if is_write else saving_us - promotion_and_eviction_us, abs=0.1)
 
 

@@ -46,7 +46,7 @@ def test_the_hit_ratio_agrees(name, share):
     make_policy, lowest_lead, highest_lead = POLICIES[name]
 
     simulation = simulate(trace, System.from_names("H,M", (share,), accounting="free"), make_policy(trace))
-    their_hits = hits_in_libcachesim(name, trace, int(simulation.rules.capacity[0]))
+    their_hits = hits_in_libcachesim(name, trace, int(simulation.compiled_system.capacity[0]))
 
     assert 0.05 * len(trace) < their_hits < 0.95 * len(trace)
     assert lowest_lead <= (simulation.state.fast_pages[0] - their_hits) / len(trace) <= highest_lead

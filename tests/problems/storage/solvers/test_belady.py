@@ -99,7 +99,7 @@ def test_belady_never_beats_exhaustive_search_and_equals_it_on_free_reads(reques
     system = two_devices(min(capacity / trace.n_pages, 1.0), "charged" if is_charged else "free")
 
     simulation = simulate(trace, system, belady(trace, min_uses))
-    optimum = least_latency(requests, int(simulation.rules.capacity[0]), FAST_DEVICE, SLOW_DEVICE, is_charged)
+    optimum = least_latency(requests, int(simulation.compiled_system.capacity[0]), FAST_DEVICE, SLOW_DEVICE, is_charged)
 
     assert simulation.state.latency[0] >= optimum
     if not is_charged and min_uses == 1 and not any(is_write):

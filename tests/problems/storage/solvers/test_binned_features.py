@@ -41,13 +41,13 @@ def test_a_page_that_was_never_accessed_has_the_last_interval_bin():
 def after_two_requests():
     """Devices of 2, 4 and 16 pages. Pages 0 and 1 have been written to device 0, and page 5 read into device 1."""
     trace = trace_of_requests([(0, 2, WRITE), (5, 1, READ), (0, 1, READ), *((page, 1, READ) for page in range(16))])
-    rules = System.from_names("H&M&L_SSD", shares=(2 / 16, 4 / 16)).rules(trace)
+    system = System.from_names("H&M&L_SSD", shares=(2 / 16, 4 / 16)).compile(trace)
     state = empty_state(n_rows=1, n_pages=trace.n_pages, n_devices=3)
-    reset_state(rules, state, 0, 0)
+    reset_state(system, state, 0, 0)
 
-    serve(trace.requests, rules, state, 0, 0)
-    serve(trace.requests, rules, state, 0, 1)
-    return trace.requests, rules, state
+    serve(trace.requests, system, state, 0, 0)
+    serve(trace.requests, system, state, 0, 1)
+    return trace.requests, system, state
 
 
 def test_sibyl_observes_the_next_request(after_two_requests):
@@ -72,10 +72,10 @@ def test_sibyl_observes_the_next_request(after_two_requests):
     ids=["read and moved by the last request", "never accessed"],
 )
 def test_harmonia_observes_a_page(page, is_write, request_size_bin, expected, after_two_requests):
-    _, rules, state = after_two_requests
+    _, system, state = after_two_requests
     bins = np.zeros(N_FEATURES, np.uint8)
 
-    observe_for_harmonia(rules, state, 0, page, is_write, request_size_bin, bins)
+    observe_for_harmonia(system, state, 0, page, is_write, request_size_bin, bins)
 
     assert bins.tolist() == expected
 

@@ -33,7 +33,7 @@ def test_exactly_the_hits_are_served_by_the_fast_device():
     pages = np.random.default_rng(1).zipf(1.3, 400) % 60
     simulation = simulate(trace_of(pages), two_devices(0.2, accounting="free"), S3Fifo())
 
-    reference = SlowS3Fifo(int(simulation.rules.capacity[0]))
+    reference = SlowS3Fifo(int(simulation.compiled_system.capacity[0]))
     n_hits = 0
     for page in pages:
         n_hits += page in reference.held
@@ -63,7 +63,7 @@ def test_requests_of_several_pages_fill_the_fast_device():
 
     simulation = simulate(trace, two_devices(0.1), S3Fifo())
 
-    assert simulation.state.alloc.used[0, 0, 0] == simulation.rules.capacity[0]
+    assert simulation.state.alloc.used[0, 0, 0] == simulation.compiled_system.capacity[0]
 
 
 def test_s3_fifo_refuses_a_simulation_that_has_already_begun():

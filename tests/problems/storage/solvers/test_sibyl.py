@@ -54,12 +54,12 @@ def test_the_stored_transitions_match_the_reference(accounting):
     q_net = sibyl.state.q_net
     reference = SlowSibyl(q_net.network.sizes, q_net.network.acting_weights, q_net.n_bins)
 
-    rules = system.rules(trace)
+    compiled_system = system.compile(trace)
     state = empty_state(n_rows=1, n_pages=trace.n_pages, n_devices=len(system.devices))
-    reset_state(rules, state, 0, 0)
+    reset_state(compiled_system, state, 0, 0)
 
     for index in range(len(trace)):
-        bins = reference.observe(trace.requests, index, rules.capacity, state.alloc.bin_of[0])
+        bins = reference.observe(trace.requests, index, compiled_system.capacity, state.alloc.bin_of[0])
         assert buffer.obs[index].tolist() == bins
         if index > 0:
             assert buffer.next_obs[index - 1].tolist() == bins
@@ -68,7 +68,7 @@ def test_the_stored_transitions_match_the_reference(accounting):
         values = reference.values(bins)
         assert values[action] == pytest.approx(values.max(), abs=1e-9)
 
-        latency_us = serve(trace.requests, rules, state, 0, action)
+        latency_us = serve(trace.requests, compiled_system, state, 0, action)
         has_evicted = state.last_evictions[0] > 0
         expected_reward = reward(latency_us, has_evicted, state.last_eviction_us[0], H_READ_US, PUBLISHED_GAMMA)
         assert buffer.reward[index] == pytest.approx(expected_reward)

@@ -6,8 +6,8 @@ import numpy as np
 import pytest
 
 from allocenv.problems.missions.instances.example import example_mission
-from allocenv.problems.task.instance import build_mission, find_impossible_tasks
-from allocenv.problems.task.instances.files import read_mission
+from allocenv.problems.task.instance import build_instance, find_impossible_tasks
+from allocenv.problems.task.instances.files import read_instance
 from allocenv.problems.task.problem import TaskAllocation
 from allocenv.utils.errors import InputError
 
@@ -47,13 +47,13 @@ def test_fractions_are_read_in_thousandths_and_tasks_are_sorted_by_arrival(write
     first = {"id": "first", "needs": [5, 1], "work": 1, "arrival": 3}
     second = {"id": "second", "needs": [9, 9], "work": 2, "arrival": 0}
 
-    mission = read_mission(write_file(entities=entities, tasks=[first, second]))
+    instance = read_instance(write_file(entities=entities, tasks=[first, second]))
 
-    assert mission.ability.tolist() == [[3000, 500], [4000, 1000]]
-    assert mission.task_names == ("second", "first")
-    assert mission.need.tolist() == [[9000, 9000], [5000, 1000]]
-    assert find_impossible_tasks(mission.ability, mission.need, mission.owner).tolist() == [0]
-    assert mission.work.tolist() == [2.0, 1.0]
+    assert instance.ability.tolist() == [[3000, 500], [4000, 1000]]
+    assert instance.task_names == ("second", "first")
+    assert instance.need.tolist() == [[9000, 9000], [5000, 1000]]
+    assert find_impossible_tasks(instance.ability, instance.need, instance.owner).tolist() == [0]
+    assert instance.work.tolist() == [2.0, 1.0]
 
 
 @pytest.mark.parametrize(
@@ -74,7 +74,7 @@ def test_fractions_are_read_in_thousandths_and_tasks_are_sorted_by_arrival(write
 )
 def test_a_bad_field_is_named(write_file, fields, message):
     with pytest.raises(InputError, match=message):
-        read_mission(write_file(**fields))
+        read_instance(write_file(**fields))
 
 
 def test_broken_json_is_reported_with_its_line(tmp_path):
@@ -82,23 +82,23 @@ def test_broken_json_is_reported_with_its_line(tmp_path):
     path.write_text('{"slots": 2,\n "entities": [}')
 
     with pytest.raises(InputError, match="line 2"):
-        read_mission(str(path))
+        read_instance(str(path))
 
 
-def test_a_file_with_time_windows_is_referred_to_the_problem_missions(tmp_path):
+def test_a_file_with_time_windows_is_referred_to_the_problem_instances(tmp_path):
     path = tmp_path / "mission.json"
     path.write_text(json.dumps(example_mission(np.random.default_rng(0))))
 
     with pytest.raises(InputError, match="use the problem `missions`"):
-        read_mission(str(path))
+        read_instance(str(path))
 
 
 @pytest.mark.parametrize(
     ("fields", "message"),
     [({"xy": [[np.nan, 0]]}, "xy 0"), ({"owner": 3}, "owner of task 0"), ({"need": [[-1]]}, "need 0")],
 )
-def test_a_mission_is_checked_when_it_is_built(fields, message):
+def test_an_instance_is_checked_when_it_is_built(fields, message):
     valid_fields = {"cost": [1], "ability": [[1]], "value": [1], "need": [[1]], "slots": 1}
 
     with pytest.raises(InputError, match=message):
-        build_mission(**valid_fields | fields)
+        build_instance(**valid_fields | fields)

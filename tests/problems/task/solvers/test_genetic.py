@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from allocenv.problems.task.instance import build_mission
+from allocenv.problems.task.instance import build_instance
 from allocenv.problems.task.problem import TaskAllocation
 from allocenv.problems.task.solvers import genetic
 from allocenv.problems.task.solvers.genetic import GeneticPolicy, evolve_assignment, prune_assignment
@@ -101,8 +101,10 @@ def test_pruning_drops_the_most_expensive_redundant_member_and_unprofitable_team
 
 def test_the_policy_lets_one_entity_serve_two_tasks_in_turn(monkeypatch):
     monkeypatch.setattr(genetic, "evolve_assignment", evolve_briefly)
-    mission = build_mission(cost=[1], ability=[[4]], value=[5, 6], need=[[4], [4]], slots=2)
+    instance = build_instance(cost=[1], ability=[[4]], value=[5, 6], need=[[4], [4]], slots=2)
 
-    (net_value,) = earned_by_policy(TaskAllocation(action="entity"), [mission], GeneticPolicy(np.random.default_rng(0)))
+    (net_value,) = earned_by_policy(
+        TaskAllocation(action="entity"), [instance], GeneticPolicy(np.random.default_rng(0))
+    )
 
     assert net_value == pytest.approx((5 - 1) + (6 - 1))

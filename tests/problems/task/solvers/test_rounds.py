@@ -1,4 +1,4 @@
-"""The decision rounds of a batch, against its state read entity by entity and slot by slot."""
+"""The decision rounds of a batch, against its state read entity by entity and bin by bin."""
 
 import numpy as np
 import pytest
@@ -7,7 +7,7 @@ from allocenv.core.batch import Batch
 from allocenv.problems.task.params import travel_times
 from allocenv.problems.task.problem import TaskAllocation
 from allocenv.problems.task.solvers.rounds import RoundTracker, observe_rounds
-from allocenv.problems.task.state import EPSILON, NO_SLOT, OPEN
+from allocenv.problems.task.state import EPSILON, NO_BIN, OPEN
 
 SEND_PROBABILITY = 0.7
 
@@ -15,35 +15,37 @@ SEND_PROBABILITY = 0.7
 def check_tasks(state, row, rounds):
     np.testing.assert_array_equal(rounds.is_open[row], state.phase[row] == OPEN)
 
-    for slot in np.flatnonzero(rounds.is_open[row]):
-        value = state.slot_value[row, slot] - state.team_cost[row, slot]
-        assert rounds.value[row, slot] * state.value_unit[row] == pytest.approx(value, rel=1e-4, abs=1e-4)
+    for task_bin in np.flatnonzero(rounds.is_open[row]):
+        value = state.bin_value[row, task_bin] - state.team_cost[row, task_bin]
+        assert rounds.value[row, task_bin] * state.value_unit[row] == pytest.approx(value, rel=1e-4, abs=1e-4)
 
 
-def check_entity(rules, state, row, entity, rounds):
+def check_entity(params, state, row, entity, rounds):
     exists = entity < state.n_entities[row]
     is_free = exists and state.alloc.bin_of[row, entity] < 0 and state.n_owned_tasks[row, entity] == 0
     assert rounds.is_free[row, entity] == is_free
     if not is_free:
         return
 
-    for slot in np.flatnonzero(rounds.is_open[row]):
-        offset = state.slot_xy[row, slot] - state.xy[row, entity]
-        rate = (state.rate[row, entity] + state.slot_rate[row, slot]) / 2
+    for task_bin in np.flatnonzero(rounds.is_open[row]):
+        offset = state.bin_xy[row, task_bin] - state.xy[row, entity]
+        rate = (state.rate[row, entity] + state.bin_rate[row, task_bin]) / 2
         cost = state.cost[row, entity] + rate * np.hypot(*offset)
-        assert rounds.cost[row, entity, slot] * state.value_unit[row] == pytest.approx(cost, rel=1e-5)
+        assert rounds.cost[row, entity, task_bin] * state.value_unit[row] == pytest.approx(cost, rel=1e-5)
 
-        is_lacking = state.alloc.capacity[row, :, slot] > state.alloc.used[row, :, slot]
+        is_lacking = state.alloc.capacity[row, :, task_bin] > state.alloc.used[row, :, task_bin]
         helps = state.alloc.demand[row, entity, 0, is_lacking].any()
-        finish_time = state.now[row] + travel_times(rules, offset) + state.task_work[row, state.slot_task[row, slot]]
-        assert rounds.can_serve[row, entity, slot] == (helps and finish_time <= rules.horizon + EPSILON)
+        finish_time = (
+            state.now[row] + travel_times(params, offset) + state.task_work[row, state.bin_task[row, task_bin]]
+        )
+        assert rounds.can_serve[row, entity, task_bin] == (helps and finish_time <= params.horizon + EPSILON)
 
 
 def random_plans(rounds, rng):
-    """Return plans that send some of the entities that can serve it to one random slot."""
-    slot = rng.integers(rounds.can_serve.shape[2])
-    is_sent = rounds.can_serve[:, :, slot] & (rng.random(rounds.is_free.shape) < SEND_PROBABILITY)
-    return np.where(is_sent, slot, NO_SLOT)
+    """Return plans that send some of the entities that can serve it to one random bin."""
+    task_bin = rng.integers(rounds.can_serve.shape[2])
+    is_sent = rounds.can_serve[:, :, task_bin] & (rng.random(rounds.is_free.shape) < SEND_PROBABILITY)
+    return np.where(is_sent, task_bin, NO_BIN)
 
 
 @pytest.mark.parametrize("preset", ["rbf", "material", "electric"])
@@ -65,7 +67,7 @@ def test_the_rounds_describe_the_state(preset):
         for row in range(batch.n):
             check_tasks(state, row, rounds)
             for entity in range(problem.shape.entities):
-                check_entity(problem.rules, state, row, entity, rounds)
+                check_entity(problem.model_params, state, row, entity, rounds)
 
 
 def test_a_decision_is_due_again_only_when_something_has_changed():

@@ -14,10 +14,10 @@ pytestmark = pytest.mark.slow
 def test_patience_beats_greedy_even_without_time_to_tune():
     problem = TaskAllocation(action="entity")
     rng = np.random.default_rng(0)
-    mission = problem.sample_instance(rng)
+    instance = problem.sample_instance(rng)
     solvers = solvers_of(problem)
 
-    hurried = solvers["patience"].solver(problem, mission, SolverOptions(1e-9, rng))
-    greedy = solvers["greedy"].solver(problem, mission, SolverOptions(np.inf, rng))
+    hurried = solvers["patience"].solver(problem, instance, SolverOptions(1e-9, rng))
+    greedy = solvers["greedy"].solver(problem, instance, SolverOptions(np.inf, rng))
 
     assert hurried.objective < greedy.objective

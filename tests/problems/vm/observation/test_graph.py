@@ -52,8 +52,8 @@ def play_and_compare(start, objective, seed, n_moves):
         decisions = graph.decisions()
         cluster = problem.snapshot(start, batch.state, 0)
         assert sorted(decisions[:, :2].tolist()) == legal_actions(batch)
-        expected = half_moves(start, cluster, problem.scale, batch.observe().slots[0])
-        assert half_moves_in(graph, problem.scale.chunk) == expected
+        expected = half_moves(start, cluster, problem.chunk_unit, batch.observe().slots[0])
+        assert half_moves_in(graph, problem.chunk_unit.chunk) == expected
 
         vm, placement, departure, arrival = rng.choice(decisions)
         reward = batch.step([[vm, placement]]).rewards[0]

@@ -51,7 +51,9 @@ def assert_episode_matches_the_reference(start, objective, rng):
 
     for _ in range(MAX_MOVES):
         problem.check(batch.state, 0)
-        reference = ReferenceOutlook(start, problem.snapshot(start, batch.state, 0), problem.rules, outlook.kind_of[0])
+        reference = ReferenceOutlook(
+            start, problem.snapshot(start, batch.state, 0), problem.compiled_objective, outlook.kind_of[0]
+        )
         for name in GAINS:
             expected = [getattr(reference, name)(vm) for vm in range(start.n_vms)]
             np.testing.assert_allclose(getattr(outlook, name)[0], expected, atol=1e-7, err_msg=name)
@@ -104,14 +106,14 @@ def test_the_rule_resolves_a_gridlock_at_which_greedy_stops(gridlock):
     batch = batch_on(gridlock, "gpu:1", max_moves=2)
 
     assert [float(batch.step(LookAhead()(batch)).rewards[0]) for _ in range(2)] == [0, 1]
-    assert len(greedy(gridlock, batch.problem.rules, max_moves=2).moves) == 0
+    assert len(greedy(gridlock, batch.problem.compiled_objective, max_moves=2).moves) == 0
 
 
 def test_greedy_moves_a_pod_to_another_gpu_of_its_node():
     node = PM("p", ({"gpu": 1000},) * 2, {"cpu": 2})
     cluster = build_cluster("test", [node], [VM(f"pod_{gpu}", "p", (gpu,), {"gpu": 500}, {"cpu": 1}) for gpu in (0, 1)])
 
-    plan = greedy(cluster, VMRescheduling.on(cluster, objective="gpu:1").rules, max_moves=5)
+    plan = greedy(cluster, VMRescheduling.on(cluster, objective="gpu:1").compiled_objective, max_moves=5)
     assert plan.moves.tolist() == [[0, 0, 1]]
     assert plan.objective == 0
 

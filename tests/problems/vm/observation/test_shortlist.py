@@ -58,7 +58,7 @@ def test_the_shortlists_of_a_random_episode_match_the_reference(snapshot, object
     rng = np.random.default_rng(seed)
 
     for _ in range(MAX_MOVES):
-        outlook = ReferenceOutlook(start, problem.snapshot(start, batch.state, 0), problem.rules, kind_of)
+        outlook = ReferenceOutlook(start, problem.snapshot(start, batch.state, 0), problem.compiled_objective, kind_of)
         assert batch.observe().slot_mask[0].tolist() == shortlist(episode, outlook)
 
         slot = rng.choice(np.flatnonzero(episode.slot_mask()))

@@ -4,7 +4,7 @@ import pytest
 from openpyxl import Workbook
 
 from allocenv.problems.vm.readers.registry import read_cluster
-from allocenv.problems.vm.readers.rvtools_sheets import Columns, parse_percentage, read_sheets
+from allocenv.problems.vm.readers.rvtools_sheets import SheetColumns, parse_percentage, read_sheets
 from allocenv.tools.vm.output.export import validate_style
 from allocenv.tools.vm.planner import plan_snapshot
 
@@ -29,7 +29,7 @@ def test_percentages_are_read_as_excel_displays_them(tmp_path, value, number_for
     sheet["B2"].number_format = number_format
     workbook.save(tmp_path / "export.xlsx")
 
-    (row,) = read_sheets(tmp_path / "export.xlsx", {"vHost": Columns(["CPU usage %"], [])})["vHost"]
+    (row,) = read_sheets(tmp_path / "export.xlsx", {"vHost": SheetColumns(["CPU usage %"], [])})["vHost"]
 
     assert parse_percentage(row, "CPU usage %") == pytest.approx(0.45)
 

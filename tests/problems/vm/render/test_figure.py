@@ -35,7 +35,7 @@ def play(problem, n_moves=0):
 
 
 def view_of(batch):
-    return view_of_row(batch.problem.rules, batch.state.model, 0, batch.problem.clusters.example)
+    return view_of_row(batch.problem.compiled_objective, batch.state.model, 0, batch.problem.clusters.example)
 
 
 def test_the_text_counts_numa_nodes_by_their_leftover_cores():
@@ -79,7 +79,7 @@ def test_a_row_and_its_snapshot_give_the_same_view():
     for _ in range(3):
         batch.step(policy(batch))
 
-    snapshot_view = view_of_clusters(cluster, problem.rules, problem.snapshot(cluster, batch.state, 0))
+    snapshot_view = view_of_clusters(cluster, problem.compiled_objective, problem.snapshot(cluster, batch.state, 0))
 
     for row_field, snapshot_field in zip(view_of(batch), snapshot_view, strict=True):
         np.testing.assert_array_equal(row_field, snapshot_field)
@@ -98,7 +98,7 @@ def test_a_figure_is_drawn_for_any_cluster_size(n_pms, objective):
     problem = VMRescheduling(n_pms=n_pms, objective=objective)
     cluster = problem.sample_instance(np.random.default_rng(0))
 
-    picture = to_pixels(draw_chunks(view_of_clusters(cluster, problem.rules, cluster)))
+    picture = to_pixels(draw_chunks(view_of_clusters(cluster, problem.compiled_objective, cluster)))
 
     assert picture.shape == (682, 1210, 3)
     assert picture.std() > 10  # it is not blank
@@ -107,10 +107,10 @@ def test_a_figure_is_drawn_for_any_cluster_size(n_pms, objective):
 @pytest.mark.slow
 def test_a_move_changes_the_figure_and_its_headline():
     cluster = small_cluster()
-    rules = VMRescheduling.on(cluster, objective="cpu:8").rules
+    objective = VMRescheduling.on(cluster, objective="cpu:8").compiled_objective
 
-    unchanged = view_of_clusters(cluster, rules, cluster)
-    changed = view_of_clusters(cluster, rules, cluster.with_placement(np.array([1, 2]), cluster.variant_of))
+    unchanged = view_of_clusters(cluster, objective, cluster)
+    changed = view_of_clusters(cluster, objective, cluster.with_placement(np.array([1, 2]), cluster.variant_of))
 
     assert (to_pixels(draw_chunks(unchanged)) != to_pixels(draw_chunks(changed))).any()
     assert "1 move" in render.headline(changed)

@@ -16,7 +16,7 @@ from allocenv.problems.vm.solvers.registry import SOLVERS
 from allocenv.tools.vm.planner import plan_snapshot
 from tests.reference import vm_reference as reference
 from tests.support.vm_crowded_clusters import crowded_cluster
-from tests.support.vm_examples import CORE, GIB, rules_of
+from tests.support.vm_examples import CORE, GIB, compiled_objective_of
 
 
 def cluster_of(*machines: tuple[int, list[int]]):
@@ -40,12 +40,12 @@ def test_imbalance_is_the_variance_of_utilisation():
     cluster = cluster_of((10, [8]), (10, [2]))
 
     # At 80 % and 20 %, the standard deviation is 0.3 for cores and 0 for memory. The two variances are averaged.
-    assert objective_of(cluster, rules_of(cluster, "balance")) == pytest.approx(0.3**2 / 2)
+    assert objective_of(cluster, compiled_objective_of(cluster, "balance")) == pytest.approx(0.3**2 / 2)
 
 
 def test_machines_of_different_sizes_are_balanced_at_equal_utilisation():
     cluster = cluster_of((10, [5]), (40, [20]))
-    assert objective_of(cluster, rules_of(cluster, "balance")) == pytest.approx(0.0)
+    assert objective_of(cluster, compiled_objective_of(cluster, "balance")) == pytest.approx(0.0)
 
 
 @pytest.mark.slow
@@ -53,26 +53,26 @@ def test_machines_of_different_sizes_are_balanced_at_equal_utilisation():
 def test_bound_search_and_greedy_agree_with_brute_force(seed):
     cluster = crowded_cluster(seed, cells=1 + seed % 2)
     max_moves = 1 + seed % 3
-    rules = rules_of(cluster, "balance")
-    optimum = reference.lowest_value(cluster, rules, reference.after_sequences(cluster, max_moves))
+    objective = compiled_objective_of(cluster, "balance")
+    optimum = reference.lowest_value(cluster, objective, reference.after_sequences(cluster, max_moves))
 
     solution = search(cluster, max_moves)
 
     assert solution.objective == pytest.approx(optimum, abs=1e-9)
-    assert lower_bound(cluster, rules, max_moves) <= optimum + 1e-9
-    assert greedy(cluster, rules, max_moves).objective >= optimum - 1e-9
+    assert lower_bound(cluster, objective, max_moves) <= optimum + 1e-9
+    assert greedy(cluster, objective, max_moves).objective >= optimum - 1e-9
 
 
 def test_the_bound_is_tight_with_many_vms():
     rng = np.random.default_rng(0)
     cluster = cluster_of(*((64, rng.choice([1, 2, 4], n_vms).tolist()) for n_vms in range(2, 26, 2)))
-    rules = rules_of(cluster, "balance")
+    objective = compiled_objective_of(cluster, "balance")
     max_moves = 8
 
     solution = search(cluster, max_moves)
-    bound = lower_bound(cluster, rules, max_moves)
+    bound = lower_bound(cluster, objective, max_moves)
 
-    start = objective_of(cluster, rules)
+    start = objective_of(cluster, objective)
     assert bound <= solution.objective < start
     assert solution.objective - bound < 0.1 * (start - bound)
 
@@ -100,4 +100,4 @@ def test_a_second_plan_leaves_the_remaining_differences_alone(uneven_cluster):
 def test_the_exact_solver_refuses_balance():
     cluster = cluster_of((10, [8]), (10, [2]))
     with pytest.raises(ValueError, match="without `balance`"):
-        solve_exact(cluster, rules_of(cluster, "cpu:4 + balance"), max_moves=1, seconds=1.0)
+        solve_exact(cluster, compiled_objective_of(cluster, "cpu:4 + balance"), max_moves=1, seconds=1.0)

@@ -7,7 +7,7 @@ from allocenv.core.solving.clock import counted
 from allocenv.problems.vm.cluster.builder import build_cluster
 from allocenv.problems.vm.cluster.cluster import PM, VM, Waiting
 from allocenv.problems.vm.cluster.workload import MAX_TYPICAL_SIZES, PodSize, typical_sizes
-from allocenv.problems.vm.mutable_cluster import Placement
+from allocenv.problems.vm.mutable_cluster import MutableCluster
 from allocenv.problems.vm.pending import build_with_waiting
 from allocenv.problems.vm.reward.fill import N_PODS, fills_of, machine_fill, typical_table
 from allocenv.problems.vm.reward.objective import objective_of
@@ -17,7 +17,7 @@ from allocenv.problems.vm.solvers.ruin_recreate import ruin_and_recreate
 from allocenv.tools.vm.plan.stranding import measure_gpus
 from tests.reference import vm_fill_reference
 from tests.reference import vm_reference as reference
-from tests.support.vm_examples import CORE, GIB, random_gpu_cluster, rules_of
+from tests.support.vm_examples import CORE, GIB, compiled_objective_of, random_gpu_cluster
 
 
 def node(name, n_gpus=4, cores=64, gib=256):
@@ -29,7 +29,7 @@ def pod(name, pm, gpus=(), cores=8, gib=32):
 
 
 def fill_of(cluster):
-    return objective_of(cluster, rules_of(cluster, "fill"))
+    return objective_of(cluster, compiled_objective_of(cluster, "fill"))
 
 
 @pytest.mark.parametrize(("cores", "gib", "n_stranded"), [(1, 1, 0), (41, 1, 2), (1, 193, 3)])
@@ -37,7 +37,7 @@ def test_gpus_are_stranded_by_a_lack_of_cores_or_of_memory(cores, gib, n_strande
     cluster = build_cluster("test", [node("a")], [pod("train", "a", (0,)), pod("etl", "a", cores=cores, gib=gib)])
 
     assert fill_of(cluster) == pytest.approx(n_stranded / 3)
-    assert objective_of(cluster, rules_of(cluster, "gpu:1")) == 0
+    assert objective_of(cluster, compiled_objective_of(cluster, "gpu:1")) == 0
 
 
 def test_each_typical_size_counts_with_its_share_of_the_pods():
@@ -98,13 +98,13 @@ def test_fgds_measure_matches_the_reference():
         assert measure_gpus(cluster).fragmented == pytest.approx(vm_fill_reference.fgd_fragments(cluster))
 
 
-def search(cluster, rules, max_moves, start=None, seconds=0.1):
+def search(cluster, objective, max_moves, start=None, seconds=0.1):
     with counted():
-        return ruin_and_recreate(cluster, rules, max_moves, seconds, np.random.default_rng(0), start)
+        return ruin_and_recreate(cluster, objective, max_moves, seconds, np.random.default_rng(0), start)
 
 
-def value_after(cluster, rules, moves):
-    return reference.objective(cluster, rules, reference.replay(cluster, moves))
+def value_after(cluster, objective, moves):
+    return reference.objective(cluster, objective, reference.replay(cluster, moves))
 
 
 @pytest.mark.slow
@@ -114,22 +114,22 @@ def test_the_searches_lie_between_the_start_and_the_optimum_which_is_never_below
     n_tight = 0
     for seed in range(12):
         cluster = random_gpu_cluster(rng, n_attempts=8)
-        rules = rules_of(cluster, "fill")
+        objective = compiled_objective_of(cluster, "fill")
         max_moves = 1 + seed % 2
-        optimum = reference.lowest_value(cluster, rules, reference.after_displacing(cluster, max_moves))
-        bound = lower_bound(cluster, rules, max_moves)
+        optimum = reference.lowest_value(cluster, objective, reference.after_displacing(cluster, max_moves))
+        bound = lower_bound(cluster, objective, max_moves)
 
-        greedy_plan = greedy(cluster, rules, max_moves)
-        placement = Placement(cluster, rules)
+        greedy_plan = greedy(cluster, objective, max_moves)
+        current = MutableCluster(cluster, objective)
         for move in greedy_plan.moves.tolist():
-            placement.move(*move)
-        assert greedy_plan.objective == pytest.approx(value_after(cluster, rules, greedy_plan.moves))
-        assert greedy_plan.objective == pytest.approx(placement.objective())
+            current.move(*move)
+        assert greedy_plan.objective == pytest.approx(value_after(cluster, objective, greedy_plan.moves))
+        assert greedy_plan.objective == pytest.approx(current.objective())
         assert bound - 1e-9 <= optimum <= greedy_plan.objective + 1e-9 <= fill_of(cluster) + 2e-9
 
-        moves = search(cluster, rules, max_moves, start=greedy_plan.moves)
+        moves = search(cluster, objective, max_moves, start=greedy_plan.moves)
         assert len(moves) <= max_moves
-        assert optimum <= value_after(cluster, rules, moves) + 1e-9 <= greedy_plan.objective + 2e-9
+        assert optimum <= value_after(cluster, objective, moves) + 1e-9 <= greedy_plan.objective + 2e-9
 
         n_improved += greedy_plan.objective < fill_of(cluster) - 1e-9
         n_tight += optimum <= bound + 1e-9
@@ -149,19 +149,19 @@ def crowded_gpus():
 
 
 def test_ruin_and_recreate_makes_the_moves_that_gain_only_together_and_no_others(crowded_gpus):
-    rules = rules_of(crowded_gpus, "fill")
-    assert len(greedy(crowded_gpus, rules, max_moves=14).moves) == 0
+    objective = compiled_objective_of(crowded_gpus, "fill")
+    assert len(greedy(crowded_gpus, objective, max_moves=14).moves) == 0
 
-    moves = search(crowded_gpus, rules, max_moves=14)
+    moves = search(crowded_gpus, objective, max_moves=14)
 
     assert len(moves) == 10
-    assert value_after(crowded_gpus, rules, moves) == 0
+    assert value_after(crowded_gpus, objective, moves) == 0
 
 
 def test_ruin_and_recreate_stops_at_the_goal(crowded_gpus):
-    rules = rules_of(crowded_gpus, "fill", goal=0.5)
+    objective = compiled_objective_of(crowded_gpus, "fill", goal=0.5)
 
-    moves = search(crowded_gpus, rules, max_moves=14)
+    moves = search(crowded_gpus, objective, max_moves=14)
 
     assert len(moves) == 5
-    assert value_after(crowded_gpus, rules, moves) == 0.5
+    assert value_after(crowded_gpus, objective, moves) == 0.5

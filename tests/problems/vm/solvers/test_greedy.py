@@ -5,18 +5,18 @@ import pytest
 
 from allocenv.problems.vm.solvers.greedy import greedy
 from tests.reference import vm_reference as reference
-from tests.support.vm_examples import random_cluster, rules_of, two_node_cluster
+from tests.support.vm_examples import compiled_objective_of, random_cluster, two_node_cluster
 
 MAX_MOVES = 6
 
 
-def priced_objective(cluster, rules, places):
-    return reference.objective(cluster, rules, places) + reference.price(cluster, rules, places)
+def priced_objective(cluster, objective, places):
+    return reference.objective(cluster, objective, places) + reference.price(cluster, objective, places)
 
 
-def best_value_after_one_move(cluster, rules, places):
+def best_value_after_one_move(cluster, objective, places):
     successors = [reference.with_move(places, *move) for move in reference.legal_moves(cluster, places)]
-    return min((priced_objective(cluster, rules, successor) for successor in successors), default=np.inf)
+    return min((priced_objective(cluster, objective, successor) for successor in successors), default=np.inf)
 
 
 @pytest.mark.parametrize("objective", ["cpu:16", "cpu:16x2 + cpu:8", "empty + 0.5*memory:16 + 0.2*disk:3"])
@@ -25,33 +25,36 @@ def test_every_move_is_the_best_legal_one(objective, move_price):
     rng = np.random.default_rng(11)
     for _ in range(6):
         cluster = random_cluster(rng, n_pms=3, n_vms=7)
-        rules = rules_of(cluster, objective, move_price=move_price)
+        compiled_objective = compiled_objective_of(cluster, objective, move_price=move_price)
 
-        plan = greedy(cluster, rules, MAX_MOVES)
+        plan = greedy(cluster, compiled_objective, MAX_MOVES)
 
         places = reference.home(cluster)
         for move in plan.moves.tolist():
             assert reference.is_legal(cluster, places, *move)
-            best_value = best_value_after_one_move(cluster, rules, places)
+            best_value = best_value_after_one_move(cluster, compiled_objective, places)
             places = reference.with_move(places, *move)
-            assert priced_objective(cluster, rules, places) == pytest.approx(best_value, abs=1e-9)
+            assert priced_objective(cluster, compiled_objective, places) == pytest.approx(best_value, abs=1e-9)
 
-        final_value = priced_objective(cluster, rules, places)
+        final_value = priced_objective(cluster, compiled_objective, places)
         assert plan.bin_of.tolist() == [pm for pm, _ in places]
         assert plan.objective + plan.price == pytest.approx(final_value)
 
         # It may stop early only if no move would gain anything.
-        assert len(plan.moves) == MAX_MOVES or best_value_after_one_move(cluster, rules, places) >= final_value - 1e-9
+        assert (
+            len(plan.moves) == MAX_MOVES
+            or best_value_after_one_move(cluster, compiled_objective, places) >= final_value - 1e-9
+        )
 
 
 def test_greedy_stops_at_the_goal():
     # Every node has 8 free cores. Each VM of 8 cores that moves to another node leaves a chunk of 16 behind.
     vms = [(pm, cells, cores) for cells, cores in [((0,), 28), ((0,), 8), ((1,), 36)] for pm in range(4)]
     cluster = two_node_cluster(4, vms)
-    assert reference.value(cluster, rules_of(cluster)) == 1.0
+    assert reference.value(cluster, compiled_objective_of(cluster)) == 1.0
 
-    without_goal = greedy(cluster, rules_of(cluster), max_moves=10)
-    with_goal = greedy(cluster, rules_of(cluster, goal=0.8), max_moves=10)
+    without_goal = greedy(cluster, compiled_objective_of(cluster), max_moves=10)
+    with_goal = greedy(cluster, compiled_objective_of(cluster, goal=0.8), max_moves=10)
 
     assert len(without_goal.moves) == 4
     assert len(with_goal.moves) == 1
@@ -60,4 +63,4 @@ def test_greedy_stops_at_the_goal():
 
 def test_a_limit_of_zero_moves_gives_an_empty_plan():
     cluster = two_node_cluster(2, [(0, (0,), 28)])
-    assert len(greedy(cluster, rules_of(cluster), max_moves=0).moves) == 0
+    assert len(greedy(cluster, compiled_objective_of(cluster), max_moves=0).moves) == 0

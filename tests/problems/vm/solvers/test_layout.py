@@ -13,7 +13,7 @@ from allocenv.problems.vm.solvers.layout import (
 )
 from allocenv.problems.vm.solvers.moves import apply_move, is_legal, leave_gain, move_gain, objective_at
 from tests.reference import vm_reference as reference
-from tests.support.vm_examples import random_cluster, rules_of, two_node_cluster
+from tests.support.vm_examples import compiled_objective_of, random_cluster, two_node_cluster
 
 OBJECTIVES = (
     "cpu:16",
@@ -35,8 +35,8 @@ def test_legal_moves_gains_and_the_objective_match_the_reference(objective, n_ce
     rng = np.random.default_rng(n_cells)
     for _ in range(3):
         cluster = random_cluster(rng, n_pms=3, n_vms=7, n_cells=n_cells)
-        rules = rules_of(cluster, objective, move_price=0.25)
-        layout = build_layout(cluster, rules)
+        compiled_objective = compiled_objective_of(cluster, objective, move_price=0.25)
+        layout = build_layout(cluster, compiled_objective)
         places = reference.home(cluster)
 
         for _ in range(4):
@@ -51,8 +51,10 @@ def test_legal_moves_gains_and_the_objective_match_the_reference(objective, n_ce
             apply_move(layout, *move)
             places = reference.with_move(places, *move)
 
-            expected = reference.objective(cluster, rules, places)
-            assert objective_at(layout) == pytest.approx((expected, reference.price(cluster, rules, places)), abs=1e-12)
+            expected = reference.objective(cluster, compiled_objective, places)
+            assert objective_at(layout) == pytest.approx(
+                (expected, reference.price(cluster, compiled_objective, places)), abs=1e-12
+            )
             assert objective_before - layout.unit * gain == pytest.approx(expected, abs=1e-12)
             assert reference.as_places(layout.vms[:, BIN], layout.vms[:, VARIANT]) == places
 
@@ -69,7 +71,7 @@ def linked_vms(layout, pm):
 def test_the_linked_list_of_a_machine_holds_its_movable_vms():
     rng = np.random.default_rng(5)
     cluster = random_cluster(rng, n_pms=3, n_vms=8)
-    layout = build_layout(cluster, rules_of(cluster))
+    layout = build_layout(cluster, compiled_objective_of(cluster))
 
     for _ in range(20):
         moves = [move for move in reference.all_moves(cluster) if is_legal(layout, *move)]
@@ -85,7 +87,7 @@ def test_gains_are_counted_in_chunks_of_the_most_valuable_term():
     free_cores = 16 + 44 + 44 + 44
     n_chunks = 1 + 2 + 2 + 2
 
-    layout = build_layout(cluster, rules_of(cluster, "cpu:16"))
+    layout = build_layout(cluster, compiled_objective_of(cluster, "cpu:16"))
 
     assert layout.unit == pytest.approx(16 / free_cores)
     assert objective_at(layout)[0] == pytest.approx(1 - 16 * n_chunks / free_cores)
@@ -96,4 +98,4 @@ def test_gains_are_counted_in_chunks_of_the_most_valuable_term():
 def test_an_objective_in_too_fine_a_unit_is_refused():
     cluster = two_node_cluster(1, [(0, (0,), 1)], cores=40_000)
     with pytest.raises(ValueError, match="coarser unit"):
-        build_layout(cluster, rules_of(cluster, "cpu:0.001"))
+        build_layout(cluster, compiled_objective_of(cluster, "cpu:0.001"))

@@ -6,7 +6,7 @@ from hypothesis import strategies as st
 
 from allocenv.problems.vm.solvers.ordering import order_moves
 from tests.reference import vm_reference as reference
-from tests.support.vm_examples import random_cluster, rules_of, two_node_cluster
+from tests.support.vm_examples import compiled_objective_of, random_cluster, two_node_cluster
 
 # On two nearly full machines, the VMs of 30 and 40 cores should trade places, but neither fits beside the other.
 DEADLOCKED_VMS = [(0, (0,), 30), (0, (1,), 44), (1, (0,), 40), (1, (1,), 44)]
@@ -16,7 +16,7 @@ DEADLOCKED_TARGET = ((1, 0), (0, 1), (0, 0), (1, 1))
 def order(cluster, target, max_moves=None):
     """Return the moves towards a target, which gives the (machine, variant) of each VM."""
     bin_of, variant_of = np.array(target, np.int32).T.copy()
-    return order_moves(cluster, rules_of(cluster), bin_of, variant_of, max_moves)
+    return order_moves(cluster, compiled_objective_of(cluster), bin_of, variant_of, max_moves)
 
 
 def random_walk(cluster, rng, n_steps):

@@ -10,7 +10,7 @@ from allocenv.problems.vm.problem import VMRescheduling
 from allocenv.problems.vm.solvers.registry import SOLVERS
 from allocenv.problems.vm.solvers.ruin_recreate import ruin_and_recreate
 from allocenv.tools.vm.search.goals import default_objective
-from tests.support.vm_examples import CORE, rules_of
+from tests.support.vm_examples import CORE, compiled_objective_of
 
 
 def test_a_needless_detour_of_the_start_is_removed():
@@ -22,7 +22,7 @@ def test_a_needless_detour_of_the_start_is_removed():
 
     with clock.counted():
         moves = ruin_and_recreate(
-            cluster, rules_of(cluster, "empty"), 5, 1.0, np.random.default_rng(0), start, stop=lambda: True
+            cluster, compiled_objective_of(cluster, "empty"), 5, 1.0, np.random.default_rng(0), start, stop=lambda: True
         )
 
     assert moves.tolist() == start[1:].tolist()

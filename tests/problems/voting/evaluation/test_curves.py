@@ -8,7 +8,7 @@ from allocenv.evaluation.running.comparisons import compare
 from allocenv.problems.voting.evaluation.comparison import compare_methods
 from allocenv.problems.voting.evaluation.curves import BUDGETS, METHODS, Curve, Points, mean_curve, play_method
 from allocenv.problems.voting.selection import Selection
-from allocenv.problems.voting.solvers.replay import Replay
+from allocenv.problems.voting.solvers.replay import BudgetSweep
 from tests.support.voting import make_instance
 
 
@@ -27,7 +27,7 @@ def test_data_sets_weigh_the_same():
 
 
 def test_a_rule_without_a_budget_meets_it_by_a_mix_of_two_settings():
-    replay = Replay([make_instance(["baaa"], 1)], Selection("majority"))
+    replay = BudgetSweep([make_instance(["baaa"], 1)], Selection("majority"))
     accuracy, tokens = play_method(replay, METHODS["self_consistency"])
 
     assert tokens[:, 0] == pytest.approx(np.minimum(BUDGETS, 4))

@@ -8,7 +8,7 @@ from allocenv.problems.voting.problem import Voting
 from allocenv.problems.voting.solvers import rules
 from allocenv.problems.voting.solvers.gittins import gittins, quadratic_terms
 from allocenv.problems.voting.solvers.registry import policies_for
-from allocenv.problems.voting.solvers.replay import Replay
+from allocenv.problems.voting.solvers.replay import BudgetSweep
 from allocenv.problems.voting.tally import tally_history
 from benchmarks.tuning.gittins import fit_table
 from tests.support.voting import make_instance
@@ -45,7 +45,7 @@ def test_a_tie_comes_before_a_clear_vote_even_beyond_the_table():
 @pytest.mark.long
 def test_the_stored_table_is_about_as_good_as_the_rule():
     problem = Voting(questions=16, budget=3.0, max_samples=12)
-    replay = Replay(problem.validation_instances(8000), problem.selection_settings)
+    replay = BudgetSweep(problem.validation_instances(8000), problem.selection_settings)
 
     def mean_cost(name):
         solved, tokens = replay.play(policies_for(problem)[name].rule, [problem.budget])

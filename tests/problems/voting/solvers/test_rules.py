@@ -14,7 +14,7 @@ from allocenv.problems.voting.problem import Voting
 from allocenv.problems.voting.solvers import rules
 from allocenv.problems.voting.solvers.policies import RulePolicy, oracle_exact, oracle_ttspm
 from allocenv.problems.voting.solvers.registry import policies_for
-from allocenv.problems.voting.solvers.replay import Replay
+from allocenv.problems.voting.solvers.replay import BudgetSweep
 from allocenv.problems.voting.tally import tally_history
 from tests.reference import voting_reference as reference
 from tests.support.voting import instances, make_instance
@@ -81,7 +81,7 @@ def test_no_plan_beats_the_exact_oracle(instance, price):
 @given(batch=st.lists(instances(), min_size=2, max_size=2))
 def test_the_replay_equals_the_environment(batch):
     problem = Voting(price=0.005).for_instances(batch)
-    replay = Replay(batch, problem.selection_settings)
+    replay = BudgetSweep(batch, problem.selection_settings)
     budgets = [1.0, 2.5, 20.0]
 
     for policy in policies_for(problem).values():

@@ -45,7 +45,7 @@ def traces(draw):
     return trace_of(page + 100 * (page // 15), pages, rng.random(n_requests) < 0.5, time)
 
 
-rules = st.builds(
+compiled_system = st.builds(
     AdmissionRule,
     reads=st.booleans(),
     writes=st.booleans(),
@@ -61,7 +61,7 @@ rules = st.builds(
 @settings(max_examples=150, deadline=None)
 @given(
     traces(),
-    rules,
+    compiled_system,
     st.sampled_from(("H&M", "H&L", "M&L_SSD")),
     st.sampled_from(("charged", "background", "free")),
     st.sampled_from(("open", "closed")),
@@ -78,7 +78,7 @@ def test_the_kernels_agree_with_the_reference(trace, rule, devices, accounting, 
     columns = (trace.requests.time, trace.requests.first_page, trace.requests.n_pages, trace.requests.is_write)
     requests = list(zip(*(column.tolist() for column in columns), strict=True))
     addresses = trace.requests.address.tolist()
-    capacity = int(simulation.rules.capacity[0])
+    capacity = int(simulation.compiled_system.capacity[0])
     cache = SlowCache(system.devices, capacity, requests, addresses, accounting, loop == "open", write_through)
     admission = SlowAdmission(rule)
 

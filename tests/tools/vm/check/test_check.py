@@ -16,7 +16,7 @@ from allocenv.problems.vm.mutable_cluster import (
     NOT_MOVABLE,
     NOT_PERMITTED,
 )
-from allocenv.problems.vm.reward.objective import Objective, Rules, compile_rules
+from allocenv.problems.vm.reward.objective import CompiledObjective, Objective, compile_objective
 from allocenv.tools.vm.check.replay import (
     HOST_GONE,
     NOT_NEEDED,
@@ -33,12 +33,12 @@ from tests.reference import vm_reference as reference
 from tests.support.small_clusters import random_cluster, random_moves
 
 
-def rules_for(cluster: Cluster, text: str = "cpu:16") -> Rules:
-    return compile_rules(Objective.parse(text), cluster.n_cells, cluster.cell_resources, cluster.host_resources)
+def compiled_objective_of(cluster: Cluster, text: str = "cpu:16") -> CompiledObjective:
+    return compile_objective(Objective.parse(text), cluster.n_cells, cluster.cell_resources, cluster.host_resources)
 
 
 def plan_of(cluster: Cluster, moves: list[tuple[int, int, int]], text: str = "cpu:16") -> Plan:
-    plan = make_plan(cluster, rules_for(cluster, text), text, moves)
+    plan = make_plan(cluster, compiled_objective_of(cluster, text), text, moves)
     return replace(plan, gpus=gpu_change(cluster, cluster, moves, drain=()))
 
 
@@ -100,8 +100,8 @@ def test_a_plan_holds_on_the_snapshot_it_was_made_on() -> None:
         cluster = random_cluster(seed)
         text = "cpu:16 + 0.5*empty"
         moves = random_moves(cluster, seed, 10)
-        rules = rules_for(cluster, text)
-        plan = plan_of(cluster, drop_useless(cluster, rules, moves), text)
+        objective = compiled_objective_of(cluster, text)
+        plan = plan_of(cluster, drop_useless(cluster, objective, moves), text)
         verdicts, remainder = check_plan(plan, cluster)
         assert all(verdict.legal for verdict in verdicts)
         assert remainder == plan
@@ -161,13 +161,13 @@ def test_the_repaired_plan_is_legal_and_its_curve_right(seed: int) -> None:
 
     vm = {name: i for i, name in enumerate(newer.vm_ids)}
     pm = {name: i for i, name in enumerate(newer.pm_ids)}
-    curve = [reference.value(newer, rules_for(newer))]
+    curve = [reference.value(newer, compiled_objective_of(newer))]
 
     for move in repaired.moves:
         index = vm[move.vm]
         choices = newer.variants[newer.shape_nodes[newer.shape_of[index]]]
         newer = reference.moved(newer, index, pm[move.to_pm], choices.index(move.to_cells))
-        curve.append(reference.value(newer, rules_for(newer)))
+        curve.append(reference.value(newer, compiled_objective_of(newer)))
 
     assert repaired.curve == pytest.approx(curve, abs=1e-12)
     assert repaired.bound == -np.inf

@@ -12,7 +12,7 @@ from rich.console import Console
 
 from allocenv.problems.vm.cluster.builder import build_cluster
 from allocenv.problems.vm.cluster.cluster import PM, VM, Cluster
-from allocenv.problems.vm.reward.objective import Objective, Rules, compile_rules
+from allocenv.problems.vm.reward.objective import CompiledObjective, Objective, compile_objective
 from allocenv.tools.vm.output.files import plan_csv, plan_json, read_plan, write_plan
 from allocenv.tools.vm.output.report import plan_table
 from allocenv.tools.vm.plan.assembly import make_plan
@@ -27,12 +27,12 @@ from tests.support.small_clusters import random_cluster, random_moves
 SAMPLE = DATA / "vm" / "plan.json"
 
 
-def rules_of(cluster: Cluster, text: str) -> Rules:
-    return compile_rules(Objective.parse(text), cluster.n_cells, cluster.cell_resources, cluster.host_resources)
+def compiled_objective_of(cluster: Cluster, text: str) -> CompiledObjective:
+    return compile_objective(Objective.parse(text), cluster.n_cells, cluster.cell_resources, cluster.host_resources)
 
 
 def plan_of(cluster: Cluster, text: str, moves: list[tuple[int, int, int]], **extra) -> Plan:
-    return make_plan(cluster, rules_of(cluster, text), text, moves, **extra)
+    return make_plan(cluster, compiled_objective_of(cluster, text), text, moves, **extra)
 
 
 def two_hosts() -> Cluster:
@@ -54,11 +54,11 @@ def test_the_curve_is_the_objective_after_each_move(text: str) -> None:
     cluster = random_cluster(3, n_vms=30)
     moves = random_moves(cluster, 3, 10)
     plan = plan_of(cluster, text, moves)
-    expected = [reference.value(cluster, rules_of(cluster, text))]
+    expected = [reference.value(cluster, compiled_objective_of(cluster, text))]
 
     for step in moves:
         cluster = reference.moved(cluster, *step)
-        expected.append(reference.value(cluster, rules_of(cluster, text)))
+        expected.append(reference.value(cluster, compiled_objective_of(cluster, text)))
 
     assert plan.curve == pytest.approx(expected, abs=1e-12)
     assert plan.before == plan.curve[0]
@@ -106,7 +106,7 @@ def test_reasons_name_the_vm_that_needs_the_room_and_the_emptied_host() -> None:
 def test_greedy_gains_come_with_a_reason() -> None:
     for seed in range(3):
         cluster = random_cluster(seed, n_vms=16)
-        moves = greedy_moves(cluster, rules_of(cluster, "cpu:16"), 4)
+        moves = greedy_moves(cluster, compiled_objective_of(cluster, "cpu:16"), 4)
         plan = plan_of(cluster, "cpu:16", moves)
         assert moves
         assert all(move.gain > 0 and "16-core chunk" in move.reason for move in plan.moves), plan.moves

@@ -46,7 +46,7 @@ def test_fill_moves_the_pods_that_take_the_cores_of_idle_gpus(tmp_path):
     assert stored.gpus.after == FreeGPUs(free=8, stranded=0, fragmented=pytest.approx(8 * 2 / 3))
     assert check_plan(stored, read_cluster(STRANDED))[1].gpus == stored.gpus
 
-    figure = draw_overview(plan.planned.cluster, plan.planned.problem.rules, plan.planned.moves)
+    figure = draw_overview(plan.planned.cluster, plan.planned.problem.compiled_objective, plan.planned.moves)
     assert figure.get_suptitle() == "8 → 0 stranded GPUs, 2 moves"
 
 

@@ -7,17 +7,17 @@ from hypothesis import strategies as st
 
 from allocenv.tools.vm.plan.transfers import drop_useless
 from tests.reference import vm_reference as reference
-from tests.support.vm_examples import random_cluster, rules_of
+from tests.support.vm_examples import compiled_objective_of, random_cluster
 
 
-def final_objective(cluster, rules, transfers):
+def final_objective(cluster, objective, transfers):
     """Return the objective after the transfers, or infinity if one is illegal."""
     places = reference.home(cluster)
     for transfer in transfers:
         if not reference.is_legal(cluster, places, *transfer):
             return np.inf
         places = reference.with_move(places, *transfer)
-    return reference.objective(cluster, rules, places)
+    return reference.objective(cluster, objective, places)
 
 
 @pytest.mark.slow
@@ -26,18 +26,18 @@ def final_objective(cluster, rules, transfers):
 def test_the_kept_transfers_are_legal_and_as_good_and_each_is_needed(seed, n_pms):
     rng = np.random.default_rng(seed)
     cluster = random_cluster(rng, n_pms, n_vms=16)
-    rules = rules_of(cluster)
+    compiled_objective = compiled_objective_of(cluster)
 
     transfers = []
     for transfer in map(tuple, rng.permutation(reference.all_moves(cluster))[:16].tolist()):
-        if final_objective(cluster, rules, [*transfers, transfer]) < np.inf:
+        if final_objective(cluster, compiled_objective, [*transfers, transfer]) < np.inf:
             transfers.append(transfer)
 
-    kept = drop_useless(cluster, rules, transfers)
+    kept = drop_useless(cluster, compiled_objective, transfers)
 
-    objective = final_objective(cluster, rules, kept)
-    assert objective <= final_objective(cluster, rules, transfers) + 1e-9
+    objective = final_objective(cluster, compiled_objective, kept)
+    assert objective <= final_objective(cluster, compiled_objective, transfers) + 1e-9
     moved_vms = [vm for vm, _, _ in kept]
     for i, vm in enumerate(moved_vms):
         if moved_vms.count(vm) == 1:
-            assert final_objective(cluster, rules, kept[:i] + kept[i + 1 :]) > objective + 1e-9
+            assert final_objective(cluster, compiled_objective, kept[:i] + kept[i + 1 :]) > objective + 1e-9

@@ -7,15 +7,17 @@ import pytest
 
 from allocenv.problems.vm.cluster.builder import build_cluster
 from allocenv.problems.vm.cluster.cluster import PM, VM, Group
-from allocenv.problems.vm.reward.objective import Objective, compile_rules
+from allocenv.problems.vm.reward.objective import Objective, compile_objective
 from allocenv.tools.vm.plan.waves import assign_waves
 from tests.reference import vm_reference as reference
 from tests.support.small_clusters import random_cluster, random_moves
 
 
 def waves(cluster, steps, **caps) -> list[int]:
-    rules = compile_rules(Objective.parse("cpu:16"), cluster.n_cells, cluster.cell_resources, cluster.host_resources)
-    return assign_waves(cluster, rules, steps, **caps)
+    objective = compile_objective(
+        Objective.parse("cpu:16"), cluster.n_cells, cluster.cell_resources, cluster.host_resources
+    )
+    return assign_waves(cluster, objective, steps, **caps)
 
 
 def three_hosts(groups=()):

@@ -7,7 +7,7 @@ import pytest
 
 from allocenv.problems.vm.cluster.builder import build_cluster
 from allocenv.problems.vm.cluster.cluster import PM, VM, Cluster, Group, PlacementRule
-from allocenv.problems.vm.mutable_cluster import Placement
+from allocenv.problems.vm.mutable_cluster import MutableCluster
 from allocenv.problems.vm.problem import planning_problem
 from allocenv.problems.vm.solvers.registry import PENDING_SOLVERS, SOLVERS
 from allocenv.tools.vm.check.replay import check_plan
@@ -131,16 +131,16 @@ def test_every_step_is_legal_on_machines_of_any_kind(seed: int) -> None:
     cluster = random_cluster(np.random.default_rng(seed), 4, 8, 1 + seed % 2)
     plan = plan_drain(cluster, "pm1")
     closed = close_machines(cluster, ["pm1"])
-    placement = Placement(closed, planning_problem(closed, "empty", 1).rules)
+    current = MutableCluster(closed, planning_problem(closed, "empty", 1).compiled_objective)
 
     for move in plan.moves:
         vm = cluster.vm_ids.index(move.vm)
         pm = cluster.pm_ids.index(move.to_pm)
         place = (vm, pm, cluster.variants[len(move.to_cells)].index(move.to_cells))
-        assert placement.obstacle(*place) is None
-        placement.move(*place)
+        assert current.obstacle(*place) is None
+        current.move(*place)
 
-    left = {cluster.vm_ids[vm] for vm in np.flatnonzero(placement.bin_of == 1)}
+    left = {cluster.vm_ids[vm] for vm in np.flatnonzero(current.bin_of == 1)}
     assert left == plan.drain["pm1"].keys()
 
 

@@ -8,7 +8,7 @@ from allocenv.core.resource_state import NO_ITEM
 from allocenv.jit import inlined, kernel
 from allocenv.jit.indices import as_index
 from allocenv.problems.vm.model import State
-from allocenv.problems.vm.observation.arrays import Scale
+from allocenv.problems.vm.observation.arrays import ChunkUnit
 from allocenv.problems.vm.observation.graph.schema import (
     AMOUNT_CHUNKS,
     AMOUNT_IS_TIGHT,
@@ -62,7 +62,7 @@ MAX_AMOUNT = 4.0  # more average VMs, or more chunks' worth of another resource,
 
 @kernel
 def describe_machine(
-    scale: Scale,
+    chunk_unit: ChunkUnit,
     move_price: float,
     state: State,
     slots: FloatArray,
@@ -72,15 +72,17 @@ def describe_machine(
     pm: int,
 ) -> None:
     """Describe the nodes of the machine that was added last, given the features of all VMs, [M + 1, F]."""
-    for cell in range(scale.n_cells):
+    for cell in range(chunk_unit.n_cells):
         if survey.cell_node[cell] != NONE:
-            remainder = max(survey.free[main_resource(scale, cell)], 0) % scale.chunk / scale.chunk
+            remainder = max(survey.free[main_resource(chunk_unit, cell)], 0) % chunk_unit.chunk / chunk_unit.chunk
             out.features[CELL, survey.cell_node[cell], CELL_REMAINDER] = 3 * remainder - 1.5
             out.features[CELL, survey.cell_node[cell], CELL_IS_TIGHT] = 1 / (1 + REMAINDER_STEPS * remainder)
 
     for vm in survey.departures[: survey.n_departures[0]]:
         node = as_index(survey.departure_node[vm])
-        _describe_half_move(scale, state, survey, out, row, node, form_of(state, survey, row, vm), as_index(DEPARTURE))
+        _describe_half_move(
+            chunk_unit, state, survey, out, row, node, form_of(state, survey, row, vm), as_index(DEPARTURE)
+        )
         out.features[HALF_MOVE, node, MOVE_PRICE] = min(2 * move_price * state.cost[row, vm], MAX_AMOUNT)
     _describe_gains(state, slots, survey, out, row, pm)
 
@@ -88,7 +90,7 @@ def describe_machine(
     for arrival in range(survey.machine_arrivals[pm, 0], survey.machine_arrivals[pm, 1]):
         node = as_index(survey.arrival_node[arrival])
         form = as_index(survey.arrival_form[arrival])
-        _describe_half_move(scale, state, survey, out, row, node, form, as_index(ARRIVAL))
+        _describe_half_move(chunk_unit, state, survey, out, row, node, form, as_index(ARRIVAL))
 
 
 @kernel
@@ -109,19 +111,26 @@ def _describe_gains(state: State, slots: FloatArray, survey: Survey, out: GraphW
 
 @kernel
 def _describe_half_move(
-    scale: Scale, state: State, survey: Survey, out: GraphWriter, row: int, node: int, form: int, direction: int
+    chunk_unit: ChunkUnit,
+    state: State,
+    survey: Survey,
+    out: GraphWriter,
+    row: int,
+    node: int,
+    form: int,
+    direction: int,
 ) -> None:
     shape = survey.shape[form]
     n_partners = survey.n_of_shape[shape] if direction == ARRIVAL else state.n_room[row, shape]
 
-    _apply(scale, survey, form, direction)
-    _describe(scale, survey, form, direction, out.features[HALF_MOVE, node])
+    _apply(chunk_unit, survey, form, direction)
+    _describe(chunk_unit, survey, form, direction, out.features[HALF_MOVE, node])
     out.features[HALF_MOVE, node, MOVE_FEW_PARTNERS] = 2 / (1 + n_partners)
-    _add_follow_ups(scale, survey, out, node, form, direction)
+    _add_follow_ups(chunk_unit, survey, out, node, form, direction)
 
 
 @inlined
-def _apply(scale: Scale, survey: Survey, form: int, direction: int) -> None:
+def _apply(chunk_unit: ChunkUnit, survey: Survey, form: int, direction: int) -> None:
     """Note the machine's free amounts and remainders after a half-move."""
     for resource in range(survey.free.size):
         survey.free_after[resource] = survey.free[resource]
@@ -134,16 +143,16 @@ def _apply(scale: Scale, survey: Survey, form: int, direction: int) -> None:
         elif amount <= survey.free[resource]:  # otherwise the arrival is internal, and the VM has this amount already
             survey.free_after[resource] -= amount
 
-    for cell in range(scale.n_cells):
-        survey.remainder_after[cell] = max(survey.free_after[main_resource(scale, cell)], 0) % scale.chunk
+    for cell in range(chunk_unit.n_cells):
+        survey.remainder_after[cell] = max(survey.free_after[main_resource(chunk_unit, cell)], 0) % chunk_unit.chunk
 
 
 @kernel
-def _describe(scale: Scale, survey: Survey, form: int, direction: int, features: FloatArray) -> None:
+def _describe(chunk_unit: ChunkUnit, survey: Survey, form: int, direction: int, features: FloatArray) -> None:
     sign = 1 - 2 * direction
     cell = survey.first_cell[form]
-    _describe_amounts(scale, survey, form, survey.free, features[MOVE_BEFORE:])
-    _describe_amounts(scale, survey, form, survey.free_after, features[MOVE_AFTER:])
+    _describe_amounts(chunk_unit, survey, form, survey.free, features[MOVE_BEFORE:])
+    _describe_amounts(chunk_unit, survey, form, survey.free_after, features[MOVE_AFTER:])
 
     wraps = 0
     other_size = 0.0
@@ -152,29 +161,32 @@ def _describe(scale: Scale, survey: Survey, form: int, direction: int, features:
         if survey.per_chunk[resource] > 0:
             other_size = max(other_size, survey.amounts[form, index] / survey.per_chunk[resource])
         else:
-            wraps += max(survey.free_after[resource], 0) // scale.chunk - max(survey.free[resource], 0) // scale.chunk
-            wraps -= sign * (survey.size[form] // scale.chunk)
+            wraps += (
+                max(survey.free_after[resource], 0) // chunk_unit.chunk
+                - max(survey.free[resource], 0) // chunk_unit.chunk
+            )
+            wraps -= sign * (survey.size[form] // chunk_unit.chunk)
 
     other_remainders = 0
-    for other_cell in range(scale.n_cells):
+    for other_cell in range(chunk_unit.n_cells):
         if survey.cells[form] >> (other_cell % CELL_BITS) & 1 == 0:
             other_remainders += survey.remainder_after[other_cell]
 
     features[MOVE_SIGN] = sign
-    features[MOVE_SIZE] = 2 * min(survey.size[form] / scale.chunk, 2) - 1
-    features[MOVE_ODD_SIZE] = 2 * survey.odd_size[form] / scale.chunk - 1
+    features[MOVE_SIZE] = 2 * min(survey.size[form] / chunk_unit.chunk, 2) - 1
+    features[MOVE_ODD_SIZE] = 2 * survey.odd_size[form] / chunk_unit.chunk - 1
     features[MOVE_WRAPS] = 2 * wraps
     features[MOVE_IS_WIDE] = cell != survey.last_cell[form]
     features[MOVE_IS_INTERNAL] = direction == ARRIVAL and not survey.has_room[form]
     features[MOVE_OTHER_SIZE] = math.sqrt(min(other_size, MAX_AMOUNT))
     features[MOVE_EQUALS] = math.log(1 + survey.n_held[form])
-    features[MOVE_CELL_LOAD] = min(survey.cell_load[cell] / scale.chunk, 2) - 1
+    features[MOVE_CELL_LOAD] = min(survey.cell_load[cell] / chunk_unit.chunk, 2) - 1
     features[MOVE_FEW_VMS] = 2 / (1 + survey.cell_vms[cell])
-    features[MOVE_OTHER_REMAINDERS] = sign * math.sqrt(other_remainders / scale.chunk)
+    features[MOVE_OTHER_REMAINDERS] = sign * math.sqrt(other_remainders / chunk_unit.chunk)
 
 
 @kernel
-def _describe_amounts(scale: Scale, survey: Survey, form: int, free: LongArray, features: FloatArray) -> None:
+def _describe_amounts(chunk_unit: ChunkUnit, survey: Survey, form: int, free: LongArray, features: FloatArray) -> None:
     """Write the `AMOUNT_FEATURES` of a form's place, given the machine's free amounts [R]."""
     scarcest = MAX_AMOUNT
     for index in range(survey.n_resources[form]):
@@ -186,7 +198,7 @@ def _describe_amounts(scale: Scale, survey: Survey, form: int, free: LongArray, 
     if survey.size[form] == 0:  # such as a pod without a GPU
         return
 
-    amount = max(free[main_resource(scale, survey.first_cell[form])], 0) / scale.chunk
+    amount = max(free[main_resource(chunk_unit, survey.first_cell[form])], 0) / chunk_unit.chunk
     remainder = amount - math.floor(amount)
     features[AMOUNT_REMAINDER] = 3 * remainder - 1.5
     features[AMOUNT_IS_TIGHT] = 1 / (1 + REMAINDER_STEPS * remainder)
@@ -195,12 +207,14 @@ def _describe_amounts(scale: Scale, survey: Survey, form: int, free: LongArray, 
     features[AMOUNT_VMS_TO_FREE] = min((1 - remainder) / survey.mean_size[0], MAX_AMOUNT) / 2 - 1
 
     if survey.last_cell[form] != survey.first_cell[form]:
-        second_amount = max(free[main_resource(scale, survey.last_cell[form])], 0)
-        features[AMOUNT_SECOND_REMAINDER] = 2 * (second_amount % scale.chunk) / scale.chunk
+        second_amount = max(free[main_resource(chunk_unit, survey.last_cell[form])], 0)
+        features[AMOUNT_SECOND_REMAINDER] = 2 * (second_amount % chunk_unit.chunk) / chunk_unit.chunk
 
 
 @kernel
-def _add_follow_ups(scale: Scale, survey: Survey, out: GraphWriter, node: int, form: int, direction: int) -> None:
+def _add_follow_ups(
+    chunk_unit: ChunkUnit, survey: Survey, out: GraphWriter, node: int, form: int, direction: int
+) -> None:
     """Link a half-move to those that could follow on its cells, or for which it makes room.
 
     Left out are those that would undo it, arrivals that would break a chunk, and those of rare shapes among many.
@@ -212,7 +226,7 @@ def _add_follow_ups(scale: Scale, survey: Survey, out: GraphWriter, node: int, f
         kind = survey.kind_node[survey.shape[other]]
 
         if survey.n_held[other] > is_same and shares_cell and not (is_same and direction == ARRIVAL):
-            wraps, step = _outcome(scale, survey, other, survey.odd_size[other])
+            wraps, step = _outcome(chunk_unit, survey, other, survey.odd_size[other])
             label = follow_up_label(direction, DEPARTURE, False, wraps, step)
             add_edge(out, FOLLOW_UP, node, kind + DEPARTURE, 1.0, label)
 
@@ -229,11 +243,11 @@ def _add_follow_ups(scale: Scale, survey: Survey, out: GraphWriter, node: int, f
             other_room = max(other_room, survey.odd_size[other])
 
         if has_room and (shares_cell or not had_room):
-            wraps, step = _outcome(scale, survey, other, -survey.odd_size[other])
+            wraps, step = _outcome(chunk_unit, survey, other, -survey.odd_size[other])
             label = follow_up_label(direction, ARRIVAL, not had_room, wraps, step)
             add_edge(out, FOLLOW_UP, node, kind + ARRIVAL, 1.0, label)
 
-    out.features[HALF_MOVE, node, MOVE_OTHER_ROOM] = 2 * (1 - 2 * direction) * math.sqrt(other_room / scale.chunk)
+    out.features[HALF_MOVE, node, MOVE_OTHER_ROOM] = 2 * (1 - 2 * direction) * math.sqrt(other_room / chunk_unit.chunk)
 
 
 @kernel
@@ -252,15 +266,15 @@ def _list_affected(survey: Survey, form: int, direction: int) -> int:
 
 
 @inlined
-def _outcome(scale: Scale, survey: Survey, form: int, change: int) -> tuple[int, int]:
+def _outcome(chunk_unit: ChunkUnit, survey: Survey, form: int, change: int) -> tuple[int, int]:
     """Return how many remainders wrap in a follow-up that changes them by this much, and the step of the first."""
     if survey.size[form] == 0:
         return 0, 0
 
     remainder = survey.remainder_after[survey.first_cell[form]] + change
-    wraps = int(not 0 <= remainder < scale.chunk)
-    remainder += scale.chunk * (int(remainder < 0) - int(remainder >= scale.chunk))
+    wraps = int(not 0 <= remainder < chunk_unit.chunk)
+    remainder += chunk_unit.chunk * (int(remainder < 0) - int(remainder >= chunk_unit.chunk))
 
     if survey.last_cell[form] != survey.first_cell[form]:
-        wraps += not 0 <= survey.remainder_after[survey.last_cell[form]] + change < scale.chunk
-    return wraps, math.ceil(REMAINDER_STEPS * remainder / scale.chunk)
+        wraps += not 0 <= survey.remainder_after[survey.last_cell[form]] + change < chunk_unit.chunk
+    return wraps, math.ceil(REMAINDER_STEPS * remainder / chunk_unit.chunk)

@@ -7,7 +7,7 @@ from allocenv.core.resource_state import NO_ITEM, fits
 from allocenv.jit import inlined, kernel
 from allocenv.jit.indices import as_index
 from allocenv.problems.vm.model import State
-from allocenv.problems.vm.observation.arrays import Scale
+from allocenv.problems.vm.observation.arrays import ChunkUnit
 from allocenv.problems.vm.observation.graph.schema import (
     ARRIVAL,
     CELL,
@@ -33,15 +33,22 @@ def add_kinds(survey: Survey, out: GraphWriter) -> None:
 
 @kernel
 def add_machine(
-    scale: Scale, move_price: float, merges_vms: bool, state: State, survey: Survey, out: GraphWriter, row: int, pm: int
+    chunk_unit: ChunkUnit,
+    move_price: float,
+    merges_vms: bool,
+    state: State,
+    survey: Survey,
+    out: GraphWriter,
+    row: int,
+    pm: int,
 ) -> None:
     """Survey a machine, and add its cells, its departures and its arrivals.
 
     With `merges_vms`, the VMs of one form and price share a departure, although their constraints may differ.
     """
-    survey_machine(scale, state, survey, row, pm)
-    for cell in range(scale.n_cells):
-        has_cell = state.alloc.capacity[row, main_resource(scale, cell), pm] > 0
+    survey_machine(chunk_unit, state, survey, row, pm)
+    for cell in range(chunk_unit.n_cells):
+        has_cell = state.alloc.capacity[row, main_resource(chunk_unit, cell), pm] > 0
         survey.cell_node[cell] = add_node(out, CELL, NO_SLOT, pm, 0.0) if has_cell else NONE
 
     survey.n_departures[0] = 0

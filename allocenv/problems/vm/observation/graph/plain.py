@@ -21,8 +21,8 @@ from allocenv.problems.vm.observation.arrays import (
     VM_SIZE,
     VM_SIZE_MODULO_CHUNK,
     VM_SPANS_CELLS,
+    ChunkUnit,
     FeatureCache,
-    Scale,
     describe_target,
 )
 from allocenv.problems.vm.observation.graph.half_moves import add_kinds, add_machine, add_stop, internal_mover
@@ -60,7 +60,7 @@ PLAIN_SCHEMA = GraphSchema(
 
 
 def write_plain_graph(
-    scale: Scale,
+    chunk_unit: ChunkUnit,
     move_price: float,
     merges_vms: bool,
     state: State,
@@ -75,12 +75,12 @@ def write_plain_graph(
     out.context[: len(contexts)] = SPREAD * (contexts - CENTRE)
 
     target = np.zeros(len(PLACEMENT_FEATURES), np.float32)
-    _write_rows(scale, move_price, merges_vms, state, cache, slot_masks, survey, directory, target, out)
+    _write_rows(chunk_unit, move_price, merges_vms, state, cache, slot_masks, survey, directory, target, out)
 
 
 @kernel
 def _write_rows(
-    scale: Scale,
+    chunk_unit: ChunkUnit,
     move_price: float,
     merges_vms: bool,
     state: State,
@@ -96,15 +96,15 @@ def _write_rows(
 
     for row in range(len(slot_masks)):
         slots = cache.slots[row]
-        survey_cluster(scale, state, survey, row)
+        survey_cluster(chunk_unit, state, survey, row)
         add_kinds(survey, out)
         _describe_kinds(slots, survey, out)
 
         for pm in range(state.alloc.n_bins[row]):
             if state.active[row, pm]:
-                add_machine(scale, move_price, merges_vms, state, survey, out, row, pm)
+                add_machine(chunk_unit, move_price, merges_vms, state, survey, out, row, pm)
                 _describe_machine(slots, cache.bins[row, pm], survey, out)
-                _describe_arrivals(scale, state, slots, survey, target, out, row, pm)
+                _describe_arrivals(chunk_unit, state, slots, survey, target, out, row, pm)
 
         add_migrations(state, survey, directory, slot_masks[row], out, row)
         _write_centred(slots[stop_slot], out.features[HALF_MOVE, add_stop(out, stop_slot), MOVE_VM:])
@@ -134,7 +134,7 @@ def _describe_machine(slots: FloatArray, machine: FloatArray, survey: Survey, ou
 
 @kernel
 def _describe_arrivals(
-    scale: Scale,
+    chunk_unit: ChunkUnit,
     state: State,
     slots: FloatArray,
     survey: Survey,
@@ -153,7 +153,7 @@ def _describe_arrivals(
 
         for column in TARGET_COLUMNS:
             target[column] = 0.0
-        describe_target(scale, state.alloc, row, shape, leaving, pm, as_index(survey.variant[form]), target)
+        describe_target(chunk_unit, state.alloc, row, shape, leaving, pm, as_index(survey.variant[form]), target)
 
         features = out.features[HALF_MOVE, survey.arrival_node[arrival]]
         for index, column in enumerate(TARGET_COLUMNS):

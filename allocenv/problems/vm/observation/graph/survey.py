@@ -16,7 +16,7 @@ from allocenv.core.resource_state import NO_ITEM
 from allocenv.jit import by_address, inlined, kernel
 from allocenv.jit.indices import as_index
 from allocenv.problems.vm.model import Dimensions, State
-from allocenv.problems.vm.observation.arrays import Scale
+from allocenv.problems.vm.observation.arrays import ChunkUnit
 from allocenv.problems.vm.observation.graph.schema import ARRIVAL, DEPARTURE, REMAINDER_STEPS
 from allocenv.problems.vm.observation.look_ahead import has_migrated
 
@@ -90,10 +90,10 @@ class Survey(NamedTuple):
     is_internal: Annotated[BoolArray, "H"]  # it fits only if the VM leaves another cell of the same machine
 
 
-def allocate_survey(dims: Dimensions, scale: Scale) -> Survey:
+def allocate_survey(dims: Dimensions, chunk_unit: ChunkUnit) -> Survey:
     """Return a survey with room for any cluster of these dimensions."""
     n_forms = dims.shapes * dims.variants
-    sizes = {"M": dims.vms, "N": dims.pms, "K": scale.n_cells, "R": dims.resources, "S": dims.shapes}
+    sizes = {"M": dims.vms, "N": dims.pms, "K": chunk_unit.n_cells, "R": dims.resources, "S": dims.shapes}
     return allocate_arrays(Survey, **sizes, Q=n_forms, H=n_forms * dims.pms, Z=N_SIZE_CLASSES)
 
 
@@ -104,9 +104,9 @@ def may_move(state: State, row: int, vm: int) -> bool:
 
 
 @inlined
-def main_resource(scale: Scale, cell: int) -> int:
+def main_resource(chunk_unit: ChunkUnit, cell: int) -> int:
     """Return the resource that chunks measure on a cell."""
-    return scale.resource + cell * scale.stride
+    return chunk_unit.resource + cell * chunk_unit.stride
 
 
 @inlined
@@ -125,7 +125,7 @@ def form_fits(survey: Survey, form: int, free: LongArray) -> bool:
 
 
 @kernel
-def survey_cluster(scale: Scale, state: State, survey: Survey, row: int) -> None:
+def survey_cluster(chunk_unit: ChunkUnit, state: State, survey: Survey, row: int) -> None:
     """List the VMs that may move and their forms, and measure the average one."""
     alloc = state.alloc
     survey.n_forms[0] = 0
@@ -146,20 +146,22 @@ def survey_cluster(scale: Scale, state: State, survey: Survey, row: int) -> None
         survey.first_form[shape] = survey.n_forms[0]
         if survey.n_of_shape[shape] > 0:
             for variant in range(alloc.n_variants[row, shape]):
-                _add_form(scale, survey, shape, variant, alloc.demand[row, shape, variant])
+                _add_form(chunk_unit, survey, shape, variant, alloc.demand[row, shape, variant])
 
-    _choose_followers(scale, survey)
+    _choose_followers(chunk_unit, survey)
 
-    n_cells = _count_cells(scale, state, row)
-    survey.mean_size[0] = min(_mean_demand(state, survey, row, scale.resource, n_cells) / scale.chunk, MAX_MEAN_SIZE)
+    n_cells = _count_cells(chunk_unit, state, row)
+    survey.mean_size[0] = min(
+        _mean_demand(state, survey, row, chunk_unit.resource, n_cells) / chunk_unit.chunk, MAX_MEAN_SIZE
+    )
     for resource in range(survey.per_chunk.size):
         survey.per_chunk[resource] = _mean_demand(state, survey, row, resource, n_cells) / survey.mean_size[0]
-    for cell in range(scale.n_cells):
-        survey.per_chunk[main_resource(scale, cell)] = 0.0
+    for cell in range(chunk_unit.n_cells):
+        survey.per_chunk[main_resource(chunk_unit, cell)] = 0.0
 
 
 @kernel
-def _add_form(scale: Scale, survey: Survey, shape: int, variant: int, demand: IntArray) -> None:
+def _add_form(chunk_unit: ChunkUnit, survey: Survey, shape: int, variant: int, demand: IntArray) -> None:
     form = survey.n_forms[0]
     survey.n_forms[0] += 1
     survey.shape[form] = shape
@@ -168,15 +170,15 @@ def _add_form(scale: Scale, survey: Survey, shape: int, variant: int, demand: In
     survey.cells[form] = 0
     survey.first_cell[form] = 0
     survey.last_cell[form] = 0
-    for cell in range(scale.n_cells):
-        if demand[main_resource(scale, cell)] > 0:
+    for cell in range(chunk_unit.n_cells):
+        if demand[main_resource(chunk_unit, cell)] > 0:
             if survey.cells[form] == 0:
                 survey.first_cell[form] = cell
             survey.last_cell[form] = cell
             survey.cells[form] |= 1 << (cell % CELL_BITS)
 
-    survey.size[form] = demand[main_resource(scale, survey.first_cell[form])]
-    survey.odd_size[form] = survey.size[form] % scale.chunk
+    survey.size[form] = demand[main_resource(chunk_unit, survey.first_cell[form])]
+    survey.odd_size[form] = survey.size[form] % chunk_unit.chunk
 
     survey.n_resources[form] = 0
     for resource in range(demand.size):
@@ -187,7 +189,7 @@ def _add_form(scale: Scale, survey: Survey, shape: int, variant: int, demand: In
 
 
 @kernel
-def _choose_followers(scale: Scale, survey: Survey) -> None:
+def _choose_followers(chunk_unit: ChunkUnit, survey: Survey) -> None:
     """Write `may_follow`. The classes divide the sizes modulo a chunk."""
     for size_class in range(N_SIZE_CLASSES):
         survey.commonest_shape[size_class] = NONE
@@ -196,7 +198,7 @@ def _choose_followers(scale: Scale, survey: Survey) -> None:
     for shape in range(survey.n_of_shape.size):
         if survey.n_of_shape[shape] > 0:
             n_shapes += 1
-            size_class = N_SIZE_CLASSES * survey.odd_size[survey.first_form[shape]] // scale.chunk
+            size_class = N_SIZE_CLASSES * survey.odd_size[survey.first_form[shape]] // chunk_unit.chunk
             rival = survey.commonest_shape[size_class]
             if rival == NONE or survey.n_of_shape[shape] > survey.n_of_shape[rival]:
                 survey.commonest_shape[size_class] = shape
@@ -209,11 +211,11 @@ def _choose_followers(scale: Scale, survey: Survey) -> None:
 
 
 @kernel
-def _count_cells(scale: Scale, state: State, row: int) -> int:
+def _count_cells(chunk_unit: ChunkUnit, state: State, row: int) -> int:
     """Return the number of cells of the cluster's largest machine. The arrays may have room for more."""
-    for cell in range(scale.n_cells - 1, 0, -1):
+    for cell in range(chunk_unit.n_cells - 1, 0, -1):
         for pm in range(state.alloc.n_bins[row]):
-            if state.alloc.capacity[row, main_resource(scale, cell), pm] > 0:
+            if state.alloc.capacity[row, main_resource(chunk_unit, cell), pm] > 0:
                 return cell + 1
     return 1
 
@@ -233,13 +235,13 @@ def _mean_demand(state: State, survey: Survey, row: int, resource: int, n_cells:
 
 
 @kernel
-def survey_machine(scale: Scale, state: State, survey: Survey, row: int, pm: int) -> None:
+def survey_machine(chunk_unit: ChunkUnit, state: State, survey: Survey, row: int, pm: int) -> None:
     """Note what a machine has free, which forms it holds, and its candidates."""
     alloc = state.alloc
     for resource in range(survey.free.size):
         survey.free[resource] = alloc.capacity[row, resource, pm] - alloc.used[row, resource, pm]
         survey.max_free[resource] = survey.free[resource]
-    for cell in range(scale.n_cells):
+    for cell in range(chunk_unit.n_cells):
         survey.cell_load[cell] = 0
         survey.cell_vms[cell] = 0
     for shape in range(survey.holds_shape.size):
@@ -263,18 +265,18 @@ def survey_machine(scale: Scale, state: State, survey: Survey, row: int, pm: int
                 survey.max_free[resource] = max(survey.max_free[resource], free_after)
         vm = alloc.next_held[row, vm]
 
-    _list_candidates(scale, survey)
+    _list_candidates(chunk_unit, survey)
 
 
 @kernel
-def _list_candidates(scale: Scale, survey: Survey) -> None:
+def _list_candidates(chunk_unit: ChunkUnit, survey: Survey) -> None:
     n_candidates = 0
     for form in range(survey.n_forms[0]):
         if not form_fits(survey, form, survey.max_free):
             continue
 
         cell = survey.first_cell[form]
-        is_short = survey.size[form] > max(survey.free[main_resource(scale, cell)], 0)
+        is_short = survey.size[form] > max(survey.free[main_resource(chunk_unit, cell)], 0)
         survey.has_room[form] = not is_short and form_fits(survey, form, survey.free)
 
         # Through the host's resources, a departure from other cells can make room for the form, and an arrival can take

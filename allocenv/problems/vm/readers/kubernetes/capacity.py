@@ -31,7 +31,7 @@ from allocenv.problems.vm.readers.kubernetes.quantities import (
     parse_resources,
     to_stored_units,
 )
-from allocenv.problems.vm.readers.kubernetes.requests import Requests, requests_of
+from allocenv.problems.vm.readers.kubernetes.requests import PodRequests, requests_of
 from allocenv.problems.vm.readers.kubernetes.volumes import Volumes
 
 CELL_RESOURCES = ("cpu", "memory")  # all others are host-level
@@ -73,7 +73,7 @@ class NodeCapacity:
             self._unlisted_by_key[key] = [resource for resource in unlisted if current[resource]]
             for resource in self._unlisted_by_key[key]:
                 del current[resource], replacement[resource]
-            self._demands[key] = Requests(current + slots, replacement + slots)
+            self._demands[key] = PodRequests(current + slots, replacement + slots)
         self._growing_demands = {key for key, demand in self._demands.items() if demand.replacement - demand.current}
 
         self._count_usage(pods)
@@ -83,7 +83,7 @@ class NodeCapacity:
         self._filter_cache: dict[tuple[NodeSet, frozenset[str]], frozenset[str]] = {}
         self._upcoming_room_cache: dict[tuple[Template, NodeSet], str] = {}
 
-    def demand_of(self, pod: Pod) -> Requests:
+    def demand_of(self, pod: Pod) -> PodRequests:
         """Return the requests of a pod in stored units, with its slots for the pod itself and for its volumes."""
         return self._demands[_demand_key(pod)]
 

@@ -12,23 +12,23 @@ from allocenv.problems.vm.readers.kubernetes.objects import Pod, is_sidecar, per
 from allocenv.problems.vm.readers.kubernetes.quantities import parse_resources
 
 
-class Requests(NamedTuple):
+class PodRequests(NamedTuple):
     """What a pod takes now, and what it would take after a move. They differ while it is resized in place."""
 
     current: Counter[str]
     replacement: Counter[str]
 
 
-def requests_of(pod: Pod) -> Requests:
+def requests_of(pod: Pod) -> PodRequests:
     return _requests_of(pod, pod.node != "")
 
 
 @per_template
-def _requests_of(pod: Pod, is_running: bool) -> Requests:
+def _requests_of(pod: Pod, is_running: bool) -> PodRequests:
     allocations = _allocated_resources(pod) if is_running else {}
     replacement = _total_requests(pod, {})
     current = _total_requests(pod, allocations) if allocations else replacement
-    return Requests(current, replacement)
+    return PodRequests(current, replacement)
 
 
 def _total_requests(pod: Pod, allocations: Mapping[str, Counter[str]]) -> Counter[str]:

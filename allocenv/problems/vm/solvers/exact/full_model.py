@@ -1,6 +1,6 @@
 """The complete problem as one CP-SAT model, for any machines, resources and groups. It is slower than `columns.py`.
 
-There is one integer variable for each kind of VM, machine and variant; see `vm_classes.py`. CP-SAT needs integer
+There is one integer variable for each VM class, machine and variant; see `vm_classes.py`. CP-SAT needs integer
 coefficients, so gains are counted in steps. OR-Tools is slow to import, and is imported on first use.
 """
 
@@ -15,14 +15,14 @@ from allocenv.core import Array, LongArray
 from allocenv.core.solving import clock
 from allocenv.core.solving.mip import run_cp_sat
 from allocenv.problems.vm.cluster.cluster import Cluster
-from allocenv.problems.vm.reward.objective import Coefficients, Rules, chunks_of, term_rows
-from allocenv.problems.vm.solvers.exact.vm_classes import FEW_PLACES, FIXED, Kinds
+from allocenv.problems.vm.reward.objective import Coefficients, CompiledObjective, chunks_of, term_rows
+from allocenv.problems.vm.solvers.exact.vm_classes import FEW_PLACES, FIXED, VMClasses
 from allocenv.utils.pause import paused
 
 if TYPE_CHECKING:
     from ortools.sat.python.cp_model import IntVar, LinearExprT
 
-MAX_PLACES = 300_000  # see `Kinds.n_places`
+MAX_PLACES = 300_000  # see `VMClasses.n_places`
 BUILD_SECONDS_PER_PLACE = 8e-5  # an upper estimate
 
 MAX_DENOMINATOR = 1_000  # the largest denominator tried for the gains' common step
@@ -51,9 +51,9 @@ def common_step(values: Array) -> float:
 
 def solve_model(
     cluster: Cluster,
-    rules: Rules,
+    objective: CompiledObjective,
     coefficients: Coefficients,
-    kinds: Kinds,
+    vm_classes: VMClasses,
     max_moves: int,
     deadline: float,
     hint: LongArray,
@@ -67,13 +67,14 @@ def solve_model(
 
     Args:
         cluster: the initial cluster.
-        rules: the objective.
+        objective: the objective.
         coefficients: the objective's gains and move price.
-        kinds: the cluster's VMs, grouped into kinds.
+        vm_classes: the cluster's VMs, grouped into classes.
         max_moves: the maximum number of displaced VMs.
         deadline: the time of the `clock` at which to stop.
         hint: the counts [Q, N, V] of a plan to start from.
-        goal: a gain to reach. If the kinds have costs, their total times COST_SCALE is minimised instead of the moves.
+        goal: a gain to reach. If the classes have costs, their total times COST_SCALE is minimised instead of the
+            moves.
         bound: a known value of `ModelResult.bound`.
         workers: the number of CP-SAT threads.
         emptied_gains: the gain of emptying each machine, [N], if it varies by machine.
@@ -82,14 +83,14 @@ def solve_model(
     Returns:
         None if the model would be too large, or if building it would take all the time.
     """
-    n_places = kinds.n_places
+    n_places = vm_classes.n_places
     build_seconds = n_places * BUILD_SECONDS_PER_PLACE
     if n_places > MAX_PLACES or clock.tick() + build_seconds > deadline:
         return None
     with global_compiler_lock, paused():  # the import does not count against the time limit
         from ortools.sat.python import cp_model  # noqa: F401
 
-    model = Model(cluster, rules, coefficients, kinds, max_moves, emptied_gains)
+    model = Model(cluster, objective, coefficients, vm_classes, max_moves, emptied_gains)
     if goal is None:
         model.maximise_net_gain(bound)
     else:
@@ -110,9 +111,9 @@ def solve_model(
 
 
 class _Place(NamedTuple):
-    """The variable for the number of VMs of one kind that end on a machine as one variant."""
+    """The variable for the number of VMs of one class that end on a machine as one variant."""
 
-    kind: int
+    vm_class: int
     pm: int
     variant: int
     n_vms: "IntVar"
@@ -121,7 +122,7 @@ class _Place(NamedTuple):
 class _Departure(NamedTuple):
     """The variable for the number of VMs that leave a place."""
 
-    kind: int
+    vm_class: int
     variant: int
     n_initial: int
     n_leaving: "IntVar"
@@ -141,9 +142,9 @@ class Model:
     def __init__(
         self,
         cluster: Cluster,
-        rules: Rules,
+        objective: CompiledObjective,
         coefficients: Coefficients,
-        kinds: Kinds,
+        vm_classes: VMClasses,
         max_moves: int,
         emptied_gains: Array | None = None,
     ) -> None:
@@ -153,26 +154,26 @@ class Model:
         self._weighted_sum = cp_model.LinearExpr.weighted_sum
 
         self.cluster = cluster
-        self.rules = rules
+        self.compiled_objective = objective
         self.coefficients = coefficients
-        self.kinds = kinds
+        self.vm_classes = vm_classes
         self.free = cluster.capacity.astype(np.int64) - cluster.used  # [R, N]
-        self.demand = cluster.demand[kinds.shape].astype(np.int64)  # [Q, V, R]
-        self.scaled_costs = np.round(kinds.cost * COST_SCALE).astype(np.int64)  # [Q]
+        self.demand = cluster.demand[vm_classes.shape].astype(np.int64)  # [Q, V, R]
+        self.scaled_costs = np.round(vm_classes.cost * COST_SCALE).astype(np.int64)  # [Q]
 
         self.has_machine_prices = emptied_gains is not None
         self.emptied_gains = (
             np.full(cluster.n_pms, coefficients.emptied_gain) if emptied_gains is None else emptied_gains
         )
         step = common_step(
-            np.unique([*coefficients.chunk_gain, *self.emptied_gains, *(coefficients.move_price * kinds.cost)])
+            np.unique([*coefficients.chunk_gain, *self.emptied_gains, *(coefficients.move_price * vm_classes.cost)])
         )
         self.step = step or FALLBACK_STEP
         self.is_rounded = not step
 
         self.places: list[list[_Place]] = [[] for _ in range(cluster.n_pms)]
         self.departures: list[list[_Departure]] = [[] for _ in range(cluster.n_pms)]
-        self.move_terms: list[tuple[int, LinearExprT]] = []  # (kind, number of its VMs that leave one place)
+        self.move_terms: list[tuple[int, LinearExprT]] = []  # (class, number of its VMs that leave one place)
         self.is_emptied: dict[int, IntVar] = {}  # by machine; only with `has_machine_prices`
 
         self._add_places()
@@ -193,7 +194,10 @@ class Model:
         move_price = self.coefficients.move_price
         price = 0
         if move_price:
-            price = sum(self._in_steps(move_price * self.kinds.cost[kind]) * count for kind, count in self.move_terms)
+            price = sum(
+                self._in_steps(move_price * self.vm_classes.cost[vm_class]) * count
+                for vm_class, count in self.move_terms
+            )
 
         if upper_bound is not None:
             limit = upper_bound / self.step + self._max_rounding_error() + ROUNDING_SLACK
@@ -208,7 +212,7 @@ class Model:
             self.model.add(self.n_moves >= int(min_moves))
 
         if self.scaled_costs.any():
-            self.model.minimize(sum(int(self.scaled_costs[kind]) * count for kind, count in self.move_terms))
+            self.model.minimize(sum(int(self.scaled_costs[vm_class]) * count for vm_class, count in self.move_terms))
         else:
             self.model.minimize(self.n_moves)
 
@@ -222,11 +226,11 @@ class Model:
         """Limit the total cost of the moves."""
         limit = int(budget * COST_SCALE + ROUNDING_SLACK)
         counts = [count for _, count in self.move_terms]
-        costs = [int(self.scaled_costs[kind]) for kind, _ in self.move_terms]
+        costs = [int(self.scaled_costs[vm_class]) for vm_class, _ in self.move_terms]
         self.model.add(self._weighted_sum(counts, costs) <= limit)
 
         # Redundant, but it helps the solver: an emptied machine costs all its VMs.
-        emptying_costs = np.einsum("qnv,q->n", self.kinds.counts, self.scaled_costs)
+        emptying_costs = np.einsum("qnv,q->n", self.vm_classes.counts, self.scaled_costs)
         self.model.add(sum(int(emptying_costs[pm]) * emptied for pm, emptied in self.is_emptied.items()) <= limit)
 
     # Solving
@@ -253,16 +257,16 @@ class Model:
         if not self.has_goal:
             bound = (bound + self._max_rounding_error()) * self.step
 
-        counts = np.zeros_like(self.kinds.counts)
+        counts = np.zeros_like(self.vm_classes.counts)
         for places in self.places:
             for place in places:
-                counts[place.kind, place.pm, place.variant] = solver.value(place.n_vms)
+                counts[place.vm_class, place.pm, place.variant] = solver.value(place.n_vms)
         return ModelResult(counts, bound)
 
     def _add_hints(self, counts: LongArray) -> None:
         for places in self.places:
             for place in places:
-                self.model.add_hint(place.n_vms, int(counts[place.kind, place.pm, place.variant]))
+                self.model.add_hint(place.n_vms, int(counts[place.vm_class, place.pm, place.variant]))
         if not self.is_emptied:
             return
 
@@ -270,58 +274,58 @@ class Model:
         for pm, emptied in self.is_emptied.items():
             self.model.add_hint(emptied, not counts[:, pm].any())
         for pm, departures in enumerate(self.departures):
-            for kind, variant, n_initial, n_leaving in departures:
-                self.model.add_hint(n_leaving, max(n_initial - int(counts[kind, pm, variant]), 0))
+            for vm_class, variant, n_initial, n_leaving in departures:
+                self.model.add_hint(n_leaving, max(n_initial - int(counts[vm_class, pm, variant]), 0))
 
     # Variables and constraints
 
     def _add_places(self) -> None:
-        """Add the variables of each kind, and require that all its VMs are somewhere."""
-        kinds = self.kinds
-        for kind, shape in enumerate(kinds.shape):
-            n_total = int(kinds.counts[kind].sum())
+        """Add the variables of each class, and require that all its VMs are somewhere."""
+        vm_classes = self.vm_classes
+        for vm_class, shape in enumerate(vm_classes.shape):
+            n_total = int(vm_classes.counts[vm_class].sum())
             variables = []
 
-            for pm in np.flatnonzero(kinds.may_enter[kind] | kinds.counts[kind].any(axis=1)).tolist():
+            for pm in np.flatnonzero(vm_classes.may_enter[vm_class] | vm_classes.counts[vm_class].any(axis=1)).tolist():
                 for variant in range(int(self.cluster.n_variants[shape])):
-                    max_count = int(kinds.counts[kind, pm, variant])
-                    if kinds.may_enter[kind, pm]:
-                        max_count = self._max_count(kind, pm, variant, n_total)
+                    max_count = int(vm_classes.counts[vm_class, pm, variant])
+                    if vm_classes.may_enter[vm_class, pm]:
+                        max_count = self._max_count(vm_class, pm, variant, n_total)
                     if max_count != 0:
-                        variables.append(self._add_place(kind, pm, variant, max_count))
+                        variables.append(self._add_place(vm_class, pm, variant, max_count))
 
             self.model.add(sum(variables) == n_total)
 
-    def _add_place(self, kind: int, pm: int, variant: int, max_count: int) -> "IntVar":
+    def _add_place(self, vm_class: int, pm: int, variant: int, max_count: int) -> "IntVar":
         n_vms = self.model.new_int_var(0, max_count, "")
-        self.places[pm].append(_Place(kind, pm, variant, n_vms))
+        self.places[pm].append(_Place(vm_class, pm, variant, n_vms))
 
-        n_initial = int(self.kinds.counts[kind, pm, variant])
+        n_initial = int(self.vm_classes.counts[vm_class, pm, variant])
         if self.has_machine_prices and n_initial == max_count:  # nothing can arrive, so no variable is needed
-            self.move_terms.append((kind, n_initial - n_vms))
+            self.move_terms.append((vm_class, n_initial - n_vms))
         elif n_initial:
             n_leaving = self.model.new_int_var(0, n_initial, "")
             self.model.add(n_vms + n_leaving >= n_initial)
-            self.move_terms.append((kind, n_leaving))
-            self.departures[pm].append(_Departure(kind, variant, n_initial, n_leaving))
+            self.move_terms.append((vm_class, n_leaving))
+            self.departures[pm].append(_Departure(vm_class, variant, n_initial, n_leaving))
         return n_vms
 
-    def _max_count(self, kind: int, pm: int, variant: int, n_total: int) -> int:
-        """Return how many of the kind's `n_total` VMs fit on the machine once all other movable VMs have left it."""
-        demand = self.demand[kind, variant]
-        room = self.free[:, pm] + np.einsum("qv,qvr->r", self.kinds.counts[:, pm], self.demand)
+    def _max_count(self, vm_class: int, pm: int, variant: int, n_total: int) -> int:
+        """Return how many of the class's `n_total` VMs fit on the machine once all other movable VMs have left it."""
+        demand = self.demand[vm_class, variant]
+        room = self.free[:, pm] + np.einsum("qv,qvr->r", self.vm_classes.counts[:, pm], self.demand)
         return int((room[demand > 0] // demand[demand > 0]).min(initial=n_total))
 
     def _usage(self, pm: int, resource: int) -> _Usage:
         counts = []
         demands = []
         for place in self.places[pm]:
-            demand = int(self.demand[place.kind, place.variant, resource])
+            demand = int(self.demand[place.vm_class, place.variant, resource])
             if demand:
                 counts.append(place.n_vms)
                 demands.append(demand)
 
-        initial_use = int(np.einsum("qv,qv->", self.kinds.counts[:, pm], self.demand[:, :, resource]))
+        initial_use = int(np.einsum("qv,qv->", self.vm_classes.counts[:, pm], self.demand[:, :, resource]))
         return _Usage(counts, demands, limit=int(self.free[resource, pm]) + initial_use)
 
     def _add_capacities(self) -> None:
@@ -339,14 +343,14 @@ class Model:
             n_domains = int(domain_of.max()) + 1
 
             is_member = (cluster.group_of == group).any(axis=1)
-            is_fixed_member = is_member & (self.kinds.kind_of == FIXED)
+            is_fixed_member = is_member & (self.vm_classes.vm_class_of == FIXED)
             n_initial = np.bincount(domain_of[cluster.bin_of[is_member]], minlength=n_domains)
             n_fixed = np.bincount(domain_of[cluster.bin_of[is_fixed_member]], minlength=n_domains)
 
             for domain in range(n_domains):
                 domain_pms = np.flatnonzero(domain_of == domain)
                 domain_places = [place for pm in domain_pms for place in self.places[pm]]
-                places = [place for place in domain_places if self.kinds.in_group[place.kind, group]]
+                places = [place for place in domain_places if self.vm_classes.in_group[place.vm_class, group]]
                 if places:
                     self._limit_members(places, limit, int(n_initial[domain]), int(n_fixed[domain]))
 
@@ -358,8 +362,8 @@ class Model:
 
         # A domain that starts above the limit may stay so, as long as no member arrives.
         has_arrivals = self.model.new_bool_var("")
-        for kind, pm, variant, n_vms in places:
-            self.model.add(n_vms <= int(self.kinds.counts[kind, pm, variant])).only_enforce_if(~has_arrivals)
+        for vm_class, pm, variant, n_vms in places:
+            self.model.add(n_vms <= int(self.vm_classes.counts[vm_class, pm, variant])).only_enforce_if(~has_arrivals)
         self.model.add(n_members <= limit).only_enforce_if(has_arrivals)
 
     # The gain
@@ -388,25 +392,25 @@ class Model:
 
     def _constant_gain(self, pm: int) -> int:
         """Return the gain, in steps, of a machine that no VM can enter or leave."""
-        chunk_gain = float(self.coefficients.chunk_gain @ chunks_of(self.rules, self.free[:, [pm]])[:, 0])
+        chunk_gain = float(self.coefficients.chunk_gain @ chunks_of(self.compiled_objective, self.free[:, [pm]])[:, 0])
         holds_vms = (self.cluster.bin_of == pm).any()
         emptied_gain = 0.0 if holds_vms else self.emptied_gains[pm]
         return self._in_steps(chunk_gain + emptied_gain)
 
     def _holds_fixed_vm(self, pm: int) -> bool:
-        return bool((self.kinds.kind_of[self.cluster.bin_of == pm] == FIXED).any())
+        return bool((self.vm_classes.vm_class_of[self.cluster.bin_of == pm] == FIXED).any())
 
     def _add_chunk_count(self, pm: int, term: int) -> "LinearExprT":
         """Return an expression that is at most the machine's chunks of a term. Maximising raises it to that number."""
-        chunk = int(self.rules.term_chunk[term])
+        chunk = int(self.compiled_objective.term_chunk[term])
 
         per_cell = []
-        for resource in term_rows(self.rules, term):
+        for resource in term_rows(self.compiled_objective, term):
             counts, demands, limit = self._usage(pm, resource)
             n_chunks = self.model.new_int_var(0, max(limit // chunk, 0), "")
             self.model.add(self._weighted_sum([*counts, n_chunks], [*demands, chunk]) <= limit)
             per_cell.append(n_chunks)
-        if self.rules.term_nodes[term] != 2:
+        if self.compiled_objective.term_nodes[term] != 2:
             return sum(per_cell)
 
         # The two halves of a chunk must lie on different cells.
@@ -426,7 +430,7 @@ class Model:
                 self.model.add(self._weighted_sum([*counts, emptied], [*demands, limit]) <= limit)
 
         for place in self.places[pm]:
-            if not self.has_machine_prices or not self.demand[place.kind].any():
+            if not self.has_machine_prices or not self.demand[place.vm_class].any():
                 self.model.add(place.n_vms == 0).only_enforce_if(emptied)
 
         if self.has_machine_prices:
@@ -442,5 +446,5 @@ class Model:
         """Return by how many steps the rounded gain minus price can differ from the true one."""
         if not self.is_rounded:
             return 0.0
-        max_chunks = chunks_of(self.rules, self.cluster.capacity.astype(np.int64)).sum()
+        max_chunks = chunks_of(self.compiled_objective, self.cluster.capacity.astype(np.int64)).sum()
         return 0.5 * (float(max_chunks) + self.cluster.n_pms + len(self.move_terms))

@@ -12,18 +12,18 @@ import numpy as np
 from allocenv.core import IntArray, LongArray
 from allocenv.core.solving import clock
 from allocenv.problems.vm.cluster.cluster import Cluster
-from allocenv.problems.vm.reward.objective import Coefficients, Rules, coefficients_of, objective_of
-from allocenv.problems.vm.solvers.exact.columns import ColumnGeneration, Prices
+from allocenv.problems.vm.reward.objective import Coefficients, CompiledObjective, coefficients_of, objective_of
+from allocenv.problems.vm.solvers.exact.columns import ColumnGeneration, DualPrices
 from allocenv.problems.vm.solvers.exact.full_model import BUILD_SECONDS_PER_PLACE, COST_SCALE, ModelResult, solve_model
 from allocenv.problems.vm.solvers.exact.lattice import lattice_of
 from allocenv.problems.vm.solvers.exact.vm_classes import (
     FEW_PLACES,
     FIXED,
-    Kinds,
+    VMClasses,
     counts_of,
-    kinds_of,
     moves_between,
     placement_of,
+    vm_classes_of,
 )
 from allocenv.utils.errors import UserError
 
@@ -32,8 +32,8 @@ BOUND_TIME_FRACTION = 0.6  # the fraction of the remaining time given to each bo
 SAMPLE_PMS = 600  # larger clusters warm-start with prices from a sample of this many machines
 SAMPLE_TIME_FRACTION = 0.3  # the fraction of the remaining time given to pricing that sample
 
-# Column generation takes about as many rounds as there are kinds of VMs, and each round prices every kind on every
-# machine. This is the time for one kind on one machine.
+# Column generation takes about as many rounds as there are VM classes, and each round prices every class on every
+# machine. This is the time for one class on one machine.
 PRICING_SECONDS = 5e-7
 MAX_BUILD_FRACTION = 0.25  # CP-SAT makes no progress on a model that takes more than this fraction of the time to build
 
@@ -55,7 +55,7 @@ class ExactResult(NamedTuple):
 
 def solve_exact(
     cluster: Cluster,
-    rules: Rules,
+    objective: CompiledObjective,
     max_moves: int,
     seconds: float,
     start: tuple[IntArray, IntArray] | None = None,
@@ -68,7 +68,7 @@ def solve_exact(
 
     Args:
         cluster: the initial cluster.
-        rules: the objective.
+        objective: the objective.
         max_moves: the maximum number of displaced VMs.
         seconds: the time limit.
         start: a known placement (bin_of, variant_of). The result is at least as good.
@@ -78,65 +78,72 @@ def solve_exact(
         ValueError: the objective includes `balance` or `fill`; `max_moves` is negative; or `start` displaces too
             many VMs, moves one that may not move, or exceeds a capacity.
     """
-    if rules.load_weight or rules.fill_weight:
+    if objective.load_weight or objective.fill_weight:
         raise UserError("Expected an objective without `balance` and `fill`, which have no exact solver.")
     if max_moves < 0:
         raise ValueError(f"Expected max_moves >= 0, got {max_moves}.")
 
-    search = _ExactSearch(cluster, rules, max_moves, seconds, workers)
-    plan = search.evaluate(search.kinds.counts)
+    search = _ExactSearch(cluster, objective, max_moves, seconds, workers)
+    plan = search.evaluate(search.vm_classes.counts)
     if start is not None:
         plan = search.better_plan(plan, search.validate_start(*start))
 
-    if np.isfinite(rules.goal):
+    if np.isfinite(objective.goal):
         shortest, min_moves = search.minimise_moves(plan)
         if shortest is not None:
             return search.result(shortest, shortest.n_moves, min_moves)
 
     plan, bound = search.minimise_value(plan)
     if np.isfinite(bound):  # one that was cut short can be below the objective without any fragment or machine in use
-        bound = max(bound, 0.0 - rules.empty_weight)
+        bound = max(bound, 0.0 - objective.empty_weight)
     return search.result(plan, plan.value, bound)
 
 
 def cheapest_assignment(
-    cluster: Cluster, rules: Rules, max_moves: int, seconds: float, start: tuple[IntArray, IntArray], workers: int = 2
+    cluster: Cluster,
+    objective: CompiledObjective,
+    max_moves: int,
+    seconds: float,
+    start: tuple[IntArray, IntArray],
+    workers: int = 2,
 ) -> tuple[IntArray, IntArray, float]:
     """Find the placement that is as good as `start` and whose moves cost least. The arguments are as for `solve_exact`.
 
     Returns:
         Its `bin_of` and `variant_of`, and a lower bound on the total cost of such moves.
     """
-    goal = objective_of(cluster, rules, *start)
-    goal_rules = rules._replace(goal=goal, move_price=0.0)
+    goal = objective_of(cluster, objective, *start)
+    goal_objective = objective._replace(goal=goal, move_price=0.0)
 
     costs = np.unique(cluster.cost[cluster.can_move])
     if len(costs) <= 1 and (costs > 0).all():  # then the fewest moves are the cheapest
-        shortest = solve_exact(cluster, goal_rules, max_moves, seconds, start, workers)
+        shortest = solve_exact(cluster, goal_objective, max_moves, seconds, start, workers)
         return shortest.bin_of, shortest.variant_of, shortest.bound * float(costs.max(initial=0.0)) + TOLERANCE
 
-    kinds = kinds_of(cluster, rules._replace(move_price=1.0))  # with a price, kinds differ in their cost
-    coefficients = coefficients_of(cluster, goal_rules)
+    vm_classes = vm_classes_of(
+        cluster, objective._replace(move_price=1.0)
+    )  # with a price, classes differ in their cost
+    coefficients = coefficients_of(cluster, goal_objective)
     result = solve_model(
         cluster,
-        goal_rules,
+        goal_objective,
         coefficients,
-        kinds,
+        vm_classes,
         max_moves,
         deadline=clock.tick() + seconds,
-        hint=counts_of(kinds, *start),
+        hint=counts_of(vm_classes, *start),
         goal=(coefficients.base - goal - TOLERANCE) / coefficients.unit,
         workers=workers,
     )
     if result is None:
         return *start, 0.0
 
-    bin_of, variant_of = start if result.counts is None else placement_of(cluster, kinds, result.counts)
+    bin_of, variant_of = start if result.counts is None else placement_of(cluster, vm_classes, result.counts)
     rounding_slack = (0.5 * max_moves + 1) / COST_SCALE
     return bin_of, variant_of, result.bound / COST_SCALE + rounding_slack
 
 
-class _Plan(NamedTuple):
+class _Incumbent(NamedTuple):
     counts: LongArray  # [Q, N, V]
     objective: float
     value: float  # the objective plus the price of the moves
@@ -146,31 +153,35 @@ class _Plan(NamedTuple):
 class _ExactSearch:
     """The steps of `solve_exact`. Plans and bounds are in the objective's unit here, but in gains in the models."""
 
-    def __init__(self, cluster: Cluster, rules: Rules, max_moves: int, seconds: float, workers: int) -> None:
+    def __init__(
+        self, cluster: Cluster, objective: CompiledObjective, max_moves: int, seconds: float, workers: int
+    ) -> None:
         self.cluster = cluster
-        self.rules = rules
+        self.compiled_objective = objective
         self.max_moves = max_moves
         self.seconds = seconds
         self.deadline = clock.tick() + seconds
         self.workers = workers
-        self.coefficients = coefficients_of(cluster, rules)
-        self.kinds = kinds_of(cluster, rules)
+        self.coefficients = coefficients_of(cluster, objective)
+        self.vm_classes = vm_classes_of(cluster, objective)
 
-    def evaluate(self, counts: LongArray) -> _Plan:
-        moves_per_kind = moves_between(self.kinds.counts, counts)
-        objective = objective_of(self.cluster, self.rules, *placement_of(self.cluster, self.kinds, counts))
-        price = self.coefficients.unit * self.coefficients.move_price * float(moves_per_kind @ self.kinds.cost)
-        return _Plan(counts, objective, objective + price, int(moves_per_kind.sum()))
+    def evaluate(self, counts: LongArray) -> _Incumbent:
+        moves_per_vm_class = moves_between(self.vm_classes.counts, counts)
+        objective = objective_of(
+            self.cluster, self.compiled_objective, *placement_of(self.cluster, self.vm_classes, counts)
+        )
+        price = self.coefficients.unit * self.coefficients.move_price * float(moves_per_vm_class @ self.vm_classes.cost)
+        return _Incumbent(counts, objective, objective + price, int(moves_per_vm_class.sum()))
 
-    def better_plan(self, plan: _Plan, counts: LongArray | None) -> _Plan:
+    def better_plan(self, plan: _Incumbent, counts: LongArray | None) -> _Incumbent:
         """Return the plan with these counts if it has a lower value, and otherwise `plan`."""
         if counts is None:
             return plan
         candidate = self.evaluate(counts)
         return candidate if candidate.value < plan.value else plan
 
-    def result(self, plan: _Plan, value: float, bound: float) -> ExactResult:
-        bin_of, variant_of = placement_of(self.cluster, self.kinds, plan.counts)
+    def result(self, plan: _Incumbent, value: float, bound: float) -> ExactResult:
+        bin_of, variant_of = placement_of(self.cluster, self.vm_classes, plan.counts)
         bound = min(bound, value)
         return ExactResult(bin_of, variant_of, plan.objective, value, bound, proven=value <= bound + TOLERANCE)
 
@@ -178,26 +189,26 @@ class _ExactSearch:
         """Return the counts of a given placement, or raise ValueError if no plan may lead to it."""
         cluster = self.cluster
         is_displaced = (bin_of != cluster.bin_of) | (variant_of != cluster.variant_of)
-        if is_displaced[self.kinds.kind_of == FIXED].any():
+        if is_displaced[self.vm_classes.vm_class_of == FIXED].any():
             raise ValueError("Expected `start` to leave VMs that may not move where they are.")
         if (cluster.with_placement(bin_of, variant_of).used > cluster.capacity).any():
             raise ValueError("Expected `start` to keep every machine within its capacity.")
 
-        counts = counts_of(self.kinds, bin_of, variant_of)
-        n_moves = int(moves_between(self.kinds.counts, counts).sum())
+        counts = counts_of(self.vm_classes, bin_of, variant_of)
+        n_moves = int(moves_between(self.vm_classes.counts, counts).sum())
         if n_moves > self.max_moves:
             raise ValueError(f"Expected `start` to displace at most {self.max_moves} VMs, it displaces {n_moves}.")
         return counts
 
     # Without a goal
 
-    def minimise_value(self, plan: _Plan) -> tuple[_Plan, float]:
+    def minimise_value(self, plan: _Incumbent) -> tuple[_Incumbent, float]:
         """Return a plan whose value is at most that of the given one, and a lower bound on the value."""
-        if len(self.kinds.shape) == 0 or self.max_moves == 0:
+        if len(self.vm_classes.shape) == 0 or self.max_moves == 0:
             return plan, plan.value
 
         bound = -np.inf
-        if self.kinds.n_places <= FEW_PLACES:
+        if self.vm_classes.n_places <= FEW_PLACES:
             plan, bound = self._improve_by_model(plan, bound, self._deadline_after(BOUND_TIME_FRACTION))
         if plan.value > bound + TOLERANCE:
             plan, bound = self._improve_by_columns(plan, bound)
@@ -205,9 +216,9 @@ class _ExactSearch:
             plan, bound = self._improve_by_model(plan, bound, self.deadline)
         return plan, bound
 
-    def _improve_by_model(self, plan: _Plan, bound: float, deadline: float) -> tuple[_Plan, float]:
-        is_large = self.kinds.n_places > FEW_PLACES
-        if is_large and self.kinds.n_places * BUILD_SECONDS_PER_PLACE > MAX_BUILD_FRACTION * self.seconds:
+    def _improve_by_model(self, plan: _Incumbent, bound: float, deadline: float) -> tuple[_Incumbent, float]:
+        is_large = self.vm_classes.n_places > FEW_PLACES
+        if is_large and self.vm_classes.n_places * BUILD_SECONDS_PER_PLACE > MAX_BUILD_FRACTION * self.seconds:
             return plan, bound
 
         max_gain = self._to_gain(bound) if np.isfinite(bound) else None
@@ -216,12 +227,12 @@ class _ExactSearch:
             return plan, bound
         return self.better_plan(plan, result.counts), max(bound, self._to_objective(result.bound))
 
-    def _improve_by_columns(self, plan: _Plan, bound: float) -> tuple[_Plan, float]:
+    def _improve_by_columns(self, plan: _Incumbent, bound: float) -> tuple[_Incumbent, float]:
         n_priced_pms = min(self.cluster.n_pms, SAMPLE_PMS)
-        if len(self.kinds.shape) ** 2 * n_priced_pms * PRICING_SECONDS > self.seconds:
+        if len(self.vm_classes.shape) ** 2 * n_priced_pms * PRICING_SECONDS > self.seconds:
             return plan, bound
 
-        generation = _column_generation(self.cluster, self.rules, self.coefficients, self.kinds)
+        generation = _column_generation(self.cluster, self.compiled_objective, self.coefficients, self.vm_classes)
         if generation is None:
             return plan, bound
 
@@ -236,19 +247,21 @@ class _ExactSearch:
             plan = self.better_plan(plan, self._integer_plan(generation, self.max_moves))
         return plan, bound
 
-    def _sample_prices(self) -> Prices | None:
+    def _sample_prices(self) -> DualPrices | None:
         """Return the best prices for a random sample of the machines, with its share of the moves.
 
         Any prices give a bound. Those of a sample are nearly as good, and take a fraction of the time.
         """
         cluster = self.cluster
         pms = np.sort(np.random.default_rng(0).choice(cluster.n_pms, SAMPLE_PMS, replace=False))
-        sample_kinds = self.kinds._replace(
-            kind_of=self.kinds.kind_of[np.isin(cluster.bin_of, pms)],
-            may_enter=self.kinds.may_enter[:, pms],
-            counts=self.kinds.counts[:, pms],
+        sample_vm_classes = self.vm_classes._replace(
+            vm_class_of=self.vm_classes.vm_class_of[np.isin(cluster.bin_of, pms)],
+            may_enter=self.vm_classes.may_enter[:, pms],
+            counts=self.vm_classes.counts[:, pms],
         )
-        generation = _column_generation(cluster.subcluster(pms), self.rules, self.coefficients, sample_kinds)
+        generation = _column_generation(
+            cluster.subcluster(pms), self.compiled_objective, self.coefficients, sample_vm_classes
+        )
         if generation is None:
             return None
 
@@ -258,16 +271,16 @@ class _ExactSearch:
 
     # With a goal
 
-    def minimise_moves(self, known_plan: _Plan) -> tuple[_Plan | None, float]:
+    def minimise_moves(self, known_plan: _Incumbent) -> tuple[_Incumbent | None, float]:
         """Return the shortest plan found that reaches the goal, or None, and a lower bound on its number of moves."""
-        goal = self.rules.goal + TOLERANCE
+        goal = self.compiled_objective.goal + TOLERANCE
         goal_gain = self._to_gain(goal)
         shortest = known_plan if known_plan.objective <= goal else None
         min_moves = 0
 
         # Column generation gives a lower bound, and possibly a plan that meets it.
         generation = _column_generation(
-            self.cluster, self.rules, self.coefficients._replace(move_price=0.0), self.kinds
+            self.cluster, self.compiled_objective, self.coefficients._replace(move_price=0.0), self.vm_classes
         )
         if generation is not None:
             max_moves = self.max_moves if shortest is None else shortest.n_moves
@@ -306,20 +319,20 @@ class _ExactSearch:
                 min_moves = middle + 1
         return min_moves
 
-    def _shorter_plan(self, plan: _Plan | None, counts: LongArray) -> _Plan:
+    def _shorter_plan(self, plan: _Incumbent | None, counts: LongArray) -> _Incumbent:
         candidate = self.evaluate(counts)
         return candidate if plan is None or candidate.n_moves < plan.n_moves else plan
 
     # Helpers
 
     def _solve_model(
-        self, deadline: float, hint: _Plan, goal: float | None = None, bound: float | None = None
+        self, deadline: float, hint: _Incumbent, goal: float | None = None, bound: float | None = None
     ) -> ModelResult | None:
         return solve_model(
             self.cluster,
-            self.rules,
+            self.compiled_objective,
             self.coefficients,
-            self.kinds,
+            self.vm_classes,
             self.max_moves,
             deadline,
             hint.counts,
@@ -346,8 +359,8 @@ class _ExactSearch:
 
 
 def _column_generation(
-    cluster: Cluster, rules: Rules, coefficients: Coefficients, kinds: Kinds
+    cluster: Cluster, objective: CompiledObjective, coefficients: Coefficients, vm_classes: VMClasses
 ) -> ColumnGeneration | None:
     """Return the column generation for the cluster, or None if it has no lattice."""
-    lattice = lattice_of(cluster, rules, coefficients, kinds)
-    return None if lattice is None else ColumnGeneration(cluster, rules, coefficients, kinds, lattice)
+    lattice = lattice_of(cluster, objective, coefficients, vm_classes)
+    return None if lattice is None else ColumnGeneration(cluster, objective, coefficients, vm_classes, lattice)

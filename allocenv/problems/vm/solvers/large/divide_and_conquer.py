@@ -113,10 +113,10 @@ def divide_if_large(problem: VMRescheduling, solvers: Mapping[str, SolverSpec]) 
         return dict(solvers)
 
     agents = [name for name, spec in solvers.items() if spec.learned and spec.role != "none"]
-    rules = [name for name, spec in solvers.items() if spec.role == "start" and not spec.learned]
+    objective = [name for name, spec in solvers.items() if spec.role == "start" and not spec.learned]
 
-    portfolio = {name: spec for name, spec in solvers.items() if name not in agents + rules}
-    for name in agents + rules:
+    portfolio = {name: spec for name, spec in solvers.items() if name not in agents + objective}
+    for name in agents + objective:
         portfolio[name] = solvers[name]._replace(solver=Divided(solvers[name].solver), role="quick")
 
     # For `empty`, `balance` and `cpu:64x2`, the search gains no more on parts. Pending VMs may need any machine.
@@ -126,7 +126,7 @@ def divide_if_large(problem: VMRescheduling, solvers: Mapping[str, SolverSpec]) 
     return portfolio
 
 
-class _Job(NamedTuple):
+class _PartJob(NamedTuple):
     """The task of planning for one part."""
 
     label: int  # of the part
@@ -204,18 +204,18 @@ class _Rounds:
         budgets: LongArray = np.minimum(self._sum_by_part(part_of, self.plan.moves) + shares, self.problem.max_moves)
         return budgets
 
-    def _jobs(self, part_of: LongArray, budgets: LongArray) -> list[_Job]:
+    def _jobs(self, part_of: LongArray, budgets: LongArray) -> list[_PartJob]:
         moves = self.plan.moves
         indices = indices_by_label(part_of[moves[:, 1]], self.divider.n_parts)
         return [
-            _Job(label, part, moves[indices[label]], int(budgets[label]), self.options.draw_seed())
+            _PartJob(label, part, moves[indices[label]], int(budgets[label]), self.options.draw_seed())
             for label, part in enumerate(self.divider.parts(part_of))
             if budgets[label] > 0
         ]
 
     # Conquering
 
-    def _solve_in_parallel(self, jobs: Sequence[_Job]) -> _Outcomes:
+    def _solve_in_parallel(self, jobs: Sequence[_PartJob]) -> _Outcomes:
         """Solve the jobs from the first on, while the workers solve them from the last. Threads would wait for the GIL.
 
         This process waits for no worker. It repeats any job of theirs that is unfinished or has failed.
@@ -245,7 +245,7 @@ class _Rounds:
                 outcomes[job.label] = error
         return outcomes
 
-    def _supply_workers(self, unclaimed: deque[_Job], futures: dict[int, Future[IntArray]], seconds: float) -> None:
+    def _supply_workers(self, unclaimed: deque[_PartJob], futures: dict[int, Future[IntArray]], seconds: float) -> None:
         """Give the last unclaimed jobs to the workers, as far as these have room, and note their futures by label."""
         if clock.is_counted():  # which does not see other processes
             return
@@ -260,7 +260,7 @@ class _Rounds:
                 return
             futures[unclaimed.pop().label] = future
 
-    def _arguments(self, job: _Job, seconds: float) -> tuple[Solver, VMRescheduling, Cluster, _Job, float]:
+    def _arguments(self, job: _PartJob, seconds: float) -> tuple[Solver, VMRescheduling, Cluster, _PartJob, float]:
         """Return what `_solve_part` needs, which leaves out the rest of the cluster."""
         cluster = self.divider.cut_out(job.part)
         problem = replace(self.problem.for_instances([cluster]), max_moves=job.max_moves, goal=None)
@@ -304,7 +304,7 @@ def _solve_part(
     solver: Solver,
     problem: VMRescheduling,
     cluster: Cluster,
-    job: _Job,
+    job: _PartJob,
     seconds: float,
     stop: Callable[[], bool] = never,
 ) -> IntArray:

@@ -48,7 +48,7 @@ def best_moves(problem: VMRescheduling, cluster: Cluster, moves: IntArray, rates
     best_first = np.argsort(-rates, kind="stable")[: problem.max_moves]
     plan = rate_moves(problem, cluster, moves[best_first[rates[best_first] > MIN_RATE]])
 
-    reaches_goal = plan.objectives <= problem.rules.goal
+    reaches_goal = plan.objectives <= problem.compiled_objective.goal
     if reaches_goal.any():
         return rate_moves(problem, cluster, plan.moves[: reaches_goal.argmax()])
     if (plan.rates <= MIN_RATE).any():  # a chain was cut before it paid off

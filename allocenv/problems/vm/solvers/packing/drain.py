@@ -6,28 +6,28 @@ from allocenv.core import IntArray, LongArray
 from allocenv.core.resource_state import room_mask
 from allocenv.core.solving import clock
 from allocenv.problems.vm.cluster.cluster import Cluster, Move
-from allocenv.problems.vm.mutable_cluster import Placement
-from allocenv.problems.vm.reward.objective import Rules
+from allocenv.problems.vm.mutable_cluster import MutableCluster
+from allocenv.problems.vm.reward.objective import CompiledObjective
 
 
-def drain(cluster: Cluster, rules: Rules, max_moves: int, seconds: float = np.inf) -> IntArray:
+def drain(cluster: Cluster, objective: CompiledObjective, max_moves: int, seconds: float = np.inf) -> IntArray:
     """Return moves [n, 3] that empty machines, those with the fewest VMs first.
 
     The VMs of a machine move, largest first, to their best fit among the machines in use. A machine that cannot be
     emptied keeps all its VMs. There are no moves if the objective does not value emptied machines.
     """
-    if rules.empty_weight == 0:
+    if objective.empty_weight == 0:
         return np.zeros((0, 3), np.int32)
 
     deadline = clock.tick() + seconds
-    drainer = _Drainer(cluster, rules)
-    placement = drainer.placement
+    drainer = _Drainer(cluster, objective)
+    current = drainer.current
     moves: list[Move] = []
 
-    for pm in np.argsort(placement.n_held, kind="stable").tolist():
-        if placement.objective() <= rules.goal or len(moves) == max_moves or clock.tick() > deadline:
+    for pm in np.argsort(current.n_held, kind="stable").tolist():
+        if current.objective() <= objective.goal or len(moves) == max_moves or clock.tick() > deadline:
             break
-        if 0 < placement.n_held[pm] <= max_moves - len(moves):
+        if 0 < current.n_held[pm] <= max_moves - len(moves):
             moves += drainer.try_to_empty(pm)
 
     return np.array(moves, np.int32).reshape(-1, 3)
@@ -36,9 +36,9 @@ def drain(cluster: Cluster, rules: Rules, max_moves: int, seconds: float = np.in
 class _Drainer:
     """A placement whose machines are emptied one at a time."""
 
-    def __init__(self, cluster: Cluster, rules: Rules) -> None:
+    def __init__(self, cluster: Cluster, objective: CompiledObjective) -> None:
         self.cluster = cluster
-        self.placement = Placement(cluster, rules)
+        self.current = MutableCluster(cluster, objective)
         self.size = cluster.demand.max(axis=(1, 2))[cluster.shape_of]  # [M]
 
         # Machines in use only get fuller, so once a VM fits nowhere, neither will any VM of the same shape and class.
@@ -50,31 +50,31 @@ class _Drainer:
 
     def try_to_empty(self, pm: int) -> list[Move]:
         """Empty the machine and return the moves, or change nothing and return none."""
-        vms = np.flatnonzero(self.placement.bin_of == pm)
+        vms = np.flatnonzero(self.current.bin_of == pm)
         if not self.cluster.can_move[vms].all() or any(self.kind_of[vm] in self.stuck_kinds for vm in vms):
             return []
         return self._move_all(vms[np.argsort(-self.size[vms], kind="stable")], pm)
 
     def _move_all(self, vms: LongArray, pm: int) -> list[Move]:
-        placement = self.placement
+        current = self.current
         moves: list[Move] = []
         undo_moves: list[Move] = []
 
         for vm in vms.tolist():
-            variant = int(placement.variant_of[vm])
-            placement.remove(vm)
-            target = placement.best_fit(vm, excluded_pm=pm)
+            variant = int(current.variant_of[vm])
+            current.remove(vm)
+            target = current.best_fit(vm, excluded_pm=pm)
 
             if target is None:
-                placement.place(vm, pm, variant)
+                current.place(vm, pm, variant)
                 # Its kind is stuck only if no trial move took its room, and its peers cannot come here either.
-                if not moves and not room_mask(self.cluster.variant_demands(vm), placement.free[:, [pm]]).any():
+                if not moves and not room_mask(self.cluster.variant_demands(vm), current.free[:, [pm]]).any():
                     self.stuck_kinds.add(self.kind_of[vm])
                 for move in reversed(undo_moves):
-                    placement.move(*move)
+                    current.move(*move)
                 return []
 
-            placement.place(vm, *target)
+            current.place(vm, *target)
             moves.append((vm, *target))
             undo_moves.append((vm, pm, variant))
         return moves

@@ -16,7 +16,7 @@ from allocenv.jit import by_address, kernel
 from allocenv.problems.vm.cluster.cluster import Cluster, Move
 from allocenv.problems.vm.model import NO_VARIANT
 from allocenv.problems.vm.pending import waiting_mask
-from allocenv.problems.vm.reward.objective import Rules
+from allocenv.problems.vm.reward.objective import CompiledObjective
 from allocenv.problems.vm.solvers.layout import (
     ACTIVE,
     BIN,
@@ -64,16 +64,18 @@ class Scratch(NamedTuple):
     best_chain: LongArray  # [MAX_CHAIN, 3]
 
 
-def eject(cluster: Cluster, rules: Rules, max_moves: int, n_attempts: int, seconds: float = np.inf) -> IntArray:
+def eject(
+    cluster: Cluster, objective: CompiledObjective, max_moves: int, n_attempts: int, seconds: float = np.inf
+) -> IntArray:
     """Return at most `max_moves` moves (VM, machine, variant), [n, 3], that place each waiting VM once it has room.
 
     The best of `n_attempts` attempts is kept. All but the first use random resource weights, which varies the target
     machines and the order of equally important VMs.
     """
-    home = build_layout(cluster, rules)
+    home = build_layout(cluster, objective)
     deadline = clock.tick() + seconds
     value_of = {vm: leave_gain(home, vm) for vm in np.flatnonzero(waiting_mask(cluster)).tolist()}
-    scratch = allocate_scratch(home, rules)
+    scratch = allocate_scratch(home, objective)
     rng = np.random.default_rng(0)
 
     best_moves: list[Move] = []
@@ -97,10 +99,10 @@ def eject(cluster: Cluster, rules: Rules, max_moves: int, n_attempts: int, secon
     return np.array(best_moves, np.int32).reshape(-1, N_MOVE_COLUMNS)
 
 
-def allocate_scratch(layout: Layout, rules: Rules) -> Scratch:
+def allocate_scratch(layout: Layout, objective: CompiledObjective) -> Scratch:
     """Return scratch space in which each resource is normalised by the largest machine's capacity."""
     weight = 1 / np.maximum(layout.capacity.max(axis=0), 1)
-    weight[rules.term_resource] = 0.0  # the resources of placeholders
+    weight[objective.term_resource] = 0.0  # the resources of placeholders
 
     return Scratch(
         weight=weight,

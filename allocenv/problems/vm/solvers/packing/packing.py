@@ -17,7 +17,7 @@ from allocenv.core.solving import clock
 from allocenv.core.solving.solver import never
 from allocenv.jit.random import make_rng
 from allocenv.problems.vm.cluster.cluster import Cluster, Move
-from allocenv.problems.vm.reward.objective import Rules
+from allocenv.problems.vm.reward.objective import CompiledObjective
 from allocenv.problems.vm.solvers.layout import BIN, HOME_BIN, HOME_VARIANT, VARIANT, build_layout, copy_layout
 from allocenv.problems.vm.solvers.moves import EPSILON, N_LOG_COLUMNS, N_MOVE_COLUMNS, relocate
 from allocenv.problems.vm.solvers.packing.overload import (
@@ -47,19 +47,21 @@ class Packing:
 
     Args:
         cluster: the machines and VMs.
-        rules: the objective.
+        compiled_objective: the objective.
         is_waiting: which VMs are on placeholders, [M]. Placing them does not count as a move.
         max_moves: the maximum number of migrations.
         seed: the random seed.
     """
 
-    def __init__(self, cluster: Cluster, rules: Rules, is_waiting: BoolArray, max_moves: int, seed: int) -> None:
+    def __init__(
+        self, cluster: Cluster, objective: CompiledObjective, is_waiting: BoolArray, max_moves: int, seed: int
+    ) -> None:
         self.is_waiting = is_waiting
         self.max_moves = max_moves
         self.rng = np.random.default_rng(seed)
         self.kernel_rng = make_rng(seed)
 
-        self.start = build_layout(cluster, rules)  # here, the waiting VMs always stay on their placeholders
+        self.start = build_layout(cluster, objective)  # here, the waiting VMs always stay on their placeholders
         self.current = copy_layout(self.start)
         self.machines = np.setdiff1d(np.flatnonzero(cluster.active), cluster.bin_of[is_waiting])
         self.is_large = len(self.machines) > MAX_MACHINES
@@ -68,7 +70,7 @@ class Packing:
         demand = cluster.demand[cluster.shape_of, cluster.variant_of]
         is_contested = np.asarray(cluster.demand[np.unique(cluster.shape_of)].any(axis=(0, 1)))  # as any variant
         if is_waiting.any():
-            is_contested[rules.term_resource] = False
+            is_contested[objective.term_resource] = False
         self.resources = np.flatnonzero(is_contested)
 
         shape_demand = self.start.demand[:, :, self.resources].astype(np.float64)

@@ -15,7 +15,7 @@ from allocenv.jit import by_address, kernel
 from allocenv.jit.random import scramble
 from allocenv.problems.vm.cluster.cluster import Cluster
 from allocenv.problems.vm.pending import waiting_mask
-from allocenv.problems.vm.reward.objective import Rules
+from allocenv.problems.vm.reward.objective import CompiledObjective
 from allocenv.problems.vm.solvers.layout import BIN, HOME_BIN, KIND, Layout, build_layout
 from allocenv.problems.vm.solvers.moves import EPSILON, N_MOVE_COLUMNS, NO_PM, is_legal, leave_gain, relocate
 
@@ -68,12 +68,14 @@ class SearchTree(NamedTuple):
     best_pms: LongArray  # [w]  the machine of each waiting VM in the best state, or NO_PM
 
 
-def search_reachable(cluster: Cluster, rules: Rules, max_moves: int, seconds: float) -> ReachableResult | None:
+def search_reachable(
+    cluster: Cluster, objective: CompiledObjective, max_moves: int, seconds: float
+) -> ReachableResult | None:
     """Return the best placement within `max_moves` migrations that is found in time.
 
     Returns None if the cluster is too large, if VMs have several variants, or if their moves differ in cost.
     """
-    layout = build_layout(cluster, rules)
+    layout = build_layout(cluster, objective)
     is_waiting = waiting_mask(cluster)
     waiting = np.flatnonzero(is_waiting)
     pms = np.setdiff1d(np.flatnonzero(cluster.active), cluster.bin_of[is_waiting])

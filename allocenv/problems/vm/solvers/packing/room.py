@@ -9,7 +9,7 @@ from allocenv.core.solving import clock
 from allocenv.core.solving.solver import never
 from allocenv.problems.vm.cluster.cluster import Cluster, Move
 from allocenv.problems.vm.pending import waiting_mask
-from allocenv.problems.vm.reward.objective import Rules
+from allocenv.problems.vm.reward.objective import CompiledObjective
 from allocenv.problems.vm.solvers.layout import BIN, HOME_BIN, HOME_VARIANT, SHAPE, VARIANT
 from allocenv.problems.vm.solvers.moves import N_MOVE_COLUMNS, leave_gain, relocate
 from allocenv.problems.vm.solvers.packing.packing import Packing
@@ -20,7 +20,12 @@ MAX_TRIALS = 200_000
 
 
 def make_room(
-    cluster: Cluster, rules: Rules, max_moves: int, seconds: float, seed: int, stop: Callable[[], bool] = never
+    cluster: Cluster,
+    objective: CompiledObjective,
+    max_moves: int,
+    seconds: float,
+    seed: int,
+    stop: Callable[[], bool] = never,
 ) -> IntArray:
     """Return migrations that make room for waiting VMs, followed by one move for each VM placed, [n, 3].
 
@@ -29,13 +34,13 @@ def make_room(
 
     Args:
         cluster: the initial cluster, with its waiting VMs on placeholders.
-        rules: the `pending` objective.
+        objective: the `pending` objective.
         max_moves: the maximum number of migrations. Placing a waiting VM does not count as one.
         seconds: the time limit.
         seed: the random seed.
         stop: ends the search early once it returns True.
     """
-    search = _RoomSearch(cluster, rules, max_moves, seed)
+    search = _RoomSearch(cluster, objective, max_moves, seed)
     packing = search.packing
     deadline = clock.tick() + seconds
 
@@ -60,9 +65,9 @@ def make_room(
 class _RoomSearch:
     """The best packing so far, and the waiting VMs in the order in which they are tried."""
 
-    def __init__(self, cluster: Cluster, rules: Rules, max_moves: int, seed: int) -> None:
+    def __init__(self, cluster: Cluster, objective: CompiledObjective, max_moves: int, seed: int) -> None:
         is_waiting = waiting_mask(cluster)
-        self.packing = Packing(cluster, rules, is_waiting, max_moves, seed)
+        self.packing = Packing(cluster, objective, is_waiting, max_moves, seed)
         self.value_of = {vm: leave_gain(self.packing.start, vm) for vm in np.flatnonzero(is_waiting).tolist()}
         self.waiting = sorted(self.value_of, key=lambda vm: (-self.value_of[vm], self.packing.size[vm]))
 

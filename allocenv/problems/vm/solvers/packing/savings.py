@@ -16,9 +16,9 @@ from allocenv.core.solving import clock
 from allocenv.core.solving.mip import run_milp
 from allocenv.core.solving.solver import never
 from allocenv.problems.vm.cluster.cluster import Cluster
-from allocenv.problems.vm.reward.objective import Rules, coefficients_of
+from allocenv.problems.vm.reward.objective import CompiledObjective, coefficients_of
 from allocenv.problems.vm.solvers.exact.full_model import solve_model
-from allocenv.problems.vm.solvers.exact.vm_classes import counts_of, kinds_of, placement_of
+from allocenv.problems.vm.solvers.exact.vm_classes import counts_of, placement_of, vm_classes_of
 from allocenv.problems.vm.solvers.layout import BIN
 from allocenv.problems.vm.solvers.moves import EPSILON, MOVE_PM, MOVE_VM, N_MOVE_COLUMNS
 from allocenv.problems.vm.solvers.ordering import order_moves
@@ -63,7 +63,7 @@ class SavingsPlan(NamedTuple):
 
 def maximise_savings(
     cluster: Cluster,
-    rules: Rules,
+    objective: CompiledObjective,
     max_moves: int,
     seconds: float,
     seed: int = 0,
@@ -77,7 +77,7 @@ def maximise_savings(
 
     Args:
         cluster: the initial cluster, which must have machine prices.
-        rules: the objective, which determines the order of the moves.
+        objective: the objective, which determines the order of the moves.
         max_moves: the maximum number of moves.
         seconds: the time limit.
         seed: the random seed.
@@ -86,7 +86,7 @@ def maximise_savings(
         stop: ends the search early once it returns True.
         use_full_model: whether to spend most of the time on the full CP-SAT model, if the cluster is small enough.
     """
-    search = _SavingsSearch(cluster, rules, max_moves, seed, min_ratio, budget, stop)
+    search = _SavingsSearch(cluster, objective, max_moves, seed, min_ratio, budget, stop)
     start_time = clock.tick()
 
     search_seconds = seconds
@@ -161,7 +161,7 @@ class _SavingsSearch:
     def __init__(
         self,
         cluster: Cluster,
-        rules: Rules,
+        objective: CompiledObjective,
         max_moves: int,
         seed: int,
         min_ratio: float,
@@ -169,7 +169,7 @@ class _SavingsSearch:
         stop: Callable[[], bool],
     ) -> None:
         self.cluster = cluster
-        self.rules = rules
+        self.compiled_objective = objective
         self.max_moves = max_moves
         self.min_ratio = min_ratio
         self.budget = budget
@@ -182,7 +182,7 @@ class _SavingsSearch:
         self.relative_price: Array = cluster.price / max(float(cluster.price[cluster.active].sum()), EPSILON)
         self.total_disruption = disruption_of(cluster)
 
-        packing = Packing(cluster, rules, np.zeros(cluster.n_vms, np.bool_), max_moves, seed)
+        packing = Packing(cluster, objective, np.zeros(cluster.n_vms, np.bool_), max_moves, seed)
         self.initial = _Draft(packing, is_closed=self.n_held == 0, emptied=[])
 
     def run(self, deadline: float) -> tuple[_Draft, float]:
@@ -223,25 +223,25 @@ class _SavingsSearch:
         """Return the moves that the full model finds when it starts from these, and an upper bound on the value."""
         cluster = self.cluster
         in_use = self.n_held > 0
-        rules = self.rules._replace(move_price=1.0)  # with a price, kinds differ in their cost
+        objective = self.compiled_objective._replace(move_price=1.0)  # with a price, classes differ in their cost
 
         # An empty machine may replace a more expensive one, unless its price is unknown.
-        kinds = kinds_of(cluster, rules)
-        kinds = kinds._replace(may_enter=kinds.may_enter & (in_use | (self.relative_price > 0)))
+        vm_classes = vm_classes_of(cluster, objective)
+        vm_classes = vm_classes._replace(may_enter=vm_classes.may_enter & (in_use | (self.relative_price > 0)))
 
-        coefficients = coefficients_of(cluster, rules)
+        coefficients = coefficients_of(cluster, objective)
         move_price = self.min_ratio / self.total_disruption
         coefficients = coefficients._replace(chunk_gain=np.zeros_like(coefficients.chunk_gain), move_price=move_price)
 
         start = cluster.after_moves(moves.tolist())
         result = solve_model(
             cluster,
-            rules,
+            objective,
             coefficients,
-            kinds,
+            vm_classes,
             self.max_moves,
             deadline,
-            hint=counts_of(kinds, start.bin_of, start.variant_of),
+            hint=counts_of(vm_classes, start.bin_of, start.variant_of),
             workers=1,
             emptied_gains=self.relative_price,
             budget=self.budget,
@@ -250,7 +250,7 @@ class _SavingsSearch:
             return moves, np.inf
 
         if result.counts is not None:
-            moves = order_moves(cluster, self.rules, *placement_of(cluster, kinds, result.counts))
+            moves = order_moves(cluster, self.compiled_objective, *placement_of(cluster, vm_classes, result.counts))
         already_saved = float(
             self.relative_price[cluster.active & ~in_use].sum()
         )  # the model counts these machines too

@@ -11,10 +11,10 @@ from allocenv.problems.vm.solvers.exact import solver
 from allocenv.problems.vm.solvers.exact.columns import ColumnGeneration
 from allocenv.problems.vm.solvers.exact.lattice import lattice_of
 from allocenv.problems.vm.solvers.exact.solver import solve_exact
-from allocenv.problems.vm.solvers.exact.vm_classes import kinds_of
+from allocenv.problems.vm.solvers.exact.vm_classes import vm_classes_of
 from tests.reference import vm_reference as reference
 from tests.support.vm_crowded_clusters import crowded_cluster
-from tests.support.vm_examples import random_cluster, rules_of
+from tests.support.vm_examples import compiled_objective_of, random_cluster
 
 SECONDS = 20.0
 OBJECTIVES = [
@@ -48,17 +48,17 @@ def random_case(seed: int) -> Case:
 
 
 def assert_exact_finds_the_optimum(case: Case) -> None:
-    rules = rules_of(case.cluster, case.objective, move_price=case.move_price)
+    objective = compiled_objective_of(case.cluster, case.objective, move_price=case.move_price)
     assignments = reference.after_displacing(case.cluster, case.max_moves)
-    optimum = reference.lowest_value(case.cluster, rules, assignments)
+    optimum = reference.lowest_value(case.cluster, objective, assignments)
 
-    result = solve_exact(case.cluster, rules, case.max_moves, SECONDS)
+    result = solve_exact(case.cluster, objective, case.max_moves, SECONDS)
 
     places = reference.as_places(result.bin_of, result.variant_of)
     assert result.proven
     assert result.value == pytest.approx(optimum, abs=1e-9)
     assert result.bound == pytest.approx(optimum, abs=1e-9)
-    assert result.objective == pytest.approx(reference.objective(case.cluster, rules, places), abs=1e-9)
+    assert result.objective == pytest.approx(reference.objective(case.cluster, objective, places), abs=1e-9)
     assert places in assignments
 
 
@@ -89,19 +89,19 @@ def test_the_full_model_alone_finds_the_best_assignment(seed, monkeypatch):
 @pytest.mark.parametrize("seed", range(200, 230))
 def test_the_bound_from_column_generation_is_never_above_the_optimum(seed):
     cluster, objective, move_price, max_moves = random_case(seed)
-    rules = rules_of(cluster, objective, move_price=move_price)
-    coefficients = coefficients_of(cluster, rules)
-    kinds = kinds_of(cluster, rules)
-    lattice = lattice_of(cluster, rules, coefficients, kinds)
+    compiled_objective = compiled_objective_of(cluster, objective, move_price=move_price)
+    coefficients = coefficients_of(cluster, compiled_objective)
+    vm_classes = vm_classes_of(cluster, compiled_objective)
+    lattice = lattice_of(cluster, compiled_objective, coefficients, vm_classes)
     if lattice is None:  # column generation does not apply
         return
 
-    generation = ColumnGeneration(cluster, rules, coefficients, kinds, lattice)
+    generation = ColumnGeneration(cluster, compiled_objective, coefficients, vm_classes, lattice)
     generation.run(max_moves, np.inf)
 
     # The prices found for one limit on the moves also give a bound for any other limit.
     for n_moves in range(max_moves + 1):
-        optimum = reference.lowest_value(cluster, rules, reference.after_displacing(cluster, n_moves))
+        optimum = reference.lowest_value(cluster, compiled_objective, reference.after_displacing(cluster, n_moves))
         assert coefficients.base - coefficients.unit * generation.bound(n_moves) <= optimum + 1e-9
 
 
@@ -110,14 +110,16 @@ def test_the_bound_from_column_generation_is_never_above_the_optimum(seed):
 def test_exact_reaches_a_goal_with_the_fewest_moves(seed):
     cluster, objective, _, max_moves = random_case(seed)
     assignments = reference.after_displacing(cluster, max_moves)
-    values = sorted({reference.objective(cluster, rules_of(cluster, objective), places) for places in assignments})
+    values = sorted(
+        {reference.objective(cluster, compiled_objective_of(cluster, objective), places) for places in assignments}
+    )
     goal = values[len(values) // 3] + 1e-9
-    rules = rules_of(cluster, objective, goal=goal)
+    compiled_objective = compiled_objective_of(cluster, objective, goal=goal)
 
-    result = solve_exact(cluster, rules, max_moves, SECONDS)
+    result = solve_exact(cluster, compiled_objective, max_moves, SECONDS)
 
     assert result.proven
-    assert result.value == reference.fewest_moves(cluster, rules, assignments)
+    assert result.value == reference.fewest_moves(cluster, compiled_objective, assignments)
     assert result.objective <= goal
 
 
@@ -125,18 +127,20 @@ def test_exact_reaches_a_goal_with_the_fewest_moves(seed):
 def test_no_sequence_of_moves_beats_exact(seed):
     """Exact may be better than every sequence, because VMs that trade places can need an extra move."""
     cluster, objective, move_price, max_moves = random_case(seed)
-    rules = rules_of(cluster, objective, move_price=move_price)
+    compiled_objective = compiled_objective_of(cluster, objective, move_price=move_price)
 
-    best_sequence_value = reference.lowest_value(cluster, rules, reference.after_sequences(cluster, max_moves))
+    best_sequence_value = reference.lowest_value(
+        cluster, compiled_objective, reference.after_sequences(cluster, max_moves)
+    )
 
-    assert solve_exact(cluster, rules, max_moves, SECONDS).value <= best_sequence_value + 1e-9
+    assert solve_exact(cluster, compiled_objective, max_moves, SECONDS).value <= best_sequence_value + 1e-9
 
 
 @pytest.mark.parametrize("seed", range(500, 530))
 def test_the_objective_of_an_assignment_matches_the_reference(seed):
     cluster, objective, _, _ = random_case(seed)
-    rules = rules_of(cluster, objective)
+    compiled_objective = compiled_objective_of(cluster, objective)
 
-    value = objective_of(cluster, rules, cluster.bin_of, cluster.variant_of)
+    value = objective_of(cluster, compiled_objective, cluster.bin_of, cluster.variant_of)
 
-    assert value == pytest.approx(reference.value(cluster, rules), abs=1e-12)
+    assert value == pytest.approx(reference.value(cluster, compiled_objective), abs=1e-12)

@@ -1,4 +1,4 @@
-"""The pricing step of column generation, which finds the most valuable change to each type of machine."""
+"""The pricing step of column generation, which finds the most valuable change to each class of machine."""
 
 from itertools import product
 
@@ -6,11 +6,11 @@ import numpy as np
 import pytest
 
 from allocenv.problems.vm.reward.objective import coefficients_of
-from allocenv.problems.vm.solvers.exact.columns import ColumnGeneration, Prices
+from allocenv.problems.vm.solvers.exact.columns import ColumnGeneration, DualPrices
 from allocenv.problems.vm.solvers.exact.lattice import lattice_of
-from allocenv.problems.vm.solvers.exact.vm_classes import kinds_of
+from allocenv.problems.vm.solvers.exact.vm_classes import vm_classes_of
 from tests.support.vm_crowded_clusters import crowded_cluster
-from tests.support.vm_examples import rules_of
+from tests.support.vm_examples import compiled_objective_of
 
 N_PARTS = 3  # a VM is on the first cell, on the second, or on both
 MAX_CHANGED_VMS = 4
@@ -19,35 +19,37 @@ MAX_CHANGED_VMS = 4
 def column_generation(seed: int, objective: str) -> ColumnGeneration:
     # With memory tied to cores, pricing relaxes no capacity, so it is exact.
     cluster = crowded_cluster(seed, cells=1 + seed % 2, tied_memory=True)
-    rules = rules_of(cluster, objective)
-    coefficients = coefficients_of(cluster, rules)
-    kinds = kinds_of(cluster, rules)
+    compiled_objective = compiled_objective_of(cluster, objective)
+    coefficients = coefficients_of(cluster, compiled_objective)
+    vm_classes = vm_classes_of(cluster, compiled_objective)
 
-    lattice = lattice_of(cluster, rules, coefficients, kinds)
+    lattice = lattice_of(cluster, compiled_objective, coefficients, vm_classes)
     assert lattice is not None
-    return ColumnGeneration(cluster, rules, coefficients, kinds, lattice)
+    return ColumnGeneration(cluster, compiled_objective, coefficients, vm_classes, lattice)
 
 
-def all_small_changes(generation: ColumnGeneration, pm_type: int) -> np.ndarray:
-    """Return all small changes to the VM counts of a machine, feasible or not: [changes, kinds, parts]."""
-    n_kinds = len(generation.kinds.shape)
+def all_small_changes(generation: ColumnGeneration, machine_class: int) -> np.ndarray:
+    """Return all small changes to the VM counts of a machine, feasible or not: [changes, classes, parts]."""
+    n_vm_classes = len(generation.vm_classes.shape)
 
     ranges = []
-    for kind, part in product(range(n_kinds), range(N_PARTS)):
-        max_leaving = int(generation.lattice.n_held[pm_type, kind, part])
-        may_enter = generation.lattice.may_enter[pm_type, kind, part]
-        max_arriving = int(generation.kinds.counts[kind].sum()) if may_enter else 0
+    for vm_class, part in product(range(n_vm_classes), range(N_PARTS)):
+        max_leaving = int(generation.lattice.n_held[machine_class, vm_class, part])
+        may_enter = generation.lattice.may_enter[machine_class, vm_class, part]
+        max_arriving = int(generation.vm_classes.counts[vm_class].sum()) if may_enter else 0
         ranges.append(range(-max_leaving, max_arriving + 1))
 
     changes = [change for change in product(*ranges) if sum(map(abs, change)) <= MAX_CHANGED_VMS]
-    return np.array(changes, np.int64).reshape(-1, n_kinds, N_PARTS)
+    return np.array(changes, np.int64).reshape(-1, n_vm_classes, N_PARTS)
 
 
-def best_column_values(generation: ColumnGeneration, prices: Prices) -> np.ndarray:
-    """Return the value of the best column so far for each type of machine."""
+def best_column_values(generation: ColumnGeneration, prices: DualPrices) -> np.ndarray:
+    """Return the value of the best column so far for each class of machine."""
     values = prices.values(generation.columns)
-    pm_types = range(len(generation.n_machines))
-    return np.array([values[generation.columns.pm_type == pm_type].max() for pm_type in pm_types])
+    machine_classes = range(len(generation.n_machines))
+    return np.array(
+        [values[generation.columns.machine_class == machine_class].max() for machine_class in machine_classes]
+    )
 
 
 @pytest.mark.parametrize("objective", ["cpu:4", "cpu:4x2", "0.6*cpu:3 + 0.4*memory:4", "cpu:4 + 0.5*empty"])
@@ -55,7 +57,7 @@ def best_column_values(generation: ColumnGeneration, prices: Prices) -> np.ndarr
 def test_pricing_finds_the_most_valuable_change(seed, objective):
     generation = column_generation(seed, objective)
     rng = np.random.default_rng(seed)
-    kind_prices = rng.integers(-8, 9, len(generation.kinds.shape)) / 8
+    kind_prices = rng.integers(-8, 9, len(generation.vm_classes.shape)) / 8
     move_price = int(rng.integers(0, 5)) / 8
 
     generation.price_machines(kind_prices, move_price)
@@ -66,9 +68,9 @@ def test_pricing_finds_the_most_valuable_change(seed, objective):
         assert best_column_values(generation, prices) == pytest.approx(prices.best_values)
 
     # No other change is worth more.
-    for pm_type in range(len(generation.n_machines)):
-        changes = all_small_changes(generation, pm_type)
-        generation.add_columns(np.full(len(changes), pm_type), changes)
+    for machine_class in range(len(generation.n_machines)):
+        changes = all_small_changes(generation, machine_class)
+        generation.add_columns(np.full(len(changes), machine_class), changes)
     assert (best_column_values(generation, prices) <= prices.best_values + 1e-9).all()
 
 
@@ -80,7 +82,7 @@ def test_random_prices_give_no_tighter_bound_than_the_optimal_ones():
     rng = np.random.default_rng(0)
 
     for _ in range(20):
-        generation.price_machines(rng.random(len(generation.kinds.shape)), rng.random())
+        generation.price_machines(rng.random(len(generation.vm_classes.shape)), rng.random())
 
         prices = generation.price_history[-1]
         bound = generation.n_machines @ prices.best_values + max_moves * prices.per_move

@@ -13,9 +13,9 @@ from allocenv.problems.vm.reward.objective import coefficients_of, objective_of
 from allocenv.problems.vm.solvers.exact.full_model import BUILD_SECONDS_PER_PLACE, common_step, solve_model
 from allocenv.problems.vm.solvers.exact.lattice import lattice_of
 from allocenv.problems.vm.solvers.exact.solver import solve_exact
-from allocenv.problems.vm.solvers.exact.vm_classes import kinds_of, moves_between, placement_of
+from allocenv.problems.vm.solvers.exact.vm_classes import moves_between, placement_of, vm_classes_of
 from allocenv.problems.vm.solvers.ordering import order_moves
-from tests.support.vm_examples import CORE, rules_of
+from tests.support.vm_examples import CORE, compiled_objective_of
 
 CORES_PER_CELL = 16
 
@@ -41,7 +41,7 @@ def cluster_of(vms: list[tuple[int, int, int]], n_pms: int = 2, groups=(), **vm_
 def solve(cluster: Cluster, max_moves: int, seconds: float = 5.0, start_pms=None, **rule_options):
     """Solve exactly. `start_pms` is a known solution that puts each VM on the first cell of this machine."""
     start = None if start_pms is None else (np.array(start_pms, np.int32), np.zeros(cluster.n_vms, np.int32))
-    return solve_exact(cluster, rules_of(cluster, **rule_options), max_moves, seconds, start)
+    return solve_exact(cluster, compiled_objective_of(cluster, **rule_options), max_moves, seconds, start)
 
 
 def test_two_half_chunks_are_moved_together():
@@ -167,27 +167,27 @@ def test_a_negative_number_of_moves_is_refused():
 
 def test_equal_vms_form_one_kind_and_new_counts_take_the_fewest_moves():
     cluster = cluster_of([(0, 0, 4), (0, 0, 4), (1, 0, 4), (1, 1, 8)])
-    kinds = kinds_of(cluster, rules_of(cluster))
-    assert kinds.counts.sum(axis=(1, 2)).tolist() == [3, 1]
+    vm_classes = vm_classes_of(cluster, compiled_objective_of(cluster))
+    assert vm_classes.counts.sum(axis=(1, 2)).tolist() == [3, 1]
 
-    # One VM of the first kind goes from machine 0 to machine 1.
-    new_counts = kinds.counts.copy()
+    # One VM of the first class goes from machine 0 to machine 1.
+    new_counts = vm_classes.counts.copy()
     new_counts[0, 0, 0] -= 1
     new_counts[0, 1, 0] += 1
-    bin_of, variant_of = placement_of(cluster, kinds, new_counts)
+    bin_of, variant_of = placement_of(cluster, vm_classes, new_counts)
 
-    assert (bin_of != cluster.bin_of).sum() == moves_between(kinds.counts, new_counts).sum() == 1
+    assert (bin_of != cluster.bin_of).sum() == moves_between(vm_classes.counts, new_counts).sum() == 1
     assert (variant_of == cluster.variant_of).all()
 
 
 def test_machines_with_equal_contents_form_one_type():
     cluster = cluster_of([(0, 0, 4), (1, 0, 4), (2, 1, 4)], n_pms=4)
-    rules = rules_of(cluster)
+    objective = compiled_objective_of(cluster)
 
-    lattice = lattice_of(cluster, rules, coefficients_of(cluster, rules), kinds_of(cluster, rules))
+    lattice = lattice_of(cluster, objective, coefficients_of(cluster, objective), vm_classes_of(cluster, objective))
 
-    assert lattice.type_of[0] == lattice.type_of[1]
-    assert len(set(lattice.type_of.tolist())) == 3
+    assert lattice.machine_class_of[0] == lattice.machine_class_of[1]
+    assert len(set(lattice.machine_class_of.tolist())) == 3
     assert lattice.gain_tables.shape[1:] == (5, 5)  # 0 to 16 cores in steps of 4
 
 
@@ -195,10 +195,12 @@ def test_machines_with_three_cells_are_solved_without_a_lattice():
     pms = [PM(f"pm{index}", ({"cpu": 4 * CORE},) * 3) for index in range(2)]
     vms = [VM(f"vm{index}", f"pm{index}", (index,), {"cpu": 2 * CORE}) for index in range(2)]
     cluster = build_cluster("made up", pms, vms)
-    rules = rules_of(cluster, "cpu:4")
-    assert lattice_of(cluster, rules, coefficients_of(cluster, rules), kinds_of(cluster, rules)) is None
+    objective = compiled_objective_of(cluster, "cpu:4")
+    assert (
+        lattice_of(cluster, objective, coefficients_of(cluster, objective), vm_classes_of(cluster, objective)) is None
+    )
 
-    result = solve_exact(cluster, rules, max_moves=1, seconds=10.0)
+    result = solve_exact(cluster, objective, max_moves=1, seconds=10.0)
 
     assert result.objective == pytest.approx(0.0)  # the 20 free cores form five chunks instead of four
     assert result.proven
@@ -212,12 +214,12 @@ def test_common_step_divides_all_gains_or_is_zero():
 
 def test_the_objective_equals_that_of_the_environment_to_the_last_bit():
     cluster = cluster_of([(0, 0, 3), (1, 1, 7), (2, 0, 5)], n_pms=3)
-    rules = rules_of(cluster, "0.7*cpu:16 + 0.3*cpu:8x2 + 0.1*empty")
+    objective = compiled_objective_of(cluster, "0.7*cpu:16 + 0.3*cpu:8x2 + 0.1*empty")
     state = allocate_state(1, dimensions_of(cluster, terms=2))
 
-    reset_row(state, rules, 0, cluster, 1)
+    reset_row(state, objective, 0, cluster, 1)
 
-    assert objective_of(cluster, rules, cluster.bin_of, cluster.variant_of) == state.objective[0]
+    assert objective_of(cluster, objective, cluster.bin_of, cluster.variant_of) == state.objective[0]
 
 
 @pytest.mark.data
@@ -240,24 +242,24 @@ def test_the_optimum_of_a_real_cluster_is_proven(name, max_moves, fragment_rate)
 @pytest.mark.parametrize("max_moves", [10, 50])
 def test_the_optimum_of_a_churned_cluster_is_proven_and_reachable_by_a_sequence_of_moves(seed, max_moves):
     cluster = churned_cluster(real_snapshot("medium"), np.random.default_rng(seed))
-    rules = rules_of(cluster)
+    objective = compiled_objective_of(cluster)
 
-    result = solve_exact(cluster, rules, max_moves, seconds=60.0)
-    moves = order_moves(cluster, rules, result.bin_of, result.variant_of, max_moves)
+    result = solve_exact(cluster, objective, max_moves, seconds=60.0)
+    moves = order_moves(cluster, objective, result.bin_of, result.variant_of, max_moves)
 
     assert result.proven
-    assert objective_of(cluster.after_moves(moves.tolist()), rules) == pytest.approx(result.objective)
+    assert objective_of(cluster.after_moves(moves.tolist()), objective) == pytest.approx(result.objective)
 
 
 def test_a_model_that_runs_out_of_time_proves_nothing():
     cluster = calibrated_cluster(60, np.random.default_rng(0))
-    rules = rules_of(cluster, "0.7*cpu:16 + 0.3*cpu:64x2")
-    coefficients = coefficients_of(cluster, rules)
-    kinds = kinds_of(cluster, rules)
-    build_seconds = int(kinds.may_enter.sum()) * kinds.counts.shape[2] * BUILD_SECONDS_PER_PLACE
+    objective = compiled_objective_of(cluster, "0.7*cpu:16 + 0.3*cpu:64x2")
+    coefficients = coefficients_of(cluster, objective)
+    vm_classes = vm_classes_of(cluster, objective)
+    build_seconds = int(vm_classes.may_enter.sum()) * vm_classes.counts.shape[2] * BUILD_SECONDS_PER_PLACE
 
     with clock.counted():
-        result = solve_model(cluster, rules, coefficients, kinds, 20, 1.01 * build_seconds, kinds.counts)
+        result = solve_model(cluster, objective, coefficients, vm_classes, 20, 1.01 * build_seconds, vm_classes.counts)
 
     # The bound is on the gain. A bound of 0 would make every plan look optimal.
     assert result is not None

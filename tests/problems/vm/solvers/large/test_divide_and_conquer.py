@@ -112,9 +112,12 @@ def test_a_plan_is_legal_on_the_whole_cluster_and_no_worse_than_its_start(
     moves = moves_of(problem, solution.actions)
     places = reference.replay(cluster, moves)
     assert len(moves) <= max_moves
-    assert solution.objective == pytest.approx(reference.objective(cluster, problem.rules, places))
+    assert solution.objective == pytest.approx(reference.objective(cluster, problem.compiled_objective, places))
     if move_price == 0:
-        assert solution.objective <= (start.objective if start else reference.value(cluster, problem.rules)) + 1e-9
+        assert (
+            solution.objective
+            <= (start.objective if start else reference.value(cluster, problem.compiled_objective)) + 1e-9
+        )
 
 
 @settings(max_examples=60)

@@ -12,7 +12,7 @@ import pytest
 from allocenv.core.solving.solver import SolverOptions
 from allocenv.problems.vm.cluster.builder import build_cluster
 from allocenv.problems.vm.cluster.cluster import PM, VM, Cluster, Waiting
-from allocenv.problems.vm.mutable_cluster import Placement
+from allocenv.problems.vm.mutable_cluster import MutableCluster
 from allocenv.problems.vm.pending import build_with_waiting, is_placeholder
 from allocenv.problems.vm.problem import VMRescheduling, planning_problem
 from allocenv.problems.vm.readers.kubernetes.reader import read_kubernetes
@@ -47,13 +47,13 @@ def benchmark_cluster(cell: Cell, index: int) -> Cluster:
     return read_document(snapshot(scheduled(cell, index)))
 
 
-def objective_after(cluster, rules, moves):
+def objective_after(cluster, objective, moves):
     """Assert that the moves are legal, and return the weight of the VMs that still wait afterwards."""
-    placement = Placement(cluster, rules)
+    current = MutableCluster(cluster, objective)
     for move in np.asarray(moves).tolist():
-        assert placement.obstacle(*move) is None
-        placement.move(*move)
-    return placement.objective()
+        assert current.obstacle(*move) is None
+        current.move(*move)
+    return current.objective()
 
 
 def test_the_benchmark_reproduces_a_published_instance() -> None:
@@ -71,13 +71,13 @@ def test_plans_for_the_benchmark_are_legal_and_some_place_more_pods(cell: Cell) 
         cluster = benchmark_cluster(cell, index).with_placeholders
         if cluster is None:
             continue
-        rules = planning_problem(cluster, "pending", MAX_MOVES).rules
+        objective = planning_problem(cluster, "pending", MAX_MOVES).compiled_objective
 
-        moves = make_room(cluster, rules, MAX_MOVES, seconds=0.3, seed=0)
+        moves = make_room(cluster, objective, MAX_MOVES, seconds=0.3, seed=0)
 
         n_migrations = sum(not is_placeholder(cluster, int(cluster.bin_of[vm])) for vm in moves[:, 0])
         assert n_migrations <= MAX_MOVES
-        n_improved += objective_after(cluster, rules, moves) < objective_after(cluster, rules, [])
+        n_improved += objective_after(cluster, objective, moves) < objective_after(cluster, objective, [])
 
     assert n_improved > 0
 
@@ -85,11 +85,11 @@ def test_plans_for_the_benchmark_are_legal_and_some_place_more_pods(cell: Cell) 
 def test_a_search_over_subsets_of_the_machines_also_places_pods(monkeypatch) -> None:
     monkeypatch.setattr(packing, "MAX_MACHINES", 8)
     cluster = benchmark_cluster(Cell(16, 4, 1, 0.95), index=1).with_placeholders
-    rules = planning_problem(cluster, "pending", MAX_MOVES).rules
+    objective = planning_problem(cluster, "pending", MAX_MOVES).compiled_objective
 
-    moves = make_room(cluster, rules, MAX_MOVES, seconds=0.5, seed=0)
+    moves = make_room(cluster, objective, MAX_MOVES, seconds=0.5, seed=0)
 
-    assert objective_after(cluster, rules, moves) < objective_after(cluster, rules, [])
+    assert objective_after(cluster, objective, moves) < objective_after(cluster, objective, [])
 
 
 def count_by_priority(instance: Scheduled, replica_sets: Iterable[int]) -> tuple[int, ...]:
@@ -167,24 +167,24 @@ def test_plans_for_random_clusters_are_legal_and_shortening_does_not_worsen_them
     cluster = read_document(random_kubernetes_cluster(seed, waiting=0.2)).with_placeholders
     if cluster is None:
         return
-    rules = planning_problem(cluster, "pending", 20).rules
+    objective = planning_problem(cluster, "pending", 20).compiled_objective
 
-    moves = make_room(cluster, rules, max_moves=20, seconds=0.02, seed=seed)
-    shortened = shorten_plan(cluster, rules, moves.tolist(), 60.0, n_iterations=20)
+    moves = make_room(cluster, objective, max_moves=20, seconds=0.02, seed=seed)
+    shortened = shorten_plan(cluster, objective, moves.tolist(), 60.0, n_iterations=20)
 
-    assert objective_after(cluster, rules, shortened) <= objective_after(cluster, rules, moves) + 1e-9
+    assert objective_after(cluster, objective, shortened) <= objective_after(cluster, objective, moves) + 1e-9
     assert cluster.cost[[vm for vm, _, _ in shortened]].sum() <= cluster.cost[moves[:, 0]].sum() + 1e-3
 
 
 def test_shortening_moves_one_large_pod_instead_of_two_small_ones() -> None:
     pods = [pod("x-1", "a"), pod("x-2", "a"), pod("y-1", "b", cpu="2"), pod("w-1", None, cpu="4")]
     cluster = read_objects(node("a"), node("b"), *pods).with_placeholders
-    rules = planning_problem(cluster, "pending", 5).rules
+    objective = planning_problem(cluster, "pending", 5).compiled_objective
 
     def move(name: str, target: str) -> tuple[int, int, int]:
         return cluster.vm_ids.index(f"default/{name}"), cluster.pm_ids.index(target), 0
 
-    shortened = shorten_plan(cluster, rules, [move("x-1", "b"), move("x-2", "b"), move("w-1", "a")], 60.0)
+    shortened = shorten_plan(cluster, objective, [move("x-1", "b"), move("x-2", "b"), move("w-1", "a")], 60.0)
 
     assert shortened == [move("y-1", "a"), move("w-1", "b")]
 
@@ -215,21 +215,21 @@ def test_with_fewer_moves_than_waiting_vms_the_most_important_are_placed(name: s
 def fewest_moves_for_room(cluster: Cluster, size: str, max_moves: int) -> int | None:
     """Return the fewest moves after which a VM of this size fits, or None if `max_moves` are not enough."""
     cluster = request_room(cluster, [size]).with_placeholders
-    placement = Placement(cluster, planning_problem(cluster, "pending", max_moves).rules)
+    current = MutableCluster(cluster, planning_problem(cluster, "pending", max_moves).compiled_objective)
     new_vm = cluster.n_vms - 1
 
     def fits_after(n_moves: int) -> bool:
-        legal_moves = [move for move in all_moves(cluster) if placement.obstacle(*move) is None]
+        legal_moves = [move for move in all_moves(cluster) if current.obstacle(*move) is None]
         if any(vm == new_vm for vm, _, _ in legal_moves):
             return True
         if n_moves == 0:
             return False
 
         for vm, pm, variant in legal_moves:
-            source = (int(placement.bin_of[vm]), int(placement.variant_of[vm]))
-            placement.move(vm, pm, variant)
+            source = (int(current.bin_of[vm]), int(current.variant_of[vm]))
+            current.move(vm, pm, variant)
             has_room = fits_after(n_moves - 1)
-            placement.move(vm, *source)
+            current.move(vm, *source)
             if has_room:
                 return True
         return False

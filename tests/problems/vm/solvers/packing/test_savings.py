@@ -9,7 +9,7 @@ import pytest
 
 from allocenv.problems.vm.cluster.builder import build_cluster
 from allocenv.problems.vm.cluster.cluster import PM
-from allocenv.problems.vm.mutable_cluster import Placement
+from allocenv.problems.vm.mutable_cluster import MutableCluster
 from allocenv.problems.vm.problem import planning_problem
 from allocenv.problems.vm.readers.kubernetes.prices import read_prices
 from allocenv.problems.vm.readers.kubernetes.reader import read_kubernetes
@@ -25,13 +25,13 @@ from tests.support.vm_examples import random_cluster
 INSTANCE_TYPE = "node.kubernetes.io/instance-type"
 
 
-def assert_legal_and_empties_its_machines(plan, cluster, rules) -> None:
-    placement = Placement(cluster, rules)
+def assert_legal_and_empties_its_machines(plan, cluster, objective) -> None:
+    current = MutableCluster(cluster, objective)
     for move in plan.moves.tolist():
-        assert placement.obstacle(*move) is None
-        placement.move(*move)
+        assert current.obstacle(*move) is None
+        current.move(*move)
 
-    assert not placement.n_held[plan.emptied].any()
+    assert not current.n_held[plan.emptied].any()
 
 
 @pytest.mark.slow
@@ -40,11 +40,11 @@ def test_a_plan_saves_at_least_as_much_as_karpenter_with_no_more_disruption(seed
     cluster = priced_cluster(seed)
     karpenter = balanced(cluster)
     max_moves = 1000
-    rules = planning_problem(cluster, "empty", max_moves).rules
+    objective = planning_problem(cluster, "empty", max_moves).compiled_objective
 
-    plan = maximise_savings(cluster, rules, max_moves, seconds=1.0, min_ratio=0.0, budget=karpenter.disruption)
+    plan = maximise_savings(cluster, objective, max_moves, seconds=1.0, min_ratio=0.0, budget=karpenter.disruption)
 
-    assert_legal_and_empties_its_machines(plan, cluster, rules)
+    assert_legal_and_empties_its_machines(plan, cluster, objective)
     assert cluster.cost[plan.moves[:, 0]].sum() == pytest.approx(plan.disruption)
     assert plan.disruption <= karpenter.disruption
     assert plan.price >= karpenter.saved
@@ -59,15 +59,17 @@ def test_the_full_model_gives_a_legal_plan_and_a_bound_on_what_the_search_finds(
     cluster = replace(cluster, price=rng.uniform(0.1, 1.0, cluster.n_pms))
     max_moves = 20
     min_ratio = 0.1
-    rules = planning_problem(cluster, "empty", max_moves).rules
+    objective = planning_problem(cluster, "empty", max_moves).compiled_objective
 
     def net_savings(plan) -> float:
         return plan.price / cluster.price[cluster.active].sum() - min_ratio * plan.disruption / disruption_of(cluster)
 
-    model_plan = maximise_savings(cluster, rules, max_moves, seconds=1.0, min_ratio=min_ratio, use_full_model=True)
-    search_plan = maximise_savings(cluster, rules, max_moves, seconds=1.0, min_ratio=min_ratio, use_full_model=False)
+    model_plan = maximise_savings(cluster, objective, max_moves, seconds=1.0, min_ratio=min_ratio, use_full_model=True)
+    search_plan = maximise_savings(
+        cluster, objective, max_moves, seconds=1.0, min_ratio=min_ratio, use_full_model=False
+    )
 
-    assert_legal_and_empties_its_machines(model_plan, cluster, rules)
+    assert_legal_and_empties_its_machines(model_plan, cluster, objective)
     assert net_savings(search_plan) <= net_savings(model_plan) + model_plan.gap + 1e-6
 
 
@@ -88,9 +90,9 @@ def test_a_machine_is_only_emptied_if_its_price_is_worth_the_disruption() -> Non
 
 def test_a_cluster_without_an_active_machine_saves_nothing() -> None:
     cluster = build_cluster("x", [PM("a", ({"cpu": 1000},), active=False, price=2.0)], [])
-    rules = planning_problem(cluster, "empty", 5).rules
+    objective = planning_problem(cluster, "empty", 5).compiled_objective
 
-    assert maximise_savings(cluster, rules, max_moves=5, seconds=0.1).moves.shape == (0, 3)
+    assert maximise_savings(cluster, objective, max_moves=5, seconds=0.1).moves.shape == (0, 3)
 
 
 def test_a_spot_price_overrides_the_price_of_the_instance_type(tmp_path: Path) -> None:
