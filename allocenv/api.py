@@ -157,7 +157,7 @@ def load(source: object) -> Agent:
         source: one of these:
 
             - the name of a pretrained agent, such as `"vm_two_stage"` (`allocenv list` shows them);
-            - the name of a rule that needs only the observation, such as `"look_ahead"`;
+            - the name of a heuristic that needs only the observation, such as `"look_ahead"`;
             - a run folder, for its last checkpoint, or an earlier one that validation has shown to be clearly better;
             - `RUN/checkpoints/last`, or `RUN/checkpoints/step-N`;
             - a .safetensors file written by `allocenv export weights`;
@@ -227,18 +227,18 @@ def evaluate(
         against: the baselines, as a list or a comma-separated string. `"naive,rule,pretrained"` stands for the naive
             method, the best heuristic and the pretrained agent. That is the default for your agents, unless they
             search, and for several problems. Otherwise it is `"main"`, which adds the best search. Use `"all"` for all
-            of them, or `[]` for none. A rule of your own is a function from an observation to an action, or its
+            of them, or `[]` for none. A heuristic of your own is a function from an observation to an action, or its
             `"module:name"`. For an `EpisodeProblem`, it may be a function of `state` and `view`.
         instances: `"test"`, `"validation"` or another set from `allocenv list PROBLEM`,
             a list of instances, a dictionary of them by name, or anything else that the parameter `source` accepts.
         seconds: the time limit per search and instance, measured in work done rather than wall time. Agents and
-            one-pass rules have none.
+            one-pass heuristics have none.
         out: the output folder for results.json, rows.csv, table.md and pictures, with a subfolder for each of several
             settings. Until the end, rows.partial.csv holds the rows that are finished. Only on a built-in problem does
             an interrupted evaluation resume.
         limit: the number of instances to use. A generated set draws more if needed, and keeps its first ones.
             Without a search, a generated `test` has at least 100 on a built-in problem, and up to 400 on yours.
-        reference: the baseline for paired differences; by default the best rule.
+        reference: the baseline for paired differences; by default the best heuristic.
         seed: the first seed for randomised solvers.
         seeds: the number of seeds to run each method with on each instance.
         sampled: whether each two-stage agent also gets a row `NAME_sampled`, its best of many episodes in `seconds`.
@@ -346,7 +346,7 @@ def benchmark(
     engine: str = "local",
     address: str | None = None,
 ) -> BenchmarkResults:
-    """Train algorithms on every task of the benchmark, and score them: 0 is the naive method, and 1 the best rule.
+    """Train algorithms on every task of the benchmark, and score them: 0 is the naive method, and 1 the best heuristic.
 
     Each finished run is stored in `out`, and is not repeated by a later call. The results cover all algorithms in that
     folder, so they can be added one at a time. A run that fails is reported, and the others go on.

@@ -431,7 +431,7 @@ def test_a_rule_that_needs_only_the_observation_loads_as_an_agent():
 
 def test_a_rule_refuses_the_observations_of_another_problem():
     obs, _ = allocenv.make("voting").reset(seed=0)
-    with pytest.raises(ValueError, match="It is a rule for vm"):
+    with pytest.raises(ValueError, match="It is a heuristic for vm"):
         allocenv.load("look_ahead").predict(obs)
 
 

@@ -1,5 +1,6 @@
 """The how-to guides run from top to bottom, with shorter trainings and evaluations, and no page is left out."""
 
+import pkgutil
 import re
 import shlex
 import subprocess
@@ -11,6 +12,7 @@ import pytest
 
 import allocenv
 from allocenv import api
+from allocenv.problems.registry import REGISTRY
 from tests.support.paths import DOCS, ROOT
 
 BLOCK = re.compile(r"```(bash|python|toml)\n(.*?)```", re.S)
@@ -146,9 +148,8 @@ def test_the_manual_lists_every_tutorial_and_guide():
     assert [page.name for page in pages if f"({page.parent.name}/{page.name})" not in index] == []
 
 
-def test_the_tour_names_files_that_exist():
-    rows = [re.findall(r"`(.+?)`", row) for row in re.findall(r"^\| `.*", (DOCS / "tour.md").read_text("utf-8"), re.M)]
-    paths = [ROOT / "allocenv" / "problems" / problem / name for problem, *names in rows for name in names]
+@pytest.mark.parametrize("problem", REGISTRY)
+def test_every_problem_has_the_modules_that_the_tour_names(problem):
+    modules = {module.name for module in pkgutil.iter_modules([ROOT / "allocenv" / "problems" / problem])}
 
-    assert paths
-    assert [path for path in paths if not path.exists()] == []
+    assert modules >= {"model", "problem", "spec", "observation", "reward", "render", "instances", "solvers"}

@@ -103,7 +103,7 @@ class Agent(ABC):
         """Return the probability with which `predict(deterministic=False)` takes each action: [A], or [B, A].
 
         These are the probabilities of the slots in the first stage, and of the chosen slot's placements in the second.
-        A rule or a Q-network gives 1 to its action.
+        A heuristic or a Q-network gives 1 to its action.
 
         Args:
             obs: a single observation, or a batch of B.

@@ -207,7 +207,7 @@ class CmaEsAgent(Trainable):
     def _find_simpler_weights(self) -> Array | None:
         """Return the weights [K, F] of the best formula of one feature; None if the trained formula is better.
 
-        The search cannot bring all other weights to exactly zero, so it ends a little behind such a rule.
+        The search cannot bring all other weights to exactly zero, so it ends a little behind such a heuristic.
         """
         trained = self.strategy.average.reshape(self.terms.shape)
         features = np.eye(trained.shape[1])[self._is_in_use[0]]

@@ -42,7 +42,8 @@ class TrainConfig:
         eval_every: steps between evaluations on the validation instances; None for as many as take a tenth of the
             training's decisions, but at least 10 and at most `N_EVALUATIONS`.
         n_eval_episodes: the number of validation instances; None for the problem's own, which its configs share.
-        figures: whether to draw a validation episode at the start, in the middle and at the end, and the best rule's.
+        figures: whether to draw a validation episode at the start, in the middle and at the end, and the best
+            heuristic's.
         device: the torch device.
         num_threads: the number of PyTorch threads. On shared cores, two make SB3's PPO 20 to 40 times slower.
         env_threads: the number of threads that step the environments.

@@ -34,7 +34,7 @@ class RuleAgent(Agent):
         self, obs: Observations, state: AgentState, episode_start: Array | None, deterministic: bool
     ) -> tuple[Array, AgentState]:
         if feature_counts(obs) != self._feature_counts:
-            advice = f"It is a rule for {self.problem_name}."
+            advice = f"It is a heuristic for {self.problem_name}."
             raise shape_mismatch(self.name, self._shapes, describe_shapes(obs, batched=True), advice)
 
         slots = obs["slots"]

@@ -21,7 +21,7 @@ from allocenv.core.reporting.score import ObjectiveLabel
 #: The remark in the row of each kind of baseline, and of the bound.
 BASELINE_REMARKS = {
     "naive": "naive",
-    "rule": "best rule",
+    "rule": "best heuristic",
     "learned": "a policy that was trained earlier",
     "ceiling": "shows how much there is to gain",
     "search": "a very short search",
@@ -63,7 +63,7 @@ class TrainingMessages:
         """Begin the table of baselines and validations, whose rows follow as they become known."""
         if self.has_table:
             self.progress.print(f"On the validation instances: {self.label}")
-            self.progress.print(_table_row("policy", "objective", "score", "vs. rule"))
+            self.progress.print(_table_row("policy", "objective", "score", "difference"))
 
     def print_baselines_failure(self) -> None:
         """Say what follows from an error in the baselines."""
@@ -122,7 +122,7 @@ class TrainingMessages:
             self.progress.print(f"The table has no scores: {NO_NAIVE_PLANS}.")
         elif baselines.scale is None:
             self.progress.print(
-                "The table has no scores, since these instances do not prove a rule better than the naive one."
+                "The table has no scores, since these instances do not prove a heuristic better than the naive one."
             )
 
     def _row(self, policy: str, metrics: Metrics, remark: str) -> str:

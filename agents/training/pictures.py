@@ -23,7 +23,7 @@ def draw_rule(validation: Validation, name: str) -> Array | None:
     """Return the picture of the best rule's episode on the same instance."""
     with preserve_rng_state():
         problem, solution = play_rule(validation, name)
-        return _draw(validation, problem, solution, f"The best rule, {name}")
+        return _draw(validation, problem, solution, f"The best heuristic, {name}")
 
 
 def _draw(validation: Validation, problem: Problem, episode: PlayedEpisode | Solution, title: str) -> Array | None:

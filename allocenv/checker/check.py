@@ -34,7 +34,7 @@ def check_problem(
 ) -> list[str]:
     """Play episodes of a problem, and raise an error at the first method that breaks the contract of `Problem`.
 
-    It also checks that no view and no registered rule reads the future, and examines the features. An exception in
+    It also checks that no view and no registered heuristic reads the future, and examines the features. An exception in
     one of the problem's methods is passed on with its traceback. The global random generators of Python and NumPy are
     left as they were.
 
@@ -74,13 +74,13 @@ def check_problem(
             notes += feature_notes(problem)
 
     if views_limit.has_cut_work or rules_limit.has_cut_work:
-        seen = f"{seconds:g} seconds were too few to finish checking whether a view or a rule reads the future"
+        seen = f"{seconds:g} seconds were too few to finish checking whether a view or a heuristic reads the future"
         notes.append(finding(problem, "resample_future", seen, "Raise --seconds, or check shorter episodes"))
     return notes
 
 
 def check_environment(problem: Problem, episodes: int, seconds: float) -> list[str]:
-    """Do the part of `check_problem` without which a training makes no sense: all but the rules and the features.
+    """Do the part of `check_problem` without which a training makes no sense: all but the heuristics and the features.
 
     The `seconds` limit only the episodes. These are too few for notes, so only those on the future are returned.
     """

@@ -201,8 +201,8 @@ class _Probe:
             with suppress(Exception):  # a grafted state may be one that no episode reaches
                 view, variant_view = (observed_view(self.problem, each) for each in (state, variant_state))
                 if not changed_part(view, variant_view):
-                    decision = choose_decision(self.rule, "a rule", state, view)
-                    variant_decision = choose_decision(self.rule, "a rule", variant_state, variant_view)
+                    decision = choose_decision(self.rule, "a heuristic", state, view)
+                    variant_decision = choose_decision(self.rule, "a heuristic", variant_state, variant_view)
                     is_suspect = not np.array_equal(decision, variant_decision)
             if is_suspect:
                 yield cut

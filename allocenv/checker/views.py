@@ -58,7 +58,7 @@ def check_views(problem: Problem, instances: Sequence[Instance]) -> list[str]:
         if len(episode.actions) >= LONG_EPISODE or not has_time():
             break
 
-    unchecked = "nothing has checked whether a view or a rule reads the future"
+    unchecked = "nothing has checked whether a view or a heuristic reads the future"
     if not has_other_future:
         seen = f"it changes nothing that an episode shows, so {unchecked}"
         return [finding(problem, "resample_future", seen, "Draw all that is still hidden anew, from `rng`")]

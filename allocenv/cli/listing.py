@@ -61,7 +61,7 @@ def print_problem(name: str, details: bool) -> None:
     parent = built_in(type(problem)) or name
     names_by_title: dict[str, Collection[str]] = {
         "Pretrained baselines": pretrained_solvers(problem),
-        "Rules that load as agents": spec.observation_rules,
+        "Heuristics that load as agents": spec.observation_rules,
         "Configs": [name + config.removeprefix(parent) for config in configs_for_problem(parent)],
     }
     if not details:
@@ -104,11 +104,11 @@ def _describe_scale(heading: str, problem: Problem) -> str:
         return objective
 
     rule = rules[0] if len(rules) == 1 else f"one of {', '.join(rules)}"
-    return f"{objective}\n  The naive method is {naive}, and the best rule is {rule}."
+    return f"{objective}\n  The naive method is {naive}, and the best heuristic is {rule}."
 
 
 def _baseline_descriptions(problem: Problem) -> dict[str, str]:
-    """Return what each baseline does. A user's rule or solver has the first line of its docstring."""
+    """Return what each baseline does. A user's heuristic or solver has the first line of its docstring."""
     spec = spec_of(problem)
     solvers = solvers_of(problem)
 
@@ -117,13 +117,15 @@ def _baseline_descriptions(problem: Problem) -> dict[str, str]:
         if name in spec.rules:
             descriptions.setdefault(name, _first_line(spec.rules[name]))
         elif name == RESAMPLING:
-            descriptions.setdefault(name, "a search that redoes the end of the rules' best plan (Bresina, AAAI 1996)")
+            descriptions.setdefault(
+                name, "a search that redoes the end of the heuristics' best plan (Bresina, AAAI 1996)"
+            )
         else:
             is_general = any(solver.solver is general.solver for general in GENERAL_SOLVERS.values())
             descriptions.setdefault(name, GENERAL_DESCRIPTIONS[name] if is_general else _first_line(solver.solver))
 
     if problem.fully_observable and any(solver.role != "none" for solver in solvers.values()):
-        descriptions["planner"] = "combines the rules and searches within the time limit"
+        descriptions["planner"] = "combines the heuristics and searches within the time limit"
     return descriptions
 
 

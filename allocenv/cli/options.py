@@ -36,7 +36,7 @@ Out = Annotated[
     ),
 ]
 Reference = Annotated[
-    str | None, typer.Option(help="The method that all others are compared with (default: the best rule).")
+    str | None, typer.Option(help="The method that all others are compared with (default: the best heuristic).")
 ]
 
 # Options for evaluating on environment episodes
@@ -60,14 +60,14 @@ Against = Annotated[
     typer.Option(
         help="Comma-separated baselines from `allocenv list PROBLEM`, or `all`. Your agents meet "
         "`naive,rule,pretrained` by default. A problem alone gets `main`, which adds the best search, on fewer "
-        "instances. A rule of your own is module:function."
+        "instances. A heuristic of your own is module:function."
     ),
 ]
 Seconds = Annotated[
     float,
     typer.Option(
         help="Time limit per search and instance, in seconds of work on the reference machine. Agents and one-pass "
-        "rules have none."
+        "heuristics have none."
     ),
 ]
 Beam = Annotated[

@@ -14,7 +14,7 @@ PUBLISHED = "published"
 DESCRIPTIONS = {
     YOURS: "your agent",
     NAIVE: "what one would do without thinking about it",
-    RULE: "a policy without a network: written by hand, or linear, and perhaps tuned",
+    RULE: "a policy without a network: a formula, or a trained linear policy",
     SEARCH: "tries many plans within the time limit",
     EXACT: "proves the optimum if it has the time",
     PLANNER: "all solvers together",
@@ -37,6 +37,11 @@ AGENT_SEARCHES = {
 
 #: These use all the time that they get.
 ANYTIME = (SEARCH, EXACT, PLANNER)
+
+
+def label(kind: str) -> str:
+    """Return the word that tables and pictures have for a kind."""
+    return "heuristic" if kind == RULE else kind
 
 
 def is_search(method: str, kind: str) -> bool:

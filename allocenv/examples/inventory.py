@@ -3,7 +3,7 @@
 An instance is the demand of each period. A place is the amount to order.
 
 Sources: Zipkin, Operations Research 56(5), 2008, for the parameters; Xin, Operations Research 69(1), 2021, for the
-capped base-stock rule.
+capped base-stock heuristic.
 """
 
 from dataclasses import dataclass
@@ -69,7 +69,7 @@ def base_stock(store, view, level=25, cap=AMOUNTS[-1]):
 
 
 def capped_base_stock(store, view):
-    """Order up to a higher level, but never much at once. `benchmarks/tuning/examples.py` has tuned both rules."""
+    """Order up to a higher level, but never much at once. `benchmarks/tuning/examples.py` has tuned both heuristics."""
     return base_stock(store, view, level=26, cap=5)
 
 

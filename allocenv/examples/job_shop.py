@@ -169,7 +169,7 @@ def four_terms(shop, view):
 
 
 def without_delay(scores, view):
-    """Rule out all but the operations that can start first, as the textbooks' rules do."""
+    """Rule out all but the operations that can start first, as the textbooks' heuristics do."""
     return np.where(view.legal & (view.pairs["delay"] == 0), scores, -np.inf)
 
 

@@ -4,7 +4,7 @@ An instance is `demands[period, product]`. An item is a product, and a place is 
 period: its demand is then served, and what is lacking waits until a later one.
 
 Sources: van Hezewijk et al., International Journal of Production Research 61(6), 2023, for the problem and its
-decisions; Scarf, "The optimality of (S, s) policies in the dynamic inventory problem", 1960, for the rule.
+decisions; Scarf, "The optimality of (S, s) policies in the dynamic inventory problem", 1960, for the heuristic.
 """
 
 from dataclasses import dataclass
@@ -88,7 +88,7 @@ class LotSizing(allocenv.EpisodeProblem):
 
 
 def reorder_point(plant, view, low=1.0, high=3.75):
-    """Fill the product with the least cover up to `high` periods, if it has less than `low`: an (s, S) rule.
+    """Fill the product with the least cover up to `high` periods, if it has less than `low`: an (s, S) heuristic.
 
     `benchmarks/tuning/examples.py` has tuned both numbers.
     """

@@ -89,7 +89,7 @@ def mdd(queue, view):
 
 
 def mddc(queue, view):
-    """Like `mdd`, but long jobs are put off. A language model found this rule and its constants."""
+    """Like `mdd`, but long jobs are put off. A language model found this heuristic and its constants."""
     waiting_times = queue.times[queue.waits]
     length = np.minimum(queue.times / (queue.now + waiting_times.max()), 1) ** 2
     date = np.maximum(queue.due_dates, queue.now + 1.1 * queue.times)

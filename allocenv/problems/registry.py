@@ -219,7 +219,7 @@ def solvers_of(problem: Problem) -> dict[str, SolverSpec]:
     if not is_user_defined(spec.problem):
         return dict(own_solvers)
 
-    # Beside the user's rules, the general ones run only on request: `greedy` tries every decision, which is slow.
+    # Beside the user's heuristics, the general ones run only on request: `greedy` tries every decision, which is slow.
     general = {name: solver._replace(role="none") if spec.rules else solver for name, solver in GENERAL_SOLVERS.items()}
     if not problem.fully_observable:  # to try a decision is then to see its outcome
         general[ORACLE_GREEDY] = general.pop("greedy")._replace(role="none")
@@ -230,10 +230,10 @@ def solvers_of(problem: Problem) -> dict[str, SolverSpec]:
 
 
 def scale_methods(problem: Problem) -> tuple[str, list[str]]:
-    """Return the name of the naive method, which scores 0, and those of the rules of which the best scores 1.
+    """Return the name of the naive method, which scores 0, and those of the heuristics of which the best scores 1.
 
     They are the ones that the problem's report names, and the user's `rules`. Without such a report, they are random
-    play and all rules that take one pass.
+    play and all heuristics that take one pass.
     """
     solvers = solvers_of(problem)
     baselines_for = spec_of(problem).report.baselines

@@ -22,7 +22,9 @@ PROBLEMS = ("vm", "storage", "task", "budget")
 AGENTS = ("a2c", "dqn", "ppo")
 PAGE = ROOT / "docs" / "results" / "sb3.md"
 
-HEADER = "| problem | agent | steps | objective | best rule | verdict |\n| --- | --- | ---: | ---: | ---: | --- |\n"
+HEADER = (
+    "| problem | agent | steps | objective | best heuristic | verdict |\n| --- | --- | ---: | ---: | ---: | --- |\n"
+)
 
 _log = logging.getLogger(__name__)
 

@@ -129,7 +129,7 @@ def figure() -> Figure:
             for factor, values in scores.items():
                 axes.plot([factor] * len(values), values, ".", color=colour)
 
-        axes.axhline(1, color="grey", linestyle="--", linewidth=1, label="the best rule")
+        axes.axhline(1, color="grey", linestyle="--", linewidth=1, label="the best heuristic")
         axes.set_xscale("log", base=4)
         axes.xaxis.set_major_formatter("{x:g}")
         axes.set(title=task, xlabel="decisions, in budgets of the benchmark", ylabel="score; each dot is a seed")

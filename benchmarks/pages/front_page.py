@@ -66,7 +66,7 @@ def tables() -> dict[tuple[Path, str], str]:
     grids = {
         "objectives": _objectives_grid(results),
         "outside_data": (
-            ["data", "objective", "usual practice", "handwritten", "our agent", "search", "agent against handwritten"],
+            ["data", "objective", "usual practice", "heuristic", "our agent", "search", "agent against heuristic"],
             [_outside_row(data) for data in OUTSIDE_DATA],
         ),
         "ranking": (["algorithm", "synthetic data", "public data"], _ranking_rows(results)),
@@ -82,7 +82,7 @@ def _summary_table(results: BenchmarkResults) -> str:
     headers = [
         "objective (↓: lower is better)",
         "usual practice",
-        "handwritten",
+        "heuristic",
         "our agent",
         "difference",
         "search",
@@ -100,7 +100,7 @@ def _objectives_grid(results: BenchmarkResults) -> tuple[list[str], list[list[st
         _, _, linear, _, _ = linear_rows[task.name]
         label = _label(ObjectiveLabel.of(make_problem(task.problem, **task.params)))
         rows.append([task.name, label, usual, handwritten, linear, agent, search])
-    return ["task", "objective", "usual practice", "handwritten", "trained linear policy", "our agent", "search"], rows
+    return ["task", "objective", "usual practice", "heuristic", "trained linear policy", "our agent", "search"], rows
 
 
 def _objective_rows(results: BenchmarkResults, algorithm: str) -> dict[str, list[str]]:

@@ -19,7 +19,7 @@ def mean_cost(problem: EpisodeProblem, rule: Any, n_instances: int) -> float:
     for instance in problem.validation_instances(n_instances):
         state = problem.start(instance)
         while (view := problem.view(state)).legal.any():
-            problem.decide(state, *choose_decision(rule, "the rule", state, view))
+            problem.decide(state, *choose_decision(rule, "the heuristic", state, view))
         costs.append(view.cost)
     return float(np.mean(costs))
 

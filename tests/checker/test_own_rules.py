@@ -38,7 +38,7 @@ def test_train_judges_by_neither_that_rule_nor_an_oracle(cli, caplog):
     _, _, err = cli("train", f"{__name__}:Cheated/cma_es", *BRIEF)
 
     assert "Warning: peek reads the future" in caplog.text
-    assert "1 is the best rule, optimal" in err
+    assert "1 is the best heuristic, optimal" in err
     assert "peek (NOT RANKED)" in err
     assert "peek" not in err[err.index("  baseline ") : err.index("test-v1")].replace("oracle_peek", "")
 

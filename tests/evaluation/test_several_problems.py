@@ -164,7 +164,7 @@ def test_the_picture_and_every_frame_show_the_users_agent_although_an_oracle_is_
     assert results.to_pandas().index[0] != "maskable_ppo"
     assert len(of_agent) > 1
     assert set(of_agent) == {"maskable_ppo (your agent) on test-0; synthetic data"}
-    assert of_rule == "value_per_token (best rule) on test-0; synthetic data"
+    assert of_rule == "value_per_token (best heuristic) on test-0; synthetic data"
     assert list(read_results(tmp_path).pictures) == ["picture.png", "episode.gif", "reference.png"]
 
 
@@ -181,5 +181,5 @@ def test_storage_draws_its_compiled_agent_and_its_rule_which_takes_no_actions(ru
     assert len(results.plan("maskable_ppo-seed0", label)) > 0
     assert titles == [
         f"maskable_ppo-seed0 (your agent) on {label}; synthetic data",
-        f"heat (best rule) on {label}; synthetic data",
+        f"heat (best heuristic) on {label}; synthetic data",
     ]

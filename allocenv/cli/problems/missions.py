@@ -84,7 +84,7 @@ def plan_command(
     table: Annotated[bool, typer.Option(help="Print the assignment.")] = True,
     preset: Annotated[
         str | None,
-        typer.Option(help="Use the rules of a published benchmark: dcmrta or heteromrta."),
+        typer.Option(help="Use the settings of a published benchmark: dcmrta or heteromrta."),
     ] = None,
     agent: Annotated[
         str | None,

@@ -28,4 +28,6 @@ def generate_command(
 
     typer.echo(f"Written: {out} ({mission.n_entities} entities, {mission.n_tasks} tasks)")
     if preset != DEFAULT_PRESET:
-        typer.echo(f"The file holds no rules, such as the decay of values: use it with the parameter preset={preset}.")
+        typer.echo(
+            f"The file holds no dynamics, such as the decay of values: use it with the parameter preset={preset}."
+        )

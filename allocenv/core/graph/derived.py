@@ -75,7 +75,7 @@ def derive_graph(schema: GraphSchema, obs: Observation, pairs: LegalPairs, n_var
         _starts(held_rows, n_rows), slot_nodes[held_rows, held_slots], bin_nodes[held_rows, holders]
     )
 
-    # Each slot has one pick, with a menu of its own.
+    # Each item is one first-stage choice, and shares its list of legal placements with no other item.
     menus = own_slots.searchsorted(own_slots).astype(np.int32)
     firsts = pair_nodes[menus == pair_nodes]
     pick_slots = pairs.slots[firsts].astype(np.int32)

@@ -596,7 +596,7 @@ class Problem(Immutable, ABC, Generic[StateT, InstanceT]):
         return (float(costs[-1]),)
 
     def explain_illegal(self, instance: InstanceT, state: StateT, row: int, slot: int, placement: int, /) -> str:
-        """Return a message describing an illegal action and the rule it breaks.
+        """Return a message describing an illegal action and the constraint it breaks.
 
         Args:
             instance: an instance of this problem.

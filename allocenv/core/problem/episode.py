@@ -207,7 +207,7 @@ class EpisodeProblem(Problem[Episodes, Any]):
         return view
 
     def observed(self, view: View) -> View:
-        """Return a copy of a running episode's view, as rules and agents get it.
+        """Return a copy of a running episode's view, as heuristics and agents get it.
 
         Raises:
             UserError: a feature has another name or shape, or is not finite.

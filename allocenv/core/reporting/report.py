@@ -15,10 +15,10 @@ class Baselines(NamedTuple):
 
     Args:
         naive: the simplest sensible method, which scores 0.
-        rule: the best rule, which scores 1.
+        rule: the best heuristic, which scores 1.
         search: the best search or, where the future is hidden, an oracle or a nearly optimal policy.
         pretrained: the pretrained agent.
-        second_rule: a rule that is better than `rule` on some data, where it then scores 1.
+        second_rule: a heuristic that is better than `rule` on some data, where it then scores 1.
     """
 
     naive: str

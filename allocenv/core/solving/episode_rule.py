@@ -29,7 +29,7 @@ class EpisodeRulePolicy(EpisodePolicy):
         problem = batch.problem
         if not isinstance(problem, EpisodeProblem):
             found = type(problem).__name__
-            raise UserError(f"{self.name}: a rule of `state` and `view` needs an EpisodeProblem, got {found}.")
+            raise UserError(f"{self.name}: a heuristic of `state` and `view` needs an EpisodeProblem, got {found}.")
 
         actions = np.zeros((batch.n, 2), np.int32)
         for row in np.flatnonzero(~batch.state.is_over).tolist():

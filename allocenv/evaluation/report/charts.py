@@ -122,7 +122,7 @@ def plot_scores(title: str, scores: Mapping[str, Interval], styles: Styles) -> s
             axes.plot(score.mean, position, clip_on=False, **styles[method])
 
         axes.axvline(1.0, color=TEXT_COLOUR, linestyle="--", linewidth=1)
-        axes.set_xlabel("score: 0 is the naive method, and 1 the best rule")
+        axes.set_xlabel("score: 0 is the naive method, and 1 the best heuristic")
         axes.set_yticks(range(len(scores)), [chart_text(method) for method in scores])
         axes.set_ylim(len(scores) - 0.5, -0.5)
         return _to_svg(figure)

@@ -197,7 +197,9 @@ def _evaluation(
 
 def _explain_kinds(summaries: Sequence[MethodSummary]) -> str:
     shown_kinds = {summary.kind for summary in summaries}
-    return " ".join(f"{kind.capitalize()}: {text}." for kind, text in kinds.DESCRIPTIONS.items() if kind in shown_kinds)
+    return " ".join(
+        f"{kinds.label(kind).capitalize()}: {text}." for kind, text in kinds.DESCRIPTIONS.items() if kind in shown_kinds
+    )
 
 
 def _table_row(summary: MethodSummary, results: Results, reference: str) -> list[Cell]:
@@ -228,7 +230,7 @@ def _score_charts(evaluation: SavedEvaluation, styles: Styles) -> list[_Chart]:
         return []
 
     scores[evaluation.results.naive] = Interval(0.0, 0.0, 0.0)  # by definition
-    caption = "Scores. The lines are 95 % intervals of the difference to the best rule."
+    caption = "Scores. The lines are 95 % intervals of the difference to the best heuristic."
     return [_Chart(charts.plot_scores(evaluation.title, scores, styles), caption)]
 
 

@@ -94,7 +94,7 @@ def _role(results: Results, method: str) -> str:
     kind = results.kinds[method]
     if kind == kinds.YOURS:
         return "your agent"
-    return "best rule" if method == best_rule(results) else kind
+    return "best heuristic" if method == best_rule(results) else kinds.label(kind)
 
 
 def _simulated_figures(runner: MethodRunner, row: Row) -> Iterator["Figure"]:

@@ -355,7 +355,7 @@ def _check_views(setting: Setting) -> list[str]:
     notes = check_views(problem, instances)
     if not problem.fully_observable and other_future(problem, instances[0], np.random.default_rng(0)) is None:
         notes.append(
-            "nothing has checked whether a view or a rule reads the future. "
+            "nothing has checked whether a view or a heuristic reads the future. "
             f"Define {type(problem).__name__}.resample_future, or set `fully_observable = True` if nothing is hidden."
         )
     return [f"{CAUTION} {note}" for note in notes]

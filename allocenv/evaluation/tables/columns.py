@@ -10,6 +10,7 @@ from typing import NamedTuple
 from allocenv.core.reporting.decimals import MAX_DECIMALS, decimals_for, decimals_to_show, format_number
 from allocenv.core.reporting.score import score_decimals
 from allocenv.core.reporting.statistics import Interval
+from allocenv.evaluation import kinds
 from allocenv.evaluation.analysis.result_data import ResultData
 from allocenv.evaluation.analysis.summary import MethodSummary, gap_unit, mean_gap, row_gaps
 
@@ -120,7 +121,7 @@ def comparison_cells(summary: MethodSummary, results: ResultData, reference: str
 def main_cells(summary: MethodSummary, results: ResultData, reference: str) -> list[Cell]:
     """Return the cells that follow the method's name in every format."""
     return [
-        Cell("kind", summary.kind),
+        Cell("kind", kinds.label(summary.kind)),
         score_cell(summary, results),
         objective_cell(summary, results),
         *([gap_cell(summary, results)] if results.best_known else []),

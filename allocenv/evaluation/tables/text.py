@@ -317,7 +317,7 @@ def _checkpoint_warnings(results: ResultData) -> list[str]:
 def _describe_scale(results: ResultData) -> str:
     rule = best_rule(results)
     if scale_of(results) is not None:
-        return f"Score: 0 is {results.naive}, and 1 is the best rule, {rule}."
+        return f"Score: 0 is {results.naive}, and 1 is the best heuristic, {rule}."
     if has_scale_methods(results):
         return f"No score: with {count_instances(results)}, {rule} is not clearly better than {results.naive}."
     if any(row.method == results.naive and not row.legal for row in results.rows):
@@ -327,7 +327,7 @@ def _describe_scale(results: ResultData) -> str:
         if set(lacking).isdisjoint(results.methods):
             return f"For a score, add {','.join(lacking)} to --against."
         return f"No score: it needs valid results of {', '.join(lacking)}."
-    return "No score: the problem has no best rule."
+    return "No score: the problem has no best heuristic."
 
 
 def _describe_intervals(results: ResultData) -> str:

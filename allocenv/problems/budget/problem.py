@@ -27,7 +27,7 @@ from allocenv.utils.errors import UserError
 if TYPE_CHECKING:
     from matplotlib.figure import Figure
 
-MAX_GROUP = 128  # the largest that any of the published rules uses
+MAX_GROUP = 128  # the largest that any of the published heuristics uses
 MAX_PASSES = 1000
 PARAMETER_RANGES = {
     "prompts": (1, 100_000),

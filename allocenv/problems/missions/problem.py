@@ -57,9 +57,10 @@ class Missions(Problem[State, MissionInstance]):
 
     Action: an offer, which is a task and one of up to six teams for it. The 20 pairs with the least idle time and the
         earliest start are offered (up to 100 in a large working day), and team 0 of each of their tasks, which is the
-        rules' choice. So are the task that begins the longest chain of work, and that which a deadline needs first. The
-        task is appended to the members' routes, and starts as early as possible. If no task can be served, (0, 0) ends
-        the episode. A `working day` is a mission in which near deadlines or the ends of shifts threaten most tasks.
+        heuristics' choice. So are the task that begins the longest chain of work, and that which a deadline needs
+        first. The task is appended to the members' routes, and starts as early as possible. If no task can be served,
+        (0, 0) ends the episode. A `working day` is a mission in which near deadlines or the ends of shifts threaten
+        most tasks.
 
     Observation: slots are the tasks, the only bin is the fleet, and placements are a task's offers. The graph has the
         same features, on offers, tasks and crews. A crew is a set of equal entities at one place. `Now` is the mean

@@ -97,8 +97,8 @@ class Storage(Problem[BatchState, Window]):
     """Hybrid storage: choose the device that serves each request, and the pages that move between devices.
 
     Action: in the default mode, `placement`, the device to which the next write goes, or to which the next read's
-        pages move up. For a read, the last device leaves them where they are. The rule `heat` chooses the pages that
-        make room. An illegal action serves nothing, takes a step and is penalised.
+        pages move up. For a read, the last device leaves them where they are. The heuristic `heat` chooses the pages
+        that make room. An illegal action serves nothing, takes a step and is penalised.
 
         In mode `migration` (`allocenv/StorageMigration-v4`), the agent acts while the devices are idle. It chooses an
         extent that the last read suggests, and a faster device to promote it to. The last slot stops.
@@ -109,8 +109,8 @@ class Storage(Problem[BatchState, Window]):
     Rewards: what each decision will gain; see the argument `reward`. In mode `placement`, the rewards of an episode
         add up to the time saved against the slowest device, under any policy.
 
-    Start: a window of a trace, of random length. The rule `heat` has served the `warm` requests before it. Validation
-        and evaluation instead replay a trace from its start, and measure the second half.
+    Start: a window of a trace, of random length. The heuristic `heat` has served the `warm` requests before it.
+        Validation and evaluation instead replay a trace from its start, and measure the second half.
 
     End: truncated once all requests of the window are served.
 
@@ -197,7 +197,7 @@ class Storage(Problem[BatchState, Window]):
             expected = f"assumed_interval_ms above 0 and up to {MAX_INTERVAL_MS}"
             raise UserError(f"Expected {expected}, got {self.assumed_interval_ms}.")
 
-        # The defaults are stored, so that a copy in another mode keeps the same rules and the same objective.
+        # The defaults are stored, so that a copy in another mode keeps the same settings and the same objective.
         for name, value in MODES[self.mode].defaults.items():
             if getattr(self, name) is None:
                 object.__setattr__(self, name, value)
@@ -213,7 +213,7 @@ class Storage(Problem[BatchState, Window]):
 
     @cached_property
     def system(self) -> System:
-        """The devices and the rules of the simulation."""
+        """The devices and the settings of the simulation."""
         shares = self.shares
         if isinstance(shares, str | float | int):
             shares = parse_capacities(str(shares), "shares")
@@ -356,7 +356,7 @@ class Storage(Problem[BatchState, Window]):
         progress.steps_left[row] = MODES[self.mode].steps_per_request * len(window)
 
     def advance_to_first_choice(self, state: BatchState, row: int) -> None:
-        """Do the second part of `reset_row`: serve any requests before the agent's first choice, and observe."""
+        """Serve requests until the agent has a choice, and write its observation. This completes `reset_row`."""
         if self.mode == "placement":
             trace, _, system, params, tables = self.setup_of(state, row)
             placement.warm_up(trace.requests, system, params, tables, state, row)

@@ -45,7 +45,7 @@ def forecast(params: Params, state: State, task_bound: Array, typical_time: floa
     the bins have left for each task.
 
     Args:
-        params: the rules of the instance.
+        params: the constants of time and travel.
         state: the running instances.
         task_bound: the most that each task can earn before it decays, [B, Q].
         typical_time: the instance's `service_time`.

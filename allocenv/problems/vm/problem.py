@@ -105,7 +105,7 @@ class VMRescheduling(Problem[BatchState, Cluster]):
         goal: the value of the objective at which the episode ends early.
         move_price: the reward lost per migration and unit of the VM's cost, in chunks.
         observation: `full`, or `plain` for only the amounts, as in VMR2L. An agent then sees none of the gains that the
-            rule `look_ahead` reads, and its shortlist leaves out only the VMs that have moved.
+            heuristic `look_ahead` reads, and its shortlist leaves out only the VMs that have moved.
 
     Source: Ding et al., "VMR2L: Virtual Machines Rescheduling Using Reinforcement Learning in Data Centers",
     EuroSys 2025.

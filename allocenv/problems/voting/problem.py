@@ -70,8 +70,8 @@ class Voting(Problem[State, Questions]):
         min_frequency: the share of the samples that an answer needs for `best_of_majority`.
         reward: `objective` for the change in the objective, or `gain` for what the chosen question's next few samples
             will gain. Gains teach an agent to stop, and need a discount of 0: their sum is not the objective.
-        first_round: whether every question must be asked once before any is asked twice. Without that rule, an agent
-            can spend a whole budget on one unfamiliar question. The oracles do not keep it.
+        first_round: whether every question must be asked once before any is asked twice. Without that mask, an
+            agent can spend a whole budget on one unfamiliar question. The oracles do not keep it.
 
     Source: self-consistency (arXiv 2203.11171), Adaptive-Consistency (arXiv 2305.11860), TTSPM (arXiv 2505.20522) and
         Best-of-Majority (arXiv 2510.03199); Best-of-Infinity (arXiv 2509.21091) for the samples.

@@ -78,7 +78,7 @@ def vote(
 ) -> VoteResult:
     """Answer questions by voting among samples of a model, and spend the tokens where the vote is still open.
 
-    Every question gets one sample. After that, the rule chooses the question for the next one. The answer with the
+    Every question gets one sample. After that, the heuristic chooses the question for the next one. The answer with the
     largest sum of tokens ** -0.5 wins. A `UserWarning` reports identical samples, failed requests, and questions that
     are left without an answer.
 

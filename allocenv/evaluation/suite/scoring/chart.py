@@ -39,7 +39,7 @@ def plot_results(results: BenchmarkScores) -> Figure:
 
     figure = Figure(figsize=(10.5, 5.6), layout="constrained")
     charts = figure.subplot_mosaic([["tasks", "means"], ["tasks", "profiles"]])
-    figure.suptitle(f"{title(results, SYNTHETIC)}: 0 is the naive method, and 1 the best rule", fontsize=11)
+    figure.suptitle(f"{title(results, SYNTHETIC)}: 0 is the naive method, and 1 the best heuristic", fontsize=11)
 
     learners = [record for record in results.records if record.algorithm_key != RANDOM]
     worst_score = min((record.scores.get(SYNTHETIC, 0.0) for record in learners), default=0.0)

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 class BenchmarkResults(BenchmarkScores):
     """The scores of algorithms on the benchmark. `print` shows their tables.
 
-    A score of 0 is the naive method of a task, and 1 its best rule. A `track` is `"synthetic"` or `"real"`.
+    A score of 0 is the naive method of a task, and 1 its best heuristic. A `track` is `"synthetic"` or `"real"`.
     """
 
     def __repr__(self) -> str:

@@ -17,14 +17,14 @@ from allocenv.utils.display.escaping import markdown_text
 
 NO_VALUE = "–"
 STALE = "†"
-REFERENCES = ["by hand", "search", "oracle"]
+REFERENCES = ["heuristic", "search", "oracle"]
 OBJECTIVES_TITLE = "Mean objectives on the synthetic test data (↓: lower is better)"
 MAX_HEADER_WIDTH = 48  # of the algorithms' columns in one terminal table; further ones get another
 MIN_COLUMN_WIDTH = 6
 COLUMN_GAP = 3
 
 SHORT_LEGEND = (
-    "On each task, the naive method scores 0 and the best rule 1.",
+    "On each task, the naive method scores 0 and the best heuristic 1.",
     "Intervals are too narrow with three seeds or fewer. table.md explains the columns.",
 )
 
@@ -152,13 +152,13 @@ def objectives_grid(results: BenchmarkScores, algorithm: str | None = None) -> G
                 NO_VALUE if anchors.search is None else f"{anchors.objective(anchors.search):#.4g}",
             ]
         )
-    return Grid(["task", "usual practice", "by hand", algorithm, "vs. by hand", "search"], rows)
+    return Grid(["task", "usual practice", "heuristic", algorithm, "vs. heuristic", "search"], rows)
 
 
 def _legend(results: BenchmarkScores) -> list[str]:
     lines = [
-        "On each task, the naive method scores 0 and the best rule 1, which may be a trained linear policy.",
-        "The column by hand is our best handwritten rule. Search is the best method that we",
+        "On each task, the naive method scores 0 and the best heuristic 1, which may be a trained linear policy.",
+        "The column heuristic has no trained policy. Search is the best method that we",
         "know without the future, and an oracle sees the future, so no agent can be expected to reach it.",
         "The ranking is by the mean of all scores, where those below 0 count as 0. IQM, the interquartile",
         "mean, is that of their middle half. P(beats X) is the chance of a higher score than X on a random",

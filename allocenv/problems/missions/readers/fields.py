@@ -44,7 +44,7 @@ MISSION_FIELDS = {
         parse_objective, "among plans that serve the most: `finish` early (default), or least `travel`"
     ),
     "carry": FieldSpec(parse_names, "fields of entities and tasks that are not constraints; only copied to plan.csv"),
-    "slots": FieldSpec(parse_count, "benchmark rules only: how many tasks are open at once"),
+    "slots": FieldSpec(parse_count, "benchmarks only: how many tasks are open at once"),
 }
 
 ENTITY_FIELDS = {
@@ -55,7 +55,7 @@ ENTITY_FIELDS = {
     "available": FieldSpec(parse_window, "its shift: [from, to]"),
     "cost": FieldSpec(parse_amount, "cost per task served, in the same unit as `value`; default 0", 0.0),
     "place": FieldSpec(parse_count, "its row in `travel_times` (from 0), if several share a place"),
-    "rate": FieldSpec(parse_amount, "benchmark rules only: cost per unit of distance", 0.0),
+    "rate": FieldSpec(parse_amount, "benchmarks only: cost per unit of distance", 0.0),
 }
 
 TASK_FIELDS = {
@@ -75,8 +75,8 @@ TASK_FIELDS = {
     "entity": FieldSpec(parse_names, "the entities that must take part: an id or a list"),
     "after": FieldSpec(parse_names, "the tasks that must end first: an id or a list"),
     "place": FieldSpec(parse_count, "its row in `travel_times`"),
-    "rate": FieldSpec(parse_amount, "benchmark rules only: cost per unit of distance", 0.0),
-    "owner": FieldSpec(parse_text, "benchmark rules only: an entity that cannot serve while the task is open"),
+    "rate": FieldSpec(parse_amount, "benchmarks only: cost per unit of distance", 0.0),
+    "owner": FieldSpec(parse_text, "benchmarks only: an entity that cannot serve while the task is open"),
 }
 
 #: Alternative names for the position fields. Using them also marks the coordinates as geographic.

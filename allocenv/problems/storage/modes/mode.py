@@ -10,7 +10,7 @@ from allocenv.problems.storage.simulator.trace import Requests, Trace
 
 #: The read-only arrays that a mode computes from a trace. Each mode has its own type.
 Tables: TypeAlias = Any
-#: (requests, rules, params, tables, episode, actions, outcome, lo, hi): carries out an action in each row, and observes
+#: (requests, system, params, tables, state, actions, outcome, lo, hi): carries out an action in each row, and observes
 StepKernel: TypeAlias = Callable[
     [Requests, CompiledSystem, EpisodeParams, Tables, BatchState, IntArray, Outcome, int, int], None
 ]

@@ -99,7 +99,7 @@ class Timing(NamedTuple):
     first_page_us: Array  # [2, D]  the time for an I/O's first page, indexed by READ or WRITE
     next_page_us: Array  # [2, D]  each additional page of the same I/O
     track_us: Array  # [D]
-    full_seek_us: Array  # [D]  a seek across the whole device (in `Rules`: across the trace); 0 for flash
+    full_seek_us: Array  # [D]  a seek across the whole device (once compiled: across the trace); 0 for flash
     rotation_us: Array  # [D]
     sigma: Array  # [2, D]  the lognormal noise parameter; 0 if every I/O takes its expected time
 

@@ -49,7 +49,7 @@ def measured_metrics(
 
     Args:
         trace: the trace that the row serves.
-        system: the system's rules for it.
+        system: the system, compiled for it.
         state: the simulation state.
         row: the row.
         n_written: the number of pages written to the fastest device since then.

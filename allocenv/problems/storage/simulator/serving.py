@@ -64,7 +64,7 @@ def serve_on_tiers(
 
     Args:
         requests: the trace.
-        system: the system's rules for this trace.
+        system: the system, compiled for this trace.
         state: the simulation state, modified in place.
         row: the index of the simulation within `state`.
         target: the device for the request's pages, or STAY. If the request is larger than the device, the next
@@ -198,7 +198,7 @@ def serve_by_page(
 
     Args:
         requests: the trace.
-        system: the system's rules for this trace.
+        system: the system, compiled for this trace.
         state: the simulation state, modified in place.
         row: the index of the simulation within `state`.
         targets: a device or STAY for each page of the request. No device may get more pages than its capacity. The

@@ -55,7 +55,7 @@ class Simulation:
 
     Args:
         trace: the requests.
-        system: the devices and the rules of the simulation.
+        system: the devices and the settings of the simulation.
         seed: the random seed for the devices' service times and for `rng`.
 
     Attributes:

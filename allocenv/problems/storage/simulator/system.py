@@ -133,7 +133,7 @@ class System:
 
     @property
     def description(self) -> str:
-        """The devices, capacities and rules in one line, such as `H 10 %, M, moves charged, closed loop`."""
+        """The devices, capacities and settings in one line, such as `H 10 %, M, moves charged, closed loop`."""
         phrases = []
         for device, capacity in zip(self.devices[:-1], self.shares, strict=True):
             capacity_text = f"{100 * capacity:g} %" if _is_fraction(capacity) else f"{capacity / 1e9:.4g} GB"
@@ -156,7 +156,7 @@ class System:
         return " ".join(sentences)
 
     def compile(self, trace: Trace) -> CompiledSystem:
-        """Return the rules of this system for a trace.
+        """Return this system as kernels take it, for a trace.
 
         Raises:
             UserError: the loop is open, but the trace has no timestamps.

@@ -1,4 +1,4 @@
-"""Reads and writes mission files for the environment `task`, which follows the rules of published benchmarks."""
+"""Reads and writes mission files for the environment `task`, which follows published benchmarks."""
 
 import json
 from typing import TYPE_CHECKING
@@ -50,7 +50,7 @@ def read_instance(path: str) -> TaskInstance:
 
 
 def instance_json(instance: TaskInstance) -> str:
-    """Return the text of a file from which `read_instance` reads this mission. The rules of a preset are not in it."""
+    """Return the text of a file from which `read_instance` reads this instance. The preset is not in it."""
     content = {
         "name": instance.name,
         "slots": instance.slots,

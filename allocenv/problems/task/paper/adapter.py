@@ -15,11 +15,11 @@ from allocenv.problems.task.model import (
     is_covered,
     open_task,
     set_need,
-    write_reward,
 )
 from allocenv.problems.task.paper.dynamics import PaperState, published_reset, published_step
 from allocenv.problems.task.paper.published import MONEY, Constants, X, Y
 from allocenv.problems.task.params import Params
+from allocenv.problems.task.reward import write_reward
 from allocenv.problems.task.state import CLOSED, EMPTY, NO_BIN, NO_TASK, OPEN, State
 
 

@@ -21,7 +21,7 @@ DECAY_GRID = np.linspace(0.0, 1.0, 201)  # the decay factors to search if decay 
 def upper_bound(params: Params, instance: TaskInstance) -> float:
     """Return an upper bound on the instance's net value.
 
-    The bound is inf for `TaskAllocation("electric", mode="paper")`, whose transport costs follow other rules than cover
+    The bound is inf for `TaskAllocation("electric", mode="paper")`, whose transport costs differ from cover
     costs do (see `paper/dynamics.py`).
     """
     if params.step_function == PAPER_ELECTRIC:

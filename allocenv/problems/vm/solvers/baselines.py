@@ -261,7 +261,7 @@ def pop(
 
 
 def _objective_for_part(cluster: Cluster, part: Cluster, objective: CompiledObjective) -> CompiledObjective:
-    """Return rules under which a chunk or an emptied machine is worth as much in the part as in the whole cluster."""
+    """Return an objective under which a chunk or an emptied machine is worth as much in the part as in the whole."""
     cluster_free = (cluster.capacity - cluster.used)[:, cluster.active].sum(axis=1, dtype=np.int64)
     part_free = (part.capacity - part.used)[:, part.active].sum(axis=1, dtype=np.int64)
 

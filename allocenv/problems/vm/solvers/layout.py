@@ -1,8 +1,8 @@
 """A compact representation of a cluster and its objective, for searches that evaluate millions of moves a second.
 
-The rules are those of the environment; only the data is arranged differently. The free amounts of a machine lie side by
-side in memory. They are divided by their greatest common divisor, so that a machine's value can be looked up in small
-tables. `moves.py` evaluates and makes moves on a layout.
+The constraints are those of the environment; only the data is arranged differently. The free amounts of a machine lie
+side by side in memory. They are divided by their greatest common divisor, so that a machine's value can be looked up in
+small tables. `moves.py` evaluates and makes moves on a layout.
 
 Values are gains as in `objective.Coefficients`, so more is better: `objective = base - unit * total value`.
 """

@@ -120,7 +120,9 @@ def _caveats(recordings: Sequence[Recording]) -> list[str]:
     n_samples = np.concatenate([recording.samples.n_samples for recording in recordings])
     n_short = np.count_nonzero(n_samples < 2 * TARGET_BUDGET)
     if n_short:
-        notes.append(f"{n_short} questions have fewer than {2 * TARGET_BUDGET} samples, which limits adaptive rules.")
+        notes.append(
+            f"{n_short} questions have fewer than {2 * TARGET_BUDGET} samples, which limits adaptive heuristics."
+        )
     return notes
 
 

@@ -65,8 +65,8 @@ class Allocator:
         group_size: the rollouts per chosen prompt.
         rule: `value_per_token` chooses prompts for equal groups. `knapsack_rl` (arXiv 2509.25849) takes all prompts in
             turn and gives them unequal groups, whose mean is `group_size`.
-        agent: an agent for `budget` that ranks the prompts in place of the rule: anything that `allocenv.load` accepts.
-            It needs the full installation.
+        agent: an agent for `budget` that ranks the prompts in place of the heuristic: anything that `allocenv.load`
+            accepts. It needs the full installation.
         min_share: every source gets at least this fraction of the prompts that it would get at random. With 0, the
             hardest sources may get none.
         seed: determines the shuffled order. Allocators with the same arguments and observations choose the same rows.
@@ -274,7 +274,7 @@ class Allocator:
             state: what `state_dict` has returned.
 
         Raises:
-            UserError: the state is malformed, or belongs to another data set or rule.
+            UserError: the state is malformed, or belongs to another data set or heuristic.
         """
         try:
             arrays = serialization.from_builtin_types(state)

@@ -63,7 +63,7 @@ def solve_exact(
 ) -> ExactResult:
     """Return the best placement that is found in time.
 
-    If the rules have a goal, the solver minimises the number of moves that reach it. If they have none, or if it is out
+    If the objective has a goal, the solver minimises the number of moves that reach it. If it has none, or if it is out
     of reach, the solver minimises the objective plus the price of the moves.
 
     Args:
