@@ -130,12 +130,10 @@ def _seeded_spaces(monkeypatch):
 def cli(monkeypatch, capsys, tmp_path):
     """Run the command line in an empty folder: exit status, standard output, standard error."""
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr(
-        "allocenv.utils.display.console.LINE_SECONDS", math.inf
-    )  # or a slow machine tells of its progress
-    monkeypatch.setattr(
-        "allocenv.utils.processes.workers.usable_cores", lambda: 1
-    )  # a worker would not see a test's patches
+
+    # A slow machine would tell of its progress, and a worker would not see a test's patches.
+    monkeypatch.setattr("allocenv.utils.display.console.LINE_SECONDS", math.inf)
+    monkeypatch.setattr("allocenv.utils.processes.workers.usable_cores", lambda: 1)
 
     def call(*arguments):
         words = [os.fspath(word) if isinstance(word, os.PathLike) else str(word) for word in arguments]

@@ -21,7 +21,7 @@ from torch import nn
 from allocenv.agents.acting.agent import Agent
 from allocenv.agents.base import Trainable
 from allocenv.agents.cma_es.actor import LinearActor
-from allocenv.agents.cma_es.generation import GenerationJob, Outcomes, Trial
+from allocenv.agents.cma_es.generation import GenerationJob, Outcomes, Round
 from allocenv.agents.cma_es.policy import CONTEXT, NO_LIMIT, LinearPolicy, Term, Terms
 from allocenv.agents.cma_es.strategy import EvolutionStrategy
 from allocenv.agents.config import ConfigError, RunConfig
@@ -233,7 +233,7 @@ class CmaEsAgent(Trainable):
         with ExitStack() as on_error:
             on_error.push(self._resources)  # the pool explains its own failures
             groups = np.array_split(candidates, min(self._pool.n_workers, len(candidates)))
-            tasks = [Trial(self.strategy.generation, n_episodes, max_steps, group, self.limits) for group in groups]
+            tasks = [Round(self.strategy.generation, n_episodes, max_steps, group, self.limits) for group in groups]
             futures = [self._pool.submit([task]) for task in tasks]
             results = [future.result().results[0] for future in futures]
             on_error.pop_all()

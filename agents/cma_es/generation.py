@@ -14,7 +14,7 @@ from allocenv.core.problem.view import View
 from allocenv.core.solving.rollout import graph_batch_size
 
 
-class Trial(NamedTuple):
+class Round(NamedTuple):
     """A task of the pool: some episodes with each of some candidates."""
 
     generation: int  # it seeds the instances
@@ -33,7 +33,7 @@ class Played(NamedTuple):
 
 
 class RoundResult(NamedTuple):
-    """The results of a `Trial`."""
+    """The results of a `Round`."""
 
     episodes: list[list[Played]]  # for each candidate
     ranges: Array  # [P, 2, T]  the lowest and the highest value of each term that a candidate has met
@@ -72,8 +72,8 @@ class GenerationJob:
         """Return the work, which needs no preparation."""
         return self
 
-    def __call__(self, task: Trial) -> RoundResult:
-        """Play the episodes of a `Trial`."""
+    def __call__(self, task: Round) -> RoundResult:
+        """Play the episodes of a `Round`."""
         rng = np.random.default_rng([self.seed, task.generation, 1])
         instances = [self.problem.sample_instance(rng) for _ in range(task.n_episodes)]
         policy = LinearPolicy(self.terms, task.candidates, task.limits)

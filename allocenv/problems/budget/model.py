@@ -35,9 +35,8 @@ from allocenv.problems.budget.instances.pool import (
 from allocenv.problems.budget.reward import (
     GRPO_GROUP,
     MIN_GROUP,
-    first_value,
     first_value_at_rates,
-    freshness,
+    group_value,
     price_of_tokens,
 )
 
@@ -273,8 +272,8 @@ def _sample_group(params: Params, state: State, row: int, slot: int, n_rollouts:
     if state.spent[row] > state.budget[row]:  # the group is cut off
         return 0.0
 
-    value = first_value(params.saturation, n_correct, n_rollouts)
-    value *= freshness(params.repeat_discount, state.beliefs.n_mixed[row, prompt])
+    n_mixed = state.beliefs.n_mixed[row, prompt]
+    value = group_value(params.saturation, params.repeat_discount, n_correct, n_rollouts, n_mixed)
     _add_to_totals(state.totals[row], value, n_correct, n_rollouts)
     return value
 

@@ -1,6 +1,6 @@
 """What an agent observes: features of the offered prompts (slots), the update (the bin), the budget and group sizes.
 
-All of them come from `beliefs.py`. The true success rates and lengths are hidden, and so are the outcomes of the
+Those of prompts use only `beliefs.py`. The true success rates and lengths are hidden, and so are the outcomes of the
 current update. A prompt's features stay the same throughout an update.
 
 **To add a feature**, append a line to its table below and assign that column in the matching `describe_*` function.

@@ -30,6 +30,12 @@ DEFAULT_REPEAT_DISCOUNT = 0.25
 
 
 @kernel
+def group_value(saturation: float, repeat_discount: float, n_correct: int, n_rollouts: int, n_mixed: float) -> float:
+    """Return the value of a group. Its reward is this, minus `price_of_tokens`."""
+    return first_value(saturation, n_correct, n_rollouts) * freshness(repeat_discount, n_mixed)
+
+
+@kernel
 def first_value(saturation: float, n_correct: float, n_rollouts: int) -> float:
     """Return the value of a group whose prompt has had no mixed group before."""
     spread = n_correct * (n_rollouts - n_correct) / n_rollouts
@@ -45,12 +51,12 @@ def freshness(repeat_discount: float, n_mixed: float) -> float:
 @kernel
 def price_of_tokens(first_price: float, price_decay: float, n_paid: int, n_tokens: int) -> float:
     """Return the price of the tokens after the first `n_paid`. Token t costs first_price / (1 + price_decay * t)."""
-    wear = 1.0 + price_decay * n_paid
+    divisor = 1.0 + price_decay * n_paid
 
     # The integral of the falling price, so that the sum does not depend on how the tokens are divided into groups
-    added_wear = price_decay * n_tokens / wear
-    mean_share = math.log1p(added_wear) / added_wear if added_wear > 0.0 else 1.0
-    return first_price / wear * n_tokens * mean_share
+    growth = price_decay * n_tokens / divisor
+    mean_share = math.log1p(growth) / growth if growth > 0.0 else 1.0
+    return first_price / divisor * n_tokens * mean_share
 
 
 @kernel

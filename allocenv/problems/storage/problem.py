@@ -134,9 +134,9 @@ class Storage(Problem[BatchState, Window]):
         reward: `gain` is what a decision will gain on the later requests of the trace, so that each decision stands
             alone (gamma 0). `saving` is the time saved during the step; replays always give it. Both are in units of
             a random page read on the slowest device; see `reward/reward.py`.
-        batch_state: the most requests in a training window. A validation replay of a source has up to ten times as
+        episode: the most requests in a training window. A validation replay of a source has up to ten times as
             many.
-        min_episode: the fewest, unless `batch_state` or the trace allows fewer. Each window draws its length
+        min_episode: the fewest, unless `episode` or the trace allows fewer. Each window draws its length
             log-uniformly between the two, so that parallel episodes end at different times.
         warm: the number of requests before the window that `heat` serves first, without prefetching.
         other_slow_devices: devices that take the place of the last one in some training and validation episodes.
@@ -170,7 +170,7 @@ class Storage(Problem[BatchState, Window]):
     wear_price: float | None = None
     guard: bool = True
     reward: str = GAIN
-    batch_state: int = 6000
+    episode: int = 6000
     min_episode: int = 1000
     warm: int = 500
     other_slow_devices: tuple[str, ...] = ()

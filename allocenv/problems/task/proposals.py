@@ -53,7 +53,7 @@ def propose(
 ) -> bool:
     """Propose a team for each open task, and return whether at least one was proposed.
 
-    `coefficients` [N_COEFFICIENTS] determine the prices. `sent_bin` is the bin whose team has just left, or NO_SLOT
+    `coefficients` [N_COEFFICIENTS] determine the prices. `sent_bin` is the bin whose team has just left, or NO_BIN
     to begin a new round. The prices and the round features stay fixed within a round.
     """
     if sent_bin == NO_BIN:

@@ -4,7 +4,7 @@ With `action="entity"`, a task's net value is paid when the task is done. With t
 value of the team that was sent, plus the change in a forecast of what the unserved tasks will still earn.
 
 Both add up to the net value, the second minus a constant (potential-based shaping: Ng et al., ICML 1999). The second
-comes when the damage is done: waiting costs something at once, because values decay and the remaining tasks have less
+has no delay: waiting costs something at once, because values decay and the remaining tasks have less
 time. If that loss came only at the horizon, an agent that discounts it would learn to wait for ever.
 """
 
@@ -18,7 +18,7 @@ from allocenv.problems.task.state import CLOSED, EPSILON, OPEN, State
 
 
 @kernel
-def write_reward(state: State, row: int, net_before: float, out: Outcome) -> None:
+def write_entity_outcome(state: State, row: int, net_before: float, out: Outcome) -> None:
     """With `action="entity"`, write the reward for the time that has just passed, and whether the episode is over."""
     out.rewards[row] = (state.net_value[row] - net_before) / state.reward_scale[row]
     out.terminated[row] = state.is_over[row]

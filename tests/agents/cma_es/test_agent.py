@@ -10,8 +10,8 @@ from allocenv.agents.cma_es.generation import (
     GenerationJob,
     Outcomes,
     Played,
+    Round,
     RoundResult,
-    Trial,
     play_episodes,
 )
 from allocenv.agents.cma_es.policy import NO_LIMIT, LinearPolicy, Terms, widen_to_graph
@@ -155,7 +155,7 @@ def test_a_built_in_problem_gives_a_candidate_the_same_episodes_in_any_company(n
     job = GenerationJob(problem, terms, seed=0)
 
     def play(candidates):
-        return job(Trial(0, 2, problem.max_steps, candidates, terms.no_limits())).episodes
+        return job(Round(0, 2, problem.max_steps, candidates, terms.no_limits())).episodes
 
     together = play(candidates)
 

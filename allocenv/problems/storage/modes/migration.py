@@ -24,7 +24,7 @@ from allocenv.problems.storage.observation.migration import (
     request_features,
 )
 from allocenv.problems.storage.reward.prefetch_gain import NO_INDEX, AccessIndex, index_accesses, prefetch_gain_us
-from allocenv.problems.storage.reward.reward import time_saved_us
+from allocenv.problems.storage.reward.reward import migration_reward, time_saved_us
 from allocenv.problems.storage.reward.urgency import COST_WEIGHT, last_offers, urgency_of
 from allocenv.problems.storage.simulator.heat import (
     HeatSettings,
@@ -104,17 +104,17 @@ def step(
             device = actions[row, 1]
             saved_before_us = time_saved_us(system, state, progress, row)
 
+            gain_us = 0.0
             if slot == STOP_SLOT:
                 withdraw_candidates(candidates, row)
             else:
                 if horizon > 0:
                     gain_us = _gain_us(requests, system, tables, batch_state, row, slot, device, horizon)
-                    out.rewards[row] = gain_us / params.slow_read_us
                 prefetch(requests, system, state, candidates, row, slot, device)
 
             _serve_until_choice(requests, system, params, history, settings, batch_state, row)
-            if horizon == 0:
-                out.rewards[row] = (time_saved_us(system, state, progress, row) - saved_before_us) / params.slow_read_us
+            saved_us = time_saved_us(system, state, progress, row) - saved_before_us
+            out.rewards[row] = migration_reward(params, horizon, gain_us, saved_us)
 
         end_step(state, progress, row, out)
         observe(requests, system, params, history, settings, features, batch_state, row)

@@ -1,7 +1,7 @@
 """Mode `placement`: the agent chooses the device of each request, in place of the rule `heat`.
 
 A write goes to the chosen device as a whole. A read is served in place, and its pages then move up to the chosen
-device; the last one leaves them where they are. Everything else is as under the rule (`simulator/heat.py`): which
+device; the slowest leaves them where they are. Everything else is as under the rule (`simulator/heat.py`): which
 devices a request may go to, which pages make room, and which are demoted in idle time. Requests that leave no choice
 are served without a step.
 """
@@ -15,7 +15,7 @@ from allocenv.problems.storage.model import begin_step, end_step, record_request
 from allocenv.problems.storage.modes.mode import Mode
 from allocenv.problems.storage.observation.placement import FEATURES, observe, request_features
 from allocenv.problems.storage.reward.placement_gain import NO_VALUES, PageValues, page_values, placement_gain_us
-from allocenv.problems.storage.reward.reward import pay_out_us, time_saved_us
+from allocenv.problems.storage.reward.reward import placement_reward, time_saved_us
 from allocenv.problems.storage.simulator.heat import (
     HeatSettings,
     choose_target,
@@ -92,10 +92,8 @@ def step(
             _serve_until_choice(requests, system, params, tables, batch_state, row, actions[row, 1])
         end_step(state, progress, row, out)
 
-        reward_us = time_saved_us(system, state, progress, row) - saved_before_us
-        if params.horizon > 0:
-            reward_us = gain_us + pay_out_us(state, progress, row, reward_us - gain_us, first_request)
-        out.rewards[row] += reward_us / params.slow_read_us
+        saved_us = time_saved_us(system, state, progress, row) - saved_before_us
+        out.rewards[row] += placement_reward(params, state, progress, row, gain_us, saved_us, first_request)
 
         observe(requests, system, params, tables.features, batch_state, row)
 

@@ -53,7 +53,7 @@ CROWDING_EXPONENT = 4  # how steeply the costs of a page rise as its device fill
 
 # The backward pass needs a price of room before the real one is known. It takes this fraction of a typical eviction.
 ASSUMED_PRICE = 0.5
-PRIOR_VICTIMS = 32  # that cost nothing, so that room is cheap on a device that has hardly had to evict
+PRIOR_VICTIMS = 32  # imagined free evictions, so that room is cheap on a device that has hardly had to evict
 
 
 @by_address

@@ -2,7 +2,7 @@
 
 The *time saved* is the latency of the requests if the slowest device served them without queueing, minus their real
 latency and the price of the wear. Rewards are in units of a random page read on the slowest device. The parameter
-`reward` of `Storage` selects one of two for training windows; replays give the first, once they are measured.
+`reward` of `Storage` selects one of two for training, by default `gain`. A replay of a whole trace gives `saving`.
 
     saving: the time saved during the step.
     gain: what the decision will gain, estimated from the later requests up to `Window.horizon`; see
@@ -25,6 +25,28 @@ PAYOUT_REQUESTS = 200  # with this many requests, a decision's own error adds li
 
 
 @kernel
+def placement_reward(
+    params: EpisodeParams,
+    state: State,
+    progress: Progress,
+    row: int,
+    gain_us: float,
+    saved_us: float,
+    first_request: int,
+) -> float:
+    """Return the reward of a step in mode `placement`, which has served the requests from `first_request` on."""
+    if params.horizon == 0:  # the reward `saving` reads no later requests
+        return saved_us / params.slow_read_us
+    return (gain_us + _pay_out_us(state, progress, row, saved_us - gain_us, first_request)) / params.slow_read_us
+
+
+@kernel
+def migration_reward(params: EpisodeParams, horizon: int, gain_us: float, saved_us: float) -> float:
+    """Return the reward of a step in mode `migration`. Stopping has no gain."""
+    return (saved_us if horizon == 0 else gain_us) / params.slow_read_us
+
+
+@kernel
 def time_saved_us(system: CompiledSystem, state: State, progress: Progress, row: int) -> float:
     """Return the time saved on the measured requests so far. Like the objective, it ignores a replay's first half."""
     if state.next_request[row] < progress.measure_from[row]:
@@ -36,11 +58,11 @@ def time_saved_us(system: CompiledSystem, state: State, progress: Progress, row:
 
 
 @kernel
-def pay_out_us(state: State, progress: Progress, row: int, error_us: float, first_request: int) -> float:
+def _pay_out_us(state: State, progress: Progress, row: int, error_us: float, first_request: int) -> float:
     """Add the error of a step's estimate to the row's balance, and return the part of the balance that is due now.
 
-    The step has served the requests from `first_request` on. The last step of an episode gets all that is left. So
-    that this is little, the payments are spread over no more requests than remain: one outlier can derail an update.
+    The step has served the requests from `first_request` on. The last step of an episode gets all that is left. To
+    keep that small, the payments are spread over no more requests than remain: one outlier can derail an update.
     """
     progress.balance_us[row] += error_us
 

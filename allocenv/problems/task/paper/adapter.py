@@ -19,7 +19,7 @@ from allocenv.problems.task.model import (
 from allocenv.problems.task.paper.dynamics import PaperState, published_reset, published_step
 from allocenv.problems.task.paper.published import MONEY, Constants, X, Y
 from allocenv.problems.task.params import Params
-from allocenv.problems.task.reward import write_reward
+from allocenv.problems.task.reward import write_entity_outcome
 from allocenv.problems.task.state import CLOSED, EMPTY, NO_BIN, NO_TASK, OPEN, State
 
 
@@ -52,7 +52,7 @@ def step(
         if apply_action(params, state, row, as_index(actions[row, 0]), as_index(actions[row, 1]), out):
             net_before = state.net_value[row]
             _advance(constants, params, state, paper, row)
-            write_reward(state, row, net_before, out)
+            write_entity_outcome(state, row, net_before, out)
 
 
 @kernel

@@ -35,7 +35,7 @@ class PaperState(NamedTuple):
 
     position: Annotated[IntArray, "B M 2"]
     is_idle: Annotated[BoolArray, "B M"]  # Electric: the area may serve
-    target: Annotated[IntArray, "B M"]  # the bin to which each entity is sent, or NO_SLOT
+    target: Annotated[IntArray, "B M"]  # the bin to which each entity is sent, or NO_BIN
     demand: Annotated[Array, "B T C"]  # the bin's row of `Constants.tasks`, after decay; zeros if it is empty
     supply: Annotated[Array, "B T C"]  # the sum of the costs and abilities of the entities that work there
     cells: Annotated[IntArray, "B T 2"]

@@ -69,7 +69,7 @@ class RoundTracker:
         return rows[is_due], Rounds(*(array[is_due] for array in rounds))
 
     def set_plans(self, rows: LongArray, assignment: LongArray) -> None:
-        """Set the plans of these rows: the bin that each entity joins, or NO_SLOT, [D, M]."""
+        """Set the plans of these rows: the bin that each entity joins, or NO_BIN, [D, M]."""
         self._scratch.planned_bin[rows] = assignment
 
     def actions(self) -> IntArray:

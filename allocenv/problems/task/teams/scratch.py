@@ -15,7 +15,7 @@ class Scratch(NamedTuple):
     """The teams of the current round in each of B rows. A round is the set of decisions between two waits."""
 
     # The plan of the round; see `solvers/execution.py`
-    planned_bin: Annotated[LongArray, "B M"]  # the bin that each entity will join, or NO_SLOT
+    planned_bin: Annotated[LongArray, "B M"]  # the bin that each entity will join, or NO_BIN
     expected_steps: Annotated[IntArray, "B"]  # the state's `steps_left` while the plan is valid, or NO_PLAN
     steps_at_planning: Annotated[IntArray, "B"]  # the state's `steps_left` when the round was planned
 
