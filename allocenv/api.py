@@ -113,6 +113,7 @@ def train(
         init=init,
         input=None if input is None else os.path.expanduser(input),
         widen=widen,
+        processes=processes,
         out=_expanded(out),
         resume=resume,
         progress=progress,

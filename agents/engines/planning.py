@@ -14,6 +14,7 @@ from allocenv.agents.acting.training_data import overlap_note
 from allocenv.agents.config import ConfigError, RunConfig
 from allocenv.agents.config.several import configs_named
 from allocenv.agents.config.stored_code import validate_init
+from allocenv.agents.engines.compiling import compiling_ahead
 from allocenv.agents.engines.fine_tuning import adapt, with_source
 from allocenv.agents.engines.rivals import Rivals, run_labels
 from allocenv.agents.engines.trainings import Training
@@ -44,6 +45,7 @@ class TrainOptions:
     init: Any = None
     input: str | None = None
     widen: int = 1
+    processes: int | None = None
     out: Path = Path("runs")
     resume: bool = True
     progress: bool = True
@@ -81,9 +83,10 @@ def plan_trainings(configs: Any, options: TrainOptions) -> list[Training]:
         _validate_together(all_configs, options)
 
         runs: list[_PlannedRun] = []
-        for source, by_seed in zip(sources, configs_by_source, strict=True):
-            with _naming(source, sources):
-                runs += _checked_runs(by_seed, options, n_runs=len(all_configs))
+        with compiling_ahead((config.problem_name for config in all_configs), options.processes):
+            for source, by_seed in zip(sources, configs_by_source, strict=True):
+                with _naming(source, sources):
+                    runs += _checked_runs(by_seed, options, n_runs=len(all_configs))
         trainings = _trainings(_keeping_longer_runs(runs, options), options)
 
     print_lines(report_console(stderr=True, quiet=not options.progress), dict.fromkeys(notes))

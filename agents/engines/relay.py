@@ -11,6 +11,7 @@ from allocenv.agents.engines.trainings import Training
 from allocenv.agents.training.progress import TIME_LEFT
 from allocenv.agents.training.run_dir import read_summary
 from allocenv.utils.display.console import can_erase, print_lines, report_console
+from allocenv.utils.display.log import warn_once
 
 
 class RunFiles(NamedTuple):
@@ -100,9 +101,12 @@ class Relay:
         if not line or is_in_bar:
             return
 
-        # All runs of a problem have the same notes, and all workers compile.
-        if line.startswith(("Note: ", "Compiling ")):
-            line = f"{training.config.problem_name} | {line}" if line.startswith("Note: ") else line
+        if line.startswith("Compiling "):  # this process, or another worker, may have said so
+            warn_once(line)
+            return
+
+        if line.startswith("Note: "):  # all runs of a problem have the same notes
+            line = f"{training.config.problem_name} | {line}"
             if line in self._shown_notes:
                 return
             self._shown_notes.add(line)

@@ -140,7 +140,8 @@ def main() -> None:
     if isinstance(sys.stdout, io.TextIOWrapper):
         sys.stdout.reconfigure(errors="backslashreplace")
 
-    # At its exit, Python would search all the objects of torch and numba for garbage, which takes seconds.
+    # Python would search all the objects of torch and numba for garbage, again and again and at its exit, for seconds.
+    gc.set_threshold(100_000)
     atexit.register(gc.freeze)
 
     try:
