@@ -9,7 +9,9 @@ import pytest
 import allocenv
 from allocenv.agents.acting.training_data import trained_on
 from allocenv.agents.config import RunConfig
+from allocenv.agents.files.model_cards import model_cards
 from allocenv.agents.loading.trained import TrainedAgent
+from allocenv.agents.registry import AGENTS
 from allocenv.checker.leakage import (
     NOT_REPRODUCIBLE,
     READS_THE_FUTURE,
@@ -20,13 +22,14 @@ from allocenv.checker.leakage import (
 from allocenv.checker.views import check_views
 from allocenv.core.batch import Batch
 from allocenv.core.solving.solver import Solution, SolverOptions
+from allocenv.evaluation.running import run
 from allocenv.evaluation.running.runner import evaluate_method
 from allocenv.heuristics import GENERAL_SOLVERS
 from allocenv.problems.registry import PROBLEMS, make_problem, solvers_of
 from allocenv.problems.storage.instances.sets import Window
 from allocenv.utils.hashing import fingerprint
 from tests.support.toy_problem import Toy
-from tests.support.training import untrained_agent
+from tests.support.training import SMALL_PARAMS, untrained_agent
 
 # An instance of `HiddenWeather`: the capacities of the two bins, and tomorrow's weather.
 WEATHER = 2  # its index
@@ -188,6 +191,72 @@ def test_the_built_in_rules_do_not_read_the_future(name, params):
     }
 
     assert leakage_warnings(problem.for_instances(instances), instances, rules, seconds=0.2) == {}
+
+
+HIDDEN_FUTURES = ("storage", "task", "budget", "voting")
+OWN_PROBLEMS = {"preassign": "task", "sibyl": "storage", "harmonia": "storage"}
+
+
+def new_agent(config_name, agent_class=TrainedAgent, **overrides):
+    config = RunConfig.load(config_name, overrides)
+    return agent_class(config, untrained_agent(config).weights(), "mine")
+
+
+@pytest.fixture
+def replayed(monkeypatch):
+    """The names of the methods that evaluations have replayed against other futures."""
+    names = []
+
+    def record_and_replay(problem, instances, solvers, *arguments):
+        names.extend(solvers)
+        return leakage_warnings(problem, instances, solvers, *arguments)
+
+    monkeypatch.setattr(run, "leakage_warnings", record_and_replay)
+    return names
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", AGENTS)
+def test_no_built_in_agent_reads_the_future(name, replayed, monkeypatch):
+    monkeypatch.setattr(run, "_our_own_agents", lambda *arguments: set())
+    problem = OWN_PROBLEMS.get(name, "budget")
+    agents = {"mine": new_agent(f"{problem}/{name}", **SMALL_PARAMS[problem])}
+
+    assert allocenv.evaluate(problem, agents, against="naive", limit=2, params=SMALL_PARAMS[problem]).warnings == {}
+    assert "mine" in replayed
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", [name for name, card in model_cards().items() if card["problem"] in HIDDEN_FUTURES])
+def test_no_pretrained_agent_reads_the_future(name, replayed, monkeypatch):
+    monkeypatch.setattr(run, "_our_own_agents", lambda *arguments: set())
+    card = model_cards()[name]
+    method = name.removeprefix(f"{card['problem']}_")
+    params = {"mode": "migration"} if method == "migration" else {}
+
+    assert allocenv.evaluate(card["problem"], against=method, limit=1, params=params).warnings == {}
+    assert replayed == [method]
+
+
+class OwnAgent(TrainedAgent):
+    pass
+
+
+class OwnNetwork(allocenv.TwoStageNetwork):
+    pass
+
+
+@pytest.mark.slow
+def test_an_evaluation_replays_only_the_agents_with_code_of_the_users(replayed):
+    agents = {
+        "ours": new_agent("budget"),
+        "own_class": new_agent("budget", OwnAgent),
+        "own_network": new_agent("budget", **{"agent_params.network": f"{__name__}:OwnNetwork"}),
+    }
+
+    allocenv.evaluate("budget", agents, against="rule,pretrained", limit=1, params=SMALL_PARAMS["budget"])
+
+    assert set(replayed) == {"own_class", "own_network", "value_per_token"}
 
 
 def let_rewards_see_whole_traces(monkeypatch):

@@ -13,6 +13,8 @@ import numpy as np
 
 from allocenv.agents.acting.agent import Agent, ObservationPolicy
 from allocenv.agents.acting.training_record import TrainingRecord
+from allocenv.agents.config.code import named_code
+from allocenv.agents.config.overrides import flatten_tables
 from allocenv.agents.engines.options import EngineOptions
 from allocenv.checker.future import other_future
 from allocenv.checker.leakage import (
@@ -34,7 +36,7 @@ from allocenv.evaluation.analysis.result_data import BACKGROUND, SHOWS_EXCESS
 from allocenv.evaluation.files.partial_rows import PartialRows
 from allocenv.evaluation.files.saving import save_results
 from allocenv.evaluation.inputs.setting import Setting, problem_for
-from allocenv.evaluation.kinds import AGENT_SEARCHES, ORACLE, search_row
+from allocenv.evaluation.kinds import AGENT_SEARCHES, ORACLE, PRETRAINED, agent_of, search_row
 from allocenv.evaluation.results import Results
 from allocenv.evaluation.running.comparisons import RowListener, ShowProgress, collect_rows, progress_listener
 from allocenv.evaluation.running.drawing import draw_pictures
@@ -44,9 +46,10 @@ from allocenv.evaluation.running.runner import Method, MethodRunner
 from allocenv.evaluation.tables.text import CAUTION, print_table
 from allocenv.heuristics import GENERAL_SOLVERS
 from allocenv.problems.origins import origin_of
-from allocenv.problems.registry import built_in, solvers_of, spec_of
+from allocenv.problems.registry import built_in, is_user_defined, solvers_of, spec_of
 from allocenv.problems.variants import control_of
 from allocenv.utils.code.provenance import provenance
+from allocenv.utils.code.source_files import LIBRARY, top_level
 from allocenv.utils.display.console import progress_bar, report_console
 from allocenv.utils.errors import one_line
 from allocenv.utils.hashing import fingerprint
@@ -102,7 +105,7 @@ def run_evaluation(
             def show_progress(text: str, fraction: float) -> None:
                 update_bar(f"{job.name}: {text}", fraction)
 
-            show_progress("checking for leakage", 0.0)
+            show_progress("checking that no method reads the future", 0.0)
             results = _results_without_rows(job, runner, reference, _check_leakage(job, runner))
 
             show_progress("looking for earlier results", 0.0)
@@ -266,7 +269,7 @@ def _check_leakage(job: EvaluationJob, runner: MethodRunner) -> dict[str, str]:
     instances = [instance for _, instance in runner.instances]
     methods = runner.rounds[-1]
 
-    exempt = {name for name, method in methods.items() if method.kind == ORACLE}
+    exempt = {name for name, method in methods.items() if method.kind == ORACLE} | _our_own_agents(job, methods)
     if not built_in(type(runner.problem)):  # the general heuristics read nothing but the masks
         exempt |= {name for name, method in methods.items() if method.is_baseline and _is_general(runner.problem, name)}
     if isinstance(runner.problem, EpisodeProblem):
@@ -290,6 +293,27 @@ def _check_leakage(job: EvaluationJob, runner: MethodRunner) -> dict[str, str]:
             continue
         warnings |= dict.fromkeys(methods.keys() & {name, *job.search_rows(name)}, warning)
     return warnings
+
+
+def _our_own_agents(job: EvaluationJob, methods: Mapping[str, Method]) -> set[str]:
+    """Return the agents that run only our code on our problem. No weights can make those read the future.
+
+    Replaying them against other futures is slow, so `tests/checker/test_leakage.py` does it for each of them.
+    """
+    if is_user_defined(type(job.setting.problem)):
+        return set()
+
+    pretrained = {name for name, method in methods.items() if method.kind == PRETRAINED and agent_of(name) == name}
+    return pretrained | {name for name, runs in job.agents.items() if all(map(_runs_only_our_code, runs))}
+
+
+def _runs_only_our_code(agent: Agent) -> bool:
+    record = agent.training_record
+    if record is None or is_user_defined(record.problem_class) or top_level(type(agent).__module__) != LIBRARY:
+        return False
+
+    is_edited = agent.checkpoint is not None and bool(agent.checkpoint.edited_code)
+    return not is_edited and not named_code(flatten_tables(record.config.to_dict()), record.config.problem)
 
 
 def _may_share_data(record: TrainingRecord, setting: Setting) -> bool:
