@@ -127,6 +127,14 @@ def with_agent(config: ConfigTables, agent: str | None) -> ConfigTables:
     return config._replace(tables=tables)
 
 
+def drop_unsuited_rate(tables: dict[str, Any], chosen_optimizer: object) -> None:
+    """Remove a built-in config's optimiser and its learning rate, if the user or the agent has another optimiser."""
+    configured = tables.get("agent_params", {}).get("optimizer")
+    if configured and configured != (chosen_optimizer or agent_class(tables["agent"]).Params.optimizer):
+        del tables["agent_params"]["optimizer"]
+        tables["train"].pop("learning_rate", None)
+
+
 def tree_config(problem: str) -> str | None:
     """Return the simplest built-in config that trains the tree network on a problem or variant, if there is any."""
     parent = built_in(PROBLEMS[problem]) or problem

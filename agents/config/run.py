@@ -41,6 +41,7 @@ from allocenv.agents.config.problem_params import (
 from allocenv.agents.config.resolving import (
     DEFAULT_AGENT,
     ConfigTables,
+    drop_unsuited_rate,
     is_agent,
     resolve_config,
     with_agent,
@@ -152,6 +153,9 @@ class RunConfig:
         for name in list(get_table(tables, "train_params", source)):
             if is_overridden(f"params.{name}", overrides):
                 del tables["train_params"][name]
+
+        if not isinstance(config, Mapping) and not os.path.isfile(config):
+            drop_unsuited_rate(tables, flatten_tables(overrides).get("agent_params.optimizer"))
 
         for dotted_key, value in overrides.items():
             apply_override(tables, dotted_key, to_plain(value))

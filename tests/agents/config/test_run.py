@@ -3,6 +3,8 @@
 import pytest
 
 from allocenv.agents.config import ConfigError, RunConfig, TrainConfig, format_assignments, parse_assignments
+from allocenv.agents.config.catalog import config_names, find_config
+from allocenv.agents.config.toml import read_toml
 from allocenv.utils.errors import InputError
 
 SMALL_CONFIG = """
@@ -155,3 +157,21 @@ def test_a_missing_file_is_named(tmp_path):
 def test_assignments_read_back_equal():
     values = {"text": 'a "b"\n', "numbers": [1, 2.5, float("inf")], "flag": True, "table": {"a b": [1]}}
     assert parse_assignments(format_assignments(values)) == values
+
+
+@pytest.mark.parametrize("name", config_names())
+def test_a_built_in_config_states_its_optimiser_and_its_learning_rate(name):
+    tables = read_toml(find_config(name))
+
+    if hasattr(RunConfig.load(name).agent_params, "optimizer"):
+        assert "optimizer" in tables["agent_params"]
+        assert "learning_rate" in tables["train"]
+
+
+def test_another_optimiser_replaces_our_learning_rate_but_not_the_users():
+    adam = {"agent_params.optimizer": "adam"}
+
+    assert RunConfig.load("budget/recurrent_ppo").train.learning_rate == 0.001
+    assert RunConfig.load("budget", adam).train.learning_rate == 0.001
+    assert RunConfig.load("budget", adam | {"train.learning_rate": 0.005}).train.learning_rate == 0.005
+    assert RunConfig.load(RunConfig.load("budget").to_dict(), adam).train.learning_rate == 0.01
