@@ -32,12 +32,8 @@ from allocenv.utils.display.log import warn_once
 FeaturesT = TypeVar("FeaturesT", FloatArray, Tensor)
 
 _PADDED_ARRAYS = ("slots", "bins", "placements")  # networks take a row of zeros in these for padding
-_STORED = (
-    "centres",
-    "units",
-    "is_pending",
-    "constants",
-)  # the arrays of `FeatureColumns` that are saved with the weights
+# The arrays of `FeatureColumns` that are saved with the weights
+_STORED = ("centres", "units", "is_pending", "constants")
 
 
 class FeatureColumns:

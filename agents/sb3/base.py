@@ -31,6 +31,7 @@ from allocenv.core import Problem
 from allocenv.core.reporting.score import ObjectiveLabel
 from allocenv.core.reporting.statistics import means_by_name
 from allocenv.core.solving.rollout import Policy
+from allocenv.problems.registry import is_user_defined
 from allocenv.utils.errors import packages_passed
 from allocenv.wrappers.sb3 import AllocVecEnv, make_sb3
 from allocenv.wrappers.two_step import is_two_step
@@ -160,9 +161,13 @@ class SB3Agent(Trainable, Generic[AlgorithmT]):
         return self.model.ep_info_buffer
 
     def log_episodes(self) -> None:
-        """Log the mean return, length and metrics of the recent episodes."""
+        """Log the mean return, length and objective of the recent episodes, and the metrics of a user's problem.
+
+        The metrics of a built-in problem would only repeat the validation's charts.
+        """
         for key, mean in self._episode_means().items():
-            self.logger.record(f"rollout/{_SB3_TAGS.get(key, key)}", mean)
+            if key in (*_SB3_TAGS, "objective") or is_user_defined(type(self.problem)):
+                self.logger.record(f"rollout/{_SB3_TAGS.get(key, key)}", mean)
 
     def metrics(self) -> dict[str, float]:
         means = self._episode_means()

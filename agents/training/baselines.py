@@ -1,8 +1,9 @@
 """Training baselines: the objectives that other methods achieve on the validation instances.
 
 They appear as horizontal lines in TensorBoard. There is at most one of each kind: the naive method and the best rule,
-which make the scale of the score, and then a learned policy, a ceiling, a search and a proven optimum. The solvers run
-under the counted clock, so the baselines are the same in every run, on any machine and under any load.
+which make the scale of the score, and then a learned policy, a ceiling and a proven optimum. The solvers run
+under the counted clock, so the baselines are the same in every run, on any machine and under any load. Searches are
+left to `evaluate`: in the time that a training can spare, they would look weaker than they are.
 """
 
 import functools
@@ -37,11 +38,8 @@ from allocenv.utils.processes.task_cache import ResultCache, cache_bytes, run_re
 from allocenv.utils.processes.workers import Workers
 
 #: The kinds of solvers, in the order in which they run. The first two make the scale.
-KINDS = ("naive", "rule", "learned", "ceiling", "search", "exact")
-#: These kinds start from the best plan of the earlier kinds, so that they never end up worse.
-WARM_STARTED_KINDS = ("search", "exact")
-# The time of each warm-started solver for all instances together. Other solvers finish their episodes.
-SEARCH_SECONDS = 1.0
+KINDS = ("naive", "rule", "learned", "ceiling", "exact")
+EXACT_SECONDS = 1.0  # for all instances together; the other solvers finish their episodes
 LITTLE_ROOM = 0.01
 
 NO_NAIVE_PLANS = "the naive method, by default random play, has invalid plans"
@@ -124,7 +122,6 @@ class _InstanceResult(TypedDict):
     """The results of all solvers on one instance, cached as JSON."""
 
     objectives: dict[str, float]  # by solver; infinite for an invalid plan, and for an unproven optimum
-    unimproved: list[str]  # solvers that returned their warm start without proving it optimal
     bound: float | None  # the highest lower bound
     behaviour: dict[str, dict[str, float]]  # the metrics of each rule with a valid plan
 
@@ -197,7 +194,7 @@ def _solvers_by_kind(problem: Problem) -> _SolversByKind:
         if kind is not None:
             solvers[kind][name] = spec
 
-    if not solvers["search"] and not solvers["exact"]:  # then another method shows the room for improvement
+    if not solvers["exact"]:  # then another method shows the room for improvement
         solvers["ceiling"] = _ceilings(problem, specs)
     return solvers
 
@@ -206,8 +203,6 @@ def _kind_of(spec: SolverSpec) -> str | None:
     """Return the kind of baseline that a solver is a candidate for, if any, given that it is not on the scale."""
     if spec.role in ("quick", "start") and spec.learned:
         return "learned"
-    if spec.role in ("anytime", "external"):
-        return "search"
     if spec.role == "exact":
         return "exact"
     return None
@@ -245,7 +240,6 @@ def _solve_instance(
     problem = control_of(validation.problem)
     instance = validation.instances[index]
     objectives = {}
-    unimproved = []
     behaviour = {}
     lower_bound = spec_of(problem).lower_bound
     bound = lower_bound(problem, instance) if lower_bound else -np.inf
@@ -253,8 +247,8 @@ def _solve_instance(
     best_objective = np.inf
 
     for kind, solvers in solvers_by_kind.items():
-        start = best_solution if kind in WARM_STARTED_KINDS else None
-        seconds = SEARCH_SECONDS / len(validation.instances) if kind in WARM_STARTED_KINDS else np.inf
+        start = best_solution if kind == "exact" else None
+        seconds = EXACT_SECONDS / len(validation.instances) if kind == "exact" else np.inf
 
         for name, spec in solvers.items():
             options = SolverOptions(seconds, np.random.default_rng([0, index]), start)  # seeded as in an evaluation
@@ -264,8 +258,6 @@ def _solve_instance(
             # A line called `exact` is read as the optimum, so without a proof only the solver's bound is used.
             objectives[name] = solution.objective if kind != "exact" or solution.proven else np.inf
             bound = max(bound, solution.bound)
-            if start is not None and not solution.proven and np.array_equal(solution.actions, start.actions):
-                unimproved.append(name)
             if kind == "rule" and np.isfinite(solution.objective):
                 behaviour[name] = _behaviour(with_interface(validation.problem, spec.interface), instance, solution)
             if solution.objective < best_objective:
@@ -273,7 +265,7 @@ def _solve_instance(
                 best_objective = solution.objective
 
     known_bound = float(bound) if np.isfinite(bound) else None
-    return _InstanceResult(objectives=objectives, unimproved=unimproved, bound=known_bound, behaviour=behaviour)
+    return _InstanceResult(objectives=objectives, bound=known_bound, behaviour=behaviour)
 
 
 def _behaviour(problem: Problem, instance: Instance, solution: Solution) -> dict[str, float]:
@@ -334,15 +326,11 @@ def _costs(results: Sequence[_InstanceResult], solver_name: str) -> list[float]:
 
 
 def _qualifying_objectives(results: Sequence[_InstanceResult], solvers: Mapping[str, SolverSpec]) -> dict[str, float]:
-    """Return the mean objective of each solver that qualifies as a baseline.
-
-    A solver qualifies if it has a valid plan for every instance and improves on its warm start at least once.
-    """
+    """Return the mean objective of each solver that has a valid plan for every instance."""
     objectives = {}
     for name in solvers:
         mean_objective = float(np.mean(_costs(results, name)))
-        never_improved = all(name in result["unimproved"] for result in results)
-        if np.isfinite(mean_objective) and not never_improved:
+        if np.isfinite(mean_objective):
             objectives[name] = mean_objective
     return objectives
 

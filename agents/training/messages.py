@@ -24,7 +24,6 @@ BASELINE_REMARKS = {
     "rule": "best heuristic",
     "learned": "a policy that was trained earlier",
     "ceiling": "shows how much there is to gain",
-    "search": "a very short search",
     "exact": "the proven optimum",
     BOUND: "no policy can be better than this",
 }

@@ -83,6 +83,12 @@ class CurveGroup:
     scale: Scale | None = None
     trainings: Collection[str] = ()  # the runs' `CheckpointInfo.training`, by which their evaluations are found
     origin: str = ""  # where the instances come from, such as `synthetic data`
+    naive: str | None = None  # the naive method among the baselines
+
+    def title_of(self, baseline: str) -> str:
+        """Return a baseline's name in the legend, with its role if it makes the scale."""
+        role = {self.naive: "naive", self.rule: "best heuristic"}.get(baseline)
+        return f"{baseline} ({role})" if role else baseline
 
 
 def assign_styles(groups: Sequence[CurveGroup], rankings: Sequence[Sequence[MethodSummary]] = ()) -> Styles:
@@ -249,7 +255,8 @@ def _draw_learning_curves(figure: "FigureBase", axes: "Axes", group: CurveGroup,
 
     for (name, cost), dashes in zip(group.baselines.items(), itertools.cycle(BASELINE_DASHES), strict=False):
         colour = styles[name]["color"]
-        axes.axhline(label.natural(cost), color=colour, linestyle=dashes, linewidth=1, label=chart_text(name))
+        title = chart_text(group.title_of(name))
+        axes.axhline(label.natural(cost), color=colour, linestyle=dashes, linewidth=1, label=title)
 
     if best_cost < worst_cost:  # a cost falls towards the top, so that every curve rises with the score
         axes.set_ylim(label.natural(worst_cost), label.natural(best_cost))

@@ -167,6 +167,7 @@ def _curve_group(runs: Sequence[StoredRun]) -> CurveGroup:
         first.scale,
         {run.training for run in runs},
         first.summary.origin,
+        first.summary.naive,
     )
 
 

@@ -241,6 +241,8 @@ def _training_charts(
     training_charts = []
     for group in groups:
         caption = f"Learning curve: {group.setting} on its validation instances. Up is better."
+        if len(groups) == 1:  # the section has named the problem
+            caption = "Learning curve on the validation instances. Up is better."
         if any(curve.n_seeds > 1 for curve in group.curves):
             caption += " A band is the 95 % interval over the seeds."
         training_charts.append(_Chart(charts.plot_learning_curves(group, unit, styles), caption))

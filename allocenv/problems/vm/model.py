@@ -107,9 +107,8 @@ class State(NamedTuple):
     # The progress of the episode
     steps_left: Annotated[IntArray, "B"]
     n_moves: Annotated[IntArray, "B"]  # migrations so far
-    last_move: Annotated[
-        IntArray, "B 3"
-    ]  # the VM that moved last, and the machine and variant that it left; for pictures
+    # The VM that moved last, and the machine and variant that it left; for pictures
+    last_move: Annotated[IntArray, "B 3"]
     n_illegal: Annotated[IntArray, "B"]  # illegal actions so far
     changed: Annotated[BoolArray, "B N"]  # machines that have changed since the last observation, which clears this
 

@@ -276,7 +276,7 @@ def play(agent, state=None, keeps_state=True, deterministic=True, exploration=0.
         obs, _, terminated, truncated, info = env.step(action)
         assert not info["illegal"]
         assert not truncated
-    return info["metrics/net"], state
+    return info["metrics/objective"], state
 
 
 @pytest.mark.slow

@@ -1,4 +1,4 @@
-"""The baselines of a training run: the best rule, search and exact solver, which are the same in every run."""
+"""The baselines of a training run: the best rule and the exact solver, which are the same in every run."""
 
 import numpy as np
 import pytest
@@ -53,27 +53,23 @@ def baselines_with(solvers, cache_folder=None):
 RULE = SolverSpec(reaching(-6.0), "quick")
 
 
-def test_the_best_solver_of_each_kind_becomes_a_baseline():
+def test_the_best_solver_of_each_kind_but_searches_becomes_a_baseline():
     solvers = {
         "weak": SolverSpec(reaching(-5.0), "quick"),
         "strong": RULE,
         "trained": SolverSpec(reaching(-5.5), "quick", learned=True),
         "search": SolverSpec(improving_by(1.0), "anytime"),
-        "exact": SolverSpec(improving_by(2.0, bound=-9.0), "exact"),
+        "exact": SolverSpec(improving_by(3.0, bound=-9.0), "exact"),
         "without_a_role": SolverSpec(reaching(-99.0), "none"),
     }
 
-    assert baselines_with(solvers) == {"strong": -6.0, "trained": -5.5, "search": -7.0, "exact": -9.0}
+    assert baselines_with(solvers) == {"strong": -6.0, "trained": -5.5, "exact": -9.0}
 
 
 def test_a_quick_solver_that_stands_for_the_search_becomes_a_baseline():
     validation = Validation(make_problem("voting", **SMALL_PARAMS["voting"]), 2)
 
     assert set(final_baselines(validation)) == {"self_consistency", "index", "gittins"}
-
-
-def test_a_search_that_never_improves_on_its_warm_start_is_left_out():
-    assert baselines_with({"rule": RULE, "search": SolverSpec(reaching(-1.0), "anytime")}) == {"rule": -6.0}
 
 
 def test_an_exact_solver_is_shown_if_it_has_a_proof_and_otherwise_its_bound():

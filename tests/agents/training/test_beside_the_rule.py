@@ -43,7 +43,7 @@ def train(name, settings):
     small_params = SMALL_PARAMS[name.partition("/")[0]]
     result = allocenv.train(name, overrides=small_params | SHORT_TRAINING | settings, progress=False)
 
-    (rule_folder,) = Path("runs").glob(f"**/{BASELINES_FOLDER}*/best_rule-{result.best.validation.heuristic}")
+    (rule_folder,) = Path("runs").glob(f"**/{BASELINES_FOLDER}*/best_heuristic-{result.best.validation.heuristic}")
     return result, EventAccumulator(str(result.best.folder)).Reload(), EventAccumulator(str(rule_folder)).Reload()
 
 

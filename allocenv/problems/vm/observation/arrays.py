@@ -170,9 +170,8 @@ class FeatureCache(NamedTuple):
     slots: Annotated[FloatArray, "B M+1 F"]
     bins: Annotated[FloatArray, "B N G"]
     remainder: Annotated[IntArray, "B K N"]  # or NO_REMAINDER if the cell does not count
-    n_exact_fits: Annotated[
-        IntArray, "B S"
-    ]  # the cells whose remainder a VM of the shape fills exactly, modulo a chunk
+    # The cells whose remainder a VM of the shape fills exactly, modulo a chunk
+    n_exact_fits: Annotated[IntArray, "B S"]
     outlook: Outlook
 
     @property

@@ -40,9 +40,8 @@ MIN_EXACT_SHORTENING_FRACTION = 0.1  # minimum fraction of the time limit for th
 MAX_SHORTENING_PLACES = 5_000  # the most (VM class, machine) pairs that the exact search can handle
 EXACT_VMS_PER_SECOND = 6_000  # the rate at which the exact solver processes VMs in its first round
 
-ProgressListener = Callable[
-    [VMRescheduling, float], None
-]  # called with the problem and the objective at every improvement
+# Called with the problem and the objective at every improvement
+ProgressListener = Callable[[VMRescheduling, float], None]
 
 
 class SearchOutcome(NamedTuple):
@@ -192,9 +191,8 @@ def _can_shorten_exactly(cluster: Cluster, problem: VMRescheduling) -> bool:
     if problem.move_price and is_small(cluster, problem.compiled_objective):
         return False  # the portfolio's exact solver finds the cheapest moves at once
 
-    priced_objective = problem.compiled_objective._replace(
-        move_price=1.0
-    )  # so that VMs of different cost count as different classes
+    # With a price, VMs of different cost count as different classes.
+    priced_objective = problem.compiled_objective._replace(move_price=1.0)
     return problem.goal is None and is_small(cluster, priced_objective, MAX_SHORTENING_PLACES)
 
 

@@ -251,9 +251,8 @@ class _SavingsSearch:
 
         if result.counts is not None:
             moves = order_moves(cluster, self.compiled_objective, *placement_of(cluster, vm_classes, result.counts))
-        already_saved = float(
-            self.relative_price[cluster.active & ~in_use].sum()
-        )  # the model counts these machines too
+        # The model counts these machines too
+        already_saved = float(self.relative_price[cluster.active & ~in_use].sum())
         return moves, result.bound - already_saved
 
     def _is_out_of_time(self, deadline: float) -> bool:
