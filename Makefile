@@ -3,17 +3,20 @@ PYTHON ?= python3
 VENV := .venv
 BIN := $(VENV)/bin
 LOWEST := .venv-lowest
+PIP_MARK := $(VENV)/.installed-pip
 LIBRARY_MARK := $(VENV)/.installed-library
+TEST_MARK := $(VENV)/.installed-test
 MARK := $(VENV)/.installed
 DOCS_MARK := $(VENV)/.installed-docs
 CONSTRAINTS ?= -c constraints.txt
-WORKERS ?= 2
+WORKERS ?= auto
 
 # Byte-compiling every file of torch, SciPy and Ray would double the installation. Python compiles those that it imports.
 INSTALL = $(BIN)/python -m pip install --quiet --disable-pip-version-check --no-compile $(CONSTRAINTS)
 unexport PYTHONDONTWRITEBYTECODE
 
 PYTEST_OPTIONS := -q -n $(WORKERS) --dist loadgroup
+NOTEBOOK_OPTIONS := --nbmake --nbmake-timeout=900
 PYTEST = PATH="$$PATH:$(CURDIR)/$(VENV)/kubernetes/bin" $(BIN)/python -m pytest $(PYTEST_OPTIONS)
 
 .PHONY: setup kubernetes server trl sphinx demo test test-all lowest kernels check constraints bench readme notebooks docs clean
@@ -22,25 +25,29 @@ PYTEST = PATH="$$PATH:$(CURDIR)/$(VENV)/kubernetes/bin" $(BIN)/python -m pytest 
 help:  ## what there is
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*##/:/'
 
-# With another version, pip would fail much later, on a package that has no wheel for it.
-define CREATE_VENV
-@$(PYTHON) -c 'import sys; sys.exit(not (3, 10) <= sys.version_info[:2] <= (3, 14))' 2>/dev/null || { \
-	echo "allocenv needs Python 3.10 to 3.14, but '$(PYTHON) --version' says: $$($(PYTHON) --version 2>&1)." \
-		"Name another one, as in: make $(MAKECMDGOALS) PYTHON=python3.13" >&2; exit 2; }
-$(PYTHON) -m venv $(VENV)
-endef
+# With another version of Python, pip would fail much later, on a package that has no wheel for it.
+# The pip that comes with Python can be years old, and a third slower.
+$(PIP_MARK): constraints.txt pyproject.toml setup.py
+	@$(PYTHON) -c 'import sys; sys.exit(not (3, 10) <= sys.version_info[:2] <= (3, 14))' 2>/dev/null || { \
+		echo "allocenv needs Python 3.10 to 3.14, but '$(PYTHON) --version' says: $$($(PYTHON) --version 2>&1)." \
+			"Name another one, as in: make $(MAKECMDGOALS) PYTHON=python3.13" >&2; exit 2; }
+	$(PYTHON) -m venv $(VENV)
+	$(INSTALL) pip==26.3.1
+	@touch $@
+
+$(LIBRARY_MARK): $(PIP_MARK)
+	$(INSTALL) -e .
+	@touch $@
+
+$(TEST_MARK): $(PIP_MARK)
+	$(INSTALL) -e '.[test]'
+	@touch $@ $(LIBRARY_MARK)
+
+$(MARK): $(PIP_MARK)
+	$(INSTALL) -e '.[dev]'
+	@touch $@ $(TEST_MARK) $(LIBRARY_MARK)
 
 setup: $(MARK)  ## create .venv and install the pinned versions
-
-$(MARK): constraints.txt pyproject.toml setup.py
-	$(CREATE_VENV)
-	$(INSTALL) -e '.[dev]'
-	touch $(MARK) $(LIBRARY_MARK)
-
-$(LIBRARY_MARK): constraints.txt pyproject.toml setup.py
-	$(CREATE_VENV)
-	$(INSTALL) -e .
-	touch $(LIBRARY_MARK)
 
 kubernetes: setup  ## install a control plane, on which `make test-all` then carries plans out; needs micromamba
 	micromamba create --quiet --yes --prefix $(CURDIR)/$(VENV)/kubernetes -c conda-forge kubernetes-server=1.34 kubernetes-client=1.34 etcd
@@ -60,28 +67,28 @@ $(DOCS_MARK): $(MARK)
 # The longest trainings come first, so that no core waits at the end.
 DEMO_CONFIGS := $(patsubst %,docs/demo/%.toml,vm storage budget task task_maskable_ppo)
 
-demo: $(LIBRARY_MARK)  ## train briefly on all four problems, and compare the agents with the rules
+demo: $(LIBRARY_MARK)  ## train briefly on all four problems, and compare the agents with the heuristics
 	@rm -rf out/demo
-	@echo 'These trainings are short. `allocenv train vm storage task budget` runs the full ones.'
+	@echo 'These short trainings start from nothing. The pretrained agents beside them are longer, selected ones.'
 	$(BIN)/allocenv train $(DEMO_CONFIGS) --out out/demo/runs
-	$(BIN)/allocenv evaluate out/demo/runs --against naive,rule --limit 20 --processes 1 --out out/demo/evaluation
-	$(BIN)/allocenv compare out/demo/evaluation out/demo/runs --html out/demo/report.html >/dev/null
+	$(BIN)/allocenv evaluate out/demo/runs --limit 20 --processes 1
+	$(BIN)/allocenv compare out/demo/runs --html out/demo/report.html >/dev/null
 	@echo 'Open out/demo/report.html in a browser, and watch the curves: $(BIN)/tensorboard --logdir out/demo/runs'
 
 # The tests of the commands reach these too. Their own tests compile many more kernels, and run if ARGS covers them.
 DETAILS := $(addprefix tools/,vm storage missions) $(addprefix problems/,vm/readers vm/solvers storage/readers task/solvers budget/solvers)
 
-test: setup  ## the fast tests of every problem, agent and command; ARGS='tests/problems/vm' for all fast ones of a folder
+test: $(TEST_MARK)  ## the fast tests of every problem, agent and command; ARGS='tests/problems/vm' for all fast ones of a folder
 	$(PYTEST) -m 'not slow and not data' $(or $(ARGS),tests $(addprefix --ignore=tests/,$(DETAILS)))
 	@echo 'Left out: most trainings, details of solvers, readers and tools, Ray clusters, browsers, servers, the notebooks and real data.'
 	@echo '`make test-all` runs them too.'
 
 test-all: setup  ## all tests and the notebooks; ARGS='-m data' for only those that need real data
-	$(PYTEST) $(ARGS)
+	$(PYTEST) $(NOTEBOOK_OPTIONS) $(ARGS)
 
 lowest:  ## run the tests with the oldest Python and packages that pyproject.toml allows; needs micromamba
 	.ci/environment lowest $(LOWEST) -r pyproject.toml --extra dev --extra parquet -e .
-	$(LOWEST)/bin/python -m pytest $(PYTEST_OPTIONS) $(ARGS)
+	$(LOWEST)/bin/python -m pytest $(PYTEST_OPTIONS) $(NOTEBOOK_OPTIONS) $(ARGS)
 
 kernels: setup  ## the dynamics tests with bounds checks
 	NUMBA_BOUNDSCHECK=1 $(BIN)/python -m pytest -q tests/core/test_resource_state.py tests/problems/*/test_dynamics.py

@@ -17,8 +17,11 @@ from allocenv.cli.app import main
 from allocenv.core.solving.clock import counted
 from allocenv.utils.display.console import WIDTH
 from allocenv.utils.files.paths import MissingData, data_folder
+from allocenv.utils.processes.cores import usable_bytes, usable_cores
 
 PROBLEM_TESTS = Path(__file__).parent / "problems"
+WORKER_BYTES = 2_500_000_000
+MAX_WORKERS = 8  # each collects all tests, and further ones would only wait for the largest group
 FIRST_SPACE_SEED = 1_000_000  # far from the seeds that tests choose
 
 # `make test` must give everybody the same result. The weekly workflow explores, with HYPOTHESIS_PROFILE=explore.
@@ -35,6 +38,11 @@ gc.set_threshold(100_000)
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--fail-on-skip", action="store_true", help="fail if a test or a module is skipped")
+
+
+@pytest.hookimpl(optionalhook=True)
+def pytest_xdist_auto_num_workers() -> int:
+    return max(1, min(usable_cores(), usable_bytes() // WORKER_BYTES, MAX_WORKERS))
 
 
 @pytest.hookimpl(wrapper=True)

@@ -13,7 +13,7 @@ env:
 jobs:
   package:
     runs-on: ubuntu-latest
-    timeout-minutes: 30
+    timeout-minutes: 60
     steps:
       - uses: actions/checkout@v4
       - uses: actions/setup-python@v5
@@ -28,6 +28,13 @@ jobs:
           ls "dist/allocenv-$version-py3-none-any.whl"
           grep -xF "## $version" CHANGELOG.md
           grep -xF "version: $version" CITATION.cff
+      - name: Install the wheel alone, and follow the README in an empty folder
+        run: |
+          python -m venv "$RUNNER_TEMP/venv"
+          export PATH="$RUNNER_TEMP/venv/bin:$PATH"
+          pip install dist/*.whl
+          cd "$(mktemp -d)"
+          python "$GITHUB_WORKSPACE/tests/support/follow_pages.py" "$GITHUB_WORKSPACE/README.md"
       - uses: actions/upload-artifact@v4
         with:
           name: package
