@@ -2,15 +2,17 @@
 
 import sys
 from pathlib import Path
+from tempfile import TemporaryDirectory
 
 import nbclient
 import nbformat
 
 
 def execute(path: Path) -> None:
-    """Execute a notebook in its folder. The file is left unchanged if a cell fails."""
+    """Execute a notebook in an empty folder. The file is left unchanged if a cell fails."""
     notebook = nbformat.read(path, as_version=4)
-    nbclient.execute(notebook, cwd=str(path.parent), record_timing=False, coalesce_streams=True)
+    with TemporaryDirectory() as folder:
+        nbclient.execute(notebook, cwd=folder, record_timing=False, coalesce_streams=True)
 
     for cell in notebook.cells:
         for output in list(cell.get("outputs", [])):

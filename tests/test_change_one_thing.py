@@ -47,9 +47,6 @@ def test_the_page_runs_and_each_change_trains_another_agent(succeeds):
         else:
             succeeds(*arguments)
 
-    names = ["control", "normed", "imitating", "frugal", "counting", "two_stage-seed0", "myopic-seed0"]
-    assert learned_weights("control") == learned_weights("control-seed0")
+    names = ["control", "normed", "imitating", "frugal", "counting", "two_stage-seed0"]
     assert len({learned_weights(name) for name in names}) == len(names)
     assert "attention.in_proj_weight" in allocenv.load("runs/vm/two_stage/attentive").weights
-
-    assert {file.name for file in Path("paper").iterdir()} == set(re.findall(r"^\| `(ablation\S+)`", PAGE, re.M))

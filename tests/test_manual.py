@@ -62,6 +62,9 @@ def test_the_guides_run(succeeds, tmp_path, monkeypatch):
 
     assert all(Path(name).is_file() for name in ("out/report.html", "out/tables.tex", "watch/episode.gif"))
 
+    listed_files = re.findall(r"^\| `(ablation\S+)`", (DOCS / "how_to" / "train.md").read_text("utf-8"), re.M)
+    assert {file.name for file in Path("paper").iterdir()} == set(listed_files)
+
 
 #: The test file that runs the Python of each page, apart from the `GUIDES` and the problems' own pages.
 RUN_ELSEWHERE = {

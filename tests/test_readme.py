@@ -9,6 +9,8 @@ import pytest
 
 from allocenv.cli.app import app
 from allocenv.evaluation.files.result_files import read_results
+from allocenv.evaluation.suite.scoring.tables import ranking_grid
+from allocenv.evaluation.suite.task import REAL, SYNTHETIC
 from allocenv.problems.registry import REGISTRY
 from benchmarks.leaderboard import run as leaderboard
 from benchmarks.pages import front_page
@@ -100,7 +102,7 @@ def test_the_example_on_the_page_of_a_problem_runs(problem):
 def test_the_front_page_names_every_environment():
     names = {name for entry in REGISTRY.values() for name in (entry.env_name, *entry.forms)}
 
-    assert set(re.findall(r"[A-Z]\w+-v\d+", front_page.PAGE.read_text("utf-8"))) == names
+    assert set(re.findall(r"[A-Z]\w+-v\d+", (ROOT / "README.md").read_text("utf-8"))) == names
 
 
 def test_a_table_replaces_only_the_text_between_its_marks(tmp_path):
@@ -129,3 +131,12 @@ def test_the_tables_of_the_front_page_are_what_the_stored_results_give():
 def test_the_leaderboard_has_every_seed_of_every_algorithm():
     seed_counts = [len(scores) for scores in leaderboard.stored_results().scores().values()]
     assert seed_counts == [leaderboard.N_SEEDS] * len(leaderboard.ALGORITHMS)
+
+
+@pytest.mark.slow
+def test_the_front_page_quotes_the_scores_of_the_leaderboard():
+    results = leaderboard.stored_results()
+
+    for track, words in ((SYNTHETIC, "on synthetic data"), (REAL, "on public data")):
+        (score,) = (mean for name, _, mean, *_ in ranking_grid(results, track).rows if name.startswith("two_stage"))
+        assert f"{score.split()[0]} {words}" in (ROOT / "README.md").read_text("utf-8")

@@ -1,4 +1,4 @@
-"""Write the tables of the README and of the first page of results, from stored results. It measures nothing.
+"""Write the tables of the first page of results, from stored results. It measures nothing.
 
 python -m benchmarks.pages.front_page
 """
@@ -19,20 +19,8 @@ from allocenv.evaluation.tables.text import markdown_grid
 from allocenv.problems.registry import make_problem
 from benchmarks.pages.marks import ROOT, STORED, replace_table
 
-PAGE = ROOT / "README.md"
 RESULTS_PAGE = ROOT / "docs" / "results" / "README.md"
 EXAMPLES_FILE = STORED / "examples.json"  # written by `benchmarks.learning.examples`
-
-#: The README shows the first task of each environment, under these words for its objective.
-SUMMARY_TASKS = {
-    "vm-chunks": "VMs: unusable share of free cores ↓",
-    "storage-placement": "storage placement: latency, relative to the fast device ↓",
-    "storage-migration": "storage migration: the same, plus device wear ↓",
-    "task": "tasks: value earned ↑",
-    "missions-robots": "missions: time to finish ↓",
-    "budget": "budget: learning signal per 100 rollouts ↑",
-    "voting": "voting: errors plus token cost ↓",
-}
 
 
 class OutsideData(NamedTuple):
@@ -72,22 +60,7 @@ def tables() -> dict[tuple[Path, str], str]:
         "ranking": (["algorithm", "synthetic data", "public data"], _ranking_rows(results)),
         "examples": _examples_grid(),
     }
-    all_tables = {(RESULTS_PAGE, name): markdown_grid(*grid) + "\n" for name, grid in grids.items()}
-    return all_tables | {(PAGE, "summary"): _summary_table(results)}
-
-
-def _summary_table(results: BenchmarkResults) -> str:
-    """Return the rows of the README, as `allocenv benchmark two_stage` prints them."""
-    rows = _objective_rows(results, "two_stage")
-    headers = [
-        "objective (↓: lower is better)",
-        "usual practice",
-        "heuristic",
-        "our agent",
-        "difference",
-        "search",
-    ]
-    return markdown_grid(headers, [[words, *rows[name]] for name, words in SUMMARY_TASKS.items()]) + "\n"
+    return {(RESULTS_PAGE, name): markdown_grid(*grid) + "\n" for name, grid in grids.items()}
 
 
 def _objectives_grid(results: BenchmarkResults) -> tuple[list[str], list[list[str]]]:
