@@ -15,7 +15,7 @@ from allocenv.datasets import commands, fetch
 from allocenv.datasets.commands import select_datasets
 from allocenv.datasets.download import content_checksum, download, is_downloaded, joined_checksum
 from allocenv.datasets.fetch import DownloadError, HostError
-from allocenv.datasets.registry import DATASETS, Dataset, Source
+from allocenv.datasets.registry import DATASETS, Dataset, Repository
 from allocenv.utils.files.io import write_atomically
 from allocenv.utils.files.paths import data_file
 
@@ -305,7 +305,9 @@ def test_the_data_folder_matches_the_published_checksums(name):
 def test_a_data_set_can_come_from_two_repositories(tmp_path):
     for path in ("owner/name/c0ffee/a.txt", "owner/other/beef/b.txt"):
         write_atomically(tmp_path / path, CONTENT[Path(path).name])
-    joined = dataset("ab")._replace(originals=("a.txt",), other_sources=(Source("owner/other", "beef", ("b.txt",)),))
+    joined = dataset("ab")._replace(
+        originals=("a.txt",), other_sources=(Repository("owner/other", "beef", ("b.txt",)),)
+    )
 
     download(joined, tmp_path / "data", tmp_path.as_uri())
 
