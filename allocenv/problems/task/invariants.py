@@ -21,13 +21,13 @@ def check(state: State, workspace: Workspace, row: int) -> None:
         covered = bool((alloc.used[row, :, task_bin] >= alloc.capacity[row, :, task_bin]).all())
 
         if phase == EMPTY:
-            _require(alloc.n_held[row, task_bin] == 0, row, f"the empty slot {task_bin} has no team")
+            _require(alloc.n_held[row, task_bin] == 0, row, f"the empty bin {task_bin} has no team")
         elif phase == OPEN:
-            _require(not covered, row, f"the team of the open slot {task_bin} is incomplete")
+            _require(not covered, row, f"the team of the open bin {task_bin} is incomplete")
             _check_team_cost(state, row, task_bin)
             _check_cached_cover(state, workspace, row, task_bin)
         elif phase == CLOSED:
-            _require(covered, row, f"the team of the closed slot {task_bin} covers its task")
+            _require(covered, row, f"the team of the closed bin {task_bin} covers its task")
 
     n_done = np.isfinite(state.done_at[row, : state.n_tasks[row]]).sum()
     _require(n_done == state.n_done[row], row, "`n_done` counts the tasks done")
@@ -38,7 +38,7 @@ def _check_team_cost(state: State, row: int, task_bin: int) -> None:
     cost = sum(service_cost(state, row, member, task_bin) for member in members.tolist())
 
     is_equal = abs(cost - state.team_cost[row, task_bin]) < COST_TOLERANCE
-    _require(is_equal, row, f"`team_cost` of slot {task_bin} is the sum of its members' costs")
+    _require(is_equal, row, f"`team_cost` of bin {task_bin} is the sum of its members' costs")
 
 
 def _check_cached_cover(state: State, workspace: Workspace, row: int, task_bin: int) -> None:
@@ -48,7 +48,7 @@ def _check_cached_cover(state: State, workspace: Workspace, row: int, task_bin: 
 
     uncached = state._replace(fleet_cover=np.full_like(state.fleet_cover, STALE))
     is_equal = np.isclose(cached_cost, bin_cover_cost(uncached, workspace, row, task_bin))
-    _require(bool(is_equal), row, f"the cached cover cost of slot {task_bin} is up to date")
+    _require(bool(is_equal), row, f"the cached cover cost of bin {task_bin} is up to date")
 
 
 def _require(condition: bool, row: int, invariant: str) -> None:

@@ -52,7 +52,7 @@ def render_text(params: Params, state: State, row: int) -> str:
     coverage = _coverage(state, row)
     for task_bin in np.flatnonzero(state.phase[row] != EMPTY):
         lines.append(
-            f"slot {task_bin}: task {state.bin_task[row, task_bin]}, {PHASE_NAMES[state.phase[row, task_bin]]}, "
+            f"bin {task_bin}: task {state.bin_task[row, task_bin]}, {PHASE_NAMES[state.phase[row, task_bin]]}, "
             f"{coverage[task_bin]:.0%} covered by {state.alloc.n_held[row, task_bin]}, "
             f"value {state.bin_value[row, task_bin]:.2f}, cost {state.team_cost[row, task_bin]:.2f}"
         )

@@ -13,6 +13,6 @@ PUBLISHED = "published"
 
 # name -> description, for `allocenv list task`
 INSTANCE_SETS = SAMPLED_SETS | {
-    TEST: f"{N_HELD_OUT} held-out missions, generated with the problem's parameters; or the mission of `source`",
+    TEST: f"{N_HELD_OUT} held-out instances, generated with the problem's parameters; or those of `source`",
     PUBLISHED: "the published instance of the preset",
 }

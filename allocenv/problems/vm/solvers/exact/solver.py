@@ -120,9 +120,8 @@ def cheapest_assignment(
         shortest = solve_exact(cluster, goal_objective, max_moves, seconds, start, workers)
         return shortest.bin_of, shortest.variant_of, shortest.bound * float(costs.max(initial=0.0)) + TOLERANCE
 
-    vm_classes = vm_classes_of(
-        cluster, objective._replace(move_price=1.0)
-    )  # with a price, classes differ in their cost
+    # With a price, classes differ in their cost.
+    vm_classes = vm_classes_of(cluster, objective._replace(move_price=1.0))
     coefficients = coefficients_of(cluster, goal_objective)
     result = solve_model(
         cluster,
