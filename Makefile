@@ -12,7 +12,8 @@ CONSTRAINTS ?= -c constraints.txt
 WORKERS ?= auto
 
 # Byte-compiling every file of torch, SciPy and Ray would double the installation. Python compiles those that it imports.
-INSTALL = $(BIN)/python -m pip install --quiet --disable-pip-version-check --no-compile $(CONSTRAINTS)
+# The second --quiet leaves only errors, since setuptools has a long warning for every editable installation.
+INSTALL = $(BIN)/python -m pip install --quiet --quiet --disable-pip-version-check --no-compile $(CONSTRAINTS)
 unexport PYTHONDONTWRITEBYTECODE
 
 PYTEST_OPTIONS := -q -n $(WORKERS) --dist loadgroup

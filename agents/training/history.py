@@ -1,7 +1,8 @@
 """The validation results of a run, and the scores and the choice of a checkpoint that follow from them.
 
 The best of many validations was also lucky, and more training usually helps. So a run stands for its last checkpoint,
-unless the best validation is clearly better than the last one.
+unless the best validation is clearly better than the last one. Fine-tuning does not usually help, and one trace can
+show nothing clearly. So there, a last checkpoint that is behind the starting weights never stands.
 """
 
 from dataclasses import dataclass, field
@@ -26,12 +27,14 @@ class ValidationHistory:
         best_objectives: the objective of the best validation on each instance.
         prefer_last: whether there is a validation, and the best one is not clearly better than the last.
         baselines: the results of other methods. They may arrive after the first validations.
+        is_fine_tuning: whether the first validation is that of trained weights.
     """
 
     evaluations: list[dict[str, float]] = field(default_factory=list)
     best_objectives: list[float] = field(default_factory=list)
     prefer_last: bool = False
     baselines: BaselineResults = field(default_factory=BaselineResults)
+    is_fine_tuning: bool = False
 
     def add(self, step: int, decisions: int, metrics: MeanMetrics) -> bool:
         """Append the validation of a step, and return whether it is now the best."""
@@ -110,6 +113,8 @@ class ValidationHistory:
         """
         is_paired = len(metrics.objectives) == len(self.best_objectives) > 0
         if not (is_paired and ValidationRank.of(metrics).is_valid):
+            return False
+        if self.is_fine_tuning and ValidationRank.of(self.evaluations[0]) < ValidationRank.of(metrics):
             return False
 
         differences = np.subtract(metrics.objectives, self.best_objectives)

@@ -107,7 +107,7 @@ class TrainingMessages:
             )
         elif not self.history.prefer_last:
             self.progress.print(
-                f"The run's agent is the checkpoint of step {best_step:,}, which is clearly better than the last."
+                f"The run's agent is the checkpoint of step {best_step:,}, which is better than the last."
             )
         elif self.history.chosen_rank != best_rank:
             self.progress.print(f"The run's agent is its last checkpoint: step {best_step:,} is not clearly better.")

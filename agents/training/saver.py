@@ -69,8 +69,9 @@ class Saver:
     def restore(self, agent: Trainable) -> ValidationHistory:
         """Put the agent and the global generators into their saved state, if there is one. Return the history."""
         checkpoint, state, _ = self.resumed
+        is_fine_tuning = self.config.init is not None
         if checkpoint is None or state is None:
-            return ValidationHistory()
+            return ValidationHistory(is_fine_tuning=is_fine_tuning)
 
         validate_shapes(checkpoint, state["weights"], agent.weights())
         agent.load_state_dict({"weights": state["weights"], **state["agent"]})
@@ -78,7 +79,7 @@ class Saver:
 
         self.resumed = self.resumed._replace(state=None)  # the state can be as large as a replay buffer
         prefer_last = read_header(checkpoint).prefer_last
-        return ValidationHistory(state["history"], state["best_objectives"], prefer_last)
+        return ValidationHistory(state["history"], state["best_objectives"], prefer_last, is_fine_tuning=is_fine_tuning)
 
     def begin_session(self) -> None:
         """Record a new run. A resumed one waits for its first checkpoint, so that it changes nothing without work."""

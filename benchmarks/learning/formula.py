@@ -1,6 +1,6 @@
 """Test the formulas of `cma_es` beyond what they have met: on larger instances, rare long queues, and varied demands.
 
-    python -m benchmarks.learning.formula FOLDER [--commit HASH] [--finished]
+    python -m benchmarks.learning.formula FOLDER [--commit HASH]
 
 It writes the last table of docs/results/classical.md, with fresh seeds from the commit. FOLDER keeps the runs and each
 finished row, so the same command continues after a stop.
@@ -77,15 +77,12 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("folder", type=Path, help="the folder of the runs")
     parser.add_argument("--commit", default=provenance()["commit"], help="the one at which FOLDER was begun")
-    parser.add_argument("--finished", action="store_true", help="train nothing, and write only the finished rows")
     arguments = parser.parse_args()
 
     rows = []
     for name, trial in TRIALS.items():
         file = arguments.folder / f"{name}.json"
         if not file.exists():
-            if arguments.finished:
-                continue
             write_atomically(file, json.dumps(trained_cells(trial, arguments.commit, arguments.folder)))
         rows.append([name, *json.loads(read_text(file))])
 

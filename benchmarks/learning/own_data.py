@@ -1,6 +1,6 @@
 """Run `allocenv train PROBLEM --input DATA` on public data, and write the table of docs/how_to/recorded_data.md.
 
-    python -m benchmarks.learning.own_data FOLDER [--commit HASH] [--finished]
+    python -m benchmarks.learning.own_data FOLDER [--commit HASH]
 
 The seeds are fresh ones from the commit. FOLDER keeps the runs and each finished row, so the same command continues
 after a stop. It needs the real data.
@@ -74,7 +74,6 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("folder", type=Path, help="the folder of the runs")
     parser.add_argument("--commit", default=provenance()["commit"], help="the one at which FOLDER was begun")
-    parser.add_argument("--finished", action="store_true", help="train nothing, and write only the finished rows")
     arguments = parser.parse_args()
     seed = fresh_seeds(arguments.commit, N_SEEDS)[0]
 
@@ -82,8 +81,6 @@ def main() -> None:
     for case in CASES:
         file = arguments.folder / "rows" / case.problem / f"{case.data}.json"
         if not file.exists():
-            if arguments.finished:
-                continue
             write_atomically(file, json.dumps(trained_cells(case, seed, arguments.folder)))
         rows.append([f"{case.problem}: {case.data}", *json.loads(read_text(file))])
 

@@ -1,6 +1,7 @@
 """A run stands for its last checkpoint, unless an earlier one is clearly better."""
 
 import signal
+from dataclasses import replace
 
 import numpy as np
 import pytest
@@ -67,7 +68,7 @@ def test_no_magnitude_of_a_cost_stands_for_an_invalid_episode():
     [
         ([1.0], [2.0], 16, "agent is its last checkpoint: step 0 is not clearly better."),
         ([1.0], [1.0], 16, ""),  # the last checkpoint needs no explanation
-        (DIFFICULTY, DIFFICULTY + NOISE + 1, 0, "of step 0, which is clearly better than the last"),
+        (DIFFICULTY, DIFFICULTY + NOISE + 1, 0, "of step 0, which is better than the last"),
     ],
 )
 def test_load_the_messages_and_tensorboard_agree_on_the_choice(first, last, step, message, tiny, tmp_path, capsys):
@@ -93,3 +94,14 @@ def test_stops_do_not_change_the_choice(decline, chosen_steps, tiny, tmp_path):
     for step in chosen_steps:
         train(config, tmp_path, progress=False, evaluate_fn=evaluate, iteration_callback=stop_from_step_32)
         assert allocenv.load(tmp_path).checkpoint.step == step
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("costs", "step"), [([2.0, 2.2, 2.1], 0), ([2.0, 1.8, 2.1], 16), ([2.0, 1.8, 1.9], 32)])
+def test_a_fine_tuning_never_ends_behind_its_start_even_on_one_instance(costs, step, tiny, tmp_path):
+    train(tiny(total_steps=16), tmp_path / "start", progress=False)
+    config = replace(tiny(total_steps=32, eval_every=16), init=str(tmp_path / "start"))
+
+    train(config, tmp_path / "tuned", progress=False, evaluate_fn=evaluator_of([cost] for cost in costs))
+
+    assert allocenv.load(tmp_path / "tuned").checkpoint.step == step
