@@ -92,7 +92,7 @@ def test_a_method_with_an_illegal_plan_is_not_ranked():
     assert honest.best_fraction == 1
     assert slow.difference.mean == pytest.approx(0.1)
     assert np.isnan(cheat.gap)
-    assert "| cheat (ILLEGAL) | rule | – | – | 0.25 |" in markdown_table(results)
+    assert "| cheat (ILLEGAL) | heuristic | – | – | 0.25 |" in markdown_table(results)
 
 
 def test_a_method_with_a_warning_is_marked_and_does_not_set_the_best_known_objective():
@@ -297,8 +297,8 @@ def test_the_markdown_table_is_followed_by_the_command_that_reproduces_it():
 
     assert header == "| method | kind | objective | difference to exact | verdict | time (s) | proven optimal |"
     assert alignments == "| --- | --- | ---: | ---: | --- | ---: | ---: |"
-    assert exact == "| exact | rule | 0.2500 ± 0.6353 |  |  | 0.5 | 1/2 |"
-    assert greedy == "| greedy | rule | 0.3500 ± 0.6353 | +0.1000 ± 1.2706 | undecided | 0.25 |  |"
+    assert exact == "| exact | heuristic | 0.2500 ± 0.6353 |  |  | 0.5 | 1/2 |"
+    assert greedy == "| greedy | heuristic | 0.3500 ± 0.6353 | +0.1000 ± 1.2706 | undecided | 0.25 |  |"
 
     assert footer.startswith("`allocenv evaluate vm`; test; 2 instances; fragment rate, lower is better; 2 x some")
     assert "half the 95 % interval (Student's t) over instances." in footer
@@ -368,7 +368,7 @@ def test_an_exact_solver_without_a_proof_is_out_of_time_only_if_it_has_used_its_
     assert "out of time" in table_with(limit=1.0, out_of_time=True)
     assert "| exact (out of time) | exact |" in table
     assert "exact ran out of time in 1 of 2 runs" in table
-    assert "| greedy | rule |" in table
+    assert "| greedy | heuristic |" in table
 
 
 def test_a_rule_that_its_limit_has_stopped_is_marked_but_a_search_is_not():

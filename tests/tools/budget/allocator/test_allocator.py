@@ -382,7 +382,7 @@ def test_a_restored_allocator_goes_on_shuffling(tmp_path):
         (lambda allocator: Allocator(4, group_size=1), "group_size: a whole number from 2 to 128"),
         (lambda allocator: Allocator(4, rule="best"), "value_per_token, knapsack_rl"),
         (lambda allocator: Allocator(4, min_share=2), "min_share"),
-        (lambda allocator: Allocator(4, agent="look_ahead"), "It is a rule for vm"),
+        (lambda allocator: Allocator(4, agent="look_ahead"), "It is a heuristic for vm"),
     ],
 )
 def test_a_mistake_gives_one_line_and_changes_nothing(call, message):
