@@ -68,7 +68,7 @@ def changed_settings(problem_class: Any, params: Mapping[str, Any], n_validation
     changes = {name: params[name] for name in sorted(params) if params[name] != defaults.get(name)}
 
     if n_validation not in (None, spec_of(problem_class).n_validation_instances):
-        changes["validated_on"] = n_validation
+        changes["validation"] = n_validation
     return changes
 
 

@@ -157,7 +157,7 @@ DATASETS: dict[str, Dataset] = {
         originals=("Disk_Usage_Counts_by_IO_Type_Priority.csv.bz2",),
         sha256="37d1182b499bcf50c444f15e1d81e1f9b35257e679d5dcfc4ce3e67755119427",
         files=("storage/windows_boot_wpa.csv.bz2",),
-        content_sha256="37d1182b499bcf50c444f15e1d81e1f9b35257e679d5dcfc4ce3e67755119427",
+        content_sha256="aebc7b284d07a7573e07d5effd2a1a413819aa627331d10254cd2d15eec9798e",
     ),
     "OLTP": Dataset(
         problem="storage",

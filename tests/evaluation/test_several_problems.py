@@ -63,7 +63,7 @@ def test_runs_are_grouped_by_their_setting_under_the_names_that_train_gives(trai
     results = allocenv.evaluate(runs, **QUICK)
     budget, _, migration, vm = results.problems.values()
 
-    assert list(results.problems) == [name.removesuffix(",validated_on=2") for name in trained.problems]
+    assert list(results.problems) == [name.removesuffix(",validation=2") for name in trained.problems]
     assert budget.n_runs("maskable_ppo") == 2
     assert migration.problem == "storage/migration"
     assert set(vm.methods) == {"maskable_ppo-seed0", "ppo-seed0", "greedy", "look_ahead"}

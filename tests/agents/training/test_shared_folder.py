@@ -24,7 +24,7 @@ def test_all_agents_share_the_charts_of_the_default_problem(chart_of):
 
 
 def test_another_validation_is_named_after_what_differs(chart_of):
-    assert chart_of("vm", "params.n_pms=20", "train.n_eval_episodes=4") == "vm-n_pms=20,validated_on=4"
+    assert chart_of("vm", "params.n_pms=20", "train.n_eval_episodes=4") == "vm-n_pms=20,validation=4"
 
 
 def test_files_of_the_same_name_are_told_apart(chart_of):
