@@ -119,7 +119,7 @@ def test_hparams_has_the_settings_of_all_agents(tmp_path):
     table = get_experiment.Handler(RequestContext(), context, "", api_pb2.GetExperimentRequest()).run()
 
     assert {column.name for column in table.hparam_infos} == {"ent_coef", "step_size"}
-    assert any("best_score" in column.name.tag for column in table.metric_infos)
+    assert "best_score" in table.metric_infos[0].name.tag
 
 
 def test_a_resumed_curve_never_goes_back(tmp_path):

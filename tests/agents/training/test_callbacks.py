@@ -145,7 +145,7 @@ def test_an_output_that_a_callback_adds_gets_the_curves_of_tensorboard(sets_logg
     table.close()
 
     assert "train/loss" in tracker.curves
-    for prefix, name in (("eval/", "score"), ("eval_objective/", "objective"), ("summary/best_score", "")):
+    for prefix, name in (("eval/", "score"), ("eval_objective/", "objective"), ("eval-summary/best_score", "")):
         points = [(event.step, event.value) for event in read_scalars(run.best.folder, prefix)]
         np.testing.assert_allclose(tracker.curves[prefix + name], points, rtol=1e-6)
 

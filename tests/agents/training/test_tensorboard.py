@@ -89,8 +89,8 @@ def test_a_finished_run_shows_its_hyperparameters_beside_its_score(tiny, tmp_pat
     assert hparams["train.learning_rate"].number_value == 0.5
     assert hparams["train.figures"].string_value == "false"
     assert hparams["agent"].string_value == "ppo"
-    assert metric_tags >= {"summary/best_score", "summary/best_objective"}
-    assert points(events, "summary/best_score") == [(8, 0.5)]
+    assert metric_tags >= {"eval-summary/best_score", "summary/best_objective"}
+    assert points(events, "eval-summary/best_score") == [(8, 0.5)]
 
 
 def test_a_run_without_evaluations_shows_the_metrics_of_its_training_episodes(tiny, tmp_path):
