@@ -179,7 +179,7 @@ def test_plot_curves_draws_each_setting_of_a_result_or_a_folder_with_its_rule(ti
             training = read_training(run.folder)
             heights = {line.get_label(): line.get_ydata()[-1] for line in panel.axes[0].lines}
             assert heights[run.folder.name] == training.evaluations[-1].objective
-            assert heights["look_ahead"] == training.baselines["look_ahead"]
+            assert heights["look_ahead (best heuristic)"] == training.baselines["look_ahead"]
 
 
 @pytest.mark.slow
