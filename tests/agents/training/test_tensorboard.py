@@ -76,7 +76,8 @@ def test_the_score_is_the_first_chart_on_the_page(tiny, tmp_path):
 
     tags = read_events(tmp_path).Tags()
 
-    assert min(*tags["scalars"], PICTURE_TAG) == "eval/vm/score"  # TensorBoard sorts its charts by tag
+    # TensorBoard sorts its charts by the parts of their tags.
+    assert min(*tags["scalars"], PICTURE_TAG, key=lambda tag: tag.split("/")) == "eval/vm/score"
 
 
 def test_a_finished_run_shows_its_hyperparameters_beside_its_score(tiny, tmp_path):
