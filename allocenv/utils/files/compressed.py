@@ -10,6 +10,7 @@ from io import BufferedReader, BytesIO
 from typing import IO, Any, cast
 
 MAX_BYTES = 1 << 30  # limit on decompressed size, to guard against decompression bombs
+COMPRESSION_SUFFIXES = (".gz", ".bz2", ".xz", ".zst")
 
 _GZIP_MAGIC = b"\x1f\x8b"
 _BZIP2_MAGICS = tuple(b"BZh%d" % level for level in range(1, 10))

@@ -8,6 +8,7 @@ import numpy as np
 
 from allocenv.problems.storage.readers.archives import open_trace
 from allocenv.utils.errors import InputError
+from allocenv.utils.files.compressed import COMPRESSION_SUFFIXES
 
 BLOCK_BYTES = 1 << 22
 HEAD_BYTES = 1 << 14
@@ -69,7 +70,7 @@ def uncompressed_name(path: str) -> str:
     with open_trace(path) as (full_name, _):
         name = os.path.basename(full_name)
 
-    for suffix in (".gz", ".bz2", ".xz", ".zst"):
+    for suffix in COMPRESSION_SUFFIXES:
         name = name.removesuffix(suffix)
     return name
 

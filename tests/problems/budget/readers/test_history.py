@@ -8,6 +8,7 @@ import pytest
 
 from allocenv.problems.budget.readers.history import read_history
 from allocenv.utils.errors import InputError
+from allocenv.utils.files.compressed import compress
 
 CSV = "prompt_id,correct,rollouts,tokens\na,3,8,5210\nb,0,8,\na,8,8,100\n"
 JSONL = """{"prompt_id": "a", "correct": 3, "rollouts": 8, "tokens": 5210}
@@ -221,6 +222,14 @@ def test_the_folders_that_trl_and_verl_log_are_histories(tmp_path):
 def test_a_missing_file_is_named(tmp_path):
     with pytest.raises(InputError, match=r"absent\.csv"):
         read_history(tmp_path / "absent.csv")
+
+
+@pytest.mark.parametrize("name", ["old.csv.gz", "old.csv.xz", "old.csv.zst"])
+def test_a_folder_is_read_with_its_compressed_logs(tmp_path, name):
+    (tmp_path / "new.csv").write_text("prompt_id,correct,rollouts\na,2,8\n")
+    (tmp_path / name).write_bytes(compress(name, b"prompt_id,correct,rollouts\nb,1,8\n"))
+
+    assert set(read_history(tmp_path).ids) == {"a", "b"}
 
 
 def test_an_error_names_the_file_of_its_line_and_not_the_last_of_the_folder(tmp_path):
