@@ -26,7 +26,8 @@ def objection(results: ResultData, method: str | None = None) -> str:
         rivals = (each for each in summarize(results) if each.method == baseline or each.kind == kinds.PRETRAINED)
         baseline = next(rivals).method
 
-    agents = [summary for summary in summarize(results, baseline) if summary.kind == kinds.YOURS]
+    summaries = summarize(results, baseline)
+    agents = [summary for summary in summaries if summary.kind == kinds.YOURS]
     agent = next((summary for summary in agents if method in (None, summary.method)), None)
 
     if agent is None:
@@ -41,7 +42,10 @@ def objection(results: ResultData, method: str | None = None) -> str:
         return ""
 
     name = "the pretrained agent" if baseline == kinds.PRETRAINED else baseline
-    return f"Use {name} for now, since it {'beats the agent' if agent.verdict == 'worse' else 'is ahead on average'}."
+    advice = f"Use {name} for now, since it {'beats the agent' if agent.verdict == 'worse' else 'is ahead on average'}."
+    if any(summary.kind == kinds.PRETRAINED and summary.verdict == "better" for summary in summaries):
+        advice += " The pretrained agent is better still."
+    return advice
 
 
 def advice_on_undecided(results: ResultData, reference: str | None = None, command: Sequence[str] = ()) -> list[str]:

@@ -85,7 +85,7 @@ def run_suite(
         engine = EngineOptions(processes=1)
 
     n_runs = len(waiting)
-    log(f"Runs to do: {n_runs}. Each trains and then tests. The first on a problem also compiles its environment.")
+    log(f"Runs to do: {n_runs}. Each trains and then tests. The first on a task also compiles, and plays baselines.")
     with progress_bar(console) as show_progress, engine.pool(job, n_tasks=n_runs) as pool:
         show_progress(_describe(waiting[0]), 0.0)
 
