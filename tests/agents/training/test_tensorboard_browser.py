@@ -73,7 +73,8 @@ def address(tmp_path):
 def test_the_charts_show_a_run_and_its_baselines(address, tmp_path):
     page = visit(f"{address}#timeseries", tmp_path)
 
-    for text in ("eval/vm/score", "rollout/vm/return", "vm/two_stage", "vm/~baselines/greedy"):
+    # TensorBoard opens its first two groups of charts, and shows only the names of the others.
+    for text in ("eval/vm/score", BEST_SCORE_TAG, 'title="rollout"', "vm/two_stage", "vm/~baselines/greedy"):
         assert text in page, text
 
 
