@@ -115,6 +115,16 @@ def test_every_problem_is_fine_tuned_and_judged_on_data_that_it_has_not_seen(pro
     agent.predict(agent.make_env().reset(seed=0)[0])
 
 
+@pytest.mark.slow
+def test_a_run_asks_for_its_moved_log_and_reads_it_with_the_same_columns(fails):
+    log = write_log(header="question,solved,rollouts")
+    result = train("budget", {"params.columns": "prompt_id=question,correct=solved"}, input=log)
+    os.rename(log, "moved.csv")
+
+    assert "trained on log.csv, which is not found" in fails("evaluate", os.fspath(result))
+    assert allocenv.evaluate(result, instances="moved.csv", against=[], limit=2).name == "budget-source=moved.csv"
+
+
 class OnlyRecorded(Machines):
     def sample_instance(self, rng):
         return allocenv.EpisodeProblem.sample_instance(self, rng)

@@ -21,6 +21,7 @@ from allocenv.utils.files.io import read_text, write_atomically
 SETTING_FILE = "setting.json"  # tells settings apart whose short names are equal
 MAX_NAME_LENGTH = 60
 
+_READING_PARAMS = ("columns", "format")  # beside a source, they would crowd its name out
 _UNSAFE_CHARACTERS = re.compile(r"[^A-Za-z0-9_.,=~-]+")
 
 
@@ -50,7 +51,8 @@ def setting_name(problem: str, baselines_folder: Path) -> str:
 def name_ending(problem: str, changes: Mapping[str, Any]) -> str:
     """Return what a setting's name has after its problem's, such as `-n_pms=20`. A form's name has its parameters."""
     _, form_params = split_form(form_name(problem, changes))
-    parts = [f"{name}={_short_text(value)}" for name, value in changes.items() if name not in form_params]
+    left_out = {*form_params, *(_READING_PARAMS if "source" in changes else ())}
+    parts = [f"{name}={_short_text(value)}" for name, value in changes.items() if name not in left_out]
     ending = _UNSAFE_CHARACTERS.sub("_", f"-{','.join(parts)}") if parts else ""
     return ending[: MAX_NAME_LENGTH - len(BASELINES_FOLDER)]
 

@@ -41,11 +41,11 @@ def objection(results: ResultData, method: str | None = None) -> str:
     if not is_fair or agent.difference.mean <= 0:
         return ""
 
-    name = "the pretrained agent" if baseline == kinds.PRETRAINED else baseline
-    advice = f"Use {name} for now, since it {'beats the agent' if agent.verdict == 'worse' else 'is ahead on average'}."
     if any(summary.kind == kinds.PRETRAINED and summary.verdict == "better" for summary in summaries):
-        advice += " The pretrained agent is better still."
-    return advice
+        return f"Use the pretrained agent or {baseline} for now, since both are ahead on average."
+
+    name = "the pretrained agent" if baseline == kinds.PRETRAINED else baseline
+    return f"Use {name} for now, since it {'beats the agent' if agent.verdict == 'worse' else 'is ahead on average'}."
 
 
 def advice_on_undecided(results: ResultData, reference: str | None = None, command: Sequence[str] = ()) -> list[str]:

@@ -53,7 +53,7 @@ def print_verdict(console: Console, rivals: Sequence[TrainedRun], results: Resul
         print_lines(console, _ways_to_improve(rivals, summary))
 
     if len(rivals) > 1:
-        opening = "Use" if is_recommended else "The best run is"
+        opening = "Use" if is_recommended else f"The best run on {best.config.problem} is"
         basis = f"{best.n_ranked_on:,} validation instances" if best.n_ranked_on > 1 else "the validation instance"
         print_lines(console, [f"{opening} {command_line(best.folder)}. It did best on {basis}."])
     elif is_recommended and best.config.input is not None:

@@ -72,7 +72,11 @@ def _similar_path(path: Path) -> str:
 
 
 def params_on(instances: Instances, record: TrainingRecord, user_params: Mapping[str, Any]) -> dict[str, Any]:
-    """Return a run's parameters under the user's. Its way of sampling is left out if the user names other data."""
+    """Return a run's parameters under the user's. Its way of sampling is left out if the user names other data.
+
+    Raises:
+        UserError: the user names no data, and that of the run's `--input` is missing.
+    """
     problem_class = record.problem_class
     config = record.config
     spec = spec_of(problem_class)
@@ -81,9 +85,14 @@ def params_on(instances: Instances, record: TrainingRecord, user_params: Mapping
     if not isinstance(instances, str) or instances not in sampled_sets or "source" in user_params:
         is_named_set = isinstance(instances, str) and instances in spec.instance_sets.keys() - SAMPLED_SETS
         left_out = {*problem_class.sampling_params, *(spec.own_data.reading_params if is_named_set else ())}
-        params = {
-            name: value for name, value in evaluation_params(record.usable_config).items() if name not in left_out
-        }
+        reading_params = {name: value for name, value in config.params.items() if name in spec.own_data.reading_params}
+        run_params = evaluation_params(record.usable_config) | reading_params
+        params = {name: value for name, value in run_params.items() if name not in left_out}
+    elif config.input is not None and config.input not in spec.origins and not os.path.exists(config.input):
+        raise UserError(
+            f"{record.name} was trained on {config.input}, which is not found from this folder. "
+            "Evaluate it from the folder where you trained it, or name the data with --instances."
+        )
     elif config.test_files and instances.startswith(TEST):
         params = evaluation_params(replace(config, params={**config.params, "source": config.test_files}))
     else:

@@ -60,11 +60,11 @@ def test_the_pretrained_agent_follows_the_users_and_both_have_a_score():
     assert "synthetic data" in legend
 
 
-@pytest.mark.parametrize(("costs", "ending"), [([1, 1], " The pretrained agent is better still."), ([0.5, 3], "")])
-def test_the_advice_names_the_pretrained_agent_only_if_it_beats_the_heuristic(costs, ending):
+@pytest.mark.parametrize(("costs", "advised"), [([1, 1], "the pretrained agent or rule"), ([0.5, 3], "rule")])
+def test_the_advice_names_the_pretrained_agent_only_if_it_beats_the_heuristic(costs, advised):
     results = results_of("vm", greedy=6 * [4], rule=6 * [2], mine=6 * [3], two_stage=3 * costs)
 
-    assert f"vm: Use rule for now, since it beats the agent.{ending}" in lines_of(together(results))
+    assert f"vm: Use {advised} for now" in str(together(results))
 
 
 def test_markdown_and_pandas_have_the_same_rows():

@@ -82,7 +82,8 @@ def match_columns(source: str, line: int, columns: list[str], overrides: Mapping
     named_columns = [column for field, column in overrides.items() if field != "reward" or not reward_terms]
     for column in (*named_columns, *reward_terms):
         if column not in columns:
-            raise InputError(source, location, ", ".join(columns), f"{column}, which --columns names")
+            expected = f"{column}, which --columns names (a run keeps that of its training, unless you give another)"
+            raise InputError(source, location, ", ".join(columns), expected)
 
     # Of the other outcome fields, only those that complete the user's are matched by name.
     ignored_fields = set(OUTCOME_FIELDS) - _completed(_outcomes(overrides), columns)
