@@ -6,14 +6,14 @@ from functools import partial
 
 import numpy as np
 import pytest
-from hypothesis import given, settings
+from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from allocenv.core.solving.rollout import rollout
 from allocenv.problems.voting.problem import Voting
 from allocenv.problems.voting.solvers import rules
 from allocenv.problems.voting.solvers.policies import RulePolicy, oracle_exact, oracle_ttspm
-from allocenv.problems.voting.solvers.registry import policies_for
+from allocenv.problems.voting.solvers.registry import policies_for, solvers_for
 from allocenv.problems.voting.solvers.replay import BudgetSweep
 from allocenv.problems.voting.tally import tally_history
 from tests.reference import voting_reference as reference
@@ -63,8 +63,10 @@ def test_the_index_prefers_close_votes_then_few_and_short_samples():
 @pytest.mark.slow
 @settings(max_examples=40)
 @given(instance=instances(max_questions=3, max_samples=3), price=st.sampled_from([0.0, 0.4]))
+@example(instance=make_instance(["-", "-a"], AMPLE_BUDGET), price=0.0)  # it must skip the first question
 def test_no_plan_beats_the_exact_oracle(instance, price):
-    problem = Voting(price=price).for_instances([instance])
+    interface = solvers_for(Voting())["oracle_exact"].interface
+    problem = Voting(price=price, **interface).for_instances([instance])
 
     costs = []
     for counts in itertools.product(*(range(n + 1) for n in instance.samples.n_samples)):
