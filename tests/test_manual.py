@@ -153,6 +153,6 @@ def test_the_manual_lists_every_tutorial_and_guide():
 
 @pytest.mark.parametrize("problem", REGISTRY)
 def test_every_problem_has_the_modules_that_the_tour_names(problem):
-    modules = {module.name for module in pkgutil.iter_modules([ROOT / "allocenv" / "problems" / problem])}
+    modules = {module.name for module in pkgutil.iter_modules([str(ROOT / "allocenv" / "problems" / problem)])}
 
     assert modules >= {"model", "problem", "spec", "observation", "reward", "render", "instances", "solvers"}
