@@ -4,6 +4,7 @@ VENV := .venv
 BIN := $(VENV)/bin
 LOWEST := .venv-lowest
 PIP_MARK := $(VENV)/.installed-pip
+COMPILER_MARK := $(VENV)/.installed-compiler
 LIBRARY_MARK := $(VENV)/.installed-library
 TEST_MARK := $(VENV)/.installed-test
 MARK := $(VENV)/.installed
@@ -20,7 +21,7 @@ PYTEST_OPTIONS := -q -n $(WORKERS) --dist loadgroup
 NOTEBOOK_OPTIONS := --nbmake --nbmake-timeout=900
 PYTEST = PATH="$$PATH:$(CURDIR)/$(VENV)/kubernetes/bin" $(BIN)/python -m pytest $(PYTEST_OPTIONS)
 
-.PHONY: setup kubernetes server trl sphinx demo test test-all lowest kernels check constraints bench readme notebooks docs clean
+.PHONY: setup kubernetes server trl sphinx demo demo-commands demo-kernels test test-all lowest kernels check constraints bench readme notebooks docs clean
 .DEFAULT_GOAL := help
 
 help:  ## what there is
@@ -34,6 +35,11 @@ $(PIP_MARK): constraints.txt pyproject.toml setup.py
 			"Name another one, as in: make $(MAKECMDGOALS) PYTHON=python3.13" >&2; exit 2; }
 	$(PYTHON) -m venv $(VENV)
 	$(INSTALL) pip==26.3.1
+	@touch $@
+
+# The environments need no more than these.
+$(COMPILER_MARK): $(PIP_MARK)
+	$(INSTALL) numba gymnasium filelock lazy-loader platformdirs psutil
 	@touch $@
 
 $(LIBRARY_MARK): $(PIP_MARK)
@@ -68,7 +74,14 @@ $(DOCS_MARK): $(MARK)
 # The longest trainings come first, so that no core waits at the end.
 DEMO_CONFIGS := $(patsubst %,docs/demo/%.toml,vm storage budget task task_maskable_ppo)
 
-demo: $(LIBRARY_MARK)  ## train briefly on all four problems, and compare the agents with the heuristics
+demo: $(COMPILER_MARK)  ## train briefly on all four problems, and compare the agents with the heuristics
+	@$(MAKE) --no-print-directory --jobs=2 demo-commands demo-kernels
+
+# This uses the core that pip leaves idle. It may fail, since `train` compiles whatever is missing.
+demo-kernels:
+	@$(BIN)/python -m docs.demo.compile_environments >$(VENV)/demo-kernels.log 2>&1 || true
+
+demo-commands: $(LIBRARY_MARK)
 	@rm -rf out/demo
 	@echo 'These short trainings start from nothing. The pretrained agents beside them are longer, selected ones.'
 	$(BIN)/allocenv train $(DEMO_CONFIGS) --out out/demo/runs

@@ -1,12 +1,17 @@
 """`make demo` trains the recommended configs on all four problems, only more briefly."""
 
+import re
+import subprocess
+import sys
+from importlib.metadata import packages_distributions
 from pathlib import Path
 
 import pytest
 
 from allocenv.agents.config import RunConfig
 
-FILES = sorted((Path(__file__).parents[1] / "docs" / "demo").glob("*.toml"))
+ROOT = Path(__file__).parents[1]
+FILES = sorted((ROOT / "docs" / "demo").glob("*.toml"))
 
 
 def test_our_agent_learns_all_four_problems_and_maskable_ppo_one():
@@ -25,3 +30,15 @@ def test_a_config_has_the_hyperparameters_of_the_recommended_one(file):
     assert config.train.learning_rate == recommended.train.learning_rate * (2 if config.problem == "storage" else 1)
     assert config.train.n_envs == recommended.train.n_envs
     assert config.train.total_steps < recommended.train.total_steps
+
+
+@pytest.mark.slow
+def test_the_environments_compile_with_the_packages_that_are_installed_first():
+    """Make ignores a failure of that job, which would only slow the demo down."""
+    (named,) = re.findall(r"\(INSTALL\) (numba .*)", (ROOT / "Makefile").read_text())
+    their_dependencies = ["numpy", "llvmlite", "cloudpickle", "typing_extensions", "farama_notifications", "packaging"]
+    present = {"allocenv", "docs", *named.replace("-", "_").split(), *their_dependencies, *sys.stdlib_module_names}
+    absent = dict.fromkeys(packages_distributions().keys() - present)  # None in sys.modules makes an import fail
+
+    script = f"import sys; sys.modules.update({absent}); import docs.demo.compile_environments"
+    subprocess.run([sys.executable, "-c", script], cwd=ROOT, check=True)
