@@ -8,7 +8,7 @@ from allocenv.problems.registry import form_name
 from allocenv.utils.display.spelling import parse_names
 from allocenv.utils.errors import ArgumentError, UserError
 
-VERSION = 5  # it rises when a training task changes; the test instances and the anchors are those of version 4
+VERSION = 6  # it rises when a training task changes; the test instances and the anchors are those of version 4
 QUICK_FRACTION = 0.02  # of each budget, in a smoke test
 
 _VARIED_VMS = {"source": "varied", "n_pms": 40, "max_moves": 10}
