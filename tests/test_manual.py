@@ -12,6 +12,7 @@ import pytest
 
 import allocenv
 from allocenv import api
+from allocenv.evaluation.suite.tasks import VERSION
 from allocenv.problems.registry import REGISTRY
 from tests.support.paths import DOCS, ROOT
 
@@ -156,3 +157,8 @@ def test_every_problem_has_the_modules_that_the_tour_names(problem):
     modules = {module.name for module in pkgutil.iter_modules([str(ROOT / "allocenv" / "problems" / problem)])}
 
     assert modules >= {"model", "problem", "spec", "observation", "reward", "render", "instances", "solvers"}
+
+
+def test_the_pages_name_the_version_of_the_benchmark_that_its_tables_print():
+    assert f"defines version {VERSION}" in (DOCS / "reference" / "benchmark.md").read_text("utf-8")
+    assert f"on version {VERSION} of" in (DOCS / "results" / "leaderboard.md").read_text("utf-8")
