@@ -78,8 +78,9 @@ demo: $(COMPILER_MARK)  ## train briefly on all four problems, and compare the a
 	@$(MAKE) --no-print-directory --jobs=2 demo-commands demo-kernels
 
 # This uses the core that pip leaves idle. It may fail, since `train` compiles whatever is missing.
+# Without `exec`, it would outlive a make that is terminated.
 demo-kernels:
-	@$(BIN)/python -m docs.demo.compile_environments >$(VENV)/demo-kernels.log 2>&1 || true
+	-@exec $(BIN)/python -m docs.demo.compile_environments >$(VENV)/demo-kernels.log 2>&1
 
 demo-commands: $(LIBRARY_MARK)
 	@rm -rf out/demo
