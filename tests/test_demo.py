@@ -4,14 +4,13 @@ import re
 import subprocess
 import sys
 from importlib.metadata import packages_distributions
-from pathlib import Path
 
 import pytest
 
 from allocenv.agents.config import RunConfig
+from tests.support.paths import DOCS, ROOT
 
-ROOT = Path(__file__).parents[1]
-FILES = sorted((ROOT / "docs" / "demo").glob("*.toml"))
+FILES = sorted((DOCS / "demo").glob("*.toml"))
 
 
 def test_our_agent_learns_all_four_problems_and_maskable_ppo_one():
