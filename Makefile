@@ -17,7 +17,8 @@ WORKERS ?= auto
 INSTALL = $(BIN)/python -m pip install --quiet --quiet --disable-pip-version-check --no-compile $(CONSTRAINTS)
 unexport PYTHONDONTWRITEBYTECODE
 
-PYTEST_OPTIONS := -q -n $(WORKERS) --dist loadgroup
+# TIMES names a file for the CPU time of every test.
+PYTEST_OPTIONS := -q -n $(WORKERS) --dist loadgroup $(if $(TIMES),--times='$(TIMES)')
 NOTEBOOK_OPTIONS := --nbmake --nbmake-timeout=900
 PYTEST = PATH="$$PATH:$(CURDIR)/$(VENV)/kubernetes/bin" $(BIN)/python -m pytest $(PYTEST_OPTIONS)
 
@@ -101,9 +102,10 @@ test: $(TEST_MARK)  ## the fast tests of every problem, agent and command; ARGS=
 test-all: setup  ## all tests and the notebooks; ARGS='-m data' for only those that need real data
 	$(PYTEST) $(NOTEBOOK_OPTIONS) $(ARGS)
 
-lowest:  ## run the tests with the oldest Python and packages that pyproject.toml allows; needs micromamba
+lowest:  ## the fast tests and a short run on every problem, with the oldest Python and packages that pyproject.toml allows; needs micromamba
 	.ci/environment lowest $(LOWEST) -r pyproject.toml --extra dev --extra parquet -e .
-	$(LOWEST)/bin/python -m pytest $(PYTEST_OPTIONS) $(NOTEBOOK_OPTIONS) $(ARGS)
+	$(LOWEST)/bin/python -m pytest $(PYTEST_OPTIONS) $(NOTEBOOK_OPTIONS) $(or $(ARGS),-m 'not slow and not data' tests)
+	$(LOWEST)/bin/python tests/support/train_every_problem.py
 
 kernels: setup  ## the dynamics tests with bounds checks
 	NUMBA_BOUNDSCHECK=1 $(BIN)/python -m pytest -q tests/core/test_resource_state.py tests/problems/*/test_dynamics.py

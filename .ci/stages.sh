@@ -15,18 +15,25 @@ if ! command -v micromamba >/dev/null; then
     exit 2
 fi
 
+# The times of each script's stages, and of each stage's tests, stay here for whoever wants to make them faster.
+records=$PWD/out/ci
+stage_times=$records/$(basename "$0").txt
+mkdir -p "$records"
+: >"$stage_times"
+
 logs=$(mktemp -d)
-touch "$logs/times"
 background_jobs=()
 
-# stage NAME COMMAND...: run a program, and record its time and whether it passed.
+# stage NAME COMMAND...: run a program, and record its time, its CPU time and whether it passed.
 stage() {
-    local name=$1 start=$SECONDS status=0 verdict=passed
+    local name=$1 status=0 verdict=passed TIMEFORMAT='%0R %0U %0S' wall user system
     shift
 
     echo "=== $name"
-    "$@" || { status=$? verdict=FAILED; }
-    printf '=== %-12s %5d s  %s\n' "$name" $((SECONDS - start)) "$verdict" | tee -a "$logs/times"
+    { time TIMES=$records/$name.csv "$@" 2>&1; } 2>"$logs/$name.time" || { status=$? verdict=FAILED; }
+
+    read -r wall user system < <(tail -n 1 "$logs/$name.time")
+    printf '=== %-12s %5d s  %5d CPU s  %s\n' "$name" "$wall" $((user + system)) "$verdict" | tee -a "$stage_times"
     return "$status"
 }
 
@@ -61,9 +68,9 @@ finish() {
     done
     wait
 
+    printf '=== %-12s %5d s\n' total "$SECONDS" >>"$stage_times"
     echo
-    cat "$logs/times"
-    printf '=== %-12s %5d s\n' total "$SECONDS"
+    cat "$stage_times"
     rm -rf "$logs"
 }
 trap finish EXIT

@@ -19,6 +19,8 @@ from allocenv.utils.display.console import WIDTH
 from allocenv.utils.files.paths import MissingData, data_folder
 from allocenv.utils.processes.cores import usable_bytes, usable_cores
 
+pytest_plugins = ["tests.support.timing"]
+
 PROBLEM_TESTS = Path(__file__).parent / "problems"
 WORKER_BYTES = 2_500_000_000
 MAX_WORKERS = 8  # each collects all tests, and further ones would only wait for the largest group

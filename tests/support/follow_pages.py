@@ -1,13 +1,14 @@
 """Run the commands and the code of pages as they are printed, in order, in the working directory.
 
-    python follow_pages.py PAGE...
+    python follow_pages.py [--briefly] PAGE...
 
 `.ci/installed` does this in an empty folder, with the installed wheel. It fails at the first block that does.
+With `--briefly`, `allocenv train` stops after one update and `allocenv evaluate` plays only a few instances.
 """
 
+import argparse
 import re
 import subprocess
-import sys
 import time
 from pathlib import Path
 from urllib.request import urlopen
@@ -16,8 +17,14 @@ BLOCK = re.compile(r"```(bash|python)\n(.*?)```", re.S)
 ADDRESS = re.compile(r"http://\S+/")
 LOADING_SECONDS = 60
 
+#: The options that shorten a command. They come last, and so replace any that the page gives.
+BRIEF_OPTIONS = {
+    "allocenv train": "--steps 1 --set train.learning_rate_decay=false --set train.n_eval_episodes=4",
+    "allocenv evaluate": "--limit 4",
+}
 
-def follow(page: Path) -> None:
+
+def follow(page: Path, briefly: bool) -> None:
     for language, code in BLOCK.findall(page.read_text(encoding="utf-8")):
         if language == "python":
             print(code, flush=True)
@@ -25,11 +32,18 @@ def follow(page: Path) -> None:
             continue
 
         for command in code.replace("\\\n", " ").splitlines():
+            command = shortened(command) if briefly else command
             print(f"$ {command}", flush=True)
             if command.startswith("tensorboard"):
                 open_tensorboard(command)
             else:
                 subprocess.run(command, shell=True, check=True)
+
+
+def shortened(command: str) -> str:
+    """Return the command with its `BRIEF_OPTIONS`, if it has any."""
+    options = BRIEF_OPTIONS.get(" ".join(command.split()[:2]))
+    return f"{command.partition(' #')[0]} {options}" if options else command
 
 
 def open_tensorboard(command: str) -> None:
@@ -51,5 +65,10 @@ def open_tensorboard(command: str) -> None:
 
 
 if __name__ == "__main__":
-    for name in sys.argv[1:]:
-        follow(Path(name))
+    parser = argparse.ArgumentParser()
+    parser.add_argument("pages", nargs="+", type=Path)
+    parser.add_argument("--briefly", action="store_true")
+    arguments = parser.parse_args()
+
+    for page in arguments.pages:
+        follow(page, arguments.briefly)

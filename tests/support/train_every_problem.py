@@ -1,7 +1,9 @@
-"""Train the default agent of every problem briefly, and evaluate it beside random actions, in the working directory.
+"""Train the default agent of every problem briefly, and evaluate it beside random actions, in a temporary folder.
 
-`.ci/installed` runs this with the installed wheel and the newest packages, in one process that imports torch once.
+`.ci/installed` runs this with the installed wheel and the newest packages, and `make lowest` with the oldest.
 """
+
+from tempfile import TemporaryDirectory
 
 import numpy as np
 
@@ -12,8 +14,8 @@ from allocenv.problems.registry import REGISTRY
 ONE_UPDATE = {"train.total_steps": 1, "train.learning_rate_decay": False, "train.n_eval_episodes": 2}
 
 
-def train_and_evaluate(problem: str) -> None:
-    run = allocenv.train(problem, overrides=ONE_UPDATE, progress=False)
+def train_and_evaluate(problem: str, out: str) -> None:
+    run = allocenv.train(problem, overrides=ONE_UPDATE, out=out, progress=False)
     results = allocenv.evaluate(problem, {"trained": run / "checkpoints" / "last"}, against="random", limit=2)
     print(results, flush=True)
 
@@ -22,5 +24,6 @@ def train_and_evaluate(problem: str) -> None:
 
 
 if __name__ == "__main__":
-    for name in REGISTRY:
-        train_and_evaluate(name)
+    with TemporaryDirectory() as folder:
+        for name in REGISTRY:
+            train_and_evaluate(name, folder)
