@@ -19,7 +19,7 @@ from tests.support.training import assert_same_weights
 from tests.support.waiting import HUNG
 
 pytestmark = [
-    pytest.mark.slow,
+    pytest.mark.long,
     pytest.mark.skipif(sys.platform != "linux" or not shutil.which("cc"), reason="needs Linux and a C compiler"),
 ]
 
@@ -102,7 +102,7 @@ def objectives_in(folder):
     return [(row.method, row.instance, row.objective) for row in read_results(Path(folder)).rows]
 
 
-@pytest.mark.parametrize("n_cores", [4, pytest.param(32, marks=pytest.mark.long)])
+@pytest.mark.parametrize("n_cores", [4, 32])
 def test_an_exact_solver_ends_in_workers_with_the_results_of_one_core(n_cores):
     assert run_on(1, f"{EVALUATE} --out one") == 0
     assert run_on(n_cores, f"{EVALUATE} --out default") < min(n_cores, 15)  # three methods on five instances
@@ -130,7 +130,6 @@ def test_a_script_uses_one_process_unless_asked_and_its_classes_work_in_several(
     assert "fastest" in together
 
 
-@pytest.mark.long
 def test_seeds_have_the_same_weights_on_any_machine():
     n_workers = {n_cores: run_on(n_cores, f"{TRAIN} --seeds 3 --out {n_cores}") for n_cores in (1, 4, 32)}
 
@@ -141,7 +140,6 @@ def test_seeds_have_the_same_weights_on_any_machine():
             assert_same_weights(Path("1", run), Path(str(n_cores), run))
 
 
-@pytest.mark.long
 def test_the_benchmark_has_a_worker_for_each_run_and_the_same_scores():
     command = "benchmark two_stage random --tasks budget,voting --quick"
 
@@ -149,14 +147,12 @@ def test_the_benchmark_has_a_worker_for_each_run_and_the_same_scores():
     np.testing.assert_equal(dict(np.load("1/quick/scores.npz")), dict(np.load("32/quick/scores.npz")))
 
 
-@pytest.mark.long
 def test_a_search_for_hyperparameters_ends():
     small = "--set n_pms=10 --set max_moves=4 --set train.total_steps=512 --set train.n_eval_episodes=2"
 
     assert run_on(32, f"tune vm --trials 2 {small}") == 0
 
 
-@pytest.mark.long
 def test_a_large_cluster_is_planned_with_fewer_workers_than_parts():
     run_on(1, "data generate vm --out cluster.json --machines 2000")
 

@@ -33,7 +33,7 @@ PLAIN_RULES = {
 }
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("distribution", ["uniform", "weibull"])
 def test_the_rules_use_as_many_bins_as_with_a_place_for_each_bin(distribution):
     problem = BinPacking(n_items=60, distribution=distribution)
@@ -73,7 +73,7 @@ def test_a_view_that_does_not_know_the_end_is_the_same_in_a_longer_stream():
     np.testing.assert_equal(vars(short), vars(long))
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_pages_loop_packs_as_the_agent_does(tmp_path, monkeypatch, succeeds):
     pytest.importorskip("onnxruntime")
     monkeypatch.chdir(tmp_path)

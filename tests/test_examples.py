@@ -56,7 +56,7 @@ def test_the_inventorys_optimum_has_the_published_cost():
     assert solution.objective / len(demands) == pytest.approx(4.73, abs=0.03)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_optimal_admission_beats_the_tuned_rule_and_that_beats_best_fit():
     problem = admission.Admission(n_requests=1000)
 

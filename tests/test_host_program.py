@@ -60,7 +60,11 @@ app(["train", "no_such_problem"])
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("script", [LAZY_HOST, TRAINING_HOST, FIRST_WORD], ids=["lazy", "training", "first word"])
+@pytest.mark.parametrize(
+    "script",
+    [LAZY_HOST, pytest.param(TRAINING_HOST, marks=pytest.mark.long), FIRST_WORD],
+    ids=["lazy", "training", "first word"],
+)
 def test_the_script_passes_its_own_assertions(script, tmp_path):
     (tmp_path / "backend.py").write_text("raise ImportError('the lazy module was run')")
     variables = os.environ | {"PYTHONPATH": str(ROOT)}

@@ -222,7 +222,7 @@ def test_a_function_with_randomness_of_its_own_is_refused():
         allocenv.make("vm", source=lambda rng: variants.CLUSTERS[next(calls)])
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_guide_to_recorded_data_keeps_the_three_parts_apart_and_an_overlap_is_reported(cli, monkeypatch, caplog):
     page = (DOCS / "how_to" / "recorded_data.md").read_text("utf-8")
     _, code, commands = re.findall(r"```\w+\n(.*?)```", page, re.S)

@@ -44,7 +44,7 @@ def test_a_feature_that_was_constant_in_training_keeps_its_value(settings):
     assert "count" not in agent.build().summary()
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("settings", AGENTS, ids=str)
 def test_so_it_does_in_the_onnx_file(settings, succeeds):
     onnxruntime = pytest.importorskip("onnxruntime")

@@ -106,7 +106,9 @@ def test_a_faulty_view_is_refused(changes, message):
         agent.decide(replace(view, **changes))
 
 
-@pytest.mark.parametrize("kind", ["graph", "linear_graph", "tree", "cma_es"])
+@pytest.mark.parametrize(
+    "kind", ["cma_es", *(pytest.param(kind, marks=pytest.mark.long) for kind in ("graph", "linear_graph", "tree"))]
+)
 def test_the_onnx_file_decides_as_the_agent_at_any_size(kind, tmp_path):
     onnxruntime = pytest.importorskip("onnxruntime")
     agent = agent_with_random_weights(kind)

@@ -70,7 +70,7 @@ def test_agents_that_cannot_train_together_are_refused(arguments, message, fails
     assert not Path("runs").exists()
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_command_names_the_better_run_and_processes_change_nothing(cli, monkeypatch):
     n_baselines = []
     start_baselines = trainings.start_baselines

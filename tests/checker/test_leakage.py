@@ -316,7 +316,7 @@ def test_no_built_in_observation_shows_the_future(name, params):
     assert check_views(problem, instances_of(problem, "test", limit=2)) == []
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("name", "array"),
     [("task", "task_value"), ("budget", "rates"), ("budget", "lengths"), ("voting", "success_rate")],

@@ -228,7 +228,7 @@ def test_growth_beyond_the_declared_size_is_refused():
         allocenv.check_problem(Queue(declared=5))
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_guide_leads_from_a_class_to_a_served_decision(tmp_path, monkeypatch, succeeds, capsys):
     pytest.importorskip("onnxruntime")
     pages = "".join((DOCS / page).read_text("utf-8") for page in ("tutorials/online.md", "how_to/deploy.md"))

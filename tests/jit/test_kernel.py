@@ -251,7 +251,7 @@ except IndexError:
 """
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("plain", ["0", "1"], ids=["dispatcher", "fallback"])
 def test_bounds_checks_can_be_switched_on_and_off_with_a_warm_cache(plain, tmp_path):
     script = tmp_path / "script.py"
@@ -323,7 +323,7 @@ print(globals()[sys.argv[1]](1))
 """
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("other", "is_plain", "expected"),
     [("up, 3", "", "(22, 33)"), ("down, 2", "", "(22, -18)"), ("up, 3", "1", "(22, 33)")],

@@ -132,7 +132,7 @@ print(re.findall(r"^ +(?:%\\S+ = )?([a-z]+) ", code, re.M))
 """
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("plain", ["0", pytest.param("1", marks=pytest.mark.slow)], ids=["dispatcher", "fallback"])
 def test_other_code_is_compiled_as_if_allocenv_were_not_there(plain, tmp_path):
     script = tmp_path / "other_code.py"

@@ -182,7 +182,7 @@ def test_it_learns_and_predicts_what_it_plays():
     assert [item, place] == agent.policy(Machines())(batch)[0].tolist()
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_two_processes_and_a_resumed_run_give_the_weights_of_one():
     whole = train(MACHINES, 2_000, out="whole")
     train(MACHINES, 700, out="resumed")  # which abandons a generation

@@ -143,7 +143,7 @@ def test_a_search_is_not_resumed_after_an_edit_to_one_of_its_choices(tmp_path):
         validate_same_search(tmp_path, config, "local")
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_benchmark_refuses_the_stored_scores_of_edited_code(edit_allocenv):
     options = {"tasks": "vm-chunks", "quick": True, "overrides": OWN_NETWORK}
     allocenv.benchmark("two_stage", **options)

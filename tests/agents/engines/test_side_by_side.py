@@ -86,7 +86,10 @@ def test_a_node_without_the_output_folder_is_refused(tmp_path):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("name", "processes", "message"), [("Failing", 1, "bad picture"), ("Dying", 2, "died")])
+@pytest.mark.parametrize(
+    ("name", "processes", "message"),
+    [("Failing", 1, "bad picture"), pytest.param("Dying", 2, "died", marks=pytest.mark.long)],
+)
 def test_the_others_are_finished_if_one_training_fails(name, processes, message, cli, caplog):
     configs = [f"{problem}/cma_es" for problem in (f"{__name__}:{name}", MACHINES, DUE_DATES)]
 
@@ -103,7 +106,7 @@ def test_the_others_are_finished_if_one_training_fails(name, processes, message,
 @pytest.mark.parametrize(
     "options",
     [
-        {"processes": 2},
+        pytest.param({"processes": 2}, marks=pytest.mark.long),
         pytest.param({"processes": 32}, marks=pytest.mark.long),
         pytest.param({"engine": "ray", "processes": 2}, marks=[pytest.mark.ray, pytest.mark.xdist_group("ray")]),
     ],
@@ -145,7 +148,7 @@ def test_seeds_get_the_weights_of_one_process_and_share_their_baselines(tiny_fil
     assert_same_weights("one", "two", n_runs=3)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.posix("signals")
 @pytest.mark.parametrize(("send", "name"), [("killpg", "SIGINT"), ("killpg", "SIGTERM"), ("kill", "SIGTERM")])
 def test_one_signal_saves_all_running_seeds_which_then_resume_exactly(tiny_file, succeeds, send, name):

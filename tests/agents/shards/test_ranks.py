@@ -50,6 +50,7 @@ def test_a_feature_that_begins_to_vary_in_training_is_released(unbroken_run):
     assert not is_pending("last")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("fault", "error", "message"),
     [

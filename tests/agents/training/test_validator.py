@@ -102,6 +102,7 @@ def test_a_stop_waits_for_the_running_validation(tiny, tmp_path):
     assert [entry["step"] for entry in evaluations_of(tmp_path)] == [0, 32, 64]
 
 
+@pytest.mark.long
 def test_a_crash_during_a_validation_leaves_no_process_and_the_run_resumes_exactly(tiny, tmp_path):
     def crash_after_step_128(agent):
         if agent.steps_done > 128:

@@ -230,7 +230,7 @@ def test_a_damaged_record_is_run_again():
     assert allocenv.benchmark("random", tasks="budget", seeds=1).scores() == expected
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_killed_and_resumed_in_two_processes_it_gives_the_scores_of_one(succeeds):
     arguments = ["benchmark", "two_stage", "random", "--tasks", "budget,voting", "--quick"]
     process = subprocess.Popen([sys.executable, "-m", "allocenv", *arguments, "--processes", "2", "--out", "killed"])
@@ -246,7 +246,7 @@ def test_killed_and_resumed_in_two_processes_it_gives_the_scores_of_one(succeeds
     np.testing.assert_equal(dict(np.load("killed/quick/scores.npz")), dict(np.load("whole/quick/scores.npz")))
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_leaderboard_is_shown_without_any_training(cli):
     status, out, _ = cli("benchmark", "--leaderboard", "--real")
 

@@ -99,7 +99,7 @@ def test_a_compiled_episode_counts_but_the_way_to_its_first_choice_does_not():
         assert meter.decisions == len(episode.actions)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize(
     "context", [pytest.param("fork", marks=pytest.mark.posix("fork")), pytest.param("spawn", marks=pytest.mark.slow)]
 )
