@@ -4,11 +4,11 @@ import csv
 import json
 import re
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from io import StringIO
 from unicodedata import normalize
 
-from allocenv.utils.errors import InputError
+from allocenv.utils.errors import InputError, UserError, one_line
 
 MAX_HEADER_LENGTH = 1 << 16
 
@@ -137,3 +137,21 @@ def read_json_lines(source: str, text: str, may_be_unfinished: bool = False) -> 
         if not isinstance(fields, dict):
             raise InputError(source, f"line {number}", line, "one JSON object per line")
         yield number, fields
+
+
+def parse_columns(text: str | None, fields: Sequence[str], example: str) -> dict[str, str]:
+    """Parse `--columns` into a mapping from our fields to a file's columns. The `example` shows users a valid text.
+
+    Raises:
+        UserError: the text is malformed or names an unknown field.
+    """
+    column_of = {}
+    for assignment in text.split(",") if text else ():
+        field, _, column = assignment.strip().partition("=")
+        if field not in fields or not column:
+            raise UserError(
+                f"--columns: expected FIELD=COLUMN, such as {example}, with FIELD one of "
+                f"{', '.join(fields)}; got {one_line(assignment.strip(), 60)!r}."
+            )
+        column_of[field] = column
+    return column_of

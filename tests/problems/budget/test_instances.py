@@ -1,25 +1,29 @@
 """Pools of prompts from a trainer's log and from the published data."""
 
+import json
+
 import numpy as np
 import pytest
 
-from allocenv.problems.budget.instances.recorded import load_pools
+from allocenv.problems.budget.instances.recorded import PUBLISHED_FILES, load_pools
 from allocenv.problems.budget.problem import Budget
+from allocenv.problems.budget.readers.history import read_history
 from allocenv.problems.budget.readers.published import read_grpo_run, read_samples
 from allocenv.utils.errors import InputError
+from allocenv.utils.files.paths import data_file
 
 N_VISITS = 20
 
 
 @pytest.fixture
 def log(tmp_path):
-    """Prompts that are never solved, always solved, and learned halfway; and 37 others."""
+    """Prompts that are never solved, always solved, and learned halfway; and 37 others, most of them hard or easy."""
     lines = ["step,prompt_id,data_source,correct,rollouts,tokens"]
     for step in range(N_VISITS):
         lines.append(f"{step},a,hard,0,8,8000")
         lines.append(f"{step},b,easy,8,8,80")
         lines.append(f"{step},c,hard,{8 * (step >= N_VISITS // 2)},8,800")
-    lines += [f"{N_VISITS},other-{index},easy,4,8,160" for index in range(37)]
+    lines += [f"{N_VISITS},other-{index},easy,{(4, 0, 8)[index % 3]},8,160" for index in range(37)]
 
     path = tmp_path / "log.csv"
     path.write_text("\n".join(lines))
@@ -30,13 +34,70 @@ def test_a_log_gives_smoothed_rates_lengths_and_sources(log):
     pool = load_pools(log)["log"]
     never, always, learned, seen_once = pool.rates[:4]
 
-    assert 0 < never.min() <= never.max() < 0.01
-    assert 0.99 < always.min() <= always.max() < 1
+    assert 0 <= never.min() <= never.max() < 0.01
+    assert 0.99 < always.min() <= always.max() <= 1
     assert (np.diff(learned) > 0).all()
-    assert learned[[0, -1]] == pytest.approx([0, 1], abs=0.1)
-    assert seen_once == pytest.approx(0.5, abs=0.01)
+    assert learned[[0, -1]] == pytest.approx([0, 1], abs=0.15)  # smoothing, and a draw with a spread of 0.035
+    assert np.ptp(seen_once) == 0
+    assert 0.1 < seen_once[0] < 0.9  # a draw, given 4 of 8
     assert pool.lengths[:4].mean(axis=(1, 2)).tolist() == [1000, 10, 100, 20]
     assert pool.source[:4].tolist() == [1, 0, 1, 0]
+
+
+def share_of_mixed_groups(rates):
+    return np.mean(1 - rates**8 - (1 - rates) ** 8)
+
+
+@pytest.mark.parametrize("n_rollouts", [2, 4, 8, 64])
+@pytest.mark.parametrize("priors", [[(0.1, 0.1)], [(3, 3)], [(0.05, 0.5), (4, 1)]])
+def test_a_log_is_simulated_with_as_many_mixed_groups_as_its_prompts_have(n_rollouts, priors, tmp_path):
+    rng = np.random.default_rng(0)
+    rates = np.concatenate([rng.beta(*prior, 2_000) for prior in priors])
+    counts = enumerate(rng.binomial(n_rollouts, rates))
+    lines = [f"p{prompt},set{prompt // 2_000},{n_correct},{n_rollouts}" for prompt, n_correct in counts]
+    (tmp_path / "log.csv").write_text("\n".join(["prompt_id,source,correct,rollouts", *lines]))
+
+    pool = load_pools(tmp_path / "log.csv")["log"]
+
+    assert share_of_mixed_groups(pool.rates) == pytest.approx(share_of_mixed_groups(rates), abs=0.04)
+
+
+@pytest.mark.data
+@pytest.mark.parametrize("n_rollouts", [4, 8])
+@pytest.mark.parametrize("model", ["Phi-4-reasoning", "gpt-oss-20b"])
+def test_the_first_samples_of_a_real_model_give_its_counted_share_of_mixed_groups(model, n_rollouts, tmp_path):
+    samples = read_samples(data_file(PUBLISHED_FILES["boinf"]))[model]
+    outcomes = [samples.correct[samples.question == question] for question in range(len(samples.ids))]
+    lines = [
+        f"{prompt_id},{dataset},{correct[:n_rollouts].sum()},{n_rollouts}"
+        for prompt_id, dataset, correct in zip(samples.ids, samples.datasets, outcomes, strict=True)
+    ]
+    (tmp_path / "log.csv").write_text("\n".join(["prompt_id,source,correct,rollouts", *lines]))
+
+    counted = np.mean([0 < correct[:8].sum() < 8 for correct in outcomes])
+    simulated = share_of_mixed_groups(load_pools(tmp_path / "log.csv")["log"].rates)
+
+    assert simulated == pytest.approx(counted, abs=0.05)
+
+
+@pytest.mark.parametrize("columns", [None, "prompt_id=uid"])
+def test_a_rollout_of_several_turns_counts_once_with_its_last_score_and_all_its_tokens(columns, tmp_path):
+    lines = [
+        {
+            "uid": f"{prompt:08x}-0000-4000-8000-000000000000_{rollout}_{turn}",
+            "input": f"Task {prompt}." + turn * " Earlier output.",
+            "score": float(turn == rollout < 2),
+            "tokens": 10,
+        }
+        for prompt in range(5)
+        for rollout in range(3)
+        for turn in range(rollout + 1)
+    ]
+    (tmp_path / "1.jsonl").write_text("\n".join(map(json.dumps, reversed(lines))))
+
+    history = read_history(tmp_path / "1.jsonl", columns)
+
+    assert list(zip(history.correct, history.rollouts, history.tokens, strict=True)) == 5 * [(2, 3, 60)]
 
 
 def test_without_all_lengths_a_rollout_costs_one_token(log):

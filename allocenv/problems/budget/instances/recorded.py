@@ -1,14 +1,15 @@
 """Pools of prompts from real data: the published samples and GRPO run, or the log of a user's trainer."""
 
 import os
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from functools import cache, lru_cache
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 import numpy as np
 
-from allocenv.core import Array, LongArray
+from allocenv.core import Array, IntArray, LongArray
+from allocenv.problems.budget.instances.log_rates import draw_rates, fit_priors
 from allocenv.problems.budget.instances.pool import CORRECT, N_LENGTHS, N_STAGES, WRONG, Pool, as_lengths
 from allocenv.utils.display.log import warn_once
 from allocenv.utils.display.spelling import did_you_mean
@@ -62,28 +63,27 @@ def _pool_of_log(version: FileVersion, columns: str | None) -> Pool:
     history = read_history(version.path, columns)
     for note in history.notes:
         warn_once(note)
+
+    if np.median(np.bincount(history.prompt, history.rollouts)) < 2:
+        reason = "which cannot show how often a group has both correct and wrong rollouts"
+        advice = "Log every rollout of a group, under the same prompt id"
+        raise InputError.saying(str(version.path), f"most prompts have a single rollout, {reason}. {advice}")
     return pool_from_history(history)
 
 
 def pool_from_history(history: "RolloutHistory") -> Pool:
-    """Return the pool whose rates are a log's, smoothed over each prompt's visits. The stages span the whole log.
+    """Return the pool whose rates follow a log's, as `log_rates.py` explains. The stages span the whole log."""
+    source = _source_numbers(history.sources)
+    correct, rollouts = (np.bincount(history.prompt, counts) for counts in (history.correct, history.rollouts))
+    rates = draw_rates(*_counts_by_stage(history), fit_priors(correct, rollouts, source), history.ids)
+    return Pool(rates, _lengths(history), source, _keys(history.ids))
 
-    Without the lengths of all visits, every rollout costs one token.
-    """
-    n_prompts = len(history.ids)
-    rates = np.full((n_prompts, N_STAGES), PRIOR_ALPHA / (PRIOR_ALPHA + PRIOR_BETA))
-    lengths = np.ones((n_prompts, 2, N_LENGTHS))
-    if history.has_tokens:
-        lengths *= history.tokens.sum() / history.rollouts.sum()
 
-    sampled_visits = np.flatnonzero(history.rollouts > 0)
-    for prompt, visits in _group(history.prompt[sampled_visits], sampled_visits):
-        rates[prompt] = _smooth_rates(history.correct[visits], history.rollouts[visits])
-        if history.has_tokens:
-            lengths[prompt] = _quantiles(history.tokens[visits] / history.rollouts[visits])
-
-    _, source = np.unique(history.sources, return_inverse=True)
-    return Pool(rates, as_lengths(lengths), source.astype(np.int32), _keys(history.ids))
+def _pool_of_published_run(history: "RolloutHistory") -> Pool:
+    """Return the pool of the set `grpo`. Its prompts have so many visits that the posterior mean will do."""
+    correct, rollouts = _counts_by_stage(history)
+    rates = (correct + PRIOR_ALPHA) / (rollouts + PRIOR_ALPHA + PRIOR_BETA)
+    return Pool(rates, _lengths(history), _source_numbers(history.sources), _keys(history.ids))
 
 
 def pool_from_samples(samples: "ModelSamples") -> Pool:
@@ -99,8 +99,7 @@ def pool_from_samples(samples: "ModelSamples") -> Pool:
             if len(tokens) > 0:
                 lengths[prompt, outcome] = _quantiles(tokens)
 
-    _, source = np.unique(samples.datasets, return_inverse=True)
-    return Pool(rates, as_lengths(lengths), source.astype(np.int32), _keys(samples.ids))
+    return Pool(rates, as_lengths(lengths), _source_numbers(samples.datasets), _keys(samples.ids))
 
 
 @cache
@@ -108,7 +107,7 @@ def _published_pools(name: str, path: Path) -> dict[str, Pool]:
     from allocenv.problems.budget.readers.published import read_grpo_run, read_samples
 
     if name == "grpo":
-        return {name: pool_from_history(read_grpo_run(path))}
+        return {name: _pool_of_published_run(read_grpo_run(path))}
 
     return {
         model: pool_from_samples(samples)
@@ -124,14 +123,35 @@ def _group(prompts: LongArray, rows: LongArray) -> Iterable[tuple[int, LongArray
     return zip(distinct_prompts.tolist(), np.split(rows[order], starts)[1:], strict=True)
 
 
-def _smooth_rates(correct: Array, rollouts: LongArray) -> Array:
-    """Return a prompt's success rate in each stage, [K], given its visits in chronological order."""
-    visits = np.arange(len(correct))
-    stage_positions = np.linspace(0, len(correct) - 1, N_STAGES)
-    weights = np.exp(-0.5 * ((stage_positions[:, None] - visits) / KERNEL_STD_VISITS) ** 2)
+def _visits_by_prompt(history: "RolloutHistory") -> Iterable[tuple[int, LongArray]]:
+    sampled_visits = np.flatnonzero(history.rollouts > 0)
+    return _group(history.prompt[sampled_visits], sampled_visits)
 
-    rates: Array = (weights @ correct + PRIOR_ALPHA) / (weights @ rollouts + PRIOR_ALPHA + PRIOR_BETA)
-    return rates
+
+def _counts_by_stage(history: "RolloutHistory") -> tuple[Array, Array]:
+    """Return each prompt's correct and total rollouts in each stage, both [P, K], smoothed over its visits."""
+    correct, rollouts = np.zeros((2, len(history.ids), N_STAGES))
+    for prompt, visits in _visits_by_prompt(history):
+        stage_positions = np.linspace(0, len(visits) - 1, N_STAGES)
+        weights = np.exp(-0.5 * ((stage_positions[:, None] - np.arange(len(visits))) / KERNEL_STD_VISITS) ** 2)
+        correct[prompt] = weights @ history.correct[visits]
+        rollouts[prompt] = weights @ history.rollouts[visits]
+    return correct, rollouts
+
+
+def _lengths(history: "RolloutHistory") -> IntArray:
+    """Return the possible lengths of each prompt's rollouts. Without those of all visits, each costs one token."""
+    lengths = np.ones((len(history.ids), 2, N_LENGTHS))
+    if history.has_tokens:
+        lengths *= history.tokens.sum() / history.rollouts.sum()
+        for prompt, visits in _visits_by_prompt(history):
+            lengths[prompt] = _quantiles(history.tokens[visits] / history.rollouts[visits])
+    return as_lengths(lengths)
+
+
+def _source_numbers(sources: Sequence[str]) -> IntArray:
+    _, numbers = np.unique(sources, return_inverse=True)
+    return numbers.astype(np.int32)
 
 
 def _quantiles(values: Array) -> Array:

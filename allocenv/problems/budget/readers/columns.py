@@ -9,11 +9,12 @@ from typing import NamedTuple
 
 from allocenv.utils.display.shell import command_line
 from allocenv.utils.display.spelling import closest_name
-from allocenv.utils.errors import InputError, UserError, one_line
+from allocenv.utils.errors import InputError
 
 OUTCOME_FIELDS = ("correct", "pass_rate", "rollouts", "reward")
 FIELDS = ("prompt_id", *OUTCOME_FIELDS, "step", "tokens", "source")
 VALID_OUTCOME_SETS = ({"correct", "rollouts"}, {"pass_rate", "rollouts"}, {"reward"}, {"correct"})
+COLUMNS_EXAMPLE = "prompt_id=uid,reward=accuracy"
 TERM_SEPARATOR = "+"  # as in `--columns reward=math+code`
 
 # Column names in trainer logs
@@ -42,27 +43,6 @@ class LogHeader(NamedTuple):
     column_of: dict[str, str]  # field -> column
     reward_terms: tuple[str, ...] = ()  # the columns whose sum is the reward, in place of a single column
     is_one_term_per_line: bool = False  # if the user has not asked for the sum, a line may fill only one of them
-
-
-def parse_columns_option(text: str | None) -> dict[str, str]:
-    """Parse `--columns`, such as `prompt_id=uid,reward=accuracy`, into a mapping from field to column.
-
-    Raises:
-        UserError: the text is malformed or names an unknown field.
-    """
-    if not text:
-        return {}
-
-    column_of = {}
-    for assignment in text.split(","):
-        field, _, column = assignment.strip().partition("=")
-        if field not in FIELDS or not column:
-            raise UserError(
-                "--columns: expected FIELD=COLUMN, such as prompt_id=uid,reward=accuracy, with FIELD one of "
-                f"{', '.join(FIELDS)}; got {one_line(assignment.strip(), 60)!r}."
-            )
-        column_of[field] = column
-    return column_of
 
 
 def match_columns(source: str, line: int, columns: list[str], overrides: Mapping[str, str]) -> LogHeader:

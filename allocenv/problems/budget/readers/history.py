@@ -19,7 +19,7 @@ Rollouts with an empty or NaN reward are skipped. Trainer log folders, with one 
 
 - TRL's `log_completions`: Parquet files with step, prompt, completion, advantage and a column per reward function.
   Each function may score only its own task's prompts. If several score one rollout, `--columns` has to choose.
-- verl's `rollout_data_dir`: JSON lines with input, output, gts, score and step.
+- verl's `rollout_data_dir`: JSON lines with input, output, gts, score and step. `turns.py` joins a rollout's turns.
 
 If a log has `acc` as well as a reward, `acc` is used, because the reward may include length or format penalties.
 `questions.py` distinguishes questions that have the same text.
@@ -37,18 +37,21 @@ import numpy as np
 
 from allocenv.core import Array, LongArray
 from allocenv.problems.budget.readers.columns import (
+    COLUMNS_EXAMPLE,
+    FIELDS,
     PROMPT_TEXT_COLUMNS,
     LogHeader,
     match_columns,
-    parse_columns_option,
     reward_column_notes,
 )
 from allocenv.problems.budget.readers.correctness import RewardScale, summarise_groups
 from allocenv.problems.budget.readers.formats import SUFFIXES, read_lines
 from allocenv.problems.budget.readers.questions import QuestionFields, merged_group_notes, name_questions
 from allocenv.problems.budget.readers.record import EMPTY_CELLS, LogRecord
+from allocenv.problems.budget.readers.turns import with_turns_joined
 from allocenv.utils.errors import InputError, one_line
 from allocenv.utils.files.graders import GraderCheck, response_key
+from allocenv.utils.files.tables import parse_columns
 
 NO_SOURCE = ""
 MODEL_COLUMN = re.compile(r"(model|policy|checkpoint)(_(name|id|path|name_or_path))?", re.IGNORECASE)
@@ -98,7 +101,7 @@ def read_history(path: str | os.PathLike[str], columns: str | None = None) -> Ro
             holds several models, or holds a response once for each of several graders.
         UserError: `columns` is invalid.
     """
-    reader = _HistoryReader(os.fspath(path), parse_columns_option(columns))
+    reader = _HistoryReader(os.fspath(path), parse_columns(columns, FIELDS, COLUMNS_EXAMPLE))
     for file in _log_files(reader.source):
         reader.read_file(file)
     return reader.finish()
@@ -198,7 +201,7 @@ class _HistoryReader:
 
     def _records(self, file: str) -> Iterator[LogRecord]:
         columns = None
-        for line, cells in read_lines(file):
+        for line, cells in with_turns_joined(read_lines(file), self.overrides.get("tokens", "tokens")):
             if cells.keys() != columns:
                 columns = cells.keys()
                 self.headers.append(match_columns(file, line, list(columns), self.overrides))
