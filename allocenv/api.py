@@ -12,11 +12,11 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, SupportsInt, TypeAlias
 
 from allocenv.agents.acting.agent import Agent
-from allocenv.agents.config import parse_assignments
-from allocenv.agents.config.overrides import PARAMS_PREFIX
+from allocenv.agents.config.overrides import PARAMS_PREFIX, read_overrides
 from allocenv.agents.config.run import MAX_SEED
 from allocenv.agents.engines.options import EngineOptions
 from allocenv.core import Problem
+from allocenv.core.instances.instance_sets import TEST
 from allocenv.core.solving.clock import validate_seconds
 from allocenv.evaluation.inputs.baselines import FOR_VERDICT, MAIN, split_own_rules
 from allocenv.evaluation.inputs.setting import Instances, choose_setting
@@ -24,12 +24,13 @@ from allocenv.evaluation.inputs.subjects import Subject, find_subjects
 from allocenv.evaluation.inputs.train_results import all_runs, runs_apart
 from allocenv.evaluation.kinds import BEAM, PRETRAINED, SAMPLED
 from allocenv.evaluation.results import Results, ResultsByProblem
+from allocenv.evaluation.running.folders import folder_beside_runs, folders_in
 from allocenv.evaluation.running.job import EvaluationJob
-from allocenv.evaluation.running.several import folder_beside_runs, folders_in, plan_jobs, run_jobs
+from allocenv.evaluation.running.several import plan_jobs, run_jobs
 from allocenv.evaluation.suite.scoring.results import BenchmarkResults
-from allocenv.tools.registry import find_planner
+from allocenv.tools.registry import find_planner, planners_params
 from allocenv.utils.display.console import report_console
-from allocenv.utils.errors import ArgumentError
+from allocenv.utils.errors import ArgumentError, UserError
 
 if TYPE_CHECKING:
     from matplotlib.figure import Figure
@@ -50,7 +51,7 @@ def train(
     seed: int | None = None,
     seeds: int | None = None,
     init: PathLike | None = None,
-    overrides: Mapping[str, Any] | Sequence[str] | None = None,
+    overrides: Mapping[str, Any] | None = None,
     widen: int = 1,
     out: PathLike = "runs",
     resume: bool = True,
@@ -70,8 +71,9 @@ def train(
         config: a problem name such as `"vm"` (which trains its two-stage agent), a built-in config such as
             `"vm/vmr2l"`, a problem with any agent such as `"vm/dqn"`, several such as
             `"vm/two_stage,maskable_ppo"`, a TOML file, or the equivalent dictionary. Or a list of any of these.
+            A file or dictionary changes the built-in config of its problem and agent, just as `overrides` do.
         input: a file or folder of your own data. The pretrained agent is briefly fine-tuned on one part, and evaluated
-            on the rest. Name any `columns` or `format` among the `overrides`.
+            on the rest. That evaluation is saved beside the runs. Name any `columns` or `format` among the `overrides`.
         seed: a random seed that overrides the config's (default: 0).
         seeds: the number of consecutive seeds to train, from that one on.
         init: weights to fine-tune: a pretrained name, a run, a checkpoint, a .safetensors or an SB3 .zip file. The
@@ -81,7 +83,8 @@ def train(
             multiplies the shards, the environments, the minibatch and the steps, and raises the learning rate. That
             includes the values in `overrides`.
         out: the parent folder for runs. View their curves with `tensorboard --logdir OUT`.
-        resume: whether to continue an existing run with the same name. If False, that run is deleted.
+        resume: whether to continue an existing run with the same name. If False, that run is deleted, provided that
+            it was trained on the same data.
         progress: whether to show a progress bar, the validation results and any verdict.
         callback: a Stable-Baselines3 callback or a list of them, as for `learn`. If one returns False, the run is saved
             and returned unfinished. Only `two_stage` and SB3's algorithms take callbacks, and not with shards.
@@ -105,12 +108,15 @@ def train(
     from allocenv.evaluation.conclusion.judging import conclude
 
     _validate_counts(seeds=seeds, processes=processes, widen=widen)
+    if init is not None and not isinstance(init, str | os.PathLike):
+        raise UserError(f"init: expected a name or a path, got {type(init).__name__}. Save the model first.")
+
     engine_options = EngineOptions(engine, address, processes)
     options = TrainOptions(
-        overrides=overrides or (),
+        overrides=read_overrides(overrides) | ({} if init is None else {"init": os.fspath(init)}),
         seed=seed,
         seeds=seeds,
-        init=init,
+        planners_params=planners_params,
         input=None if input is None else os.path.expanduser(input),
         widen=widen,
         processes=processes,
@@ -189,7 +195,7 @@ def evaluate(
     agents: object = None,
     *,
     against: str | Callable[..., object] | Sequence[object] | None = None,
-    instances: Instances = "test",
+    instances: Instances | None = None,
     seconds: float = 1.0,
     out: PathLike | None = None,
     limit: int | None = None,
@@ -230,13 +236,14 @@ def evaluate(
             search, and for several problems. Otherwise it is `"main"`, which adds the best search. Use `"all"` for all
             of them, or `[]` for none. A heuristic of your own is a function from an observation to an action, or its
             `"module:name"`. For an `EpisodeProblem`, it may be a function of `state` and `view`.
-        instances: `"test"`, `"validation"` or another set from `allocenv list PROBLEM`,
-            a list of instances, a dictionary of them by name, or anything else that the parameter `source` accepts.
+        instances: `"test"` (the default), `"validation"` or another set from `allocenv list PROBLEM`, a list of
+            instances, a dictionary of them by name, or anything else that the parameter `source` accepts. An existing
+            file or folder wins over a set of the same name.
         seconds: the time limit per search and instance, measured in work done rather than wall time. Agents and
             one-pass heuristics have none.
         out: the output folder for results.json, rows.csv, table.md and pictures, with a subfolder for each of several
             settings. Until the end, rows.partial.csv holds the rows that are finished. Only on a built-in problem does
-            an interrupted evaluation resume.
+            an interrupted evaluation resume. A folder with results of other agents or other data is refused.
         limit: the number of instances to use. A generated set draws more if needed, and keeps its first ones.
             Without a search, a generated `test` has at least 100 on a built-in problem, and up to 400 on yours.
         reference: the baseline for paired differences; by default the best heuristic.
@@ -271,6 +278,11 @@ def evaluate(
 
     if animate and out is None:
         raise ArgumentError("`animate`: requires `out`, the folder for the animation.")
+
+    if instances is None:
+        instances = TEST
+    elif isinstance(instances, str) and os.path.exists(instances):
+        instances = Path(instances)
 
     agent_groups = {}
     if agents is not None:
@@ -334,7 +346,7 @@ def benchmark(
     tasks: str | Sequence[str] = "all",
     seeds: int = 3,
     seed: int = 0,
-    overrides: Mapping[str, Any] | Sequence[str] | None = None,
+    overrides: Mapping[str, Any] | None = None,
     real: bool = False,
     validation: bool = False,
     quick: bool = False,
@@ -415,9 +427,8 @@ def benchmark(
         from allocenv.evaluation.suite.job import SuiteJob  # imports torch
         from allocenv.evaluation.suite.run import name_algorithms, run_suite
 
-        changes = overrides if isinstance(overrides, Mapping) else parse_assignments(overrides or ())
         job = SuiteJob(
-            algorithms=name_algorithms(algorithms, runs_apart(agents), changes, chosen_tasks),
+            algorithms=name_algorithms(algorithms, runs_apart(agents), read_overrides(overrides), chosen_tasks),
             tasks={task.name: task for task in chosen_tasks},
             tracks=(SYNTHETIC, REAL) if real else (SYNTHETIC,),
             out=folder.resolve(),

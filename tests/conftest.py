@@ -18,6 +18,7 @@ from allocenv.core.solving.clock import counted
 from allocenv.utils.display.console import WIDTH
 from allocenv.utils.files.paths import MissingData, data_folder
 from allocenv.utils.processes.cores import usable_bytes, usable_cores
+from allocenv.utils.processes.task_cache import FOLDER_VARIABLE, SIZE_VARIABLE
 
 pytest_plugins = ["tests.support.timing"]
 
@@ -32,7 +33,7 @@ settings.register_profile("repeatable", settings.get_profile("explore"), derando
 settings.load_profile(os.environ.get("HYPOTHESIS_PROFILE", "repeatable"))
 
 # No test may see the results of another, or leave any in the user's cache. Commands that tests start inherit this.
-os.environ["ALLOCENV_RESULT_CACHE_MB"] = "0"
+os.environ[SIZE_VARIABLE] = "0"
 
 # By default, Python would scan the millions of objects of torch, numba and pytest again and again.
 gc.set_threshold(100_000)
@@ -134,6 +135,15 @@ def _seeded_spaces(monkeypatch):
         return get_generator(space)
 
     monkeypatch.setattr(Space, "np_random", property(get_seeded_generator))
+
+
+@pytest.fixture
+def result_cache(monkeypatch, tmp_path_factory):
+    """Switch the cache of results on, in a folder of its own, and return that. New processes inherit both."""
+    folder = tmp_path_factory.mktemp("cache")
+    monkeypatch.delenv(SIZE_VARIABLE)
+    monkeypatch.setenv(FOLDER_VARIABLE, str(folder))
+    return folder
 
 
 @pytest.fixture

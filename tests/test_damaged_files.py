@@ -36,6 +36,7 @@ N_POSITIONS_IF_SLOW = 2  # for files that are read by resuming training
 RUN = {
     "problem": "vm",
     "agent": "ppo",
+    "inherit": False,
     "params": {"n_pms": 3, "max_moves": 4},
     "train": {
         "n_envs": 2,

@@ -47,14 +47,14 @@ def test_an_agent_gets_its_own_config_of_the_form():
 
 
 def test_a_form_takes_several_agents():
-    assert configs_named(f"{MIGRATION}/two_stage,ppo", (), None, False) == [
+    assert configs_named(f"{MIGRATION}/two_stage,ppo", {}, False) == [
         f"{MIGRATION}/two_stage",
         f"{MIGRATION}/ppo",
     ]
 
 
 def test_a_config_may_name_a_form_as_its_problem():
-    config = RunConfig.load({"problem": MIGRATION, "agent": "ppo"}, ["max_requests=400"])
+    config = RunConfig.load({"problem": MIGRATION, "agent": "ppo"}, {"max_requests": 400})
 
     assert (config.problem, config.params) == ("storage", {"mode": "migration", "max_requests": 400})
 

@@ -23,7 +23,7 @@ LINK = re.compile(r"\]\((?!https?:)([^)#]*)#?([^)]*)\)")
 #: A page may use the runs and the files of those before it.
 GUIDES = ("train", "load", "evaluate", "monitor", "own_network", "benchmark")
 
-SHORT_TRAINING = ["train.total_steps=64", "train.n_envs=4", "train.n_eval_episodes=2", "train.figures=false"]
+SHORT_TRAINING = {"train.total_steps": 64, "train.n_envs": 4, "train.n_eval_episodes": 2, "train.figures": False}
 SHORTER_COMMANDS = {
     "evaluate": ["--limit=2", "--seconds=0.05"],
     "benchmark": ["--quick", "--tasks=budget", "--seeds=1"],
@@ -51,7 +51,7 @@ def follow(page, succeeds):
 @pytest.mark.long
 def test_the_guides_run(succeeds, tmp_path, monkeypatch):
     def train_briefly(config, overrides=None, **options):
-        return api.train(config, overrides=[*(overrides or []), *SHORT_TRAINING], **options)
+        return api.train(config, overrides={**(overrides or {}), **SHORT_TRAINING}, **options)
 
     monkeypatch.syspath_prepend(tmp_path)
     monkeypatch.setattr(allocenv, "train", train_briefly)  # the command calls it too

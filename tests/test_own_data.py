@@ -1,7 +1,7 @@
 """`train --input` on a user's files: what it holds out, what it starts from, and what a run remembers of them."""
 
-import json
 import os
+import re
 import shutil
 from pathlib import Path
 
@@ -9,62 +9,30 @@ import numpy as np
 import pytest
 
 import allocenv
-from allocenv.agents.acting.training_data import overlap_note
 from allocenv.agents.config import RunConfig
+from allocenv.agents.config.catalog import find_config
+from allocenv.agents.config.layers import ConfigLayers
 from allocenv.agents.engines.fine_tuning import adapt
 from allocenv.checker.leakage import TRAINED_ON_THESE
 from allocenv.core.instances.own_data import split_files
 from allocenv.problems.budget.readers.history import read_history
 from allocenv.problems.registry import REGISTRY
+from allocenv.tools.registry import planners_params
+from allocenv.utils.hashing import fingerprint
 from tests.support.machines import Machines
+from tests.support.own_inputs import (
+    BRIEF,
+    write,
+    write_cluster,
+    write_clusters,
+    write_day,
+    write_days,
+    write_log,
+    write_samples,
+    write_trace,
+)
 
 pytestmark = pytest.mark.usefixtures("cli")
-
-BRIEF = {
-    "train": {"total_steps": 16, "n_envs": 4, "n_eval_episodes": 2, "eval_every": 9999, "figures": False},
-    "agent_params": {"n_steps": 8, "batch_size": 16},
-}
-
-
-def write(path, lines):
-    Path(path).parent.mkdir(exist_ok=True)
-    Path(path).write_text("\n".join(lines) + "\n")
-    return path
-
-
-def write_days(folder="days", seeds=range(6)):
-    for seed in seeds:
-        places = np.random.default_rng(seed).integers(20, size=(6, 2)).tolist()
-        tasks = [{"id": f"t{index}", "x": x, "y": y, "work": 5} for index, (x, y) in enumerate(places)]
-        write(f"{folder}/{seed}.json", [json.dumps({"entities": [{"id": "a"}, {"id": "b"}], "tasks": tasks})])
-    return folder
-
-
-def write_clusters(folder="clusters"):
-    Path(folder).mkdir()
-    for seed in range(6):
-        cores = np.random.default_rng(seed).choice([2, 4, 8], 18)
-        vms = [f"v{vm},m{vm % 6},{n_cores},8" for vm, n_cores in enumerate(cores)]
-        write(f"{folder}/{seed}/pms.csv", ["id,cpu,memory_gib", *(f"m{pm},28,128" for pm in range(6))])
-        write(f"{folder}/{seed}/vms.csv", ["id,pm,cpu,memory_gib", *vms])
-    return folder
-
-
-def write_samples(path="samples.csv", model="m"):
-    lines = [f"What is {number} squared?,{model},7,True,{100 + number}" for number in range(12)]
-    return write(path, ["question,model,answer,correct,tokens", *lines * 2])
-
-
-def write_log(path="log.csv", header="prompt_id,correct,rollouts"):
-    return write(path, [header, *(f"p{prompt},{prompt % 9},8" for prompt in range(30))])
-
-
-def write_trace(path="trace.csv", n_requests=2_000):
-    pages = np.random.default_rng(0).integers(np.resize([200, 10**7, 10**7], n_requests))
-    return write(
-        path, [f"{128 * 10**15 + 50_000 * index},host,0,Read,{4096 * page},4096,0" for index, page in enumerate(pages)]
-    )
-
 
 WRITERS = {
     "vm": write_clusters,
@@ -81,8 +49,9 @@ def train(problem, settings=(), **options):
 
 
 def planned(source, settings=(), data=None, init=None):
-    adapted = adapt(source, dict(settings), data, init)
-    return RunConfig.load(source, adapted.overrides), " ".join(adapted.notes)
+    overrides = dict(settings) | ({} if init is None else {"init": init})
+    adapted = adapt(ConfigLayers.read(source, overrides), data, planners_params)
+    return adapted.config, " ".join(adapted.notes)
 
 
 def warnings_on(problem, agent, instances):
@@ -106,7 +75,8 @@ def test_every_problem_is_fine_tuned_and_judged_on_data_that_it_has_not_seen(pro
     assert {"pretrained", *results.rules} <= set(results.methods)
     assert not results.warnings
     assert not results.validated
-    assert "\nUse " in repr(result)
+    assert re.search(r"Use .*\d%", repr(result))
+    assert (results.folder / "results.json").is_file()
     assert allocenv.evaluate(result, against=[]).fingerprints == results.fingerprints
     assert (result.verdict is None) == problem.startswith("storage")  # one trace gives no interval
 
@@ -136,7 +106,7 @@ def test_a_users_problem_holds_out_files_too_and_is_evaluated_without_the_others
         write(f"jobs/{number}.txt", [f"{number + 1} 2", "3 4"])
 
     result = allocenv.train(
-        f"{__name__}:OnlyRecorded/cma_es", input="jobs", overrides=["train.total_steps=1"], progress=False
+        f"{__name__}:OnlyRecorded/cma_es", input="jobs", overrides={"train.total_steps": 1}, progress=False
     )
 
     assert [results.labels for results in result.evaluations.values()] == [["2"]]
@@ -170,7 +140,7 @@ def test_without_a_fitting_pretrained_agent_a_new_one_gets_the_whole_training(so
 
     assert config.init is None
     assert config.train == RunConfig.load(source).train
-    assert "a new one is trained" in notes
+    assert "trains from scratch" in notes
 
 
 def test_init_lowers_the_learning_rate_unless_the_user_has_set_one():
@@ -193,12 +163,15 @@ def test_init_lowers_the_learning_rate_unless_the_user_has_set_one():
         (("missions", "--input", "days"), "9.json"),
         (("budget", "--input", "models.csv"), "keep only the lines of one model"),
         (("budget", "--columns", "prompt_id=uid"), "columns has no effect"),
+        (("budget", "--input", "single.csv"), "a single rollout"),
+        (("missions", "--input", "days", "--columns", "x=lon"), "takes no --columns"),
     ],
 )
 def test_bad_input_gets_one_line_before_anything_is_written(arguments, message, fails):
     write_clusters()
     write(f"{write_days()}/9.json", ["{"])
     write("models.csv", ["prompt_id,model,correct,rollouts", "p,large,8,8", "p,small,0,8"])
+    write("single.csv", ["prompt_id,reward", *(f"p{prompt},{prompt % 2}" for prompt in range(9))])
 
     assert message in fails("train", *arguments)
 
@@ -220,7 +193,7 @@ def test_of_a_trace_with_many_pages_only_a_stated_part_is_read(monkeypatch):
     config, notes = planned("storage", data=write_trace())
 
     assert config.params["max_requests"] == 500
-    assert "from 251 to 500. Only the first 500 requests are read" in notes
+    assert "251 to 500 of trace.csv. Only the first 500 requests are read" in notes
     assert planned("storage", {"max_requests": 1_500}, "trace.csv")[0].params["max_requests"] == 1_500
 
 
@@ -264,10 +237,112 @@ def test_exported_weights_know_their_questions_without_the_file(succeeds, monkey
     assert not warnings_on("voting", "mine.safetensors", "other.csv")
 
 
-def test_validation_files_among_the_training_files_get_a_warning():
-    settings = {"source": write_days("checks", [5, 6]), "train_params.source": write_days()}
+@pytest.mark.slow
+def test_validation_files_among_the_training_files_get_a_warning(caplog):
+    train("missions", {"source": write_days("checks", [5, 6]), "train_params.source": write_days()})
 
-    assert "1 of the 2 validation instances overlap" in overlap_note(RunConfig.load("missions", settings))
+    assert "1 of the 2 validation instances overlap" in caplog.text
+
+
+@pytest.mark.parametrize(
+    ("original", "message"), [(0, "agent is trained on"), (3, "agent is validated on"), (4, "are the same")]
+)
+def test_a_test_file_that_repeats_another_is_refused(original, message, fails):
+    shutil.copy(f"{write_days()}/{original}.json", "days/5.json")
+
+    assert message in fails("train", "missions", "--input", "days")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("problem", ["vm", "missions"])
+def test_held_out_files_that_nearly_equal_the_training_files_get_a_caution(problem):
+    cores = np.random.default_rng(0).choice([2, 4, 6], 18)
+    for night in range(3):
+        write_cluster(f"vm-nights/{night}", np.where(np.arange(18) == night, 1, cores))
+        write_day(f"missions-nights/{night}.json", seed=0, first_work=1 + night)
+    settings = {"max_moves": 2} if problem == "vm" else {}
+
+    similar = train(problem, settings, input=f"{problem}-nights")
+    different = train(problem, settings, input=WRITERS[problem](seeds=range(3)))
+
+    assert re.search(r"Caution: 1 of these 1 instances share up to (8|9)\d% of their", repr(similar))
+    assert "share up to" not in repr(different)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("problem", "change"),
+    [
+        ("vm", lambda: write_cluster("clusters/0", [1] * 18)),  # a training file in a subfolder
+        ("vm", lambda: write_cluster("clusters/3", [1] * 18)),  # the validation snapshot
+        ("budget", lambda: write("log.csv", Path("log.csv").read_text().replace(",8,8", ",7,8").splitlines())),
+    ],
+)
+def test_a_run_does_not_resume_after_its_data_has_changed_and_both_remedies_work(problem, change):
+    settings = {"max_moves": 2} if problem == "vm" else {"passes": 0.25}
+    data = WRITERS[problem]()
+    first = train(problem, settings, input=data)
+    change()
+
+    with pytest.raises(allocenv.UserError, match=r"\.csv has changed.* --set name=NAME.*--no-resume"):
+        train(problem, settings, input=data)
+    assert train(problem, settings | {"name": "other"}, input=data).best.folder != first.best.folder
+    assert train(problem, settings, input=data, resume=False).best.folder == first.best.folder
+
+
+@pytest.mark.slow
+def test_a_second_round_is_compared_with_the_first_and_cannot_replace_it():
+    first = train("missions", input=write_days("january", range(3)))
+
+    second = train("missions", {"train.learning_rate": 1e-9}, input=write_days("february", range(3, 6)), init=first)
+
+    assert "initial" in second.evaluations[second.best.problem].methods
+    assert "Fine-tuning did not help." in repr(second)
+    with pytest.raises(allocenv.UserError, match="would replace the one that it starts from"):
+        train("missions", input="january", init=first, resume=False)
+
+
+def test_a_cluster_is_trained_for_the_objective_of_its_plan_with_a_network_that_suits_it(fails):
+    config, notes = planned("vm", data=write_clusters())
+
+    assert config.params["objective"] == allocenv.plan("vm", "clusters/0", seconds=0.01).document.objective == "empty"
+    assert (config.init, config.agent_params.network) == ("vm_vmr2l", "tree")
+    assert "as `allocenv plan` would choose" in notes
+    assert planned("vm", {"objective": "cpu:16"}, "clusters")[0].init == "vm_two_stage"
+    assert "a chunk that fits" in fails("train", "vm", "--input", "clusters", "--set", "objective=cpu:64")
+
+
+def test_an_edited_copy_of_a_config_keeps_its_edits_and_gets_the_rest_of_the_recipe():
+    text = find_config("budget/two_stage").read_text("utf-8")
+    copy = write("mine.toml", [text.replace("total_steps = 163_840", "total_steps = 64").replace("offered = 24", "")])
+
+    config, _ = planned(copy, data=write_log())
+
+    assert (config.train.total_steps, config.train.eval_every, config.train.learning_rate) == (64, 8_192, 0.002)
+    assert "offered" not in config.train_params
+
+
+@pytest.mark.parametrize(("problem", "name"), [("budget", "synthetic"), ("storage", "paging"), ("vm", "mixed")])
+def test_a_folder_replaces_a_built_in_source_only_if_the_user_names_it(problem, name):
+    before = RunConfig.load(problem).make_problem().sample_instance(np.random.default_rng(0))
+    WRITERS[problem](name if problem == "vm" else f"{name}/data.csv")
+
+    config = RunConfig.load(problem)
+
+    assert fingerprint(config.make_problem().sample_instance(np.random.default_rng(0))) == fingerprint(before)
+    assert not config.source_paths
+    assert RunConfig.load(problem, {"source": name}).source_paths == [Path(name)]
+    assert allocenv.evaluate(problem, instances=name, against="naive", limit=1).origin == "user-supplied data"
+
+
+def test_files_of_the_same_name_in_two_folders_keep_their_own_labels():
+    for seed, site in enumerate(["north", "south"]):
+        write_trace(f"{site}/disk.csv", 200, seed)
+        write_day(f"{site}/day.json", seed)
+
+    for problem, name in (("storage", "disk.csv"), ("missions", "day.json")):
+        files = [f"north/{name}", f"south/{name}"]
+        assert allocenv.evaluate(problem, instances=files, against="naive").labels == files
 
 
 def test_a_question_has_one_key_whichever_file_holds_it():
@@ -291,3 +366,12 @@ def test_all_commands_take_the_columns_that_an_error_suggests(header, fails, suc
     assert read_history(log, columns).rollouts.sum() == 240
     assert planned("budget", {"columns": columns}, log)[0].init == "budget_two_stage"
     succeeds("evaluate", "budget", "--instances", log, "--columns", columns, "--against", "naive", "--limit", 1)
+
+
+def test_voting_reads_other_columns():
+    renamed = write("other.csv", [Path(write_samples()).read_text().replace("question,", "id,", 1)])
+
+    (expected,) = allocenv.make_problem("voting", source="samples.csv").recordings
+    (found,) = allocenv.make_problem("voting", source=renamed, columns="question=id").recordings
+
+    assert found.question_keys.tolist() == expected.question_keys.tolist()

@@ -9,12 +9,12 @@ import pytest
 
 import allocenv
 from allocenv import UserError
+from allocenv.agents.acting.training_data import DataHistory, RunData
 from allocenv.agents.config import RunConfig
 from allocenv.checker.leakage import TRAINED_ON_THESE
 from allocenv.core.instances.stored_sets import write_set
 from allocenv.core.instances.supply import InstanceFunction
-from allocenv.evaluation.inputs.from_runs import has_seen_all_its_data
-from allocenv.problems.registry import REGISTRY, scale_methods
+from allocenv.problems.registry import PROBLEMS, REGISTRY, scale_methods
 from allocenv.problems.storage.instances.supplied import as_replay
 from allocenv.problems.vm.instances.sources import FixedSource
 from allocenv.utils.hashing import fingerprint
@@ -134,7 +134,9 @@ def test_a_stored_set_is_a_list(name):
 
     allocenv.make(config.make_problem()).reset(seed=0)
     assert set_fingerprints(config.make_problem(), "test") == fingerprints(instance for _, instance in members)
-    assert has_seen_all_its_data(config) == (name != "storage")  # which trains on first halves
+    assert bool(RunData.plan(config, DataHistory()).why_untestable) == (
+        name != "storage"
+    )  # which trains on first halves
     evaluate_naive(name, instances="my_set")
 
 
@@ -146,8 +148,9 @@ def test_a_stored_set_does_not_silently_replace_a_built_in_source(name, source):
     write_set(Path(source), name, "test-v1", {}, members)
 
     with pytest.raises(UserError, match="both a folder here and a built-in source"):
-        allocenv.make(name, source=source)
-    assert len(RunConfig.load(name, {"source": f"./{source}"}).make_problem().instance_supply.examples) == 1
+        allocenv.make(PROBLEMS[name](source=source))  # as a config's default would reach the class
+    assert len(allocenv.make_problem(name, source=source).instance_supply.examples) == 1
+    assert len(RunConfig.load(name, {"source": source}).make_problem().instance_supply.examples) == 1
 
 
 @pytest.mark.slow
@@ -225,7 +228,7 @@ def test_a_function_with_randomness_of_its_own_is_refused():
 @pytest.mark.long
 def test_the_guide_to_recorded_data_keeps_the_three_parts_apart_and_an_overlap_is_reported(cli, monkeypatch, caplog):
     page = (DOCS / "how_to" / "recorded_data.md").read_text("utf-8")
-    _, code, commands = re.findall(r"```\w+\n(.*?)```", page, re.S)
+    *_, code, commands = re.findall(r"```\w+\n(.*?)```", page, re.S)
     Path("demands.py").write_text(f"{code}\nmixed = validation[:3] + training[:2]\n")
     monkeypatch.syspath_prepend(Path.cwd())
     export, train, evaluate = (line.split()[1:] for line in commands.splitlines())

@@ -88,7 +88,7 @@ def test_a_none_that_is_the_default_is_taken_and_null_is_never_offered():
     assert RunConfig.load(MACHINES, {"train.eval_every": None}).train.eval_every is None
 
     with pytest.raises(allocenv.UserError, match=r"expected a whole number\.$"):
-        RunConfig.load(MACHINES, ["train.eval_every=null"])
+        RunConfig.load(MACHINES, {"train.eval_every": "null"})
 
 
 @pytest.mark.slow

@@ -1,56 +1,139 @@
-"""Whether an agent has seen instances in training, which would make an evaluation on them invalid."""
+"""The roles of a run's data. They are decided once, before the training, and stored with the run and its weights."""
 
-from collections.abc import Collection, Iterable, Sequence
-from dataclasses import dataclass, replace
+import os
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any
 
 import numpy as np
 
+from allocenv.agents.acting.similarity import sketch_of
 from allocenv.agents.config import RunConfig
+from allocenv.agents.files.runs import find_runs
 from allocenv.core import Instance, Problem
-from allocenv.core.instances.instance_sets import INSTANCES_PER_SET
-from allocenv.core.instances.own_data import all_instances
-from allocenv.core.instances.supply import InstanceList
-from allocenv.problems.registry import PROBLEMS, built_in, spec_of
-from allocenv.utils.hashing import fingerprint
+from allocenv.core.instances.supply import InstanceList, describe_source, is_users_path, source_entries, source_names
+from allocenv.problems.origins import is_public_recording
+from allocenv.problems.registry import built_in, spec_of
+from allocenv.utils.files.io import visible_entries
+from allocenv.utils.hashing import checksum, fingerprint
 
 N_TRAINING_INSTANCES = 256  # training instances to resample and compare with the evaluation instances
 
 
 @dataclass(frozen=True)
-class SeenData:
-    """The checksums of the user's data that a run has met. It stores them, since files move, change and go.
+class DataHistory:
+    """All recorded data that has shaped some weights, in their own run and in those that it started from.
+
+    It holds checksums of the content, since files move, change and go.
 
     Attributes:
-        training: those of its training data; empty unless that came from files.
-        validation: those of any other files, which have chosen its checkpoint.
+        training: the checksums of the training data.
+        validation: those of any other data that was used to choose a checkpoint.
+        sketches: a `sketch_of` each training file, by which a near copy is recognised.
+        is_complete: False if the weights began as those of a model whose data is not known.
     """
 
     training: tuple[str, ...] = ()
     validation: tuple[str, ...] = ()
+    sketches: tuple[str, ...] = ()
+    is_complete: bool = True
+
+    def __or__(self, other: "DataHistory") -> "DataHistory":
+        return DataHistory(
+            training=tuple(sorted({*self.training, *other.training})),
+            validation=tuple(sorted({*self.validation, *other.validation})),
+            sketches=tuple(sorted({*self.sketches, *other.sketches})),
+            is_complete=self.is_complete and other.is_complete,
+        )
+
+
+UNKNOWN_HISTORY = DataHistory(is_complete=False)
+
+
+@dataclass(frozen=True)
+class RunData:
+    """Which data trains, validates and tests a run.
+
+    Each role names files, lists or public recordings. It is empty where a generator makes new instances. A trace or a
+    log has all three roles, since its problem holds out one half by itself.
+
+    Attributes:
+        train: the sources of the training episodes.
+        validation: those of the instances on which the checkpoint is chosen.
+        test: those on which `evaluate` tests the run by default.
+        held_out: the part that `train --input` has set aside, in words.
+        place: a hash of where the data lies.
+        files: the checksum of each training and validation file, by its path.
+        content: a hash of the run's own data as it was read. It also covers files that others refer to.
+        history: what the run and its ancestors have seen.
+    """
+
+    train: tuple[str, ...] = ()
+    validation: tuple[str, ...] = ()
+    test: tuple[str, ...] = ()
+    held_out: str = ""
+    place: str = ""
+    files: Mapping[str, str] = field(default_factory=dict)
+    content: str = ""
+    history: DataHistory = DataHistory()
 
     @classmethod
-    def of(cls, config: RunConfig) -> "SeenData":
-        """Read the config's files."""
-        has_two_sources = "source" in config.train_params
-        return cls(_checksums(config), _checksums(replace(config, train_params={})) if has_two_sources else ())
+    def plan(cls, config: RunConfig, inherited: DataHistory) -> "RunData":
+        """Read a config's data, and decide its roles. The run's history includes the `inherited` one of its `init`."""
+        training_problem, validation_problem = config.make_problem(), config.make_validation_problem()
+        train, validation = _recorded_sources(training_problem), _recorded_sources(validation_problem)
+
+        own_data = spec_of(training_problem).own_data
+        training_data = _data_in(training_problem) if train else []
+        validation_data = _data_in(validation_problem) if validation and "source" in config.train_params else []
+        history = DataHistory(
+            training=_checksums(training_problem, training_data),
+            validation=_checksums(validation_problem, validation_data),
+            sketches=tuple(filter(None, (sketch_of(own_data.parts(data)) for data in training_data))),
+        )
+
+        is_flat = training_problem.instances_share_data  # a folder of logs or traces is read without its subfolders
+        files = [file for path in config.source_paths for file in _files_in(path, is_flat)]
+        return cls(
+            train=train,
+            validation=validation,
+            test=config.test_files or (validation if validation and _holds_out_a_part(validation_problem) else ()),
+            place=place_of_data([config.input] if config.input else [*train, *validation]),
+            files={file.as_posix(): checksum(file) for file in files},
+            content=fingerprint((history.training, history.validation)),
+            history=history | inherited,
+        )
+
+    @property
+    def why_untestable(self) -> str:
+        """Why the run can be judged only on data that the user names; empty if it has test data or a generator."""
+        if self.test or not self.validation:
+            return ""
+        if self.validation == self.train:
+            return "the agent has seen all of its source"
+        return "its `source` has chosen the checkpoint"
+
+    def test_params(self, params: Mapping[str, Any]) -> dict[str, Any]:
+        """Return the run's parameters with its test files as the source, if it has any of their own."""
+        return dict(params) if self.test in ((), self.validation) else {**params, "source": self.test}
+
+    def is_same_as(self, other: "RunData") -> bool:
+        """Return whether two runs use the same data: in the same place, or moved without a change."""
+        has_same_files = bool(self.files) and sorted(self.files.values()) == sorted(other.files.values())
+        return self.place == other.place or has_same_files
+
+
+def place_of_data(names: Sequence[str]) -> str:
+    """Return a hash of the locations of some data, however their paths are spelt; empty for none."""
+    places = sorted({os.path.realpath(name) if os.path.exists(name) else name for name in names})
+    return fingerprint(places) if places else ""
 
 
 def count_seen(problem: Problem, instances: Iterable[Instance], checksums: Collection[str]) -> int:
     """Return how many of the instances have data with one of these checksums."""
     known = set(checksums)
     return sum(not known.isdisjoint(spec_of(problem).own_data.checksums(instance)) for instance in instances if known)
-
-
-def trained_on(problem: Problem, training_problem: Problem, instances: Iterable[Instance], seed: int) -> bool:
-    """Return whether a training run with this seed starts episodes on any of the instances, or on part of their data.
-
-    Args:
-        problem: the problem used for evaluation.
-        training_problem: the problem used for training.
-        instances: the evaluation instances.
-        seed: the training seed.
-    """
-    return count_shared(problem, instances, _training_instances(training_problem, seed)) > 0
 
 
 def count_shared(problem: Problem, instances: Iterable[Instance], others: Sequence[Instance]) -> int:
@@ -62,73 +145,51 @@ def count_shared(problem: Problem, instances: Iterable[Instance], others: Sequen
     return sum(fingerprint(instance) in other_fingerprints for instance in instances)
 
 
-def has_seen_all_its_data(config: RunConfig) -> bool:
-    """Return whether a run's problem is defined by files or a list, of which training holds out no part."""
-    if "source" in config.train_params:
-        return False
+def training_instances(problem: Problem, seed: int) -> Sequence[Instance]:
+    """Return the list that a user's problem trains on, or else the first instances that a run with this seed draws."""
+    supply = problem.instance_supply
+    if isinstance(supply, InstanceList) and not built_in(type(problem)):  # ours may play only parts of the entries
+        return supply.examples
+    return [problem.sample_instance(np.random.default_rng([seed, row])) for row in range(N_TRAINING_INSTANCES)]
 
-    problem = config.make_validation_problem()
+
+def _recorded_sources(problem: Problem) -> tuple[str, ...]:
+    """Return the names of the files, lists and public recordings in a problem's source."""
+    source = getattr(problem, "source", None)
+    if isinstance(problem.instance_supply, InstanceList):
+        return source_names(source) or (describe_source(problem.instance_supply.examples),)
+
+    return tuple(
+        name
+        for name in source_entries(source)
+        if is_users_path(name, problem.built_in_sources) or is_public_recording(problem, name)
+    )
+
+
+def _holds_out_a_part(problem: Problem) -> bool:
+    """Return whether a problem trains on one half of its recorded data, and tests on the other."""
     if not isinstance(problem.instance_supply, InstanceList):
-        return bool(config.source_paths) and not problem.instances_share_data
+        return problem.instances_share_data
 
     # Of a list of traces, episodes start on parts.
     instance = problem.sample_instance(np.random.default_rng(0))
-    return any(instance is example for example in problem.instance_supply.examples)
+    return not any(instance is example for example in problem.instance_supply.examples)
 
 
-def listed_validation_instances(config: RunConfig) -> Sequence[Instance]:
-    """Return the data that a run validates on, if that is a list or files of its own, of which no part is held out."""
-    as_only_source = replace(config, train_params={})
-    if "source" not in config.train_params or not has_seen_all_its_data(as_only_source):
-        return ()
-    return list(all_instances(as_only_source.make_problem()))
+def _data_in(problem: Problem) -> list[object]:
+    """Return all that training may meet of a problem's source; nothing if a user's class reads it in its own way."""
+    return list(spec_of(problem).own_data.training_data(problem)) if "source" in problem.sampling_params else []
 
 
-def why_no_test_data(config: RunConfig) -> str:
-    """Return why a run can be judged only on data that the user names; nothing if its own set `test` will do."""
-    if config.test_files:
-        return ""
-    if has_seen_all_its_data(config):
-        return "the agent has seen all of its source"
-    return "its `source` has chosen the checkpoint" if listed_validation_instances(config) else ""
+def _checksums(problem: Problem, all_data: Iterable[object]) -> tuple[str, ...]:
+    checksums_of = spec_of(problem).own_data.checksums
+    return tuple(sorted({each for data in all_data for each in checksums_of(data)}))
 
 
-def overlap_note(config: RunConfig) -> str:
-    """Return a sentence if a run's validation data is partly its training data; otherwise nothing."""
-    instances = listed_validation_instances(config)
-    if not instances and config.source_paths and "source" in config.train_params:
-        instances = config.make_validation_problem().validation_instances(INSTANCES_PER_SET)
-    if not instances:
-        return ""
-
-    problem = config.make_problem()
-    n_shared = count_shared(problem, instances, _training_instances(problem, config.seed))
-    n_shared = max(n_shared, count_seen(problem, instances, _checksums(config)))
-    if n_shared == 0:
-        return ""
-    return (
-        f"{n_shared} of the {len(instances)} validation instances overlap with the training data, so the validation "
-        "flatters the agent. Take them out of `source` or of `train_params.source`."
-    )
-
-
-def _checksums(config: RunConfig) -> tuple[str, ...]:
-    if not config.source_paths or "source" not in PROBLEMS[config.problem].sampling_params:
-        return ()
-
-    problem = config.make_problem()
-    own_data = spec_of(problem).own_data
-    return tuple(
-        sorted({checksum for data in own_data.training_data(problem) for checksum in own_data.checksums(data)})
-    )
-
-
-def _training_instances(problem: Problem, seed: int) -> Sequence[Instance]:
-    rngs = (np.random.default_rng([seed, row]) for row in range(N_TRAINING_INSTANCES))
-    return _listed_instances(problem) or [problem.sample_instance(rng) for rng in rngs]
-
-
-def _listed_instances(problem: Problem) -> Sequence[Instance]:
-    """Return the list that a user's problem has as its source. A built-in one may play only parts of its entries."""
-    supply = problem.instance_supply
-    return supply.examples if isinstance(supply, InstanceList) and not built_in(type(problem)) else ()
+def _files_in(path: Path, is_flat: bool) -> Iterator[Path]:
+    """Yield a file, or the files of a folder. Subfolders count too, unless it `is_flat` or they hold our own runs."""
+    for entry in visible_entries(path) if path.is_dir() else [path]:
+        if entry.is_file():
+            yield entry
+        elif entry.is_dir() and not is_flat and not find_runs(entry):
+            yield from _files_in(entry, is_flat)

@@ -7,17 +7,13 @@ from typing import Any
 
 import numpy as np
 
-from allocenv.agents.acting.training_data import (
-    SeenData,
-    count_seen,
-    count_shared,
-    listed_validation_instances,
-    trained_on,
-)
+from allocenv.agents.acting.similarity import largest_share
+from allocenv.agents.acting.training_data import RunData, count_seen, count_shared, training_instances
 from allocenv.agents.config import RunConfig
 from allocenv.agents.files.model_cards import ModelCard
 from allocenv.core import Instance, Problem
-from allocenv.problems.registry import PROBLEMS, are_related, built_in
+from allocenv.core.instances.own_data import all_instances
+from allocenv.problems.registry import PROBLEMS, are_related, built_in, spec_of
 from allocenv.utils.errors import UserError
 from allocenv.utils.files.paths import MissingData
 
@@ -30,13 +26,13 @@ class TrainingRecord:
         name: the agent's name, for messages.
         config: the training configuration.
         card: the model card of a pretrained agent; None for a user's own.
-        seen: the checksums of the user's files as they were in training.
+        data: the roles and the history of its data.
     """
 
     name: str
     config: RunConfig
     card: ModelCard | None
-    seen: SeenData
+    data: RunData
 
     @property
     def problem_class(self) -> type[Problem]:
@@ -85,21 +81,29 @@ class TrainingRecord:
 
     def count_validated_on(self, problem: Problem, instances: Sequence[Instance]) -> int:
         """Return how many of the instances overlap with the user's data that has chosen the agent's checkpoint."""
-        n_seen = count_seen(problem, instances, self.seen.validation)
-        if self.seen.validation and not _has_own_overlap(problem):
+        n_seen = count_seen(problem, instances, self.data.history.validation)
+        has_own_list = bool(self.data.validation) and self.data.validation != self.data.train
+        if not (has_own_list and _has_own_overlap(problem) and self.has_its_data):
             return n_seen
 
-        listed = listed_validation_instances(self.usable_config)
-        return max(n_seen, count_shared(problem, instances, listed) if listed else 0)
+        listed = list(all_instances(self.config.make_validation_problem()))
+        return max(n_seen, count_shared(problem, instances, listed))
 
     def was_trained_on(self, problem: Problem, instances: Sequence[Instance]) -> bool:
-        """Return whether the agent is known to have been trained on any of these instances."""
+        """Return whether the agent or one of its ancestors is known to have been trained on any of these instances."""
         self.validate_class(type(problem))
-        if count_seen(problem, instances, self.seen.training):
+        if count_seen(problem, instances, self.data.history.training):
             return True
-        if not self.has_its_data or (self.seen.training and not _has_own_overlap(problem)):
+
+        has_files = bool(self.data.train and self.data.files)  # their checksums hold, whatever has become of them
+        if not self.has_its_data or (has_files and not _has_own_overlap(problem)):
             return False
-        return trained_on(problem, self.make_problem(), instances, self.config.seed)
+        return count_shared(problem, instances, training_instances(self.make_problem(), self.config.seed)) > 0
+
+    def shares_with_training(self, problem: Problem, instances: Sequence[Instance]) -> list[float]:
+        """Return for each instance the largest share of one training file that it repeats, from 0 to 1."""
+        parts_of = spec_of(problem).own_data.parts
+        return [largest_share(parts_of(instance), self.data.history.sketches) for instance in instances]
 
 
 def _can_read(config: RunConfig) -> bool:

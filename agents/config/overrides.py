@@ -6,7 +6,7 @@ spellings in every command: `params.n_pms` and `n_pms`.
 
 import os
 import re
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import fields
 from typing import Any
 
@@ -22,6 +22,8 @@ from allocenv.utils.display.spelling import closest_name, spelt_out
 from allocenv.utils.errors import UserError
 
 PARAMS_PREFIX = "params."
+TABLES = ("params", "train_params", "train", "agent_params", "own_data")
+TOP_LEVEL_KEYS = ("problem", "agent", "name", "seed", "init", "input", "test_files", "search", *TABLES)
 
 
 def parse_assignments(assignments: Iterable[str]) -> dict[str, Any]:
@@ -51,34 +53,53 @@ def format_assignments(values: Mapping[str, Any]) -> tuple[str, ...]:
     return tuple(f"{key}={format_value(value)}" for key, value in values.items())
 
 
-def with_full_keys(
-    overrides: Mapping[str, Any], tables: Mapping[str, Any], top_level_keys: Collection[str], source: str
-) -> dict[str, Any]:
-    """Return the overrides with `params.` before each bare parameter of the problem.
+def read_overrides(overrides: Mapping[str, Any] | None) -> dict[str, Any]:
+    """Return a caller's overrides `as_entries`. Raises UserError unless they are a dictionary or None."""
+    if overrides is not None and not isinstance(overrides, Mapping):
+        raise UserError(f"overrides: expected a dictionary such as {{'train.total_steps': 100}}, got {overrides!r}.")
+    return as_entries(overrides or {})
+
+
+def as_entries(tables: Mapping[str, Any], prefix: str = "") -> dict[str, Any]:
+    """Return nested tables or overrides with a dotted key for each value, so that all spellings become the same.
+
+    An empty table within a table stays, and clears that entry. The table [search] is replaced as a whole.
+    """
+    entries: dict[str, Any] = {}
+    for key, value in tables.items():
+        dotted_key = f"{prefix}{key}"
+        if isinstance(value, Mapping) and (dotted_key in TABLES or (value and dotted_key != "search")):
+            entries |= as_entries(value, f"{dotted_key}.")
+        else:
+            entries[dotted_key] = to_plain(value)
+    return entries
+
+
+def with_full_keys(entries: Mapping[str, Any], tables: Mapping[str, Any], source: str) -> dict[str, Any]:
+    """Return the entries with `params.` before each bare parameter of the problem.
 
     Args:
-        overrides: values by key.
+        entries: values by key.
         tables: the config that they change.
-        top_level_keys: the keys of a config that belong to no table.
-        source: the origin of the overrides, shown in error messages.
+        source: the origin of the entries, shown in error messages.
 
     Raises:
         ConfigError: a key without a dot is neither a top-level key nor a parameter.
     """
-    bare_keys = [key for key in overrides if "." not in key and key not in top_level_keys]
-    known_keys = _dotted_keys({**tables, **to_plain(overrides)}) if bare_keys else {}
+    bare_keys = [key for key in entries if "." not in key and key not in (*TOP_LEVEL_KEYS, "inherit")]
+    known_keys = _dotted_keys({**tables, **entries}) if bare_keys else {}
     if not known_keys:
-        return dict(overrides)
+        return dict(entries)
 
     for key in bare_keys:
         if known_keys.get(key) != PARAMS_PREFIX + key:
-            names = [*top_level_keys, *known_keys]
+            names = [*TOP_LEVEL_KEYS, *known_keys]
             closest = spelt_out(key, names) or closest_name(key, names, cutoff=0.7)  # `n_pms` is no `n_epochs`
             hint = f" (did you mean `{known_keys.get(closest, closest)}`?)" if closest else ""
-            expected = f"a parameter of the problem, TABLE.KEY, or one of {', '.join(sorted(top_level_keys))}{hint}"
-            raise ConfigError(source, key, overrides[key], expected)
+            expected = f"a parameter of the problem, TABLE.KEY, or one of {', '.join(sorted(TOP_LEVEL_KEYS))}{hint}"
+            raise ConfigError(source, key, entries[key], expected)
 
-    return {known_keys[key] if key in bare_keys else key: value for key, value in overrides.items()}
+    return {known_keys[key] if key in bare_keys else key: value for key, value in entries.items()}
 
 
 def _dotted_keys(tables: Mapping[str, Any]) -> dict[str, str]:
@@ -95,7 +116,7 @@ def _dotted_keys(tables: Mapping[str, Any]) -> dict[str, str]:
 
 
 def apply_override(tables: dict[str, Any], dotted_key: str, value: object) -> None:
-    """Set one entry of a config in place. A dictionary for a whole table, such as `train`, is merged into it.
+    """Set one entry of a config in place.
 
     Raises:
         ConfigError: a parent of the key is not a table.
@@ -107,18 +128,13 @@ def apply_override(tables: dict[str, Any], dotted_key: str, value: object) -> No
         table = table.setdefault(parent_key, {})
         if not isinstance(table, dict):
             raise ConfigError.saying(dotted_key, f"expected `{parent_key}` to be a table, but it is {table!r}")
-
-    is_top_level_table = not parent_keys and isinstance(table.get(key), dict)
-    if is_top_level_table and isinstance(value, dict):
-        table[key] = table[key] | value
-    else:
-        table[key] = value
+    table[key] = value
 
 
 def is_overridden(field: str, overrides: Mapping[str, Any]) -> bool:
     """Return whether the overrides have set a field such as `train.n_envs` or `params.sizes[0]`, or a part of it."""
     path = re.split(r"[.\[]", field)
-    key_paths = [key.split(".") for key in flatten_tables(overrides)]
+    key_paths = [key.split(".") for key in as_entries(overrides)]
     return any(path[: len(key_path)] == key_path[: len(path)] for key_path in key_paths)
 
 

@@ -1,15 +1,15 @@
 """From the name of a config to its tables.
 
-A config is a TOML file, a built-in config such as `vm/vmr2l`, `PROBLEM/AGENT` for any agent, or a problem alone for
+A name is a built-in config such as `vm/vmr2l`, `PROBLEM/AGENT` for any agent, or a problem alone for
 its two-stage agent. An agent without a built-in config borrows MaskablePPO's environment and training length.
 A variant has the configs of the built-in problem that it extends, as in `my_file:MyVM/varied`.
 A subclass of a built-in agent has that agent's config.
 A form is a problem here too. The configs of `storage/migration` are that file and `storage/migration_AGENT`.
 """
 
+import os
 from collections.abc import Mapping
 from dataclasses import fields
-from pathlib import Path
 from typing import Any, NamedTuple
 
 from allocenv.agents.config.catalog import config_names, configs_for_problem, find_config
@@ -39,7 +39,7 @@ def resolve_config(name: str, agent: str | None = None) -> ConfigTables:
     """Return the tables of a named config.
 
     Args:
-        name: a file, a built-in config, a problem, or `PROBLEM/AGENT`.
+        name: a built-in config, a problem, or `PROBLEM/AGENT`.
         agent: an agent that takes the place of the config's own.
 
     Raises:
@@ -47,7 +47,7 @@ def resolve_config(name: str, agent: str | None = None) -> ConfigTables:
     """
     form, named_agent = split_agent(name)
     problem, _ = split_form(form)
-    is_stored = Path(name).is_file() or (name in config_names() and form == problem)
+    is_stored = name in config_names() and form == problem
     if not is_stored and problem in PROBLEMS and problem not in REGISTRY and (parent := built_in(PROBLEMS[problem])):
         inherited = resolve_config(parent + name.removeprefix(problem), agent)
         return inherited._replace(tables=with_problem(inherited.tables, problem))
@@ -56,7 +56,7 @@ def resolve_config(name: str, agent: str | None = None) -> ConfigTables:
         expected = f"one of {', '.join(sorted(AGENTS))}, or module:Class{did_you_mean(named_agent, AGENTS)}"
         raise ConfigError(name, "agent", named_agent, expected)
     if is_stored or problem not in PROBLEMS or (named_agent and not is_agent(named_agent)):
-        return with_agent(_read(name), agent)
+        return with_agent(read_config(name), agent)
 
     if agent is not None and not named_agent and _is_own_ppo(agent):
         warn_once(f"Warning: {_describe_own_ppo(agent)}.")
@@ -67,9 +67,15 @@ def resolve_config(name: str, agent: str | None = None) -> ConfigTables:
 
     own_config = _config_name(form, base_agent(agent))
     closest = with_agent(
-        _read(own_config if own_config in config_names() else _config_name(form, LENDING_AGENT)), agent
+        read_config(own_config if own_config in config_names() else _config_name(form, LENDING_AGENT)), agent
     )
     return ConfigTables(closest.tables | {"problem": form}, closest.source, _short_name(agent))
+
+
+def read_config(name: str | os.PathLike[str]) -> ConfigTables:
+    """Return the tables of a file or a built-in config as they are written. Raises InputError if there is none."""
+    path = find_config(name)
+    return ConfigTables(read_config_file(path), str(path), path.stem)
 
 
 def split_agent(name: str) -> tuple[str, str]:
@@ -128,11 +134,15 @@ def with_agent(config: ConfigTables, agent: str | None) -> ConfigTables:
 
 
 def drop_unsuited_rate(tables: dict[str, Any], chosen_optimizer: object) -> None:
-    """Remove a built-in config's optimiser and its learning rate, if the user or the agent has another optimiser."""
-    configured = tables.get("agent_params", {}).get("optimizer")
-    if configured and configured != (chosen_optimizer or agent_class(tables["agent"]).Params.optimizer):
-        del tables["agent_params"]["optimizer"]
-        tables["train"].pop("learning_rate", None)
+    """Remove a built-in config's optimiser with its settings, if the user or the agent has another optimiser."""
+    agent_params, settings = tables.get("agent_params"), tables.get("train")
+    if not (isinstance(agent_params, dict) and isinstance(settings, dict) and "optimizer" in agent_params):
+        return
+
+    if agent_params["optimizer"] != (chosen_optimizer or getattr(agent_class(tables["agent"]).Params, "optimizer", "")):
+        del agent_params["optimizer"]
+        agent_params.pop("optimizer_kwargs", None)
+        settings.pop("learning_rate", None)
 
 
 def tree_config(problem: str) -> str | None:
@@ -141,7 +151,7 @@ def tree_config(problem: str) -> str | None:
 
     n_settings = {}
     for name, agent in configs_for_problem(parent).items():
-        tables = _read(name).tables
+        tables = read_config(name).tables
         agent_params = tables.get("agent_params", {})
         if agent == DEFAULT_AGENT and "network" not in agent_params and "params" not in tables:
             n_settings[problem + name.removeprefix(parent)] = len(agent_params)
@@ -176,11 +186,6 @@ def _config_name(problem: str, agent: str) -> str:
     if problem in REGISTRY:
         return f"{problem}/{agent}"
     return problem if agent == DEFAULT_AGENT else f"{problem}_{agent}"
-
-
-def _read(name: str) -> ConfigTables:
-    path = find_config(name)
-    return ConfigTables(read_config_file(path), str(path), path.stem)
 
 
 def _short_name(agent: str) -> str:

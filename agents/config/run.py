@@ -12,26 +12,22 @@
     "train.learning_rate" = { low = 1e-5, high = 1e-3, log = true }
     "agent_params.batch_size" = { choices = [64, 128, 256] }
 
-A file only needs the entries that differ from the defaults; `RunConfig.to_toml` writes all of them.
+A file only needs the entries that differ from the built-in config of its problem and agent; see `layers.py`.
+`RunConfig.to_toml` writes all of them.
 """
 
 import dataclasses
 import json
-import os
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
 from allocenv.agents.config.errors import ConfigError
+from allocenv.agents.config.layers import COPY_OF, INHERIT, ConfigLayers, ConfigSource
 from allocenv.agents.config.overrides import (
-    apply_override,
     flatten_tables,
-    is_overridden,
-    parse_assignments,
-    to_plain,
-    with_full_keys,
 )
 from allocenv.agents.config.problem_params import (
     build_problem,
@@ -40,23 +36,20 @@ from allocenv.agents.config.problem_params import (
 )
 from allocenv.agents.config.resolving import (
     DEFAULT_AGENT,
-    ConfigTables,
-    drop_unsuited_rate,
     is_agent,
-    resolve_config,
-    with_agent,
-    with_problem,
 )
 from allocenv.agents.config.search import SearchRange, read_search
+from allocenv.agents.config.stored_code import read_config_file
 from allocenv.agents.config.tables import get_table, read_table, read_value, validate_keys, validate_no_lost_none
 from allocenv.agents.config.toml import format_toml
 from allocenv.agents.config.train import TrainConfig
-from allocenv.agents.files.runs import without_seed
+from allocenv.agents.files.runs import CONFIG_FILE, without_seed
 from allocenv.agents.registry import AGENTS, agent_class, base_agent
 from allocenv.core import Problem
-from allocenv.core.instances.supply import source_names
+from allocenv.core.instances.supply import is_users_path, source_entries
 from allocenv.problems.registry import PROBLEMS, form_name, resolve_form, validate_generator_params
 from allocenv.problems.variants import changed_defaults
+from allocenv.utils.code.provenance import is_command_line
 from allocenv.utils.display.spelling import did_you_mean
 from allocenv.utils.errors import UserError
 
@@ -112,80 +105,54 @@ class RunConfig:
 
     @classmethod
     def load(
-        cls,
-        config: str | os.PathLike[str] | Mapping[str, Any],
-        overrides: Mapping[str, Any] | Iterable[str] = (),
-        seed: int | None = None,
+        cls, config: ConfigSource, overrides: Mapping[str, Any] | None = None, seed: int | None = None
     ) -> "RunConfig":
         """Read a config. A run without a name is named after the file and the seed.
 
         Args:
             config: a TOML file; a built-in config such as `vm/two_stage`; a problem, for its `two_stage` config; or
                 the tables as a dictionary.
-            overrides: values by dotted key, or `key=value` strings. One for [params] applies to training too, in
-                place of the config's entry under [train_params].
+            overrides: values by dotted key. One for [params] applies to training too, in place of the config's entry
+                under [train_params].
             seed: a seed that overrides the config's, and is appended to the run name.
 
         Raises:
             InputError: there is no such config, or an entry is invalid.
         """
-        override_source = "overrides" if isinstance(overrides, Mapping) else "--set"
-        if not isinstance(overrides, Mapping):
-            overrides = parse_assignments(overrides)
+        return cls.from_layers(ConfigLayers.read(config, overrides), seed)
 
-        agent = str(to_plain(overrides["agent"])) if "agent" in overrides else None
-        if isinstance(config, Mapping):
-            tables, source, short_name = with_agent(ConfigTables(to_plain(config), "config", "run"), agent)
-        else:
-            tables, source, short_name = resolve_config(os.fspath(config), agent)
-
-        if "problem" in overrides:
-            tables = with_problem(tables, str(to_plain(overrides["problem"])))
-
-        top_level_keys = [entry.name for entry in dataclasses.fields(cls)]
-        overrides = with_full_keys(overrides, tables, top_level_keys, override_source)
-
-        if is_overridden("params.source", overrides):
-            for dotted_key, value in flatten_tables(get_table(tables, "own_data", source)).items():
-                if dotted_key.startswith("train_params."):
-                    apply_override(tables, dotted_key, value)
-
-        for name in list(get_table(tables, "train_params", source)):
-            if is_overridden(f"params.{name}", overrides):
-                del tables["train_params"][name]
-
-        if not isinstance(config, Mapping) and not os.path.isfile(config):
-            drop_unsuited_rate(tables, flatten_tables(overrides).get("agent_params.optimizer"))
-
-        for dotted_key, value in overrides.items():
-            apply_override(tables, dotted_key, to_plain(value))
-
+    @classmethod
+    def from_layers(cls, layers: ConfigLayers, seed: int | None = None) -> "RunConfig":
+        """Merge the layers of a config, and check the result as `load` does."""
+        tables = layers.merged()
         if seed is not None:
             tables["seed"] = seed
             if "name" in tables:
-                base_name = without_seed(str(tables["name"]))
-                tables["name"] = f"{base_name}-seed{seed}"
-        tables.setdefault("name", f"{short_name}-seed{tables.get('seed', 0)}")
+                tables["name"] = f"{without_seed(str(tables['name']))}-seed{seed}"
+        tables.setdefault("name", f"{layers.base.short_name}-seed{tables.get('seed', 0)}")
 
         try:
-            run_config = cls.from_dict(tables, source)
+            config = cls.from_dict(tables, layers.base.source)
         except ConfigError as error:
             if seed is not None and error.field == "seed":
-                raise error.with_source("--seed" if override_source == "--set" else "argument") from None
-            if is_overridden(error.field, overrides):
-                raise error.with_source(override_source) from None
-            raise
+                raise error.with_source("--seed" if is_command_line() else "argument") from None
+            raise error.with_source(layers.source_of(error.field)) from None
 
-        problem_class = PROBLEMS[run_config.problem]
-        for table, params in (("params", run_config.params), ("train_params", run_config.params_in_training)):
-            names = [name for name in params if is_overridden(f"{table}.{name}", overrides)]
-            validate_generator_params(
-                problem_class, params.get("source", getattr(problem_class, "source", None)), names
-            )
+        problem_class = PROBLEMS[config.problem]
+        for table, params in (("params", config.params), ("train_params", config.params_in_training)):
+            names = [name for name in params if f"{table}.{name}" in layers.settings]
+            source = params.get("source", getattr(problem_class, "source", None))
+            validate_generator_params(problem_class, source, names)
 
-        given = [f"{table}.{name}" for table in ("train", "agent_params") for name in get_table(tables, table, source)]
-        completed_config: RunConfig = agent_class(run_config.agent).config_for_problem(run_config, given)
+        given = {".".join(key.split(".")[:2]) for key in (*layers.users_keys, *layers.recipe)}
+        completed_config: RunConfig = agent_class(config.agent).config_for_problem(config, given)
         return completed_config
+
+    @classmethod
+    def of_run(cls, folder: Path) -> "RunConfig":
+        """Read the config that a run has stored. Raises InputError if it is missing or invalid."""
+        file = folder / CONFIG_FILE
+        return cls.from_dict(read_config_file(file), str(file))
 
     @classmethod
     def from_dict(cls, tables: Mapping[str, Any], source: str = "config") -> "RunConfig":
@@ -194,6 +161,7 @@ class RunConfig:
         Raises:
             ConfigError: an entry is invalid. The message begins with `source`.
         """
+        tables = {key: value for key, value in tables.items() if key not in (COPY_OF, INHERIT)}
         validate_keys(tables, cls, source)
         for key, example in (("problem", "vm"), ("agent", DEFAULT_AGENT)):
             if key not in tables:
@@ -246,6 +214,7 @@ class RunConfig:
     def to_dict(self) -> dict[str, Any]:
         """Return all entries except the search, defaults included, as nested dictionaries."""
         tables: dict[str, Any] = {"problem": self.problem, "agent": self.agent, "name": self.name, "seed": self.seed}
+        tables[INHERIT] = False
         if self.init is not None:
             tables["init"] = self.init
         if self.input is not None:
@@ -278,11 +247,11 @@ class RunConfig:
 
     @property
     def source_paths(self) -> list[Path]:
-        """The files and folders that the parameter `source` names in training. It may be a comma-separated list."""
-        params = changed_defaults(PROBLEMS[self.problem]) | self.params_in_training
-        entries = source_names(params.get("source"))
-        names = dict.fromkeys([*entries, *(name.strip() for entry in entries for name in entry.split(","))])
-        return [Path(name) for name in names if os.path.exists(name)]
+        """The user's files and folders that the config names for training and validation."""
+        problem_class = PROBLEMS[self.problem]
+        sources = [(changed_defaults(problem_class) | dict(self.params)).get("source"), self.train_params.get("source")]
+        names = dict.fromkeys(name for source in sources for name in source_entries(source))
+        return [Path(name) for name in names if is_users_path(name, problem_class.built_in_sources)]
 
     def for_acting(self) -> "RunConfig":
         """Return a config for inference: the same network, with one environment and the smallest buffers."""
@@ -318,6 +287,7 @@ class RunConfig:
     def recipe(self) -> str:
         """A key that is equal for all runs that differ only in their name and seed."""
         tables = self.to_dict() | {"name": "", "seed": 0, "init": without_seed(self.init or "")}
+        del tables[INHERIT]
         return json.dumps(tables, sort_keys=True, default=str)
 
     def folder(self, root: str | Path = "runs") -> Path:

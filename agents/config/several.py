@@ -4,13 +4,12 @@ Each of the two learners solves problems on which the other fails, and nothing t
 """
 
 import os
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from typing import Any
 
-from allocenv.agents.config.overrides import is_overridden, parse_assignments
+from allocenv.agents.config.overrides import is_overridden
 from allocenv.agents.config.resolving import DEFAULT_AGENT, split_agent
 from allocenv.agents.config.run import RunConfig
-from allocenv.agents.files.runs import CONFIG_FILE
 from allocenv.agents.files.sources import find_agent_files
 from allocenv.agents.registry import agent_class
 from allocenv.problems.registry import PROBLEMS, built_in, split_form
@@ -20,13 +19,13 @@ from allocenv.utils.errors import UserError
 SECOND_LEARNER = "cma_es"
 
 
-def configs_named(config: Any, overrides: Mapping[str, Any] | Sequence[str], init: Any, needs_ppo: bool) -> list[Any]:
+def configs_named(config: Any, settings: Mapping[str, Any], needs_ppo: bool) -> list[Any]:
     """Return the configs to train, each as `RunConfig.load` takes it.
 
     Args:
         config: the argument of `train`.
-        overrides: the user's settings. If only one of the two learners has them all, that one is trained alone.
-        init: the weights to start from, which only one learner can have.
+        settings: the user's overrides. If only one of the two learners has them all, or fits the weights of their
+            `init`, that one is trained alone.
         needs_ppo: whether the call has another option that only `two_stage` takes, such as a callback.
     """
     if isinstance(config, Mapping) or os.path.isfile(config):
@@ -37,14 +36,13 @@ def configs_named(config: Any, overrides: Mapping[str, Any] | Sequence[str], ini
     if problem in PROBLEMS and "," in agents:
         return [f"{form}/{agent.strip()}" for agent in agents.split(",")]
 
-    settings = overrides if isinstance(overrides, Mapping) else parse_assignments(overrides)
     if problem not in PROBLEMS or agents or needs_ppo or settings.keys() & {"agent", "problem"}:
         return [config]
     if built_in(PROBLEMS.find(problem)):
         return [config]
 
     first, second = (f"{problem}/{agent}" for agent in (DEFAULT_AGENT, SECOND_LEARNER))
-    if init := init or settings.get("init"):
+    if init := settings.get("init"):
         return [second if _is_of_second_learner(init) else config]
     if not _takes_settings(second, settings) or not _suits_problem(second, settings):
         return [config]
@@ -76,8 +74,4 @@ def _suits_problem(name: str, settings: Mapping[str, Any]) -> bool:
 
 def _is_of_second_learner(init: Any) -> bool:
     files = find_agent_files(os.fspath(init)) if isinstance(init, str | os.PathLike) else None
-    return (
-        files is not None
-        and files.kind == "run"
-        and RunConfig.load(files.path / CONFIG_FILE).base_agent == SECOND_LEARNER
-    )
+    return files is not None and files.kind == "run" and RunConfig.of_run(files.path).base_agent == SECOND_LEARNER

@@ -1,7 +1,7 @@
 """Checks that a stored config runs no code that came with it, unless the user trusts it. See SECURITY.md."""
 
 import os
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
@@ -40,10 +40,9 @@ def validate_imports(tables: Mapping[str, Any], file: Path) -> None:
                 raise ConfigError.saying(str(file), statement)
 
 
-def validate_init(init: str | None, source: str, overrides: Mapping[str, Any] | Iterable[str]) -> None:
+def validate_init(init: str | None, source: str, overrides: Mapping[str, Any]) -> None:
     """Raise ConfigError if the config file `source`, and not one of the user's overrides, starts from a pickle."""
-    own_keys = overrides if isinstance(overrides, Mapping) else parse_assignments(overrides)
-    if Path(init or "").suffix == ".zip" and "init" not in own_keys and not is_code_trusted():
+    if Path(init or "").suffix == ".zip" and "init" not in overrides and not is_code_trusted():
         raise ConfigError.saying(source, f"init: found {init!r}, whose pickles can run any code. {_ADVICE}")
 
 

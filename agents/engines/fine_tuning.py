@@ -1,139 +1,163 @@
-"""What `train --input` and `--init` change in a config. The user's own settings always prevail.
+"""The layer that `train --input` and `--init` add to a config. It lies below the user's own settings.
 
 A config's table [own_data] is its recipe for `--input`: the pretrained agent as `init`, and a short training. Its
 `train_params` describe the episodes, and so apply whenever the user names a `source`, also for a new agent.
 """
 
 import os
-import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping
 from contextlib import closing
+from dataclasses import replace
 from pathlib import Path
 from typing import Any, NamedTuple, TypeAlias
 
 from allocenv.agents.base import build_for_acting
-from allocenv.agents.config import RunConfig, parse_assignments
-from allocenv.agents.config.overrides import flatten_tables, format_assignments
-from allocenv.agents.config.toml import read_toml
-from allocenv.agents.files.model_cards import weights_file
-from allocenv.agents.files.runs import without_seed
+from allocenv.agents.config import RunConfig
+from allocenv.agents.config.layers import ConfigLayers
+from allocenv.agents.config.overrides import PARAMS_PREFIX
+from allocenv.agents.config.resolving import DEFAULT_AGENT, resolve_config, tree_config
+from allocenv.agents.files.model_cards import model_cards, weights_file
 from allocenv.agents.files.weights import match_weights, read_exported
 from allocenv.agents.registry import agent_class
 from allocenv.agents.solvers.pretrained import suitable_names
+from allocenv.agents.two_stage.networks import reads_graph
+from allocenv.core import Problem
 from allocenv.core.instances.instance_sets import TEST
-from allocenv.core.instances.origin import SYNTHETIC
 from allocenv.core.instances.own_data import split_files
 from allocenv.core.instances.stored_sets import is_stored_set, member_files, read_index
-from allocenv.problems.registry import spec_of
+from allocenv.core.instances.supply import prefer_paths
+from allocenv.core.problem.graph_variants import why_no_graph
+from allocenv.problems.origins import is_public_recording
+from allocenv.problems.registry import PROBLEMS, built_in, spec_of, split_form
 from allocenv.problems.unused_params import validate_params_used
+from allocenv.problems.variants import changed_defaults
 from allocenv.utils.errors import ArgumentError, UserError
 
 #: The rate for new weights undoes in one update much of what trained ones know.
 LEARNING_RATE_FACTOR = 0.2
 LEARNING_RATE = "train.learning_rate"
 
-_SOURCE_KEYS = {"source", "params.source", "train_params.source"}
-_NOT_IN_A_NAME = re.compile(r"[^\w.-]+")
-
-Overrides: TypeAlias = Mapping[str, Any] | Sequence[str]
+#: (a built-in problem's name, that problem on the user's files, the given parameters) -> those that `plan` would add
+PlannersParams: TypeAlias = Callable[[str, Problem, Collection[str]], Mapping[str, Any]]
 
 
 class Adapted(NamedTuple):
-    """The overrides with which a config is loaded, and the sentences that say what was added to the user's."""
-
-    overrides: Overrides
-    notes: tuple[str, ...] = ()
-
-    @property
-    def keys(self) -> set[str]:
-        """The keys that have been set."""
-        settings = self.overrides if isinstance(self.overrides, Mapping) else parse_assignments(self.overrides)
-        return set(flatten_tables(settings))
-
-    def setting(self, settings: Mapping[str, Any], *notes: str) -> "Adapted":
-        """Return a copy with further settings and notes. The overrides keep their form, by which errors name them."""
-        if isinstance(self.overrides, Mapping):
-            return Adapted({**self.overrides, **settings}, self.notes + notes)
-        return Adapted([*self.overrides, *format_assignments(settings)], self.notes + notes)
-
-    def defaulting(self, settings: Mapping[str, Any], *notes: str) -> "Adapted":
-        """Return a copy with those of the settings that it lacks."""
-        return self.setting({key: value for key, value in settings.items() if key not in self.keys}, *notes)
-
-
-def with_source(overrides: Overrides, data: str | None) -> Overrides:
-    """Return the overrides with the data of `--input` as the source. Raises UserError if they name another."""
-    if data is None:
-        return overrides
-    if Adapted(overrides).keys & _SOURCE_KEYS:
-        raise ArgumentError("`input`: it divides the data by itself, so set no source beside it.")
-    return Adapted(overrides).setting({"params.source": data}).overrides
-
-
-def adapt(source: Any, overrides: Overrides, data: str | None, init: str | None) -> Adapted:
-    """Return the overrides with which a config trains.
+    """A config's layers with their recipe.
 
     Args:
-        source: the config, as `RunConfig.load` takes it.
-        overrides: the user's settings.
+        layers: the layers.
+        notes: the sentences that say what the recipe does.
+        held_out: the part of the input that is kept for the test, in words.
+    """
+
+    layers: ConfigLayers
+    notes: tuple[str, ...] = ()
+    held_out: str = ""
+
+    @property
+    def config(self) -> RunConfig:
+        """The config that the layers give."""
+        return RunConfig.from_layers(self.layers)
+
+    def adding(self, entries: Mapping[str, Any], *notes: str) -> "Adapted":
+        """Return a copy with further entries in the recipe, and further notes."""
+        return self._replace(layers=self.layers.with_recipe(entries), notes=(*self.notes, *filter(None, notes)))
+
+
+def adapt(layers: ConfigLayers, data: str | None, planners_params: PlannersParams) -> Adapted:
+    """Add the recipe for the user's data and for the weights of `init` to a config.
+
+    Args:
+        layers: the config with the user's settings.
         data: the file or folder of `--input`.
-        init: the weights of `--init`.
+        planners_params: the choices of the planner, which an agent for the same files must share.
 
     Raises:
         UserError: the data cannot be read, or a setting would have no effect on it.
     """
-    adapted = Adapted(with_source(overrides, data))
-    if init is not None:
-        adapted = adapted.setting({"init": init})
+    adapted = Adapted(layers)
+    if data is not None:
+        adapted = _with_input(adapted, data)
 
-    config = RunConfig.load(source, adapted.overrides)
+    config = adapted.config
     if config.source_paths and "source" not in config.train_params:
-        given = {name: value for name, value in config.params.items() if {name, f"params.{name}"} & adapted.keys}
+        given = {name: value for name, value in config.params.items() if PARAMS_PREFIX + name in layers.settings}
         validate_params_used(config.make_validation_problem(), given, TEST)
 
     if data is not None:
-        adapted = _with_recipe(source, _with_split(config, adapted, data))
-    return _with_lower_rate(source, adapted)
+        adapted = _with_split(adapted, planners_params)
+        adapted = _with_pretrained(_with_suitable_network(adapted))
+    return _with_lower_rate(adapted)
 
 
-def _with_split(config: RunConfig, adapted: Adapted, data: str) -> Adapted:
+def _with_input(adapted: Adapted, data: str) -> Adapted:
+    """Make all of the data the source, under one spelling of its path, so that any other resumes the same run."""
+    if not {"params.source", "train_params.source", "input"}.isdisjoint(adapted.layers.users_keys):
+        raise ArgumentError("`input`: it divides the data by itself, so set no source beside it.")
+
+    problem, _ = split_form(str(adapted.layers.base.tables.get("problem")))
+    if os.path.exists(data) and problem in PROBLEMS:
+        data = prefer_paths(Path(data).as_posix(), PROBLEMS.find(problem).built_in_sources)
+    return adapted.adding({"input": data, "params.source": data})
+
+
+def _with_split(adapted: Adapted, planners_params: PlannersParams) -> Adapted:
+    config = adapted.config
+    data = str(config.input)
     problem = config.make_validation_problem()
-    spec = spec_of(problem)
-    is_public_recording = problem.instances_share_data and spec.origins.get(data, SYNTHETIC) != SYNTHETIC
-    if not os.path.exists(data) and not is_public_recording:
+    if not os.path.exists(data) and not (problem.instances_share_data and is_public_recording(problem, data)):
         raise ArgumentError(f"`input`: {data}: there is no such file or folder.")
 
     if is_stored_set(data):
         split = split_files(member_files(Path(data)))
         skipped = {*problem.sampling_params, *problem.generator_params, *config.params}
-        set_params = read_index(Path(data)).params  # such as the objective that goes with the set
-        adapted = adapted.setting(
-            {f"params.{name}": value for name, value in set_params.items() if name not in skipped}
-        )
+        params = {name: value for name, value in read_index(Path(data)).params.items() if name not in skipped}
+        note = ""
     else:
-        split = spec.own_data.split(problem)
+        split = spec_of(problem).own_data.split(problem)
+        given = {*config.params, *changed_defaults(type(problem))}
+        params = dict(planners_params(built_in(type(problem)) or "", problem, given))
+        chosen = ", ".join(f"{name}={value}" for name, value in params.items())
+        note = f"Training with {chosen}, as `allocenv plan` would choose for these files." if params else ""
 
-    # A fault in the test data must show now, and not after the training.
-    whole = RunConfig.load(config.to_dict(), {} if "test_files" in split.settings else split.settings)
-    next(whole.make_validation_problem().instance_set(TEST))
-
-    stem = _NOT_IN_A_NAME.sub("_", Path(os.path.abspath(data)).name.partition(".")[0])
-    adapted = adapted.defaulting({"name": f"{without_seed(config.name)}-{stem}-seed{config.seed}"})
-    return adapted.setting({"input": data, **split.settings}, split.description)
+    entries = {**{PARAMS_PREFIX + name: value for name, value in params.items()}, **split.settings}
+    description = f"Held out for the test: {split.held_out}. {split.note}" if split.held_out else split.note
+    return adapted.adding(entries, description.strip(), note)._replace(held_out=split.held_out)
 
 
-def _with_recipe(source: Any, adapted: Adapted) -> Adapted:
-    config = RunConfig.load(source, adapted.overrides)
+def _with_suitable_network(adapted: Adapted) -> Adapted:
+    """Switch to the built-in config of the tree network if the problem has no graph, unless the user chose it."""
+    config, layers = adapted.config, adapted.layers
+    is_our_choice = config.base_agent == DEFAULT_AGENT and "agent_params.network" not in layers.users_keys
+    if not is_our_choice or not reads_graph(config.agent_params.network):
+        return adapted
+
+    reason = why_no_graph(config.make_problem())
+    name = tree_config(config.problem) if reason else None
+    if name is None:
+        return adapted
+
+    base = layers.base._replace(tables=resolve_config(name, config.agent).tables)
+    return adapted._replace(layers=replace(layers, base=base)).adding({}, f"Using the config {name}, since {reason}.")
+
+
+def _with_pretrained(adapted: Adapted) -> Adapted:
+    config = adapted.config
     recipe = {key: value for key, value in config.own_data.items() if not key.startswith("train_params.")}
 
     if config.init is not None:
-        return adapted.defaulting({key: value for key, value in recipe.items() if key != "init"})
-    if "init" in recipe and _fits(recipe["init"], config):
-        return adapted.defaulting(recipe)
-    return adapted.setting({}, "No pretrained agent fits this problem and these settings, so a new one is trained.")
+        return adapted.adding(recipe)
+    if "init" not in recipe:
+        return adapted.adding({}, "This config names no pretrained agent under [own_data], so it trains from scratch.")
+    if not _fits(recipe["init"], config):
+        return adapted.adding({}, f"{recipe['init']} does not fit these settings, so the agent trains from scratch.")
+    return adapted.adding(recipe)
 
 
 def _fits(pretrained: str, config: RunConfig) -> bool:
+    if pretrained not in model_cards():  # the user's own weights, which are used or refused
+        return True
+
     problem = config.make_problem()
     if pretrained not in suitable_names(problem):
         return False
@@ -147,22 +171,15 @@ def _fits(pretrained: str, config: RunConfig) -> bool:
     return True
 
 
-def _with_lower_rate(source: Any, adapted: Adapted) -> Adapted:
-    config = RunConfig.load(source, adapted.overrides)
+def _with_lower_rate(adapted: Adapted) -> Adapted:
+    config = adapted.config
     if config.init is None or "learning_rate" in agent_class(config.agent).unused_settings:
         return adapted
 
     rate = config.train.learning_rate
-    if LEARNING_RATE in adapted.keys or LEARNING_RATE in flatten_tables(_users_tables(source)):
-        return adapted.setting({}, f"Fine-tuning {config.init}, at the given learning rate of {rate:g}.")
+    if LEARNING_RATE in (*adapted.layers.users_keys, *adapted.layers.recipe):
+        return adapted.adding({}, f"Fine-tuning {config.init}, at the given learning rate of {rate:g}.")
 
     lower_rate = round(LEARNING_RATE_FACTOR * rate, 12)
     note = f"Fine-tuning {config.init}, with {LEARNING_RATE} lowered from {rate:g} to {lower_rate:g}."
-    return adapted.setting({LEARNING_RATE: lower_rate}, note)
-
-
-def _users_tables(source: Any) -> Mapping[str, Any]:
-    """Return the tables of a config that the user has written; none for a built-in one."""
-    if isinstance(source, Mapping):
-        return source
-    return read_toml(Path(source)) if os.path.isfile(source) else {}
+    return adapted.adding({LEARNING_RATE: lower_rate}, note)

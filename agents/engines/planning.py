@@ -4,22 +4,25 @@ import os
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, NamedTuple
 
 from stable_baselines3.common.type_aliases import MaybeCallback
 
-from allocenv.agents.acting.training_data import overlap_note
 from allocenv.agents.config import ConfigError, RunConfig
+from allocenv.agents.config.layers import ConfigLayers
 from allocenv.agents.config.several import configs_named
 from allocenv.agents.config.stored_code import validate_init
 from allocenv.agents.engines.compiling import compiling_ahead
-from allocenv.agents.engines.fine_tuning import adapt, with_source
+from allocenv.agents.engines.fine_tuning import Adapted, PlannersParams, adapt
+from allocenv.agents.engines.overlaps import validate_test_data, warn_of_seen_validation
 from allocenv.agents.engines.rivals import Rivals, run_labels
+from allocenv.agents.engines.run_names import name_after_input
 from allocenv.agents.engines.trainings import Training
 from allocenv.agents.files.checkpoint import Checkpoints, step_of
-from allocenv.agents.files.runs import CHECKPOINTS_FOLDER, CONFIG_FILE
+from allocenv.agents.files.runs import CHECKPOINTS_FOLDER
+from allocenv.agents.files.sources import find_agent_files
 from allocenv.agents.nn.random_state import preserve_rng_state
 from allocenv.agents.nn.threads import one_thread
 from allocenv.agents.shards.agent import build_for_training
@@ -39,11 +42,11 @@ from allocenv.utils.errors import ArgumentError, UserError
 class TrainOptions:
     """The options that hold for all trainings of a call. `allocenv.train` describes them."""
 
-    overrides: Mapping[str, Any] | Sequence[str] = ()
+    overrides: Mapping[str, Any] = field(default_factory=dict)
     seed: int | None = None
     seeds: int | None = None
-    init: Any = None
     input: str | None = None
+    planners_params: PlannersParams = lambda name, problem, given: {}
     widen: int = 1
     processes: int | None = None
     out: Path = Path("runs")
@@ -71,25 +74,25 @@ def plan_trainings(configs: Any, options: TrainOptions) -> list[Training]:
         sources = _sources(configs, options)
 
         # All configs are read before the first is tried, since that may have to compile.
+        adapted_configs = []
         configs_by_source = []
-        notes: list[str] = []
-        init = None if options.init is None else os.fspath(options.init)
         for source in sources:
             with _naming(source, sources):
-                adapted = adapt(source, options.overrides, options.input, init)
-                configs_by_source.append(_configs_by_seed(source, replace(options, overrides=adapted.overrides)))
-                notes += adapted.notes
+                adapted = adapt(ConfigLayers.read(source, options.overrides), options.input, options.planners_params)
+                adapted_configs.append(adapted)
+                configs_by_source.append(_configs_by_seed(source, adapted, options))
         all_configs = [config for by_seed in configs_by_source for config in by_seed]
         _validate_together(all_configs, options)
 
         runs: list[_PlannedRun] = []
         with compiling_ahead((config.problem_name for config in all_configs), options.processes):
-            for source, by_seed in zip(sources, configs_by_source, strict=True):
+            for source, adapted, by_seed in zip(sources, adapted_configs, configs_by_source, strict=True):
                 with _naming(source, sources):
-                    runs += _checked_runs(by_seed, options, n_runs=len(all_configs))
+                    runs += _checked_runs(by_seed, adapted.held_out, options, n_runs=len(all_configs))
         trainings = _trainings(_keeping_longer_runs(runs, options), options)
 
-    print_lines(report_console(stderr=True, quiet=not options.progress), dict.fromkeys(notes))
+    notes = dict.fromkeys(note for adapted in adapted_configs for note in adapted.notes)
+    print_lines(report_console(stderr=True, quiet=not options.progress), notes)
     return trainings
 
 
@@ -98,12 +101,10 @@ def _sources(configs: Any, options: TrainOptions) -> list[Any]:
     given = list(configs) if isinstance(configs, list | tuple) else [configs]
     if not given or not all(isinstance(config, str | os.PathLike | Mapping) for config in given):
         raise UserError(f"config: expected a name such as 'vm' or 'module:Class', or a list of them; got {configs!r}.")
-    if options.init is not None and not isinstance(options.init, str | os.PathLike):
-        raise UserError(f"init: expected a name or a path, got {type(options.init).__name__}. Save the model first.")
 
     needs_ppo = options.callback is not None or options.widen > 1
-    overrides = with_source(options.overrides, options.input)
-    return [source for config in given for source in configs_named(config, overrides, options.init, needs_ppo)]
+    settings = {**options.overrides, **({} if options.input is None else {"params.source": options.input})}
+    return [source for config in given for source in configs_named(config, settings, needs_ppo)]
 
 
 @contextmanager
@@ -118,11 +119,15 @@ def _naming(source: Any, sources: Sequence[Any]) -> Iterator[None]:
         raise
 
 
-def _configs_by_seed(source: Any, options: TrainOptions) -> list[RunConfig]:
-    configs = [RunConfig.load(source, options.overrides, options.seed)]
+def _configs_by_seed(source: Any, adapted: Adapted, options: TrainOptions) -> list[RunConfig]:
+    layers = adapted.layers
+    if options.input is not None:
+        layers = layers.with_recipe({"name": name_after_input(adapted.config, options.out)})
+
+    configs = [RunConfig.from_layers(layers, options.seed)]
     if options.seeds is not None:
         seeds = range(configs[0].seed, configs[0].seed + options.seeds)
-        configs = [RunConfig.load(source, options.overrides, seed) for seed in seeds]
+        configs = [RunConfig.from_layers(layers, seed) for seed in seeds]
 
     if not isinstance(source, Mapping) and not all(map(options.resumes, configs)):  # those do not read it again
         validate_init(configs[0].init, os.fspath(source), options.overrides)
@@ -134,6 +139,15 @@ def _validate_together(configs: Sequence[RunConfig], options: TrainOptions) -> N
     if n_runs > 1:
         raise UserError(f"{folder}: expected runs of different names. Name each agent once, and set no `name`.")
 
+    folders = {config.folder(options.out).resolve() for config in configs}
+    for config in configs:
+        files = find_agent_files(config.init) if config.init else None
+        if files is not None and not folders.isdisjoint([files.path.resolve(), *files.path.resolve().parents]):
+            advice = "Give the new run another name with --set name=NAME"
+            raise ConfigError.saying(
+                str(config.init), f"the new run would replace the one that it starts from. {advice}"
+            )
+
     if options.callback is not None:
         if len(configs) > 1:
             raise ArgumentError(
@@ -142,21 +156,22 @@ def _validate_together(configs: Sequence[RunConfig], options: TrainOptions) -> N
         validate_callback(options.callback, configs[0])
 
 
-def _checked_runs(by_seed: Sequence[RunConfig], options: TrainOptions, n_runs: int) -> list[_PlannedRun]:
+def _checked_runs(by_seed: Sequence[RunConfig], held_out: str, options: TrainOptions, n_runs: int) -> list[_PlannedRun]:
     """Try a config once for all its seeds, and check each one's folder."""
     fitted = with_params_that_fit(by_seed[0])
     configs = [replace(fitted, seed=config.seed, name=config.name) for config in by_seed]
 
     problem = fitted.make_problem()
     checked = dry_run(fitted, problem, all(map(options.resumes, configs)), build_for_training)
-    if note := overlap_note(fitted):
-        warn_once(f"Warning: {note}")
+    checked = checked._replace(data=replace(checked.data, held_out=held_out))
+    validate_test_data(fitted, checked.data)
+    warn_of_seen_validation(fitted, checked.data)
 
     for config in configs:
         folder = config.folder(options.out)
         as_stored = with_reward_scale(config, problem, folder) if options.resumes(config) else config
         run_dir.validate_not_in_use(folder)
-        run_dir.validate_folder(folder, as_stored, options.resume, _restart_advice(folder, n_runs))
+        run_dir.validate_folder(folder, as_stored, checked.data, options.resume, _restart_advice(folder, n_runs))
     return [_PlannedRun(config, checked) for config in configs]
 
 
@@ -177,7 +192,7 @@ def _keeping_longer_runs(runs: Sequence[_PlannedRun], options: TrainOptions) -> 
             run_dir.validate_total_steps(folder, config, steps_done, _restart_advice(folder, len(runs)))
         except ConfigError as refusal:
             refusals[folder] = refusal
-            total_steps = RunConfig.load(folder / CONFIG_FILE).train.total_steps
+            total_steps = RunConfig.of_run(folder).train.total_steps
             config = replace(config, train=replace(config.train, total_steps=total_steps))
         kept_runs.append(_PlannedRun(config, checked))
 

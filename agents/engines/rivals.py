@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from functools import cached_property
 from pathlib import Path
 
+from allocenv.agents.acting.training_data import RunData
 from allocenv.agents.config import RunConfig
 from allocenv.agents.files.runs import place_of
 from allocenv.agents.loading.trained import TrainedAgent
@@ -27,6 +28,7 @@ class TrainedRun:
     Attributes:
         folder: the run's folder.
         config: its config.
+        data: the roles of its data.
         problem: the name of its problem, with any changed parameters, such as `vm-n_pms=20`.
         objective: the name and the natural sign of the objective.
         validation: its `score` and `objective`, as TensorBoard has them.
@@ -38,6 +40,7 @@ class TrainedRun:
 
     folder: Path
     config: RunConfig
+    data: RunData
     problem: str
     objective: ObjectiveLabel
     validation: ValidationSummary
@@ -74,11 +77,6 @@ class Rivals:
         """The folder of the baselines' lines in TensorBoard."""
         return find_shared_folder(self.configs[0], self.problem_folder)
 
-    @property
-    def cache_folder(self) -> Path:
-        """The folder in which the baselines' results on a built-in problem are kept."""
-        return self.baselines_folder / "cache"
-
     def trained_run(self, folder: Path) -> TrainedRun:
         """Read one of the runs. If there are several, play its agent on the instances that choose among them."""
         with one_thread(), preserve_rng_state():
@@ -89,6 +87,7 @@ class Rivals:
         return TrainedRun(
             folder=folder,
             config=agent.config,
+            data=agent.training_record.data,
             problem=setting_name(agent.config.problem_name, self.baselines_folder),
             objective=ObjectiveLabel.of(trainable.problem),
             validation=read_summary(folder) or ValidationSummary(),

@@ -21,6 +21,7 @@ from allocenv.agents.training import loop
 from allocenv.agents.training.baselines import start_baselines
 from allocenv.agents.training.preflight import Checked
 from allocenv.utils.display.console import print_lines, report_console, spinner
+from allocenv.utils.processes.task_cache import results_folder
 from allocenv.utils.processes.workers import default_processes
 
 MAX_RESTARTS = 3  # the most restarts from one checkpoint
@@ -98,7 +99,7 @@ class Training:
     ) -> loop.RunResult:
         rivals = self.rivals
         n_processes = engine.processes or default_processes()
-        compute_baselines = partial(start_baselines, rivals.validation, rivals.cache_folder, n_processes > 1)
+        compute_baselines = partial(start_baselines, rivals.validation, results_folder(), n_processes > 1)
 
         with agent_builder(self.config, engine) as build_agent_fn:
             return loop.train(

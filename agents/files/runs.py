@@ -2,12 +2,12 @@
 
 runs/<problem>/<agent>/<name>/
     config.toml      the complete config
-    run.json         the manifest: the commit and versions of each session
+    run.json         the manifest: the roles of the data, and the commit and versions of each session
     results.json     every evaluation, and the baselines
     checkpoints/     the best and the latest few
     events.out.*     the curves, for TensorBoard
 runs/<problem>/~baselines/    the baselines' curves, shared by all runs with the same validation instances
-runs/<problem>/~evaluations/  the latest results of `allocenv evaluate` on these runs, for each setting
+runs/<problem>/~evaluations/  the results of `allocenv evaluate`, for each setting and group of agents
 """
 
 import re
@@ -40,6 +40,7 @@ class CheckpointInfo:
     training: str = ""  # a hash of the recipe and of the code that have trained it
     edited_code: tuple[str, ...] = ()  # the names of the parts of that code that have changed since
     has_init: bool = False  # whether the weights of step 0 had been trained before
+    is_from_pretrained: bool = False  # whether those were the weights of an agent that comes with allocenv
     last_weights: str = ""  # a hash of the run's latest weights
 
 

@@ -9,7 +9,7 @@ left to `evaluate`: in the time that a training can spare, they would look weake
 import functools
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import wait
-from contextlib import AbstractContextManager, nullcontext
+from contextlib import AbstractContextManager, nullcontext, suppress
 from itertools import starmap
 from pathlib import Path
 from typing import NamedTuple, TypeAlias, TypedDict
@@ -30,11 +30,10 @@ from allocenv.core.solving.solver import BOUND_TOLERANCE, ORACLE, Solution, Solv
 from allocenv.heuristics import GENERAL_SOLVERS, ORACLE_GREEDY
 from allocenv.problems.registry import registrations, reuse_key, scale_methods, solvers_of, spec_of
 from allocenv.problems.variants import control_class, control_of
-from allocenv.utils.files.io import writing
 from allocenv.utils.hashing import fingerprint
 from allocenv.utils.processes.pickling import UnpicklableError
 from allocenv.utils.processes.pool import local_pool
-from allocenv.utils.processes.task_cache import ResultCache, cache_bytes, run_resumable
+from allocenv.utils.processes.task_cache import ResultCache, run_resumable
 from allocenv.utils.processes.workers import Workers
 
 #: The kinds of solvers, in the order in which they run. The first two make the scale.
@@ -148,7 +147,7 @@ def _solve_all(
     """Return the solvers' results on each instance, from the cache as far as it has them."""
     cache = None
     lock: AbstractContextManager[object] = nullcontext()
-    if cache_folder is not None and cache_bytes() and (problem_key := reuse_key(validation.given_problem)):
+    if cache_folder is not None and (problem_key := reuse_key(validation.given_problem)):
         settings = (
             {kind: list(solvers) for kind, solvers in solvers_by_kind.items()},
             validation.instances,
@@ -157,7 +156,7 @@ def _solve_all(
         cache = ResultCache(cache_folder, fingerprint(settings), lambda message: None)
 
         # Of the seeds that train side by side, one computes the results, and the others then read them.
-        with writing(cache.folder):
+        with suppress(OSError):  # the home folder may be read-only
             cache.folder.mkdir(parents=True, exist_ok=True)
             lock = FileLock(cache.folder / "solving.lock").acquire()
 

@@ -118,8 +118,8 @@ def train(
         config = with_reward_scale(config, problem, folder if is_resumed else None)
 
         resources.enter_context(run_dir.lock_folder(folder))
-        run_dir.prepare_folder(folder, config, resume)
-        saver = Saver(config, problem, folder, weights_only)
+        run_dir.prepare_folder(folder, config, checked.data, resume)
+        saver = Saver(config, checked.data, problem, folder, weights_only)
         writer = resources.enter_context(closing(TensorBoardWriter(folder, setting, label)))
 
         agent = resources.enter_context(closing(build_agent_fn(config, problem, writer.logger)))

@@ -6,6 +6,7 @@ from typing import NamedTuple
 from stable_baselines3.common.callbacks import BaseCallback
 from stable_baselines3.common.logger import Logger
 
+from allocenv.agents.acting.training_data import UNKNOWN_HISTORY, DataHistory, RunData
 from allocenv.agents.base import AgentBuilder, Trainable
 from allocenv.agents.config import ConfigError, RunConfig, TrainConfig
 from allocenv.agents.files.checkpoint import read_checkpoint
@@ -15,7 +16,7 @@ from allocenv.agents.nn.random_state import preserve_rng_state
 from allocenv.agents.registry import agent_class
 from allocenv.agents.sb3.base import SB3Agent
 from allocenv.agents.sb3.model import SB3Model
-from allocenv.agents.training.run_dir import find_checkpoint
+from allocenv.agents.training.run_dir import exported_data, find_checkpoint, recorded_data
 from allocenv.agents.two_stage.policy import TwoStageActorCritic
 from allocenv.checker.check import check_environment
 from allocenv.checker.features import feature_notes
@@ -24,6 +25,7 @@ from allocenv.core.problem.subclasses import changes_observation
 from allocenv.problems.registry import PROBLEMS, built_in, is_user_defined
 from allocenv.utils.display.log import warn_once
 from allocenv.utils.errors import UserError
+from allocenv.utils.files.io import validate_ordinary_files
 
 # The quick part of `allocenv check`
 CHECKED_EPISODES = 12
@@ -34,6 +36,7 @@ class Checked(NamedTuple):
     """The result of a `dry_run` that has found no fault."""
 
     initial_weights: Weights | None  # those of `config.init`; None if it is unset, or the run resumes
+    data: RunData
 
 
 def dry_run(config: RunConfig, problem: Problem, is_resumed: bool, build_agent_fn: AgentBuilder) -> Checked:
@@ -59,15 +62,18 @@ def dry_run(config: RunConfig, problem: Problem, is_resumed: bool, build_agent_f
     with closing(build_agent_fn(config, problem, silent_logger)) as agent:
         agent.validate_settings()
 
-        if config.init is None or is_resumed:
-            return Checked(None)
+        if config.init is None:
+            return Checked(None, RunData.plan(config, DataHistory()))
+        if is_resumed:  # the run has recorded the history of its `init`, which may be gone by now
+            return Checked(None, RunData.plan(config, UNKNOWN_HISTORY))
 
-        weights = _read_weights(config.init)
+        weights, history = _read_init(config.init)
         try:
-            return Checked(match_weights(weights, agent.weights()))
+            weights = match_weights(weights, agent.weights())
         except UserError as error:
             expected = f"weights of the same agent, network and features as in this config ({error})"
             raise ConfigError(config.name, "init", config.init, expected) from None
+        return Checked(weights, RunData.plan(config, history))
 
 
 def validate_callback(callback: object, config: RunConfig) -> None:
@@ -104,18 +110,22 @@ def _reject_unused_changes(config: RunConfig, problem_class: type[Problem]) -> N
         )
 
 
-def _read_weights(source: str) -> Weights:
-    """Load the weights that a config's `init` refers to."""
+def _read_init(source: str) -> tuple[Weights, DataHistory]:
+    """Load the weights that a config's `init` refers to, and the data that has shaped them."""
     files = find_agent_files(source)
     if files is None:
         expected = "a run, a checkpoint, pretrained weights or an SB3 model"
         raise UserError(f"init: expected {expected}, got {source!r}{source_hint(source)}.")
 
+    validate_ordinary_files(files.path)
     if files.kind == "run":
-        return read_checkpoint(find_checkpoint(files.path, files.checkpoint), part="weights")
+        data = recorded_data(files.path)
+        weights: Weights = read_checkpoint(find_checkpoint(files.path, files.checkpoint), part="weights")
+        return weights, UNKNOWN_HISTORY if data is None else data.history
     if files.kind == "safetensors":
-        weights, _ = read_exported(files.path)
-        return weights
+        weights, card = read_exported(files.path)
+        return weights, exported_data(card, files.path.with_suffix(".json")).history
 
     policy = SB3Model.from_zip(files.path).network
-    return policy.network.state_dict() if isinstance(policy, TwoStageActorCritic) else policy.state_dict()
+    network = policy.network if isinstance(policy, TwoStageActorCritic) else policy
+    return network.state_dict(), UNKNOWN_HISTORY

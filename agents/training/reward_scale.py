@@ -27,7 +27,7 @@ def with_reward_scale(config: RunConfig, problem: Problem, resumed_folder: Path 
         return config
 
     if resumed_folder is not None and (resumed_folder / CONFIG_FILE).is_file():
-        scale = RunConfig.load(resumed_folder / CONFIG_FILE).train.reward_scale
+        scale = RunConfig.of_run(resumed_folder).train.reward_scale
     else:
         scale = measure_reward_scale(problem)
     return replace(config, train=replace(config.train, reward_scale=scale))

@@ -9,7 +9,7 @@ from typing import Any
 
 from filelock import FileLock, Timeout
 
-from allocenv.agents.acting.training_data import SeenData
+from allocenv.agents.acting.training_data import RunData
 from allocenv.agents.config import ConfigError, RunConfig
 from allocenv.agents.config.code import Code, changed_parts, code_of
 from allocenv.agents.config.overrides import flatten_tables
@@ -26,11 +26,12 @@ from allocenv.agents.training.event_file import remove_curves
 from allocenv.agents.training.history import ValidationHistory
 from allocenv.agents.training.summary import ValidationSummary
 from allocenv.agents.training.validation import OBJECTIVE, Metrics
+from allocenv.core.instances.supply import describe_source
 from allocenv.core.reporting.score import ObjectiveLabel
 from allocenv.utils.code.provenance import provenance
 from allocenv.utils.errors import InputError, UserError
 from allocenv.utils.files.checksums import read_verified, with_checksum
-from allocenv.utils.files.io import visible_entries, write_atomically, write_together, writing
+from allocenv.utils.files.io import validate_ordinary_files, write_atomically, write_together, writing
 from allocenv.utils.files.ownership import OutputFiles
 from allocenv.utils.hashing import checksum
 from allocenv.utils.validation import convert
@@ -52,7 +53,7 @@ _RUN_FILES = OutputFiles(MANIFEST_FILE, '"sessions"', (CONFIG_FILE, RESULTS_FILE
 
 LOCK_FILE = "train.lock"
 NO_RESUME = "pass --no-resume or resume=False"  # the way to restart a run that is the only one of its call
-_RENAME = "or give this run another name"
+_RENAME = "or give this run another name with --set name=NAME"
 
 
 @contextmanager
@@ -80,32 +81,39 @@ def validate_not_in_use(folder: Path) -> None:
             pass
 
 
-def validate_folder(folder: Path, config: RunConfig, resume: bool, restart: str = NO_RESUME) -> None:
+def validate_folder(folder: Path, config: RunConfig, data: RunData, resume: bool, restart: str = NO_RESUME) -> None:
     """Raise UserError unless the config can resume the folder's run, or may clear the folder. Nothing is written.
 
     A refusal advises `restart` as the way to begin anew.
     """
+    validate_ordinary_files(folder)
+    if has_checkpoints(folder) and (stored_data := recorded_data(folder)) and not data.is_same_as(stored_data):
+        source = describe_source(stored_data.train or stored_data.validation or "generated instances")
+        advice = "Give the new run another name with --set name=NAME, or delete that folder"
+        raise ConfigError.saying(str(folder), f"this folder holds a run on other data ({source}). {advice}")
+
     if not has_checkpoints(folder):
         if resume:
             _validate_nothing_to_lose(folder, restart)
         _RUN_FILES.validate_folder(folder)
     elif resume:
-        _validate_same_run(folder, config, restart)
+        _validate_same_run(folder, config, data, restart)
 
 
-def prepare_folder(folder: Path, config: RunConfig, resume: bool) -> None:
+def prepare_folder(folder: Path, config: RunConfig, data: RunData, resume: bool) -> None:
     """Check that the config can resume the folder's run, or clear the folder for a new one."""
-    validate_folder(folder, config, resume)
+    validate_folder(folder, config, data, resume)
     if not (resume and has_checkpoints(folder)):
         remove_run(folder)
 
 
-def record_session(folder: Path, config: RunConfig, code: Code, resumed_from: Path | None) -> None:
+def record_session(folder: Path, config: RunConfig, data: RunData, code: Code, resumed_from: Path | None) -> None:
     """Write the config, and add a session to the manifest.
 
     Args:
         folder: the run folder.
         config: the configuration used in this session.
+        data: the roles of its data. A resumed run keeps those that it has recorded, with the history of its `init`.
         code: the fingerprint of the code that the session runs.
         resumed_from: the checkpoint that the session starts from; None for a new run.
     """
@@ -115,8 +123,8 @@ def record_session(folder: Path, config: RunConfig, code: Code, resumed_from: Pa
     sessions.append({**provenance(), "seed": config.seed, "resumed_from": checkpoint_name})
 
     settings = _fixed_settings(parse_toml(config.to_toml()))
-    manifest = {"sessions": sessions, "settings": settings, "data": _data_checksums(config), "code": code}
-    manifest["seen"] = asdict(SeenData.of(config))
+    manifest = {"sessions": sessions, "settings": settings, "code": code}
+    manifest["data"] = earlier_manifest.get("data") or asdict(data)
     write_together({folder / MANIFEST_FILE: _to_json(manifest), folder / CONFIG_FILE: config.to_toml()})
 
 
@@ -133,7 +141,7 @@ def validate_total_steps(folder: Path, config: RunConfig, steps_done: int, resta
         return
 
     # The last iteration may overshoot the total, so an unchanged one is always accepted.
-    if RunConfig.load(config_file).train.total_steps != total_steps:
+    if RunConfig.of_run(folder).train.total_steps != total_steps:
         expected = f"at least the {steps_done} steps that this run has taken ({_RENAME}, or {restart})"
         raise ConfigError(str(folder), "train.total_steps", total_steps, expected)
 
@@ -229,14 +237,21 @@ def _validate_nothing_to_lose(folder: Path, restart: str) -> None:
         raise CheckpointError(str(folder / CHECKPOINTS_FOLDER), "checkpoints", None, expected)
 
 
-def _validate_same_run(folder: Path, config: RunConfig, restart: str) -> None:
+def _validate_same_run(folder: Path, config: RunConfig, data: RunData, restart: str) -> None:
     """Raise ConfigError if the folder holds a run that this config cannot resume."""
     config_file = folder / CONFIG_FILE
     if not config_file.is_file():
         return
     _validate_config_file(folder)
 
-    stored_settings = _fixed_settings(RunConfig.load(config_file).to_dict())
+    stored_data = recorded_data(folder) or data  # the manifest may be damaged
+    changed_file = _first_difference(data.files, stored_data.files)
+    if changed_file is not None or data.content != stored_data.content:
+        statement = f"{changed_file or 'the data'} has changed since this run began, so it cannot be resumed"
+        advice = f"To keep the run, start a new one with --set name=NAME. To replace it, {restart}"
+        raise ConfigError.saying(str(folder), f"{statement}. {advice}")
+
+    stored_settings = _fixed_settings(RunConfig.of_run(folder).to_dict())
     settings = _fixed_settings(config.to_dict())
 
     # --widen changes several settings that the user has never heard of, so the message names the option instead.
@@ -248,13 +263,6 @@ def _validate_same_run(folder: Path, config: RunConfig, restart: str) -> None:
     if key is not None:
         expected = f"{stored_settings.get(key)!r} as in the run to be resumed ({_RENAME}, or {restart})"
         raise ConfigError(str(config_file), key, settings.get(key), expected)
-
-    stored_checksums = _read_if_intact(folder / MANIFEST_FILE).get("data")  # None if the manifest is damaged
-    if stored_checksums is not None:
-        changed_file = _first_difference(_data_checksums(config), stored_checksums)
-        if changed_file is not None:
-            expected = f"the same data as in the run to be resumed ({_RENAME}, or {restart})"
-            raise ConfigError(str(config_file), "params.source", f"a change to {changed_file}", expected)
 
     edited_parts = changed_parts(recorded_code(folder), code_of(config))
     if edited_parts:
@@ -268,10 +276,16 @@ def recorded_code(folder: Path) -> Code:
     return dict(_read_if_intact(folder / MANIFEST_FILE).get("code", {}))
 
 
-def recorded_data(folder: Path) -> SeenData:
-    """Return the checksums of the user's data that a run has met."""
+def recorded_data(folder: Path) -> RunData | None:
+    """Return the roles and the history of a run's data; None if its manifest is missing or damaged."""
     file = folder / MANIFEST_FILE
-    return convert(_read_if_intact(file).get("seen", {}), SeenData, str(file), "seen")
+    data = _read_if_intact(file).get("data")
+    return None if data is None else convert(data, RunData, str(file), "data")
+
+
+def exported_data(card: Mapping[str, Any], card_file: Path) -> RunData:
+    """Return the same for exported weights, from their model card."""
+    return convert(card.get("data", {}), RunData, str(card_file), "data")
 
 
 def remove_run(folder: Path) -> None:
@@ -305,14 +319,6 @@ def _validate_config_file(folder: Path) -> None:
     if key is not None:
         expected = f"{recorded_settings.get(key)!r} as in training (see run.json): the file is damaged or was edited"
         raise CheckpointError(str(config_file), key, settings.get(key), expected)
-
-
-def _data_checksums(config: RunConfig) -> dict[str, str]:
-    """Return the checksum of each of the user's files that the config trains on, by path."""
-    files = []
-    for path in config.source_paths:
-        files += visible_entries(path) if path.is_dir() else [path]
-    return {str(file): checksum(file) for file in files if file.is_file()}
 
 
 def _fixed_settings(tables: Mapping[str, Any]) -> dict[str, Any]:

@@ -4,6 +4,7 @@ import logging
 from pathlib import Path
 from typing import Any
 
+from allocenv.agents.acting.training_data import RunData
 from allocenv.agents.base import Trainable
 from allocenv.agents.config import ConfigError, RunConfig
 from allocenv.agents.config.code import code_of
@@ -38,6 +39,7 @@ class Saver:
 
     Args:
         config: the training configuration.
+        data: the roles of its data.
         problem: the problem that is trained on.
         folder: the run folder.
         weights_only: whether checkpoints leave out all but the weights.
@@ -46,8 +48,9 @@ class Saver:
         CheckpointError: all checkpoints are damaged, or they belong to another run.
     """
 
-    def __init__(self, config: RunConfig, problem: Problem, folder: Path, weights_only: bool) -> None:
+    def __init__(self, config: RunConfig, data: RunData, problem: Problem, folder: Path, weights_only: bool) -> None:
         self.config = config
+        self.data = data
         self.problem = problem
         self.folder = folder
         self.weights_only = weights_only
@@ -109,7 +112,7 @@ class Saver:
 
     def _record_session(self) -> None:
         if not self._is_recorded:
-            run_dir.record_session(self.folder, self.config, self.code, self.resumed.folder)
+            run_dir.record_session(self.folder, self.config, self.data, self.code, self.resumed.folder)
             self._is_recorded = True
 
     def _header(self, step: int) -> CheckpointHeader:

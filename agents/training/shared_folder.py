@@ -16,13 +16,14 @@ from allocenv.agents.config import RunConfig
 from allocenv.agents.files.runs import BASELINES_FOLDER
 from allocenv.core.instances.supply import source_names
 from allocenv.problems.registry import PROBLEMS, form_name, spec_of, split_form
-from allocenv.utils.files.io import read_text, write_atomically
+from allocenv.utils.files.io import read_text, validate_ordinary_files, write_atomically
 
 SETTING_FILE = "setting.json"  # tells settings apart whose short names are equal
 MAX_NAME_LENGTH = 60
+MAX_VALUE_LENGTH = 32
 
 _READING_PARAMS = ("columns", "format")  # beside a source, they would crowd its name out
-_UNSAFE_CHARACTERS = re.compile(r"[^A-Za-z0-9_.,=~-]+")
+_UNSAFE_CHARACTERS = re.compile(r"[^\w.,=~-]+")
 
 
 def find_shared_folder(config: RunConfig, parent: Path) -> Path:
@@ -39,6 +40,7 @@ def find_shared_folder(config: RunConfig, parent: Path) -> Path:
 
 def claim_shared_folder(config: RunConfig, folder: Path) -> None:
     """Record that the folder belongs to the config's validation."""
+    validate_ordinary_files(folder)
     if not (folder / SETTING_FILE).is_file():
         write_atomically(folder / SETTING_FILE, describe_validation(config))
 
@@ -58,10 +60,10 @@ def name_ending(problem: str, changes: Mapping[str, Any]) -> str:
 
 
 def _short_text(value: object) -> str:
-    """Return a value without the folders of its paths. A list of files is named by its folder."""
-    if isinstance(value, list | tuple) and source_names(value) and Path(value[0]).parent.name:
-        return Path(value[0]).parent.name
-    return Path(str(value)).name
+    """Return the end of a value that may be a path, such as `north/log.csv`. A list of files is named by its folder."""
+    is_file_list = isinstance(value, list | tuple) and source_names(value) and Path(value[0]).parent.name
+    path = Path(value[0]).parent if is_file_list else Path(str(value))  # type: ignore[index]
+    return "/".join(path.parts[-2:] if path.is_absolute() else path.parts)[-MAX_VALUE_LENGTH:]
 
 
 def changed_settings(problem_class: Any, params: Mapping[str, Any], n_validation: int | None) -> dict[str, Any]:

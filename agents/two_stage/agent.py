@@ -43,7 +43,7 @@ from allocenv.agents.two_stage.graph.rollouts import GraphActorCritic, GraphBuff
 from allocenv.agents.two_stage.network import DEFAULT_N_QUERIES, TwoStageNetwork
 from allocenv.agents.two_stage.networks import TREE, Network, find_network, reads_graph
 from allocenv.agents.two_stage.policy import StepInputs, TwoStageActorCritic, TwoStageBuffer
-from allocenv.agents.two_stage.recipe import SEARCH, with_recipe
+from allocenv.agents.two_stage.recipe import SEARCH, with_fitting_groups, with_recipe
 from allocenv.checker.definition import check_definition
 from allocenv.core import Problem
 from allocenv.core.graph.graph import GraphSchema
@@ -205,7 +205,7 @@ class TwoStageAgent(OnPolicyAgent):
     @classmethod
     def config_for_problem(cls, config: RunConfig, given: Collection[str]) -> RunConfig:
         if built_in(PROBLEMS[config.problem]):
-            return config
+            return with_fitting_groups(config, given)
 
         if "agent_params.network" not in given and config.agent_params.network == TREE:
             config = replace(config, agent_params=replace(config.agent_params, network=cls._default_network(config)))

@@ -51,10 +51,23 @@ def with_recipe(config: RunConfig, given: Collection[str], may_use_groups: bool)
 
     group_size = config.agent_params.group_size
     if "agent_params.group_size" not in given and may_use_groups:
-        group_size = max(size for size in range(1, GROUP_SIZE + 1) if train.n_envs % size == 0)
+        group_size = _largest_divisor(train.n_envs, at_most=GROUP_SIZE)
 
     values = AGENT_PARAMS | {"group_size": group_size}
     if group_size == 1:
         values["gae_lambda"] = LAMBDA_WITHOUT_GROUPS
     agent_params = replace(config.agent_params, **changes("agent_params", values))
     return replace(config, train=train, agent_params=agent_params)
+
+
+def with_fitting_groups(config: RunConfig, given: Collection[str]) -> RunConfig:
+    """Return a built-in config with smaller groups of episodes, if the user's number of environments needs them."""
+    params = config.agent_params
+    group_size = _largest_divisor(config.train.n_envs, at_most=params.group_size)
+    if "agent_params.group_size" in given or (group_size == 1 and not params.critic):
+        return config
+    return replace(config, agent_params=replace(params, group_size=group_size))
+
+
+def _largest_divisor(number: int, at_most: int) -> int:
+    return max(divisor for divisor in range(1, at_most + 1) if number % divisor == 0)

@@ -8,6 +8,7 @@ import typer
 
 import allocenv
 from allocenv.cli import options
+from allocenv.cli.options import parse_settings
 from allocenv.cli.train import EXIT_INTERRUPTED
 from allocenv.utils.errors import UserError
 
@@ -79,7 +80,7 @@ def benchmark_command(
             tasks=tasks,
             seeds=seeds,
             seed=seed,
-            overrides=overrides,
+            overrides=parse_settings(overrides),
             real=real,
             validation=validation,
             quick=quick,

@@ -17,7 +17,7 @@ def evaluate_episodes(
     others: Annotated[
         list[str] | None, typer.Argument(metavar="[PROBLEM|RUN]...", help="Further problems, runs or folders of runs.")
     ] = None,
-    instances: options.Instances = "test",
+    instances: options.Instances = None,
     columns: options.Columns = None,
     file_format: options.Format = None,
     against: options.Against = None,
@@ -44,8 +44,6 @@ def evaluate_episodes(
     plan is infeasible, a policy uses future information without the prefix `oracle_`, or an agent was trained on these
     instances or on rewards that depend on test data.
     """
-    from allocenv.agents.config import parse_assignments
-
     problems_or_runs = [context.info_name or "", *(others or [])]
 
     results = allocenv.evaluate(
@@ -69,7 +67,7 @@ def evaluate_episodes(
         processes=processes,
         engine=engine,
         address=address,
-        params=parse_assignments(options.with_reading_options(set_, columns, file_format)),
+        params=options.parse_settings(set_, columns, file_format),
     )
 
     evaluations = [results] if isinstance(results, allocenv.Results) else list(results.problems.values())

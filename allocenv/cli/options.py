@@ -1,7 +1,7 @@
 """Options that several commands share."""
 
 from pathlib import Path
-from typing import Annotated
+from typing import Annotated, Any
 
 import typer
 
@@ -17,7 +17,7 @@ Overrides = Annotated[
 Params = Annotated[
     list[str] | None, typer.Option("--set", help="Override a problem parameter, such as n_pms=20. Repeatable.")
 ]
-Columns = Annotated[str | None, typer.Option(help="The columns of your trace or rollout log, as for `plan`.")]
+Columns = Annotated[str | None, typer.Option(help="The columns of your trace, rollout log or file of samples.")]
 Format = Annotated[str | None, typer.Option("--format", help="The format of your trace, as for `plan`.")]
 Engine = Annotated[str, typer.Option(help='local, or ray for a Ray cluster (pip install ".[ray]").')]
 Address = Annotated[str | None, typer.Option(help="Address of a Ray cluster (default: start one on this machine).")]
@@ -31,8 +31,7 @@ Out = Annotated[
     Path | None,
     typer.Option(
         help="Folder for results.json, rows.csv, table.md and plots (default for runs: ~evaluations, beside them). "
-        "An interrupted evaluation of a built-in problem resumes. One of your own problem leaves its finished rows in "
-        "rows.partial.csv, but never reuses them."
+        "An interrupted evaluation leaves its finished rows in rows.partial.csv. On a built-in problem, it resumes."
     ),
 ]
 Reference = Annotated[
@@ -48,8 +47,11 @@ AGENTS_HELP = (
 
 Agents = Annotated[list[str] | None, typer.Option("--agent", help=AGENTS_HELP)]
 Instances = Annotated[
-    str,
-    typer.Option(help="An instance set from `allocenv list PROBLEM`, or your own: a file, a folder, or module:name."),
+    str | None,
+    typer.Option(
+        help="An instance set from `allocenv list PROBLEM` (default: test), or your own: a file, a folder, or "
+        "module:name."
+    ),
 ]
 InstanceLimit = Annotated[
     int | None,
@@ -83,7 +85,11 @@ Animate = Annotated[
 ]
 
 
-def with_reading_options(assignments: list[str] | None, columns: str | None, file_format: str | None) -> list[str]:
-    """Return the values of `--set`, with the parameters for which `--columns` and `--format` stand."""
-    values = {"columns": columns, "format": file_format}
-    return [*(assignments or []), *(f"{name}={value}" for name, value in values.items() if value is not None)]
+def parse_settings(
+    assignments: list[str] | None, columns: str | None = None, file_format: str | None = None
+) -> dict[str, Any]:
+    """Return the values of `--set` by key, with the parameters for which `--columns` and `--format` stand."""
+    from allocenv.agents.config import parse_assignments  # `--help` stays fast
+
+    reading_params = {"params.columns": columns, "params.format": file_format}
+    return parse_assignments(assignments or []) | {key: value for key, value in reading_params.items() if value}

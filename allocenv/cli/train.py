@@ -7,7 +7,7 @@ from typing import Annotated
 import typer
 
 import allocenv
-from allocenv.cli.options import Address, Columns, Engine, Format, Overrides, Processes, with_reading_options
+from allocenv.cli.options import Address, Columns, Engine, Format, Overrides, Processes, parse_settings
 from allocenv.utils.display.shell import command_line
 
 OTHER_DATA = "OTHER_DATA"  # a placeholder in the suggested command
@@ -75,9 +75,9 @@ def train_command(
     if progress:
         typer.echo("Loading the libraries, and checking the settings.")
 
-    overrides = with_reading_options(overrides, columns, file_format)
+    settings = parse_settings(overrides, columns, file_format)
     if steps is not None:
-        overrides.append(f"train.total_steps={steps}")
+        settings["train.total_steps"] = steps
 
     try:
         result = allocenv.train(
@@ -86,7 +86,7 @@ def train_command(
             seed=seed,
             seeds=seeds,
             init=init,
-            overrides=overrides,
+            overrides=settings,
             widen=widen,
             out=out,
             resume=resume,
@@ -104,7 +104,7 @@ def train_command(
 
 def _print_next_step(result: "allocenv.TrainResult") -> None:
     """Name the runs of a single problem's best agent, and print the command that evaluates all runs."""
-    from allocenv.agents.acting.training_data import why_no_test_data  # `--help` stays fast
+    from allocenv.agents.config.commands import program_words  # `--help` stays fast
 
     if len(result.problems) == 1:
         for run in result.runs:
@@ -112,9 +112,11 @@ def _print_next_step(result: "allocenv.TrainResult") -> None:
                 typer.echo(f"Finished: {run.folder}")
 
     testable = []
-    for of_problem in result.problems.values():
+    for name, of_problem in result.problems.items():
         folders = [run.folder for run in of_problem.runs]
-        if reason := why_no_test_data(of_problem.best.config):
+        if name in result.evaluations and (saved := result.evaluations[name].folder):
+            typer.echo(f"Details: {command_line(*program_words(), 'compare', saved.parents[1])}")
+        elif reason := of_problem.best.data.why_untestable:
             typer.echo(f"No verdict, since {reason}. For {OTHER_DATA}, name your test data.")
             typer.echo(f"Compare it with the baselines: {_evaluate_command(folders)} --instances {OTHER_DATA}")
         else:

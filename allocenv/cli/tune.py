@@ -5,7 +5,7 @@ from typing import Annotated
 
 import typer
 
-from allocenv.cli.options import Address, Engine, Overrides
+from allocenv.cli.options import Address, Engine, Overrides, parse_settings
 from allocenv.cli.train import EXIT_INTERRUPTED
 from allocenv.utils.code.imports import require
 
@@ -36,8 +36,9 @@ def tune_command(
     from allocenv.agents.engines.options import EngineOptions
     from allocenv.agents.tuning.run import run_tuning
 
-    run_config = RunConfig.load(config, overrides or [])
-    validate_init(run_config.init, str(config), overrides or [])
+    settings = parse_settings(overrides)
+    run_config = RunConfig.load(config, settings)
+    validate_init(run_config.init, str(config), settings)
     engine_options = EngineOptions(engine, address)
     folder = run_config.folder(out).with_name(f"{run_config.name}-tune")
 

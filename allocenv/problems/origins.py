@@ -1,11 +1,9 @@
 """Whether the instances of a problem are synthetic, real or the user's."""
 
-import os
-
 from allocenv.core import Problem
 from allocenv.core.instances import origin
 from allocenv.core.instances.instance_sets import SAMPLED_SETS
-from allocenv.core.instances.supply import is_supplied, source_names
+from allocenv.core.instances.supply import is_supplied, is_users_path, source_entries, source_names
 from allocenv.core.problem.subclasses import overrides
 from allocenv.problems.registry import PROBLEMS, built_in, spec_of
 
@@ -25,7 +23,15 @@ def origin_of(problem: Problem, set_name: str) -> str:
     if base is None or overrides(type(problem), PROBLEMS[base], "sample_instance"):
         return spec.origins.get(set_name, origin.GENERATED)
 
-    entries = source_names(source)
-    names = [name.strip() for entry in entries for name in ([entry] if os.path.exists(entry) else entry.split(","))]
-    origins = {origin.SUPPLIED if os.path.exists(name) else spec.origins.get(name, origin.SYNTHETIC) for name in names}
+    origins = {
+        origin.SUPPLIED if is_users_path(name, problem.built_in_sources) else spec.origins.get(name, origin.SYNTHETIC)
+        for name in source_entries(source)
+    }
     return " and ".join(sorted(origins)) or origin.SYNTHETIC
+
+
+def is_public_recording(problem: Problem, name: str) -> bool:
+    """Return whether a built-in source is a fixed amount of public data, as opposed to a generator."""
+    source_origin = spec_of(problem).origins.get(name, origin.SYNTHETIC)
+    is_recorded = source_origin == origin.REAL or (problem.instances_share_data and source_origin != origin.SYNTHETIC)
+    return name in problem.built_in_sources and is_recorded

@@ -21,7 +21,7 @@ from pkgutil import resolve_name
 from typing import Any, NamedTuple
 
 from allocenv.core import Problem
-from allocenv.core.instances.supply import describe_source, is_supplied, source_names
+from allocenv.core.instances.supply import describe_source, is_supplied, prefer_paths, source_names
 from allocenv.core.problem.subclasses import overrides, validate_fields, validate_hook_names, validate_variant
 from allocenv.core.solving.episode_rule import rule_spec
 from allocenv.core.solving.resampling import RESAMPLING, Resampling
@@ -141,7 +141,15 @@ def make_problem(name: str, **params: Any) -> Problem:
         params: its parameters; `allocenv list PROBLEM --details` shows them.
     """
     name, params = resolve_form(name, params)
-    return PROBLEMS.find(name)(**params)
+    problem_class = PROBLEMS.find(name)
+    return problem_class(**with_users_paths(problem_class, params))
+
+
+def with_users_paths(problem_class: type[Problem], params: Mapping[str, Any]) -> dict[str, Any]:
+    """Return parameters that a user has given, with an existing path as the `source` in place of a built-in name."""
+    if "source" not in params:
+        return dict(params)
+    return {**params, "source": prefer_paths(params["source"], problem_class.built_in_sources)}
 
 
 def split_form(name: str) -> tuple[str, Mapping[str, Any]]:

@@ -16,6 +16,23 @@ PLANNERS = {
     "budget": "allocenv.tools.budget.plan.pipeline:plan_budget",
 }
 
+#: For a planner that chooses parameters to suit its input, the function that makes the same choice for `train --input`.
+_PARAMETER_CHOICES = {"vm": "allocenv.tools.vm.search.goals:planned_objective"}
+
+
+def planners_params(name: str, problem: Any, given: Collection[str]) -> dict[str, Any]:
+    """Return the parameters that `plan` would choose for a problem's files, apart from those that the user has given.
+
+    Args:
+        name: the name of a built-in problem.
+        problem: that problem, with the user's files as its source.
+        given: the names of the parameters that the user has set.
+
+    Raises:
+        UserError: no choice suits all of the files, or a given parameter does not suit them.
+    """
+    return dict(resolve_name(_PARAMETER_CHOICES[name])(problem, given)) if name in _PARAMETER_CHOICES else {}
+
 
 def validate_can_plan(problem: object) -> None:
     """Raise UserError unless this is the name of a problem that can plan."""

@@ -33,6 +33,7 @@ def tiny():
     def make_config(agent="ppo", **train):
         tables = {
             "problem": "vm",
+            "inherit": False,
             "agent": "two_stage" if agent == "graph" else agent,
             "params": {"n_pms": 3, "max_moves": 4},
             "train": TRAIN | train,

@@ -4,7 +4,7 @@ import numpy as np
 import pytest
 
 import allocenv
-from allocenv.agents.config import RunConfig
+from allocenv.agents.config import RunConfig, parse_assignments
 from allocenv.agents.two_stage.beam import Beam
 from tests.support.machines import MACHINES, Machines, nine_jobs
 from tests.support.training import assert_same_weights, untrained_agent
@@ -27,7 +27,7 @@ def train(out, overrides=None, agent="two_stage"):
 
 def test_the_graph_is_the_default_unless_it_is_large_or_a_setting_needs_the_tree(monkeypatch, caplog):
     def network(*overrides):
-        return RunConfig.load(MACHINES, overrides).agent_params.network
+        return RunConfig.load(MACHINES, parse_assignments(overrides)).agent_params.network
 
     assert network() == network("agent_params.group_size=2") == "graph"
     assert network("agent_params.network=tree") == network("agent_params.n_queries=3") == "tree"

@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 import allocenv
+from allocenv.agents.acting.training_data import RunData
 from allocenv.agents.config import RunConfig
 from allocenv.agents.files.runs import CONFIG_FILE, CheckpointInfo, place_of
 from allocenv.agents.training.loop import train
@@ -87,8 +88,8 @@ def test_runs_with_different_parameters_are_evaluated_apart_unless_the_user_sets
 
 
 def test_the_mode_of_storage_defines_the_problem_but_the_training_sizes_of_vm_do_not():
-    assert evaluation_params(RunConfig.load("storage/migration"))["mode"] == "migration"
-    assert evaluation_params(RunConfig.load("vm")) == {}
+    assert evaluation_params(RunConfig.load("storage/migration"), RunData())["mode"] == "migration"
+    assert evaluation_params(RunConfig.load("vm"), RunData()) == {}
 
 
 @pytest.mark.slow
@@ -107,7 +108,7 @@ def test_the_episodes_of_an_sb3_model_are_played_in_a_batch_and_do_not_depend_on
 
 
 def test_a_parameter_needs_no_prefix():
-    assert RunConfig.load("vm", ["n_pms=20", "seed=1"]) == RunConfig.load("vm", ["params.n_pms=20", "seed=1"])
+    assert RunConfig.load("vm", {"n_pms": 20, "seed": 1}) == RunConfig.load("vm", {"params.n_pms": 20, "seed": 1})
 
 
 @pytest.mark.parametrize(

@@ -42,7 +42,7 @@ def test_the_stand_in_is_as_strict_as_cuda():
 @pytest.mark.parametrize("name", CONFIGS)
 def test_a_run_trains_and_resumes_on_a_gpu_and_acts_on_the_cpu(name, tmp_path, monkeypatch):
     monkeypatch.setattr("allocenv.agents.engines.trainings.start_baselines", lambda *args: iter([]))
-    config = CONFIGS[name] | {"train": TRAIN}
+    config = CONFIGS[name] | {"inherit": False, "train": TRAIN}
 
     with fake_gpu() as operations:
         allocenv.train(config, out=tmp_path, progress=False)

@@ -174,7 +174,10 @@ def test_a_change_that_the_graph_network_cannot_follow_is_refused(overrides, mes
         ("train vm --set objective=empty", "none for the objective empty. Train vm/vmr2l"),
         ("train vm --set objective=pending", "none for the objective pending. Train vm/vmr2l"),
         ("train vm --set objective=fill", "vm/vmr2l"),
-        ("train vm --set agent_params.optimizer=adam", "or {} for none"),
+        (
+            "train vm --set agent_params.optimizer=adam --set agent_params.optimizer_kwargs.renew_every=3",
+            "or {} for none",
+        ),
         ("train vm --init vm_vmr2l", "weights of the same agent, network"),
         ("evaluate vm --agent vm_two_stage --set objective=empty --limit 1", "vm_two_stage: the agent reads a graph"),
         ("evaluate vm --agent vm_vmr2l --sampled --beam --limit 1", "--beam: needs a two-stage agent with a critic"),

@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 import allocenv
+from allocenv.agents.config import parse_assignments
 from allocenv.agents.config.several import configs_named
 from allocenv.agents.engines import trainings
 from allocenv.agents.training.run_dir import lock_folder
@@ -37,22 +38,22 @@ class Featureless(Machines):
 @pytest.mark.parametrize(
     ("config", "overrides", "expected"),
     [
-        (MACHINES, [], BOTH),
-        (MACHINES, ["unit=2.0", "train.total_steps=9", "name=mine"], BOTH),
-        (MACHINES, ["train.n_envs=16"], [MACHINES]),
+        (MACHINES, {}, BOTH),
+        (MACHINES, {"unit": 2.0, "train.total_steps": 9, "name": "mine"}, BOTH),
+        (MACHINES, {"train.n_envs": 16}, [MACHINES]),
         (MACHINES, {"train": {"learning_rate": 0.1}}, [MACHINES]),
-        (MACHINES, ["agent_params.gamma=0.9"], [MACHINES]),
-        (MACHINES, ["agent_params.population_size=8"], BOTH[1:]),
-        (MACHINES, ["agent=maskable_ppo"], [MACHINES]),
-        (BOTH[0], [], BOTH[:1]),
-        (f"{__name__}:Shaped", [], [f"{__name__}:Shaped"]),
-        (f"{__name__}:Featureless", [], [f"{__name__}:Featureless"]),
-        ("vm", [], ["vm"]),
-        ("vm/two_stage,maskable_ppo", [], ["vm/two_stage", "vm/maskable_ppo"]),
+        (MACHINES, {"agent_params.gamma": 0.9}, [MACHINES]),
+        (MACHINES, {"agent_params.population_size": 8}, BOTH[1:]),
+        (MACHINES, {"agent": "maskable_ppo"}, [MACHINES]),
+        (BOTH[0], {}, BOTH[:1]),
+        (f"{__name__}:Shaped", {}, [f"{__name__}:Shaped"]),
+        (f"{__name__}:Featureless", {}, [f"{__name__}:Featureless"]),
+        ("vm", {}, ["vm"]),
+        ("vm/two_stage,maskable_ppo", {}, ["vm/two_stage", "vm/maskable_ppo"]),
     ],
 )
 def test_a_users_problem_stands_for_both_learners_unless_a_setting_belongs_to_one(config, overrides, expected):
-    assert configs_named(config, overrides, init=None, needs_ppo=False) == expected
+    assert configs_named(config, overrides, needs_ppo=False) == expected
 
 
 @pytest.mark.parametrize(
@@ -82,7 +83,7 @@ def test_the_command_names_the_better_run_and_processes_change_nothing(cli, monk
 
     chosen = Path(re.search(r"Finished: (\S+)", out)[1])
     assert chosen.name == "cma_es-seed0"  # PPO has had a single update
-    assert f" two/{chosen.relative_to('one').as_posix()}. It did best" in err
+    assert f"is two/{chosen.relative_to('one').as_posix()}, on " in err
     assert re.search(r"cma_es-seed0 +yours .* [+-][\d.]+ ± [\d.]+ +\w+", err)
     assert err.count("context['count'] is 7") == 1
     assert len(n_baselines) == 1  # the runs in one process share them
@@ -91,7 +92,7 @@ def test_the_command_names_the_better_run_and_processes_change_nothing(cli, monk
 
 
 def train(config, steps, out, overrides=(), **options):
-    settings = [f"train.total_steps={steps}", "train.figures=false", *overrides]
+    settings = {"train.total_steps": steps, "train.figures": False, **parse_assignments(overrides)}
     return allocenv.train(config, overrides=settings, out=out, progress=False, **options)
 
 
@@ -133,4 +134,4 @@ def test_a_later_run_is_refused_before_an_earlier_one_has_written_anything(tmp_p
 
 @pytest.mark.slow
 def test_the_weights_of_cma_es_select_that_learner(tmp_path):
-    assert configs_named(MACHINES, [], init=train(BOTH[1], 1, tmp_path), needs_ppo=False) == BOTH[1:]
+    assert configs_named(MACHINES, {"init": train(BOTH[1], 1, tmp_path)}, needs_ppo=False) == BOTH[1:]

@@ -6,10 +6,12 @@ from pathlib import Path
 
 import pytest
 
+from allocenv.agents.acting.training_data import DataHistory, RunData
 from allocenv.agents.config import RunConfig
 from allocenv.agents.config.commands import resume_command, train_command
 from allocenv.agents.engines.rivals import TrainedRun
 from allocenv.agents.engines.trainings import Training
+from allocenv.agents.training.preflight import Checked
 from allocenv.agents.training.summary import ValidationSummary
 from allocenv.core.reporting.score import ObjectiveLabel
 from allocenv.evaluation.files.result_files import read_results
@@ -28,7 +30,8 @@ def suggested_arguments(train_output):
 
 
 def params_of(run):
-    return evaluation_params(RunConfig.load(Path(run, "config.toml")))
+    config = RunConfig.of_run(Path(run))
+    return evaluation_params(config, RunData.plan(config, DataHistory()))
 
 
 @pytest.fixture
@@ -39,11 +42,19 @@ def hint_for(succeeds, monkeypatch):
         training.folder.mkdir(parents=True)
         (training.folder / "config.toml").write_text(training.config.to_toml())
         return TrainedRun(
-            training.folder, training.config, training.config.problem, ObjectiveLabel(), ValidationSummary()
+            training.folder,
+            training.config,
+            training.checked.data,
+            training.config.problem,
+            ObjectiveLabel(),
+            ValidationSummary(),
         )
 
     monkeypatch.setattr(Training, "run", write_config)
-    monkeypatch.setattr("allocenv.agents.engines.planning.dry_run", lambda *arguments: None)
+    monkeypatch.setattr(
+        "allocenv.agents.engines.planning.dry_run",
+        lambda config, *_: Checked(None, RunData.plan(config, DataHistory())),
+    )
     return lambda *arguments: suggested_arguments(succeeds("train", *arguments, "--no-progress"))
 
 

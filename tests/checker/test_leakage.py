@@ -7,7 +7,7 @@ import numpy as np
 import pytest
 
 import allocenv
-from allocenv.agents.acting.training_data import trained_on
+from allocenv.agents.acting.training_data import count_shared, training_instances
 from allocenv.agents.config import RunConfig
 from allocenv.agents.files.model_cards import model_cards
 from allocenv.agents.loading.trained import TrainedAgent
@@ -147,15 +147,15 @@ def test_training_on_the_evaluation_instances_is_caught():
 
     evaluation_instances = [np.array([1, 2]), np.array([1, 3])]
 
-    assert trained_on(Toy(), ThreeInstances(), evaluation_instances, seed=0)
-    assert not trained_on(Toy(), ThreeInstances(offset=10), evaluation_instances, seed=0)
+    assert count_shared(Toy(), evaluation_instances, training_instances(ThreeInstances(), seed=0))
+    assert not count_shared(Toy(), evaluation_instances, training_instances(ThreeInstances(offset=10), seed=0))
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("name", PROBLEMS)
 def test_training_samples_no_instance_of_the_test_set(name):
     problem = make_problem(name)
-    assert not trained_on(problem, problem, instances_of(problem, "test"), seed=0)
+    assert not count_shared(problem, instances_of(problem, "test"), training_instances(problem, seed=0))
 
 
 @pytest.mark.slow

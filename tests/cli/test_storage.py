@@ -1,6 +1,7 @@
 """The commands for hybrid storage: `evaluate`, `plan` and `data`."""
 
 import json
+import shutil
 
 import numpy as np
 import pytest
@@ -49,6 +50,7 @@ def trace(tmp_path):
 
 def run_evaluation(cli, trace, *arguments):
     """Return the output of a successful evaluation, with single spaces."""
+    shutil.rmtree("figures", ignore_errors=True)  # it may hold the results of other settings
     status, out, err = cli("evaluate", "storage", "--instances", trace, "--out", "figures", *QUICK, *arguments)
     assert status == 0, err
 

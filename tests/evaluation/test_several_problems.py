@@ -22,6 +22,7 @@ def short_config(name, agent="maskable_ppo", seed=0):
     problem = name.partition("/")[0]
     return {
         "problem": name,
+        "inherit": False,
         "agent": agent,
         "name": f"{agent}-seed{seed}",
         "seed": seed,
@@ -132,10 +133,11 @@ def test_what_does_not_suit_every_problem_is_refused_before_any_is_evaluated(fai
     assert message in fails("evaluate", "vm", "budget", *options, "--limit", 1, "--out", "out")
 
 
-def test_a_folder_whose_results_would_hide_the_new_ones_is_refused(runs, succeeds, fails):
+def test_a_folder_with_results_of_other_agents_is_refused(runs, succeeds, fails):
     succeeds("evaluate", runs / "vm", *QUICK_OPTIONS, "--out", "out")
+    baselines_only = ("evaluate", "vm", *(f"--set={name}={value}" for name, value in SMALL_PARAMS["vm"].items()))
 
-    assert "--out: out holds the results of a single problem" in fails("evaluate", runs, "--out", "out")
+    assert "--out: out holds an evaluation of other agents" in fails(*baselines_only, "--out", "out")
 
 
 def test_the_finished_problems_are_shown_if_a_later_one_is_stopped(runs, monkeypatch, capsys):

@@ -65,7 +65,7 @@ def test_train_has_the_figures_of_evaluate_on_instances_that_chose_nothing():
 
     assert figures_of(results).equals(figures_of(allocenv.evaluate("runs")))
     assert set(results.fingerprints.values()).isdisjoint(map(fingerprint, chosen_on))
-    assert "Use cheapest for now" in repr(result)
+    assert "Use the heuristic cheapest" in repr(result)
 
 
 def test_the_agent_meets_every_heuristic_and_not_only_the_best_of_validation():
@@ -73,7 +73,7 @@ def test_the_agent_meets_every_heuristic_and_not_only_the_best_of_validation():
 
     assert result.best.validation.heuristic == "bold"
     assert result.verdict == "worse"
-    assert "Use careful for now, since it beats the agent." in repr(result)
+    assert re.search(r"Use the heuristic careful: your agent is [\d.]+% worse\.", repr(result))
 
 
 def test_an_agent_that_runs_into_a_dead_end_gets_no_verdict():
@@ -81,7 +81,7 @@ def test_an_agent_that_runs_into_a_dead_end_gets_no_verdict():
 
     assert result.best.validation.score is not None
     assert result.verdict is None
-    assert "Do not use the agent yet" in repr(result)
+    assert "since your agent has invalid plans" in repr(result)
 
 
 def test_all_figures_are_those_of_the_chosen_checkpoint_and_not_of_the_last(monkeypatch, succeeds):

@@ -2,12 +2,12 @@
 
 import math
 import re
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Container, Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, NamedTuple
 
 from allocenv.core.instances.instance_sets import TEST
-from allocenv.core.instances.supply import expand_folders
+from allocenv.core.instances.supply import expand_folders, prefer_paths
 from allocenv.core.types import Instance
 from allocenv.utils.hashing import fingerprint
 
@@ -19,38 +19,42 @@ class DataSplit(NamedTuple):
     """The division of the data of `train --input`.
 
     Args:
-        description: a sentence that says which part is held out.
+        held_out: the part for the test, as a noun phrase such as `the last 2 of 6 files`; empty if there is none.
         settings: the entries of the config that make the division, by dotted key.
+        note: a sentence on anything else that the user should know about it.
     """
 
-    description: str
+    held_out: str
     settings: Mapping[str, Any] = {}
+    note: str = ""
 
 
-def split_files(files: Sequence[str | Path]) -> DataSplit:
+def split_files(files: Sequence[str | Path], built_in_names: Container[str] = ()) -> DataSplit:
     """Hold out the last third of the files by name, with day2 before day10. If enough are left, some only validate."""
-    names = sorted((Path(file).as_posix() for file in files), key=_natural_order)
+    paths = sorted((Path(file).as_posix() for file in files), key=_natural_order)
+    names = [prefer_paths(path, built_in_names) for path in paths]
     if len(names) < 2:
-        return DataSplit(
-            "Nothing can be held out, so there will be no verdict. For one, give a folder of several files."
-        )
+        note = "Nothing can be held out, so there will be no verdict. For one, give a folder of several files."
+        return DataSplit("", note=note)
 
     n_test = math.ceil(TEST_SHARE * len(names))
     seen, test = names[:-n_test], names[-n_test:]
-    settings = {"params.source": seen, "test_files": test}
-    description = f"Held out for the test: the last {n_test} of {len(names)} files, from {test[0]} on."
+    held_out = f"the last {n_test} of {len(names)} files, from {test[0]} on"
 
-    if n_validation := int(VALIDATION_SHARE * len(seen)):
-        settings |= {"train_params.source": seen[:-n_validation], "params.source": seen[-n_validation:]}
-        description += f" Validation has the {n_validation} before those."
-    return DataSplit(description, settings)
+    n_validation = int(VALIDATION_SHARE * len(seen))
+    if n_validation == 0:
+        return DataSplit(held_out, {"params.source": seen, "test_files": test})
+
+    settings = {"train_params.source": seen[:-n_validation], "params.source": seen[-n_validation:], "test_files": test}
+    return DataSplit(held_out, settings, f"Validation uses the last {n_validation} of the other {len(seen)}.")
 
 
 def split_folder(problem: Any) -> DataSplit:
     """Divide a source in which each file stands for itself."""
     pattern = getattr(problem, "file_pattern", "*")
     patterns = [pattern] if isinstance(pattern, str) else pattern
-    return split_files([file for file in expand_folders([problem.source]) if any(map(Path(file).match, patterns))])
+    files = [file for file in expand_folders([problem.source]) if any(map(Path(file).match, patterns))]
+    return split_files(files, problem.built_in_sources)
 
 
 def all_instances(problem: Any) -> Iterable[Instance]:
@@ -67,12 +71,17 @@ class OwnData(NamedTuple):
         checksums: (instance) -> a checksum of each piece of data that it may share with others, such as a question.
             A run stores them, so they must not depend on the name of a file.
         reading_params: the parameters that say how files are read. A run does not take them along to a named set.
+        parts: (instance) -> a description of each of its parts, such as a VM with its machine. Two files that have
+            most of them in common are not independent instances.
+        parts_name: what messages call those parts.
     """
 
     split: Callable[[Any], DataSplit] = split_folder
     training_data: Callable[[Any], Iterable[Any]] = all_instances
     checksums: Callable[[Any], Iterable[str]] = lambda instance: [fingerprint(instance)]
     reading_params: tuple[str, ...] = ()
+    parts: Callable[[Any], Iterable[object]] = lambda instance: ()
+    parts_name: str = "parts"
 
 
 def _natural_order(name: str) -> list[str | int]:

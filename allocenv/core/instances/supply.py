@@ -6,6 +6,9 @@
 - a folder that `allocenv data generate --instances` has written, which stands for the list of its instances, or a list
   of some files in it;
 - any other file, folder or list of them, which the problem reads in its own formats.
+
+Within the library, a bare name such as `grpo` always means the built-in source, and `./grpo` the folder. `prefer_paths`
+converts what a user has typed, so a folder wins if the user names it but never replaces a default.
 """
 
 import inspect
@@ -25,6 +28,7 @@ from allocenv.core.types import Array
 from allocenv.utils.code.imports import import_object, is_import_path
 from allocenv.utils.errors import InputError, UserError
 from allocenv.utils.files.io import visible_entries
+from allocenv.utils.files.names import distinct_names
 from allocenv.utils.hashing import fingerprint
 
 N_PROBES = 128  # the instances of a function by which the arrays are sized
@@ -221,14 +225,13 @@ def read_files(
     """
     patterns = (pattern,) if isinstance(pattern, str) else pattern
     files = [Path(name) for name in expand_folders(names) if name in names or any(map(Path(name).match, patterns))]
-    stems_differ = len({file.stem for file in files}) == len(files)
+    labels = distinct_names([file.stem for file in files], files)
 
     instances: dict[str, Any] = {}
-    for file in files:
+    for label, file in zip(labels, files, strict=True):
         if not file.is_file():
             raise UserError(f"source: {file}: no such file or folder.")
 
-        label = file.stem if stems_differ else file.as_posix()
         try:
             content = read(file)
             if inspect.isgenerator(content):
@@ -259,6 +262,27 @@ def source_names(source: object) -> tuple[str, ...]:
     if all(isinstance(entry, str | os.PathLike) for entry in entries):
         return tuple(os.fspath(entry) for entry in entries)
     return ()
+
+
+def source_entries(source: object) -> tuple[str, ...]:
+    """Return the `source_names`, with a comma-separated text split up unless it is the name of a file."""
+    if isinstance(source, str) and not os.path.exists(source):
+        return tuple(name.strip() for name in source.split(","))
+    return source_names(source)
+
+
+def is_users_path(name: str, built_in_names: Container[str]) -> bool:
+    """Return whether an entry of a source is a file or folder, as opposed to a built-in source."""
+    return name not in built_in_names and os.path.exists(name)
+
+
+def prefer_paths(source: Any, built_in_names: Container[str]) -> Any:
+    """Return a user's source with `./` before each existing file or folder that has a built-in name."""
+    names = source_entries(source)
+    paths = [f"./{name}" if name in built_in_names and os.path.exists(name) else name for name in names]
+    if paths == list(names):
+        return source
+    return paths[0] if len(paths) == 1 else tuple(paths)
 
 
 def expand_folders(names: Sequence[str], built_in_names: Container[str] = ()) -> list[str]:

@@ -112,6 +112,8 @@ class Problem(Immutable, ABC, Generic[StateT, InstanceT]):
     sampling_params: ClassVar[tuple[str, ...]] = ()
     #: The parameters that have no effect if `source` is a list of instances or a function.
     generator_params: ClassVar[tuple[str, ...]] = ()
+    #: The values of `source` that name a generator or public data instead of a file.
+    built_in_sources: ClassVar[tuple[str, ...]] = ()
     #: The parameters that change only how an agent observes and acts, and neither the instances nor the objective.
     #: Agents that differ in them can be compared in one table.
     interface_params: ClassVar[tuple[str, ...]] = ()

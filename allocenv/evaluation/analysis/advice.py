@@ -1,14 +1,12 @@
-"""What follows from the verdicts: which method to use, and what may settle one that is `undecided`."""
+"""What may settle a verdict that is `undecided`."""
 
 from collections.abc import Mapping, Sequence
 
 from allocenv.core.reporting.score import verdict
-from allocenv.evaluation import kinds
 from allocenv.evaluation.analysis.result_data import ResultData
 from allocenv.evaluation.analysis.summary import (
     MethodSummary,
     choose_reference,
-    default_reference,
     featured_methods,
     margin_over_trainings,
     summarize,
@@ -16,36 +14,6 @@ from allocenv.evaluation.analysis.summary import (
 from allocenv.utils.display.shell import command_line
 
 INSTANCES_FACTOR = 5  # which more than halves an interval over instances
-
-
-def objection(results: ResultData, method: str | None = None) -> str:
-    """Return why one of the user's agents, by default the best, should not be used; nothing if it may be."""
-    results = results.final()
-    baseline = default_reference(results)
-    if "source" in results.params:  # on their own data, users want the best method, and not a claim about a learner
-        rivals = (each for each in summarize(results) if each.method == baseline or each.kind == kinds.PRETRAINED)
-        baseline = next(rivals).method
-
-    summaries = summarize(results, baseline)
-    agents = [summary for summary in summaries if summary.kind == kinds.YOURS]
-    agent = next((summary for summary in agents if method in (None, summary.method)), None)
-
-    if agent is None:
-        return ""
-    if not agent.legal:
-        return "Do not use the agent yet, since it has invalid plans."
-
-    is_fair = (
-        agent.is_compared and agent.method not in results.validated and results.kinds.get(baseline) != kinds.ORACLE
-    )
-    if not is_fair or agent.difference.mean <= 0:
-        return ""
-
-    if any(summary.kind == kinds.PRETRAINED and summary.verdict == "better" for summary in summaries):
-        return f"Use the pretrained agent or {baseline} for now, since both are ahead on average."
-
-    name = "the pretrained agent" if baseline == kinds.PRETRAINED else baseline
-    return f"Use {name} for now, since it {'beats the agent' if agent.verdict == 'worse' else 'is ahead on average'}."
 
 
 def advice_on_undecided(results: ResultData, reference: str | None = None, command: Sequence[str] = ()) -> list[str]:

@@ -284,12 +284,12 @@ def _summarize_method(results: ResultData, method: str, reference: str, scale: S
 
     score = None
     if valid and scale is not None and (rule := best_rule(results)) is not None:
-        score = scale.score_interval(_difference(results, method, rule))
+        score = scale.score_interval(difference_between(results, method, rule))
 
-    difference = _difference(results, method, reference)
+    difference = difference_between(results, method, reference)
     is_compared = valid and method != reference and is_valid(results, reference)
-    has_interval = len(_paired_differences(results, method, reference)) > 1
-    has_verdict = is_compared and has_interval and {method, reference}.isdisjoint(results.validated)
+    is_unseen = {method, reference}.isdisjoint(results.validated)
+    has_verdict = is_compared and is_unseen and has_interval(results, method, reference)
 
     return MethodSummary(
         method=method,
@@ -323,12 +323,17 @@ def _needed_more_time(row: Row, kind: str) -> bool:
     return row.out_of_time and not kinds.is_search(row.method, kind)
 
 
-def _difference(results: ResultData, method: str, other: str) -> Interval:
+def difference_between(results: ResultData, method: str, other: str) -> Interval:
     """Return a method's mean cost minus another's. It has to hold on other instances, and for other training runs."""
     difference = difference_interval(_paired_differences(results, method, other))
     if method == other:
         return difference
     return difference.widened(margin_over_trainings(results, method, other))
+
+
+def has_interval(results: ResultData, method: str, other: str) -> bool:
+    """Return whether the difference between two methods has been measured more than once."""
+    return len(_paired_differences(results, method, other)) > 1
 
 
 def _paired_differences(results: ResultData, method: str, other: str) -> Array:

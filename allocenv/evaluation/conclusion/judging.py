@@ -2,12 +2,14 @@
 
 import logging
 from collections.abc import Callable, Sequence
-from pathlib import Path
 
 from rich.console import Console
 
-from allocenv.agents.acting.training_data import why_no_test_data
+from allocenv.agents.config import RunConfig
 from allocenv.agents.engines.rivals import TrainedRun
+from allocenv.agents.files.model_cards import model_cards
+from allocenv.agents.files.sources import find_agent_files
+from allocenv.evaluation.analysis.recommendation import INITIAL
 from allocenv.evaluation.conclusion.result import TrainResult
 from allocenv.evaluation.conclusion.text import print_validation
 from allocenv.evaluation.results import Results, ResultsByProblem
@@ -18,7 +20,7 @@ _log = logging.getLogger(__name__)
 
 
 def conclude(
-    runs: Sequence[TrainedRun], evaluate: Callable[[list[Path]], Results | ResultsByProblem], console: Console
+    runs: Sequence[TrainedRun], evaluate: Callable[..., Results | ResultsByProblem], console: Console
 ) -> TrainResult:
     """Print the runs' validation, evaluate those on a problem or data of the user's, and print their verdicts."""
     print_validation(console, runs)
@@ -28,8 +30,10 @@ def conclude(
         if not all(map(_is_tested, rivals.runs)):
             continue
 
+        config = rivals.best.config
+        folders = [run.folder for run in rivals.runs]
         try:
-            results = evaluate([run.folder for run in rivals.runs])
+            results = evaluate(folders, _initial_agent(config), save=config.input is not None)
         except UserError as error:  # the runs are sound, and the caller needs them
             _log.warning("No verdict: %s", error)
         else:
@@ -43,4 +47,13 @@ def conclude(
 
 def _is_tested(run: TrainedRun) -> bool:
     is_users_own = run.config.input is not None or not built_in(PROBLEMS[run.config.problem])
-    return is_users_own and run.validation.has_baselines and not why_no_test_data(run.config)
+    return is_users_own and run.validation.has_baselines and not run.data.why_untestable
+
+
+def _initial_agent(config: RunConfig) -> dict[str, str] | None:
+    """Return the user's earlier agent that a run of `--input` started from. It shows what the new round has gained."""
+    if config.input is None or config.init is None or config.init in model_cards():
+        return None
+
+    files = find_agent_files(config.init)
+    return {INITIAL: config.init} if files is not None and files.kind != "sb3" else None

@@ -13,8 +13,9 @@ from allocenv.agents.config.several import SECOND_LEARNER
 from allocenv.agents.engines.rivals import TrainedRun, best_of, run_labels
 from allocenv.agents.files.runs import without_seed
 from allocenv.agents.training.summary import ValidationSummary, objective_text, score_text
-from allocenv.evaluation.analysis.advice import objection
+from allocenv.evaluation.analysis.recommendation import INITIAL
 from allocenv.evaluation.analysis.summary import MethodSummary, summarize
+from allocenv.evaluation.conclusion.answer import print_answer
 from allocenv.evaluation.results import Results
 from allocenv.evaluation.tables.text import print_table
 from allocenv.problems.registry import PROBLEMS, built_in
@@ -42,28 +43,34 @@ def print_verdict(console: Console, rivals: Sequence[TrainedRun], results: Resul
     best = best_of(rivals)
     print_lines(console, best.description.splitlines())
 
-    is_recommended = False
-    if results is not None:
-        print_table(results, console=console)
-        summary = summary_of(best, results)
-        reason = objection(results, summary.method)
-        is_recommended = summary.is_compared and not reason
-        if reason and not objection(results):  # the table's own advice is about the agent that leads there
-            print_lines(console, [f"{summary.method}: {reason}"])
-        print_lines(console, _ways_to_improve(rivals, summary))
-
     if len(rivals) > 1:
-        opening = "Use" if is_recommended else f"The best run on {best.config.problem} is"
         basis = f"{best.n_ranked_on:,} validation instances" if best.n_ranked_on > 1 else "the validation instance"
-        print_lines(console, [f"{opening} {command_line(best.folder)}. It did best on {basis}."])
-    elif is_recommended and best.config.input is not None:
-        print_lines(console, [f"Use {command_line(best.folder)}, since no other method is ahead on the held-out data."])
+        print_lines(console, [f"The best run on {best.config.problem} is {command_line(best.folder)}, on {basis}."])
+    if results is None:
+        return
+
+    names = _folders_by_row(rivals, results)
+    if best.config.input is not None:
+        print_answer(console, results, best.data.held_out, names)
+    else:
+        print_table(results, console=console, names=names)
+    print_lines(console, _ways_to_improve(rivals, summary_of(best, results)))
 
 
 def summary_of(run: TrainedRun, results: Results) -> MethodSummary:
     """Return the row of an evaluation that a run shares with its other seeds."""
     method_by_place = {info.place: method for method, infos in results.checkpoints.items() for info in infos}
     return next(summary for summary in summarize(results) if summary.method == method_by_place[run.place])
+
+
+def _folders_by_row(rivals: Sequence[TrainedRun], results: Results) -> dict[str, str]:
+    """Return the folder of the best run among the seeds of each row."""
+    runs_by_row = defaultdict(list)
+    for run in rivals:
+        runs_by_row[summary_of(run, results).method].append(run)
+
+    folders = {row: command_line(best_of(runs).folder) for row, runs in runs_by_row.items()}
+    return {INITIAL: command_line(rivals[0].config.init or ""), **folders}
 
 
 def _validation_text(seeds: Sequence[TrainedRun]) -> str:

@@ -6,7 +6,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from allocenv.agents.acting.training_data import has_seen_all_its_data
+from allocenv.agents.acting.training_data import RunData
 from allocenv.agents.acting.training_record import TrainingRecord
 from allocenv.agents.config import RunConfig
 from allocenv.agents.files.runs import find_runs
@@ -14,7 +14,7 @@ from allocenv.agents.files.sources import find_agent_files
 from allocenv.core.instances.instance_sets import SAMPLED_SETS, TEST, full_name
 from allocenv.core.instances.supply import is_supplied
 from allocenv.evaluation.inputs.setting import Instances
-from allocenv.problems.registry import PROBLEMS, spec_of, split_form
+from allocenv.problems.registry import PROBLEMS, spec_of, split_form, with_users_paths
 from allocenv.problems.unused_params import is_ignored_by_source
 from allocenv.problems.variants import added_params, changed_defaults
 from allocenv.utils.display.spelling import did_you_mean
@@ -29,7 +29,7 @@ def names_runs(name: str) -> bool:
     return os.path.exists(os.path.expanduser(name)) or (bool(os.path.dirname(name)) and problem not in PROBLEMS)
 
 
-def evaluation_params(config: RunConfig) -> dict[str, Any]:
+def evaluation_params(config: RunConfig, data: RunData) -> dict[str, Any]:
     """Return the parameters that define a run's problem, without those that only shape its training."""
     problem = config.make_validation_problem()
     all_params = changed_defaults(type(problem)) | dict(config.params)
@@ -43,8 +43,8 @@ def evaluation_params(config: RunConfig) -> dict[str, Any]:
         if name in params and is_ignored_by_source(problem, name, params[name]):
             del params[name]
 
-    if not config.test_files and has_seen_all_its_data(config):
-        del params["source"]
+    if data.why_untestable and data.validation == data.train:
+        params.pop("source", None)
     return params
 
 
@@ -86,18 +86,22 @@ def params_on(instances: Instances, record: TrainingRecord, user_params: Mapping
         is_named_set = isinstance(instances, str) and instances in spec.instance_sets.keys() - SAMPLED_SETS
         left_out = {*problem_class.sampling_params, *(spec.own_data.reading_params if is_named_set else ())}
         reading_params = {name: value for name, value in config.params.items() if name in spec.own_data.reading_params}
-        run_params = evaluation_params(record.usable_config) | reading_params
+        run_params = evaluation_params(record.usable_config, record.data) | reading_params
         params = {name: value for name, value in run_params.items() if name not in left_out}
-    elif config.input is not None and config.input not in spec.origins and not os.path.exists(config.input):
+    elif (
+        config.input is not None
+        and config.input not in problem_class.built_in_sources
+        and not os.path.exists(config.input)
+    ):
         raise UserError(
             f"{record.name} was trained on {config.input}, which is not found from this folder. "
             "Evaluate it from the folder where you trained it, or name the data with --instances."
         )
-    elif config.test_files and instances.startswith(TEST):
-        params = evaluation_params(replace(config, params={**config.params, "source": config.test_files}))
+    elif instances.startswith(TEST):
+        params = evaluation_params(replace(config, params=record.data.test_params(config.params)), record.data)
     else:
-        params = evaluation_params(config)
+        params = evaluation_params(config, record.data)
 
     if is_supplied(user_params.get("source")) or is_supplied(instances):
         params = {name: value for name, value in params.items() if name not in problem_class.generator_params}
-    return params | dict(user_params)
+    return params | with_users_paths(problem_class, user_params)

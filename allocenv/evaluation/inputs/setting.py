@@ -9,7 +9,16 @@ from typing import Any, NamedTuple, TypeAlias
 from allocenv.agents.acting.agent import Agent
 from allocenv.agents.config import build_problem
 from allocenv.core import Instance, Problem
-from allocenv.core.instances.instance_sets import TEST, TEST_SEED, GeneratedSet, bare_name, full_name, sample_set, take
+from allocenv.core.instances.instance_sets import (
+    SAMPLED_SETS,
+    TEST,
+    TEST_SEED,
+    GeneratedSet,
+    bare_name,
+    full_name,
+    sample_set,
+    take,
+)
 from allocenv.core.instances.stored_sets import is_stored_set, read_index, read_members
 from allocenv.core.instances.supply import (
     InstanceFunction,
@@ -17,6 +26,7 @@ from allocenv.core.instances.supply import (
     describe_source,
     find_supply,
     is_supplied,
+    prefer_paths,
     source_names,
 )
 from allocenv.core.problem.interface import with_interface
@@ -80,6 +90,9 @@ def choose_setting(
     if isinstance(problem, str):
         problem, params = resolve_form(problem, params)
     problem_class = PROBLEMS.find(problem) if isinstance(problem, str) else type(problem)
+    if isinstance(instances, os.PathLike):  # always a path, even if it has the name of a set
+        names = {GIVEN_SET, *SAMPLED_SETS, *spec_of(problem_class).instance_sets, *problem_class.built_in_sources}
+        instances = prefer_paths(os.fspath(instances), names)
     set_name = os.fspath(instances) if isinstance(instances, str | os.PathLike) else GIVEN_SET
 
     given_params = params

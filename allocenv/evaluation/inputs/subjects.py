@@ -14,7 +14,7 @@ from allocenv.agents.training.shared_folder import changed_settings
 from allocenv.core import Problem
 from allocenv.evaluation.inputs.from_runs import find_sources, names_runs, params_on
 from allocenv.evaluation.inputs.setting import Instances
-from allocenv.problems.registry import PROBLEMS, form_name, resolve_form
+from allocenv.problems.registry import PROBLEMS, form_name, resolve_form, with_users_paths
 from allocenv.problems.variants import changed_defaults, control_name
 from allocenv.utils.errors import UserError, is_bug
 
@@ -109,8 +109,7 @@ def _single_subjects(
             yield Subject(entry, dict(params))
         elif not names_runs(entry):
             problem, all_params = resolve_form(entry, params)
-            PROBLEMS.find(problem)
-            yield Subject(problem, all_params)
+            yield Subject(problem, with_users_paths(PROBLEMS.find(problem), all_params))
         else:
             sources = {Path(source).expanduser().resolve(): source for source in find_sources(entry)}
             new_sources = [source for path, source in sources.items() if path not in seen_paths]

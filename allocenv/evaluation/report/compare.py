@@ -29,7 +29,7 @@ from allocenv.utils.display.console import print_lines, report_console, summary_
 from allocenv.utils.display.escaping import markdown_text
 from allocenv.utils.display.spelling import shortest_names
 from allocenv.utils.errors import UserError, is_bug
-from allocenv.utils.files.io import write_together
+from allocenv.utils.files.io import validate_ordinary_files, write_together
 from allocenv.utils.files.ownership import OutputFiles
 
 
@@ -147,8 +147,8 @@ def _find_result_folders(folders: Sequence[Path]) -> list[Path]:
         candidates = {file.parent for name in (CONFIG_FILE, TRIALS_TABLE, RESULTS_FILE) for file in folder.rglob(name)}
 
         # A search folder contains one run per trial; these are not shown separately.
-        outermost = [candidate for candidate in sorted(candidates) if candidates.isdisjoint(candidate.parents)]
-        result_folders += outermost or [folder]
+        searches = {candidate for candidate in candidates if (candidate / TRIALS_TABLE).is_file()}
+        result_folders += [each for each in sorted(candidates) if searches.isdisjoint(each.parents)] or [folder]
     return list(dict.fromkeys(result_folders))
 
 
@@ -159,6 +159,7 @@ def _read_folder(path: Path, contents: _FolderContents) -> None:
 
     folder = path if path.is_dir() else path.parent
     _validate_links(folder)
+    validate_ordinary_files(path)
 
     if (path / CONFIG_FILE).is_file():
         contents.runs.append(read_training(path))
@@ -172,7 +173,7 @@ def _read_folder(path: Path, contents: _FolderContents) -> None:
 def _validate_links(folder: Path) -> None:
     """Raise UserError if a file of the folder is a link to one elsewhere, which a report would pass on."""
     for entry in folder.iterdir():
-        if os.path.isfile(entry) and not entry.resolve().is_relative_to(folder.resolve()):
+        if not os.path.isdir(entry) and not entry.resolve().is_relative_to(folder.resolve()):
             raise UserError(f"{entry}: found a link that leaves its folder. If you trust it, put a copy in its place.")
 
 

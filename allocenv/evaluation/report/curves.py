@@ -8,7 +8,7 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.agents.config import RunConfig
-from allocenv.agents.files.runs import CONFIG_FILE, RESULTS_FILE, group_names, group_seeds
+from allocenv.agents.files.runs import RESULTS_FILE, group_names, group_seeds
 from allocenv.agents.training.run_dir import (
     read_baselines,
     read_evaluations,
@@ -79,7 +79,7 @@ def read_training(folder: Path) -> StoredRun:
     Raises:
         InputError: the folder holds no evaluations.
     """
-    config = RunConfig.load(folder / CONFIG_FILE)
+    config = RunConfig.of_run(folder)
     setting = read_setting(folder)
     summary = read_summary(folder)
     if setting is None or summary is None:

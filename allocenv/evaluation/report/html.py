@@ -16,6 +16,7 @@ from allocenv.core.reporting.statistics import Interval
 from allocenv.evaluation import kinds
 from allocenv.evaluation.analysis.advice import advice_on_undecided
 from allocenv.evaluation.analysis.behaviour import Behaviour, compare_behaviour
+from allocenv.evaluation.analysis.recommendation import describe_recommendation
 from allocenv.evaluation.analysis.summary import MethodSummary, choose_reference, featured_methods, summarize
 from allocenv.evaluation.files.result_files import PICTURE, REFERENCE_PICTURE
 from allocenv.evaluation.report import charts
@@ -84,6 +85,7 @@ class _Evaluation(NamedTuple):
     """The template's data for one evaluation."""
 
     description: str
+    recommendation: str
     overview: list[list[str]]  # its rows in the table at the top of the page
     warnings: list[str]
     episodes: list[_Picture]
@@ -182,6 +184,7 @@ def _evaluation(
 
     return _Evaluation(
         description=table_title(results),
+        recommendation=describe_recommendation(results),
         overview=[overview_cells(row) for row in overview],
         warnings=[*describe_warnings(results), *cautions(results, featured)],
         episodes=_read_pictures(evaluation, episode_names),

@@ -20,7 +20,7 @@ from allocenv.utils.code.provenance import code_fingerprint, provenance
 from allocenv.utils.display.console import progress_bar, report_console
 from allocenv.utils.hashing import fingerprint
 from allocenv.utils.processes.pool import TaskName, WorkerPool, local_pool
-from allocenv.utils.processes.task_cache import SHARDS_FOLDER, ResultCache, run_resumable
+from allocenv.utils.processes.task_cache import ResultCache, results_folder, run_resumable
 from allocenv.utils.processes.workers import default_processes
 
 ShowProgress: TypeAlias = Callable[[str, float], None]  # called with a description and the fraction completed
@@ -140,9 +140,10 @@ def run_comparison(comparison: Comparison, seed: int, seeds: int, processes: int
     cache = None
     if out is not None:
         EVALUATION_FILES.validate_folder(out)
+    if out is not None and (cache_folder := results_folder()):
         setting = (comparison.data, comparison.fingerprints, comparison.kinds, comparison.details)
         key = fingerprint((setting, seed, seeds, code_fingerprint()))
-        cache = ResultCache(out / SHARDS_FOLDER, key, partial(console.print, soft_wrap=True))
+        cache = ResultCache(cache_folder, key, partial(console.print, soft_wrap=True))
 
     with progress_bar(console) as show_progress:
         results = compare(comparison, seed, seeds, processes or default_processes(), show_progress, cache)

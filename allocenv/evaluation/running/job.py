@@ -19,7 +19,7 @@ from allocenv.evaluation.running.comparisons import ShowProgress, no_progress
 from allocenv.evaluation.running.runner import Method, MethodRunner, WorkItem
 from allocenv.problems.registry import registrations, reuse_key, scale_methods, spec_of
 from allocenv.problems.variants import control_of
-from allocenv.utils.errors import ArgumentError
+from allocenv.utils.errors import ArgumentError, one_line
 from allocenv.utils.hashing import fingerprint
 from allocenv.utils.processes.pickling import Parcel
 from allocenv.utils.processes.pool import TaskName, TaskResult
@@ -50,6 +50,11 @@ class EvaluationJob:
     def name(self) -> str:
         """The name of the setting, such as `vm-n_pms=20`."""
         return self.setting.problem_name + self.name_ending
+
+    @property
+    def shown_params(self) -> dict[str, str]:
+        """The setting's parameters as the results store them."""
+        return {key: one_line(str(value)) for key, value in self.setting.params.items()}
 
     @property
     def has_searches(self) -> bool:

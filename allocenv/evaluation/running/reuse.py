@@ -6,17 +6,14 @@ methods of a user's problem or subclass are run again.
 
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
-
-from platformdirs import user_cache_path
+from pathlib import Path
 
 from allocenv.core.reporting.rows import Row
 from allocenv.evaluation.running.runner import MethodRunner
 from allocenv.problems.registry import reuse_key
 from allocenv.utils.code.provenance import machine
-from allocenv.utils.errors import WriteError
-from allocenv.utils.files.paths import APP_NAME
 from allocenv.utils.hashing import fingerprint, ignored_fields
-from allocenv.utils.processes.task_cache import ResultCache, cache_bytes, trim_caches
+from allocenv.utils.processes.task_cache import ResultCache, cache_bytes, results_folder, trim_caches
 
 
 class BaselineCache:
@@ -34,18 +31,17 @@ class BaselineCache:
     def __init__(self, runner: MethodRunner, seeds: range, instance_hashes: Mapping[str, str]) -> None:
         self.runner = runner
         self.seeds = seeds
-        self.folder = user_cache_path(APP_NAME, appauthor=False) / "results"
-        self.max_bytes = cache_bytes()
+        self.folder = results_folder()
 
         self._instance_keys: dict[str, str] = {}
         self._caches: dict[tuple[int, str], ResultCache] = {}
-        if self.max_bytes > 0 and len(instance_hashes) == len(runner.instances) and reuse_key(runner.problem):
+        if self.folder is not None and len(instance_hashes) == len(runner.instances) and reuse_key(runner.problem):
             with suppress(TypeError):  # an instance holds an object of the user's
                 self._instance_keys = {
                     label: f"{index}/{label}/{instance_hashes[label]}/{fingerprint(ignored_fields(instance))}"
                     for index, (label, instance) in enumerate(runner.instances)  # the index seeds the solvers
                 }
-                self._caches = dict(self._open_caches())
+                self._caches = dict(self._open_caches(self.folder))
 
     def read(self) -> list[Row]:
         """Return the rows that need not be computed again."""
@@ -69,19 +65,18 @@ class BaselineCache:
             stored = cache.read()
             new_records = {key: row.to_dict() for key, row in own_rows.items() if row.legal and key not in stored}
             if new_records:
-                with suppress(WriteError):  # the home folder may be full or read-only
-                    cache.write(new_records)
+                cache.write(new_records)
 
-        if self._caches:
-            trim_caches(self.folder, self.max_bytes)
+        if self.folder is not None and self._caches:
+            trim_caches(self.folder, cache_bytes())
 
-    def _open_caches(self) -> Iterator[tuple[tuple[int, str], ResultCache]]:
+    def _open_caches(self, folder: Path) -> Iterator[tuple[tuple[int, str], ResultCache]]:
         for round_index, methods in enumerate(self.runner.rounds):
             for name, method in methods.items():
                 if method.is_baseline:
                     problem = method.problem or self.runner.problem
                     key = fingerprint((name, method.limit, reuse_key(problem), problem.max_steps, machine()))
-                    yield (round_index, name), ResultCache(self.folder, key, log=lambda message: None)
+                    yield (round_index, name), ResultCache(folder, key, log=lambda message: None)
 
     def _key(self, label: str, seed: int) -> str:
         return f"{seed}/{self._instance_keys[label]}"

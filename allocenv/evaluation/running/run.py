@@ -12,6 +12,7 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.agents.acting.agent import Agent, ObservationPolicy
+from allocenv.agents.acting.similarity import NEAR_COPY_SHARE
 from allocenv.agents.acting.training_record import TrainingRecord
 from allocenv.agents.config.code import named_code
 from allocenv.agents.config.overrides import flatten_tables
@@ -51,10 +52,9 @@ from allocenv.problems.variants import control_of
 from allocenv.utils.code.provenance import provenance
 from allocenv.utils.code.source_files import LIBRARY, top_level
 from allocenv.utils.display.console import progress_bar, report_console
-from allocenv.utils.errors import one_line
 from allocenv.utils.hashing import fingerprint
 from allocenv.utils.processes.pool import local_pool
-from allocenv.utils.processes.task_cache import SHARDS_FOLDER, ResultCache
+from allocenv.utils.processes.task_cache import ResultCache, results_folder
 
 # A search that takes longer than this multiple of its limit, plus the slack, gets a caution.
 MAX_OVERRUN = 2.0
@@ -95,9 +95,9 @@ def run_evaluation(
     console = report_console(force_jupyter=False, quiet=not job.progress)
 
     cache = None
-    if out is not None and (cache_key := job.cache_key) is not None:
-        cache = ResultCache(out / SHARDS_FOLDER, cache_key, functools.partial(console.print, soft_wrap=True))
-    finished = PartialRows(out if cache is None else None, objective)
+    if out is not None and (cache_folder := results_folder()) and (cache_key := job.cache_key):
+        cache = ResultCache(cache_folder, cache_key, functools.partial(console.print, soft_wrap=True))
+    finished = PartialRows(out, objective)
 
     with ExitStack() as on_failure:
         with progress_bar(console) as update_bar:
@@ -163,7 +163,7 @@ def _results_without_rows(
         instance_by_label=dict(setting.instances),
         fingerprints={label: fingerprint(instance) for label, instance in setting.instances},
         sources={label: source for label, instance in setting.instances if (source := source_of(instance))},
-        params={key: one_line(str(value)) for key, value in setting.params.items()},
+        params=job.shown_params,
         provenance={**provenance(), "seed": job.seed},
         details={
             "notes": [
@@ -171,6 +171,7 @@ def _results_without_rows(
                 *job.objective_notes(methods),
                 *overlaps.values(),
                 *_lost_data_cautions(job),
+                *_near_copy_cautions(job),
                 *_stop_rule_cautions(job),
             ],
             BACKGROUND: [*setting.training_notes, *_method_notes(job, methods)],
@@ -319,7 +320,7 @@ def _runs_only_our_code(agent: Agent) -> bool:
 def _may_share_data(record: TrainingRecord, setting: Setting) -> bool:
     """Return False if both sides have only our generators, whose test seeds no training can have. Checking is slow."""
     is_generated = setting.origin == SYNTHETIC and "source" not in setting.params and setting.has_more
-    return not is_generated or bool(record.seen.training) or origin_of(record.make_problem(), TEST) != SYNTHETIC
+    return not is_generated or bool(record.data.history.training) or origin_of(record.make_problem(), TEST) != SYNTHETIC
 
 
 def _is_general(problem: Problem, name: str) -> bool:
@@ -415,11 +416,11 @@ def _overlap_cautions(job: EvaluationJob) -> dict[str, str]:
     is_validation_set = setting.set_name == full_name(VALIDATION, spec_of(setting.problem).instance_set_version)
 
     cautions = {}
-    for name, (agent, *_) in job.agents.items():
-        record = agent.training_record
-        if record and is_validation_set:
+    for name, runs in job.agents.items():
+        records = {record.data.history: record for agent in runs if (record := agent.training_record)}.values()
+        if records and is_validation_set:
             cautions[name] = f"{CAUTION} validation has chosen the checkpoint of {name}, and so gives it no verdict."
-        elif record and (n_shared := record.count_validated_on(setting.problem, instances)):
+        elif n_shared := max((each.count_validated_on(setting.problem, instances) for each in records), default=0):
             found = f"{n_shared} of these instances overlap with the validation data of {name}, so it gets no verdict"
             cautions[name] = f"{CAUTION} {found}. Name your test data with --instances."
     return cautions
@@ -427,11 +428,33 @@ def _overlap_cautions(job: EvaluationJob) -> dict[str, str]:
 
 def _lost_data_cautions(job: EvaluationJob) -> list[str]:
     """Return a caution for each agent whose training data is neither here nor known by its checksums."""
+
+    def is_known(record: TrainingRecord) -> bool:
+        history = record.data.history
+        return history.is_complete and bool(record.card or history.training or record.has_its_data)
+
     return [
-        f"{CAUTION} the training data of {name} cannot be read, so nothing shows that these instances are new to it."
+        f"{CAUTION} not all training data of {name} is known, so nothing shows that these instances are new to it."
         for name, (agent, *_) in job.agents.items()
-        if (record := agent.training_record) and not (record.card or record.seen.training or record.has_its_data)
+        if agent.training_record and not is_known(agent.training_record)
     ]
+
+
+def _near_copy_cautions(job: EvaluationJob) -> list[str]:
+    """Return a caution for each agent that was trained on nearly the same instances."""
+    problem = job.setting.problem
+    instances = [instance for _, instance in job.setting.instances]
+
+    cautions = []
+    for name, (agent, *_) in job.agents.items():
+        shares = agent.training_record.shares_with_training(problem, instances) if agent.training_record else []
+        if n_similar := sum(share >= NEAR_COPY_SHARE for share in shares):
+            cautions.append(
+                f"{CAUTION} {n_similar} of these {len(instances)} instances share up to {max(shares):.0%} of their "
+                f"{spec_of(problem).own_data.parts_name} with a training file of {name}. The result may not hold for "
+                "data that differs more."
+            )
+    return cautions
 
 
 def _stop_rule_cautions(job: EvaluationJob) -> list[str]:

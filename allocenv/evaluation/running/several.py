@@ -1,8 +1,5 @@
 """One call of `evaluate`, which has a job for each setting. All of them are checked before the first one runs."""
 
-import logging
-import os
-import re
 import sys
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
@@ -13,7 +10,6 @@ from pathlib import Path
 from allocenv.agents.engines.options import EngineOptions
 from allocenv.agents.training.shared_folder import changed_settings, name_ending
 from allocenv.evaluation.analysis.summary import validate_reference
-from allocenv.evaluation.files.saving import EVALUATION_FILES
 from allocenv.evaluation.inputs.baselines import FOR_VERDICT
 from allocenv.evaluation.inputs.subjects import Subject
 from allocenv.evaluation.results import Results, ResultsByProblem
@@ -24,11 +20,7 @@ from allocenv.evaluation.tables.text import print_table, terminal_table
 from allocenv.problems.registry import split_form
 from allocenv.utils.code.provenance import is_command_line
 from allocenv.utils.display.console import progress_bar, report_console
-from allocenv.utils.errors import ArgumentError, UserError
-
-_NOT_IN_FOLDER_NAME = re.compile(r"[^\w.,=-]")
-
-_log = logging.getLogger(__name__)
+from allocenv.utils.errors import UserError
 
 
 def plan_jobs(
@@ -83,36 +75,6 @@ def run_jobs(
             print_evaluations(console, finished, command=command)
 
     return finished[0] if len(jobs) == 1 else ResultsByProblem({results.name: results for results in finished})
-
-
-def folders_in(jobs: Sequence[EvaluationJob], out: Path) -> Sequence[Path]:
-    """Return each job's output folder. Raises UserError if its files would replace others, or would not be found."""
-    folders = [out]
-    if len(jobs) > 1:
-        if EVALUATION_FILES.are_in(out):
-            reason = f"{out} holds the results of a single problem, and `compare` would read only those"
-            raise ArgumentError(f"`out`: {reason}. Choose another folder.")
-        folders = [out / _NOT_IN_FOLDER_NAME.sub("-", job.name) for job in jobs]
-
-    for folder in folders:
-        EVALUATION_FILES.validate_folder(folder)
-    return folders
-
-
-def folder_beside_runs(subject: Subject, job: EvaluationJob) -> Path | None:
-    """Return the folder in which `compare` finds a job's results with its runs; None if there is none to write to."""
-    parent = subject.evaluations_folder
-    if parent is None:
-        return None
-
-    folder = parent / _NOT_IN_FOLDER_NAME.sub("-", f"{job.name}-{Path(job.setting.set_name).name}")
-    existing = next(path for path in (folder, *folder.parents) if path.exists())
-    if parent.is_symlink() or folder.is_symlink() or not os.access(existing, os.W_OK):
-        _log.warning("Note: the results cannot be saved in %s. To keep them, name a folder with --out.", folder)
-        return None
-
-    EVALUATION_FILES.validate_folder(folder)
-    return folder
 
 
 def _prepare(jobs: Sequence[EvaluationJob]) -> list[CheckedJob]:

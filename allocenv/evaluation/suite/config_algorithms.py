@@ -10,7 +10,7 @@ from allocenv.agents.base import Trainable
 from allocenv.agents.config import RunConfig
 from allocenv.agents.config.catalog import find_config
 from allocenv.agents.config.code import code_of
-from allocenv.agents.config.overrides import apply_override, to_plain
+from allocenv.agents.config.overrides import apply_override, as_entries, to_plain
 from allocenv.agents.config.resolving import is_agent, resolve_config
 from allocenv.agents.config.stored_code import read_config_file
 from allocenv.agents.loading.trained import TrainedAgent
@@ -50,8 +50,8 @@ class ConfigAlgorithm(Algorithm):
         else:
             tables, source = read_config_file(find_config(self.source)), self.source
 
-        for dotted_key, value in self.overrides.items():
-            apply_override(tables, dotted_key, to_plain(value))
+        for dotted_key, value in as_entries(self.overrides).items():
+            apply_override(tables, dotted_key, value)
         tables |= {"problem": task.problem, "params": dict(task.params), "name": f"seed{seed}", "seed": seed}
         tables.pop("train_params", None)
         tables.pop("search", None)

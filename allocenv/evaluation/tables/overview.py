@@ -12,7 +12,8 @@ from allocenv.core.reporting.decimals import decimals_beside, decimals_to_show, 
 from allocenv.core.reporting.differences import format_margin, in_percent
 from allocenv.core.reporting.statistics import Interval
 from allocenv.evaluation import kinds
-from allocenv.evaluation.analysis.advice import advice_on_undecided_agents, objection
+from allocenv.evaluation.analysis.advice import advice_on_undecided_agents
+from allocenv.evaluation.analysis.recommendation import describe_recommendation
 from allocenv.evaluation.analysis.result_data import ResultData
 from allocenv.evaluation.analysis.summary import MethodSummary, choose_reference, featured_methods, summarize
 from allocenv.evaluation.tables.columns import NO_VALUE, name_cell, score_cell
@@ -140,7 +141,8 @@ def print_evaluations(
     print_lines(console, wrap_sentences(overview_legend(rows), console.width))
 
     labelled = list(zip(problem_labels(evaluations), evaluations, strict=True))
-    print_lines(console, [f"{label}: {advice}" for label, results in labelled if (advice := objection(results))])
+    advice = [(label, describe_recommendation(results)) for label, results in labelled]
+    print_lines(console, [f"{label}: {sentence}" for label, sentence in advice if sentence])
     print_lines(console, advice_on_undecided_agents(labelled, reference, command))
 
 

@@ -6,7 +6,7 @@ A problem's own `columns` follow the general ones. In a terminal, they are a sec
 import itertools
 import math
 import textwrap
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
 
 from rich.console import Console
 from rich.table import Table
@@ -17,7 +17,8 @@ from allocenv.core.reporting.decimals import format_number
 from allocenv.core.reporting.differences import WorstInstance
 from allocenv.core.solving.replay import NO_PLAN
 from allocenv.evaluation import kinds
-from allocenv.evaluation.analysis.advice import advice_on_undecided, objection
+from allocenv.evaluation.analysis.advice import advice_on_undecided
+from allocenv.evaluation.analysis.recommendation import describe_recommendation
 from allocenv.evaluation.analysis.result_data import BACKGROUND, ResultData
 from allocenv.evaluation.analysis.summary import (
     ABSOLUTE,
@@ -53,9 +54,16 @@ BEST_KNOWN_ROUNDING = 1e-4  # of published values, as a gap
 
 
 def print_table(
-    results: ResultData, reference: str | None = None, console: Console | None = None, command: Sequence[str] = ()
+    results: ResultData,
+    reference: str | None = None,
+    console: Console | None = None,
+    command: Sequence[str] = (),
+    names: Mapping[str, str] | None = None,
 ) -> None:
-    """Print the table, its main notes, all warnings and the advice. `command` is for `advice_on_undecided`."""
+    """Print the table, its main notes, all warnings and the advice.
+
+    `command` is for `advice_on_undecided`, and `names` for `describe_recommendation`.
+    """
     console = console or report_console()
     console.print(terminal_table(results, reference, console.width))
     print_lines(console, _terminal_notes(results, console.width))
@@ -65,7 +73,8 @@ def print_table(
 
     for warning in describe_warnings(results):
         console.print(f"Warning: {warning}", soft_wrap=True)
-    print_lines(console, filter(None, [objection(results), *advice_on_undecided(results, reference, command)]))
+    advice = [describe_recommendation(results, names), *advice_on_undecided(results, reference, command)]
+    print_lines(console, filter(None, advice))
 
 
 def _terminal_notes(results: ResultData, width: int) -> list[str]:
@@ -304,7 +313,7 @@ def _checkpoint_warnings(results: ResultData) -> list[str]:
             )
 
         earliest = min(checkpoints, key=lambda checkpoint: checkpoint.step)
-        if earliest.step == 0:
+        if earliest.step == 0 and not earliest.has_init:  # the recommendation speaks of fine-tuning that did not help
             advice = (
                 " For the latest ones, evaluate RUN/checkpoints/last, with --agent for each further run."
                 if earliest.last_step > 0

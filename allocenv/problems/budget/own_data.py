@@ -13,7 +13,7 @@ def split(problem: Budget) -> DataSplit:
     """Describe the halves. The problem makes them by itself."""
     n_all, n_training = _count_prompts(problem.source_pools.values()), _count_prompts(problem.training_pools)
     return DataSplit(
-        f"Held out for the test: {n_all - n_training:,} of {n_all:,} prompts, chosen by a hash of their ids."
+        f"{n_all - n_training:,} of the {n_all:,} prompts in {problem.source}, chosen by a hash of their ids"
     )
 
 

@@ -82,6 +82,7 @@ class Budget(Problem[State, Instance]):
 
     may_stop = True
     instances_share_data = True
+    built_in_sources = (SYNTHETIC, *PUBLISHED_FILES)
     sampling_params = ("source",)
     generator_params = ("prompts", "passes", "columns")
     interface_params = ("max_group",)
@@ -106,7 +107,7 @@ class Budget(Problem[State, Instance]):
         lowest, highest = self.passes_range
         if not 0 < lowest <= highest <= MAX_PASSES:
             raise UserError(f"Expected passes above 0 and up to {MAX_PASSES}, or a range of such; got {self.passes}.")
-        if self.columns is not None and self.source in (SYNTHETIC, *PUBLISHED_FILES):
+        if self.columns is not None and self.source in self.built_in_sources:
             raise UserError(f"columns has no effect on the source {self.source}. Name your log, or leave it out.")
 
         if self.instance_supply is not None:
@@ -148,7 +149,7 @@ class Budget(Problem[State, Instance]):
 
     @cached_property
     def instance_supply(self) -> Supply[Instance] | None:
-        return find_supply(self.source, (Instance,), _size_of, (SYNTHETIC, *PUBLISHED_FILES))
+        return find_supply(self.source, (Instance,), _size_of, self.built_in_sources)
 
     def sample_instance(self, rng: np.random.Generator) -> Instance:
         if self.instance_supply is not None:

@@ -2,10 +2,13 @@
 
 from pathlib import Path
 
+import numpy as np
+
 from allocenv.core.instances import origin
 from allocenv.core.instances.own_data import DataSplit, OwnData, split_files
 from allocenv.core.reporting.report import Baselines, Report
 from allocenv.core.spec import ProblemSpec
+from allocenv.problems.missions.instance import MissionInstance
 from allocenv.problems.missions.instances.sets import INSTANCE_SETS, VERSION
 from allocenv.problems.missions.problem import Missions
 from allocenv.problems.missions.readers.aircraft import AIRCRAFT_SETS
@@ -19,6 +22,13 @@ def split_missions(problem: Missions) -> DataSplit:
     return split_files([Path(str(problem.source), mission.name) for mission in problem.missions])
 
 
+def tasks_of(mission: MissionInstance) -> list[list[float]]:
+    """Return the place, the needs, the duration and the value of each task."""
+    routing = mission.routing
+    rows: list[list[float]] = np.column_stack([routing.task_xy, routing.need, routing.duration, routing.value]).tolist()
+    return rows
+
+
 SPEC = ProblemSpec(
     Missions,
     solvers=solvers_for,
@@ -27,6 +37,6 @@ SPEC = ProblemSpec(
     instance_set_version=VERSION,
     n_validation_instances=128,
     origins=dict.fromkeys(AIRCRAFT_SETS, origin.REAL),
-    own_data=OwnData(split=split_missions),
+    own_data=OwnData(split_missions, parts=tasks_of, parts_name="tasks"),
     report=Report(baselines=lambda problem: BASELINES, published=lambda mission: mission.published),
 )

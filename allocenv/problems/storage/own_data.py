@@ -24,16 +24,15 @@ def split(problem: Storage) -> DataSplit:
             problem = replace(problem, max_requests=len(largest) // 2)
 
     traces = problem.windows.traces
-    part = f"the later half of each of {len(traces)} traces"
+    held_out = f"the later half of each of the {len(traces)} traces in {problem.source}"
     if len(traces) == 1:
-        part = f"the requests from {len(traces[0]) // 2 + 1:,} to {len(traces[0]):,}"
+        held_out = f"requests {len(traces[0]) // 2 + 1:,} to {len(traces[0]):,} of {problem.source}"
 
-    description = f"Held out for the test: {part}."
     if max(map(len, traces)) != problem.max_requests:
-        return DataSplit(description)
+        return DataSplit(held_out)
 
-    limit = f"Only the first {problem.max_requests:,} requests are read; --set max_requests=N changes that."
-    return DataSplit(f"{description} {limit}", {"params.max_requests": problem.max_requests})
+    note = f"Only the first {problem.max_requests:,} requests are read; --set max_requests=N changes that."
+    return DataSplit(held_out, {"params.max_requests": problem.max_requests}, note)
 
 
 def training_data(problem: Storage) -> Iterable[Window]:

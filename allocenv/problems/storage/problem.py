@@ -26,7 +26,7 @@ from allocenv.core.instances.supply import (
     UserSource,
     expand_folders,
     find_supply,
-    source_names,
+    source_entries,
 )
 from allocenv.core.problem.subclasses import changes_observation, overrides
 from allocenv.core.problem.transition import EpisodeState
@@ -73,6 +73,7 @@ from allocenv.problems.storage.simulator.state import empty_state, reset_state
 from allocenv.problems.storage.simulator.system import CompiledSystem, System, parse_capacities
 from allocenv.problems.storage.simulator.trace import Trace
 from allocenv.utils.errors import UserError
+from allocenv.utils.files.names import data_name, distinct_names
 
 if TYPE_CHECKING:
     from matplotlib.figure import Figure
@@ -116,7 +117,7 @@ class Storage(Problem[BatchState, Window]):
 
     Args:
         mode: `placement` or `migration`; see `modes/`.
-        source: comma-separated trace files, folders or names from `allocenv list storage`; a list of traces or of
+        source: trace files, folders or comma-separated names from `allocenv list storage`; a list of traces or of
             windows; or a function of `rng` that returns either, with other seeds for validation and test.
             Training, with its rewards and its validation, sees only the first half of what is read of each trace, and
             the instance set `test` measures the second. Without a source, training sees only a mix of synthetic
@@ -156,6 +157,7 @@ class Storage(Problem[BatchState, Window]):
 
     may_stop = True
     instances_share_data = True
+    built_in_sources = tuple(known_traces())
     sampling_params = ("source",)
     generator_params = ("format", "columns", "skip_bad", "sort")
     scratch_fields = ("model.noise",)
@@ -231,7 +233,7 @@ class Storage(Problem[BatchState, Window]):
 
     @cached_property
     def instance_supply(self) -> Supply[Trace | Window] | None:
-        return find_supply(self.source, (Window, Trace), lambda instance: [len(instance)], known_traces())
+        return find_supply(self.source, (Window, Trace), lambda instance: [len(instance)], self.built_in_sources)
 
     @cached_property
     def windows(self) -> WindowSource:
@@ -245,12 +247,9 @@ class Storage(Problem[BatchState, Window]):
         if self.instance_supply is not None:
             return self._windows_of([self._as_given(instance) for instance in self.instance_supply.examples])
 
-        names = source_names(self.source)
-        if isinstance(self.source, str):
-            names = tuple(name.strip() for name in self.source.split(","))
-        if not names:
-            return cast(WindowSource, self.source)
-        return self._first_halves(tuple(self._read(name) for name in expand_folders(names)))
+        if names := source_entries(self.source):
+            return self._first_halves(self._read_all(names))
+        return cast(WindowSource, self.source)
 
     def setup(self, index: int) -> Setup:
         """Return one of the traces of `windows` on one of the `systems`, with a horizon; computed on first use."""
@@ -510,9 +509,20 @@ class Storage(Problem[BatchState, Window]):
         arguments = (trace.requests, system, params, tables, example_state, actions, Outcome.zeros(1), 0, 1)
         return direct(MODES[self.mode].step, *arguments)
 
-    def _read(self, name: str) -> tuple[Trace, ...]:
+    def _read_all(self, names: Sequence[str]) -> tuple[tuple[Trace, ...], ...]:
+        """Return the traces of each built-in name and each file. A file's trace gets a name that no other has."""
+        from allocenv.problems.storage.readers.blktrace import one_per_recording
+
+        entries = one_per_recording(expand_folders(names, self.built_in_sources))
+        labels = distinct_names([data_name(entry) for entry in entries], entries)
+        return tuple(map(self._read, entries, labels))
+
+    def _read(self, name: str, label: str = "") -> tuple[Trace, ...]:
         options = TraceOptions(name, self.format, self.max_requests, self.skip_bad, self.sort, self.columns)
-        return tuple(self._with_clock(trace) for trace in options.read_group())
+        traces = options.read_group()
+        if name not in self.built_in_sources:
+            traces = tuple(replace(trace, name=label) for trace in traces)
+        return tuple(map(self._with_clock, traces))
 
     def _as_given(self, instance: Trace | Window) -> Trace | Window:
         """Return a user's window as it is, and a trace under the parameters that apply to reading one."""

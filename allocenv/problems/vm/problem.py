@@ -114,6 +114,7 @@ class VMRescheduling(Problem[BatchState, Cluster]):
     may_stop = True
     fully_observable = True
     shortlists_slots = True
+    built_in_sources = SOURCE_NAMES
     sampling_params = ("source", "n_pms")
     generator_params = ("n_pms",)
     interface_params = ("observation",)
@@ -154,7 +155,7 @@ class VMRescheduling(Problem[BatchState, Cluster]):
 
     @cached_property
     def instance_supply(self) -> Supply[Cluster] | None:
-        return find_supply(self.source, (Cluster,), model.dimensions_of, SOURCE_NAMES)
+        return find_supply(self.source, (Cluster,), model.dimensions_of, self.built_in_sources)
 
     @cached_property
     def clusters(self) -> Source:

@@ -1,17 +1,16 @@
 """The problem spec for VM rescheduling: its solvers and instance sets."""
 
 from collections.abc import Mapping, Sequence
-from pathlib import Path
 
 from allocenv.core.instances import origin
 from allocenv.core.instances.instance_sets import SAMPLED_SETS
-from allocenv.core.instances.own_data import OwnData, split_files
 from allocenv.core.reporting.report import Baselines, Report
 from allocenv.core.solving.solver import SolverSpec
 from allocenv.core.spec import ProblemSpec
 from allocenv.problems.vm.cluster.cluster import Cluster
 from allocenv.problems.vm.instances.sets import INSTANCE_SETS, SETS_FROM_REAL_DATA, VERSION
-from allocenv.problems.vm.instances.sources import REAL_SNAPSHOTS, snapshot_paths
+from allocenv.problems.vm.instances.sources import REAL_SNAPSHOTS
+from allocenv.problems.vm.own_data import OWN_DATA
 from allocenv.problems.vm.problem import VMRescheduling
 from allocenv.problems.vm.solvers.large.divide_and_conquer import divide_if_large, is_large
 from allocenv.problems.vm.solvers.linear import is_tuned_for
@@ -64,7 +63,7 @@ SPEC = ProblemSpec(
     instance_set_version=VERSION,
     n_validation_instances=10,  # a step on 100 machines is slow, and the score varies little between clusters
     origins=dict.fromkeys(SETS_FROM_REAL_DATA, origin.SEMI_SYNTHETIC) | dict.fromkeys(REAL_SNAPSHOTS, origin.REAL),
-    own_data=OwnData(split=lambda problem: split_files(snapshot_paths(Path(problem.source)))),
+    own_data=OWN_DATA,
     report=Report(baselines=baselines, notes=notes),
     observation_rules={"look_ahead": LookAhead()},
 )

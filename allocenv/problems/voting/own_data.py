@@ -10,9 +10,8 @@ from allocenv.problems.voting.problem import Voting
 def split(problem: Voting) -> DataSplit:
     """Describe the halves. The problem makes them by itself."""
     n_all, n_training = map(_count_questions, (problem.recordings, problem.training_recordings))
-    return DataSplit(
-        f"Held out for the test: {n_all - n_training:,} of {n_all:,} questions, chosen by a hash of their texts."
-    )
+    n_held_out = n_all - n_training
+    return DataSplit(f"{n_held_out:,} of the {n_all:,} questions in {problem.source}, chosen by a hash of their texts")
 
 
 def training_data(problem: Voting) -> Iterable[Questions | Recording]:
@@ -29,4 +28,4 @@ def _count_questions(recordings: Iterable[Recording]) -> int:
     return len({key for recording in recordings for key in checksums(recording)})
 
 
-OWN_DATA = OwnData(split, training_data, checksums)
+OWN_DATA = OwnData(split, training_data, checksums, reading_params=("columns",))

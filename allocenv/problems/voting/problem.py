@@ -72,6 +72,7 @@ class Voting(Problem[State, Questions]):
             will gain. Gains teach an agent to stop, and need a discount of 0: their sum is not the objective.
         first_round: whether every question must be asked once before any is asked twice. Without that mask, an
             agent can spend a whole budget on one unfamiliar question. The oracles do not keep it.
+        columns: the names that your files have for our fields, such as `question=id,tokens=length`.
 
     Source: self-consistency (arXiv 2203.11171), Adaptive-Consistency (arXiv 2305.11860), TTSPM (arXiv 2505.20522) and
         Best-of-Majority (arXiv 2510.03199); Best-of-Infinity (arXiv 2509.21091) for the samples.
@@ -79,8 +80,9 @@ class Voting(Problem[State, Questions]):
 
     may_stop = True
     instances_share_data = True
+    built_in_sources = (SYNTHETIC, *PUBLISHED_FILES)
     sampling_params = ("source",)
-    generator_params = ("questions", "budget", "max_samples")
+    generator_params = ("questions", "budget", "max_samples", "columns")
     interface_params = ("first_round",)
 
     source: UserSource[Questions] | tuple[Recording, ...] = SYNTHETIC
@@ -93,6 +95,7 @@ class Voting(Problem[State, Questions]):
     min_frequency: float = DEFAULT_MIN_FREQUENCY
     reward: str = OBJECTIVE
     first_round: bool = True
+    columns: str | None = None
 
     def __post_init__(self) -> None:
         for name, maximum in MAX_VALUES.items():
@@ -110,6 +113,8 @@ class Voting(Problem[State, Questions]):
             raise UserError(f"Expected a selection, one of {', '.join(SELECTION_METHODS)}; got {self.selection!r}.")
         if self.reward not in REWARDS:
             raise UserError(f"Expected a reward, one of {', '.join(REWARDS)}; got {self.reward!r}.")
+        if self.columns is not None and self.source in self.built_in_sources:
+            raise UserError(f"columns has no effect on the source {self.source}. Name your file, or leave it out.")
 
         if self.instance_supply is not None:
             n_questions, max_samples = _largest_size(self.instance_supply.examples)
@@ -138,7 +143,7 @@ class Voting(Problem[State, Questions]):
             return ()
         if names := source_names(self.source):
             files = expand_folders(names, PUBLISHED_FILES)
-            return tuple(recording for file in files for recording in load_recordings(file))
+            return tuple(recording for file in files for recording in load_recordings(file, self.columns))
         return cast(tuple[Recording, ...], self.source)
 
     @cached_property
@@ -177,7 +182,7 @@ class Voting(Problem[State, Questions]):
     def instance_supply(self) -> Supply[Questions] | None:
         if isinstance(self.source, list | tuple) and {type(entry) for entry in self.source} == {Recording}:
             return None
-        return find_supply(self.source, (Questions,), _size_of, (SYNTHETIC, *PUBLISHED_FILES))
+        return find_supply(self.source, (Questions,), _size_of, self.built_in_sources)
 
     def sample_instance(self, rng: np.random.Generator) -> Questions:
         if self.instance_supply is not None:

@@ -14,6 +14,7 @@ from typing import Any, NamedTuple
 from allocenv.utils.errors import InputError, WriteError, reason_of
 from allocenv.utils.files.compressed import MAX_BYTES, decompress, is_decompression_error
 
+RUN_DEPTH = 3  # the deepest files that are read from a folder, as in RUN/checkpoints/step-1/state.json
 RETRY_SECONDS = (0.01, 0.05, 0.2, 0.5, 1.0)  # the pauses between attempts to rename a file that is in use
 
 #: The temporary name of a file that is being written. A killed process leaves it behind.
@@ -53,6 +54,19 @@ def unreadable(source: str, error: OSError | ValueError) -> InputError:
     return InputError.saying(source, f"the file cannot be read: {reason_of(error)}")
 
 
+def validate_ordinary_files(*paths: Path, depth: int = RUN_DEPTH) -> None:
+    """Raise InputError if one of the paths, or anything in it, is a pipe or a device, or links to one.
+
+    Reading it might never end. Call this for files that may have come from somebody else.
+    """
+    for path in paths:
+        if os.path.isdir(path):
+            if depth > 0:
+                validate_ordinary_files(*path.glob("*"), depth=depth - 1)
+        elif os.path.exists(path) and not os.path.isfile(path):
+            raise InputError.saying(str(path), "this is a pipe or a device, or a link to one. Remove it")
+
+
 def read_text(path: str | os.PathLike[str]) -> str:
     """Return the text of a file. Raises InputError as `read_content` and `decode_text` do."""
     return decode_text(os.fspath(path), read_content(path))
@@ -60,6 +74,7 @@ def read_text(path: str | os.PathLike[str]) -> str:
 
 def read_json_object(path: str | os.PathLike[str]) -> dict[str, Any]:
     """Return the JSON object in a file written by allocenv. Raises InputError if the file is missing or invalid."""
+    validate_ordinary_files(Path(path))
     text = read_text(path)
     try:
         document = json.loads(text)

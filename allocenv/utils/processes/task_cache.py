@@ -1,4 +1,7 @@
-"""An on-disk cache of partial results, so that a stopped or killed run can resume, and a later one reuse them."""
+"""The cache of partial results, so that a stopped or killed run can resume, and a later one reuse them.
+
+It lies in the user's cache folder, and never beside runs or results. Those are passed on, and could bring forged ones.
+"""
 
 import json
 import os
@@ -7,16 +10,19 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 
-from allocenv.utils.errors import UserError, one_line
+from platformdirs import user_cache_path
+
+from allocenv.utils.errors import UserError, WriteError, one_line
 from allocenv.utils.files.io import write_atomically
 from allocenv.utils.files.ownership import own_entries, remove_if_empty
+from allocenv.utils.files.paths import APP_NAME
 from allocenv.utils.hashing import checksum
 from allocenv.utils.processes.pool import TaskName, TaskResult, WorkerPool, run_tasks
 
 SHARD_FORMAT = "allocenv-shard-1"
-SHARDS_FOLDER = "shards"  # inside the output folder of an evaluation
 
-SIZE_VARIABLE = "ALLOCENV_RESULT_CACHE_MB"  # 0 switches off the reuse of baselines, in evaluations and in training
+SIZE_VARIABLE = "ALLOCENV_RESULT_CACHE_MB"  # 0 switches the cache off
+FOLDER_VARIABLE = "ALLOCENV_RESULT_CACHE"
 DEFAULT_MB = 200
 
 _KEY = re.compile(r"[0-9a-f]{16}")
@@ -48,10 +54,11 @@ class ResultCache:
         return results
 
     def write(self, results: Mapping[TaskName, TaskResult]) -> None:
-        """Store the results of some tasks as a shard."""
+        """Store the results of some tasks as a shard, unless the cache folder is full or read-only."""
         shard = {"format": SHARD_FORMAT, "key": self.key, "sum": checksum(json.dumps(results)), "results": results}
         name = checksum(json.dumps(list(results)))
-        write_atomically(self.folder / f"{name}.json", json.dumps(shard) + "\n")
+        with suppress(WriteError):
+            write_atomically(self.folder / f"{name}.json", json.dumps(shard) + "\n")
 
     def touch(self) -> None:
         """Mark the cache as recently used, for `trim_caches`."""
@@ -65,7 +72,6 @@ class ResultCache:
                 file.unlink()
 
         remove_if_empty(self.folder)
-        remove_if_empty(self.folder.parent)
 
     def _read_shard(self, file: Path) -> dict[TaskName, TaskResult]:
         """Return the results in a shard. Raises ValueError if it is damaged."""
@@ -79,6 +85,13 @@ class ResultCache:
         if shard.get("sum") != checksum(json.dumps(results)):
             raise UserError("the checksum does not match the results")
         return results
+
+
+def results_folder() -> Path | None:
+    """Return the parent folder of all caches; None if they are switched off. Raises as `cache_bytes` does."""
+    if cache_bytes() == 0:
+        return None
+    return Path(os.environ.get(FOLDER_VARIABLE) or user_cache_path(APP_NAME, appauthor=False) / "results").absolute()
 
 
 def cache_bytes() -> int:

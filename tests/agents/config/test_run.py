@@ -10,6 +10,7 @@ from allocenv.utils.errors import InputError
 SMALL_CONFIG = """
 problem = "vm"
 agent = "ppo"
+inherit = false
 seed = 3
 [params]
 n_pms = 5
@@ -28,7 +29,7 @@ def file(tmp_path):
     return path
 
 
-def test_entries_that_a_file_leaves_out_have_their_defaults(file):
+def test_entries_that_a_file_leaves_out_have_their_defaults_if_it_inherits_nothing(file):
     config = RunConfig.load(file)
 
     assert config.train == TrainConfig(200_000, n_envs=32, learning_rate=1.0, learning_rate_decay=True)
@@ -41,12 +42,12 @@ def test_entries_that_a_file_leaves_out_have_their_defaults(file):
 
 def test_a_run_is_named_after_its_file_and_seed(file):
     assert RunConfig.load(file).name == "small-seed3"
-    assert RunConfig.load(file, ["seed=4"]).folder("here").as_posix() == "here/vm/ppo/small-seed4"
-    assert RunConfig.load(file, ["name=mine"]).name == "mine"
+    assert RunConfig.load(file, {"seed": 4}).folder("here").as_posix() == "here/vm/ppo/small-seed4"
+    assert RunConfig.load(file, {"name": "mine"}).name == "mine"
 
 
 def test_a_written_config_reads_back_equal(file, tmp_path):
-    config = RunConfig.load(file, ["agent_params.target_kl=0.01", "params.objective='0.5*cpu:16 + 0.5*memory:64'"])
+    config = RunConfig.load(file, {"agent_params.target_kl": 0.01, "params.objective": "0.5*cpu:16 + 0.5*memory:64"})
 
     written = tmp_path / "config.toml"
     written.write_text(config.to_toml())
@@ -56,7 +57,7 @@ def test_a_written_config_reads_back_equal(file, tmp_path):
 
 def test_overrides_are_toml_values_or_else_strings(file):
     overrides = ["train.learning_rate=1e-4", "params.objective=cpu:32", "train.learning_rate_decay=true"]
-    config = RunConfig.load(file, overrides)
+    config = RunConfig.load(file, parse_assignments(overrides))
 
     assert config.train.learning_rate == 1e-4
     assert config.train.learning_rate_decay is True
@@ -66,7 +67,7 @@ def test_overrides_are_toml_values_or_else_strings(file):
 @pytest.mark.parametrize(
     ("override", "message"),
     [
-        ("train.learning_rat=1", r"--set: train.learning_rat: .*did you mean `learning_rate`"),
+        ("train.learning_rat=1", r"overrides: train.learning_rat: .*did you mean `learning_rate`"),
         ("agent_params.n_step=1", r"agent_params.n_step: .*did you mean `n_steps`"),
         ("params.n_pm=1", r"params.n_pm: .*did you mean `n_pms`"),
         ("sed=1", r"sed: .*did you mean `seed`"),
@@ -87,11 +88,11 @@ def test_overrides_are_toml_values_or_else_strings(file):
 )
 def test_a_wrong_entry_is_named_with_what_was_expected(file, override, message):
     with pytest.raises(ConfigError, match=message):
-        RunConfig.load(file, [override])
+        RunConfig.load(file, parse_assignments([override]))
 
 
 def test_parameters_that_the_problem_refuses_raise_a_config_error(file):
-    config = RunConfig.load(file, ["params.n_pms=0"])
+    config = RunConfig.load(file, {"params.n_pms": 0})
 
     with pytest.raises(ConfigError, match=r"n_pms from 1 to .*, got 0"):
         config.make_problem()
@@ -135,7 +136,7 @@ def test_a_value_out_of_range_is_refused(tmp_path, agent, override, message):
     path.write_text(f'problem = "vm"\nagent = "{agent}"')
 
     with pytest.raises(ConfigError, match=message):
-        RunConfig.load(path, [override]).make_problem()
+        RunConfig.load(path, parse_assignments([override])).make_problem()
 
 
 def test_any_toml_value_in_a_variant_reads_back_equal(tmp_path):

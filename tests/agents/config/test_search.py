@@ -52,7 +52,7 @@ def test_a_written_config_leaves_the_search_out(file, tmp_path):
     written.write_text(config.to_toml())
 
     assert "search" not in config.to_dict()
-    assert RunConfig.load(written, ["name=small-seed0"]) == config
+    assert RunConfig.load(written, {"name": "small-seed0"}) == config
     assert RunConfig.load(written).search == {}
 
 

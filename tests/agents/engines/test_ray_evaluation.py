@@ -66,7 +66,7 @@ def rows_in(folder):
 
 
 def shards_in(folder):
-    return list(Path(folder, "shards").glob("*/*.json"))
+    return list(folder.glob("*/*.json"))
 
 
 class Killer(threading.Thread):
@@ -96,7 +96,6 @@ def test_a_cluster_gives_the_results_of_one_process(evaluate_into, ray_options, 
     evaluate_into("ray", *arguments, *small_clusters, *ray_options)
 
     assert rows_in("ray") == rows_in("local")
-    assert not shards_in("ray")
 
 
 def test_a_cluster_gives_the_same_results_on_a_problem_with_a_hidden_future(evaluate_into, ray_options):
@@ -117,8 +116,8 @@ def test_a_cluster_gives_the_benchmark_scores_of_one_process(cluster, tmp_path):
     assert on_ray.scores()["two_stage"] == local.scores()["two_stage"]
 
 
-def test_a_killed_worker_is_replaced(evaluate_into, cluster, ray_options, local_rows):
-    killer = Killer("out", lambda: workers_of(cluster, "_run_in_worker"))
+def test_a_killed_worker_is_replaced(evaluate_into, cluster, ray_options, local_rows, result_cache):
+    killer = Killer(result_cache, lambda: workers_of(cluster, "_run_in_worker"))
     killer.start()
 
     evaluate_into("out", *VM_ARGUMENTS, *ray_options)
@@ -128,30 +127,31 @@ def test_a_killed_worker_is_replaced(evaluate_into, cluster, ray_options, local_
     assert rows_in("out") == local_rows
 
 
-def test_a_killed_driver_resumes_without_repeating_finished_tasks(evaluate_into, ray_options, local_rows):
+def test_a_killed_driver_resumes_without_repeating_finished_tasks(evaluate_into, ray_options, local_rows, result_cache):
     command = [*VM_COMMAND, *ray_options, "--out", "out"]
     driver = subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
-    wait_until(lambda: len(shards_in("out")) >= 2 or driver.poll() is not None)
+    wait_until(lambda: len(shards_in(result_cache)) >= 2 or driver.poll() is not None)
     driver.kill()
     driver.wait()
 
-    finished_tasks = [rows for shard in shards_in("out") for rows in json.loads(shard.read_text())["results"].values()]
+    shards = shards_in(result_cache)
+    finished_tasks = [rows for shard in shards for rows in json.loads(shard.read_text())["results"].values()]
     assert 2 <= len(finished_tasks) < N_TASKS
 
     out = evaluate_into("out", *VM_ARGUMENTS, *ray_options)
 
     assert f"{len(finished_tasks)} of {N_TASKS}." in " ".join(out.split())
     assert rows_in("out") == local_rows
-    assert not shards_in("out")
+    assert not any(shard.exists() for shard in shards)
 
     # A task that ran again would have another measured time.
     earlier_times = {row["wall"] for rows in finished_tasks for row in rows}
     assert earlier_times <= {row.wall for row in read_results(Path("out")).rows}
 
 
-def test_the_remaining_node_takes_over_from_a_killed_one(evaluate_into, cluster, ray_options, local_rows):
+def test_the_remaining_node_takes_over_from_a_killed_one(evaluate_into, cluster, ray_options, local_rows, result_cache):
     node = next(iter(cluster.worker_nodes))
-    killer = Killer("out", lambda: [raylet_of(node)])
+    killer = Killer(result_cache, lambda: [raylet_of(node)])
     killer.start()
 
     evaluate_into("out", *VM_ARGUMENTS, *ray_options)

@@ -133,18 +133,16 @@ def test_a_training_among_several_has_the_weights_and_the_verdict_that_it_has_al
 
 
 @pytest.mark.slow
-def test_seeds_get_the_weights_of_one_process_and_share_their_baselines(tiny_file, cli, monkeypatch):
-    monkeypatch.setenv("ALLOCENV_RESULT_CACHE_MB", "1")
+def test_seeds_get_the_weights_of_one_process_and_share_their_baselines(tiny_file, cli, result_cache):
     command = ("train", tiny_file(n_eval_episodes=1), "--seeds", 3)
-    cli(*command, "--processes", 1, "--out", "one")
-
     status, out, err = cli(*command, "--processes", 2, "--out", "two")
+    cli(*command, "--processes", 1, "--out", "one")
 
     assert (status, out.count("Finished: ")) == (0, 3)
     assert err.count("To watch the curves") == 1
     assert len(re.findall(r"(?m)^Training for", err)) == 3
     assert "agent at step" not in err  # the rows of several tables would alternate
-    assert len(list(Path("two").rglob("cache/*/*.json"))) == len(list(Path("one").rglob("cache/*/*.json"))) > 0
+    assert len(list(result_cache.glob("*/*.json"))) == 1  # for the one validation instance
     assert_same_weights("one", "two", n_runs=3)
 
 

@@ -7,14 +7,14 @@ import torch
 from stable_baselines3.common.logger import Logger
 
 from allocenv.agents.base import build_agent
-from allocenv.agents.config import RunConfig
+from allocenv.agents.config import RunConfig, parse_assignments
 from allocenv.agents.nn.soap import SOAP
 from allocenv.utils.errors import UserError
 
 
 def optimizer_of(agent, *assignments):
     """Return the class and the first learning rate of the optimiser that the agent trains with."""
-    config = RunConfig.load({"problem": "voting", "agent": agent}, assignments).for_acting()
+    config = RunConfig.load({"problem": "voting", "agent": agent}, parse_assignments(assignments)).for_acting()
     with closing(build_agent(config, config.make_problem(), Logger(None, []))) as trainable:
         optimizer = trainable.model.policy.optimizer
     return type(optimizer), optimizer.param_groups[0]["lr"]

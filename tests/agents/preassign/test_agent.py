@@ -30,6 +30,7 @@ SMALL_MISSION = {"n_entities": 25, "n_slots": 3, "n_tasks": 6, "horizon": 30}
 TINY_RUN = {
     "problem": "task",
     "agent": "preassign",
+    "inherit": False,
     "params": TINY_MISSION,
     "train": {"total_steps": 8, "n_envs": 4, "figures": False, "checkpoint_every": 4, "learning_rate": 3e-3},
     "agent_params": {"width": 16, "learning_starts": 8, "updates_per_round": 0.5},

@@ -51,7 +51,8 @@ def test_a_weight_without_a_gradient_is_named_once(name, prefix, tiny_agent, log
 )
 @pytest.mark.parametrize("problem", SMALL_PARAMS)
 def test_the_built_in_networks_get_no_warning(problem, agent, settings, log):
-    tables = {"problem": problem, "agent": agent, "params": SMALL_PARAMS[problem], "train": {"n_envs": 2}}
+    tables = {"problem": problem, "agent": agent, "inherit": False}
+    tables |= {"params": SMALL_PARAMS[problem], "train": {"n_envs": 2}}
     agent_params = {"n_steps": 4, "batch_size": 8, **settings}
     untrained_agent(RunConfig.load(tables, {"agent_params": agent_params})).run_iteration()
 

@@ -7,7 +7,7 @@ import numpy as np
 import pytest
 
 import allocenv
-from allocenv.agents.config import RunConfig
+from allocenv.agents.config import RunConfig, parse_assignments
 from allocenv.agents.files.model_cards import model_cards, weights_file
 from allocenv.agents.files.weights import read_exported
 from allocenv.agents.solvers.pretrained import _solver_name, pretrained_solvers
@@ -42,7 +42,7 @@ def test_a_model_card_names_a_command_that_trains_its_agent(name):
     program, command, config_name, *options = shlex.split(card["command"])
     assignments = [value for option, value in pairwise(options) if option == "--set"]
 
-    config = RunConfig.load(config_name, assignments)
+    config = RunConfig.load(config_name, parse_assignments(assignments))
 
     assert (program, command) == ("allocenv", "train")
     assert config.agent_params == RunConfig.from_dict(card["config"]).agent_params

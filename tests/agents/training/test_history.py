@@ -105,3 +105,14 @@ def test_a_fine_tuning_never_ends_behind_its_start_even_on_one_instance(costs, s
     train(config, tmp_path / "tuned", progress=False, evaluate_fn=evaluator_of([cost] for cost in costs))
 
     assert allocenv.load(tmp_path / "tuned").checkpoint.step == step
+
+
+@pytest.mark.slow
+def test_nor_does_it_after_a_resume(tiny, tmp_path):
+    train(tiny(total_steps=16), tmp_path / "start", progress=False)
+
+    for total_steps, costs in ((16, [2.0, 2.2]), (32, [2.1])):
+        config = replace(tiny(total_steps=total_steps, eval_every=16), init=str(tmp_path / "start"))
+        train(config, tmp_path / "tuned", progress=False, evaluate_fn=evaluator_of([cost] for cost in costs))
+
+    assert allocenv.load(tmp_path / "tuned").checkpoint.step == 0

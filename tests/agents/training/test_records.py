@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from allocenv.agents.config import RunConfig
+from allocenv.agents.config import RunConfig, parse_assignments
 from tests.support.own_files import copy_own_files
 
 pytestmark = pytest.mark.slow
@@ -71,6 +71,6 @@ def test_the_command_on_a_card_gives_the_config_of_its_run(cli):
     card = card_of(cli, "last")
     _, _, name, _, seed, *options = shlex.split(card["command"])
 
-    config = RunConfig.load(name, options[1::2], int(seed))
+    config = RunConfig.load(name, parse_assignments(options[1::2]), int(seed))
 
     assert config.recipe == RunConfig.from_dict(card["config"]).recipe

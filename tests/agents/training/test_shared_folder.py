@@ -2,7 +2,7 @@
 
 import pytest
 
-from allocenv.agents.config import RunConfig
+from allocenv.agents.config import RunConfig, parse_assignments
 from allocenv.agents.training.shared_folder import claim_shared_folder, find_shared_folder, setting_name
 
 
@@ -11,7 +11,7 @@ def chart_of(tmp_path):
     """A function that claims a config's folder, and returns the name of its charts."""
 
     def claim(name, *overrides):
-        config = RunConfig.load(name, overrides)
+        config = RunConfig.load(name, parse_assignments(overrides))
         folder = find_shared_folder(config, tmp_path)
         claim_shared_folder(config, folder)
         return setting_name(config.problem, folder)
@@ -29,4 +29,4 @@ def test_another_validation_is_named_after_what_differs(chart_of):
 
 def test_files_of_the_same_name_are_told_apart(chart_of):
     names = [chart_of("vm", f"params.source={folder}/my cluster.json") for folder in ("a", "b", "a")]
-    assert names == ["vm-source=my_cluster.json", "vm-source=my_cluster.json-2", "vm-source=my_cluster.json"]
+    assert names == ["vm-source=a_my_cluster.json", "vm-source=b_my_cluster.json", "vm-source=a_my_cluster.json"]

@@ -92,7 +92,7 @@ def test_a_config_trains_with_its_train_params_and_validates_without_them():
 
 
 def test_a_parameter_that_the_user_sets_holds_in_both_unless_training_gets_its_own():
-    config = RunConfig.load("vm/maskable_ppo", ["params.n_pms=7", "params.max_moves=9", "train_params.max_moves=2"])
+    config = RunConfig.load("vm/maskable_ppo", {"params.n_pms": 7, "params.max_moves": 9, "train_params.max_moves": 2})
 
     assert config.make_problem() == VMRescheduling(n_pms=7, max_moves=2)
     assert config.make_validation_problem() == VMRescheduling(n_pms=7, max_moves=9)

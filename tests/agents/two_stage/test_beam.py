@@ -23,7 +23,7 @@ UNLIMITED = SolverOptions(np.inf, np.random.default_rng(0))
 def setting(problem="vm", network="graph"):
     """Return an untrained policy, its problem, and some instances."""
     tables = {"problem": problem, "agent": "two_stage", "params": PARAMS[problem], "agent_params": {"network": network}}
-    agent = untrained_agent(RunConfig.load(tables).for_acting())
+    agent = untrained_agent(RunConfig.load(tables | {"inherit": False}).for_acting())
     return agent.policy(), agent.problem, agent.problem.validation_instances(8)
 
 

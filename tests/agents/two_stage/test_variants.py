@@ -16,6 +16,7 @@ def make_agent(**agent_params):
     tables = {
         "problem": "vm",
         "agent": "two_stage",
+        "inherit": False,
         "params": {"n_pms": 4, "max_moves": 4},
         "train": {"n_envs": 2, "total_steps": 8 * ROLLOUT_STEPS},
         "agent_params": {"n_steps": 4, "batch_size": 8, "n_epochs": 1, "ppo_variants": [GPUS], **agent_params},

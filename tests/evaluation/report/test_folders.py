@@ -1,5 +1,6 @@
 """`evaluate` saves its results beside the runs, and `compare` trusts no folder."""
 
+import os
 import shutil
 from dataclasses import replace
 from pathlib import Path
@@ -10,7 +11,9 @@ import allocenv
 from allocenv.evaluation.files.result_files import write_results
 from allocenv.evaluation.report.html import SavedEvaluation
 from allocenv.evaluation.report.merging import merge_comparable
+from allocenv.utils.processes.task_cache import SHARD_FORMAT, ResultCache
 from tests.support.shop import MALL, SHOP, Shop, train
+from tests.support.training import train_briefly
 
 SECRET = b"not,for,anyone,else"
 
@@ -76,3 +79,42 @@ def test_evaluations_share_a_table_only_if_their_problem_and_their_baselines_agr
 
     monkeypatch.setattr(Shop, "tax", 3.0)
     assert n_tables(first, evaluation(against="naive,rule")) == 2
+
+
+@pytest.mark.slow
+@pytest.mark.posix("named pipes")
+@pytest.mark.parametrize("name", ["run.json", "results.json", "checkpoints/*/*.json", "checkpoints/*/*.safetensors"])
+def test_no_command_opens_a_pipe_in_a_received_run(name, cli, tmp_path):
+    run = train().best.folder
+    os.mkfifo("pipe")
+    for file in list(run.glob(name)):
+        file.unlink()
+        file.symlink_to(tmp_path / "pipe")
+
+    for command in (("evaluate", run), ("compare", run), ("train", run / "config.toml")):
+        status, _, err = cli(*command)
+        assert status == 2
+        assert "a pipe" in err or "link that leaves" in err
+
+
+@pytest.mark.slow
+@pytest.mark.posix("symbolic links")
+def test_evaluate_saves_nothing_through_a_link(succeeds, tmp_path, caplog):
+    Path("elsewhere").mkdir()
+    (train().best.folder.parents[1] / "~evaluations").symlink_to(tmp_path / "elsewhere")
+
+    succeeds("evaluate", "runs", "--limit", 2)
+
+    assert not list(Path("elsewhere").iterdir())
+    assert "cannot be saved" in caplog.text
+
+
+@pytest.mark.slow
+def test_no_result_that_is_reused_lies_beside_the_runs(result_cache, succeeds, monkeypatch, tmp_path):
+    monkeypatch.setattr(ResultCache, "remove", lambda cache: None)  # as if the evaluation were killed at its end
+    monkeypatch.setattr("allocenv.problems.registry.is_edited_since_import", lambda: False)
+
+    succeeds("evaluate", train_briefly(), "--limit", 2, "--against", "naive")
+
+    assert len(list(result_cache.iterdir())) == 3  # the baselines of training and of evaluation, and the finished tasks
+    assert not [file for file in tmp_path.rglob("*.json") if SHARD_FORMAT in file.read_text("utf-8")]

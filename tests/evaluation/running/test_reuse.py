@@ -9,10 +9,10 @@ import pytest
 import allocenv
 from allocenv.agents.training.baselines import start_baselines
 from allocenv.agents.training.validation import Validation
-from allocenv.evaluation.running import reuse
 from allocenv.problems import registry
 from allocenv.problems.storage.simulator.devices import DEVICES, write_device
 from allocenv.problems.voting.problem import Voting
+from allocenv.utils.processes import task_cache
 from allocenv.utils.processes.task_cache import SIZE_VARIABLE, ResultCache, trim_caches
 from tests.support.machines import Machines
 
@@ -33,7 +33,7 @@ class Variant(Voting):
 def _with_cache(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     monkeypatch.delenv(SIZE_VARIABLE)
-    monkeypatch.setattr(reuse, "user_cache_path", lambda *_, **__: tmp_path / "cache")
+    monkeypatch.setattr(task_cache, "user_cache_path", lambda *_, **__: tmp_path / "cache")
     monkeypatch.setattr(registry, "is_edited_since_import", lambda: False)  # as it is while a developer works
 
 
@@ -97,9 +97,9 @@ def test_a_training_is_judged_against_todays_baselines():
 def test_the_same_switch_turns_off_the_cache_of_a_training(megabytes, is_stored, monkeypatch):
     monkeypatch.setenv(SIZE_VARIABLE, megabytes)
 
-    next(start_baselines(Validation(Voting(), 2), Path("baselines")))
+    next(start_baselines(Validation(Voting(), 2), task_cache.results_folder()))
 
-    assert Path("baselines").exists() == is_stored
+    assert Path("cache").exists() == is_stored
 
 
 def test_more_instances_give_the_rows_of_a_fresh_evaluation(monkeypatch):

@@ -45,7 +45,8 @@ def test_each_agent_has_a_row_and_the_legend_and_the_advice_come_once():
         "task rule 4.000 mine 3.000 ↑ – no clear difference 2",
         "Score: 0 is the naive method, and 1 the best heuristic. ± is half the 95 % interval.",
         "The objectives, where ↓ means that lower is better: cost (vm); value (task).",
-        "task: Use rule for now, since it is ahead on average.",
+        "vm: Use mine: it is 50.0% better than the heuristic rule.",
+        "task: Use the heuristic rule: your agent is 25.0% worse on average.",
         "More instances may show a difference: evaluate with --limit 10, or limit=10 in Python.",
     ]
 
@@ -60,11 +61,11 @@ def test_the_pretrained_agent_follows_the_users_and_both_have_a_score():
     assert "synthetic data" in legend
 
 
-@pytest.mark.parametrize(("costs", "advised"), [([1, 1], "the pretrained agent or rule"), ([0.5, 3], "rule")])
+@pytest.mark.parametrize(("costs", "advised"), [([1, 1], "the pretrained agent"), ([0.5, 3], "the heuristic rule")])
 def test_the_advice_names_the_pretrained_agent_only_if_it_beats_the_heuristic(costs, advised):
     results = results_of("vm", greedy=6 * [4], rule=6 * [2], mine=6 * [3], two_stage=3 * costs)
 
-    assert f"vm: Use {advised} for now" in str(together(results))
+    assert f"vm: Use {advised}" in str(together(results))
 
 
 def test_markdown_and_pandas_have_the_same_rows():
@@ -78,7 +79,7 @@ def test_markdown_and_pandas_have_the_same_rows():
 def test_a_problem_shows_its_parameters_only_if_it_has_several_settings():
     evaluations = together(VM, replace(VM, name_ending="-n_pms=20"), replace(TASK, name_ending="-n_tasks=5"))
 
-    assert [line.split()[0] for line in lines_of(evaluations) if "mine" in line] == ["vm", "vm-n_pms=20", "task"]
+    assert [line.split()[0] for line in lines_of(evaluations) if " mine " in line] == ["vm", "vm-n_pms=20", "task"]
 
 
 def test_without_an_agent_of_the_user_the_row_is_the_pretrained_one():

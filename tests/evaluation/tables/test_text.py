@@ -386,6 +386,7 @@ def test_the_terminal_has_only_the_legend_the_notes_that_matter_and_the_advice()
 
     assert str(results).rpartition("\n\n")[2].splitlines() == [
         "Score: 0 is greedy, and 1 is the best heuristic, rule. ± is half the 95 % interval. Read this.",
+        "Use the heuristic rule, which is simpler: your agent is 8.3% better, but that is not significant.",
         "More instances may show a difference: evaluate with --limit 15, or limit=15 in Python.",
     ]
     assert all(note in markdown_table(results) for note in ("Read this.", "A detail.", "are reused", "checkpoint"))

@@ -90,9 +90,10 @@ class TraceOptions:
     columns: str | None = None
 
     def read_group(self) -> tuple[Trace, ...]:
-        """Read the traces that the name stands for, and log what was skipped. Raises as `read` does."""
-        if self.name in GROUP_GENERATORS:
-            return tuple(self._read_known_trace(seed).trace for seed in range(TRACES_PER_GROUP))
+        """Read the traces of an entry of `source`, and log what was skipped. Raises as `read` does."""
+        if self.name in known_traces():
+            n_traces = TRACES_PER_GROUP if self.name in GROUP_GENERATORS else 1
+            return tuple(self._read_known_trace(seed).trace for seed in range(n_traces))
 
         result = self.read()
         if result.n_skipped:

@@ -2,14 +2,19 @@
 
 A file is a sequence of events in either byte order, each 48 bytes long plus a payload. Requests are the Q (queued)
 events that read or write data; in a file without any, they are later events. Each CPU writes its own buffer, so events
-are out of order; like blkparse, this reader sorts them by time.
+are out of order; like blkparse, this reader sorts them by time. Unless its output is piped, blktrace writes those
+buffers to one file per CPU, `sda.blktrace.0` and so on. Any one of these files stands for all of them.
 
 Source: linux/blktrace_api.h.
 """
 
+import os
+import re
 import struct
 from collections import defaultdict
-from collections.abc import Container, Iterator
+from collections.abc import Container, Iterator, Sequence
+from itertools import chain
+from pathlib import Path
 from typing import NamedTuple
 
 import numpy as np
@@ -36,6 +41,8 @@ REQUEST_EVENTS = {
     b"D": "The file has no queued requests (Q), so those issued to the device (D) are read.",
     b"C": "The file has only completed requests (C), so their times stand for those of their arrivals.",
 }
+
+_CPU_FILE = re.compile(r"(?P<device>.+)\.blktrace\.(?P<cpu>[0-9]+)(?P<compression>\.[a-z0-9]+)?")
 
 EVENT_LAYOUT = "IIQQIIIIIHH"  # the `struct` format of `Event`
 
@@ -76,11 +83,34 @@ def detect_byte_order(head: bytes) -> str | None:
     return None
 
 
+def files_of_recording(path: str) -> list[str]:
+    """Return the files of all CPUs that have recorded anything, given one of them. Any other path stands alone."""
+    own_name = _CPU_FILE.fullmatch(Path(path).name)
+    if own_name is None or not os.path.isfile(path):
+        return [path]
+
+    file_by_cpu = {}
+    for file in Path(path).parent.iterdir():
+        name = _CPU_FILE.fullmatch(file.name)
+        is_sibling = name and name.group("device", "compression") == own_name.group("device", "compression")
+        if name and is_sibling and read_head(str(file), MAGIC_BYTES):
+            file_by_cpu[int(name["cpu"])] = str(file)
+    return [file_by_cpu[cpu] for cpu in sorted(file_by_cpu)] or [path]
+
+
+def one_per_recording(paths: Sequence[str]) -> list[str]:
+    """Return the paths, with only one for all the files of a recording's CPUs."""
+    return list(dict.fromkeys(files_of_recording(path)[0] for path in paths))
+
+
 def read_blktrace(path: str, limit: int | None, errors: ErrorLog) -> FileContent:
     """Read the earliest `limit` reads and writes."""
+    files = files_of_recording(path)
+    events = chain.from_iterable(_read_events(file, errors) for file in files)
+
     rows_by_letter: defaultdict[bytes, list[tuple[int, ...]]] = defaultdict(list)
     n_events = 0
-    for n_events, event in enumerate(_read_events(path, errors), 1):
+    for n_events, event in enumerate(events, 1):
         letter = event.letter
         if letter == b"Q" or (letter and b"Q" not in rows_by_letter):  # later events would triple the memory
             is_write = bool(event.action & WRITE_FLAG)
@@ -92,7 +122,9 @@ def read_blktrace(path: str, limit: int | None, errors: ErrorLog) -> FileContent
     table = np.array(rows, np.uint64).reshape(-1, len(RawRequests._fields))
     by_time = np.argsort(table[:, RawRequests._fields.index("time")], kind="stable")
     requests = RawRequests._make(table[by_time[:limit]].T.astype(np.int64))
-    return FileContent(requests, UNITS, n_events - len(rows), REQUEST_EVENTS[letter])
+
+    merge_note = f"Merged the files of {len(files)} CPUs." if len(files) > 1 else ""
+    return FileContent(requests, UNITS, n_events - len(rows), f"{merge_note} {REQUEST_EVENTS[letter]}".strip())
 
 
 def _next_possible_event(data: bytes, start: int, magic: bytes) -> int:

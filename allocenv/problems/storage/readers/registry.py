@@ -12,7 +12,7 @@ from functools import partial
 from typing import Any, TypeAlias
 
 from allocenv.problems.storage.readers.archives import validate_single_trace
-from allocenv.problems.storage.readers.blktrace import read_blktrace
+from allocenv.problems.storage.readers.blktrace import files_of_recording, read_blktrace
 from allocenv.problems.storage.readers.detection import detect_format
 from allocenv.problems.storage.readers.event_logs import read_blkparse, read_iolog
 from allocenv.problems.storage.readers.exports import read_iotrace, read_wpa
@@ -32,6 +32,7 @@ from allocenv.problems.storage.readers.validation import (
 )
 from allocenv.problems.storage.simulator.trace import Trace
 from allocenv.utils.errors import InputError, UserError
+from allocenv.utils.files.names import data_name
 
 #: (path, the maximum number of requests or None, where to report invalid lines or records) -> the file's content
 Reader: TypeAlias = Callable[[str, int | None, ErrorLog], FileContent]
@@ -103,7 +104,7 @@ def read_requests(
     if columns is not None and format is not None:
         raise UserError(f"--columns: cannot be combined with --format, got {format!r}.")
 
-    path = os.fspath(path)
+    path = files_of_recording(os.fspath(path))[0]
     validate_single_trace(path)
     format, reader, header_note = _choose_reader(path, format, columns)
 
@@ -113,7 +114,7 @@ def read_requests(
     if len(requests.position) == 0 and errors.first_error is not None:
         raise errors.first_error
 
-    trace = build_trace(path, requests, content.units, name=os.path.basename(path).partition(".")[0])
+    trace = build_trace(path, requests, content.units, name=data_name(path))
     note = f"{header_note} {content.note}".strip()
     if sort:
         note = f"{note} {sort_warning(content.requests)}".strip()

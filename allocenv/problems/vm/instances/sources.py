@@ -18,6 +18,7 @@ from allocenv.problems.vm.instances.scheduled import ScheduledSource
 from allocenv.problems.vm.model import Dimensions, dimensions_of
 from allocenv.utils.errors import InputError, UserError
 from allocenv.utils.files.io import FileVersion, visible_entries
+from allocenv.utils.files.names import distinct_names
 from allocenv.utils.files.paths import data_file
 
 REAL_SNAPSHOTS = ("medium", "large")
@@ -184,7 +185,7 @@ def _read_source(paths: Sequence[Path]) -> FixedSource:
         if resources != first_resources:
             raise InputError(str(entry), "resources", resources, f"{first_resources}, as in {entries[0].name}")
 
-    return FixedSource(clusters, tuple(entry.name for entry in entries))
+    return FixedSource(clusters, tuple(distinct_names([entry.name for entry in entries], entries)))
 
 
 def _describe_resources(cluster: Cluster) -> str:

@@ -17,12 +17,14 @@ from allocenv.problems.voting.instances.samples import (
     from_lists,
     stack_padded,
 )
-from allocenv.problems.voting.readers.records import SampleRecord, parse_record, read_fields
+from allocenv.problems.voting.readers.records import FIELDS, SampleRecord, parse_record, read_fields, renamed
 from allocenv.utils.display.spelling import did_you_mean
 from allocenv.utils.errors import InputError
 from allocenv.utils.files.graders import GraderCheck
 from allocenv.utils.files.io import FileVersion, read_text
+from allocenv.utils.files.names import data_name
 from allocenv.utils.files.paths import data_file, has_data
+from allocenv.utils.files.tables import parse_columns
 from allocenv.utils.hashing import checksum
 
 #: The columns of `boinf`. It numbers the answers, and -1 means that a sample has none.
@@ -33,8 +35,8 @@ MATH_COLUMNS = {"question": "problem_id", "answer": "answer_cluster", "tokens": 
 KEY_DIGITS = 15  # hexadecimal digits that fit into a signed 64-bit integer
 
 
-def load_recordings(source: str | os.PathLike[str]) -> tuple[Recording, ...]:
-    """Return the recordings of a published data set or of a file.
+def load_recordings(source: str | os.PathLike[str], columns: str | None = None) -> tuple[Recording, ...]:
+    """Return the recordings of a published data set or of a file, whose `columns` may have other names than ours.
 
     Raises:
         MissingData: the published data set has not been downloaded.
@@ -46,7 +48,7 @@ def load_recordings(source: str | os.PathLike[str]) -> tuple[Recording, ...]:
         names = (SYNTHETIC, *PUBLISHED_FILES)
         raise InputError(name, "source", name, f"{', '.join(names)} or a file of samples{did_you_mean(name, names)}")
 
-    return _read_recordings(FileVersion.of(path.absolute()), is_published=name in PUBLISHED_FILES)
+    return _read_recordings(FileVersion.of(path.absolute()), columns, is_published=name in PUBLISHED_FILES)
 
 
 def default_source() -> str:
@@ -55,14 +57,15 @@ def default_source() -> str:
 
 
 @lru_cache(maxsize=4)
-def _read_recordings(version: FileVersion, is_published: bool) -> tuple[Recording, ...]:
+def _read_recordings(version: FileVersion, columns: str | None, is_published: bool) -> tuple[Recording, ...]:
     source = str(version.path)
-    default_dataset = version.path.name.partition(".")[0]
+    default_dataset = data_name(version.path)
+    column_of = parse_columns(columns, FIELDS, example="question=id,tokens=length")
 
     groups: dict[tuple[str, str], dict[str, list[SampleRecord]]] = defaultdict(lambda: defaultdict(list))
     grader_check = GraderCheck()
     for line, fields in read_fields(source, read_text(source)):
-        record = parse_record(source, line, _from_published_format(fields))
+        record = parse_record(source, line, _from_published_format(renamed(source, line, fields, column_of)))
         grader_check.validate(source, line, fields, group=(record.dataset, record.model, record.question))
         groups[record.dataset or default_dataset, record.model][record.question].append(record)
 

@@ -8,6 +8,7 @@ from allocenv.utils.errors import InputError
 from allocenv.utils.files.tables import read_json_lines, read_records
 
 REQUIRED_FIELDS = ("question", "answer", "tokens")
+FIELDS = (*REQUIRED_FIELDS, "correct", "score", "cut", "dataset", "model")
 MAX_SAMPLE_TOKENS = 10**8
 MAX_SCORE = 1e30  # scores are stored in 32 bits
 
@@ -35,11 +36,20 @@ def read_fields(source: str, text: str) -> Iterator[tuple[int, Mapping[str, obje
     return read_records(source, text)
 
 
+def renamed(source: str, line: int, cells: Mapping[str, object], column_of: Mapping[str, str]) -> Mapping[str, object]:
+    """Return a record with the columns of `--columns` under our names. Raises InputError if it lacks one."""
+    for column in column_of.values():
+        if column not in cells:
+            raise InputError(source, f"line {line}, fields", list(cells), f"{column}, which --columns names")
+    return {**cells, **{field: cells[column] for field, column in column_of.items()}}
+
+
 def parse_record(source: str, line: int, fields: Mapping[str, object]) -> SampleRecord:
     """Check and convert the fields of a record, which may be text or JSON values. Raises InputError."""
     for name in REQUIRED_FIELDS:
         if name not in fields:
-            raise InputError(source, f"line {line}, fields", list(fields), f"a field `{name}` for each sample")
+            expected = f"a field `{name}` for each sample. If it has another name, pass --columns {name}=NAME"
+            raise InputError(source, f"line {line}, fields", list(fields), expected)
     if fields["question"] in _EMPTY_VALUES:
         raise InputError(source, f"line {line}, question", fields["question"], "the question's id")
 

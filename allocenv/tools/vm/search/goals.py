@@ -1,11 +1,14 @@
 """Choosing a default objective for a snapshot, and validating the user's objective and goal."""
 
+from collections.abc import Collection
+
 import numpy as np
 
 from allocenv.core.solving.clock import counted
 from allocenv.core.solving.solver import SolverOptions
 from allocenv.problems.vm.cluster.cluster import Cluster
 from allocenv.problems.vm.cluster.units import UNITS, amount_text
+from allocenv.problems.vm.instances.sources import FixedSource
 from allocenv.problems.vm.problem import VMRescheduling
 from allocenv.problems.vm.reward.objective import CompiledObjective, Objective, objective_of, term_rows
 from allocenv.problems.vm.solvers.greedy import greedy
@@ -13,6 +16,7 @@ from allocenv.problems.vm.solvers.packing.drain import drain
 from allocenv.problems.vm.solvers.registry import SOLVERS
 from allocenv.tools.vm.plan.gpus import fill_obstacle
 from allocenv.tools.vm.plan.transfers import MIN_GAIN, compile_for
+from allocenv.tools.vm.search.gpu_models import keep_gpu_models
 from allocenv.tools.vm.search.scenarios import prepare_for_objective
 from allocenv.utils.errors import UserError
 
@@ -44,6 +48,28 @@ def default_objective(cluster: Cluster, max_moves: int) -> str:
     return STANDARD_CHUNK
 
 
+def planned_objective(problem: VMRescheduling, given: Collection[str]) -> dict[str, str]:
+    """Return the `default_objective` of a problem's snapshots as its parameter, unless the user has given one.
+
+    Raises:
+        UserError: the snapshots have different ones, or a chunk of the user's objective fits on no machine.
+    """
+    assert isinstance(problem.clusters, FixedSource)
+    snapshots = problem.clusters.clusters
+    if "objective" in given:
+        validate_chunks(snapshots[0], problem.objective, problem.compiled_objective, option="objective")
+        return {}
+
+    objectives = sorted({default_objective(keep_gpu_models(snapshot), problem.max_moves) for snapshot in snapshots})
+    if len(objectives) > 1 or (objectives == ["pending"] and len(snapshots) > 1):
+        raise UserError(
+            f"{problem.source}: `plan vm` would choose the objective {' or '.join(objectives)} for these snapshots, "
+            "but training needs a single one other than pending. Choose it, as in --set objective=empty, and pass the "
+            "same to `plan vm --objective`."
+        )
+    return {"objective": objectives[0]}
+
+
 def suggest_chunk(cluster: Cluster) -> str | None:
     """Return a chunk of cores that suits the cluster, as an objective; None if there is none.
 
@@ -64,14 +90,16 @@ def suggest_chunk(cluster: Cluster) -> str | None:
     return f"cpu:{int(fitting_demands.max()) / UNITS['cpu']:g}" if len(fitting_demands) else None
 
 
-def validate_chunks(cluster: Cluster, objective: str, compiled_objective: CompiledObjective) -> None:
+def validate_chunks(
+    cluster: Cluster, objective: str, compiled_objective: CompiledObjective, option: str = "--objective"
+) -> None:
     """Raise UserError if a chunk of the objective fits on no machine, even without VMs."""
     for i, term in enumerate(Objective.parse(objective).terms):
         capacities = cluster.capacity[term_rows(compiled_objective, i)]
         largest = int(capacities[:, cluster.active].max(initial=0))
         if largest < compiled_objective.term_chunk[i]:
             raise UserError(
-                f"--objective: expected a chunk that fits on a machine, got {term.resource}:{term.chunk:g}; "
+                f"{option}: expected a chunk that fits on a machine, got {term.resource}:{term.chunk:g}; "
                 f"the largest has {amount_text(term.resource, largest)}. Try {suggest_chunk(cluster)} or empty."
             )
 

@@ -1,0 +1,188 @@
+"""A config is built in layers: a built-in config, the fine-tuning recipe, the user's file, and the overrides.
+
+Each layer changes those below it in the same way, so a setting means the same in a file, a dictionary and `--set`.
+A file normally changes the built-in config of its problem and agent. Two kinds of file are their own bottom layer:
+
+- A copy of a built-in config, which says so with `copy_of`. Only its edits count as the user's settings, so it is
+  fine-tuned just as the original is.
+- A file with `inherit = false`, such as the config.toml of a run. Whatever it leaves out has its default.
+"""
+
+import os
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass, field, replace
+from typing import Any, NamedTuple, TypeAlias
+
+from allocenv.agents.config.catalog import config_names
+from allocenv.agents.config.errors import ConfigError
+from allocenv.agents.config.overrides import (
+    apply_override,
+    as_entries,
+    is_overridden,
+    read_overrides,
+    to_plain,
+    with_full_keys,
+)
+from allocenv.agents.config.resolving import (
+    ConfigTables,
+    drop_unsuited_rate,
+    is_agent,
+    read_config,
+    resolve_config,
+    split_agent,
+    with_agent,
+    with_problem,
+)
+from allocenv.agents.config.tables import get_table, read_value
+from allocenv.problems.registry import PROBLEMS, form_name, split_form, with_users_paths
+from allocenv.utils.code.provenance import is_command_line
+from allocenv.utils.display.spelling import did_you_mean
+
+COPY_OF = "copy_of"
+INHERIT = "inherit"
+
+#: A TOML file; a built-in config such as `vm/vmr2l`; a problem, alone or with an agent; or the tables of a file.
+ConfigSource: TypeAlias = str | os.PathLike[str] | Mapping[str, Any]
+
+
+class Layer(NamedTuple):
+    """Changes to a config by dotted key, and what error messages call their origin."""
+
+    source: str
+    entries: Mapping[str, Any]
+
+
+NO_CHANGES = Layer("", {})
+
+
+@dataclass(frozen=True)
+class ConfigLayers:
+    """The layers of a config, from the bottom up. Create them with `read`.
+
+    Args:
+        base: a built-in config, or a file that inherits nothing.
+        recipe: what `train --input` and `--init` add, by dotted key.
+        file: the settings in the user's file or dictionary.
+        overrides: those of `--set`.
+        stands_alone: whether the base is the user's own file, whose entries no recipe may change.
+    """
+
+    base: ConfigTables
+    recipe: Mapping[str, Any] = field(default_factory=dict)
+    file: Layer = NO_CHANGES
+    overrides: Layer = NO_CHANGES
+    stands_alone: bool = False
+
+    @classmethod
+    def read(cls, config: ConfigSource, overrides: Mapping[str, Any] | None) -> "ConfigLayers":
+        """Read a config and its overrides. Raises InputError if there is no such config, or a bare key is unknown."""
+        changes = Layer("--set" if is_command_line() else "overrides", read_overrides(overrides))
+
+        if not isinstance(config, Mapping) and not os.path.isfile(config):
+            return cls._on_built_in(os.fspath(config), NO_CHANGES, changes)
+
+        file = ConfigTables(to_plain(config), "config", "run") if isinstance(config, Mapping) else read_config(config)
+        problem, agent = (str(file.tables.get(key)) for key in ("problem", "agent"))
+        inherits = read_value(file.tables.get(INHERIT, True), bool, file.source, INHERIT)
+        is_known = split_form(problem)[0] in PROBLEMS and is_agent(agent)  # otherwise `RunConfig` says what is wrong
+
+        if inherits and is_known and COPY_OF not in file.tables:
+            entries = {key: value for key, value in file.tables.items() if key not in ("problem", "agent")}
+            layers = cls._on_built_in(f"{problem}/{agent}", Layer(file.source, as_entries(entries)), changes)
+            return replace(layers, base=layers.base._replace(source=file.source, short_name=file.short_name))
+
+        base = _for_problem(with_agent(file, _chosen(changes, "agent")), changes)
+        if inherits and is_known:
+            edits = _checked(Layer(file.source, _edits_of_copy(base)), base)
+            return cls(base, file=edits, overrides=_checked(changes, base))
+        return cls(base, overrides=_checked(changes, base), stands_alone=True)
+
+    @classmethod
+    def _on_built_in(cls, name: str, file: Layer, overrides: Layer) -> "ConfigLayers":
+        name = _with_form(name, {**file.entries, **overrides.entries})
+        base = _for_problem(resolve_config(name, _chosen(overrides, "agent")), overrides)
+        return cls(base, file=_checked(file, base), overrides=_checked(overrides, base))
+
+    @property
+    def settings(self) -> dict[str, Any]:
+        """What the user has changed in the base, by dotted key."""
+        return {**self.file.entries, **self.overrides.entries}
+
+    @property
+    def users_keys(self) -> Collection[str]:
+        """The dotted keys whose values the user has chosen."""
+        return {*self.settings, *(as_entries(self.base.tables) if self.stands_alone else ())}
+
+    def with_recipe(self, entries: Mapping[str, Any]) -> "ConfigLayers":
+        """Return the layers with further entries in the recipe. Those that the user has set are left out."""
+        users_keys = self.users_keys
+        defaults = {key: value for key, value in entries.items() if key not in users_keys}
+        return replace(self, recipe={**self.recipe, **defaults})
+
+    def source_of(self, key: str) -> str:
+        """Return the origin of an entry, for error messages."""
+        return self.overrides.source if is_overridden(key, self.overrides.entries) else self.base.source
+
+    def merged(self) -> dict[str, Any]:
+        """Return the tables of the config. Raises ConfigError if an entry has the wrong depth."""
+        tables: dict[str, Any] = to_plain(self.base.tables)
+        if not self.stands_alone and is_agent(str(tables.get("agent"))):
+            drop_unsuited_rate(tables, self.settings.get("agent_params.optimizer"))
+
+        layers = [self.recipe, self.file.entries, self.overrides.entries]
+        if any("params.source" in entries for entries in layers):
+            own_data = as_entries(get_table(tables, "own_data", self.base.source))
+            layers.insert(0, {key: value for key, value in own_data.items() if key.startswith("train_params.")})
+
+        for entries in layers:
+            # A parameter holds in training too, unless the same layer or a later one gives it another value there.
+            for name in list(get_table(tables, "train_params", self.base.source)):
+                if f"params.{name}" in entries:
+                    del tables["train_params"][name]
+            for dotted_key, value in entries.items():
+                apply_override(tables, dotted_key, to_plain(value))
+        return tables
+
+
+def _chosen(layer: Layer, key: str) -> str | None:
+    return str(layer.entries[key]) if key in layer.entries else None
+
+
+def _for_problem(config: ConfigTables, overrides: Layer) -> ConfigTables:
+    problem = _chosen(overrides, "problem")
+    return config if problem is None else config._replace(tables=with_problem(config.tables, problem))
+
+
+def _with_form(name: str, entries: Mapping[str, Any]) -> str:
+    """Return the name of a config for the form that the parameters choose, as `mode=migration` does for `storage`."""
+    problem, agent = split_agent(name)
+    if split_form(problem)[1] or problem not in PROBLEMS or (agent and not is_agent(agent)):
+        return name
+
+    params = {key.removeprefix("params."): value for key, value in entries.items()}
+    return form_name(problem, params) + name.removeprefix(problem)
+
+
+def _checked(layer: Layer, base: ConfigTables) -> Layer:
+    """Return a user's layer with full keys, and with existing paths in place of built-in sources of the same name."""
+    entries = with_full_keys(layer.entries, base.tables, layer.source)
+
+    problem, _ = split_form(str(base.tables.get("problem")))
+    for key in entries.keys() & {"params.source", "train_params.source"} if problem in PROBLEMS else ():
+        entries[key] = with_users_paths(PROBLEMS.find(problem), {"source": entries[key]})["source"]
+    return Layer(layer.source, entries)
+
+
+def _edits_of_copy(copy: ConfigTables) -> dict[str, Any]:
+    """Return the entries in which a copy differs from its built-in config."""
+    name = copy.tables[COPY_OF]
+    if name not in config_names():
+        expected = f"a built-in config from `allocenv list`{did_you_mean(str(name), config_names())}"
+        raise ConfigError(copy.source, COPY_OF, name, expected)
+
+    entries, original = as_entries(copy.tables), as_entries(read_config(name).tables)
+    edited_keys = {key for key, value in entries.items() if key not in original or original[key] != value}
+
+    # The file shows these beside an edited parameter, so they must stay in force.
+    edited_keys |= {f"train_{key}" for key in edited_keys if key.startswith("params.")}
+    return {key: value for key, value in entries.items() if key in edited_keys}

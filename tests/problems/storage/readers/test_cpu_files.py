@@ -1,0 +1,49 @@
+"""blktrace writes one file for each CPU. Together they are one trace."""
+
+import struct
+
+import numpy as np
+import pytest
+
+from allocenv.problems.storage.problem import Storage
+from allocenv.problems.storage.readers.blktrace import EVENT_LAYOUT, MAGIC
+from allocenv.problems.storage.readers.registry import read_requests
+from allocenv.utils.hashing import fingerprint
+
+N_REQUESTS = 300
+QUEUED_READ = 1 | 1 << 16
+
+
+def write_recording(prefix, cpus):
+    """Write the same requests, with each in the file of one of these CPUs. The other CPUs get empty files."""
+    sectors = 8 * np.random.default_rng(0).integers(200, size=N_REQUESTS)
+    contents = dict.fromkeys(range(max(cpus) + 1), b"")
+    for index, sector in enumerate(sectors):
+        cpu = cpus[index % len(cpus)]
+        event = (MAGIC, index, index * 10**6, sector, 4096, QUEUED_READ, 1, 8 << 20, cpu, 0, 0)
+        contents[cpu] += struct.pack(f"<{EVENT_LAYOUT}", *event)
+
+    for cpu, content in contents.items():
+        prefix.with_name(f"{prefix.name}.blktrace.{cpu}").write_bytes(content)
+
+
+@pytest.mark.parametrize("named_cpu", [0, 2, 11])
+def test_the_file_of_any_cpu_stands_for_the_whole_recording(named_cpu, tmp_path):
+    write_recording(tmp_path / "whole", [0])
+    write_recording(tmp_path / "sda", [1, 2, 11])
+
+    merged = read_requests(tmp_path / f"sda.blktrace.{named_cpu}")
+
+    assert fingerprint(merged.trace.requests) == fingerprint(
+        read_requests(tmp_path / "whole.blktrace.0").trace.requests
+    )
+    assert merged.note == "Merged the files of 3 CPUs."
+
+
+def test_a_folder_has_one_trace_for_each_device(tmp_path):
+    write_recording(tmp_path / "sda", [0, 1])
+    write_recording(tmp_path / "sdb", [1, 2])
+
+    traces = Storage(source=tmp_path).windows.traces
+
+    assert [(trace.name, len(trace)) for trace in traces] == [("sda", N_REQUESTS), ("sdb", N_REQUESTS)]

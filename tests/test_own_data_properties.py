@@ -1,0 +1,238 @@
+"""Properties of the whole path through a user's own files: `train --input`, `--init`, resume, `evaluate` and `compare`.
+
+The properties of the recommendation are in `tests/evaluation/test_recommendation.py`.
+"""
+
+import shutil
+from contextlib import contextmanager
+from dataclasses import replace
+from pathlib import Path
+from tempfile import mkdtemp
+
+import pytest
+from hypothesis import HealthCheck, Phase, example, given, settings
+from hypothesis import strategies as st
+
+import allocenv
+from allocenv.agents.config import config_names, find_config, format_assignments
+from allocenv.agents.config.layers import ConfigLayers
+from allocenv.agents.config.overrides import apply_override
+from allocenv.agents.config.toml import format_toml
+from allocenv.agents.engines.fine_tuning import adapt
+from allocenv.agents.loading.export import export_run
+from allocenv.cli.options import parse_settings
+from allocenv.evaluation.analysis.recommendation import recommend
+from allocenv.problems.registry import PROBLEMS, built_in_names, split_form
+from allocenv.tools.registry import planners_params
+from tests.support import own_inputs
+from tests.support.own_inputs import BRIEF
+
+every_problem = pytest.mark.parametrize("problem", built_in_names())
+
+#: What keeps the episodes of each problem short.
+SHORT_EPISODES = {
+    "vm": {"max_moves": 2},
+    "storage": {"episode": 20},
+    "storage/migration": {"episode": 20},
+    "task": {"step_limit": 20},
+    "missions": {},
+    "budget": {"passes": 0.25},
+    "voting": {"budget": 2},
+}
+
+names = st.from_regex(r"[a-zé][a-z0-9 ,.=é-]{0,8}[a-z0-9]", fullmatch=True).map("my {}".format)
+
+
+#: Examples that train take seconds. `.ci/run` has those that are written out, and `.ci/full` draws further ones.
+written_or_drawn = pytest.mark.parametrize(
+    "phase", [Phase.explicit, pytest.param(Phase.generate, marks=pytest.mark.long)], ids=["written", "drawn"]
+)
+
+
+def examples(number, phase=Phase.generate):
+    """Return the settings for so many examples. Each has a folder of its own, and is too slow to shrink."""
+    unchecked = [HealthCheck.function_scoped_fixture, HealthCheck.too_slow]
+    return settings(max_examples=number, phases=[phase], suppress_health_check=unchecked)
+
+
+@pytest.fixture(autouse=True)
+def _small_evaluations(monkeypatch):
+    monkeypatch.setattr("allocenv.evaluation.inputs.setting.BUILT_IN_TEST_INSTANCES", 0)
+    monkeypatch.setattr("allocenv.problems.budget.problem.INSTANCES_PER_SET", 3)
+    monkeypatch.setattr("allocenv.evaluation.running.run.draw_pictures", lambda *arguments: [])
+
+
+@contextmanager
+def in_new_folder(parent):
+    with pytest.MonkeyPatch.context() as patch:
+        patch.chdir(mkdtemp(dir=parent))
+        yield
+
+
+def write_input(problem, path, seed=0):
+    """Write the problem's kind of input: a log or a trace as a file, and six snapshots or days as a folder."""
+    name, _ = split_form(problem)
+    if name == "storage":
+        return own_inputs.write_trace(path, n_requests=300, seed=seed)
+    if name in ("budget", "voting"):
+        return (own_inputs.write_log if name == "budget" else own_inputs.write_samples)(path, seed=seed)
+
+    writers = {"vm": own_inputs.write_clusters, "task": own_inputs.write_task_files, "missions": own_inputs.write_days}
+    return writers[name](path, range(10 * seed, 10 * seed + 6))
+
+
+def train(problem, data, changes=(), **options):
+    overrides = BRIEF | SHORT_EPISODES[problem] | dict(changes)
+    return allocenv.train(problem, input=data, overrides=overrides, progress=False, **options)
+
+
+def figures_of(result):
+    (results,) = result.evaluations.values()
+    return result.best.validation, [row.objective for row in results.rows], results.origin
+
+
+def planned(config, overrides, data=None):
+    """Return the config with which `train` would start, apart from its name."""
+    return replace(adapt(ConfigLayers.read(config, overrides), data, planners_params).config, name="")
+
+
+@pytest.mark.slow
+@every_problem
+@written_or_drawn
+def test_renaming_or_moving_the_data_changes_no_figure(problem, phase, tmp_path):
+    with in_new_folder(tmp_path):
+        expected = figures_of(train(problem, write_input(problem, "plain")))
+
+    @examples(3, phase)
+    @given(path=st.lists(names, min_size=1, max_size=2).map("/".join))
+    @example(path=PROBLEMS[split_form(problem)[0]].built_in_sources[-1])
+    @example(path="a, b/model2.5,7b.v1")
+    def has_the_same_figures(path):
+        with in_new_folder(tmp_path):
+            assert figures_of(train(problem, write_input(problem, path))) == expected
+
+    has_the_same_figures()
+
+
+SETTINGS = st.fixed_dictionaries(
+    {},
+    optional={
+        "seed": st.integers(0, 9),
+        "train.total_steps": st.integers(1, 10**6),
+        "train.learning_rate": st.sampled_from([0.01, 0.005, 0.004, 0.0003]),  # some equal the built-in rate
+        "train.n_envs": st.sampled_from([4, 48]),
+        "agent_params.gamma": st.floats(0, 1),
+        "agent_params.optimizer": st.sampled_from(["adam", "soap"]),
+        "agent_params.optimizer_kwargs.weight_decay": st.floats(0, 1),
+    },
+)
+
+
+@pytest.mark.slow
+@every_problem
+@examples(8)
+@given(changes=SETTINGS, has_input=st.booleans())
+def test_a_file_a_dictionary_and_set_give_the_same_config(problem, changes, has_input, tmp_path):
+    name, form_params = split_form(problem)
+    params = {f"params.{key}": value for key, value in (form_params | SHORT_EPISODES[problem]).items()}
+    tables = {"problem": name, "agent": "two_stage"}
+    for dotted_key, value in (changes | params).items():
+        apply_override(tables, dotted_key, value)
+
+    with in_new_folder(tmp_path):
+        data = write_input(problem, "data") if has_input else None
+        file = own_inputs.write("mine.toml", [format_toml(tables)])
+
+        expected = planned(name, parse_settings(format_assignments(changes | params)), data)
+
+        assert planned(file, {}, data) == planned(tables, {}, data) == expected
+        assert (expected.init is not None) == has_input
+        assert expected.train.learning_rate == changes.get("train.learning_rate", expected.train.learning_rate)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", config_names())
+@examples(3)
+@given(changes=st.fixed_dictionaries({}, optional={"seed": st.integers(0, 9), "init": st.just("some/run")}))
+def test_a_copy_of_a_built_in_config_is_that_config(name, changes, tmp_path):
+    with in_new_folder(tmp_path):
+        copy = shutil.copy(find_config(name), "mine.toml")
+        original = planned(name, changes)
+
+        assert planned(copy, changes) == original
+        if "init" in original.own_data:
+            data = write_input(original.problem_name, "data")
+            assert planned(copy, changes, data) == planned(name, changes, data)
+
+
+@st.composite
+def two_rounds(draw):
+    """Draw the paths of two inputs that are easily confused, and how the second round follows the first."""
+    name = draw(names)
+    paths = draw(st.sampled_from([(f"north/{name}", f"south/{name}"), (f"{name}2.5-7b", f"{name}2.5-32b")]))
+    return {
+        "paths": paths,
+        "init": draw(st.sampled_from(["run", "checkpoint", "exported"])),
+        "resume": draw(st.booleans()),
+        "is_extended": draw(st.booleans()),
+    }
+
+
+@pytest.mark.slow
+@every_problem
+@written_or_drawn
+def test_no_ancestors_data_gets_a_verdict_and_no_run_or_result_is_lost(problem, phase, tmp_path):
+    @examples(3, phase)
+    @given(rounds=two_rounds())
+    @example(rounds={"paths": ("a/log", "b/log"), "init": "exported", "resume": False, "is_extended": True})
+    def holds(rounds):
+        with in_new_folder(tmp_path):
+            check_two_rounds(problem, rounds)
+
+    holds()
+
+
+def check_two_rounds(problem, rounds):
+    first_data, second_data = (write_input(problem, path, seed) for seed, path in enumerate(rounds["paths"]))
+    first = train(problem, first_data)
+    kept_files = {file: file.read_bytes() for file in Path("runs").rglob("*.json")}
+
+    init = first / "checkpoints/last" if rounds["init"] == "checkpoint" else first
+    if rounds["init"] == "exported":
+        init = export_run(first.best.folder, "best", "first", Path("sent"))
+    second = train(problem, second_data, init=init, resume=rounds["resume"])
+    if rounds["is_extended"]:
+        second = train(problem, second_data, {"train.total_steps": 64}, init=init)
+
+    for config in (first.best.config, second.best.config):
+        for seen in (config.make_problem(), config.make_validation_problem()):
+            results = allocenv.evaluate(second, instances=seen.validation_instances(2), against="naive,rule")
+            assert second.best.folder.name in (*results.warnings, *results.validated)
+            assert recommend(results).method is None
+
+    on_first_test = allocenv.evaluate(second, instances=first.best.data.test, against="naive,rule", save=True)
+    assert recommend(on_first_test).method is not None
+    assert {file: file.read_bytes() for file in kept_files} == kept_files
+
+    with pytest.raises(allocenv.UserError, match="holds a run on other data"):
+        train(problem, second_data, {"name": first.best.folder.name}, resume=False)
+    with pytest.raises(allocenv.UserError, match="would be lost"):
+        allocenv.evaluate(second, out=first.evaluations[first.best.problem].folder)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("order", ["ab", pytest.param("ba", marks=pytest.mark.long)])
+def test_compare_shows_every_evaluation_that_was_saved(order, tmp_path, succeeds):
+    with in_new_folder(tmp_path):
+        options = BRIEF | {"n_entities": 4, "n_tasks": 5}
+        runs = {
+            name: allocenv.train("missions", overrides=options | {"name": f"run-{name}", "train.n_envs": n_envs})
+            for name, n_envs in (("a", 2), ("b", 4))
+        }
+
+        for name in order:
+            succeeds("evaluate", runs[name], "--limit", 2, "--against", "naive,rule")
+        succeeds("evaluate", "missions", "--limit", 1, "--against", "random", "--out", runs["a"] / "inside")
+        succeeds("compare", "runs", "--markdown", "table.md")
+
+        assert all(f"| {row} " in Path("table.md").read_text("utf-8") for row in ("run-a", "run-b", "random"))
