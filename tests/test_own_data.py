@@ -9,7 +9,7 @@ import numpy as np
 import pytest
 
 import allocenv
-from allocenv.agents.config import RunConfig
+from allocenv.agents.config import RunConfig, format_assignments
 from allocenv.agents.config.catalog import find_config
 from allocenv.agents.config.layers import ConfigLayers
 from allocenv.agents.engines.fine_tuning import adapt
@@ -17,6 +17,7 @@ from allocenv.checker.leakage import TRAINED_ON_THESE
 from allocenv.core.instances.own_data import split_files
 from allocenv.problems.budget.readers.history import read_history
 from allocenv.problems.registry import REGISTRY
+from allocenv.problems.storage.own_data import BLOCK_REQUESTS
 from allocenv.tools.registry import planners_params
 from allocenv.utils.hashing import fingerprint
 from tests.support.machines import Machines
@@ -302,6 +303,34 @@ def test_a_second_round_is_compared_with_the_first_and_cannot_replace_it():
         train("missions", input="january", init=first, resume=False)
 
 
+@pytest.mark.slow
+def test_a_run_knows_its_input_by_any_path_and_takes_no_other_file_for_it(cli, fails):
+    run = train("storage", {"episode": 20}, input=write_trace(n_requests=300))
+    options = [f"--set={setting}" for setting in format_assignments(BRIEF | {"episode": 20})]
+
+    status, out, _ = cli("train", "storage", "--input", Path("trace.csv").absolute(), "--no-progress", *options)
+
+    assert status == 0
+    assert re.search(rf"Use .*Finished: {re.escape(os.fspath(run))}", out, re.S)
+
+    write_trace(n_requests=300, seed=1)
+    assert "trace.csv is not the test file" in fails("evaluate", run)
+    assert "holds a run on other data" in fails("train", "storage", "--input", "trace.csv", "--no-resume", *options)
+
+
+def test_a_run_from_the_pretrained_migration_agent_inherits_its_public_traces():
+    history = allocenv.load("storage_migration").training_record.data.history
+
+    assert len(history.training) == 4 * 20_000 // BLOCK_REQUESTS
+
+
+def test_a_column_that_may_hold_lengths_is_named():
+    log = write("log.csv", ["prompt_id,correct,rollouts,n_tok", "p,1,8,800"])
+
+    assert "--columns tokens=n_tok" in read_history(log).notes[0]
+    assert not read_history(log, "tokens=n_tok").notes
+
+
 def test_a_cluster_is_trained_for_the_objective_of_its_plan_with_a_network_that_suits_it(fails):
     config, notes = planned("vm", data=write_clusters())
 
@@ -320,6 +349,9 @@ def test_an_edited_copy_of_a_config_keeps_its_edits_and_gets_the_rest_of_the_rec
 
     assert (config.train.total_steps, config.train.eval_every, config.train.learning_rate) == (64, 8_192, 0.002)
     assert "offered" not in config.train_params
+
+    write(copy, [Path(copy).read_text().replace("total_steps = 40_960", "total_steps = 32")])
+    assert (planned(copy)[0].train.total_steps, planned(copy, data="log.csv")[0].train.total_steps) == (64, 32)
 
 
 @pytest.mark.parametrize(("problem", "name"), [("budget", "synthetic"), ("storage", "paging"), ("vm", "mixed")])

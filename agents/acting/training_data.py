@@ -65,6 +65,7 @@ class RunData:
         held_out: the part that `train --input` has set aside, in words.
         place: a hash of where the data lies.
         files: the checksum of each training and validation file, by its path.
+        test_files: those of the files with test data.
         content: a hash of the run's own data as it was read. It also covers files that others refer to.
         history: what the run and its ancestors have seen.
     """
@@ -75,6 +76,7 @@ class RunData:
     held_out: str = ""
     place: str = ""
     files: Mapping[str, str] = field(default_factory=dict)
+    test_files: Mapping[str, str] = field(default_factory=dict)
     content: str = ""
     history: DataHistory = DataHistory()
 
@@ -93,14 +95,14 @@ class RunData:
             sketches=tuple(filter(None, (sketch_of(own_data.parts(data)) for data in training_data))),
         )
 
-        is_flat = training_problem.instances_share_data  # a folder of logs or traces is read without its subfolders
-        files = [file for path in config.source_paths for file in _files_in(path, is_flat)]
+        test = config.test_files or (validation if validation and _holds_out_a_part(validation_problem) else ())
         return cls(
             train=train,
             validation=validation,
-            test=config.test_files or (validation if validation and _holds_out_a_part(validation_problem) else ()),
+            test=test,
             place=place_of_data([config.input] if config.input else [*train, *validation]),
-            files={file.as_posix(): checksum(file) for file in files},
+            files=file_checksums(type(training_problem), map(os.fspath, config.source_paths)),
+            test_files=file_checksums(type(training_problem), test),
             content=fingerprint((history.training, history.validation)),
             history=history | inherited,
         )
@@ -119,15 +121,27 @@ class RunData:
         return dict(params) if self.test in ((), self.validation) else {**params, "source": self.test}
 
     def is_same_as(self, other: "RunData") -> bool:
-        """Return whether two runs use the same data: in the same place, or moved without a change."""
-        has_same_files = bool(self.files) and sorted(self.files.values()) == sorted(other.files.values())
-        return self.place == other.place or has_same_files
+        """Return whether two runs use the same data. It may have been moved or edited, but not both, nor replaced."""
+        if not (self.files and other.files):
+            return self.place == other.place
+        if sorted(self.files.values()) == sorted(other.files.values()):
+            return True
+
+        training = set(self.history.training)
+        return self.place == other.place and not (training and training.isdisjoint(other.history.training))
 
 
 def place_of_data(names: Sequence[str]) -> str:
     """Return a hash of the locations of some data, however their paths are spelt; empty for none."""
     places = sorted({os.path.realpath(name) if os.path.exists(name) else name for name in names})
     return fingerprint(places) if places else ""
+
+
+def file_checksums(problem_class: type[Problem], names: Iterable[str]) -> dict[str, str]:
+    """Return the checksum of each of the user's files in these entries of a source, by its path."""
+    paths = [Path(name) for name in names if is_users_path(name, problem_class.built_in_sources)]
+    is_flat = problem_class.instances_share_data  # a folder of logs or traces is read without its subfolders
+    return {file.as_posix(): checksum(file) for path in paths for file in _files_in(path, is_flat)}
 
 
 def count_seen(problem: Problem, instances: Iterable[Instance], checksums: Collection[str]) -> int:

@@ -40,6 +40,7 @@ from allocenv.utils.display.spelling import did_you_mean
 
 COPY_OF = "copy_of"
 INHERIT = "inherit"
+OWN_DATA = "own_data."
 
 #: A TOML file; a built-in config such as `vm/vmr2l`; a problem, alone or with an agent; or the tables of a file.
 ConfigSource: TypeAlias = str | os.PathLike[str] | Mapping[str, Any]
@@ -87,7 +88,7 @@ class ConfigLayers:
         is_known = split_form(problem)[0] in PROBLEMS and is_agent(agent)  # otherwise `RunConfig` says what is wrong
 
         if inherits and is_known and COPY_OF not in file.tables:
-            entries = {key: value for key, value in file.tables.items() if key not in ("problem", "agent")}
+            entries = {key: value for key, value in file.tables.items() if key not in ("problem", "agent", INHERIT)}
             layers = cls._on_built_in(f"{problem}/{agent}", Layer(file.source, as_entries(entries)), changes)
             return replace(layers, base=layers.base._replace(source=file.source, short_name=file.short_name))
 
@@ -130,16 +131,17 @@ class ConfigLayers:
             drop_unsuited_rate(tables, self.settings.get("agent_params.optimizer"))
 
         layers = [self.recipe, self.file.entries, self.overrides.entries]
-        if any("params.source" in entries for entries in layers):
-            own_data = as_entries(get_table(tables, "own_data", self.base.source))
+        if any("params.source" in layer for layer in layers):
+            entries = (as_entries(tables) | self.settings).items()
+            own_data = {key.removeprefix(OWN_DATA): value for key, value in entries if key.startswith(OWN_DATA)}
             layers.insert(0, {key: value for key, value in own_data.items() if key.startswith("train_params.")})
 
-        for entries in layers:
+        for layer in layers:
             # A parameter holds in training too, unless the same layer or a later one gives it another value there.
             for name in list(get_table(tables, "train_params", self.base.source)):
-                if f"params.{name}" in entries:
+                if f"params.{name}" in layer:
                     del tables["train_params"][name]
-            for dotted_key, value in entries.items():
+            for dotted_key, value in layer.items():
                 apply_override(tables, dotted_key, to_plain(value))
         return tables
 
@@ -182,6 +184,9 @@ def _edits_of_copy(copy: ConfigTables) -> dict[str, Any]:
 
     entries, original = as_entries(copy.tables), as_entries(read_config(name).tables)
     edited_keys = {key for key, value in entries.items() if key not in original or original[key] != value}
+
+    # An entry that the user has edited under [own_data] too gets that value in fine-tuning.
+    edited_keys -= {INHERIT, *(key.removeprefix(OWN_DATA) for key in edited_keys if key.startswith(OWN_DATA))}
 
     # The file shows these beside an edited parameter, so they must stay in force.
     edited_keys |= {f"train_{key}" for key in edited_keys if key.startswith("params.")}

@@ -86,7 +86,7 @@ def with_full_keys(entries: Mapping[str, Any], tables: Mapping[str, Any], source
     Raises:
         ConfigError: a key without a dot is neither a top-level key nor a parameter.
     """
-    bare_keys = [key for key in entries if "." not in key and key not in (*TOP_LEVEL_KEYS, "inherit")]
+    bare_keys = [key for key in entries if "." not in key and key not in TOP_LEVEL_KEYS]
     known_keys = _dotted_keys({**tables, **entries}) if bare_keys else {}
     if not known_keys:
         return dict(entries)

@@ -6,7 +6,7 @@ A config's table [own_data] is its recipe for `--input`: the pretrained agent as
 
 import os
 from collections.abc import Callable, Collection, Mapping
-from contextlib import closing
+from contextlib import closing, suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import Any, NamedTuple, TypeAlias
@@ -92,13 +92,22 @@ def adapt(layers: ConfigLayers, data: str | None, planners_params: PlannersParam
 
 def _with_input(adapted: Adapted, data: str) -> Adapted:
     """Make all of the data the source, under one spelling of its path, so that any other resumes the same run."""
-    if not {"params.source", "train_params.source", "input"}.isdisjoint(adapted.layers.users_keys):
+    if not {"params.source", "train_params.source", "input", "test_files"}.isdisjoint(adapted.layers.users_keys):
         raise ArgumentError("`input`: it divides the data by itself, so set no source beside it.")
 
     problem, _ = split_form(str(adapted.layers.base.tables.get("problem")))
     if os.path.exists(data) and problem in PROBLEMS:
-        data = prefer_paths(Path(data).as_posix(), PROBLEMS.find(problem).built_in_sources)
+        data = prefer_paths(_shortest_spelling(data), PROBLEMS.find(problem).built_in_sources)
     return adapted.adding({"input": data, "params.source": data})
+
+
+def _shortest_spelling(path: str) -> str:
+    """Return an existing path from the working folder if it lies in there, and otherwise as it is."""
+    with suppress(ValueError, OSError):  # it is on another drive, or leads through a link
+        relative = Path(os.path.relpath(path))
+        if os.pardir not in relative.parts and relative.samefile(path):
+            return relative.as_posix()
+    return Path(path).as_posix()
 
 
 def _with_split(adapted: Adapted, planners_params: PlannersParams) -> Adapted:

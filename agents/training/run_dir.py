@@ -245,9 +245,11 @@ def _validate_same_run(folder: Path, config: RunConfig, data: RunData, restart: 
     _validate_config_file(folder)
 
     stored_data = recorded_data(folder) or data  # the manifest may be damaged
-    changed_file = _first_difference(data.files, stored_data.files)
-    if changed_file is not None or data.content != stored_data.content:
-        statement = f"{changed_file or 'the data'} has changed since this run began, so it cannot be resumed"
+    if sorted(data.files.values()) != sorted(stored_data.files.values()) or data.content != stored_data.content:
+        files, stored_files = data.files, stored_data.files
+        edited = [name for name in files.keys() & stored_files.keys() if files[name] != stored_files[name]]
+        change = f"{min(edited)} has changed" if edited else "the set of its data files has changed"
+        statement = f"{change} since this run began, so it cannot be resumed"
         advice = f"To keep the run, start a new one with --set name=NAME. To replace it, {restart}"
         raise ConfigError.saying(str(folder), f"{statement}. {advice}")
 

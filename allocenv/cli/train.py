@@ -8,6 +8,7 @@ import typer
 
 import allocenv
 from allocenv.cli.options import Address, Columns, Engine, Format, Overrides, Processes, parse_settings
+from allocenv.utils.display.console import report_console
 from allocenv.utils.display.shell import command_line
 
 OTHER_DATA = "OTHER_DATA"  # a placeholder in the suggested command
@@ -99,6 +100,8 @@ def train_command(
         typer.echo(str(interrupt))
         raise typer.Exit(EXIT_INTERRUPTED) from None
 
+    if input is not None and not progress:  # the answer is no part of the progress
+        result.print_verdicts(report_console())
     _print_next_step(result)
 
 

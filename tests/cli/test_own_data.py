@@ -49,7 +49,7 @@ def test_a_run_is_resumed_only_on_the_data_that_it_began_with(cli, fails):
     assert cli(*command)[0] == 0
 
     write_snapshots(cli, "days", [2])
-    assert "days/2.json has changed" in fails(*command)
+    assert "the set of its data files has changed" in fails(*command)
     assert cli(*command, "--no-resume")[0] == 0
 
 

@@ -60,11 +60,12 @@ def recommend(results: ResultData) -> Recommendation:
 
 def usable_methods(results: ResultData) -> list[MethodSummary]:
     """Return the valid methods that decide in one pass without knowing the future, best first."""
-    return [
+    usable = [
         summary
         for summary in summarize(results)
         if summary.valid and summary.kind in _EFFORT_BY_KIND and not kinds.is_search(summary.method, summary.kind)
     ]
+    return sorted(usable, key=lambda summary: (summary.objective.mean, summary.kind == kinds.NAIVE))
 
 
 def is_clearly_ahead(results: ResultData, first: MethodSummary, second: MethodSummary) -> bool:

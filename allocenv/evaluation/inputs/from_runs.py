@@ -6,13 +6,13 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from allocenv.agents.acting.training_data import RunData
+from allocenv.agents.acting.training_data import RunData, file_checksums
 from allocenv.agents.acting.training_record import TrainingRecord
 from allocenv.agents.config import RunConfig
 from allocenv.agents.files.runs import find_runs
 from allocenv.agents.files.sources import find_agent_files
 from allocenv.core.instances.instance_sets import SAMPLED_SETS, TEST, full_name
-from allocenv.core.instances.supply import is_supplied
+from allocenv.core.instances.supply import describe_source, is_supplied
 from allocenv.evaluation.inputs.setting import Instances
 from allocenv.problems.registry import PROBLEMS, spec_of, split_form, with_users_paths
 from allocenv.problems.unused_params import is_ignored_by_source
@@ -75,7 +75,7 @@ def params_on(instances: Instances, record: TrainingRecord, user_params: Mapping
     """Return a run's parameters under the user's. Its way of sampling is left out if the user names other data.
 
     Raises:
-        UserError: the user names no data, and that of the run's `--input` is missing.
+        UserError: the user names no data, and the run's own is missing or has changed.
     """
     problem_class = record.problem_class
     config = record.config
@@ -88,20 +88,40 @@ def params_on(instances: Instances, record: TrainingRecord, user_params: Mapping
         reading_params = {name: value for name, value in config.params.items() if name in spec.own_data.reading_params}
         run_params = evaluation_params(record.usable_config, record.data) | reading_params
         params = {name: value for name, value in run_params.items() if name not in left_out}
-    elif (
-        config.input is not None
-        and config.input not in problem_class.built_in_sources
-        and not os.path.exists(config.input)
-    ):
-        raise UserError(
-            f"{record.name} was trained on {config.input}, which is not found from this folder. "
-            "Evaluate it from the folder where you trained it, or name the data with --instances."
-        )
     elif instances.startswith(TEST):
+        _validate_test_files(record)
         params = evaluation_params(replace(config, params=record.data.test_params(config.params)), record.data)
     else:
+        _validate_input_exists(record)
         params = evaluation_params(config, record.data)
 
     if is_supplied(user_params.get("source")) or is_supplied(instances):
         params = {name: value for name, value in params.items() if name not in problem_class.generator_params}
     return params | with_users_paths(problem_class, user_params)
+
+
+def _validate_input_exists(record: TrainingRecord) -> None:
+    data = record.config.input
+    if data is None or data in record.problem_class.built_in_sources or os.path.exists(data):
+        return
+
+    test_data = "the data"
+    if record.config.test_files:
+        test_data = f"a folder with only the held-out files ({describe_source(record.config.test_files)})"
+    raise UserError(
+        f"{record.name} was trained on {data}, which is not found from this folder. "
+        f"Evaluate it from where that path is valid, or name {test_data} with --instances."
+    )
+
+
+def _validate_test_files(record: TrainingRecord) -> None:
+    """Raise UserError if the paths of a run's test data lead to other files than they did in training."""
+    _validate_input_exists(record)
+
+    stored, present = record.data.test_files, file_checksums(record.problem_class, record.data.test)
+    if present and present != stored:
+        name = min(name for name in stored.keys() | present.keys() if stored.get(name) != present.get(name))
+        raise UserError(
+            f"{name} is not the test file of {record.name}: it has changed, or the run was trained from another "
+            "folder. To evaluate the run on it anyway, name it with --instances."
+        )

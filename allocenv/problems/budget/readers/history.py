@@ -49,12 +49,14 @@ from allocenv.problems.budget.readers.formats import SUFFIXES, read_lines
 from allocenv.problems.budget.readers.questions import QuestionFields, merged_group_notes, name_questions
 from allocenv.problems.budget.readers.record import EMPTY_CELLS, LogRecord
 from allocenv.problems.budget.readers.turns import with_turns_joined
+from allocenv.utils.display.shell import command_line
 from allocenv.utils.errors import InputError, one_line
 from allocenv.utils.files.graders import GraderCheck, response_key
 from allocenv.utils.files.tables import parse_columns
 
 NO_SOURCE = ""
 MODEL_COLUMN = re.compile(r"(model|policy|checkpoint)(_(name|id|path|name_or_path))?", re.IGNORECASE)
+LENGTH_COLUMN = re.compile(r"(?<![a-z])(tok|toks|tokens|len|length)(?![a-z])", re.IGNORECASE)
 MIN_DISTINCT_RESPONSES = 5  # fewer, such as the letters of a multiple choice, repeat by chance
 NOISY_REWARDS_NOTE = (
     "Warning: the rewards vary within nearly every group, with no clear step between wrong and right. Success rates "
@@ -270,6 +272,13 @@ class _HistoryReader:
         notes = []
         if "reward" not in self.overrides:
             notes += reward_column_notes(self.source, self.headers)
+
+        header = self.headers[0]
+        if "tokens" not in header.column_of and (lengths := [*filter(LENGTH_COLUMN.search, header.columns)]):
+            option = command_line(f"tokens={lengths[0]}")
+            notes.append(
+                f"All rollouts count as equally long. If {lengths[0]} is their length, add --columns {option}."
+            )
 
         ids_are_texts = self.headers[0].column_of["prompt_id"] in PROMPT_TEXT_COLUMNS
         if ids_are_texts and self.has_steps and self.distinct_rewards:
