@@ -34,9 +34,11 @@ from allocenv.agents.config.resolving import (
     with_problem,
 )
 from allocenv.agents.config.tables import get_table, read_value
+from allocenv.agents.registry import agent_class
 from allocenv.problems.registry import PROBLEMS, form_name, split_form, with_users_paths
 from allocenv.utils.code.provenance import is_command_line
 from allocenv.utils.display.spelling import did_you_mean
+from allocenv.utils.errors import UserError
 
 COPY_OF = "copy_of"
 INHERIT = "inherit"
@@ -85,7 +87,7 @@ class ConfigLayers:
         file = ConfigTables(to_plain(config), "config", "run") if isinstance(config, Mapping) else read_config(config)
         problem, agent = (str(file.tables.get(key)) for key in ("problem", "agent"))
         inherits = read_value(file.tables.get(INHERIT, True), bool, file.source, INHERIT)
-        is_known = split_form(problem)[0] in PROBLEMS and is_agent(agent)  # otherwise `RunConfig` says what is wrong
+        is_known = _are_known(problem, agent)  # otherwise `RunConfig` says what is wrong
 
         if inherits and is_known and COPY_OF not in file.tables:
             entries = {key: value for key, value in file.tables.items() if key not in ("problem", "agent", INHERIT)}
@@ -144,6 +146,14 @@ class ConfigLayers:
             for dotted_key, value in layer.items():
                 apply_override(tables, dotted_key, to_plain(value))
         return tables
+
+
+def _are_known(problem: str, agent: str) -> bool:
+    """Return whether a problem and an agent exist. A user's classes are imported to find out."""
+    try:
+        return is_agent(agent) and bool(PROBLEMS.find(split_form(problem)[0]) and agent_class(agent))
+    except UserError:
+        return False
 
 
 def _chosen(layer: Layer, key: str) -> str | None:
