@@ -72,6 +72,7 @@ class ResultCache:
                 file.unlink()
 
         remove_if_empty(self.folder)
+        remove_if_empty(self.folder.parent)
 
     def _read_shard(self, file: Path) -> dict[TaskName, TaskResult]:
         """Return the results in a shard. Raises ValueError if it is damaged."""
