@@ -30,7 +30,8 @@ stage() {
     shift
 
     echo "=== $name"
-    { time TIMES=$records/$name.csv "$@" 2>&1; } 2>"$logs/$name.time" || { status=$? verdict=FAILED; }
+    # In a subshell, since this shell would also count the background jobs that end meanwhile.
+    (time TIMES=$records/$name.csv "$@" 2>&1) 2>"$logs/$name.time" || { status=$? verdict=FAILED; }
 
     read -r wall user system < <(tail -n 1 "$logs/$name.time")
     printf '=== %-12s %5d s  %5d CPU s  %s\n' "$name" "$wall" $((user + system)) "$verdict" | tee -a "$stage_times"

@@ -128,7 +128,7 @@ class _Wording:
         elif agent is None:
             yield f"Use {self._name(chosen)}, since your agent has invalid plans."
         elif agent.objective.mean == chosen.objective.mean:
-            yield f"Use {self._name(chosen)}, which is simpler: your agent has the same result."
+            yield f"Use {self._name(chosen)}, which is simpler: your agent ties with it, at a difference of 0%."
         elif agent.objective.mean > chosen.objective.mean:
             ending = "" if is_clearly_ahead(self.results, chosen, agent) else " on average"
             yield f"Use {self._name(chosen)}: your agent is {self._lead(agent, chosen, with_name=False)}{ending}."
