@@ -21,7 +21,7 @@ from allocenv.problems.registry import PROBLEMS, resolve_form
 from allocenv.utils.code.imports import import_path, validate_arguments
 from allocenv.utils.errors import UserError
 
-_READING_OPTIONS = ("columns", "format")  # the parameters that have a command-line option of their own
+READING_OPTIONS = ("columns", "format")  # the parameters that have a command-line option of their own
 _PLAIN_TYPES = (NoneType, bool, int, float, str, date, time, list, tuple, dict)
 
 
@@ -56,7 +56,7 @@ def read_problem_params(
     Raises:
         ConfigError: a key is unknown, or a value has the wrong type.
     """
-    for option in _READING_OPTIONS:
+    for option in READING_OPTIONS:
         if option in params and option not in get_type_hints(problem_class):
             statement = f"this problem takes no --{option}, since its files have a fixed layout. Leave it out"
             raise ConfigError.saying(source, statement, field=f"{table_name}.{option}")

@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Any
 
 from allocenv.agents.config import RunConfig
+from allocenv.agents.config.problem_params import READING_OPTIONS
 from allocenv.agents.files.runs import BASELINES_FOLDER
 from allocenv.core.instances.supply import source_names
 from allocenv.problems.registry import PROBLEMS, form_name, spec_of, split_form
@@ -22,7 +23,6 @@ SETTING_FILE = "setting.json"  # tells settings apart whose short names are equa
 MAX_NAME_LENGTH = 60
 MAX_VALUE_LENGTH = 32
 
-_READING_PARAMS = ("columns", "format")  # beside a source, they would crowd its name out
 _UNSAFE_CHARACTERS = re.compile(r"[^\w.,=~-]+")
 
 
@@ -53,7 +53,7 @@ def setting_name(problem: str, baselines_folder: Path) -> str:
 def name_ending(problem: str, changes: Mapping[str, Any]) -> str:
     """Return what a setting's name has after its problem's, such as `-n_pms=20`. A form's name has its parameters."""
     _, form_params = split_form(form_name(problem, changes))
-    left_out = {*form_params, *(_READING_PARAMS if "source" in changes else ())}
+    left_out = {*form_params, *(READING_OPTIONS if "source" in changes else ())}  # they would crowd the source out
     parts = [f"{name}={_short_text(value)}" for name, value in changes.items() if name not in left_out]
     ending = _UNSAFE_CHARACTERS.sub("_", f"-{','.join(parts)}") if parts else ""
     return ending[: MAX_NAME_LENGTH - len(BASELINES_FOLDER)]

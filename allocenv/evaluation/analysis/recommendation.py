@@ -1,6 +1,6 @@
 """Which method of an evaluation to use. `train`, `evaluate` and the report only put this result into words."""
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 from allocenv.core.reporting.decimals import decimals_to_show, format_number
@@ -42,13 +42,12 @@ def recommend(results: ResultData) -> Recommendation:
         return Recommendation(None, reason)
 
     usable = usable_methods(results)
-    best_by_effort = {_effort(summary): summary for summary in reversed(usable)}
+    best_by_effort = _best_by_effort(usable)
 
+    # A method that takes more effort has to be ahead of all simpler ones on average.
     candidates: list[MethodSummary] = []
     for _, summary in sorted(best_by_effort.items()):
-        if (
-            not candidates or summary.objective.mean < candidates[-1].objective.mean
-        ):  # more effort has to gain something
+        if not candidates or summary.objective.mean < candidates[-1].objective.mean:
             candidates.append(summary)
 
     for candidate in candidates:
@@ -73,7 +72,9 @@ def is_clearly_ahead(results: ResultData, first: MethodSummary, second: MethodSu
     difference = difference_between(results, first.method, second.method)
     if has_interval(results, first.method, second.method):
         return verdict(difference) == "better"
-    return -difference.mean > 0 and -difference.mean >= TIE_SHARE * abs(second.objective.mean)
+
+    lead = -difference.mean
+    return lead > 0 and lead >= TIE_SHARE * abs(second.objective.mean)
 
 
 def describe_recommendation(results: ResultData, names: Mapping[str, str] | None = None) -> str:
@@ -106,6 +107,11 @@ def _effort(summary: MethodSummary) -> int:
     return _INITIAL if summary.method == INITIAL else _EFFORT_BY_KIND[summary.kind]
 
 
+def _best_by_effort(usable: Sequence[MethodSummary]) -> dict[int, MethodSummary]:
+    """Return the best method at each level of effort, given the methods from best to worst."""
+    return {_effort(summary): summary for summary in reversed(usable)}
+
+
 class _Wording:
     """The sentences that name a chosen method, and say by how much it differs from the one that matters."""
 
@@ -113,7 +119,7 @@ class _Wording:
         self.results = results
         self.chosen = chosen
         self.names = names
-        self.best_by_effort = {_effort(summary): summary for summary in reversed(usable_methods(results))}
+        self.best_by_effort = _best_by_effort(usable_methods(results))
 
     def sentences(self) -> Iterator[str]:
         chosen, agent = self.chosen, self.best_by_effort.get(_NEW)
