@@ -100,3 +100,12 @@ def test_train_evaluate_and_the_report_give_the_same_advice():
     assert sentence in printed_text(lambda console: print_answer(console, results, "two files", {"mine": "runs/mine"}))
     assert sentence in str(results)
     assert sentence in render_report([SavedEvaluation(results, Path())])
+
+
+@pytest.mark.parametrize("rules", [("rule",), ()])
+def test_the_answer_has_a_caution_only_if_the_setting_has_no_heuristic(rules):
+    results = replace(results_of(greedy=[150], mine=[80], **{rule: [100] for rule in rules}), rules=rules)
+
+    answer = printed_text(lambda console: print_answer(console, results, "one file", {}))
+
+    assert ("no reference heuristic" in answer) == (not rules)

@@ -14,6 +14,11 @@ from allocenv.evaluation.tables.columns import NO_VALUE, name_cell, objective_ce
 from allocenv.evaluation.tables.text import cautions, describe_warnings, wrap_sentences
 from allocenv.utils.display.console import print_lines, summary_table
 
+NO_HEURISTIC = (
+    "Caution: these settings have no reference heuristic, so a better method may be missing from the table. "
+    "To compare all methods, evaluate the run with --against all."
+)
+
 
 def print_answer(console: Console, results: Results, held_out: str, names: Mapping[str, str]) -> None:
     """Print the recommendation and the table.
@@ -43,7 +48,7 @@ def print_answer(console: Console, results: Results, held_out: str, names: Mappi
     console.print(table)
 
     warnings = [f"Warning: {warning}" for warning in describe_warnings(results)]
-    print_lines(console, [uncertainty, *cautions(results), *warnings])
+    print_lines(console, [uncertainty, *cautions(results), *([] if results.rules else [NO_HEURISTIC]), *warnings])
 
 
 def _row(results: Results, summary: MethodSummary, baseline: MethodSummary) -> list[str]:
