@@ -223,7 +223,7 @@ def test_a_problem_alone_names_its_two_stage_agent_and_maskable_ppo_has_a_config
 
 @every_problem
 def test_all_configs_of_an_environment_validate_as_evaluate_does_by_default(name):
-    environments = [{}, *REGISTRY[name].forms.values()]
+    environments = REGISTRY[name].environments.values()
 
     for config_name in configs_for_problem(name):
         config = RunConfig.load(config_name)

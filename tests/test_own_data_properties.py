@@ -35,6 +35,7 @@ SHORT_EPISODES = {
     "storage": {"episode": 20},
     "storage/migration": {"episode": 20},
     "task": {"step_limit": 20},
+    "task/members": {"step_limit": 20},
     "missions": {},
     "budget": {"passes": 0.25},
     "voting": {"budget": 2},

@@ -100,7 +100,7 @@ def test_the_example_on_the_page_of_a_problem_runs(problem):
 
 
 def test_the_front_page_names_every_environment():
-    names = {name for entry in REGISTRY.values() for name in (entry.env_name, *entry.forms)}
+    names = {name for entry in REGISTRY.values() for name in entry.environments}
 
     assert set(re.findall(r"[A-Z]\w+-v\d+", (ROOT / "README.md").read_text("utf-8"))) == names
 

@@ -13,7 +13,7 @@ from allocenv.agents.files.checkpoint import read_checkpoint
 from allocenv.agents.files.sources import find_agent_files, source_hint
 from allocenv.agents.files.weights import Weights, match_weights, read_exported
 from allocenv.agents.nn.random_state import preserve_rng_state
-from allocenv.agents.registry import agent_class
+from allocenv.agents.registry import agent_class, base_agent
 from allocenv.agents.sb3.base import SB3Agent
 from allocenv.agents.sb3.model import SB3Model
 from allocenv.agents.training.run_dir import exported_data, find_checkpoint, recorded_data
@@ -22,7 +22,7 @@ from allocenv.checker.check import check_environment
 from allocenv.checker.features import feature_notes
 from allocenv.core import Problem
 from allocenv.core.problem.subclasses import changes_observation
-from allocenv.problems.registry import PROBLEMS, built_in, is_user_defined
+from allocenv.problems.registry import PROBLEMS, built_in, is_user_defined, spec_of
 from allocenv.utils.display.log import warn_once
 from allocenv.utils.errors import UserError
 from allocenv.utils.files.io import validate_ordinary_files
@@ -47,6 +47,11 @@ def dry_run(config: RunConfig, problem: Problem, is_resumed: bool, build_agent_f
     """
     _reject_unused_settings(config)
     _reject_unused_changes(config, type(problem))
+
+    training_advice = spec_of(problem).training_advice
+    discount = getattr(config.agent_params, "gamma", 1.0)
+    if training_advice is not None and (advice := training_advice(problem, base_agent(config.agent), discount)):
+        warn_once(f"Warning: {advice}")
 
     if is_user_defined(type(problem)):
         with preserve_rng_state():

@@ -94,7 +94,7 @@ def _page(name: str) -> str:
 
 def _forms(name: str) -> Mapping[str, Mapping[str, Any]]:
     """Return the parameters of a built-in problem's further environments by their names."""
-    return REGISTRY[name].forms if name in REGISTRY else {}
+    return dict(REGISTRY[name].forms.values()) if name in REGISTRY else {}
 
 
 def _describe_scale(heading: str, problem: Problem) -> str:

@@ -36,6 +36,13 @@ from allocenv.utils.errors import UserError
 from allocenv.utils.hashing import checksum, fingerprint
 
 
+class Form(NamedTuple):
+    """A form of a built-in problem."""
+
+    env_name: str  # the Gymnasium id, without the namespace
+    params: Mapping[str, Any]  # the parameters that select it
+
+
 class BuiltInProblem(NamedTuple):
     """A registry entry. Classes and specs are given as `module:name`, so that listing them imports nothing."""
 
@@ -43,7 +50,12 @@ class BuiltInProblem(NamedTuple):
     spec_path: str
     env_name: str  # the Gymnasium id, without the namespace
     summary: str  # the decision, in one sentence
-    forms: Mapping[str, Mapping[str, Any]] = {}  # further Gymnasium ids, with the parameters that each one sets
+    forms: Mapping[str, Form] = {}  # by the part of their name that follows the slash
+
+    @property
+    def environments(self) -> dict[str, Mapping[str, Any]]:
+        """The parameters that each of the problem's Gymnasium ids sets, beginning with the default one."""
+        return {self.env_name: {}, **dict(self.forms.values())}
 
 
 REGISTRY = {
@@ -58,13 +70,14 @@ REGISTRY = {
         spec_path="allocenv.problems.storage.spec:SPEC",
         env_name="HybridStorage-v6",
         summary="Choose which data lies on the small, fast device.",
-        forms={"StorageMigration-v4": {"mode": "migration"}},
+        forms={"migration": Form("StorageMigration-v4", {"mode": "migration"})},
     ),
     "task": BuiltInProblem(
         class_path="allocenv.problems.task.problem:TaskAllocation",
         spec_path="allocenv.problems.task.spec:SPEC",
         env_name="TaskAllocation-v2",
         summary="Form teams of entities for tasks, and decide when to wait.",
+        forms={"members": Form("TaskMembers-v0", {"action": "member"})},
     ),
     "missions": BuiltInProblem(
         class_path="allocenv.problems.missions.problem:Missions",
@@ -333,14 +346,14 @@ def register_environments() -> None:
     import gymnasium
 
     for name, entry in REGISTRY.items():
-        for env_name, params in {entry.env_name: {}, **entry.forms}.items():
+        for env_name, params in entry.environments.items():
             gymnasium.register(f"allocenv/{env_name}", kwargs={"problem": name, **params}, **ENTRY_POINTS)
 
 
 def _forms(problem: str | None) -> dict[str, Mapping[str, Any]]:
     """Return the parameters of a built-in problem's forms by the endings of their names, such as `/migration`."""
-    all_params = REGISTRY[problem].forms.values() if problem else ()
-    return {"/" + "_".join(params.values()): params for params in all_params}
+    forms = REGISTRY[problem].forms if problem else {}
+    return {f"/{name}": form.params for name, form in forms.items()}
 
 
 def _class_path(name: str) -> str | None:

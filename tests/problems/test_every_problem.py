@@ -22,7 +22,7 @@ MAX_FEATURE = 10
 
 # Each problem is created once, so that it loads its data only once.
 CASES = {name: problem_class() for name, problem_class in PROBLEMS.items()}
-CASES |= {form: PROBLEMS[name](**params) for name, entry in REGISTRY.items() for form, params in entry.forms.items()}
+CASES |= {form: PROBLEMS[name](**params) for name, entry in REGISTRY.items() for form, params in entry.forms.values()}
 CASES["task by entities"] = PROBLEMS["task"](action="entity")
 
 every_problem = pytest.mark.parametrize("problem", CASES.values(), ids=CASES)

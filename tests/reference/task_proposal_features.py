@@ -88,7 +88,7 @@ def forecast(params, state, instance):
     """Return what the tasks without a team are expected to earn."""
     model = state.model
     phase = model.phase[0, : instance.slots]
-    bounds = state.proposals.task_bound[0]
+    bounds = state.model.task_bound[0]
 
     current_bounds = list(bounds[model.next_task[0] : instance.n_tasks])
     for task_bin in np.flatnonzero(phase == OPEN):

@@ -51,7 +51,7 @@ def small_case(env_name, **params):
     return Case(f"allocenv/{env_name}", SMALL_PARAMS.get(name_without_version, {}) | params)
 
 
-MASKED_CASES = {name: small_case(name) for entry in REGISTRY.values() for name in (entry.env_name, *entry.forms)}
+MASKED_CASES = {name: small_case(name) for entry in REGISTRY.values() for name in entry.environments}
 PAIR_CASES = {
     f"{entry.env_name} with pairs": small_case(entry.env_name, two_step=False)
     for name, entry in REGISTRY.items()

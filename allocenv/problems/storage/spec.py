@@ -7,14 +7,27 @@ from allocenv.problems.storage.instances.sources import REAL_TRACES, known_trace
 from allocenv.problems.storage.own_data import OWN_DATA
 from allocenv.problems.storage.problem import Storage
 from allocenv.problems.storage.report import REPORT
+from allocenv.problems.storage.reward.reward import SAVING
 from allocenv.problems.storage.simulator.devices import DEVICES, Device
 from allocenv.problems.storage.solvers.online import ONLINE_LEARNERS
 from allocenv.problems.storage.solvers.registry import DESCRIPTIONS, OPEN_LOOP_POLICIES, solvers_for
+
+MIN_DISCOUNT_FOR_SAVING = 0.5
 
 
 def _describe_device(device: Device) -> str:
     latencies = f"read {device.read_us:g} us, write {device.write_us:g} us per page"
     return f"{latencies}, moving head" if device.seek_us else latencies
+
+
+def training_advice(problem: Storage, agent: str, discount: float) -> str:
+    """Return a warning if the discount factor suits only the default reward, which includes all later effects."""
+    if problem.reward != SAVING or discount >= MIN_DISCOUNT_FOR_SAVING:
+        return ""
+    return (
+        f"with reward=saving, a decision pays off many steps later, so gamma={discount:g} hides most of its benefit. "
+        "Set agent_params.gamma=0.99, or train the config storage/saving."
+    )
 
 
 #: The tables that `allocenv list storage --details` prints.
@@ -43,5 +56,6 @@ SPEC = ProblemSpec(
     origins=dict.fromkeys([*REAL_SETS, *REAL_TRACES], origin.REAL),
     catalogue=CATALOGUE,
     own_data=OWN_DATA,
+    training_advice=training_advice,
     report=REPORT,
 )

@@ -31,13 +31,11 @@ class Proposals(NamedTuple):
 
     is_legal: Annotated[BoolArray, "B T"]  # a team is proposed: it is profitable and finishes within the horizon
     features: Annotated[FloatArray, "B T F"]  # see `teams/features.py`; 0 where no team is proposed
-    task_bound: Annotated[Array, "B Q"]  # the most that each task can earn before it decays
-    service_time: Annotated[Array, "B"]  # see `reward.py`
 
 
 def empty_proposals(n_rows: int, shape: Shape) -> Proposals:
     """Return arrays without proposals."""
-    return allocate_arrays(Proposals, B=n_rows, T=shape.bins, Q=shape.tasks, F=N_FEATURES)
+    return allocate_arrays(Proposals, B=n_rows, T=shape.bins, F=N_FEATURES)
 
 
 @kernel
@@ -99,7 +97,7 @@ def step(
 
         # Wait, or send the proposed team.
         if is_legal and not state.is_over[row]:
-            forecast_before = forecast(params, state, proposals.task_bound, proposals.service_time[row], row)
+            forecast_before = forecast(params, state, row, as_index(NO_BIN), 0.0)
             net_value = 0.0
             if task_bin == wait:
                 task_bin = as_index(NO_BIN)
@@ -115,7 +113,7 @@ def step(
                 task_bin = as_index(NO_BIN)
                 advance(params, state, row)
 
-            forecast_after = forecast(params, state, proposals.task_bound, proposals.service_time[row], row)
+            forecast_after = forecast(params, state, row, as_index(NO_BIN), 0.0)
             reward = team_reward(state, row, net_value, forecast_before, forecast_after)
 
         state.steps_left[row] -= 1

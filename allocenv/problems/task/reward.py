@@ -1,7 +1,7 @@
 """The rewards of task allocation, in units of the mean task value.
 
-With `action="entity"`, a task's net value is paid when the task is done. With teams as actions, a reward is the net
-value of the team that was sent, plus the change in a forecast of what the unserved tasks will still earn.
+With `action="entity"`, a task's net value is paid when the task is done. With teams or members as actions, a reward
+is the net value of any team that has just left, plus the change in a forecast of what the other tasks will still earn.
 
 Both add up to the net value, the second minus a constant (potential-based shaping: Ng et al., ICML 1999). The second
 has no delay: waiting costs something at once, because values decay and the remaining tasks have less
@@ -10,7 +10,7 @@ time. If that loss came only at the horizon, an agent that discounts it would le
 
 import numpy as np
 
-from allocenv.core import Array, Outcome
+from allocenv.core import Outcome
 from allocenv.jit import kernel
 from allocenv.problems.task.instance import TaskInstance
 from allocenv.problems.task.params import Params, travel_times
@@ -26,7 +26,7 @@ def write_entity_outcome(state: State, row: int, net_before: float, out: Outcome
 
 @kernel
 def team_reward(state: State, row: int, team_net_value: float, forecast_before: float, forecast_after: float) -> float:
-    """Return the reward for sending a team that will earn this net value, which is 0 for waiting."""
+    """Return the reward for an action that sends a team which will earn this net value; 0 if it sends none."""
     reward: float = (team_net_value - forecast_before + forecast_after) / state.reward_scale[row]
     return reward
 
@@ -38,7 +38,7 @@ def service_time(params: Params, instance: TaskInstance) -> float:
 
 
 @kernel
-def forecast(params: Params, state: State, task_bound: Array, typical_time: float, row: int) -> float:
+def forecast(params: Params, state: State, row: int, forming_bin: int, forming_finish: float) -> float:
     """Return the net value that the tasks without a team are expected to earn.
 
     It is a fraction of their upper bounds: the chance that a service of exponential duration fits into the time that
@@ -47,30 +47,34 @@ def forecast(params: Params, state: State, task_bound: Array, typical_time: floa
     Args:
         params: the constants of time and travel.
         state: the running instances.
-        task_bound: the most that each task can earn before it decays, [B, Q].
-        typical_time: the instance's `service_time`.
         row: the row of the instance.
+        forming_bin: a bin whose team is still forming, but counts as having left; or NO_BIN.
+        forming_finish: when that team is expected to finish.
     """
     n_unserved = state.n_tasks[row] - state.next_task[row]
     total_bound = 0.0
     for task in range(state.next_task[row], state.n_tasks[row]):
-        total_bound += task_bound[row, task]
+        total_bound += state.task_bound[row, task]
 
     time_left = params.horizon - state.now[row]
     bin_time_left = 0.0
     for task_bin in range(state.n_bins[row]):
+        if task_bin == forming_bin:
+            bin_time_left += params.horizon - forming_finish
+            continue
+
         is_closed = state.phase[row, task_bin] == CLOSED
         bin_time_left += params.horizon - state.finish_time[row, task_bin] if is_closed else time_left
 
         if state.phase[row, task_bin] == OPEN:
             task = state.bin_task[row, task_bin]
             value_left = state.bin_value[row, task_bin] / max(state.task_value[row, task], EPSILON)
-            total_bound += value_left * task_bound[row, task]
+            total_bound += value_left * state.task_bound[row, task]
             n_unserved += 1
 
     if state.is_over[row] or n_unserved == 0:
         return 0.0
 
     time_per_task = max(min(bin_time_left / n_unserved, time_left), 0.0)
-    expected_net: float = total_bound * (1.0 - np.exp(-time_per_task / typical_time))
+    expected_net: float = total_bound * (1.0 - np.exp(-time_per_task / state.service_time[row]))
     return expected_net

@@ -58,6 +58,10 @@ class State(NamedTuple):
     task_owner: Annotated[LongArray, "B Q"]
     done_at: Annotated[Array, "B Q"]  # when the task was done; NEVER until then
 
+    # The inputs of `reward.forecast`; 0 with `action="entity"`, which does not use it
+    task_bound: Annotated[Array, "B Q"]  # the most that each task can earn before it decays
+    service_time: Annotated[Array, "B"]  # how long a task typically occupies its bin
+
     # Finished work, for pictures only
     paid_value: Annotated[Array, "B Q"]  # what the task paid; 0 until it is done
     paid_cost: Annotated[Array, "B Q"]  # what its team cost
