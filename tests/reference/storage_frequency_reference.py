@@ -36,13 +36,14 @@ def admits(storage, settings):
 
 
 def choose_victims(storage):
-    """Put the pages that leave last in the LRU list; return the places left free after the request."""
+    """Put the pages that leave last in the LRU list; return them as `SlowStorage.make_room` takes them."""
     fast = storage.devices[0]
     pages = pages_of(storage, storage.next_request)
     n_free = fast.capacity - len({*fast.pages, *pages})
     ages = {page: storage.next_request - storage.last_access[page] for page in fast.pages if page not in pages}
 
-    while n_free < 0:
+    n_victims = 0
+    while n_free + n_victims < 0:
         victim = list(ages)[-1]
         run = [victim]
         for step in (1, -1):
@@ -59,6 +60,6 @@ def choose_victims(storage):
             del ages[page]
             fast.pages.remove(page)
             fast.pages.append(page)
-        n_free += len(run)
+        n_victims += len(run)
 
-    return n_free
+    return {0: (n_victims, 1)}

@@ -4,6 +4,7 @@ Written from the docstrings of `problems/storage/simulator/heat.py` and `victims
 """
 
 import math
+from itertools import product
 
 from tests.reference.storage_history_reference import TIME_CONSTANTS, SlowHistory
 from tests.reference.storage_reference import READ, STAY, WRITE
@@ -115,14 +116,28 @@ class SlowHeat:
         if target == STAY:
             return storage.serve(STAY)
 
-        n_needed = sum(storage.device_of(page) != target for page in pages) - storage.devices[target].n_free
-        n_victims = 0
-        while n_victims < n_needed and (run := self._coldest_run(target, request, pages)):
-            self._line_up(target, run)
-            n_victims += len(run)
-        return storage.serve(target, max(n_victims - n_needed, 0) if n_victims else 0)
+        n_missing = sum(storage.device_of(page) != target for page in pages)
+        return storage.serve(target, self._choose_victims(target, n_missing, request, pages))
 
     # Victims
+
+    def _choose_victims(self, device, n_arriving, now, spared):
+        """Line up victims, and return their number and their destination by device."""
+        n_needed = n_arriving - self.storage.devices[device].n_free
+        if device == self.slowest or n_needed <= 0:
+            return {}
+
+        lined_up = {}
+        n_victims, destination = 0, None
+        while n_victims < n_needed:
+            run, destination = self._coldest_run(device, now, spared, destination)
+            if not run:
+                return lined_up
+
+            self._line_up(device, run)
+            n_victims += len(run)
+            lined_up[device] = (n_victims, destination)
+        return lined_up | self._choose_victims(destination, n_victims, now, spared)
 
     def demote(self):
         storage = self.storage
@@ -133,9 +148,11 @@ class SlowHeat:
             for_bursts = min(self.settings.burst_reserve * self.history.burst_pages(now), 0.85 * device.capacity)
             reserve = for_bursts + self.settings.min_reserve * (device.capacity - for_bursts)
 
-            while device.n_free < reserve and start < self.arrival() and (run := self._coldest_run(index, now, ())):
-                self._line_up(index, run)
-                storage.make_room(index, device.n_free + len(run), start)
+            while device.n_free < reserve and start < self.arrival():
+                lined_up = self._choose_victims(index, device.n_free + 1, now, ())
+                if not lined_up:
+                    break
+                storage.make_room(index, 0, start, lined_up)
                 start = max(start, self.idle_from())
 
     def _line_up(self, device, run):
@@ -143,13 +160,13 @@ class SlowHeat:
         held[:] = [page for page in held if page not in run] + run[::-1]
         self.moved_before |= dict.fromkeys(run, self.storage.next_request)
 
-    def _coldest_run(self, device, now, spared):
+    def _coldest_run(self, device, now, spared, destination=None):
         held = self.storage.devices[device].pages
         evictable = {
             page for page in held if page not in spared and self.moved_before.get(page) != self.storage.next_request
         }
         if not evictable:
-            return []
+            return [], None
 
         runs = []
         for _ in range(5):
@@ -157,13 +174,20 @@ class SlowHeat:
             held[:] = run[::-1] + [page for page in held if page not in run]
             runs.append(run)
 
-        def move_us(run):
-            return (self.io_us(device, READ, len(run)) + self.io_us(device + 1, WRITE, len(run))) / len(run)
+        def worth_us(run, slower):
+            return self._worth_us(run, device, slower, now) + self.victim_us[slower]
 
-        coldest = min(runs, key=lambda run: self._worth_us(run, device, now) + self.settings.run_weight * move_us(run))
-        self.victim_us[device] += 0.05 * (self._worth_us(coldest, device, now) - self.victim_us[device])
-        self.eviction_us[device] += 0.05 * len(coldest) / 8 * (move_us(coldest) - self.eviction_us[device])
-        return coldest
+        def move_us(run, slower):
+            own_us = self.io_us(device, READ, len(run)) + self.io_us(slower, WRITE, len(run))
+            return own_us / len(run) + self.eviction_us[slower]
+
+        destinations = range(device + 1, self.slowest + 1) if destination is None else [destination]
+        best = min(
+            product(runs, destinations), key=lambda move: worth_us(*move) + self.settings.run_weight * move_us(*move)
+        )
+        self.victim_us[device] += 0.05 * (worth_us(*best) - self.victim_us[device])
+        self.eviction_us[device] += 0.05 * len(best[0]) / 8 * (move_us(*best) - self.eviction_us[device])
+        return best
 
     def _run_around(self, victim, evictable):
         storage = self.storage
@@ -184,7 +208,7 @@ class SlowHeat:
                 page += step
         return sorted(run)
 
-    def _worth_us(self, run, device, now):
+    def _worth_us(self, run, device, destination, now):
         page = run[len(run) // 2]
         last_use = self.storage.last_access.get(page)
 
@@ -193,4 +217,4 @@ class SlowHeat:
             n_uses = math.exp((self.history.clock(self.moved_before[page] - 1) - self.history.clock(now)) / 0.3)
 
         read_pages = 4 if last_use is None else len(self.history.pages[last_use])
-        return n_uses * self.page_saving_us(device + 1, device, read_pages)
+        return n_uses * self.page_saving_us(destination, device, read_pages)

@@ -197,8 +197,7 @@ class SlowGains:
 
     def page_eviction_us(self, device, n_pages):
         io_us = self.rule.io_us
-        levels = range(device, self.rule.slowest)
-        time_us = sum(io_us(level, READ, n_pages) + io_us(level + 1, WRITE, n_pages) for level in levels)
+        time_us = io_us(device, READ, n_pages) + io_us(self.rule.slowest, WRITE, n_pages)
         return self.moves_count * time_us / n_pages
 
     def _replay_rule(self):

@@ -91,8 +91,8 @@ class SlowStorage:
         """Return the index of the device that holds the page."""
         return next(index for index, device in enumerate(self.devices) if page in device.pages)
 
-    def serve(self, target, n_extra_evictions=0):
-        """Serve the next request, and return its latency."""
+    def serve(self, target, lined_up=None):
+        """Serve the next request, and return its latency. `make_room` describes `lined_up`."""
         time_ns, first_page, n_pages, is_write = self.requests[self.next_request]
         pages = range(first_page, first_page + n_pages)
         self.clock = time_ns / 1000 if self.open_loop else self.finish_time
@@ -111,7 +111,7 @@ class SlowStorage:
             finish_time = max(self.request_io(index, operation, run) for index, run in runs)
 
         if target != STAY:
-            move_time = self.bring_to(target, pages, is_write, n_extra_evictions, finish_time)
+            move_time = self.bring_to(target, pages, is_write, lined_up, finish_time)
             if self.accounting == "charged":
                 finish_time += move_time
 
@@ -176,12 +176,12 @@ class SlowStorage:
         self.devices[source].pages.remove(page)
         self.devices[target].pages.insert(0, page)
 
-    def bring_to(self, target, pages, is_write, n_extra_evictions, now):
+    def bring_to(self, target, pages, is_write, lined_up, now):
         """Move the pages of a request that has just been served to the target, and return the time that this takes."""
         n_missing = sum(self.device_of(page) != target for page in pages)
         if n_missing == 0:
             return 0.0
-        move_time = self.make_room(target, n_missing + n_extra_evictions, now)
+        move_time = self.make_room(target, n_missing, now, lined_up)
 
         # Making room may have moved pages of this request, so they are located again.
         for is_there, run in split_into_runs(pages, lambda page: self.device_of(page) == target):
@@ -195,22 +195,29 @@ class SlowStorage:
                 move_time += self.move_io(target, WRITE, run, now)
         return move_time
 
-    def make_room(self, target, n_pages, now):
-        """Evict from the slowest full device up to the target, and return the time that this takes."""
-        n_victims = {}
+    def make_room(self, target, n_pages, now, lined_up=None):
+        """Evict from the slowest full device up to the target, and return the time that this takes.
+
+        `lined_up` has the number of victims that a policy has chosen on a device, and the device to which they go.
+        """
+        evictions = []
+        source = target
         overflow = n_pages
-        for index in range(target, len(self.devices) - 1):
-            overflow = max(overflow - self.devices[index].n_free, 0)
-            n_victims[index] = min(overflow, len(self.devices[index].pages))  # the other pages bypass this device
+        while source < len(self.devices) - 1:
+            n_lined_up, destination = (lined_up or {}).get(source, (0, source + 1))
+            overflow = max(overflow - self.devices[source].n_free, n_lined_up)
+            n_victims = min(overflow, len(self.devices[source].pages))  # the other pages bypass this device
+            evictions.append((source, destination, n_victims))
+            source = destination
 
-        return sum(self.evict(index, n_victims[index], now) for index in reversed(n_victims))
+        return sum(self.evict(*eviction, now) for eviction in reversed(evictions))
 
-    def evict(self, source, n_pages, now):
-        """Move a device's least recently used pages to the next devices with room, and return the time."""
+    def evict(self, source, first_choice, n_pages, now):
+        """Move a device's least recently used pages to the first devices with room, and return the time."""
         moves = []  # (destination, neighbouring pages)
         for _ in range(n_pages):
             victim = self.devices[source].pages[-1]
-            destination = next(index for index in range(source + 1, len(self.devices)) if self.devices[index].n_free)
+            destination = next(index for index in range(first_choice, len(self.devices)) if self.devices[index].n_free)
 
             last_destination, last_run = moves[-1] if moves else (None, [])
             if destination == last_destination and self.address[victim] == self.address[last_run[-1]] + 1:

@@ -64,7 +64,7 @@ from allocenv.problems.storage.modes import migration, placement
 from allocenv.problems.storage.modes.mode import StepKernel, Tables
 from allocenv.problems.storage.render import render_figure, render_text
 from allocenv.problems.storage.reward.reward import GAIN, REWARDS
-from allocenv.problems.storage.simulator.devices import find_devices, idle_latency_us
+from allocenv.problems.storage.simulator.devices import find_devices, idle_latency_us, validate_order
 from allocenv.problems.storage.simulator.guard import allocate_guard
 from allocenv.problems.storage.simulator.heat import EvictionPrices
 from allocenv.problems.storage.simulator.metrics import N_LEVELS, N_SEGMENTS, latency_curve, measured_metrics
@@ -204,7 +204,8 @@ class Storage(Problem[BatchState, Window]):
             if getattr(self, name) is None:
                 object.__setattr__(self, name, value)
 
-        _ = self.systems  # validates the remaining parameters
+        for system in self.systems:  # building them validates the remaining parameters
+            validate_order(system.devices)
         if self.mode == "migration" and self.loop != "open":
             raise UserError(f"Expected loop=open for mode `{self.mode}`: in a closed loop, idle time is unknown.")
 

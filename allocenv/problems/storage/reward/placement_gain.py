@@ -191,10 +191,8 @@ def _promotion_us(system: CompiledSystem, device: int, n_pages: int) -> float:
 
 @kernel
 def _page_eviction_us(system: CompiledSystem, device: int, run_pages: float) -> float:
-    """Return the cost per page of moving a run from the device down to the slowest, one device at a time."""
-    time_us = 0.0
-    for level in range(device, system.capacity.size - 1):
-        time_us += eviction_us(system, level, run_pages)
+    """Return the cost per page of moving a run from the device to the slowest, where cold pages go directly."""
+    time_us = eviction_us(system, device, system.capacity.size - 1, run_pages)
     return _moves_delay_requests(system) * time_us / run_pages
 
 

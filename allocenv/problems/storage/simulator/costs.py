@@ -28,9 +28,9 @@ def page_saving_us(system: CompiledSystem, source: int, device: int, n_pages: in
 
 
 @kernel
-def eviction_us(system: CompiledSystem, device: int, n_pages: float) -> float:
-    """Return the time to move a run of adjacent pages to the next slower device."""
-    return access_us(system, device, READ, n_pages, False) + access_us(system, device + 1, WRITE, n_pages, False)
+def eviction_us(system: CompiledSystem, device: int, dest: int, n_pages: float) -> float:
+    """Return the time to move a run of adjacent pages from the device to the slower one `dest`."""
+    return access_us(system, device, READ, n_pages, False) + access_us(system, dest, WRITE, n_pages, False)
 
 
 @kernel

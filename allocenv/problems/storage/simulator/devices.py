@@ -3,7 +3,9 @@
 import json
 import math
 import os
+from collections.abc import Sequence
 from dataclasses import asdict, dataclass, fields
+from itertools import combinations
 from typing import NamedTuple
 
 import numpy as np
@@ -122,6 +124,16 @@ class Timing(NamedTuple):
 def _by_operation(read_write_pairs: list[tuple[float, float]]) -> Array:
     """Return the devices' values for reads and writes as an array [2, D]."""
     return np.ascontiguousarray(np.array(read_write_pairs, np.float64).T)
+
+
+def validate_order(devices: Sequence[Device]) -> None:
+    """Raise UserError if a device comes before one that is faster at both reading and writing."""
+    for first, second in combinations(devices, 2):
+        if first.random_read_us > second.random_read_us and first.random_write_us > second.random_write_us:
+            raise UserError(
+                f"devices: expected the fastest first, but {first.name} comes before {second.name}, which is faster "
+                f"({second.random_read_us:g} against {first.random_read_us:g} µs to read a page). Change their order."
+            )
 
 
 def idle_latency_us(requests: Requests, timing: Timing, device: int) -> Array:

@@ -78,13 +78,7 @@ def allows_idle_moves(system: CompiledSystem, state: State, guard: Guard, row: i
 
 @kernel
 def serve_guarded(
-    requests: Requests,
-    system: CompiledSystem,
-    state: State,
-    guard: Guard,
-    row: int,
-    target: int,
-    n_extra_evictions: int,
+    requests: Requests, system: CompiledSystem, state: State, guard: Guard, row: int, target: int
 ) -> float:
     """Serve the next request as `model.serve_on_tiers` does, unless it has to pass through. Return its latency."""
     passes_through = False
@@ -94,10 +88,11 @@ def serve_guarded(
         _advance_baseline(requests, system, state, guard, row)
 
     if passes_through:
+        state.n_lined_up[row, :] = 0  # nothing moves
         if not requests.is_write[state.next_request[row]]:
             return read_through(requests, system, state, row)
         target = system.capacity.size - 1
-    return serve_on_tiers(requests, system, state, row, target, n_extra_evictions)
+    return serve_on_tiers(requests, system, state, row, target)
 
 
 @kernel
@@ -181,12 +176,22 @@ def _worst_admission_us(system: CompiledSystem, state: State, row: int, target: 
     n_arriving = n_pages
     for device in range(target, system.capacity.size - 1):
         n_leaving = n_arriving - (system.capacity[device] - state.alloc.used[row, 0, device])
-        if n_leaving <= 0:
+        if n_leaving <= 0 and device == target:
             break
-        worst_us += n_leaving * (_worst_io_us(system, device, 1) + _worst_io_us(system, device + 1, 1))
+        if n_leaving <= 0:  # the victims may skip this device
+            continue
 
-        n_arriving = n_leaving
-        if device == target:  # its last eviction may take a whole run of neighbours along
-            worst_us += _worst_io_us(system, device, MAX_RUN_PAGES) + _worst_io_us(system, device + 1, MAX_RUN_PAGES)
-            n_arriving += MAX_RUN_PAGES
+        # The last eviction may take a whole run of neighbours along.
+        worst_us += n_leaving * _worst_eviction_us(system, device, 1)
+        worst_us += _worst_eviction_us(system, device, MAX_RUN_PAGES)
+        n_arriving = max(n_arriving, n_leaving + MAX_RUN_PAGES)
     return worst_us
+
+
+@kernel
+def _worst_eviction_us(system: CompiledSystem, device: int, n_pages: int) -> float:
+    """Return the longest time to move a run of pages from the device to any slower one."""
+    write_us = 0.0
+    for dest in range(device + 1, system.capacity.size):
+        write_us = max(write_us, _worst_io_us(system, dest, n_pages))
+    return _worst_io_us(system, device, n_pages) + write_us

@@ -8,6 +8,9 @@ Victims are chosen as by the CLOCK algorithm: the oldest few runs of pages are i
 least leaves, and the others get a second chance. In idle time, victims are demoted until a reserve of room is free.
 The reserve grows with the largest burst of writes so far, so that the next such burst finds room.
 
+With more than two devices, victims go to whichever slower device costs the least in the same terms, so cold pages skip
+the middle devices. The price of room on a device includes that of the room which its victims take on the next.
+
 Axes: B rows and D devices. Times are in microseconds.
 
 Sources: Corbató, "A paging experiment with the Multics system", 1968, for CLOCK; Lee et al., "LRFU", IEEE
@@ -45,6 +48,7 @@ PREFETCH_LIFETIME = 0.3  # the turnovers in which the chance that a prefetched p
 TYPICAL_READ_PAGES = 4  # assumed for pages that have never been used
 
 NO_PAGES = (0, 0)
+ANY_DEVICE = -1
 
 
 @by_address
@@ -112,8 +116,16 @@ BACKGROUND_SETTINGS = HeatSettings(
 class EvictionPrices(NamedTuple):
     """Moving averages over the recent victims of each device, per page. They start at 0."""
 
-    victim_us: Annotated[Array, "B D"]  # what a victim was worth
-    eviction_us: Annotated[Array, "B D"]  # the time to move it down
+    victim_us: Annotated[Array, "B D"]  # what a victim was worth, and those that it displaced further down
+    eviction_us: Annotated[Array, "B D"]  # the time to move them down
+
+
+class Victims(NamedTuple):
+    """The pages from `begin` to `end - 1`, and the slower device to which they go."""
+
+    begin: int
+    end: int
+    dest: int
 
 
 def tuned_settings(system: CompiledSystem) -> HeatSettings:
@@ -293,24 +305,46 @@ def serve_and_evict(
     if not system.open_loop and request % PRICE_UPDATE_PERIOD == 0:
         for device in range(system.capacity.size - 1):
             if state.alloc.used[row, 0, device] > NEARLY_FULL * system.capacity[device]:
-                _coldest_run(requests, system, history, settings, state, prices, row, device, request, spared)
+                any_dest = as_index(ANY_DEVICE)
+                _coldest_run(requests, system, history, settings, state, prices, row, device, any_dest, request, spared)
 
-    n_surplus = 0
     if target != STAY:
-        n_free = free_pages(system, state, row, target)
-        n_free -= count_elsewhere(state.alloc.bin_of, row, first_page, n_pages, target)
-        while n_free < 0:
-            begin, end = _coldest_run(requests, system, history, settings, state, prices, row, target, request, spared)
-            if begin == end:
-                break
-            line_up(state, row, begin, end)
-            n_free += end - begin
-            n_surplus = max(n_free, 0)
-
-    return serve_guarded(requests, system, state, guard, row, target, n_surplus)
+        n_missing = count_elsewhere(state.alloc.bin_of, row, first_page, n_pages, target)
+        _line_up_victims(requests, system, history, settings, state, prices, row, target, n_missing, request, spared)
+    return serve_guarded(requests, system, state, guard, row, target)
 
 
 # Victims
+
+
+@kernel
+def _line_up_victims(
+    requests: Requests,
+    system: CompiledSystem,
+    history: History,
+    settings: HeatSettings,
+    state: State,
+    prices: EvictionPrices,
+    row: int,
+    device: int,
+    n_arriving: int,
+    now: int,
+    spared: tuple[int, int],
+) -> None:
+    """Line up the coldest runs that make room for arriving pages, and in turn for these victims where they go."""
+    while n_arriving > free_pages(system, state, row, device) and device < system.capacity.size - 1:
+        n_needed = n_arriving - free_pages(system, state, row, device)
+
+        dest = as_index(ANY_DEVICE)  # the first run decides
+        while state.n_lined_up[row, device] < n_needed:
+            victims = _coldest_run(requests, system, history, settings, state, prices, row, device, dest, now, spared)
+            if victims.begin == victims.end:
+                return
+            dest = victims.dest
+            line_up(state, row, victims.begin, victims.end, dest)
+
+        n_arriving = state.n_lined_up[row, device]
+        device = dest
 
 
 @kernel
@@ -323,43 +357,52 @@ def _coldest_run(
     prices: EvictionPrices,
     row: int,
     device: int,
+    dest: int,
     now: int,
     spared: tuple[int, int],
-) -> tuple[int, int]:
-    """Inspect the device's oldest runs, update its prices, and return the range of the coldest; empty if none."""
-    best_begin = 0
-    best_end = 0
+) -> Victims:
+    """Inspect the device's oldest runs, update its prices, and return the coldest, which is empty if there is none.
+
+    The run goes to the device `dest`. With ANY_DEVICE, it goes to the one that suits it best.
+    """
+    best = Victims(as_index(0), as_index(0), dest)
     best_score = math.inf
     best_worth_us = 0.0
+    best_move_us = 0.0
 
     for _ in range(N_INSPECTED_RUNS):
         page = state.alloc.last_held[row, device]
         while page != NO_ITEM and not may_evict(state, row, device, page, spared):
             page = state.alloc.prev_held[row, page]
         if page == NO_ITEM:
-            return best_begin, best_end
+            return best
 
         begin, end = run_around(
             requests.address, state, row, page, spared, settings.neighbour_age_ratio, settings.max_run_pages
         )
         touch(state.alloc, row, begin, end - begin)
 
-        worth_us = _worth_us(requests, system, history, settings, state, row, (begin + end) // 2, now)
-        score = worth_us + settings.run_weight * eviction_us(system, device, end - begin) / (end - begin)
-        if score < best_score:
-            best_begin = begin
-            best_end = end
-            best_score = score
-            best_worth_us = worth_us
+        for slower in range(device + 1, system.capacity.size):
+            if dest != ANY_DEVICE and slower != dest:
+                continue
+
+            # What each page loses, and what it takes to move it, including the victims that it displaces in turn.
+            worth_us = _worth_us(requests, system, history, settings, state, row, (begin + end) // 2, slower, now)
+            worth_us += prices.victim_us[row, slower]
+            move_us = eviction_us(system, device, slower, end - begin) / (end - begin) + prices.eviction_us[row, slower]
+
+            score = worth_us + settings.run_weight * move_us
+            if score < best_score:
+                best = Victims(as_index(begin), as_index(end), slower)
+                best_score = score
+                best_worth_us = worth_us
+                best_move_us = move_us
 
     # The time to evict is a mean over pages, so a longer run weighs more.
-    n_pages = best_end - best_begin
-    eviction_step = PRICE_STEP * n_pages / 8
+    eviction_step = PRICE_STEP * (best.end - best.begin) / 8
     prices.victim_us[row, device] += PRICE_STEP * (best_worth_us - prices.victim_us[row, device])
-    prices.eviction_us[row, device] += eviction_step * (
-        eviction_us(system, device, n_pages) / n_pages - prices.eviction_us[row, device]
-    )
-    return best_begin, best_end
+    prices.eviction_us[row, device] += eviction_step * (best_move_us - prices.eviction_us[row, device])
+    return best
 
 
 @kernel
@@ -371,9 +414,10 @@ def _worth_us(
     state: State,
     row: int,
     page: int,
+    dest: int,
     now: int,
 ) -> float:
-    """Return the time that a page is expected to save by staying on its device instead of on the next one."""
+    """Return the time that a page is expected to save by staying on its device instead of moving down to `dest`."""
     device = state.alloc.bin_of[row, page]
     last_access = state.last_access[row, page]
     read_pages = TYPICAL_READ_PAGES if last_access == NEVER else requests.n_pages[last_access]
@@ -382,7 +426,7 @@ def _worth_us(
     if was_prefetched(state, row, page):
         prefetched_after = state.last_move[row, page] - 1
         n_uses = math.exp((history.clock[prefetched_after] - history.clock[now]) / PREFETCH_LIFETIME)
-    return n_uses * page_saving_us(system, device + 1, device, read_pages)
+    return n_uses * page_saving_us(system, dest, device, read_pages)
 
 
 @kernel
@@ -409,12 +453,12 @@ def demote_while_idle(
         reserve = burst_reserve + settings.min_reserve * (capacity - burst_reserve)
 
         while free_pages(system, state, row, device) < reserve and start < arrival:
-            begin, end = _coldest_run(requests, system, history, settings, state, prices, row, device, now, NO_PAGES)
-            if begin == end:
+            n_pages = free_pages(system, state, row, device) + 1  # so that one run leaves
+            _line_up_victims(requests, system, history, settings, state, prices, row, device, n_pages, now, NO_PAGES)
+            if state.n_lined_up[row, device] == 0:
                 break
 
-            line_up(state, row, begin, end)
             state.last_evictions[row] = 0
-            make_room(requests, system, state, row, device, free_pages(system, state, row, device) + end - begin, start)
+            make_room(requests, system, state, row, device, n_pages, start)
             state.n_migrated[row] += state.last_evictions[row]
             start = max(start, idle_from(state, row))

@@ -168,7 +168,8 @@ def make_room(
     """Evict the least recently used pages to slower devices until `n_pages` more fit on the device.
 
     The slowest full device is handled first, so that the pages from faster devices find room. If a device is too small
-    for all pages that come down, all of its own pages leave, and the excess bypasses it.
+    for all pages that come down, all of its own pages leave, and the excess bypasses it. Victims that a policy has
+    lined up (`victims.line_up`) all leave, and may skip devices.
     """
     capacity = system.capacity
     used = state.alloc.used
@@ -176,15 +177,11 @@ def make_room(
 
     eviction_us = 0.0
     for source in range(capacity.size - 2, device - 1, -1):
-        # The free room of the devices down to `source` absorbs some of the pages.
-        n_to_evict = n_pages
-        for faster in range(device, source + 1):
-            n_to_evict = max(n_to_evict - (capacity[faster] - used[row, 0, faster]), 0)
-        n_to_evict = min(n_to_evict, used[row, 0, source])
+        n_to_evict = min(_overflow(capacity, state, row, device, n_pages, source), used[row, 0, source])
 
         source_us = 0.0
         while n_to_evict > 0:
-            dest = source
+            dest = _next_device(state, row, source) - 1
             room = 0
             while room < 1:
                 dest += 1
@@ -194,9 +191,28 @@ def make_room(
             source_us += _evict_lru(requests, system, state, row, source, dest, n_evicted, start)
             n_to_evict -= n_evicted
         eviction_us += source_us
+        state.n_lined_up[row, source] = 0
 
     last_eviction_us[row] = eviction_us
     return eviction_us
+
+
+@kernel
+def _overflow(capacity: LongArray, state: State, row: int, device: int, n_pages: int, source: int) -> int:
+    """Return how many pages must leave `source` if `n_pages` arrive on the device, which may be a faster one."""
+    while device <= source:
+        n_free = capacity[device] - state.alloc.used[row, 0, device]
+        n_pages = max(n_pages - n_free, state.n_lined_up[row, device])
+        if device == source:
+            return n_pages
+        device = _next_device(state, row, device)
+    return 0
+
+
+@kernel
+def _next_device(state: State, row: int, device: int) -> int:
+    """Return the device to which this one's victims go, if it has room."""
+    return int(state.lined_up_for[row, device]) if state.n_lined_up[row, device] > 0 else device + 1
 
 
 @kernel

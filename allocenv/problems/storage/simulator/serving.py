@@ -47,19 +47,15 @@ STAY = -1  # a special target: every page stays on its device
 
 
 @kernel
-def serve(
-    requests: Requests, system: CompiledSystem, state: State, row: int, target: int, n_extra_evictions: int = 0
-) -> float:
+def serve(requests: Requests, system: CompiledSystem, state: State, row: int, target: int) -> float:
     """Serve the row's next request, on tiers or on a cache, and return its latency. See `serve_on_tiers`."""
     if system.is_cache:
         return serve_cached(requests, system, state, row, target)
-    return serve_on_tiers(requests, system, state, row, target, n_extra_evictions)
+    return serve_on_tiers(requests, system, state, row, target)
 
 
 @kernel
-def serve_on_tiers(
-    requests: Requests, system: CompiledSystem, state: State, row: int, target: int, n_extra_evictions: int
-) -> float:
+def serve_on_tiers(requests: Requests, system: CompiledSystem, state: State, row: int, target: int) -> float:
     """Serve the row's next request on tiers, and return its latency.
 
     Args:
@@ -69,7 +65,6 @@ def serve_on_tiers(
         row: the index of the simulation within `state`.
         target: the device for the request's pages, or STAY. If the request is larger than the device, the next
             slower one that is large enough is used instead.
-        n_extra_evictions: the number of additional page slots to free on the target if pages move there.
     """
     bin_of = state.alloc.bin_of
     request = state.next_request[row]
@@ -91,7 +86,7 @@ def serve_on_tiers(
     move_us = 0.0
     n_missing = _count_missing(bin_of, row, first_page, n_pages, target)
     if n_missing > 0:
-        move_us = make_room(requests, system, state, row, target, n_missing + n_extra_evictions, finish)
+        move_us = make_room(requests, system, state, row, target, n_missing, finish)
         move_us += move_to_target(
             requests, system, state, row, first_page, n_pages, target, request, finish, writes_to_target
         )

@@ -34,6 +34,8 @@ class State(NamedTuple):
     head: Annotated[LongArray, "B D"]  # a disk's head position: the address after the last one accessed
     busy_us: Annotated[Array, "B D"]  # total service time
     pages_written: Annotated[LongArray, "B D"]  # pages written, which wear the device
+    n_lined_up: Annotated[LongArray, "B D"]  # the victims that a policy has chosen for the next eviction
+    lined_up_for: Annotated[LongArray, "B D"]  # the slower device to which they go, if there are any
 
     # Position in the trace
     clock: Annotated[Array, "B"]  # the time at which the last request arrived
@@ -86,6 +88,8 @@ def reset_state(system: CompiledSystem, state: State, row: int, first_request: i
     state.dirty[row, :n_pages] = False
 
     state.head[row] = 0
+    state.n_lined_up[row] = 0
+    state.lined_up_for[row] = 0
     state.next_request[row] = first_request
     state.n_illegal[row] = 0
     reset_clocks(state, row)

@@ -51,8 +51,15 @@ def run_around(
 
 
 @kernel
-def line_up(state: State, row: int, begin: int, end: int) -> None:
-    """Make the pages from `begin` to `end - 1` the next ones to be evicted. The caller must then evict them."""
+def line_up(state: State, row: int, begin: int, end: int, dest: int) -> None:
+    """Make the pages from `begin` to `end - 1` leave with the next eviction, even if fewer would make enough room.
+
+    They go to the slower device `dest`, which must be the same for all victims of their device.
+    """
+    device = state.alloc.bin_of[row, begin]
+    state.n_lined_up[row, device] += end - begin
+    state.lined_up_for[row, device] = dest
+
     for page in range(end - 1, begin - 1, -1):
         touch_last(state.alloc, row, page)
         state.last_move[row, page] = state.next_request[row]

@@ -110,8 +110,8 @@ def _admits(requests: Requests, system: CompiledSystem, state: State, settings: 
 
 
 @kernel
-def _choose_victims(requests: Requests, system: CompiledSystem, state: State) -> int:
-    """Line up the next request's victims. Return the number of surplus slots freed."""
+def _choose_victims(requests: Requests, system: CompiledSystem, state: State) -> None:
+    """Line up the next request's victims."""
     request = state.next_request[ROW]
     first_page = requests.first_page[request]
     n_pages = requests.n_pages[request]
@@ -127,11 +127,9 @@ def _choose_victims(requests: Requests, system: CompiledSystem, state: State) ->
             begin, end = run_around(requests.address, state, ROW, victim, spared, NEIGHBOUR_AGE_RATIO, MAX_RUN_PAGES)
             while begin <= next_victim < end:
                 next_victim = state.alloc.prev_held[ROW, next_victim]
-            line_up(state, ROW, begin, end)
+            line_up(state, ROW, begin, end, as_index(FASTEST + 1))
             n_free += end - begin
         victim = next_victim
-
-    return int(max(n_free, 0))
 
 
 @kernel
@@ -146,8 +144,7 @@ def _replay(
     """Serve the next requests, and write their latencies."""
     for i in range(latencies.size):
         target = STAY
-        spare = 0
         if _admits(requests, system, state, settings, counts):
             target = FASTEST
-            spare = _choose_victims(requests, system, state)
-        latencies[i] = serve_on_tiers(requests, system, state, ROW, target, spare)
+            _choose_victims(requests, system, state)
+        latencies[i] = serve_on_tiers(requests, system, state, ROW, target)
