@@ -25,7 +25,7 @@ def env_spec(problem: Problem, **options: Any) -> EnvSpec:
         name = import_path(problem_class)
         env_name = problem_class.__name__
     else:
-        forms = (form for form, settings in REGISTRY[name].forms.items() if settings.items() <= params.items())
+        forms = (form.env_name for form in REGISTRY[name].forms.values() if form.params.items() <= params.items())
         env_name = next(forms, REGISTRY[name].env_name)
 
     can_be_named = "<locals>" not in name and _is_plain(params)

@@ -8,7 +8,7 @@ from allocenv.problems.registry import form_name
 from allocenv.utils.display.spelling import parse_names
 from allocenv.utils.errors import ArgumentError, UserError
 
-VERSION = 6  # it rises when a training task changes; the test instances and the anchors are those of version 4
+VERSION = 7  # it rises when a task is added or its training changes; test instances and anchors never change
 QUICK_FRACTION = 0.02  # of each budget, in a smoke test
 
 _VARIED_VMS = {"source": "varied", "n_pms": 40, "max_moves": 10}
@@ -16,6 +16,7 @@ _PLAIN_VMS = {**_VARIED_VMS, "observation": "plain"}
 _GPUS = {"source": "gridlocked", "objective": "gpu:1"}
 _PLACEMENT = {"mode": "placement", "devices": "H,L_SSD"}
 _MIGRATION = {"mode": "migration", "devices": "H,L_SSD"}
+_MEMBERS = {"action": "member"}
 _PROJECTS = {"preset": "plain_projects"}  # with deadlines, a few penalties would decide both a score and an update
 _SMALL_POOLS = {"prompts": 64, "offered": 24}
 _FEW_SAMPLES = {"questions": 16, "budget": 3.0, "max_samples": 12}
@@ -114,6 +115,17 @@ TASKS = (
         handwritten="tuned_patience",
         oracle="oracle_planner",
         test_sets={SYNTHETIC: TestSet(100)},
+    ),
+    Task(
+        name="task-members",
+        problem="task",
+        params=_MEMBERS,
+        decisions=200_000,
+        naive="greedy",
+        rule="linear_cma",
+        handwritten="tuned_patience",
+        test_sets={SYNTHETIC: TestSet(100, _MEMBERS)},
+        configs={"two_stage": "task/members", "maskable_ppo": "task/members_maskable_ppo"},
     ),
     Task(
         name="missions-robots",
