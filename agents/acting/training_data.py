@@ -8,6 +8,7 @@ from typing import Any
 
 import numpy as np
 
+from allocenv.agents.acting.feature_ranges import FeatureRanges, merge_ranges
 from allocenv.agents.acting.similarity import sketch_of
 from allocenv.agents.config import RunConfig
 from allocenv.agents.files.runs import find_runs
@@ -32,12 +33,14 @@ class DataHistory:
         validation: those of any other data that was used to choose a checkpoint.
         sketches: a `sketch_of` each training file, by which a near copy is recognised.
         is_complete: False if the weights began as those of a model whose data is not known.
+        feature_ranges: the values that a user's own features have taken. A run adds its own when a session ends.
     """
 
     training: tuple[str, ...] = ()
     validation: tuple[str, ...] = ()
     sketches: tuple[str, ...] = ()
     is_complete: bool = True
+    feature_ranges: FeatureRanges = field(default_factory=dict, hash=False)
 
     def __or__(self, other: "DataHistory") -> "DataHistory":
         return DataHistory(
@@ -45,6 +48,7 @@ class DataHistory:
             validation=tuple(sorted({*self.validation, *other.validation})),
             sketches=tuple(sorted({*self.sketches, *other.sketches})),
             is_complete=self.is_complete and other.is_complete,
+            feature_ranges=merge_ranges(self.feature_ranges, other.feature_ranges),
         )
 
 

@@ -37,7 +37,7 @@ def _load_by_name(name: str) -> Agent:
 
     raise UserError(
         f"{name}: expected a run folder, a checkpoint in it, a .safetensors or SB3 .zip file, a pretrained agent, "
-        f"a heuristic ({', '.join(rule_problems())}) or module:name{source_hint(name)}."
+        f"or module:name{source_hint(name)}. `allocenv list PROBLEM` shows the heuristics and the pretrained agents."
     )
 
 

@@ -185,9 +185,10 @@ def _solvers_by_kind(problem: Problem) -> _SolversByKind:
     naive, rules = scale_methods(problem)
 
     solvers: dict[str, dict[str, SolverSpec]] = {kind: {} for kind in KINDS}
-    solvers["naive"][naive] = specs.pop(naive) if naive in specs else GENERAL_SOLVERS[naive]
-    solvers["rule"] = {name: specs.pop(name) for name in rules}
+    solvers["naive"][naive] = specs[naive] if naive in specs else GENERAL_SOLVERS[naive]
+    solvers["rule"] = {name: specs[name] for name in rules}
 
+    specs = {name: spec for name, spec in specs.items() if name not in (naive, *rules)}
     for name, spec in specs.items():
         kind = _kind_of(spec)
         if kind is not None:
@@ -240,6 +241,7 @@ def _solve_instance(
     instance = validation.instances[index]
     objectives = {}
     behaviour = {}
+    solutions = dict(known)  # the naive method may also count as a rule
     lower_bound = spec_of(problem).lower_bound
     bound = lower_bound(problem, instance) if lower_bound else -np.inf
     best_solution: Solution | None = None
@@ -252,7 +254,9 @@ def _solve_instance(
         for name, spec in solvers.items():
             options = SolverOptions(seconds, np.random.default_rng([0, index]), start)  # seeded as in an evaluation
             with counted():
-                solution = known.get(name) or spec.solver(with_interface(problem, spec.interface), instance, options)
+                if name not in solutions:
+                    solutions[name] = spec.solver(with_interface(problem, spec.interface), instance, options)
+            solution = solutions[name]
 
             # A line called `exact` is read as the optimum, so without a proof only the solver's bound is used.
             objectives[name] = solution.objective if kind != "exact" or solution.proven else np.inf

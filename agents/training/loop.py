@@ -13,6 +13,7 @@ from typing import TypeAlias
 
 from stable_baselines3.common.type_aliases import MaybeCallback
 
+from allocenv.agents.acting.feature_ranges import ranges_in_training
 from allocenv.agents.base import AgentBuilder, Trainable
 from allocenv.agents.config import RunConfig
 from allocenv.agents.files.runs import BASELINES_FOLDER
@@ -38,6 +39,7 @@ from allocenv.agents.training.validation import (
     Validation,
 )
 from allocenv.agents.training.validator import Validator
+from allocenv.agents.two_stage.networks import agent_reads_graph
 from allocenv.core.reporting.score import ObjectiveLabel
 
 IterationCallback: TypeAlias = Callable[[Trainable], None]
@@ -159,7 +161,13 @@ def train(
             assert isinstance(agent, SB3Agent)
             resources.enter_context(agent.calling(callback))
 
+        first_step = agent.steps_done
         result = Trainer(agent, saver, schedule, reporter, iteration_callback).run(stop_requested)
+
+        if agent.steps_done > first_step and (
+            ranges := ranges_in_training(problem, agent.policy(), agent_reads_graph(config))
+        ):
+            run_dir.record_feature_ranges(folder, ranges)
         return replace(result, baselines=None) if baselines is None else result
 
 

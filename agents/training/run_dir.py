@@ -3,13 +3,14 @@
 import json
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from pathlib import Path
 from typing import Any
 
 from filelock import FileLock, Timeout
 
-from allocenv.agents.acting.training_data import RunData
+from allocenv.agents.acting.feature_ranges import FeatureRanges
+from allocenv.agents.acting.training_data import DataHistory, RunData
 from allocenv.agents.config import ConfigError, RunConfig
 from allocenv.agents.config.code import Code, changed_parts, code_of
 from allocenv.agents.config.overrides import flatten_tables
@@ -126,6 +127,15 @@ def record_session(folder: Path, config: RunConfig, data: RunData, code: Code, r
     manifest = {"sessions": sessions, "settings": settings, "code": code}
     manifest["data"] = earlier_manifest.get("data") or asdict(data)
     write_together({folder / MANIFEST_FILE: _to_json(manifest), folder / CONFIG_FILE: config.to_toml()})
+
+
+def record_feature_ranges(folder: Path, ranges: FeatureRanges) -> None:
+    """Widen the ranges of the features in the history of a run's data."""
+    data = recorded_data(folder)
+    if data is not None:
+        widened = replace(data, history=data.history | DataHistory(feature_ranges=ranges))
+        manifest = _read_if_intact(folder / MANIFEST_FILE) | {"data": asdict(widened)}
+        write_atomically(folder / MANIFEST_FILE, _to_json(manifest))
 
 
 def has_record(folder: Path) -> bool:

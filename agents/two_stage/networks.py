@@ -2,6 +2,7 @@
 
 from typing import TypeAlias
 
+from allocenv.agents.config import RunConfig
 from allocenv.agents.two_stage.base_network import BaseTwoStageNetwork
 from allocenv.agents.two_stage.graph.base_network import BaseGraphNetwork
 from allocenv.agents.two_stage.graph.linear_network import LinearGraphNetwork
@@ -38,3 +39,9 @@ def find_network(name: str) -> type[Network]:
 def reads_graph(name: str) -> bool:
     """Return whether the named network needs the problem's graph."""
     return issubclass(find_network(name), BaseGraphNetwork)
+
+
+def agent_reads_graph(config: RunConfig) -> bool:
+    """Return whether a config's agent reads the graph. Finding that out may import a user's module."""
+    agent = config.base_agent
+    return agent == "cma_es" or (agent == "two_stage" and reads_graph(config.agent_params.network))

@@ -10,7 +10,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import cached_property
-from itertools import chain, count, islice
+from itertools import chain, islice
 
 import numpy as np
 
@@ -35,7 +35,7 @@ from allocenv.core.solving.clock import counted
 from allocenv.core.solving.episode_rule import EpisodeRule, choose_decision
 from allocenv.core.solving.rollout import rollout
 from allocenv.core.solving.room import with_room_for
-from allocenv.core.solving.solver import ORACLE, Solution, Solver, SolverOptions
+from allocenv.core.solving.solver import ORACLE, Solution, Solver, SolverOptions, stop_after
 from allocenv.heuristics import GENERAL_SOLVERS, random_legal
 from allocenv.problems.registry import built_in, is_user_defined, scale_methods, solvers_of, spec_of
 from allocenv.problems.variants import control_of
@@ -211,8 +211,7 @@ class _Probe:
         """Return the method's solution. A user's problem may have long episodes, so it can stop after `n_steps`."""
         options = SolverOptions(self.seconds, np.random.default_rng(self.seed))
         if n_steps is not None and not built_in(type(self.problem)):
-            steps = count()
-            options = options._replace(stop=lambda: next(steps) >= n_steps)
+            options = options._replace(stop=stop_after(n_steps))
 
         with counted():
             return self.solver(with_room_for(self.problem, [instance]), instance, options)

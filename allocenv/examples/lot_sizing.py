@@ -18,6 +18,7 @@ LOT_SIZES = np.array([0, 4, 8, 12, 16, 20])
 CAPACITY = 24  # of a period
 SETUP_COST = 20
 BACKLOG_COST = 9  # for a unit and a period; holding one costs 1
+FORESIGHT = 5  # an end that is further away changes no decision, so the view looks the same at any horizon
 
 
 @dataclass
@@ -82,7 +83,7 @@ class LotSizing(allocenv.EpisodeProblem):
             context={
                 "room": plant.room,
                 "lowest cover": covers.min(),
-                "periods left": len(plant.demands) - plant.period,
+                "periods left": min(len(plant.demands) - plant.period, FORESIGHT),
             },
         )
 

@@ -250,11 +250,17 @@ def solvers_of(problem: Problem) -> dict[str, SolverSpec]:
     return {**general, **search, **rules, **own_solvers}
 
 
-def scale_methods(problem: Problem) -> tuple[str, list[str]]:
+def scale_methods(problem: Problem, with_rivals: bool | None = None) -> tuple[str, list[str]]:
     """Return the name of the naive method, which scores 0, and those of the heuristics of which the best scores 1.
 
     They are the ones that the problem's report names, and the user's `rules`. Without such a report, they are random
     play and all heuristics that take one pass.
+
+    Args:
+        problem: the problem.
+        with_rivals: whether the setting differs from the one for which the report's heuristic was tuned. Its rivals
+            then count too, and so does the naive method, which no heuristic is sure to beat. By default, it is whether
+            the problem has other parameters than its defaults.
     """
     solvers = solvers_of(problem)
     baselines_for = spec_of(problem).report.baselines
@@ -262,11 +268,25 @@ def scale_methods(problem: Problem) -> tuple[str, list[str]]:
 
     naive = baselines.naive if baselines and baselines.naive in solvers else "random"
     if baselines and baselines.rule in solvers:
-        names = dict.fromkeys([baselines.rule, baselines.second_rule, *spec_of(problem).rules])
-        return naive, [name for name in names if name and name != naive]
+        names = [baselines.rule, baselines.second_rule, *spec_of(problem).rules]
+        if not has_default_params(problem) if with_rivals is None else with_rivals:
+            names += [*baselines.rivals, naive]
+        return naive, [name for name in dict.fromkeys(names) if name in solvers]
 
     rules = [name for name, spec in solvers.items() if spec.role in ("quick", "start") and not spec.learned]
     return naive, [name for name in rules if name != naive and not name.startswith(ORACLE)]
+
+
+def has_default_params(problem: Problem) -> bool:
+    """Return whether a problem has its default parameters, apart from those that only change how agents act in it."""
+    problem_class: Any = spec_of(problem).problem
+    default = problem_class(**{name: getattr(problem, name) for name in problem_class.interface_params})
+
+    def is_default(name: str) -> bool:
+        value, default_value = getattr(problem, name), getattr(default, name)
+        return type(value) is type(default_value) and bool(value == default_value)  # a source may be any object
+
+    return all(is_default(field.name) for field in fields(default))
 
 
 def built_in(problem_class: type[Problem]) -> str | None:

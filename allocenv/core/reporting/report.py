@@ -15,10 +15,12 @@ class Baselines(NamedTuple):
 
     Args:
         naive: the simplest sensible method, which scores 0.
-        rule: the best heuristic, which scores 1.
+        rule: the best heuristic at the problem's default parameters, where it scores 1.
         search: the best search or, where the future is hidden, an oracle or a nearly optimal policy.
         pretrained: the pretrained agent.
-        second_rule: a heuristic that is better than `rule` on some data, where it then scores 1.
+        second_rule: a heuristic that is better than `rule` on some data even at the default parameters.
+        rivals: heuristics that may be better than `rule` with other parameters or on other data. There they play too,
+            and the best of them scores 1.
     """
 
     naive: str
@@ -26,6 +28,7 @@ class Baselines(NamedTuple):
     search: str | None = None
     pretrained: str | None = None
     second_rule: str | None = None
+    rivals: tuple[str, ...] = ()
 
 
 class OwnTable(NamedTuple):
@@ -50,6 +53,8 @@ class Report(NamedTuple):
         curves: (state, row) -> series of numbers that describe a finished episode, for `draw`.
         table: (problem, instances by label, rows) -> the problem's own columns.
         draw: (problem, rows) -> further pictures by file name.
+        outside_training: (problem, an agent's parameters in training) -> a difference between the two that may
+            impair the agent, in words that follow "was trained"; empty if there is none.
         best_known: the best known objective by the name of an instance, with its natural sign. Tables then show gaps.
     """
 
@@ -62,3 +67,4 @@ class Report(NamedTuple):
     table: Callable[[Any, Mapping[str, Instance], Sequence[Row]], OwnTable] | None = None
     draw: Callable[[Any, Sequence[Row]], Mapping[str, Picture]] | None = None
     best_known: Mapping[str, float] = {}
+    outside_training: Callable[[Any, Mapping[str, Any]], str] = lambda problem, training_params: ""

@@ -2,9 +2,11 @@
 
 import copy
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
+from contextvars import ContextVar
 from functools import cache, partial
-from typing import Any, Literal, NamedTuple, Protocol, runtime_checkable
+from typing import Any, Literal, NamedTuple, Protocol, TypeAlias, runtime_checkable
 
 import numpy as np
 
@@ -25,6 +27,10 @@ BATCH_INSTANCES = 32  # the instances that a `BatchSolver` gets at a time
 # The most slots in all rows of a batch. A larger graph takes more memory, and saves little more time.
 MAX_GRAPH_SLOTS = 8_000
 MAX_IDLE_SHARE = 0.15  # a batch drops its ended episodes once they are this share of its rows
+
+#: Called with the number of episodes in a batch, the steps that they have taken, and about how many they will take.
+StepListener: TypeAlias = Callable[[int, int, int], None]
+_step_listener: ContextVar[StepListener | None] = ContextVar("step_listener", default=None)
 
 
 class Policy(Protocol):
@@ -122,6 +128,26 @@ def rollout(
     return [episode for part in parts for episode in _play_batch(problem, part, copy.copy(policy), steps, stop)]
 
 
+@contextmanager
+def reporting_steps(listener: StepListener) -> Iterator[None]:
+    """Call the listener after each step of any `rollout` in this block, however deep inside a solver it runs."""
+    token = _step_listener.set(listener)
+    try:
+        yield
+    finally:
+        _step_listener.reset(token)
+
+
+def _step_reporter(problem: Problem, instances: Sequence[Instance]) -> Callable[[int], None]:
+    """Return the function that tells the listener, if there is one, how many steps these episodes have taken."""
+    listener = _step_listener.get()
+    if listener is None:
+        return lambda step: None
+
+    expected_steps = max(problem.expected_steps(instances[0]), 1)
+    return lambda step: listener(len(instances), step, expected_steps)
+
+
 def episode_player(
     problem: Problem, policy: Policy, steps: int | None = None
 ) -> Callable[[Instance], PlayedEpisode] | None:
@@ -151,8 +177,10 @@ def _play_alone(
         return _play_batch(problem, [instance], policy, steps, stop)[0]
 
     episode = PlainEpisode(problem, instance)
+    report_step = _step_reporter(problem, [instance])
     while episode.is_running and len(episode.actions) != steps and not stop():
         episode.step(*policy.decide(problem, episode.shown_state, episode.view))
+        report_step(len(episode.actions))
 
     state = episode.batch_state()
     actions = np.array(episode.actions, np.int32).reshape(-1, 2)
@@ -201,6 +229,7 @@ def _play_batch(
                 episode = _with_played(episode, start_costs[index], take_rows(batch.state, np.array([row])))
             episodes[index] = episode
 
+    report_step = _step_reporter(problem, instances)
     while running.any() and len(action_history) < max_steps and not stop():
         actions = np.array(policy(batch), np.int32)
         actions[~running] = problem.noop_action
@@ -210,6 +239,7 @@ def _play_batch(
         reward_history.append(_spread(outcome.rewards, indices, n_instances))
         all_legal[indices[running & outcome.illegal]] = False
         complete[indices[running & outcome.terminated]] = True
+        report_step(len(action_history))
 
         ended = running & (outcome.terminated | outcome.truncated)
         if ended.any():

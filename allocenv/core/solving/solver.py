@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
+from itertools import count
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple, Protocol, TypeAlias
 
 import numpy as np
@@ -97,6 +98,12 @@ def never() -> bool:
     return False
 
 
+def stop_after(n_steps: int) -> Callable[[], bool]:
+    """Return a `SolverOptions.stop` that ends an episode after this many steps."""
+    steps = count()
+    return lambda: next(steps) >= n_steps
+
+
 class SolverOptions(NamedTuple):
     """The options for one solver run."""
 
@@ -143,6 +150,7 @@ class SolverSpec(NamedTuple):
         trained_for: what those weights were trained to minimise, as `Problem.minimises`; empty if unknown.
         interface: the values that the solver needs of the problem's `interface_params`.
         batch_solver: a faster form of `solver` for many instances at once, which evaluations then use.
+        training_params: the problem's parameters when the weights were trained; None if unknown.
     """
 
     solver: Solver
@@ -151,3 +159,4 @@ class SolverSpec(NamedTuple):
     trained_for: str = ""
     interface: Mapping[str, object] = {}
     batch_solver: BatchSolver | None = None
+    training_params: Mapping[str, Any] | None = None

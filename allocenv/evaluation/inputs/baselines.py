@@ -53,15 +53,18 @@ def split_own_rules(against: object) -> tuple[str, list[object]]:
     return ",".join(names), [entry for entry in entries if entry not in names]
 
 
-def choose_baselines(problem: Problem, available: Mapping[str, SolverSpec], against: str) -> dict[str, str]:
+def choose_baselines(
+    problem: Problem, available: Mapping[str, SolverSpec], against: str, with_rivals: bool | None = None
+) -> dict[str, str]:
     """Return the baselines that `against` stands for, by the names of their rows. It may include `ROLES`, or be `all`.
 
-    The role `pretrained` gives its row that name, unless the agent's own name is given too.
+    The role `pretrained` gives its row that name, unless the agent's own name is given too. `scale_methods` describes
+    `with_rivals`.
 
     Raises:
         UserError: a name is unknown, or its method does not suit the problem's parameters.
     """
-    naive, rules = scale_methods(problem)
+    naive, rules = scale_methods(problem, with_rivals)
     baselines_for = spec_of(problem).report.baselines
     pretrained = [name for name in available if baselines_for and name == baselines_for(problem).pretrained]
     names_by_role = {kinds.NAIVE: [naive], kinds.RULE: rules, kinds.PRETRAINED: pretrained}
@@ -70,7 +73,7 @@ def choose_baselines(problem: Problem, available: Mapping[str, SolverSpec], agai
     names = []
     for name in words:
         if name == MAIN:
-            names += _main_baselines(problem, available)
+            names += _main_baselines(problem, available, rules)
         elif name in names_by_role and (name not in available or against == FOR_VERDICT):
             names += names_by_role[name]
         else:
@@ -102,7 +105,7 @@ def kind_of(problem: Problem, name: str, solver: SolverSpec) -> str:
         return kinds.ORACLE  # it is given the whole instance
     if name == RANDOM or (spec.report.baselines and name == spec.report.baselines(problem).naive):
         return kinds.NAIVE
-    if spec.report.baselines and name == spec.report.baselines(problem).rule:
+    if spec.report.baselines and name in scale_methods(problem, with_rivals=True)[1]:
         return kinds.RULE  # even if its weights were tuned
     if name.startswith(ORACLE):
         return kinds.ORACLE
@@ -120,12 +123,12 @@ def takes_one_pass(problem: Problem, name: str, solver: SolverSpec) -> bool:
     if solver.role != "none":
         return solver.role in ("quick", "start")
 
-    naive, rules = scale_methods(problem)
+    naive, rules = scale_methods(problem, with_rivals=True)
     is_one_episode = isinstance(solver.solver, PolicySolver) or solver.learned
     return name in (naive, *rules) or (is_one_episode and kinds.agent_of(name) == name)
 
 
-def _main_baselines(problem: Problem, available: Mapping[str, SolverSpec]) -> list[str]:
+def _main_baselines(problem: Problem, available: Mapping[str, SolverSpec], rules: Sequence[str]) -> list[str]:
     """Return the problem's main baselines that are available, or all for a problem that names none."""
     spec = spec_of(problem)
     baselines_for = spec.report.baselines
@@ -137,8 +140,8 @@ def _main_baselines(problem: Problem, available: Mapping[str, SolverSpec]) -> li
         return [name for name in available if name not in left_out]
 
     baselines = baselines_for(problem)
-    baselines = baselines._replace(search=baselines.search or RESAMPLING)
-    return [name for name in baselines if name is not None and name in available]
+    names = [baselines.naive, *rules, baselines.search or RESAMPLING, baselines.pretrained]
+    return [name for name in dict.fromkeys(names) if name is not None and name in available]
 
 
 def _validate_parameters_suit(problem: Problem, name: str) -> None:

@@ -1,6 +1,7 @@
 """Resolving the problem and instances to evaluate on, from the user's arguments. No agent has a say in them."""
 
 import os
+import pickle
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import fields, replace
 from pathlib import Path
@@ -19,6 +20,7 @@ from allocenv.core.instances.instance_sets import (
     sample_set,
     take,
 )
+from allocenv.core.instances.origin import SYNTHETIC
 from allocenv.core.instances.stored_sets import is_stored_set, read_index, read_members
 from allocenv.core.instances.supply import (
     InstanceFunction,
@@ -36,6 +38,7 @@ from allocenv.problems.registry import (
     PROBLEMS,
     built_in,
     form_name,
+    has_default_params,
     resolve_form,
     spec_of,
     split_form,
@@ -50,6 +53,10 @@ from allocenv.wrappers.conversion import as_problem
 GIVEN_SET = "given"  # the set name for instances passed as objects
 
 BUILT_IN_TEST_INSTANCES = 100  # the fewest for a verdict; with 20, a lead of 10 % on `vm` is not significant
+
+# Without a limit, a generator draws no more instances than fit into this much memory, which each worker needs again.
+MAX_SET_BYTES = 100_000_000
+MIN_LARGE_INSTANCES = 5
 
 # The verdict on a user's problem gets as many instances as have this many decisions, up to a limit.
 TEST_DECISIONS = 30_000
@@ -72,6 +79,12 @@ class Setting(NamedTuple):
     has_more: bool = False  # whether a higher limit would give more instances
     origin: str = ""  # where the instances come from, such as `synthetic data`
     n_for_verdict: int = 0  # to how many instances a generated test set is extended if no search has to play them
+    with_rivals: bool = False  # whether the problem's best heuristic was tuned for another setting; see `scale_methods`
+
+    @property
+    def is_generated(self) -> bool:
+        """Whether the problem's own generator has made the instances."""
+        return self.origin == SYNTHETIC and "source" not in self.params and self.has_more
 
 
 def choose_setting(
@@ -129,7 +142,8 @@ def choose_setting(
         members = _members(problem, instances, set_name)
     else:
         members = read_members(stored_set, problem.instance_class)
-    labelled_instances, has_more = take(members, limit)
+    n_that_fit = _n_that_fit(problem, members) if limit is None else None
+    labelled_instances, has_more = take(members, limit or n_that_fit)
     _validate_labels([label for label, _ in labelled_instances])
 
     has_fixed_sizes = any(agent.has_fixed_sizes(problem_for(agent, problem)) for agent in agents)
@@ -145,9 +159,14 @@ def choose_setting(
     notes = [*_parameter_notes(problem_name, all_params), *spec_of(problem).report.notes(problem, instance_list)]
     if limit is not None and len(instance_list) < limit:
         notes.append(f"The limit is {limit} instances, but this set has only {len(instance_list)}.")
+    if n_that_fit is not None:
+        notes.append(f"These instances are large, so only {n_that_fit} are drawn to save memory. --limit draws more.")
 
     origin = origin_of(problem, set_name)
-    may_extend = limit is None and set_name == TEST and isinstance(members, GeneratedSet) and has_more
+    with_rivals = set_name not in SAMPLED_SETS or not has_default_params(problem)
+    may_extend = (
+        limit is None and n_that_fit is None and set_name == TEST and isinstance(members, GeneratedSet) and has_more
+    )
     if set_name != GIVEN_SET and stored_set is None:
         set_name = full_name(set_name, spec_of(problem).instance_set_version)
     return Setting(
@@ -161,6 +180,7 @@ def choose_setting(
         has_more=has_more,
         origin=origin,
         n_for_verdict=_size_for_verdict(resized_problem, instance_list[0]) if may_extend else 0,
+        with_rivals=with_rivals,
     )
 
 
@@ -177,6 +197,15 @@ def problem_for(agent: Agent, problem: Problem) -> Problem:
         return with_interface(problem, interface).without_shaping()
     except UserError as error:
         raise UserError(f"{agent.name} acts with {_format_params(interface)}. {error}") from None
+
+
+def _n_that_fit(problem: Problem, members: Iterator[tuple[str, Instance]]) -> int | None:
+    """Return how many instances of a built-in generator to draw, or None if the usual number takes little memory."""
+    if not (built_in(type(problem)) and isinstance(members, GeneratedSet)):
+        return None
+
+    n_instances = max(MAX_SET_BYTES // len(pickle.dumps(list(members.first(1)))), MIN_LARGE_INSTANCES)
+    return n_instances if n_instances < max(members.size, BUILT_IN_TEST_INSTANCES) else None
 
 
 def _size_for_verdict(problem: Problem, example: Instance) -> int:

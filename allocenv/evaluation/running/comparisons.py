@@ -1,8 +1,8 @@
 """Running tasks whose results are rows of a table, and in particular a problem's own `Comparison`."""
 
-import itertools
 import logging
 import math
+import time
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from functools import partial
@@ -26,6 +26,8 @@ from allocenv.utils.processes.workers import default_processes
 ShowProgress: TypeAlias = Callable[[str, float], None]  # called with a description and the fraction completed
 RowListener: TypeAlias = Callable[[Row], None]
 
+STEP_REPORT_SECONDS = 1.0
+
 _log = logging.getLogger(__name__)
 
 
@@ -33,15 +35,39 @@ def no_progress(description: str, fraction: float) -> None:
     """Show nothing."""
 
 
-def progress_listener(show_progress: ShowProgress, n_rows: int, label: ObjectiveLabel) -> RowListener:
-    """Return a listener that shows each row as it arrives, along with the progress towards `n_rows` rows."""
-    counter = itertools.count(1)
+class RowProgress:
+    """The progress towards a number of rows, which also moves during a long batch of episodes.
 
-    def show_row(row: Row) -> None:
-        outcome = f"reached the objective {label.natural(row.objective):.5g}" if row.legal else "found no valid plan"
-        show_progress(f"{row.method} {outcome} on {row.instance} in {row.wall:.2f} s", next(counter) / n_rows)
+    Args:
+        show_progress: the function that displays it.
+        n_rows: the number of rows to compute.
+        label: the objective.
+    """
 
-    return show_row
+    def __init__(self, show_progress: ShowProgress, n_rows: int, label: ObjectiveLabel) -> None:
+        self.show_progress = show_progress
+        self.n_rows = n_rows
+        self.label = label
+        self._n_finished = 0
+        self._shown_at = time.monotonic()
+
+    def show_row(self, row: Row) -> None:
+        """Show a row that has just arrived."""
+        self._n_finished += 1
+        objective = self.label.natural(row.objective)
+        outcome = f"reached the objective {objective:.5g}" if row.legal else "found no valid plan"
+        self._show(f"{row.method} {outcome} on {row.instance} in {row.wall:.2f} s", self._n_finished)
+
+    def show_step(self, n_episodes: int, step: int, expected_steps: int) -> None:
+        """Show how far a batch of episodes in this process has got, if nothing else has been shown for a while."""
+        if time.monotonic() - self._shown_at >= STEP_REPORT_SECONDS:
+            episodes = "an episode" if n_episodes == 1 else f"{n_episodes} episodes"
+            fraction = min(step / expected_steps, 1.0)
+            self._show(f"playing {episodes}, now at step {step:,}", self._n_finished + n_episodes * fraction)
+
+    def _show(self, text: str, n_finished: float) -> None:
+        self._shown_at = time.monotonic()
+        self.show_progress(text, min(n_finished / self.n_rows, 1.0))
 
 
 def collect_rows(
@@ -112,7 +138,7 @@ def compare(
             row = replace(row, curves={})  # charts show only the first seed
         return [row.to_dict()]
 
-    listener = progress_listener(show_progress, len(tasks), ObjectiveLabel(comparison.objective))
+    listener = RowProgress(show_progress, len(tasks), ObjectiveLabel(comparison.objective)).show_row
     with local_pool(run_task, processes) as pool:
         rows = collect_rows(pool, tasks, listener, cache)
 

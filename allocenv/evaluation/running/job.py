@@ -11,7 +11,7 @@ from allocenv.agents.files.runs import CheckpointInfo
 from allocenv.core.problem.interface import with_interface
 from allocenv.core.solving.clock import counted
 from allocenv.core.solving.room import with_room_for
-from allocenv.core.solving.solver import SolverOptions
+from allocenv.core.solving.solver import SolverOptions, stop_after
 from allocenv.evaluation import kinds
 from allocenv.evaluation.inputs.baselines import available_baselines, choose_baselines, kind_of, takes_one_pass
 from allocenv.evaluation.inputs.setting import Setting, problem_for
@@ -28,6 +28,7 @@ BUILT_IN_PREFIX = "built-in "  # of a baseline whose name one of the agents has 
 
 # Anytime methods are also run with these fractions of the time limit, to show their quality over time.
 SHORT_LIMIT_FRACTIONS = (0.01, 0.1)
+N_WARM_UP_STEPS = 5
 
 
 @dataclass(frozen=True)
@@ -96,7 +97,7 @@ class EvaluationJob:
 
     def scale_rows(self) -> tuple[str, tuple[str, ...]]:
         """Return the name of the row that scores 0, and those of the rules of which the best scores 1."""
-        naive, rules = scale_methods(self.setting.problem)
+        naive, rules = scale_methods(self.setting.problem, self.setting.with_rivals)
         naive, *rules = (BUILT_IN_PREFIX + name if name in self.agents else name for name in (naive, *rules))
         return naive, tuple(rules)
 
@@ -131,8 +132,26 @@ class EvaluationJob:
             for objective, names in names_by_objective.items()
         ]
 
+    def outside_training_notes(self) -> list[str]:
+        """Return a caution about the agents, pretrained or not, that were trained in a setting unlike this one."""
+        training_params = {name: method.training_params for name, method in self.methods.items()}
+        for name, (agent, *_) in self.agents.items():
+            training_params[name] = agent.training_record.config.params_in_training if agent.training_record else None
+
+        problem = self.setting.problem
+        names_by_difference: dict[str, list[str]] = {}
+        for name, params in training_params.items():
+            if params is not None and (difference := spec_of(problem).report.outside_training(problem, params)):
+                names_by_difference.setdefault(difference, []).append(name)
+
+        return [
+            f"Caution: {' and '.join(names)} {'was' if len(names) == 1 else 'were'} trained {difference}. "
+            "An agent that is trained with these parameters may do better."
+            for difference, names in names_by_difference.items()
+        ]
+
     def warm_up(self, method: Method) -> None:
-        """Run a method once, so that no measured time includes loading or compiling."""
+        """Run a method briefly, so that no measured time includes loading or compiling."""
         _, first_instance = self.setting.instances[0]
         problem = method.problem or self.setting.problem
         instance = spec_of(problem).report.excerpt(first_instance)
@@ -141,6 +160,8 @@ class EvaluationJob:
 
         for solver in method.solvers:
             options = SolverOptions(min(SHORT_LIMIT_FRACTIONS) * self.seconds, np.random.default_rng(self.seed))
+            if method.limit == np.inf:  # every step of an episode runs the same code, and a whole one may take long
+                options = options._replace(stop=stop_after(N_WARM_UP_STEPS))
             with counted():  # as in the runner; a wall-time limit would cut plans short
                 solver(problem, instance, options)
 
@@ -201,7 +222,7 @@ class EvaluationJob:
         available = available_baselines(problem, [instance for _, instance in self.setting.instances])
 
         baselines = {}
-        for row, name in choose_baselines(problem, available, self.against).items():
+        for row, name in choose_baselines(problem, available, self.against, self.setting.with_rivals).items():
             spec = available[name]
             kind = kind_of(problem, name, spec)
             limit = np.inf if takes_one_pass(problem, name, spec) else self.seconds
@@ -214,6 +235,7 @@ class EvaluationJob:
                 batch_solvers,
                 is_baseline=True,
                 trained_for=spec.trained_for,
+                training_params=spec.training_params,
             )
         return baselines
 

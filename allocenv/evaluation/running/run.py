@@ -12,6 +12,7 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.agents.acting.agent import Agent, ObservationPolicy
+from allocenv.agents.acting.feature_ranges import describe_departures, ranges_in_plans
 from allocenv.agents.acting.similarity import NEAR_COPY_SHARE
 from allocenv.agents.acting.training_record import TrainingRecord
 from allocenv.agents.config.code import named_code
@@ -33,13 +34,19 @@ from allocenv.core.reporting.report import BEST_KNOWN
 from allocenv.core.reporting.rows import Row, methods_of
 from allocenv.core.reporting.score import ObjectiveLabel
 from allocenv.core.solving.episode_rule import EpisodeRule, EpisodeRulePolicy
+from allocenv.core.solving.rollout import reporting_steps
 from allocenv.evaluation.analysis.result_data import BACKGROUND, SHOWS_EXCESS
 from allocenv.evaluation.files.partial_rows import PartialRows
 from allocenv.evaluation.files.saving import save_results
 from allocenv.evaluation.inputs.setting import Setting, problem_for
-from allocenv.evaluation.kinds import AGENT_SEARCHES, ORACLE, PRETRAINED, agent_of, search_row
+from allocenv.evaluation.kinds import AGENT_SEARCHES, ORACLE, search_row
 from allocenv.evaluation.results import Results
-from allocenv.evaluation.running.comparisons import RowListener, ShowProgress, collect_rows, progress_listener
+from allocenv.evaluation.running.comparisons import (
+    RowListener,
+    RowProgress,
+    ShowProgress,
+    collect_rows,
+)
 from allocenv.evaluation.running.drawing import draw_pictures
 from allocenv.evaluation.running.job import BUILT_IN_PREFIX, EvaluationJob, WorkerJob
 from allocenv.evaluation.running.reuse import BaselineCache
@@ -47,7 +54,7 @@ from allocenv.evaluation.running.runner import Method, MethodRunner
 from allocenv.evaluation.tables.text import CAUTION, print_table
 from allocenv.heuristics import GENERAL_SOLVERS
 from allocenv.problems.origins import origin_of
-from allocenv.problems.registry import built_in, is_user_defined, solvers_of, spec_of
+from allocenv.problems.registry import built_in, is_user_defined, registrations, solvers_of, spec_of
 from allocenv.problems.variants import control_of
 from allocenv.utils.code.provenance import provenance
 from allocenv.utils.code.source_files import LIBRARY, top_level
@@ -59,6 +66,8 @@ from allocenv.utils.processes.task_cache import ResultCache, results_folder
 # A search that takes longer than this multiple of its limit, plus the slack, gets a caution.
 MAX_OVERRUN = 2.0
 SLACK_SECONDS = 0.1
+
+N_MEASURED_EPISODES = 3  # the longest ones of an agent, whose features are compared with those of its training
 
 _log = logging.getLogger(__name__)
 
@@ -111,16 +120,16 @@ def run_evaluation(
             show_progress("looking for earlier results", 0.0)
             baseline_cache = BaselineCache(runner, range(job.seed, job.seed + job.seeds), results.fingerprints)
             reused_rows = baseline_cache.read()
-            show_row = progress_listener(
-                show_progress, job.seeds * _rows_per_seed(runner) - len(reused_rows), objective
-            )
+            progress = RowProgress(show_progress, job.seeds * _rows_per_seed(runner) - len(reused_rows), objective)
 
             def listener(row: Row) -> None:
                 finished.add(row)
-                show_row(row)
+                progress.show_row(row)
 
             on_failure.callback(_rescue, finished, results, runner, reused_rows)
-            rows = _complete_rows(job, runner, engine, reused_rows, listener, cache)
+            show_progress("playing the first episodes", 0.0)
+            with reporting_steps(progress.show_step):
+                rows = _complete_rows(job, runner, engine, reused_rows, listener, cache)
             baseline_cache.write(rows)
 
         results = replace(results, rows=rows, details={**results.details, "reused": methods_of(reused_rows)})
@@ -169,6 +178,7 @@ def _results_without_rows(
             "notes": [
                 *setting.notes,
                 *job.objective_notes(methods),
+                *job.outside_training_notes(),
                 *overlaps.values(),
                 *_lost_data_cautions(job),
                 *_near_copy_cautions(job),
@@ -196,7 +206,7 @@ def _with_report(results: Results, job: EvaluationJob, cautions: Sequence[str]) 
         if BEST_KNOWN in report.published(instance):
             best_known[label] = natural(float(report.published(instance)[BEST_KNOWN]))
 
-    notes = [*results.details["notes"], *_time_notes(job, results.rows), *cautions]
+    notes = [*results.details["notes"], *_time_notes(job, results.rows), *_range_cautions(job, results.rows), *cautions]
     if report.best_known and not best_known and "source" in setting.params:
         notes.insert(0, f"No gaps: `best_known` has none of these names, such as {setting.instances[0][0]}.")
     if job.searches:
@@ -270,7 +280,7 @@ def _check_leakage(job: EvaluationJob, runner: MethodRunner) -> dict[str, str]:
     instances = [instance for _, instance in runner.instances]
     methods = runner.rounds[-1]
 
-    exempt = {name for name, method in methods.items() if method.kind == ORACLE} | _our_own_agents(job, methods)
+    exempt = {name for name, method in methods.items() if method.kind == ORACLE} | _our_own_methods(job, methods)
     if not built_in(type(runner.problem)):  # the general heuristics read nothing but the masks
         exempt |= {name for name, method in methods.items() if method.is_baseline and _is_general(runner.problem, name)}
     if isinstance(runner.problem, EpisodeProblem):
@@ -296,16 +306,17 @@ def _check_leakage(job: EvaluationJob, runner: MethodRunner) -> dict[str, str]:
     return warnings
 
 
-def _our_own_agents(job: EvaluationJob, methods: Mapping[str, Method]) -> set[str]:
-    """Return the agents that run only our code on our problem. No weights can make those read the future.
+def _our_own_methods(job: EvaluationJob, methods: Mapping[str, Method]) -> set[str]:
+    """Return the baselines and the agents that run only our code on our problem. No weights can make those cheat.
 
     Replaying them against other futures is slow, so `tests/checker/test_leakage.py` does it for each of them.
     """
-    if is_user_defined(type(job.setting.problem)):
+    problem = job.setting.problem
+    if is_user_defined(type(problem)) or registrations(type(problem)):
         return set()
 
-    pretrained = {name for name, method in methods.items() if method.kind == PRETRAINED and agent_of(name) == name}
-    return pretrained | {name for name, runs in job.agents.items() if all(map(_runs_only_our_code, runs))}
+    baselines = {name for name, method in methods.items() if method.is_baseline}
+    return baselines | {name for name, runs in job.agents.items() if all(map(_runs_only_our_code, runs))}
 
 
 def _runs_only_our_code(agent: Agent) -> bool:
@@ -319,8 +330,9 @@ def _runs_only_our_code(agent: Agent) -> bool:
 
 def _may_share_data(record: TrainingRecord, setting: Setting) -> bool:
     """Return False if both sides have only our generators, whose test seeds no training can have. Checking is slow."""
-    is_generated = setting.origin == SYNTHETIC and "source" not in setting.params and setting.has_more
-    return not is_generated or bool(record.data.history.training) or origin_of(record.make_problem(), TEST) != SYNTHETIC
+    if not setting.is_generated or record.data.history.training:
+        return True
+    return origin_of(record.make_problem(), TEST) != SYNTHETIC
 
 
 def _is_general(problem: Problem, name: str) -> bool:
@@ -407,6 +419,29 @@ def _time_notes(job: EvaluationJob, rows: Sequence[Row]) -> list[str]:
         f"It counts {step_ms:g} ms for a decision. If yours take longer, return their time from "
         f"{type(problem).__name__}.step_seconds(instance)."
     ]
+
+
+def _range_cautions(job: EvaluationJob, rows: Sequence[Row]) -> list[str]:
+    """Return a caution for each agent whose own features have gone far beyond the values that it saw in training."""
+    setting = job.setting
+    instances = dict(setting.instances)
+
+    cautions = []
+    for name, (agent, *_) in job.agents.items():
+        record = agent.training_record
+        if record is None or not record.data.history.feature_ranges:
+            continue
+        if setting.is_generated and record.params == dict(setting.params):
+            continue  # the instances are of the kind that it was trained on
+
+        own_rows = [row for row in rows if row.method == name and row.run == 0 and row.legal]
+        longest_rows = sorted(own_rows, key=lambda row: -row.decisions)[:N_MEASURED_EPISODES]
+        plans = [(instances[row.instance], row.plan) for row in longest_rows if row.plan is not None]
+
+        ranges = ranges_in_plans(problem_for(agent, setting.problem), plans, agent.graph)
+        if departures := describe_departures(ranges, record.data.history.feature_ranges):
+            cautions.append(f"{CAUTION} {name} is used outside its training: {departures}")
+    return cautions
 
 
 def _overlap_cautions(job: EvaluationJob) -> dict[str, str]:

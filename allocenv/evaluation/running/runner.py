@@ -44,6 +44,7 @@ class Method:
     batch_solvers: Sequence[BatchSolver] = ()  # if given, the runner calls them in place of `solvers`
     is_baseline: bool = False  # it belongs to the problem, and is none of the user's agents
     trained_for: str = ""  # the objective of a pretrained agent
+    training_params: Mapping[str, Any] | None = None  # the problem's parameters in its training
 
 
 class WorkItem(NamedTuple):

@@ -327,12 +327,16 @@ def _describe_scale(results: ResultData) -> str:
     rule = best_rule(results)
     if scale_of(results) is not None:
         return f"Score: 0 is {results.naive}, and 1 is the best heuristic, {rule}."
+    if has_scale_methods(results) and rule == results.naive:
+        return f"No score: on these instances, no heuristic beats the naive baseline, {rule}."
     if has_scale_methods(results):
         return f"No score: with {count_instances(results)}, {rule} is not clearly better than {results.naive}."
     if any(row.method == results.naive and not row.legal for row in results.rows):
         return f"No score: {results.naive}, which would score 0, has invalid plans."
     if results.rules:
-        lacking = [name for name in (*results.rules, results.naive) if name and not is_valid(results, name)]
+        lacking = [
+            name for name in dict.fromkeys([*results.rules, results.naive]) if name and not is_valid(results, name)
+        ]
         if set(lacking).isdisjoint(results.methods):
             return f"For a score, add {','.join(lacking)} to --against."
         return f"No score: it needs valid results of {', '.join(lacking)}."

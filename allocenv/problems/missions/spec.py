@@ -14,7 +14,13 @@ from allocenv.problems.missions.problem import Missions
 from allocenv.problems.missions.readers.aircraft import AIRCRAFT_SETS
 from allocenv.problems.missions.solvers.registry import DESCRIPTIONS, solvers_for
 
-BASELINES = Baselines(naive="earliest_start", rule="linear", search="annealing", pretrained="two_stage")
+BASELINES = Baselines(
+    naive="earliest_start",
+    rule="linear",
+    search="annealing",
+    pretrained="two_stage",
+    rivals=("hardest_first", "critical_path"),
+)
 
 
 def split_missions(problem: Missions) -> DataSplit:

@@ -1,7 +1,9 @@
 """The table and the charts of `allocenv evaluate storage`."""
 
+import re
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
+from typing import Any
 
 import numpy as np
 
@@ -12,6 +14,7 @@ from allocenv.core.reporting.rows import Column, Row, methods_of
 from allocenv.problems.storage.episode import BatchState
 from allocenv.problems.storage.instances.sets import Window, excerpt_of
 from allocenv.problems.storage.problem import Storage
+from allocenv.problems.storage.simulator.devices import DEVICES
 from allocenv.problems.storage.simulator.metrics import LATENCY_CURVE, latency_curve
 from allocenv.problems.storage.simulator.simulation import MIN_RELIABLE_REQUESTS
 from allocenv.problems.storage.simulator.system import ACCOUNTING_DESCRIPTIONS
@@ -26,9 +29,33 @@ def baselines(problem: Storage) -> Baselines:
     if problem.mode == "migration":
         rule = "linear" if linear_weights_for(problem) else "heat"
         return Baselines(
-            naive="no_prefetch", rule=rule, search="oracle_prefetch", pretrained="migration", second_rule="heat"
+            naive="no_prefetch",
+            rule=rule,
+            search="oracle_prefetch",
+            pretrained="migration",
+            second_rule="heat",
+            rivals=("frequency",),
         )
-    return Baselines(naive="slow_only", rule="heat", search="oracle_placement", pretrained="two_stage")
+    return Baselines(
+        naive="slow_only",
+        rule="heat",
+        search="oracle_placement",
+        pretrained="two_stage",
+        rivals=("frequency", "s3fifo", "cde"),
+    )
+
+
+def outside_training(problem: Storage, training_params: Mapping[str, Any]) -> str:
+    """Return how an agent's devices in training differed, if the problem has more of them or adds a hard disk."""
+    names = training_params.get("devices", Storage.devices)
+    n_devices = len(re.split("[,&]", names))
+    if len(problem.system.devices) > n_devices:
+        return f"with {n_devices} devices, not {len(problem.system.devices)}"
+
+    all_names = [*re.split("[,&]", names), *training_params.get("other_slow_devices", ())]
+    had_only_ssds = all(name in DEVICES and DEVICES[name].seek_us == 0 for name in map(str.strip, all_names))
+    has_disk = any(device.seek_us > 0 for device in problem.system.devices)
+    return "with SSDs only, not with a hard disk" if has_disk and had_only_ssds else ""
 
 
 def episode_curves(state: BatchState, row: int) -> dict[str, list[float]]:
@@ -47,7 +74,7 @@ def table(problem: Storage, windows: Mapping[str, Window], rows: Sequence[Row]) 
             f"{system.description}. Moves {system.accounting}: {ACCOUNTING_DESCRIPTIONS[system.accounting]}. "
             "A policy's own time to decide is not charged."
         ),
-        notes=[*_trace_notes(problem, windows), *_overload_notes(rows), *_disk_notes(problem, rows)],
+        notes=[*_trace_notes(problem, windows), *_overload_notes(rows)],
     )
 
 
@@ -128,16 +155,8 @@ def _about_others(labels: Collection[str]) -> str:
     return f" That holds for {len(labels)} of the traces." if len(labels) > 1 else ""
 
 
-def _disk_notes(problem: Storage, rows: Sequence[Row]) -> list[str]:
-    """Return a note if the pretrained agent for migration has played with a hard disk."""
-    agent = baselines(problem).pretrained
-    has_disk = any(device.seek_us > 0 for device in problem.system.devices)
-    if problem.mode == "migration" and has_disk and {agent, "pretrained"} & set(methods_of(rows)):
-        return [f"Caution: the pretrained agent {agent} has trained only with SSDs, and does not fit a hard disk."]
-    return []
-
-
 REPORT = Report(
+    outside_training=outside_training,
     baselines=baselines,
     excerpt=excerpt_of,
     source=lambda window: window.recording,

@@ -20,14 +20,19 @@ from allocenv.problems.vm.solvers.registry import DESCRIPTIONS, solvers_for
 
 def baselines(problem: VMRescheduling) -> Baselines:
     """Return the main baselines. The planner combines search and the exact solver, so neither does better."""
+    solvers = solvers_for(problem)
+    pretrained = "two_stage" if problem.has_engineered_graph else "vmr2l"
+    if not problem.places_vms and "look_ahead" not in solvers:  # as for emptying, where `greedy` is the only heuristic
+        return Baselines(naive="random", rule="greedy", search="planner", pretrained=pretrained)
+
     rule = "look_ahead"
     if problem.places_vms:
         rule = "ejection"
-    elif "linear" in solvers_for(problem) and is_tuned_for(problem):
+    elif "linear" in solvers and is_tuned_for(problem):
         rule = "linear"
-
-    pretrained = "two_stage" if problem.has_engineered_graph else "vmr2l"
-    return Baselines(naive="greedy", rule=rule, search="planner", pretrained=pretrained)
+    return Baselines(
+        naive="greedy", rule=rule, search="planner", pretrained=pretrained, rivals=("look_ahead", "linear")
+    )
 
 
 def adapt_portfolio(problem: VMRescheduling, solvers: Mapping[str, SolverSpec]) -> dict[str, SolverSpec]:

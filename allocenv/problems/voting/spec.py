@@ -13,7 +13,13 @@ from allocenv.problems.voting.own_data import OWN_DATA
 from allocenv.problems.voting.problem import Voting
 from allocenv.problems.voting.solvers.registry import DESCRIPTIONS, solvers_for
 
-BASELINES = Baselines(naive="self_consistency", rule="index", search="gittins", pretrained="two_stage")
+BASELINES = Baselines(
+    naive="self_consistency",
+    rule="index",
+    search="gittins",
+    pretrained="two_stage",
+    rivals=("gittins", "index_vote", "adaptive_consistency"),
+)
 
 
 def notes(problem: Voting, instances: Sequence[Questions]) -> list[str]:
