@@ -1,7 +1,7 @@
 """Write the README's table of results, in which each of the four problems has a row.
 
 python -m benchmarks.pages.readme_table                      # write it from the stored figures
-python -m benchmarks.pages.readme_table FOLDER [PROBLEM...]  # first train and evaluate: about an hour of CPU time
+python -m benchmarks.pages.readme_table FOLDER [PROBLEM...]  # first train and evaluate, for over an hour
 
 The runs have the default configs and fresh seeds. A run that is already in the folder is not repeated.
 """

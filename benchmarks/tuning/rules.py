@@ -70,7 +70,7 @@ def tune_storage():
         )
 
     grid = product((2.0, 8.0, 32.0, 128.0), (1.0, 2.0, 3.0, 5.0), (0.5, 1.5, 2.5, 3.5))
-    print_best("latency / Fast-Only", starmap(Settings, grid), normalised_latency)
+    print_best("relative latency", starmap(Settings, grid), normalised_latency)
 
 
 def tune_task():
