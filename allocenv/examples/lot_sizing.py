@@ -18,7 +18,7 @@ LOT_SIZES = np.array([0, 4, 8, 12, 16, 20])
 CAPACITY = 24  # of a period
 SETUP_COST = 20
 BACKLOG_COST = 9  # for a unit and a period; holding one costs 1
-FORESIGHT = 5  # an end that is further away changes no decision, so the view looks the same at any horizon
+FORESIGHT = 30  # caps `periods left` at the horizon of training, so that longer horizons look familiar
 
 
 @dataclass

@@ -15,6 +15,8 @@ import numpy as np
 
 import allocenv
 
+FAR_OFF = 25  # caps two features at about their maximum with 25 jobs, so that they stay familiar with more
+
 
 @dataclass
 class Queue:
@@ -67,9 +69,9 @@ class Tardiness(allocenv.EpisodeProblem):
             cost=queue.tardiness,
             items={
                 "time": queue.times / unit,
-                "slack": slack.clip(0) / max(queue.times @ queue.waits, 1),
+                "slack": np.clip(slack / max(queue.times @ queue.waits, 1), 0, FAR_OFF),
                 "is late": slack < 0,
-                "modified due date after the earliest": (modified - earliest) / unit,
+                "modified due date after the earliest": np.minimum((modified - earliest) / unit, FAR_OFF),
             },
             context={
                 "share waiting": queue.waits.mean(),
